@@ -59,7 +59,7 @@ pub use types::{GroupDescription, GroupMember, Iteration, PartitionDescription, 
 
 /// The seams to the world, for an [`Environment`] of one's own.
 pub use cursus_net as net;
-pub use cursus_wire::{BrokerError, ErrorClass, GroupMetadata, InvalidName, Topic};
+pub use cursus_wire::{BrokerError, ErrorClass, GroupMetadata, InvalidName, RecordDetails, Topic};
 
 /// The README's sample compiles.
 #[cfg(doctest)]

@@ -1,4 +1,5 @@
-//! How the bodies of requests are compressed, where a broker is set to expect that. Replies never are.
+//! Payload compression. Wire v1 compresses only requests, as the broker is configured. Wire v2 compresses both directions, as
+//! the client chooses.
 
 use std::io::{self, Read, Write as _};
 
@@ -6,7 +7,7 @@ use serde::Deserialize;
 
 use crate::frame::MAX_BODY;
 
-/// What a broker's `compression_type` says. A broker takes only what it is set to, and closes the connection over anything else.
+/// A compression format.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum Compression {
@@ -69,16 +70,19 @@ impl Compression {
     /// Errors: for what isn't compressed like this, and for a body of more than [`MAX_BODY`] bytes, of which no more than that is ever in
     /// memory.
     pub fn decompress(self, compressed: &[u8]) -> io::Result<Vec<u8>> {
+        let mut body = Vec::new();
+        self.decompress_into(compressed, MAX_BODY, &mut body)?;
+        Ok(body)
+    }
+
+    /// Decompresses into an empty buffer, and fails instead of writing more than `limit` bytes.
+    pub(crate) fn decompress_into(self, compressed: &[u8], limit: usize, body: &mut Vec<u8>) -> io::Result<()> {
         match self {
-            Self::None => Ok(compressed.to_vec()),
-            Self::Gzip => read_all(flate2::read::MultiGzDecoder::new(compressed)),
-            Self::Snappy if compressed.starts_with(XERIAL) => read_xerial(compressed),
-            Self::Snappy => {
-                let mut body = Vec::new();
-                read_block(compressed, &mut body)?;
-                Ok(body)
-            }
-            Self::Lz4 => read_all(lz4_flex::frame::FrameDecoder::new(compressed)),
+            Self::None => read_all(compressed, limit, body),
+            Self::Gzip => read_all(flate2::bufread::MultiGzDecoder::new(compressed), limit, body),
+            Self::Snappy if compressed.starts_with(XERIAL) => read_xerial(compressed, limit, body),
+            Self::Snappy => read_block(compressed, limit, body),
+            Self::Lz4 => read_all(lz4_flex::frame::FrameDecoder::new(compressed), limit, body),
         }
     }
 }
@@ -87,38 +91,37 @@ fn invalid(what: impl Into<String>) -> io::Error {
     io::Error::new(io::ErrorKind::InvalidData, what.into())
 }
 
-fn too_long() -> io::Error {
-    invalid(format!("the body is longer than {MAX_BODY} bytes once it is decompressed"))
+fn too_long(limit: usize) -> io::Error {
+    invalid(format!("the body is longer than {limit} bytes once it is decompressed"))
 }
 
-fn read_all(from: impl Read) -> io::Result<Vec<u8>> {
-    let mut body = Vec::new();
-    from.take(MAX_BODY as u64 + 1).read_to_end(&mut body)?;
-    if body.len() > MAX_BODY { Err(too_long()) } else { Ok(body) }
+fn read_all(mut from: impl Read, limit: usize, body: &mut Vec<u8>) -> io::Result<()> {
+    from.by_ref().take(limit as u64).read_to_end(body)?;
+    // Reading past the limit also makes the decoder verify its trailer.
+    if body.len() == limit && from.read(&mut [0])? > 0 { Err(too_long(limit)) } else { Ok(()) }
 }
 
 /// Appends what a block of snappy holds. It says how much that is, and may lie.
-fn read_block(block: &[u8], body: &mut Vec<u8>) -> io::Result<()> {
+fn read_block(block: &[u8], limit: usize, body: &mut Vec<u8>) -> io::Result<()> {
     let (before, length) = (body.len(), snap::raw::decompress_len(block)?);
-    if length > MAX_BODY - before {
-        return Err(too_long());
+    if length > limit - before {
+        return Err(too_long(limit));
     }
     body.resize(before + length, 0);
     snap::raw::Decoder::new().decompress(block, &mut body[before..])?;
     Ok(())
 }
 
-fn read_xerial(compressed: &[u8]) -> io::Result<Vec<u8>> {
+fn read_xerial(compressed: &[u8], limit: usize, body: &mut Vec<u8>) -> io::Result<()> {
     let mut rest =
         compressed.get(XERIAL_HEADER..).ok_or_else(|| invalid("the header of the snappy blocks is cut off"))?;
-    let mut body = Vec::new();
     while let Some((length, behind)) = rest.split_first_chunk::<4>() {
         let block = behind.get(..u32::from_be_bytes(*length) as usize);
         let block = block.ok_or_else(|| invalid("a snappy block is cut off"))?;
-        read_block(block, &mut body)?;
+        read_block(block, limit, body)?;
         rest = &behind[block.len()..];
     }
-    if rest.is_empty() { Ok(body) } else { Err(invalid("the length of a snappy block is cut off")) }
+    if rest.is_empty() { Ok(()) } else { Err(invalid("the length of a snappy block is cut off")) }
 }
 
 #[cfg(test)]

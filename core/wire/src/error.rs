@@ -131,7 +131,14 @@ pub enum Meaning {
 
 /// Codes that pass by themselves, whatever `retryable=` says or where it says nothing: a leader or coordinator in
 /// transition, a broker that is still starting, an answer that didn't come from the broker it was forwarded to.
-const TRANSIENT: [&str; 20] = [
+const TRANSIENT: [&str; 27] = [
+    "consumer_metadata_recovering",
+    "insufficient_in_sync_replicas",
+    "join_group_failed",
+    "replication_unavailable",
+    "request_timeout",
+    "topic_materialization_pending",
+    "unstable_offset_commit",
     "raft_apply_failed",
     "raft_batch_apply_failed",
     "offset_sync_failed",
@@ -157,12 +164,20 @@ const TRANSIENT: [&str; 20] = [
 /// What a broker says where the cluster didn't agree on a commit. Whoever leads next may find it in its log, and carry it out.
 const UNDECIDED: [&str; 3] = ["raft_apply_failed", "raft_batch_apply_failed", "offset_sync_failed"];
 
+/// Codes for a request that the broker will never accept.
+const INVALID_REQUEST: [&str; 5] =
+    ["invalid_batch", "fetch_batch_too_large", "invalid_wait_ms", "fetch_wait_too_large", "invalid_subscription"];
+
+/// The reasons that make a `coordinator_error` retryable, although the broker flags it as permanent.
+const MEMBERSHIP_CHANGING: &str = "lifecycle update in progress";
+const APPEND_FAILED: &str = "consumer offset append failed";
+
 /// How many words behind the code are kept. The broker writes under ten; a hostile error shouldn't cost more memory than
 /// its own length.
-const MOST_WORDS: usize = 64;
+pub(crate) const MOST_WORDS: usize = 64;
 
 /// How many bytes of each are kept, and how many of these are shown. A credential that is quoted isn't cut into what nobody recognises.
-const LONGEST_WORD: usize = 16 << 10;
+pub(crate) const LONGEST_WORD: usize = 16 << 10;
 const LONGEST_SHOWN: usize = 4 << 10;
 
 /// The argument by which brokers know each other, and what is kept of it.
@@ -170,7 +185,7 @@ const SECRET: &str = "internal_token";
 const HIDDEN: &str = "<secret>";
 
 /// What is kept of a word.
-fn kept(word: &str) -> String {
+pub(crate) fn kept(word: &str) -> String {
     without_secret(&word[..word.floor_char_boundary(LONGEST_WORD)])
 }
 
@@ -220,7 +235,7 @@ impl BrokerError {
         Some(Self::parse_from(text, text.len() - rest.len()))
     }
 
-    fn parse_from(text: &str, start: usize) -> Result<Self, FieldError> {
+    pub(crate) fn parse_from(text: &str, start: usize) -> Result<Self, FieldError> {
         let code = text[start..].split(char::is_whitespace).next().unwrap_or_default();
         if code.is_empty() {
             return Err(FieldError::Missing("code"));
@@ -235,13 +250,15 @@ impl BrokerError {
                 (Some("retryable"), value) if error.retryable.is_none() && matches!(&*value, "true" | "false") => {
                     error.retryable = Some(value == "true");
                 }
-                (Some(key), value) => {
-                    let value = if key == SECRET { HIDDEN.to_owned() } else { kept(&value) };
-                    error.fields.push((kept(key), value));
-                }
+                (Some(key), value) => error.push_received(key, &value),
             }
         }
         Ok(error)
+    }
+
+    /// Adds a field that came from a broker: truncated, and without the cluster's internal token.
+    pub(crate) fn push_received(&mut self, key: &str, value: &str) {
+        self.fields.push((kept(key), if key == SECRET { HIDDEN.to_owned() } else { kept(value) }));
     }
 
     /// A field's value.
@@ -263,12 +280,43 @@ impl BrokerError {
     /// Whether what is refused may have been carried out all the same, or may still be: the brokers were to agree on it, and their
     /// leader was lost meanwhile, or didn't answer in time.
     pub fn is_undecided(&self) -> bool {
-        UNDECIDED.contains(&self.code.as_str()) && self.meaning() == Meaning::Transient
+        let may_be_stored = match self.code.as_str() {
+            "coordinator_error" => self.reason().contains(APPEND_FAILED),
+            "request_timeout" => self.field("outcome") != Some("not_accepted"),
+            "insufficient_in_sync_replicas" | "replication_unavailable" => true,
+            code => UNDECIDED.contains(&code),
+        };
+        may_be_stored && self.meaning() == Meaning::Transient
+    }
+
+    /// Whether retrying is known to be pointless. [`Meaning::Permanent`] alone also covers unknown codes, which may pass.
+    pub fn is_invalid_request(&self) -> bool {
+        INVALID_REQUEST.iter().any(|code| self.is_or_wraps(code))
+            || self.code == "register_group_failed" && self.reason().contains("mismatch")
+    }
+
+    /// Whether a committing transaction has reserved the partition's offset. Other partitions are not affected.
+    pub fn is_unstable_offset(&self) -> bool {
+        self.is_or_wraps("unstable_offset_commit")
+    }
+
+    /// Whether the group accepts only members that use the cooperative protocol.
+    pub fn requires_cooperative_protocol(&self) -> bool {
+        self.is_or_wraps("cooperative_protocol_required")
+    }
+
+    /// A broker that forwards a request reports the other broker's code as a word of its own reason.
+    fn is_or_wraps(&self, code: &str) -> bool {
+        self.code == code || self.reason().split([' ', ':']).any(|word| word == code)
+    }
+
+    fn reason(&self) -> &str {
+        self.field("reason").unwrap_or_default()
     }
 
     /// What the error means for a client. The reason beats the code, and the code beats `retryable=`.
     pub fn meaning(&self) -> Meaning {
-        let reason = self.field("reason").unwrap_or_default();
+        let reason = self.reason();
         if reason.contains("offset regression") {
             return Meaning::OffsetRegression;
         }
@@ -277,7 +325,7 @@ impl BrokerError {
         }
         // A transaction's coordinator passes on what others told it. Once the commit is decided it only has to be asked again.
         if self.code.starts_with("transaction_")
-            && self.field("state") != Some("committing")
+            && !matches!(self.field("state"), Some("committing" | "prepare_commit" | "prepare_abort"))
             && let Some(Ok(inner)) = Self::parse(reason)
         {
             return inner.leaf_meaning();
@@ -296,7 +344,7 @@ impl BrokerError {
 
     /// What the code means, whoever passed it on.
     fn leaf_meaning(&self) -> Meaning {
-        let reason = self.field("reason").unwrap_or_default();
+        let reason = self.reason();
         match self.code.as_str() {
             "NOT_COORDINATOR" => {
                 Meaning::NotCoordinator(match (self.field("host").and_then(address::host), self.number("port")) {
@@ -312,7 +360,7 @@ impl BrokerError {
                 None => Meaning::MemberNotFound,
             },
             // Who isn't where its subscription group believes it to be joins anew, as if it weren't known.
-            "member_not_found" | "FENCED_EPOCH" => Meaning::MemberNotFound,
+            "member_not_found" | "FENCED_EPOCH" | "group_epoch_mismatch" => Meaning::MemberNotFound,
             "group_not_found" => Meaning::GroupNotFound,
             "topic_not_found" => Meaning::TopicNotFound,
             "topic_not_assigned_to_group" => {
@@ -338,10 +386,17 @@ impl BrokerError {
             "UNSUPPORTED_FEATURE" | "UNSUPPORTED_PROTOCOL_VERSION" | "unknown_command" => Meaning::Unsupported,
             "group_protocol_mismatch" => Meaning::OtherProtocol,
             "group_status_failed" if reason.ends_with("not found") => Meaning::GroupNotFound,
-            "command_failed" if reason.contains("exceeds maximum") => Meaning::ReplyTooLarge,
+            "command_failed" if reason.contains("exceeds maximum") || reason.starts_with("failed to encode batch") => {
+                Meaning::ReplyTooLarge
+            }
             "command_failed" if reason.starts_with("maximum connections") => Meaning::NoStreamLeft,
             "command_failed" if reason.ends_with("does not exist") && reason.starts_with("topic '") => {
                 Meaning::TopicNotFound
+            }
+            _ if self.requires_cooperative_protocol() => Meaning::OtherProtocol,
+            _ if self.is_invalid_request() => Meaning::Permanent,
+            "coordinator_error" if reason.contains(MEMBERSHIP_CHANGING) || reason.contains(APPEND_FAILED) => {
+                Meaning::Transient
             }
             code if TRANSIENT.contains(&code) => Meaning::Transient,
             _ => match (self.retryable, self.class) {

@@ -1,15 +1,15 @@
 //! The Cursus wire protocol as types.
 //!
-//! A connection carries *frames*: a length and a body ([`frame`]). A body is a text command in an envelope ([`command`]),
-//! the reply to one ([`reply`], [`error`]), or a batch of records ([`batch`]). Both directions are here: a client encodes
-//! commands and parses replies, a broker the other way round. This crate does no I/O and knows nothing of retries.
+//! Both versions share the [`command`] table, the success [`reply`] types, the classification of an [`error`], and
+//! [`RecordBatch`]. They differ in their bytes: [`frame`] and [`batch`] encode Wire v1, and [`binary`] encodes Wire v2. Each
+//! type works in both directions, for clients and for brokers. This crate does no I/O.
 //!
-//! What is parsed came from the network: nothing here panics on any input, allocates more than the frame's own length
-//! justifies, or accepts what it doesn't understand without saying what was wrong and where.
+//! Input comes from the network, so no parser panics or allocates more than the frame's declared size justifies.
 #![forbid(unsafe_code)]
 
 mod address;
 pub mod batch;
+pub mod binary;
 pub mod command;
 pub mod compression;
 pub mod error;
@@ -19,8 +19,9 @@ mod hash;
 mod member;
 pub mod name;
 pub mod reply;
+mod version;
 
-pub use batch::{Record, RecordBatch};
+pub use batch::{Record, RecordBatch, RecordDetails};
 pub use command::{Command, Request};
 pub use error::{BrokerError, ErrorClass, Meaning};
 pub use fields::FieldError;
@@ -29,3 +30,4 @@ pub use hash::{fnv1a, partition_of};
 pub use member::GroupMetadata;
 pub use name::{Group, InvalidName, Member, Principal, Text, Topic};
 pub use reply::{Reply, ReplyError, TextReply};
+pub use version::WireVersion;

@@ -71,6 +71,17 @@ fn commands() -> Vec<BoxedStrategy<Command>> {
         of((any::<u32>(), option::of(vec(name(), 1..4)), any::<Option<bool>>())
             .prop_map(|(version, features, require_features)| Negotiate { version, features, require_features })),
         of(Just(ProtocolInfo {})),
+        of(Just(Help {})),
+        of((name(), any::<(u32, u64, Option<u64>, Option<u32>, Option<u32>)>()).prop_map(
+            |(topic, (partition, from_offset, to_offset, max_records, max_bytes))| BrowseMessages {
+                topic,
+                partition,
+                from_offset,
+                to_offset,
+                max_records,
+                max_bytes,
+            },
+        )),
         of((name(), any::<Option<u32>>()).prop_map(|(topic, partitions)| Create { topic, partitions })),
         of(name().prop_map(|topic| Delete { topic })),
         of(Just(List {})),
@@ -267,7 +278,7 @@ proptest! {
         survives(&Deleted { topic: topic.clone() })?;
         survives(&Topics { topics })?;
         let (leaders, epochs) = led.into_iter().map(|(leader, epoch)| (leader.unwrap_or_default(), epoch)).unzip();
-        survives(&reply::Metadata { topic: topic.clone(), leaders, epochs })?;
+        survives(&reply::Metadata { topic: topic.clone(), leaders, epochs, lifecycle_epoch: Some(7) })?;
         survives(&Offsets { topic, partitions: bounds })?;
     }
 

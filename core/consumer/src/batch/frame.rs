@@ -5,9 +5,7 @@ use std::ops::Range;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use bytes::Bytes;
 use cursus_wire::RecordBatch;
-use cursus_wire::batch::encode;
 
 use crate::types::TopicPartition;
 
@@ -71,14 +69,7 @@ impl fmt::Debug for Slice {
 impl Slice {
     /// Its frame without the other records, in memory of its own.
     pub(super) fn by_itself(&self) -> RecordBatch {
-        let batch = &self.frame.batch;
-        let read_again = |frame| RecordBatch::parse(frame).expect("what was read once can be read again");
-        if self.records.len() == batch.len() {
-            // As it is, and not encoded anew: at the limit a byte more would be too much.
-            return read_again(Bytes::copy_from_slice(batch.frame()));
-        }
-        let records: Vec<_> = self.records.clone().map(|i| batch.record(i)).collect();
-        read_again(encode(batch.topic(), batch.partition(), "1", false, &records))
+        RecordBatch::parse(self.frame.batch.copy_range(self.records.clone())).expect("a part of a valid batch is valid")
     }
 
     pub(crate) fn first_offset(&self) -> u64 {

@@ -5,7 +5,8 @@
 //! format u8 = 2 · FNV-1a of the rest u64 · consumer u64
 //!   · 0 u8, or 1 u8 · generation u64 · group, topic and member, each: length u32 · text
 //!   · neighbouring records of one frame, as often as there are any:
-//!       fence u64 · placed u64 · length u32 · a batch of just these, as the broker encodes it
+//!       fence u64 · placed u64 · length u32 · a batch of just these, as the broker encodes it;
+//!       its magic number names the record layout (Wire v1 or v2)
 //! ```
 //!
 //! What was damaged on the way must not pass for other records: to commit that could skip any number of others.

@@ -130,6 +130,17 @@ impl FramePart {
         }
     }
 
+    /// The encoded bytes of record `i`, within [`memory`](Self::memory). Panics if `i` is out of range.
+    pub fn encoded(&self, i: usize) -> &[u8] {
+        assert!(i < self.len(), "record {i} of {}", self.len());
+        self.slice.frame.batch.encoded(self.slice.records.start + i)
+    }
+
+    /// The wire version whose layout the encoded records have: 1 or 2.
+    pub fn wire_version(&self) -> u8 {
+        self.slice.frame.batch.layout() as u8
+    }
+
     /// Where in the memory these bytes of it are.
     fn position(&self, bytes: &[u8]) -> Range<usize> {
         let begin = bytes.as_ptr().addr() - self.memory().as_ptr().addr();

@@ -3,8 +3,8 @@
 use std::fmt;
 use std::sync::Arc;
 
-use cursus_wire::RecordBatch;
-use cursus_wire::batch::{CorruptBatch, Payload};
+use cursus_wire::batch::{CorruptBatch, Head, Payload};
+use cursus_wire::{RecordBatch, RecordDetails, WireVersion};
 
 use super::frame::{Frame, Slice};
 use super::{Origin, wrong};
@@ -14,19 +14,20 @@ use crate::types::TopicPartition;
 /// A record borrowed from its batch, or from a [`Record`].
 #[derive(Clone, Copy)]
 pub struct RecordView<'a> {
-    partition: &'a TopicPartition,
+    slice: &'a Slice,
+    index: usize,
     record: Payload<'a>,
 }
 
 impl<'a> RecordView<'a> {
-    #[inline]
+    #[inline(always)]
     pub(super) fn new(slice: &'a Slice, index: usize) -> Self {
-        Self { partition: &slice.partition, record: slice.frame.batch.payload(index) }
+        Self { slice, index, record: slice.frame.batch.payload(index) }
     }
 
     /// Where it was read from.
     pub fn partition(&self) -> &'a TopicPartition {
-        self.partition
+        &self.slice.partition
     }
 
     /// Its position in the partition.
@@ -48,12 +49,17 @@ impl<'a> RecordView<'a> {
     pub fn is_control(&self) -> bool {
         self.record.is_control()
     }
+
+    /// Decodes the optional fields: producer, event and transaction data.
+    pub fn details(&self) -> RecordDetails<'a> {
+        self.slice.frame.batch.details(self.index)
+    }
 }
 
 impl fmt::Debug for RecordView<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let (key, value) = (self.key().len(), self.value().len());
-        write!(f, "Record({}@{}, key of {key} bytes, value of {value} bytes)", self.partition, self.offset())
+        write!(f, "Record({}@{}, key of {key} bytes, value of {value} bytes)", self.partition(), self.offset())
     }
 }
 
@@ -80,9 +86,7 @@ impl Record {
     /// Errors: as for [`new`](Self::new).
     pub fn of(origin: Origin, partition: TopicPartition, offset: u64, key: &[u8], value: &[u8]) -> Result<Self> {
         check_offset(offset)?;
-        if i32::try_from(partition.partition).is_err() {
-            return Err(wrong(format!("partition={} is not accepted: it is below 2**31", partition.partition)));
-        }
+        check_partition(&partition)?;
         let record = cursus_wire::Record { offset, key, value, ..Default::default() };
         let frame = cursus_wire::batch::fits(&record).then(|| alone(&partition, &record)).and_then(Result::ok);
         let Some(frame) = frame else {
@@ -94,9 +98,28 @@ impl Record {
                 cursus_wire::MAX_BODY
             )));
         };
-        let frame = Arc::new(Frame::new(frame, Arc::default()));
+        Ok(Self::only_record(origin, partition, frame))
+    }
+
+    /// Rebuilds a record, with all its fields, from a copy of [`FramePart::encoded`](super::FramePart::encoded).
+    ///
+    /// # Errors
+    /// [`ErrorKind::InvalidArgument`](crate::ErrorKind::InvalidArgument) if the bytes are not one record of this partition in
+    /// the layout of `wire_version`.
+    pub fn from_encoded(origin: Origin, partition: TopicPartition, wire_version: u8, encoded: &[u8]) -> Result<Self> {
+        check_partition(&partition)?;
+        let topic = partition.topic.as_str();
+        let head =
+            Head { topic, partition: partition.partition, acks: "1", idempotent: false, sequences: (0, 0), count: 1 };
+        let layout = WireVersion::try_from(u64::from(wire_version)).map_err(wrong)?;
+        let batch = RecordBatch::from_encoded(layout, &head, encoded).map_err(|error| wrong(error.to_string()))?;
+        Ok(Self::only_record(origin, partition, batch))
+    }
+
+    fn only_record(origin: Origin, partition: TopicPartition, batch: RecordBatch) -> Self {
+        let frame = Arc::new(Frame::new(batch, Arc::default()));
         let Origin { consumer, fence, placed } = origin;
-        Ok(Self::first_of(consumer, Slice { partition, fence, placed, frame, records: 0..1 }))
+        Self::first_of(consumer, Slice { partition, fence, placed, frame, records: 0..1 })
     }
 
     pub(crate) fn first_of(consumer: u64, slice: Slice) -> Self {
@@ -135,6 +158,11 @@ impl Record {
         self.view().is_control()
     }
 
+    /// Decodes the optional fields: producer, event and transaction data.
+    pub fn details(&self) -> RecordDetails<'_> {
+        self.slice.frame.batch.details(self.index)
+    }
+
     /// A copy that no longer keeps the frame alive. It can be committed as before.
     #[must_use]
     pub fn detach(&self) -> Self {
@@ -154,6 +182,11 @@ impl fmt::Debug for Record {
 fn alone(partition: &TopicPartition, record: &cursus_wire::Record<'_>) -> Result<RecordBatch, CorruptBatch> {
     let frame = cursus_wire::batch::encode(partition.topic.as_str(), partition.partition, "1", false, &[*record]);
     RecordBatch::parse(frame)
+}
+
+fn check_partition(partition: &TopicPartition) -> Result<()> {
+    let too_large = |_| wrong(format!("partition={} is not accepted: it is below 2**31", partition.partition));
+    i32::try_from(partition.partition).map(drop).map_err(too_large)
 }
 
 /// What is committed is the offset after a record's, so that the last number is none.

@@ -212,7 +212,7 @@ fn abort(state: &mut State, id: &str, now_at: TransactionState) -> Said {
         TransactionState::Committed => {
             return Err(format!("transaction_already_committed transactional_id={id}").into());
         }
-        TransactionState::Committing => {
+        TransactionState::Committing | TransactionState::PrepareCommit => {
             return Err(format!("transaction_not_abortable transactional_id={id} state=committing").into());
         }
         // Nothing is written: what was staged is simply never taken.
@@ -220,7 +220,7 @@ fn abort(state: &mut State, id: &str, now_at: TransactionState) -> Said {
             agree(state, "transaction_abort_failed")?;
             state.transactions.set_state(id, TransactionState::Aborted);
         }
-        TransactionState::Aborted => {}
+        TransactionState::Aborted | TransactionState::PrepareAbort => {}
     }
     Ok(format!("OK transactional_id={id} state=aborted"))
 }
@@ -228,8 +228,10 @@ fn abort(state: &mut State, id: &str, now_at: TransactionState) -> Said {
 fn commit(state: &mut State, at: At, id: &str, found: &Transaction) -> Said {
     let failed = |at: TransactionState| format!("transaction_commit_failed state={}", at.name());
     match found.state {
-        TransactionState::Aborted => return Err(format!("transaction_aborted transactional_id={id}").into()),
-        TransactionState::Open | TransactionState::Committing => {
+        TransactionState::Aborted | TransactionState::PrepareAbort => {
+            return Err(format!("transaction_aborted transactional_id={id}").into());
+        }
+        TransactionState::Open | TransactionState::Committing | TransactionState::PrepareCommit => {
             if found.state == TransactionState::Open {
                 check(state, at, found).map_err(|refused| refused.because(&failed(TransactionState::Open)))?;
             }

@@ -1,7 +1,8 @@
 //! Batches of records, as CONSUME and STREAM return them and as a batch publish sends them.
 //!
 //! Decoding checks the whole frame once and keeps where each record begins; keys and values stay where they are, and a
-//! [`Record`] borrows from the frame. All integers are big-endian:
+//! [`Record`] borrows from the frame. The magic number names the layout: Wire v2's is in [`binary::batch`], and this is
+//! Wire v1's, with big-endian integers:
 //!
 //! ```text
 //! batch   magic BA7C · topic u16+bytes · partition i32 · acks u8+bytes · idempotent u8 · first seq u64 · last seq u64 · count i32
@@ -9,20 +10,25 @@
 //!         · event type u16+bytes · schema version u32 · aggregate version u64 · metadata u16+bytes
 //! ```
 
+mod details;
 mod encode;
 mod scan;
 
 use std::ops::Range;
 
-use bytes::Bytes;
+use bytes::{BufMut, Bytes, BytesMut};
 use thiserror::Error;
 
+use crate::binary::record::Indexed;
+use crate::{WireVersion, binary};
+
+pub use details::RecordDetails;
 pub use encode::{Head, encode, encoded_length, fits, put_head, put_record};
 
 /// The first two bytes of a batch. No text reply begins with them: they aren't UTF-8.
 pub const MAGIC: [u8; 2] = [0xBA, 0x7C];
 
-/// The bytes of a record whose every variable field is empty.
+/// The size of a Wire v1 record whose variable fields are all empty. Wire v2 records can be smaller.
 pub const SMALLEST_RECORD: usize = 48;
 
 /// Why a frame isn't a batch.
@@ -35,6 +41,8 @@ pub struct CorruptBatch {
     pub length: usize,
     /// What is wrong there.
     pub problem: String,
+    /// The record version, if the problem is that this client does not know it. Fetching again cannot help.
+    pub unknown_version: Option<u16>,
 }
 
 /// One record, borrowed from its frame.
@@ -73,6 +81,8 @@ pub struct Payload<'a> {
     pub key: &'a [u8],
     /// The payload.
     pub value: &'a [u8],
+    /// Whether Wire v2's marker fields are set. Wire v1 marks control records by producer id and value.
+    pub(crate) has_control_fields: bool,
 }
 
 const MARKER_PRODUCER: &[u8] = b"txn-marker:";
@@ -89,7 +99,7 @@ impl Payload<'_> {
     /// Whether this is a transaction's control record, which only `read_uncommitted` shows.
     #[inline]
     pub fn is_control(&self) -> bool {
-        is_control(self.producer_id, self.value)
+        self.has_control_fields || is_control(self.producer_id, self.value)
     }
 }
 
@@ -101,30 +111,55 @@ fn is_control(producer_id: &[u8], value: &[u8]) -> bool {
 /// A decoded batch: the frame's body and an index over it.
 #[derive(Debug, Clone)]
 pub struct RecordBatch {
-    frame: Bytes,
-    topic: Range<usize>,
-    acks: Range<usize>,
-    partition: u32,
-    idempotent: bool,
-    /// Where each record begins. A frame has at most 16 MiB, so 32 bits do.
-    index: Vec<u32>,
-    largest: usize,
+    pub(crate) frame: Bytes,
+    pub(crate) layout: WireVersion,
+    pub(crate) topic: Range<usize>,
+    pub(crate) acks: Range<usize>,
+    pub(crate) partition: u32,
+    pub(crate) idempotent: bool,
+    /// The position of each record's offset field. A frame has at most 64 MiB, so 32 bits suffice.
+    pub(crate) index: Vec<u32>,
+    pub(crate) largest: usize,
 }
 
 impl RecordBatch {
     /// Whether a reply's body is a batch rather than a text.
     pub fn is_batch(body: &[u8]) -> bool {
-        body.starts_with(&MAGIC)
+        body.starts_with(&MAGIC) || body.starts_with(&binary::batch::MAGIC)
     }
 
-    /// Checks and indexes a frame's body. Offsets must rise from record to record.
+    /// Checks and indexes a frame's body, in either layout. Offsets must rise from record to record.
     pub fn parse(frame: Bytes) -> Result<Self, CorruptBatch> {
-        scan::scan(frame, true)
+        Self::scan(frame, true)
     }
 
     /// The same for a batch that a producer sends: its records have no offsets yet.
     pub fn parse_published(frame: Bytes) -> Result<Self, CorruptBatch> {
-        scan::scan(frame, false)
+        Self::scan(frame, false)
+    }
+
+    /// Builds a batch from a head and records that are already [`encoded`](Self::encoded) in `layout`.
+    pub fn from_encoded(layout: WireVersion, head: &Head<'_>, records: &[u8]) -> Result<Self, CorruptBatch> {
+        let mut out = BytesMut::with_capacity(64 + head.topic.len() + records.len());
+        match layout {
+            WireVersion::V1 => put_head(&mut out, head),
+            WireVersion::V2 => binary::batch::put_head(&mut out, head),
+        }
+        out.put_slice(records);
+        Self::parse(out.freeze())
+    }
+
+    fn scan(frame: Bytes, is_fetched: bool) -> Result<Self, CorruptBatch> {
+        if frame.starts_with(&binary::batch::MAGIC) {
+            binary::batch::scan(&frame, is_fetched)
+        } else {
+            scan::scan(frame, is_fetched)
+        }
+    }
+
+    /// The protocol version whose layout the batch has.
+    pub fn layout(&self) -> WireVersion {
+        self.layout
     }
 
     /// The topic's name.
@@ -182,6 +217,21 @@ impl RecordBatch {
 
     /// Record `i`. Panics where `i` is out of range, as a slice does.
     pub fn record(&self, i: usize) -> Record<'_> {
+        if self.layout == WireVersion::V2 {
+            let (Payload { offset, producer_id, key, value, .. }, details) = (self.payload(i), self.details(i));
+            return Record {
+                offset,
+                sequence: details.sequence.unwrap_or_default(),
+                producer_id,
+                key,
+                epoch: details.producer_epoch.unwrap_or_default(),
+                value,
+                event_type: details.event_type.unwrap_or_default(),
+                schema_version: details.schema_version.unwrap_or_default(),
+                aggregate_version: details.aggregate_version.unwrap_or_default(),
+                metadata: details.metadata.unwrap_or_default(),
+            };
+        }
         let record = &self.frame[self.index[i] as usize..];
         let (producer_id, rest) = short(&record[16..]);
         let (key, behind_key) = short(rest);
@@ -203,13 +253,29 @@ impl RecordBatch {
     }
 
     /// What a reader wants of record `i`, for half of the work. Panics where `i` is out of range, as a slice does.
-    #[inline]
+    #[inline(always)]
     pub fn payload(&self, i: usize) -> Payload<'_> {
+        if self.layout == WireVersion::V2 {
+            return self.indexed(i).payload();
+        }
         let record = &self.frame[self.index[i] as usize..];
         let (producer_id, rest) = short(&record[16..]);
         let (key, rest) = short(rest);
         let (value, _) = long(&rest[8..]);
-        Payload { offset: be_u64(record, 0), producer_id, key, value }
+        Payload { offset: be_u64(record, 0), producer_id, key, value, has_control_fields: false }
+    }
+
+    /// The optional fields of record `i`. Panics if `i` is out of range.
+    pub fn details(&self, i: usize) -> RecordDetails<'_> {
+        match self.layout {
+            WireVersion::V1 => self.record(i).into(),
+            WireVersion::V2 => self.indexed(i).details(),
+        }
+    }
+
+    #[inline]
+    fn indexed(&self, i: usize) -> Indexed<'_> {
+        Indexed::at(&self.frame, self.index[i] as usize, self.topic.end - self.topic.start)
     }
 
     /// All records, in order.
@@ -224,9 +290,31 @@ impl RecordBatch {
 
     /// The bytes of record `i` as they stand in the frame.
     pub fn encoded(&self, i: usize) -> &[u8] {
-        // Nothing follows the last record: that was checked.
-        let end = self.index.get(i + 1).map_or(self.frame.len(), |end| *end as usize);
-        &self.frame[self.index[i] as usize..end]
+        &self.frame[self.start_of(i)..self.start_of(i + 1)]
+    }
+
+    /// The position of the first byte of record `i`, or the end of the frame if `i` is the number of records.
+    fn start_of(&self, i: usize) -> usize {
+        let before_offset = match self.layout {
+            WireVersion::V1 => 0,
+            WireVersion::V2 => Indexed::prefix_length(self.topic.len()),
+        };
+        if i == self.len() { self.frame.len() } else { self.index[i] as usize - before_offset }
+    }
+
+    /// Encodes a batch with only these records, in the same layout and in its own memory. Panics if the range is empty or
+    /// out of bounds.
+    pub fn copy_range(&self, records: Range<usize>) -> Bytes {
+        // In both layouts the head ends with two sequence numbers and the count.
+        let head = &self.frame[..self.start_of(0) - 20];
+        let encoded = &self.frame[self.start_of(records.start)..self.start_of(records.end)];
+        let mut out = BytesMut::with_capacity(head.len() + 20 + encoded.len());
+        out.put_slice(head);
+        out.put_u64(self.record(records.start).sequence);
+        out.put_u64(self.record(records.end - 1).sequence);
+        out.put_u32(records.len() as u32);
+        out.put_slice(encoded);
+        out.freeze()
     }
 }
 

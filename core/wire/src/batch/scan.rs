@@ -5,7 +5,7 @@ use std::ops::Range;
 use bytes::Bytes;
 
 use super::{CorruptBatch, MAGIC, RecordBatch, SMALLEST_RECORD, be_u64};
-use crate::MAX_BODY;
+use crate::{MAX_BODY, WireVersion};
 
 /// The bytes behind the value of a record that is no event: both lengths are 0, with the versions between them.
 const NO_EVENT: usize = 2 + 12 + 2;
@@ -29,7 +29,12 @@ struct Missing {
 impl From<Missing> for CorruptBatch {
     #[cold]
     fn from(Missing { what, needed, at, length }: Missing) -> Self {
-        Self { at, length, problem: format!("{what} needs {needed} bytes, {} are left", length - at) }
+        Self {
+            at,
+            length,
+            problem: format!("{what} needs {needed} bytes, {} are left", length - at),
+            unknown_version: None,
+        }
     }
 }
 
@@ -86,7 +91,7 @@ impl<'a> Cursor<'a> {
 
     #[cold]
     fn corrupt(&self, at: usize, problem: String) -> CorruptBatch {
-        CorruptBatch { at, length: self.frame.len(), problem }
+        CorruptBatch { at, length: self.frame.len(), problem, unknown_version: None }
     }
 }
 
@@ -145,5 +150,14 @@ pub(super) fn scan(frame: Bytes, rising: bool) -> Result<RecordBatch, CorruptBat
         let left = frame.len() - cursor.at;
         return Err(cursor.corrupt(cursor.at, format!("{left} bytes follow the last record")));
     }
-    Ok(RecordBatch { topic, acks, partition, idempotent: idempotent != 0, index, largest, frame })
+    Ok(RecordBatch {
+        layout: WireVersion::V1,
+        topic,
+        acks,
+        partition,
+        idempotent: idempotent != 0,
+        index,
+        largest,
+        frame,
+    })
 }

@@ -204,6 +204,9 @@ impl Argument for Commits {
         };
         // Like the broker: the pairs are the last word; what stands after a space is lost.
         let word = words.and_then(|words| words.split_whitespace().next_back()).unwrap_or_default();
+        // Wire v2 sends them as a named field.
+        let named = words.and_then(|words| words.split_whitespace().find_map(|word| word.strip_prefix("offsets=")));
+        let word = named.unwrap_or(word);
         word.split(',')
             .map(|pair| entry(pair).ok_or_else(|| CommandError::Entry { entry: excerpt(pair) }))
             .collect::<Result<_, _>>()

@@ -88,6 +88,8 @@ commands! {
     }
     /// Which versions and features a broker has.
     ProtocolInfo = "PROTOCOL_INFO" -> reply::ProtocolInfo {}
+    /// Lists a broker's commands and optional features.
+    Help = "HELP" -> reply::Capabilities {}
     /// Makes a topic.
     Create = "CREATE" -> reply::Created {
         /// Its name.
@@ -282,6 +284,21 @@ commands! {
         batch: Option<u32> = "batch",
         /// Where to start where the group has committed nothing.
         offset: Option<u64> = "offset",
+    }
+    /// Reads committed records without a group or a cursor. Wire v2 only, and only if HELP lists it.
+    BrowseMessages = "BROWSE_MESSAGES" -> reply::BrowsePage {
+        /// The topic.
+        topic: Topic = "topic",
+        /// The partition.
+        partition: u32 = "partition",
+        /// The first offset to read.
+        from_offset: u64 = "from_offset",
+        /// The offset to stop before.
+        to_offset: Option<u64> = "to_offset",
+        /// At most this many records: 1 to 1,000.
+        max_records: Option<u32> = "max_records",
+        /// At most this many bytes, up to 4 MiB. A larger first record fails with `record_too_large`.
+        max_bytes: Option<u32> = "max_bytes",
     }
     /// Writes one record whose value is text.
     Publish = "PUBLISH" -> reply::Published {

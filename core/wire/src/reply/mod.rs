@@ -2,6 +2,7 @@
 //!
 //! A reply is `OK`, `OK k=v …`, a JSON object with `"status":"OK"`, a batch of records, or `ERROR: …`.
 
+mod browse;
 mod cluster;
 mod groups;
 mod lists;
@@ -22,6 +23,7 @@ use crate::error::BrokerError;
 use crate::fields::{FieldError, Fields, excerpt, invalid};
 use lists::list;
 
+pub use browse::BrowsePage;
 pub use cluster::{Brokers, ListedBroker};
 pub use groups::{
     AssignedTopic, Assignment, Coordinator, CoordinatorKind, GroupStatus, Groups, Heartbeat, Left, MemberStatus,
@@ -30,7 +32,7 @@ pub use groups::{
 pub use lists::MOST_ENTRIES;
 pub use offsets::{BatchCommitted, Done, Offset};
 pub use records::{Published, Records, StreamClose, StreamFrame};
-pub use session::{Authenticated, Negotiated, ProtocolInfo};
+pub use session::{Authenticated, Capabilities, Negotiated, ProtocolInfo};
 pub use topics::{Bounds, Created, Deleted, Metadata, Offsets, Topics};
 pub use transactions::{
     OffsetsStaged, ProducerEpoch, RecordStaged, TransactionBegun, TransactionEnded, TransactionState, TransactionStatus,

@@ -8,7 +8,7 @@ use crate::fields::{FieldError, invalid};
 pub struct Offset {
     /// The next offset to read. 0 also means "never committed" and "no such partition", where nothing else is said.
     pub offset: u64,
-    /// Whether anything was committed. Only subscription groups say so.
+    /// Whether anything was committed. Reported by Wire v2 brokers (`found=`) and subscription groups (`committed=`).
     pub committed: Option<bool>,
 }
 
@@ -16,7 +16,7 @@ impl TextReply for Offset {
     const OF: &'static str = "FETCH_OFFSET";
     fn from_text(text: &str) -> Result<Self, FieldError> {
         let fields = ok(text)?;
-        let committed = match fields.get("committed").as_deref() {
+        let committed = match fields.get("found").or_else(|| fields.get("committed")).as_deref() {
             None => None,
             Some("true") => Some(true),
             Some("false") => Some(false),

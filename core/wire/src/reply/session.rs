@@ -1,4 +1,4 @@
-//! What AUTH, NEGOTIATE and PROTOCOL_INFO are answered with.
+//! The replies to AUTH, NEGOTIATE, PROTOCOL_INFO and HELP.
 
 use super::{TextReply, list, ok};
 use crate::fields::FieldError;
@@ -83,5 +83,26 @@ impl TextReply for ProtocolInfo {
             self.features.join(","),
             self.error_classes.join(",")
         )
+    }
+}
+
+/// The commands and optional features of a broker.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct Capabilities {
+    /// Command names.
+    pub commands: Vec<String>,
+    /// Optional features that are enabled.
+    pub features: Vec<String>,
+}
+
+impl TextReply for Capabilities {
+    const OF: &'static str = "HELP";
+    fn from_text(text: &str) -> Result<Self, FieldError> {
+        let fields = ok(text)?;
+        Ok(Self { commands: list(&fields, "commands")?, features: list(&fields, "features")? })
+    }
+    fn to_text(&self) -> String {
+        let label = if self.features.is_empty() { "" } else { " features=" };
+        format!("OK commands={}{label}{}", self.commands.join(","), self.features.join(","))
     }
 }

@@ -74,6 +74,8 @@ pub struct Metadata {
     pub leaders: Vec<String>,
     /// The leader's epoch by partition.
     pub epochs: Vec<u64>,
+    /// Grows when the topic is truncated and its offsets restart at 0. Wire v2 only.
+    pub lifecycle_epoch: Option<u64>,
 }
 
 impl TextReply for Metadata {
@@ -95,13 +97,18 @@ impl TextReply for Metadata {
             topic: name(&fields, "topic")?,
             leaders: collected("leaders", entries, |leader| Ok(endpoint(leader).into_owned()))?,
             epochs: collected("epochs", words(&epochs), |epoch| number("epochs", epoch))?,
+            lifecycle_epoch: fields
+                .get("lifecycle_epoch")
+                .map(|epoch| number("lifecycle_epoch", &epoch))
+                .transpose()?,
         })
     }
     fn to_text(&self) -> String {
         let epochs: Vec<String> = self.epochs.iter().map(u64::to_string).collect();
         let (partitions, leaders) = (self.leaders.len(), self.leaders.join(","));
+        let lifecycle = self.lifecycle_epoch.map(|epoch| format!(" lifecycle_epoch={epoch}")).unwrap_or_default();
         format!(
-            "OK topic={} partitions={partitions} leaders={leaders} epochs={} {POLICY}",
+            "OK topic={} partitions={partitions} leaders={leaders} epochs={}{lifecycle} {POLICY}",
             self.topic,
             epochs.join(",")
         )

@@ -161,11 +161,16 @@ pub enum TransactionState {
     Committed,
     /// It was dropped, or none was begun since the last INIT_PRODUCER_ID.
     Aborted,
+    /// Wire v2: the commit is decided, and its markers are being written.
+    PrepareCommit,
+    /// Wire v2: the abort is decided, and its markers are being written.
+    PrepareAbort,
 }
 
 impl TransactionState {
     /// All of them.
-    pub const ALL: [Self; 4] = [Self::Open, Self::Committing, Self::Committed, Self::Aborted];
+    pub const ALL: [Self; 6] =
+        [Self::Open, Self::Committing, Self::Committed, Self::Aborted, Self::PrepareCommit, Self::PrepareAbort];
 
     /// The name on the wire.
     pub fn name(self) -> &'static str {
@@ -174,16 +179,17 @@ impl TransactionState {
             Self::Committing => "committing",
             Self::Committed => "committed",
             Self::Aborted => "aborted",
+            Self::PrepareCommit => "prepare_commit",
+            Self::PrepareAbort => "prepare_abort",
         }
     }
 }
 
 fn state(fields: &Fields<'_>) -> Result<TransactionState, FieldError> {
     let value = fields.require("state")?;
-    TransactionState::ALL
-        .into_iter()
-        .find(|state| state.name() == value)
-        .ok_or_else(|| invalid("state", &value, "open, committing, committed or aborted"))
+    TransactionState::ALL.into_iter().find(|state| state.name() == value).ok_or_else(|| {
+        invalid("state", &value, "open, committing, prepare_commit, prepare_abort, committed or aborted")
+    })
 }
 
 fn expect_state(fields: &Fields<'_>, expected: TransactionState) -> Result<(), FieldError> {

@@ -1,0 +1,68 @@
+//! The optional fields of a record.
+
+use super::Record;
+
+/// The fields of a record besides its offset, key and value. A field is `None` if the broker did not send it.
+///
+/// Wire v1 has only the producer fields, `event_type`, `schema_version`, `aggregate_version` and `metadata`. Brokers do not
+/// enforce UTF-8, so text fields are bytes.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct RecordDetails<'a> {
+    /// The producer's event time, in a unit that the producer chooses. Current brokers do not store it.
+    pub timestamp: Option<i64>,
+    /// The id of the producer.
+    pub producer_id: Option<&'a [u8]>,
+    /// The producer's sequence number.
+    pub sequence: Option<u64>,
+    /// The producer's epoch.
+    pub producer_epoch: Option<i64>,
+    /// Event sourcing: the type of the event.
+    pub event_type: Option<&'a [u8]>,
+    /// Event sourcing: the version of the event's schema.
+    pub schema_version: Option<u32>,
+    /// Event sourcing: the version of the aggregate.
+    pub aggregate_version: Option<u64>,
+    /// Event sourcing: free-form metadata.
+    pub metadata: Option<&'a [u8]>,
+    /// The transactional id of the producer.
+    pub transactional_id: Option<&'a [u8]>,
+    /// The state of the transaction when the record was stored: `open`, `committed` or `aborted`.
+    pub transaction_state: Option<&'a [u8]>,
+    /// Control records: `commit` or `abort`.
+    pub transaction_marker: Option<&'a [u8]>,
+    /// Control records: `transaction`.
+    pub control_type: Option<&'a [u8]>,
+    /// Control records: the version of the control key and value.
+    pub control_version: Option<i16>,
+    /// Control records: the epoch of the transaction coordinator.
+    pub control_coordinator_epoch: Option<i64>,
+    /// Control records: the binary key.
+    pub control_key: Option<&'a [u8]>,
+    /// Control records: the binary value.
+    pub control_value: Option<&'a [u8]>,
+    /// Event sourcing: the id of the event. Requires record version 3.
+    pub event_id: Option<&'a [u8]>,
+    /// Event sourcing: a digest of the value. Requires record version 3.
+    pub payload_digest: Option<&'a [u8]>,
+}
+
+/// Treats zero and empty fields as absent, as a Wire v2 broker does. The three producer fields are present together.
+impl<'a> From<Record<'a>> for RecordDetails<'a> {
+    fn from(record: Record<'a>) -> Self {
+        fn present<T: Default + PartialEq>(value: T) -> Option<T> {
+            (value != T::default()).then_some(value)
+        }
+        let producer = present((record.producer_id, record.sequence, record.epoch));
+        Self {
+            producer_id: producer.map(|(id, ..)| id),
+            sequence: producer.map(|(_, sequence, _)| sequence),
+            producer_epoch: producer.map(|(.., epoch)| epoch),
+            event_type: present(record.event_type),
+            schema_version: present(record.schema_version),
+            aggregate_version: present(record.aggregate_version),
+            metadata: present(record.metadata),
+            ..Self::default()
+        }
+    }
+}

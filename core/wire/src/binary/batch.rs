@@ -1,0 +1,125 @@
+//! Encoding and indexing of batches. [`RecordBatch::parse`] is the way to read one.
+//!
+//! ```text
+//! "CBV2" · version u16 · flags u16 · topic str · partition i32 · acks str · first sequence u64 · last sequence u64
+//!   · count u32 · records
+//! ```
+
+use bytes::{BufMut, Bytes, BytesMut};
+
+use super::frame::MAX_PAYLOAD;
+use super::primitives::{Reader, ensure, put_str};
+use super::record::{self, Entry, Indexed, RecordVersion};
+use super::{CodecError, VERSION};
+use crate::WireVersion;
+use crate::batch::{CorruptBatch, Head, RecordBatch, RecordDetails};
+
+/// The first four bytes of a batch.
+pub const MAGIC: [u8; 4] = *b"CBV2";
+
+/// The most records in one batch.
+pub const MAX_RECORDS: usize = 100_000;
+
+const ACKS: [&[u8]; 6] = [b"", b"0", b"none", b"1", b"-1", b"all"];
+
+/// Appends the fields that precede the records.
+pub fn put_head(out: &mut BytesMut, head: &Head<'_>) {
+    out.put_slice(&MAGIC);
+    out.put_u16(VERSION);
+    out.put_u16(head.idempotent.into());
+    put_str(out, head.topic.as_bytes());
+    out.put_u32(head.partition);
+    put_str(out, head.acks.as_bytes());
+    out.put_u64(head.sequences.0);
+    out.put_u64(head.sequences.1);
+    out.put_u32(head.count);
+}
+
+/// Encodes a whole batch.
+pub fn encode(
+    version: RecordVersion,
+    topic: &str,
+    partition: u32,
+    acks: &str,
+    idempotent: bool,
+    entries: &[Entry<'_>],
+) -> Bytes {
+    let sequence = |entry: Option<&Entry<'_>>| entry.and_then(|entry| entry.details.sequence).unwrap_or_default();
+    let sequences = (sequence(entries.first()), sequence(entries.last()));
+    let count = u32::try_from(entries.len()).unwrap_or(u32::MAX);
+    let mut out = BytesMut::new();
+    put_head(&mut out, &Head { topic, partition, acks, idempotent, sequences, count });
+    entries.iter().for_each(|entry| record::put(&mut out, version, topic, partition, entry));
+    out.freeze()
+}
+
+/// Validates and indexes a batch that starts with [`MAGIC`]. A fetched batch must have rising offsets. A published one has
+/// no offsets yet, and must use only the transaction states that brokers accept.
+pub(crate) fn scan(frame: &Bytes, is_fetched: bool) -> Result<RecordBatch, CorruptBatch> {
+    let mut location = CorruptBatch { at: 0, length: frame.len(), problem: String::new(), unknown_version: None };
+    index(frame, is_fetched, &mut location).map_err(|CodecError(problem)| CorruptBatch { problem, ..location })
+}
+
+fn index(frame: &Bytes, is_fetched: bool, location: &mut CorruptBatch) -> Result<RecordBatch, CodecError> {
+    ensure!(frame.len() <= MAX_PAYLOAD, "it exceeds the limit of {MAX_PAYLOAD} bytes");
+    let position = |reader: &Reader<'_>| frame.len() - reader.0.len();
+    let mut reader = Reader(&frame[MAGIC.len()..]);
+    let (version, flags) = (reader.u16()?, reader.u16()?);
+    ensure!(version == VERSION, "the batch has version {version}, expected {VERSION}");
+    ensure!(flags <= 1, "the batch has unknown flags {flags:#x}");
+    let topic_start = position(&reader);
+    ensure!(std::str::from_utf8(reader.str()?).is_ok(), "the topic is not UTF-8");
+    let topic = topic_start + 4..position(&reader);
+    let partition = reader.i32()?;
+    ensure!(partition >= 0, "the partition is {partition}");
+    // Every record repeats these bytes.
+    let topic_and_partition = &frame[topic_start..position(&reader)];
+    let acks_start = position(&reader) + 4;
+    ensure!(ACKS.contains(&reader.str()?), "the acks field has an unknown value");
+    let acks = acks_start..position(&reader);
+    reader.bytes(16)?;
+    let count = reader.u32()? as usize;
+    let prefix = Indexed::prefix_length(topic.len());
+    // The remaining bytes, not the declared count, bound the size of the index.
+    let limit = MAX_RECORDS.min(reader.0.len() / (prefix + 8 + 4));
+    ensure!(count <= limit, "the count is {count}, but at most {limit} records fit");
+
+    let mut index = Vec::with_capacity(count);
+    let (mut next_offset, mut largest) = (0, 0);
+    for _ in 0..count {
+        let start = position(&reader);
+        location.at = start;
+        let mut fields = Reader(reader.str()?);
+        let number = fields.u16()?;
+        let Some(version) = RecordVersion::from_number(number) else {
+            location.unknown_version = Some(number);
+            return Err(CodecError(format!("record version {number} is unknown")));
+        };
+        let bits = fields.u64()?;
+        ensure!(bits <= version.known_bits(), "the record has unknown fields {:#x}", bits & !version.known_bits());
+        let repeated = fields.bytes(topic_and_partition.len())?;
+        ensure!(repeated == topic_and_partition, "the record has another topic or partition than its batch");
+        let offset = record::skip(bits, &mut fields)?;
+        fields.finish()?;
+        if is_fetched {
+            ensure!((next_offset..u64::MAX).contains(&offset), "offset {offset} is out of order");
+            next_offset = offset + 1;
+        } else {
+            check_transaction_fields(&Indexed::at(frame, start + prefix, topic.len()).details())?;
+        }
+        largest = largest.max(position(&reader) - start);
+        index.push((start + prefix) as u32);
+    }
+    location.at = position(&reader);
+    reader.finish()?;
+    let (layout, partition, idempotent) = (WireVersion::V2, partition.unsigned_abs(), flags == 1);
+    Ok(RecordBatch { frame: frame.clone(), layout, topic, acks, partition, idempotent, index, largest })
+}
+
+fn check_transaction_fields(details: &RecordDetails<'_>) -> Result<(), CodecError> {
+    let is_known = matches!(details.transaction_state, None | Some(b"" | b"open" | b"committed" | b"aborted"))
+        && matches!(details.transaction_marker, None | Some(b"" | b"commit" | b"abort"))
+        && matches!(details.control_type, None | Some(b"" | b"transaction"));
+    ensure!(is_known, "the record has an unknown transaction state, transaction marker or control type");
+    Ok(())
+}

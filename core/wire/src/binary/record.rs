@@ -1,0 +1,198 @@
+//! Records, versions 2 and 3.
+//!
+//! ```text
+//! length u32 · version u16 · presence bits u64 · topic str · partition i32 · offset u64 · value str
+//!   · each optional field whose bit is set, lowest bit first
+//! ```
+
+use bytes::{BufMut, BytesMut};
+
+use super::primitives::{Reader, Truncated, put_str};
+use crate::batch::{Payload, RecordDetails};
+
+/// The layout of a record. Brokers do not negotiate it, so a client reads both.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub enum RecordVersion {
+    /// Written by early Wire v2 brokers.
+    V2 = 2,
+    /// Adds the event id and the payload digest.
+    #[default]
+    V3 = 3,
+}
+
+impl RecordVersion {
+    /// Returns the version with this number.
+    #[inline]
+    pub fn from_number(number: u16) -> Option<Self> {
+        [Self::V2, Self::V3].into_iter().find(|version| *version as u16 == number)
+    }
+
+    /// The presence bits that this version defines.
+    #[inline]
+    pub(super) fn known_bits(self) -> u64 {
+        match self {
+            Self::V2 => (1 << 15) - 1,
+            Self::V3 => (1 << 17) - 1,
+        }
+    }
+}
+
+const TIMESTAMP: u64 = 1 << 0;
+const PRODUCER: u64 = 1 << 1;
+const KEY: u64 = 1 << 2;
+/// The transaction marker and the control type. Either makes a control record.
+const CONTROL: u64 = 1 << 9 | 1 << 10;
+
+/// A record to encode.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub struct Entry<'a> {
+    /// The position in the partition.
+    pub offset: u64,
+    /// The key. An empty key is not written.
+    pub key: &'a [u8],
+    /// The value.
+    pub value: &'a [u8],
+    /// The optional fields.
+    pub details: RecordDetails<'a>,
+}
+
+/// Generates both directions for the fields that follow the key, from their bit, name, reader method and writer.
+macro_rules! fields_after_key {
+    ($($bit:literal $name:ident $read:ident $put:path,)*) => {
+        fn read_after_key<'a>(bits: u64, reader: &mut Reader<'a>) -> Result<RecordDetails<'a>, Truncated> {
+            Ok(RecordDetails {
+                $($name: if bits & (1 << $bit) == 0 { None } else { Some(reader.$read()?) },)*
+                ..RecordDetails::default()
+            })
+        }
+
+        /// Returns the presence bits of the fields written.
+        fn put_after_key(out: &mut BytesMut, version: RecordVersion, details: &RecordDetails<'_>) -> u64 {
+            let mut bits = 0;
+            $(if let Some(value) = details.$name.filter(|_| version.known_bits() & (1 << $bit) != 0) {
+                bits |= 1 << $bit;
+                $put(out, value);
+            })*
+            bits
+        }
+    };
+}
+
+fields_after_key! {
+    3 event_type str put_str,
+    4 schema_version u32 BufMut::put_u32,
+    5 aggregate_version u64 BufMut::put_u64,
+    6 metadata str put_str,
+    7 transactional_id str put_str,
+    8 transaction_state str put_str,
+    9 transaction_marker str put_str,
+    10 control_type str put_str,
+    11 control_version i16 BufMut::put_i16,
+    12 control_coordinator_epoch i64 BufMut::put_i64,
+    13 control_key str put_str,
+    14 control_value str put_str,
+    15 event_id str put_str,
+    16 payload_digest str put_str,
+}
+
+/// Appends a record with its length prefix. Fields that `version` does not define are omitted.
+pub fn put(out: &mut BytesMut, version: RecordVersion, topic: &str, partition: u32, entry: &Entry<'_>) {
+    let (start, details) = (out.len(), &entry.details);
+    // The length, version and presence bits are filled in last.
+    out.put_bytes(0, 4 + 2 + 8);
+    put_str(out, topic.as_bytes());
+    out.put_u32(partition);
+    out.put_u64(entry.offset);
+    put_str(out, entry.value);
+    let mut bits = 0;
+    if let Some(timestamp) = details.timestamp {
+        bits |= TIMESTAMP;
+        out.put_i64(timestamp);
+    }
+    if details.producer_id.is_some() || details.sequence.is_some() || details.producer_epoch.is_some() {
+        bits |= PRODUCER;
+        put_str(out, details.producer_id.unwrap_or_default());
+        out.put_u64(details.sequence.unwrap_or_default());
+        out.put_i64(details.producer_epoch.unwrap_or_default());
+    }
+    if !entry.key.is_empty() {
+        bits |= KEY;
+        put_str(out, entry.key);
+    }
+    bits |= put_after_key(out, version, details);
+    let length = u32::try_from(out.len() - start - 4).unwrap_or(u32::MAX);
+    let mut prefix = &mut out[start..];
+    prefix.put_u32(length);
+    prefix.put_u16(version as u16);
+    prefix.put_u64(bits);
+}
+
+/// Reads from the offset through the key. Always inlined, so that callers pay only for the fields they use.
+#[inline(always)]
+fn read_through_key<'a>(bits: u64, reader: &mut Reader<'a>) -> Result<Entry<'a>, Truncated> {
+    let (offset, value) = (reader.u64()?, reader.str()?);
+    let mut details = RecordDetails::default();
+    if bits & TIMESTAMP != 0 {
+        details.timestamp = Some(reader.i64()?);
+    }
+    if bits & PRODUCER != 0 {
+        details.producer_id = Some(reader.str()?);
+        details.sequence = Some(reader.u64()?);
+        details.producer_epoch = Some(reader.i64()?);
+    }
+    // An absent key still points into the frame, because bindings compute its position from its address.
+    let key = if bits & KEY == 0 { &value[..0] } else { reader.str()? };
+    Ok(Entry { offset, key, value, details })
+}
+
+/// Skips from the offset to the end of the record, and returns the offset.
+#[inline(always)]
+pub(super) fn skip(bits: u64, reader: &mut Reader<'_>) -> Result<u64, Truncated> {
+    let offset = read_through_key(bits, reader)?.offset;
+    if bits > TIMESTAMP | PRODUCER | KEY {
+        // A separate reader lets the common path keep its own in registers.
+        let mut rest = Reader(reader.0);
+        read_after_key(bits, &mut rest)?;
+        reader.0 = rest.0;
+    }
+    Ok(offset)
+}
+
+/// A record that has been validated.
+pub(crate) struct Indexed<'a> {
+    bits: u64,
+    from_offset: &'a [u8],
+}
+
+const VALIDATED: &str = "the record was validated when its batch was indexed";
+
+impl<'a> Indexed<'a> {
+    /// The number of bytes before the offset field, including the length prefix.
+    #[inline]
+    pub(crate) fn prefix_length(topic_length: usize) -> usize {
+        4 + 2 + 8 + 4 + topic_length + 4
+    }
+
+    /// The record whose offset field is at `position` in the batch.
+    #[inline]
+    pub(crate) fn at(batch: &'a [u8], position: usize, topic_length: usize) -> Self {
+        let start = position - Self::prefix_length(topic_length);
+        Self { bits: Reader(&batch[start + 4 + 2..]).u64().expect(VALIDATED), from_offset: &batch[position..] }
+    }
+
+    #[inline(always)]
+    pub(crate) fn payload(&self) -> Payload<'a> {
+        let Entry { offset, key, value, details } =
+            read_through_key(self.bits, &mut Reader(self.from_offset)).expect(VALIDATED);
+        let producer_id = details.producer_id.unwrap_or_default();
+        Payload { offset, producer_id, key, value, has_control_fields: self.bits & CONTROL != 0 }
+    }
+
+    pub(crate) fn details(&self) -> RecordDetails<'a> {
+        let mut reader = Reader(self.from_offset);
+        let RecordDetails { timestamp, producer_id, sequence, producer_epoch, .. } =
+            read_through_key(self.bits, &mut reader).expect(VALIDATED).details;
+        let rest = read_after_key(self.bits, &mut reader).expect(VALIDATED);
+        RecordDetails { timestamp, producer_id, sequence, producer_epoch, ..rest }
+    }
+}
