@@ -6,12 +6,14 @@ BIN := $(VENV)/bin
 WHEEL := $(VENV)/wheel
 C_FILES = $(foreach ending,c cpp hpp,$(wildcard c/*/*.$(ending) c/*/*/*.$(ending) bench/*.$(ending) demo/*.$(ending)))
 PYTHON_FILES := python/cursus_consumer python/tests examples demo bench scripts
+# napi always passes --target to cargo. The Python and C builds do the same, so that the engine is compiled only once.
+HOST = $(shell rustc --print host-tuple)
 
 .DEFAULT_GOAL := help
 .PHONY: help demo test test-core test-python test-node test-c simulate explore mutants faults fuzz audit sbom lint bench instructions sanitize soak deep generate reference python wheel pythons node c install
 
 help: ## Show this list
-	@awk -F ':.*## ' '/^[a-z]+:.*## / { printf "make %-10s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
+	@awk -F ':.*## ' '/^[a-z-]+:.*## / { printf "make %-10s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
 
 demo: python node target/c/demo-worker ## Watch a group read a cluster and live through failures; or BROKERS=h:p[,h:p] TOPIC=t to read a real one, GROUP=g to join
 	@$(BIN)/python demo $(if $(BROKERS),--brokers '$(BROKERS)') $(if $(TOPIC),--topic '$(TOPIC)') \
@@ -154,7 +156,8 @@ c: ## Build the C libraries, and leave them installed in target/c
 	@$(BUILD_C)
 	@$(MAKE) --silent install PREFIX='$(CURDIR)/target/c' LIBDIR= DESTDIR=
 
-BUILD_C = cargo build --quiet --release --locked -p cursus-consumer-c -p cursus-embedded-c
+BUILD_C = cargo build --quiet --release --locked --target $(HOST) -p cursus-consumer-c -p cursus-embedded-c && \
+	ln -f target/$(HOST)/release/libcursus_*_c.* target/release
 
 # Only what isn't there yet is built here: whoever installs may be somebody else, who has no Rust.
 install: target/release/libcursus_consumer_c.a ## Install what `make c` has built, with headers and what finds it. PREFIX=/usr/local; LIBDIR=lib; DESTDIR=
@@ -174,7 +177,7 @@ generate: ## Write what is generated from the tables: settings, errors, statisti
 python: $(VENV)/.ready ## Build the Python package and leave it installed in .venv
 	@rm -rf $(WHEEL)
 	@echo "Building the engine and the Python package: some minutes the first time, seconds later."
-	@cd python && ../$(BIN)/maturin build --quiet --locked --release --out ../$(WHEEL)
+	@cd python && ../$(BIN)/maturin build --quiet --locked --release --target $(HOST) --out ../$(WHEEL)
 	@$(BIN)/pip install --quiet --disable-pip-version-check --force-reinstall --no-deps $(WHEEL)/*.whl
 
 # It builds for glibc, and for musl with LIBC=musl, which Alpine has.
@@ -214,3 +217,5 @@ node: node/node_modules/.ready ## Build the Node package in node/
 node/node_modules/.ready: node/package-lock.json
 	cd node && npm ci --loglevel=error --no-audit --no-fund
 	@touch $@
+
+-include docs/docs.mk
