@@ -37,8 +37,16 @@ test-core:
 test-python: python node target/c/demo-worker
 	$(BIN)/python -m pytest -c python/pyproject.toml python/tests
 
-test-node: node
+# The oldest and the newest supported Node. They run the tests of record memory, whose rules differ between versions.
+NODES := $(foreach version,20.0.0 26.10.0,target/node/$(version)/node_modules/node/bin/node)
+
+test-node: node $(NODES)
 	cd node && npm test
+	cd node && for node in $(NODES); do ../$$node --test --test-reporter=spec build/buffers.test.mjs build/records.test.mjs || exit 1; done
+
+target/node/%/node_modules/node/bin/node:
+	mkdir -p target/node/$* && cd target/node/$* && echo '{"private": true}' >package.json && \
+		npm install --loglevel=error --no-audit --no-fund node@$*
 
 test-c: python c
 	$(call BUILD_C_TESTS,target/c-tests)

@@ -40,12 +40,14 @@ export class Crossing {
     readonly index: Buffer,
     readonly bytes: Buffer,
   ) {
-    // To move one value to another thread would take all others with it: what is marked is copied.
-    markAsUntransferable(bytes.buffer)
     // Whoever pools its buffers may have put it anywhere.
     if (index.byteOffset % 8 !== 0) this.index = index = Buffer.from(new Uint8Array(index).buffer)
     this.words = new Uint32Array(index.buffer, index.byteOffset, index.length >> 2)
     this.longs = new BigUint64Array(index.buffer, index.byteOffset, index.length >> 3)
+    // Transferring one value to another thread would detach all its neighbours. Node itself protects external buffers from
+    // that. Marking one again gives it a detach key, and Node 24 and later abort when they detach it at exit.
+    const isExternal = this.words[5] === 1
+    if (!isExternal) markAsUntransferable(bytes.buffer)
     this.length = this.words[0]!
     this.first = HEAD + PART * this.words[1]!
     this.topic = this.#text(0, this.words[2]!)

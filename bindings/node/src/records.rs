@@ -7,7 +7,7 @@
 //! The index, in the machine's own order of bytes, as `node/src/records.ts` reads it:
 //!
 //! ```text
-//! records u32 · parts u32 · topic's length u32 · group's length u32 · member's length u32 · 0 u32 · generation u64
+//! records u32 · parts u32 · topic's length u32 · group's length u32 · member's length u32 · external u32 · generation u64
 //! for each part: consumer u64 · fence u64 · placed u64 · partition u32 · the index behind its last record u32
 //! for each record: offset u64 · where its key begins u32 · where its value begins u32 · where that ends u32 · part u31, control u1
 //! topic · group · member
@@ -92,7 +92,9 @@ impl Crossing {
         let length = HEAD + self.parts.len() + self.records.len() + topic.len() + group.len() + name.len();
         let index = &mut self.index;
         index.reserve(length);
-        for count in [self.records.len() / RECORD, self.parts.len() / PART, topic.len(), group.len(), name.len(), 0] {
+        let (records, parts) = (self.records.len() / RECORD, self.parts.len() / PART);
+        let external = usize::from(self.bytes.len() >= WORTH_HANDING);
+        for count in [records, parts, topic.len(), group.len(), name.len(), external] {
             index.extend_from_slice(&(count as u32).to_ne_bytes());
         }
         index.extend_from_slice(&member.map_or(0, |member| member.generation).to_ne_bytes());
