@@ -259,13 +259,13 @@ private:
       cursus_error_free(cursus_consumer_close(consumer, 10'000));
       cursus_consumer_free(consumer);
       // There is nobody left to throw it to.
-      detail::thrown = nullptr;
+      detail::pending_exception() = nullptr;
     }
   };
   using handle = std::unique_ptr<cursus_consumer_t, closing>;
 
   static void done(cursus_error_t *error) {
-    if (detail::thrown) {
+    if (detail::pending_exception()) {
       cursus_error_free(error);
       detail::rethrow();
     }

@@ -66,6 +66,30 @@ TEST(a_consumer_that_outlives_main_commits_and_leaves_when_it_is_destroyed) {
   }
 }
 
+TEST(the_destructor_of_a_global_can_use_the_whole_library) {
+  cluster cluster(1);
+  cluster.fill(10);
+  struct global {
+    cursus::settings settings;
+    void use() const {
+      const cursus::batch empty, copy(empty);
+      CHECK(copy.empty() && empty.next_offsets().empty() && cursus::batch::join({empty, copy}).empty());
+      cursus::consumer consumer(settings);
+      consumer.on_revoked([](const auto &) { cursus::batch().slice(0, 1); });
+      CHECK(polled(consumer)[0].offset() == 0 && cursus_batch_count(empty.get()) == 0);
+      consumer.commit(empty, soon);
+      FAILS(CURSUS_ERR_INVALID_ARGUMENT, "in a batch of 0", consumer.close());
+    }
+    ~global() { use(); }
+  };
+  const int code = forked([&] {
+    // Constructed before the library's statics, and therefore destroyed after them.
+    static const global first{cluster.settings()};
+    first.use();
+  });
+  EQUAL(code, 0);
+}
+
 TEST(logs_are_told_in_a_fork_too) {
   cluster cluster;
   std::string told;

@@ -6,6 +6,7 @@
 #include <cstdint>
 #include <exception>
 #include <memory>
+#include <new>
 #include <optional>
 #include <stdexcept>
 #include <utility>
@@ -140,24 +141,33 @@ inline std::optional<std::uint64_t> some(std::uint64_t offset) {
   return offset == CURSUS_NO_OFFSET ? std::nullopt : std::optional(offset);
 }
 
-/** What an application's function has thrown while C was calling it, on this thread: nothing may be thrown through C. */
-inline thread_local std::exception_ptr thrown;
+/**
+ * The exception that a callback threw on this thread, kept until control is back from C.
+ *
+ * It is never destroyed: thread-local objects are destroyed before globals, whose destructors may still run callbacks. The function that ran
+ * the callback always empties it, so nothing leaks.
+ */
+inline std::exception_ptr &pending_exception() noexcept {
+  alignas(std::exception_ptr) thread_local unsigned char storage[sizeof(std::exception_ptr)];
+  thread_local auto *const pending = new (storage) std::exception_ptr;
+  return *pending;
+}
 
 template <class Call>
 void caught(Call call) noexcept {
-  // What another one has thrown before it is for the call that they were both made by, and none of this one's business.
-  const std::exception_ptr before = std::exchange(thrown, nullptr);
+  // An earlier callback's exception belongs to the outer call, not to calls made by this callback.
+  const std::exception_ptr before = std::exchange(pending_exception(), nullptr);
   try {
     call();
   } catch (...) {
-    thrown = std::current_exception();
+    pending_exception() = std::current_exception();
     cursus_return_early();
   }
-  if (before) thrown = before;
+  if (before) pending_exception() = before;
 }
 
 inline void rethrow() {
-  if (thrown) std::rethrow_exception(std::exchange(thrown, nullptr));
+  if (pending_exception()) std::rethrow_exception(std::exchange(pending_exception(), nullptr));
 }
 
 }  // namespace detail

@@ -124,8 +124,11 @@ public:
   cursus::group_metadata group_metadata() const { return cursus::group_metadata(cursus_batch_group_metadata(get())); }
 
   const cursus_batch_t *get() const {
-    static const handle none = detail::given<handle>([](auto out) { return cursus_batch_join(nullptr, 0, out); });
-    return batch_ ? batch_.get() : none.get();
+    if (batch_) return batch_.get();
+    // Never freed: the destructor of a global may still use an empty batch.
+    static const cursus_batch_t *const none =
+        detail::given<handle>([](auto out) { return cursus_batch_join(nullptr, 0, out); }).release();
+    return none;
   }
 
 private:
