@@ -29,6 +29,7 @@
 //!   [`Options`] say otherwise: [`Options::realistic`] has the times of real ones.
 //! - All brokers share one log, so whoever runs may lead; real ones lose their place among the replicas for good.
 //! - A transaction is decided as one: nobody ever sees half of a commit, unless it fails half-way as a real one does.
+//! - [`Options::wire_version`] selects Wire v1 or v2. Wire v2 has no cooperative or multi-topic groups here.
 //! - There is no event sourcing; its commands say so.
 #![forbid(unsafe_code)]
 
@@ -50,7 +51,7 @@ pub use certificates::{Certificate, Clients};
 pub use cluster::{Cluster, GroupView, NewRecord};
 pub use cursus_assignment::{Assignor, UnresolvedPattern};
 pub use cursus_wire::compression::Compression;
-pub use cursus_wire::{BrokerError, GroupMetadata, Meaning, partition_of};
+pub use cursus_wire::{BrokerError, GroupMetadata, Meaning, RecordDetails, WireVersion, partition_of};
 pub use error::ControlError;
 pub use options::{Options, SubscriptionGroups};
 pub use state::faults::Hold;

@@ -9,7 +9,7 @@ use std::process::ExitCode;
 use std::time::Duration;
 
 use clap::Parser;
-use cursus_embedded::{Cluster, ControlError, Options, SubscriptionGroups, control_port};
+use cursus_embedded::{Cluster, ControlError, Options, SubscriptionGroups, WireVersion, control_port};
 use tokio::io::AsyncReadExt as _;
 
 /// A Cursus cluster in memory. Prints one JSON line with the brokers' addresses and its control port's once it is ready,
@@ -20,6 +20,12 @@ struct Arguments {
     /// How many brokers; 1 is a standalone broker.
     #[arg(long, default_value_t = 3, value_name = "COUNT", value_parser = brokers)]
     brokers: usize,
+    /// The wire protocol of the brokers: 1 or 2.
+    #[arg(long, default_value_t = WireVersion::V1, value_name = "VERSION")]
+    wire_version: WireVersion,
+    /// The record version in Wire v2 replies: 2 or 3.
+    #[arg(long, default_value_t = 3, value_name = "VERSION")]
+    record_version: u16,
     /// The address that the brokers listen on.
     #[arg(long, default_value_t = IpAddr::V4(Ipv4Addr::LOCALHOST), value_name = "ADDRESS")]
     host: IpAddr,
@@ -109,6 +115,8 @@ async fn run(arguments: Arguments) -> ExitCode {
     let usual = if arguments.realistic { Options::realistic() } else { Options::default() };
     let options = Options {
         brokers: arguments.brokers,
+        wire_version: arguments.wire_version,
+        record_version: arguments.record_version,
         host: arguments.host,
         port: arguments.port,
         advertised_host: arguments.advertised_host.clone(),

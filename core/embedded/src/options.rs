@@ -8,6 +8,7 @@ use std::time::{Duration, SystemTime};
 
 use cursus_assignment::{Assignor, UnresolvedPattern};
 use cursus_net::{Network, Randomness, SystemRandomness, Tcp};
+use cursus_wire::WireVersion;
 
 /// How a cluster is set up. The defaults are the real broker's where it has any, three brokers on 127.0.0.1 and the
 /// operating system's network.
@@ -15,6 +16,14 @@ use cursus_net::{Network, Randomness, SystemRandomness, Tcp};
 pub struct Options {
     /// How many brokers: 1 is a standalone broker, which answers a few commands differently; more are a cluster.
     pub brokers: usize,
+    /// The wire protocol, which also selects the broker behaviour that belongs to it. Version 1.
+    pub wire_version: WireVersion,
+    /// Wire v2: the record version in replies. 3; early v2 brokers send 2, which has no event id or payload digest.
+    pub record_version: u16,
+    /// Wire v2: the time limit for a request, the negotiation and a blocked write. 30 s.
+    pub request_timeout: Duration,
+    /// Wire v2: how long a transaction may stay open before the brokers abort it. 60 s.
+    pub transaction_timeout: Duration,
     /// How long a member may be silent before it expires. 10 s; HEARTBEAT, SYNC_GROUP and a resume count, commits don't.
     pub session_timeout: Duration,
     /// How often the coordinators look for members to expire. 5 s.
@@ -23,10 +32,10 @@ pub struct Options {
     /// that of the cluster, without which nothing is committed and nobody joins. 500 ms, where real brokers take 5 to 6 s.
     pub leader_election: Duration,
     /// In a cluster: how long after a commit's OK FETCH_OFFSET and CONSUME may still see the value of before. 0; real
-    /// brokers take up to 100 ms.
+    /// brokers take up to 100 ms. No effect on Wire v2.
     pub coordinator_commit_lag: Duration,
     /// In a cluster: how long a join or a leave takes to reach the group's coordinator, which takes heartbeats and commits of
-    /// the generation before until then. 0; real brokers take up to 85 ms.
+    /// the generation before until then. 0; real brokers take up to 85 ms. On Wire v2 commits fail during this time.
     pub rebalance_lag: Duration,
     /// In a cluster: how long a new topic is known to nobody but the broker that leads the cluster. 0; real brokers take up to
     /// 100 ms.
@@ -63,6 +72,10 @@ impl Default for Options {
     fn default() -> Self {
         Self {
             brokers: 3,
+            wire_version: WireVersion::V1,
+            record_version: 3,
+            request_timeout: Duration::from_secs(30),
+            transaction_timeout: Duration::from_secs(60),
             session_timeout: Duration::from_secs(10),
             expiry_check: Duration::from_secs(5),
             leader_election: Duration::from_millis(500),
@@ -140,8 +153,12 @@ impl Options {
         self.brokers > 1
     }
 
+    pub(crate) fn is_v2(&self) -> bool {
+        self.wire_version == WireVersion::V2
+    }
+
     /// The times by their names, as the control port and the packages have them, which give them in milliseconds.
-    pub fn times(&mut self) -> [(&'static str, &mut Duration); 9] {
+    pub fn times(&mut self) -> [(&'static str, &mut Duration); 11] {
         [
             ("session_timeout_ms", &mut self.session_timeout),
             ("expiry_check_ms", &mut self.expiry_check),
@@ -152,6 +169,8 @@ impl Options {
             ("follower_lag_ms", &mut self.follower_lag),
             ("recovery_ms", &mut self.recovery),
             ("idle_timeout_ms", &mut self.idle_timeout),
+            ("request_timeout_ms", &mut self.request_timeout),
+            ("transaction_timeout_ms", &mut self.transaction_timeout),
         ]
     }
 
@@ -178,6 +197,10 @@ impl fmt::Debug for Options {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Options")
             .field("brokers", &self.brokers)
+            .field("wire_version", &self.wire_version)
+            .field("record_version", &self.record_version)
+            .field("request_timeout", &self.request_timeout)
+            .field("transaction_timeout", &self.transaction_timeout)
             .field("session_timeout", &self.session_timeout)
             .field("expiry_check", &self.expiry_check)
             .field("leader_election", &self.leader_election)

@@ -73,7 +73,8 @@ impl Cluster {
         })
     }
 
-    /// From now on the brokers take only requests that are compressed like this.
+    /// From now on the brokers take only requests that are compressed like this. No effect on Wire v2, where
+    /// the client chooses the compression.
     pub fn use_compression(&self, compression: Compression) -> Result<(), ControlError> {
         self.control(|state| {
             state.access.compression = compression;

@@ -30,7 +30,8 @@ impl Cluster {
 
     /// Stops a broker as SIGTERM does: its connections finish what they are at, within a second, and are closed; its
     /// streams end without a word. What it leads goes to another broker after
-    /// [`leader_election`](crate::Options::leader_election); what it coordinates waits for its return.
+    /// [`leader_election`](crate::Options::leader_election). Its groups fail over at the same time on Wire v2, and wait
+    /// for its return on Wire v1.
     ///
     /// # Errors
     ///
@@ -60,7 +61,8 @@ impl Cluster {
 
     /// Pauses a broker as SIGSTOP does: it reads, answers and closes nothing any more, and accepts nothing, though it can
     /// still be connected to. What it leads goes to another broker after
-    /// [`leader_election`](crate::Options::leader_election); what it coordinates waits, and nobody expires meanwhile. Once this
+    /// [`leader_election`](crate::Options::leader_election). Its groups fail over on Wire v2; on Wire v1 they wait, and
+    /// no member expires meanwhile. Once this
     /// has returned nothing moves in that broker.
     ///
     /// # Errors
@@ -116,7 +118,7 @@ impl Cluster {
     }
 
     /// Starts a broker again, on the port it had. In a cluster groups, members and offsets are all there, and members
-    /// have one session timeout to be heard again; a standalone broker remembers offsets and nothing of members and
+    /// have one session timeout to be heard again; a standalone Wire v1 broker keeps offsets but loses members and
     /// generations.
     ///
     /// # Errors
@@ -150,6 +152,8 @@ impl Cluster {
                 if let Some(found) = state.brokers.get_mut(broker) {
                     found.recovery = Some((now, now + shared.options.recovery));
                 }
+            } else if shared.options.is_v2() {
+                state.groups.taken_over(now, shared.options.session_timeout, |_| true);
             } else {
                 state.groups.forget_members();
                 state.subscriptions.forget_members();

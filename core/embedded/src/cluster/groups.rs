@@ -42,7 +42,7 @@ impl Cluster {
         })
     }
 
-    /// The broker that coordinates a group, whether there is such a group or not; a dead one stays coordinator.
+    /// The broker that coordinates a group, whether there is such a group or not. On Wire v1 a dead one stays coordinator.
     pub fn coordinator(&self, group: &str) -> usize {
         self.shared().read(|state| state.coordinator(group))
     }

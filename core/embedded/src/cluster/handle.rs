@@ -44,7 +44,8 @@ impl Cluster {
     ///
     /// # Errors
     ///
-    /// No broker, an advertised host that isn't one word, or an address that can't be listened on.
+    /// No broker, an advertised host that isn't one word, subscription groups on Wire v2, an unknown record version,
+    /// or an address that can't be listened on.
     pub async fn start(options: Options) -> io::Result<Self> {
         let invalid = |what: String| Err(io::Error::new(io::ErrorKind::InvalidInput, what));
         if options.brokers == 0 {
@@ -52,6 +53,12 @@ impl Cluster {
         }
         if options.brokers > MOST_BROKERS {
             return invalid(format!("a cluster of {} brokers is over the limit of {MOST_BROKERS}", options.brokers));
+        }
+        if options.is_v2() && options.subscription_groups.is_some() {
+            return invalid("subscription groups are not available with wire_version 2: use wire_version 1 or turn subscription_groups off".to_owned());
+        }
+        if !matches!(options.record_version, 2 | 3) {
+            return invalid(format!("record_version {} is not supported: use 2 or 3", options.record_version));
         }
         if let Some(host) = &options.advertised_host
             && !is_host(host)

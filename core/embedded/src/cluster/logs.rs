@@ -5,12 +5,16 @@ use std::ops::Range;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use cursus_wire::batch::{self, Record};
+use cursus_wire::batch::{self, Record, RecordDetails};
+use cursus_wire::binary::record::Entry;
+use cursus_wire::command::Outcome;
 
 use super::finding::{self, check_broker, topic};
 use super::handle::Cluster;
 use crate::error::ControlError;
-use crate::state::topics::{MAX_PARTITIONS, Shelf, Topic, check_name, marker};
+use crate::state::layout::to_record;
+use crate::state::markers::append_marker;
+use crate::state::topics::{MAX_PARTITIONS, Shelf, Topic, check_name};
 
 /// Who wrote what [`Cluster::produce`] and [`Cluster::fill`] write.
 const PRODUCER: &[u8] = b"embedded";
@@ -79,7 +83,8 @@ impl Cluster {
         })
     }
 
-    /// Deletes a topic with its records. Groups that read it keep their members and offsets, as with real brokers.
+    /// Deletes a topic with its records. On Wire v1 its groups keep their members and offsets. On Wire v2 its groups are
+    /// deleted, as if their members had expired first.
     ///
     /// # Errors
     ///
@@ -87,9 +92,48 @@ impl Cluster {
     pub fn delete_topic(&self, name: &str) -> Result<(), ControlError> {
         self.control(|state| {
             topic(state, name)?;
-            state.topics.remove(name);
+            state.delete_topic(name);
             Ok(())
         })
+    }
+
+    /// Empties a topic as Wire v2's TRUNCATE does: offsets restart at 0, and the lifecycle epoch grows. The topic's classic
+    /// groups are deleted, as if their members had expired first.
+    ///
+    /// # Errors
+    ///
+    /// No such topic.
+    pub fn truncate_topic(&self, name: &str) -> Result<(), ControlError> {
+        self.control(|state| {
+            topic(state, name)?;
+            state.truncate_topic(name);
+            Ok(())
+        })
+    }
+
+    /// Appends one record with exactly these optional fields, and returns the offset after it. Fields that the wire or
+    /// record version lacks are dropped. Every reader sees the record, whatever its transaction fields say.
+    ///
+    /// # Errors
+    ///
+    /// No such topic or partition, or a field is too long.
+    pub fn produce_record(
+        &self,
+        topic: &str,
+        partition: u32,
+        record: impl Into<NewRecord>,
+        details: RecordDetails<'_>,
+    ) -> Result<u64, ControlError> {
+        let record = record.into();
+        check_sizes(std::slice::from_ref(&record))?;
+        let entry = Entry { offset: 0, key: &record.key, value: &record.value, details };
+        if !batch::fits(&to_record(&entry)) {
+            let problem = "a producer id, event type or metadata of over 65,535 bytes".to_owned();
+            return Err(ControlError::RecordTooLarge { index: 0, problem });
+        }
+        let offset = self.shelf(topic, partition)?.write(|log, _| log.append_entry(entry));
+        self.shared().changed();
+        Ok(offset + 1)
     }
 
     /// Writes records to the end of a partition, and gives the offset behind the last one.
@@ -123,11 +167,11 @@ impl Cluster {
     ///
     /// No such topic or partition.
     pub fn append_marker(&self, topic: &str, partition: u32) -> Result<u64, ControlError> {
-        self.append_hidden(topic, partition, &[marker("txn-marker:embedded:commit", 0)])
+        self.append_transaction(topic, partition, &[], Outcome::Commit)
     }
 
     /// Writes records of an aborted transaction and its control record, and gives the offset behind that. Committed readers
-    /// see none of it. Today's brokers write nothing when a transaction is aborted; their format allows it.
+    /// see none of it. Wire v1 brokers write nothing when a transaction is aborted; their format allows it.
     ///
     /// # Errors
     ///
@@ -140,9 +184,7 @@ impl Cluster {
     ) -> Result<u64, ControlError> {
         let records: Vec<NewRecord> = records.into_iter().map(Into::into).collect();
         check_sizes(&records)?;
-        let end = marker("txn-marker:embedded:abort", 0);
-        let records = records.iter().map(NewRecord::as_written).chain([end]);
-        self.append_hidden(topic, partition, &records.collect::<Vec<_>>())
+        self.append_transaction(topic, partition, &records, Outcome::Abort)
     }
 
     /// What a partition's records are written to.
@@ -151,10 +193,18 @@ impl Cluster {
         self.shared().read(|state| Ok(finding::partition(state, topic, partition)?.shelf.clone()))
     }
 
-    fn append_hidden(&self, topic: &str, partition: u32, records: &[Record<'_>]) -> Result<u64, ControlError> {
-        let shelf = self.shelf(topic, partition)?;
-        let end = shelf.write(|log, _| {
-            records.iter().for_each(|record| log.append_hidden(record));
+    /// Appends a whole transaction with its control record.
+    fn append_transaction(
+        &self,
+        topic: &str,
+        partition: u32,
+        records: &[NewRecord],
+        outcome: Outcome,
+    ) -> Result<u64, ControlError> {
+        let end = self.shelf(topic, partition)?.write(|log, _| {
+            let transaction = ("embedded".to_owned(), 0);
+            records.iter().for_each(|record| log.append_undecided(&transaction, &record.as_written()));
+            append_marker(log, &transaction, outcome);
             log.end()
         });
         self.shared().changed();

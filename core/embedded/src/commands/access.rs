@@ -16,10 +16,9 @@ const ALWAYS: [&str; 4] = ["CONSUME", "PUBLISH", "STREAM", "TXN_PUBLISH"];
 fn needed(name: &str, arguments: &Arguments) -> &'static [&'static str] {
     match name {
         "AUTH" | "HELP" | "NEGOTIATE" | "PROTOCOL_INFO" => &[],
-        "CLUSTER_STATUS" | "CREATE" | "DELETE" | "ELECT_LEADER" | "LIST_CLUSTER" => &["admin"],
-        "DESCRIBE" | "LIST" | "LIST_OFFSETS" | "METADATA" | "READ_SNAPSHOT" | "READ_STREAM" | "STREAM_VERSION" => {
-            &[READ]
-        }
+        "CLUSTER_STATUS" | "CREATE" | "DELETE" | "ELECT_LEADER" | "LIST_CLUSTER" | "TRUNCATE" => &["admin"],
+        "BROWSE_MESSAGES" | "DESCRIBE" | "LIST" | "LIST_OFFSETS" | "METADATA" | "READ_SNAPSHOT" | "READ_STREAM"
+        | "STREAM_VERSION" => &[READ],
         "APPEND_STREAM" | "PUBLISH" | "SAVE_SNAPSHOT" => &[WRITE],
         "CONSUME" | "STREAM" => &[READ, GROUP],
         "FIND_COORDINATOR"

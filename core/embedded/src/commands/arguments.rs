@@ -39,6 +39,13 @@ impl Arguments {
         Self { pairs, message, last_word }
     }
 
+    /// These arguments, with missing keys taken from the `key=value` words of `defaults`.
+    pub(crate) fn with_defaults(&self, defaults: &str) -> Self {
+        let mut pairs = Self::parse(defaults.as_bytes()).pairs;
+        pairs.extend(self.pairs.clone());
+        Self { pairs, message: self.message.clone(), last_word: self.last_word.clone() }
+    }
+
     /// A value that isn't empty.
     pub(crate) fn get(&self, key: &str) -> Option<&str> {
         self.pairs.get(key).map(String::as_str).filter(|value| !value.is_empty())

@@ -64,7 +64,7 @@ const VALIDATION: [&str; 9] = [
 ];
 
 /// The class that the broker gives a code, and whether it says that retrying helps.
-fn class(code: &str) -> (&'static str, bool) {
+pub(super) fn class(code: &str) -> (&'static str, bool) {
     let begins = |prefixes: &[&str]| prefixes.iter().any(|prefix| code.starts_with(prefix));
     let ends = |suffixes: &[&str]| suffixes.iter().any(|suffix| code.ends_with(suffix));
     if matches!(code, "NOT_COORDINATOR" | "NOT_PARTITION_LEADER") {

@@ -3,8 +3,6 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use bytes::BytesMut;
-use cursus_wire::batch::{Head, put_head};
 use cursus_wire::command::Isolation;
 
 use super::arguments::{Arguments, signed, unsigned};
@@ -23,16 +21,16 @@ const STEP: Duration = Duration::from_millis(100);
 
 /// What a CONSUME or a STREAM reads.
 #[derive(Debug)]
-struct Wanted<'a> {
+pub(super) struct Wanted<'a> {
     topic: &'a str,
-    partition: i64,
+    pub(super) partition: i64,
     group: &'a str,
-    offset: Option<u64>,
-    batch: u32,
-    isolation: Isolation,
+    pub(super) offset: Option<u64>,
+    pub(super) batch: u32,
+    pub(super) isolation: Isolation,
 }
 
-fn failed(reason: &str) -> String {
+pub(super) fn failed(reason: &str) -> String {
     format!("command_failed reason={}", quote(reason))
 }
 
@@ -50,7 +48,7 @@ fn isolation(arguments: &Arguments) -> Result<Isolation, String> {
 }
 
 impl<'a> Wanted<'a> {
-    fn read(arguments: &'a Arguments, topic: &'a str, partition: &str) -> Result<Self, String> {
+    pub(super) fn read(arguments: &'a Arguments, topic: &'a str, partition: &str) -> Result<Self, String> {
         let isolation = isolation(arguments)?;
         let partition = signed(partition).ok_or_else(|| failed(&format!("invalid partition value: {partition}")))?;
         if let Some(text) = arguments.get("generation") {
@@ -92,7 +90,7 @@ impl<'a> Wanted<'a> {
         })
     }
 
-    fn find_in(&self, state: &State, name: String) -> Result<(String, u32, Arc<Shelf>), String> {
+    pub(super) fn find_in(&self, state: &State, name: String) -> Result<(String, u32, Arc<Shelf>), String> {
         let Some(topic) = state.topics.get(&name) else {
             return Err(failed(&format!("topic '{name}' does not exist")));
         };
@@ -124,13 +122,9 @@ impl<'a> Wanted<'a> {
 
 /// Reads from a log, or gives its bounds where `start` is outside of them: beyond the end a committed reader finds
 /// nothing, for ever, and only the other one is told.
-pub(crate) fn read(shelf: &Shelf, start: u64, batch: u32, isolation: Isolation) -> Result<Slices, (u64, u64)> {
+fn read(shelf: &Shelf, start: u64, batch: u32, isolation: Isolation) -> Result<Slices, (u64, u64)> {
     shelf.read(|log| {
-        let (earliest, latest) = (log.earliest(), log.end());
-        let beyond = start > latest && isolation == Isolation::ReadUncommitted;
-        if start < earliest || beyond {
-            return Err((earliest, latest));
-        }
+        log.check_range(start, isolation)?;
         Ok(match isolation {
             Isolation::ReadCommitted => log.read_committed(start, batch),
             Isolation::ReadUncommitted => log.read(start, batch),
@@ -138,15 +132,23 @@ pub(crate) fn read(shelf: &Shelf, start: u64, batch: u32, isolation: Isolation) 
     })
 }
 
-/// The head of a batch around what was read, or the broker's complaint that it is over the limit of a frame.
-pub(crate) fn encode_batch(topic: &str, partition: u32, slices: &Slices) -> Result<BytesMut, String> {
-    let mut head = BytesMut::with_capacity(64 + topic.len());
-    let (sequences, count) = (slices.sequences, slices.count);
-    // A pattern may be longer than the field for a topic; only text could come back anyhow.
-    let topic = topic.get(..topic.len().min(usize::from(u16::MAX))).unwrap_or_default();
-    put_head(&mut head, &Head { topic, partition, acks: "1", idempotent: false, sequences, count });
-    let (size, most) = (head.len() + slices.len(), cursus_wire::MAX_BODY);
-    if size > most { Err(format!("data size {size} exceeds maximum {most}")) } else { Ok(head) }
+/// Why a stream cannot continue.
+pub(crate) enum StreamEnd {
+    OutOfRange { requested: u64, earliest: u64, latest: u64 },
+    Error,
+}
+
+/// Reads a stream's next batch, which may be empty.
+pub(crate) async fn read_stream(
+    context: &Context<'_>,
+    request: &StreamRequest,
+    position: u64,
+) -> Result<Slices, StreamEnd> {
+    if context.shared.options.is_v2() {
+        return super::v2::read_stream(context, request, position).await;
+    }
+    read(&request.shelf, position, request.batch, request.isolation)
+        .map_err(|(earliest, latest)| StreamEnd::OutOfRange { requested: position, earliest, latest })
 }
 
 pub(super) async fn consume(context: &Context<'_>, session: &mut Session, arguments: &Arguments) -> Answer {
@@ -168,8 +170,10 @@ async fn try_consume(context: &Context<'_>, session: &mut Session, arguments: &A
         let again = slices.count == 0 && now < until && context.pause(STEP.min(until - now)).await;
         if !again {
             let number = u32::try_from(wanted.partition).unwrap_or_default();
-            let head =
-                encode_batch(topic, number, &slices).map_err(|e| failed(&format!("failed to stream batch: {e}")))?;
+            let head = context
+                .layout()
+                .batch_head(topic, number, &slices)
+                .map_err(|e| failed(&format!("failed to stream batch: {e}")))?;
             return Ok(Answer::Records(head, slices));
         }
         found = wanted.find_again(context, found)?;
@@ -197,11 +201,7 @@ fn read_all(
             continue;
         }
         session.cursors.insert(cursor, slices.next);
-        let first = if all.count == 0 { slices.sequences.0 } else { all.sequences.0 };
-        all.sequences = (first, slices.sequences.1);
-        all.count += slices.count;
-        all.bytes.extend(slices.bytes);
-        all.next = slices.next;
+        all.extend(slices);
     }
     Ok(all)
 }

@@ -12,6 +12,7 @@ use tokio_util::sync::CancellationToken;
 
 use crate::quote::quote;
 use crate::shared::Shared;
+use crate::state::layout::Layout;
 use crate::state::log::Slices;
 use crate::state::topics::Shelf;
 use crate::state::{At, Endpoint, State};
@@ -57,6 +58,8 @@ pub(crate) enum Answer {
     Records(BytesMut, Slices),
     /// The connection belongs to a stream from here on.
     Stream(StreamRequest),
+    /// Send each of these in order; nothing if the list is empty.
+    Several(Vec<Answer>),
     /// Close the connection without a reply.
     Hangup,
 }
@@ -82,7 +85,7 @@ impl From<Said> for Answer {
 /// What the broker remembers of a connection.
 #[derive(Debug, Default)]
 pub(crate) struct Session {
-    /// Where CONSUME goes on, by `<topic>-<partition>`: group and isolation have no part in it.
+    /// Where CONSUME goes on, by topic and partition, and on Wire v2 also by group, member and generation.
     pub(super) cursors: BTreeMap<String, u64>,
     /// Whether errors carry class and retryable.
     pub(crate) structured: bool,
@@ -125,6 +128,10 @@ pub(crate) struct Context<'a> {
 }
 
 impl Context<'_> {
+    pub(crate) fn layout(&self) -> Layout {
+        Layout::of(&self.shared.options)
+    }
+
     pub(super) fn at(&self) -> At {
         At { broker: self.broker, now: self.shared.clock.now() }
     }

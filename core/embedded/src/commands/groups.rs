@@ -87,7 +87,7 @@ fn check_classic(state: &State, group: &str) -> Result<(), String> {
 }
 
 /// The reply of JOIN_GROUP and SYNC_GROUP, with spaces between the partitions.
-fn membership(generation: i64, member: &str, partitions: &[u32]) -> String {
+pub(super) fn membership(generation: i64, member: &str, partitions: &[u32]) -> String {
     let partitions: Vec<String> = partitions.iter().map(u32::to_string).collect();
     format!("OK generation={generation} member={member} assignments=[{}]", partitions.join(" "))
 }
@@ -136,7 +136,7 @@ pub(super) async fn join(context: &Context<'_>, arguments: &Arguments) -> Said {
 }
 
 /// A new member, under the name it gave and four digits.
-fn enter(state: &mut State, at: At, named: Named<'_>) -> Result<(i64, String, Vec<u32>), Refused> {
+pub(super) fn enter(state: &mut State, at: At, named: Named<'_>) -> Result<(i64, String, Vec<u32>), Refused> {
     let Named { topic, group, member } = named;
     check_group(state, at, group, topic)?;
     check_classic(state, group)?;

@@ -6,11 +6,12 @@
 use cursus_wire::batch::MAGIC;
 
 /// All first words that the broker knows. Some of them aren't carried out here (see `commands`), but none is malformed.
-pub(crate) const WORDS: [&str; 51] = [
+pub(crate) const WORDS: [&str; 53] = [
     "APPEND_STREAM",
     "AUTH",
     "BATCH_COMMIT",
     "BEGIN_TXN",
+    "BROWSE_MESSAGES",
     "CATCHUP_SNAPSHOTS",
     "CLUSTER_STATUS",
     "COMMIT_OFFSET",
@@ -51,6 +52,7 @@ pub(crate) const WORDS: [&str; 51] = [
     "STREAM_VERSION",
     "SUBSCRIBE",
     "SYNC_GROUP",
+    "TRUNCATE",
     "TXN_PUBLISH",
     "TXN_STATUS",
     "UNSUBSCRIBE",
@@ -60,6 +62,9 @@ pub(crate) const WORDS: [&str; 51] = [
     UNDECODABLE,
     UNKNOWN,
 ];
+
+/// The entries of [`WORDS`] that a Wire v1 broker does not know.
+const V2_ONLY: [&str; 2] = ["BROWSE_MESSAGES", "TRUNCATE"];
 
 /// The name of a batch of records that a producer sends.
 pub(crate) const BATCH: &str = "BATCH";
@@ -75,7 +80,7 @@ const ALONE: [&str; 8] =
     ["CLUSTER_STATUS", "HELP", "LIST", "LIST_CLUSTER", "LIST_GROUPS", "LIST_OFFSETS", "NEGOTIATE", "PROTOCOL_INFO"];
 
 /// A frame's body, recognised.
-#[derive(Debug, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Incoming<'a> {
     /// A batch of records to append.
     Batch,
@@ -113,7 +118,11 @@ impl<'a> Incoming<'a> {
     }
 
     fn command(text: &'a [u8]) -> Self {
-        let Some(name) = word(text) else { return Self::Unknown(text) };
+        word(text).map_or(Self::Unknown(text), |name| Self::named(name, text))
+    }
+
+    /// Classifies a command line that starts with `name`.
+    pub(crate) fn named(name: &'static str, text: &'a [u8]) -> Self {
         match text[name.len()..].split_first() {
             // An argument follows a space and nothing else.
             Some((b' ', rest)) if !ALONE.contains(&name) || matches!(name, "LIST_OFFSETS" | "NEGOTIATE") => {
@@ -149,10 +158,13 @@ fn word(text: &[u8]) -> Option<&'static str> {
     command_named(name)
 }
 
-/// The command of this name, in any case.
+/// The Wire v1 command of this name, in any case.
 pub(crate) fn command_named(name: &str) -> Option<&'static str> {
     let internal = [BATCH, MALFORMED, UNDECODABLE, UNKNOWN];
-    WORDS.into_iter().find(|word| word.eq_ignore_ascii_case(name)).filter(|word| !internal.contains(word))
+    WORDS
+        .into_iter()
+        .find(|word| word.eq_ignore_ascii_case(name))
+        .filter(|word| !internal.contains(word) && !V2_ONLY.contains(word))
 }
 
 fn trim(bytes: &[u8], nul: bool) -> &[u8] {

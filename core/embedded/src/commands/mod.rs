@@ -17,10 +17,11 @@ mod publish;
 mod subscriptions;
 mod topics;
 mod transactions;
+pub(crate) mod v2;
 
 use bytes::Bytes;
 
-pub(crate) use consume::{encode_batch, read};
+pub(crate) use consume::{StreamEnd, read_stream};
 pub(crate) use context::{Answer, Context, Session, StreamRequest};
 
 use crate::quote::quote;
@@ -29,9 +30,14 @@ use arguments::Arguments;
 use context::Said;
 use incoming::Incoming;
 
-pub(crate) async fn carry_out(context: &Context<'_>, session: &mut Session, body: &Bytes) -> Answer {
+pub(crate) async fn carry_out(
+    context: &Context<'_>,
+    session: &mut Session,
+    incoming: Incoming<'_>,
+    body: &Bytes,
+) -> Answer {
     let malformed = || Answer::Last("ERROR: malformed_input reason=missing_topic_or_payload".to_owned());
-    let (name, text) = match Incoming::of(body) {
+    let (name, text) = match incoming {
         Incoming::Batch => return publish::batch(context, session.principal.as_deref(), body).await,
         Incoming::Unknown(text) => {
             let text = String::from_utf8_lossy(text);
@@ -46,6 +52,11 @@ pub(crate) async fn carry_out(context: &Context<'_>, session: &mut Session, body
     let arguments = Arguments::parse(text);
     if let Err(error) = context.shared.read(|state| access::check(state, session, name, &arguments)) {
         return Answer::from(Err(error.into()));
+    }
+    if context.shared.options.is_v2()
+        && let Some(answer) = v2::execute(context, session, name, &arguments).await
+    {
+        return answer;
     }
     match name {
         // Where there are none, they are words that a broker doesn't know.

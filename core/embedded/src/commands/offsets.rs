@@ -13,7 +13,7 @@ use crate::state::groups::Regression;
 use crate::state::{At, State};
 
 /// A partition's number. What is beyond 32 bits no group has, whatever the number says.
-fn partition(text: &str) -> Option<u32> {
+pub(super) fn partition(text: &str) -> Option<u32> {
     signed(text).filter(|number| *number >= 0).map(|number| u32::try_from(number).unwrap_or(u32::MAX))
 }
 
@@ -108,7 +108,7 @@ pub(super) fn commit_batch(state: &mut State, at: At, arguments: &Arguments) -> 
 }
 
 /// A pair `P<partition>:<offset>`.
-fn read_entry(entry: &str) -> Result<(u32, u64), String> {
+pub(super) fn read_entry(entry: &str) -> Result<(u32, u64), String> {
     let invalid = |code: &str| format!("{code} entry={}", quote(entry));
     let (number, offset) = match entry.split(':').collect::<Vec<_>>()[..] {
         [number, offset] => (number, offset),

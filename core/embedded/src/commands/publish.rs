@@ -4,7 +4,8 @@
 
 use bytes::Bytes;
 use cursus_wire::TextReply;
-use cursus_wire::batch::{self, Record, RecordBatch};
+use cursus_wire::batch::{self, Record, RecordBatch, RecordDetails};
+use cursus_wire::binary::record::Entry;
 use cursus_wire::reply::Published;
 
 use super::arguments::{Arguments, signed, unsigned};
@@ -12,13 +13,25 @@ use super::context::{Answer, Context, Refused, Said};
 use super::forwarding::reach;
 use crate::quote::quote;
 use crate::state::INTERNAL_TOPIC;
+use crate::state::layout::{to_entry, to_record};
 use crate::state::topics::Shelf;
 
 /// What a record takes on the broker's disk beside its value, as its refusal of a full frame shows.
 const DISK_OVERHEAD: usize = 27;
 
-fn is_acks(text: &str) -> bool {
-    matches!(text, "0" | "1" | "-1") || text.eq_ignore_ascii_case("all")
+fn is_transactional(details: &RecordDetails<'_>) -> bool {
+    details
+        .transactional_id
+        .or(details.transaction_state)
+        .or(details.transaction_marker)
+        .or(details.control_type)
+        .is_some()
+}
+
+fn is_acks(context: &Context<'_>, text: &str) -> bool {
+    matches!(text, "0" | "1" | "-1")
+        || text.eq_ignore_ascii_case("all")
+        || text == "none" && context.shared.options.is_v2()
 }
 
 /// What Go says about a text that is no number.
@@ -50,7 +63,7 @@ pub(super) async fn text(context: &Context<'_>, arguments: &Arguments) -> Said {
         return Err(format!("invalid_is_idempotent value={value}").into());
     }
     let acks = arguments.get("acks").unwrap_or("1");
-    if !is_acks(acks) {
+    if !is_acks(context, acks) {
         return Err(format!("invalid_acks value={acks}").into());
     }
     let sequence = number(arguments, "seqNum", "invalid_seq_num", "ParseUint", unsigned)?.unwrap_or(0);
@@ -90,7 +103,7 @@ pub(super) async fn text(context: &Context<'_>, arguments: &Arguments) -> Said {
         value: message,
         ..Record::default()
     };
-    let end = append(&shelf, idempotent, [record]).map_err(|problem| {
+    let end = append(&shelf, idempotent, [to_entry(&record)]).map_err(|problem| {
         let reason = format!("acks=1 publish failed: sync publish failed: {problem}");
         format!("broker_error reason={}", quote(&reason))
     })?;
@@ -104,12 +117,13 @@ pub(super) async fn text(context: &Context<'_>, arguments: &Arguments) -> Said {
 }
 
 /// Appends records, but for repetitions; gives the log's end. Those before one that can't be appended stay.
-fn append<'a>(shelf: &Shelf, idempotent: bool, records: impl IntoIterator<Item = Record<'a>>) -> Result<u64, String> {
+fn append<'a>(shelf: &Shelf, idempotent: bool, entries: impl IntoIterator<Item = Entry<'a>>) -> Result<u64, String> {
     shelf.write(|log, producers| {
-        for record in records {
+        for entry in entries {
+            let record = to_record(&entry);
             check_size(&record)?;
             if !idempotent || producers.accept(record.producer_id, record.epoch, record.sequence)? {
-                log.append(&record);
+                log.append_entry(entry);
             }
         }
         Ok(log.end())
@@ -141,7 +155,7 @@ async fn append_batch(context: &Context<'_>, principal: Option<&str>, body: &Byt
         .map_err(|error| format!("batch_decode_failed reason={}", quote(&error.problem)))?;
     let acks = String::from_utf8_lossy(records.acks()).into_owned();
     let acks = if acks.is_empty() { "1" } else { acks.as_str() };
-    if !is_acks(acks) {
+    if !is_acks(context, acks) {
         return Err(format!("invalid_acks value={acks}").into());
     }
     let topic = records.topic().to_owned();
@@ -175,7 +189,16 @@ async fn append_batch(context: &Context<'_>, principal: Option<&str>, body: &Byt
     let Some(last) = records.len().checked_sub(1) else {
         return Err("broker_error reason=\"empty batch messages\"".into());
     };
-    let Ok(end) = append(&shelf, idempotent, records.iter()) else { return Ok(None) };
+    // Brokers do not store the producer's timestamp.
+    let entry = |i| {
+        let mut details = records.details(i);
+        details.timestamp = None;
+        Entry { details, ..to_entry(&records.record(i)) }
+    };
+    if (0..records.len()).any(|i| is_transactional(&records.details(i))) {
+        return Err("transaction_metadata_forbidden command=PUBLISH".into());
+    }
+    let Ok(end) = append(&shelf, idempotent, (0..records.len()).map(entry)) else { return Ok(None) };
     context.shared.changed();
     if acks == "0" && !cluster {
         return Ok(Some("OK".to_owned()));

@@ -7,7 +7,7 @@ use super::arguments::{Arguments, signed};
 use super::context::Said;
 use super::forwarding::lead;
 use crate::quote::quote;
-use crate::state::topics::{MAX_PARTITIONS, Policy, check_name};
+use crate::state::topics::{MAX_PARTITIONS, Partition, Policy, Topic, check_name};
 use crate::state::{At, DEFAULT_GROUP, INTERNAL_TOPIC, State};
 
 pub(super) fn create(state: &mut State, at: At, arguments: &Arguments) -> Said {
@@ -19,7 +19,7 @@ pub(super) fn create(state: &mut State, at: At, arguments: &Arguments) -> Said {
     let partitions = positive(arguments.get("partitions").unwrap_or("4"))
         .ok_or("invalid_partitions reason=\"must be a positive integer\"")?;
     let policy = policy(arguments)?;
-    if state.is_cluster() && policy.cleanup.contains("compact") {
+    if state.is_cluster() && !state.options.is_v2() && policy.cleanup.contains("compact") {
         let reason = "compaction is not supported in distributed mode";
         return Err(format!("unsupported_topic_policy field=cleanup_policy reason={}", quote(reason)).into());
     }
@@ -31,7 +31,7 @@ pub(super) fn create(state: &mut State, at: At, arguments: &Arguments) -> Said {
     }
     let flag = |key| arguments.get(key).is_some_and(|value| value.eq_ignore_ascii_case("true"));
     lead(state)?;
-    let existed = state.topics.get(name).map(crate::state::topics::Topic::count);
+    let existed = state.topics.get(name).map(Topic::count);
     if let Some(count) = existed.filter(|count| *count > partitions) {
         let (quoted, topic) = if state.is_cluster() {
             (quote(name), String::new())
@@ -49,7 +49,7 @@ pub(super) fn create(state: &mut State, at: At, arguments: &Arguments) -> Said {
     // An option that is left out goes back to its default, on an existing topic too.
     topic.policy = policy;
     let reply = format!("OK topic={name} partitions={partitions} {}", topic.policy);
-    if !state.default_group_made {
+    if !state.default_group_made && !state.options.is_v2() {
         state.default_group_made = true;
         // The group may exist for another topic already; the broker doesn't care either.
         if !state.subscriptions.has(DEFAULT_GROUP) {
@@ -135,6 +135,20 @@ pub(super) fn metadata(state: &State, at: At, arguments: &Arguments) -> Said {
 pub(super) fn list_offsets(state: &State, at: At, arguments: &Arguments) -> Said {
     let name = arguments.require("topic", "LIST_OFFSETS")?;
     let topic = state.topic(name, at).ok_or_else(|| format!("topic_not_found topic={name}"))?;
+    format_offsets(name, topic, arguments, |found| {
+        let (earliest, end) = found.shelf.read(|log| (log.earliest(), log.end()));
+        let lags = found.leader != at.broker && !state.options.follower_lag.is_zero();
+        (earliest, if lags { found.followed.max(earliest) } else { end })
+    })
+}
+
+/// The reply of LIST_OFFSETS, with each partition's earliest and end offsets taken from `bounds`.
+pub(super) fn format_offsets(
+    name: &str,
+    topic: &Topic,
+    arguments: &Arguments,
+    bounds: impl Fn(&Partition) -> (u64, u64),
+) -> Said {
     let wanted = match arguments.get("partition") {
         None => 0..topic.count(),
         Some(text) => {
@@ -146,10 +160,7 @@ pub(super) fn list_offsets(state: &State, at: At, arguments: &Arguments) -> Said
     };
     let entries: Vec<String> = wanted
         .filter_map(|number| {
-            let found = topic.partition(number)?;
-            let (earliest, end) = found.shelf.read(|log| (log.earliest(), log.end()));
-            let lags = found.leader != at.broker && !state.options.follower_lag.is_zero();
-            let end = if lags { found.followed.max(earliest) } else { end };
+            let (earliest, end) = bounds(topic.partition(number)?);
             Some(format!("P{number}:earliest={earliest}:latest={end}:leo={end}:hwm={end}"))
         })
         .collect();

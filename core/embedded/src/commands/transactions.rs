@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use cursus_wire::batch::Record;
+use cursus_wire::command::Outcome;
 use cursus_wire::reply::TransactionState;
 
 use super::arguments::{Arguments, signed, unsigned};
@@ -13,17 +14,26 @@ use super::publish::{check_size, no_number, number};
 use super::subscriptions;
 use crate::quote::quote;
 use crate::state::groups::{Caller, Regression};
+use crate::state::layout::to_entry;
 use crate::state::log::TransactionKey;
+use crate::state::markers::marker;
 use crate::state::patterns;
-use crate::state::topics::{Partition, marker};
+use crate::state::topics::Partition;
 use crate::state::transactions::{NotBegun, Owner, Scope, StagedRecord, Transaction, coordinator_key};
 use crate::state::{At, State};
 
 /// What is said where the cluster couldn't agree on a change of a transaction.
-const NOT_CHANGED: &str = "transaction_sync_failed";
+pub(super) const NOT_CHANGED: &str = "transaction_sync_failed";
+
+const MARKERS_PENDING: &str = "a partition leader or the group coordinator is unavailable";
 
 /// The transactional id, once this broker is found to coordinate it.
-fn transactional_id<'a>(state: &State, at: At, arguments: &'a Arguments, command: &str) -> Result<&'a str, String> {
+pub(super) fn transactional_id<'a>(
+    state: &State,
+    at: At,
+    arguments: &'a Arguments,
+    command: &str,
+) -> Result<&'a str, String> {
     let id = ["transactional_id", "txn", "transaction"].into_iter().find_map(|key| arguments.get(key));
     let id = id.ok_or_else(|| format!("missing_transactional_id command={command}"))?;
     check_coordinator(state, at, &coordinator_key(id))?;
@@ -33,7 +43,7 @@ fn transactional_id<'a>(state: &State, at: At, arguments: &'a Arguments, command
     Ok(id)
 }
 
-fn owner<'a>(id: &'a str, arguments: &'a Arguments, command: &str) -> Result<Owner<'a>, String> {
+pub(super) fn owner<'a>(id: &'a str, arguments: &'a Arguments, command: &str) -> Result<Owner<'a>, String> {
     let producer = ["producerId", "producer_id"].into_iter().find_map(|key| arguments.get(key));
     let producer = producer.ok_or_else(|| format!("missing_producer_id command={command}"))?;
     let epoch = number(arguments, "epoch", "invalid_epoch", "ParseInt", signed)?.unwrap_or(0);
@@ -74,7 +84,12 @@ fn sequence(arguments: &Arguments) -> Result<u64, Refused> {
         .map_err(|reason| Refused::from(reason).because("invalid_seq_num command=TXN_PUBLISH"))
 }
 
-pub(super) fn publish(state: &mut State, at: At, arguments: &Arguments) -> Said {
+/// Validates a TXN_PUBLISH request and chooses the record's partition.
+pub(super) fn parse_publish<'a>(
+    state: &mut State,
+    at: At,
+    arguments: &'a Arguments,
+) -> Result<(Owner<'a>, StagedRecord), Refused> {
     const NAME: &str = "TXN_PUBLISH";
     let id = transactional_id(state, at, arguments, NAME)?;
     let topic = arguments.require("topic", NAME)?;
@@ -94,7 +109,12 @@ pub(super) fn publish(state: &mut State, at: At, arguments: &Arguments) -> Said 
     let missing = || format!("partition_not_found partition={}", asked.unwrap_or_default());
     let partition = partition.ok_or_else(missing)?;
     let (key, value) = (key.to_vec(), value.to_vec());
-    let record = StagedRecord { topic: topic.to_owned(), partition, sequence, key, value };
+    Ok((owner, StagedRecord { topic: topic.to_owned(), partition, sequence, key, value }))
+}
+
+pub(super) fn publish(state: &mut State, at: At, arguments: &Arguments) -> Said {
+    let (owner, record) = parse_publish(state, at, arguments)?;
+    let (id, topic, partition) = (owner.id, record.topic.clone(), record.partition);
     state
         .transactions
         .stage_record(owner, record)
@@ -153,6 +173,16 @@ fn commit_subscribed(
 }
 
 pub(super) fn send_offsets(state: &mut State, at: At, arguments: &Arguments) -> Said {
+    stage_offsets(state, at, arguments, pairs(arguments.last_word()))
+}
+
+/// SEND_OFFSETS_TO_TXN, given the result of parsing its pairs.
+pub(super) fn stage_offsets(
+    state: &mut State,
+    at: At,
+    arguments: &Arguments,
+    offsets: Result<BTreeMap<u32, u64>, String>,
+) -> Said {
     const NAME: &str = "SEND_OFFSETS_TO_TXN";
     let id = transactional_id(state, at, arguments, NAME)?;
     let topic = arguments.require("topic", NAME)?;
@@ -162,8 +192,7 @@ pub(super) fn send_offsets(state: &mut State, at: At, arguments: &Arguments) -> 
     let generation = arguments.get("generation").and_then(signed);
     let generation = generation.ok_or("invalid_generation command=SEND_OFFSETS_TO_TXN")?;
     state.groups.check_topic(group, topic)?;
-    let offsets =
-        pairs(arguments.last_word()).map_err(|reason| Refused::from(reason).because("invalid_txn_offsets"))?;
+    let offsets = offsets.map_err(|reason| Refused::from(reason).because("invalid_txn_offsets"))?;
     // A pattern stands for the topic that the group reads.
     let of_group = state.groups.get(group).map(|found| &found.topic).filter(|_| patterns::is_pattern(topic));
     let topic = of_group.map_or(topic, String::as_str).to_owned();
@@ -189,7 +218,12 @@ pub(super) fn status(state: &State, at: At, arguments: &Arguments) -> Said {
     Ok(format!("OK transactional_id={id} state={} messages={messages} offsets={offsets}", found.state.name()))
 }
 
-pub(super) fn end(state: &mut State, at: At, arguments: &Arguments) -> Said {
+/// Validates an END_TXN request. Returns the transactional id, its transaction and the requested outcome.
+pub(super) fn parse_end<'a>(
+    state: &State,
+    at: At,
+    arguments: &'a Arguments,
+) -> Result<(&'a str, Transaction, Outcome), Refused> {
     const NAME: &str = "END_TXN";
     let id = transactional_id(state, at, arguments, NAME)?;
     let owner = owner(id, arguments, NAME)?;
@@ -198,12 +232,16 @@ pub(super) fn end(state: &mut State, at: At, arguments: &Arguments) -> Said {
     let found =
         state.transactions.owned(owner).map_err(|reason| Refused::from(reason).because("transaction_not_found"))?;
     match result.as_str() {
-        "abort" => abort(state, id, found.state),
-        "commit" => {
-            let found = found.clone();
-            commit(state, at, id, &found)
-        }
+        "abort" => Ok((id, found.clone(), Outcome::Abort)),
+        "commit" => Ok((id, found.clone(), Outcome::Commit)),
         other => Err(format!("invalid_transaction_result value={other}").into()),
+    }
+}
+
+pub(super) fn end(state: &mut State, at: At, arguments: &Arguments) -> Said {
+    match parse_end(state, at, arguments)? {
+        (id, found, Outcome::Abort) => abort(state, id, found.state),
+        (id, found, Outcome::Commit) => commit(state, at, id, &found),
     }
 }
 
@@ -213,14 +251,17 @@ fn abort(state: &mut State, id: &str, now_at: TransactionState) -> Said {
             return Err(format!("transaction_already_committed transactional_id={id}").into());
         }
         TransactionState::Committing | TransactionState::PrepareCommit => {
-            return Err(format!("transaction_not_abortable transactional_id={id} state=committing").into());
+            return Err(format!("transaction_not_abortable transactional_id={id} state={}", now_at.name()).into());
         }
         // Nothing is written: what was staged is simply never taken.
         TransactionState::Open => {
             agree(state, "transaction_abort_failed")?;
             state.transactions.set_state(id, TransactionState::Aborted);
         }
-        TransactionState::Aborted | TransactionState::PrepareAbort => {}
+        TransactionState::PrepareAbort => {
+            return Err(because("transaction_abort_failed state=prepare_abort", MARKERS_PENDING).into());
+        }
+        TransactionState::Aborted => {}
     }
     Ok(format!("OK transactional_id={id} state=aborted"))
 }
@@ -228,10 +269,13 @@ fn abort(state: &mut State, id: &str, now_at: TransactionState) -> Said {
 fn commit(state: &mut State, at: At, id: &str, found: &Transaction) -> Said {
     let failed = |at: TransactionState| format!("transaction_commit_failed state={}", at.name());
     match found.state {
+        TransactionState::PrepareCommit => {
+            return Err(because(&failed(TransactionState::Committing), MARKERS_PENDING).into());
+        }
         TransactionState::Aborted | TransactionState::PrepareAbort => {
             return Err(format!("transaction_aborted transactional_id={id}").into());
         }
-        TransactionState::Open | TransactionState::Committing | TransactionState::PrepareCommit => {
+        TransactionState::Open | TransactionState::Committing => {
             if found.state == TransactionState::Open {
                 check(state, at, found).map_err(|refused| refused.because(&failed(TransactionState::Open)))?;
             }
@@ -248,7 +292,7 @@ fn commit(state: &mut State, at: At, id: &str, found: &Transaction) -> Said {
 }
 
 /// Whether all of a transaction could be written now.
-fn check(state: &mut State, at: At, transaction: &Transaction) -> Result<(), Refused> {
+pub(super) fn check(state: &mut State, at: At, transaction: &Transaction) -> Result<(), Refused> {
     for record in &transaction.records {
         partition(state, &record.topic, record.partition)?;
     }
@@ -320,7 +364,7 @@ fn write(state: &mut State, at: At, id: &str, transaction: &Transaction) -> Resu
 }
 
 /// Appends a transaction's record or marker, unless it was appended before.
-fn append(
+pub(super) fn append(
     state: &State,
     (topic, number): (&str, u32),
     key: &TransactionKey,
@@ -337,7 +381,7 @@ fn append(
         // The sequence numbers count here whether the topic checks those of others or not.
         if producers.accept(record.producer_id, record.epoch, record.sequence)? {
             if is_marker {
-                log.append_hidden(record);
+                log.append_hidden(to_entry(record));
             } else {
                 log.append_undecided(key, record);
             }

@@ -12,6 +12,7 @@ mod base64;
 mod failure;
 mod given;
 mod lines;
+mod record_fields;
 mod serving;
 mod session;
 mod table;

@@ -7,8 +7,10 @@ use serde_json::{Map, Value, json};
 
 use super::failure::{Failure, Outcome};
 use super::given::{Argument, Given, Kind};
+use super::record_fields::RecordFields;
 use super::session::Session;
 use crate::cluster;
+use crate::writer::send_line;
 
 /// What can be asked for.
 pub struct Command {
@@ -156,11 +158,15 @@ pub const TABLE: &[Command] = &[
     Command {
         name: "options",
         arguments: &[],
-        about: "How the cluster was set up: `brokers` and the times, in milliseconds.",
+        about: "The cluster's options: `brokers`, `wire_version`, `record_version` and the durations, in milliseconds.",
         answer: Answer::Other,
         run: Run::Now(|session, _| {
             let mut options = session.cluster.options().clone();
-            let mut shown = Map::from_iter([("brokers".to_owned(), json!(options.brokers))]);
+            let mut shown = Map::from_iter([
+                ("brokers".to_owned(), json!(options.brokers)),
+                ("wire_version".to_owned(), json!(options.wire_version)),
+                ("record_version".to_owned(), json!(options.record_version)),
+            ]);
             for (name, time) in options.times() {
                 shown.insert(name.to_owned(), json!(u64::try_from(time.as_millis()).unwrap_or(u64::MAX)));
             }
@@ -170,16 +176,16 @@ pub const TABLE: &[Command] = &[
     Command {
         name: "brokers",
         arguments: &[],
-        about: "Where the brokers listen, by their index: a list of `host:port`.",
+        about: "The brokers' listen addresses, by index: a list of `host:port`.",
         answer: Answer::Other,
         run: Run::Now(|session, _| ok(session.cluster.brokers())),
     },
     Command {
         name: "is_running",
         arguments: &[BROKER],
-        about: "Whether a broker runs, paused or not.",
+        about: "Whether a broker exists and is running, paused or not.",
         answer: Answer::Truth,
-        run: Run::Now(|session, given| ok(session.cluster.is_running(session.broker(given)?))),
+        run: Run::Now(|session, given| ok(session.cluster.is_running(given.get("broker")?))),
     },
     Command {
         name: "is_paused",
@@ -198,7 +204,7 @@ pub const TABLE: &[Command] = &[
     Command {
         name: "stop_broker",
         arguments: &[BROKER],
-        about: "Stops a broker as SIGTERM does: what its connections are at is finished.",
+        about: "Stops a broker as SIGTERM does: requests in progress finish first.",
         answer: Answer::Nothing,
         run: Run::Later(|session, given| {
             Box::pin(async { done(session.cluster.stop_broker(given.get("broker")?).await) })
@@ -216,7 +222,7 @@ pub const TABLE: &[Command] = &[
     Command {
         name: "restart_broker",
         arguments: &[BROKER],
-        about: "Starts a broker again, on the port it had.",
+        about: "Restarts a broker on its previous port.",
         answer: Answer::Nothing,
         run: Run::Later(|session, given| {
             Box::pin(async { done(session.cluster.restart_broker(given.get("broker")?).await) })
@@ -225,21 +231,21 @@ pub const TABLE: &[Command] = &[
     Command {
         name: "pause_broker",
         arguments: &[BROKER],
-        about: "Pauses a broker as SIGSTOP does: nothing in it moves, and it can still be connected to.",
+        about: "Pauses a broker as SIGSTOP does: connecting succeeds, but the broker does no work.",
         answer: Answer::Nothing,
         run: Run::Now(|session, given| done(session.cluster.pause_broker(given.get("broker")?))),
     },
     Command {
         name: "resume_broker",
         arguments: &[BROKER],
-        about: "Lets a paused broker go on where it was.",
+        about: "Resumes a paused broker.",
         answer: Answer::Nothing,
         run: Run::Now(|session, given| done(session.cluster.resume_broker(given.get("broker")?))),
     },
     Command {
         name: "advance",
         arguments: &[must("by_ms", Kind::Millis)],
-        about: "Puts only the brokers' clock forward; once it returns, members have expired and leaders are elected.",
+        about: "Advances the brokers' clock. Member expiry and leader elections are complete when it returns.",
         answer: Answer::Nothing,
         run: Run::Now(|session, given| {
             session.cluster.advance(given.millis("by_ms")?);
@@ -249,7 +255,7 @@ pub const TABLE: &[Command] = &[
     Command {
         name: "delay",
         arguments: &[must("delay_ms", Kind::Millis), ANY_BROKER],
-        about: "Writes every reply of one broker, or of all, this much later, in order, until set to 0.",
+        about: "Delays every reply of one broker, or of all, in order, until set to 0.",
         answer: Answer::Nothing,
         run: Run::Now(|session, given| {
             done(session.cluster.delay(given.optional("broker")?, given.millis("delay_ms")?))
@@ -269,7 +275,7 @@ pub const TABLE: &[Command] = &[
             may("certificate", Kind::Text, "valid"),
             may("clients", Kind::Text, "anyone"),
         ],
-        about: "Has new connections speak TLS, and writes `ca.pem`, `client.pem` and `client.key` to the folder.",
+        about: "Requires TLS on new connections, and writes `ca.pem`, `client.pem` and `client.key` to the folder.",
         answer: Answer::Nothing,
         run: Run::Now(|session, given| {
             let (shown, clients) = (given.optional("certificate")?, given.optional("clients")?);
@@ -283,7 +289,7 @@ pub const TABLE: &[Command] = &[
             must("token", Kind::Text),
             may("permissions", Kind::Text, "all of them"),
         ],
-        about: "Has the brokers ask who is there, and know this principal by this token from now on.",
+        about: "Turns on authentication, and adds a principal or replaces its token.",
         answer: Answer::Nothing,
         run: Run::Now(|session, given| {
             let permissions: Option<String> = given.optional("permissions")?;
@@ -294,14 +300,14 @@ pub const TABLE: &[Command] = &[
     Command {
         name: "remove_user",
         arguments: &[must("principal", Kind::Text)],
-        about: "Has the brokers forget somebody, who is refused from then on.",
+        about: "Removes a principal. Its further requests are rejected.",
         answer: Answer::Nothing,
         run: Run::Now(|session, given| done(session.cluster.remove_user(&given.text("principal")?))),
     },
     Command {
         name: "restrict_topic",
         arguments: &[TOPIC, must("readers", Kind::Text), must("writers", Kind::Text)],
-        about: "Lets only these principals read a topic, and only those write to it; `*` is all whom brokers know.",
+        about: "Sets the principals that may read and write a topic; `*` is any authenticated principal.",
         answer: Answer::Nothing,
         run: Run::Now(|session, given| {
             let (topic, readers) = (given.text("topic")?, given.text("readers")?);
@@ -311,28 +317,28 @@ pub const TABLE: &[Command] = &[
     Command {
         name: "use_compression",
         arguments: &[must("compression", Kind::Text)],
-        about: "Has the brokers take only requests compressed as `none`, `gzip`, `snappy` or `lz4`.",
+        about: "Requires requests to be compressed with `none`, `gzip`, `snappy` or `lz4`. No effect on Wire v2.",
         answer: Answer::Nothing,
         run: Run::Now(|session, given| done(session.cluster.use_compression(given.get("compression")?))),
     },
     Command {
         name: "close_streams",
         arguments: &[must("reason", Kind::Text)],
-        about: "Ends all open streams with a control frame of this reason, as `timeout`, `stopped` or `error`.",
+        about: "Ends all open streams with this reason, such as `timeout`, `stopped` or `error`.",
         answer: Answer::Nothing,
         run: Run::Now(|session, given| done(session.cluster.close_streams(&given.text("reason")?))),
     },
     Command {
         name: "freeze_connections",
         arguments: &[ANY_BROKER],
-        about: "Silences all connections of one broker, or of all, for ever, without closing them; new ones work.",
+        about: "Leaves the existing connections of one broker, or of all, open but unresponsive; new ones work.",
         answer: Answer::Nothing,
         run: Run::Now(|session, given| done(session.cluster.freeze_connections(given.optional("broker")?))),
     },
     Command {
         name: "advertise",
         arguments: &[BROKER, may("address", Kind::Text, "where it listens")],
-        about: "Lets brokers name this `host:port` for a broker; without one, where it listens again.",
+        about: "Sets a broker's advertised `host:port`, or resets it to the listen address.",
         answer: Answer::Nothing,
         run: Run::Now(|session, given| {
             let address: Option<String> = given.optional("address")?;
@@ -342,14 +348,14 @@ pub const TABLE: &[Command] = &[
     Command {
         name: "swap_addresses",
         arguments: &[must("a", Kind::Number), must("b", Kind::Number)],
-        about: "Lets two brokers listen where the other did; their connections are cut.",
+        about: "Swaps the listen addresses of two brokers and cuts their connections.",
         answer: Answer::Nothing,
         run: Run::Now(|session, given| done(session.cluster.swap_addresses(given.get("a")?, given.get("b")?))),
     },
     Command {
         name: "create_topic",
         arguments: &[must("name", Kind::Text), must("partitions", Kind::Number)],
-        about: "Makes a topic, or gives an existing one more partitions.",
+        about: "Creates a topic, or adds partitions to an existing one.",
         answer: Answer::Nothing,
         run: Run::Now(|session, given| {
             done(session.cluster.create_topic(&given.text("name")?, given.get("partitions")?))
@@ -358,14 +364,21 @@ pub const TABLE: &[Command] = &[
     Command {
         name: "delete_topic",
         arguments: &[must("name", Kind::Text)],
-        about: "Deletes a topic with its records; groups keep their members and offsets.",
+        about: "Deletes a topic with its records. Its groups are kept on Wire v1 and deleted on Wire v2.",
         answer: Answer::Nothing,
         run: Run::Now(|session, given| done(session.cluster.delete_topic(&given.text("name")?))),
     },
     Command {
+        name: "truncate_topic",
+        arguments: &[must("name", Kind::Text)],
+        about: "Empties a topic and deletes its groups. Offsets restart at 0.",
+        answer: Answer::Nothing,
+        run: Run::Now(|session, given| done(session.cluster.truncate_topic(&given.text("name")?))),
+    },
+    Command {
         name: "produce",
         arguments: &[TOPIC, PARTITION, must("records", Kind::Records)],
-        about: "Writes records to a partition; the offset behind the last one.",
+        about: "Appends records to a partition. Returns the end offset.",
         answer: Answer::Offset,
         run: Run::Now(|session, given| {
             let (topic, partition) = topic_and_partition(given)?;
@@ -373,9 +386,21 @@ pub const TABLE: &[Command] = &[
         }),
     },
     Command {
+        name: "produce_record",
+        arguments: &[TOPIC, PARTITION, must("value", Kind::Text), must("fields", Kind::Text)],
+        about: "Appends a record with the key and optional fields in `fields`, a JSON object as text. Returns the end offset.",
+        answer: Answer::Offset,
+        run: Run::Now(|session, given| {
+            let (topic, partition) = topic_and_partition(given)?;
+            let fields = RecordFields::parse(&given.text("fields")?)?;
+            let record = (fields.key.clone(), given.text("value")?);
+            ok(session.cluster.produce_record(&topic, partition, record, fields.details())?)
+        }),
+    },
+    Command {
         name: "append_marker",
         arguments: &[TOPIC, PARTITION],
-        about: "Writes a transaction's control record, which committed readers don't see; the offset behind it.",
+        about: "Appends a transaction's control record, which committed readers skip. Returns the end offset.",
         answer: Answer::Offset,
         run: Run::Now(|session, given| {
             let (topic, partition) = topic_and_partition(given)?;
@@ -385,7 +410,7 @@ pub const TABLE: &[Command] = &[
     Command {
         name: "append_aborted",
         arguments: &[TOPIC, PARTITION, must("records", Kind::Records)],
-        about: "Writes records of an aborted transaction and its control record; the offset behind that.",
+        about: "Appends the records of an aborted transaction and its control record. Returns the end offset.",
         answer: Answer::Offset,
         run: Run::Now(|session, given| {
             let (topic, partition) = topic_and_partition(given)?;
@@ -395,7 +420,7 @@ pub const TABLE: &[Command] = &[
     Command {
         name: "fill",
         arguments: &[TOPIC, must("count", Kind::Large), must("value_size", Kind::Number)],
-        about: "Writes `count` records of `value_size` bytes, dealt out over all partitions in turn; keys from `0` on.",
+        about: "Appends `count` records of `value_size` bytes, round-robin over all partitions, with keys counting from `0`.",
         answer: Answer::Nothing,
         run: Run::Later(|session, given| {
             Box::pin(async move {
@@ -407,7 +432,7 @@ pub const TABLE: &[Command] = &[
     Command {
         name: "delete_records",
         arguments: &[TOPIC, PARTITION, must("earliest", Kind::Large)],
-        about: "Forgets the records of a partition below `earliest`, as retention does.",
+        about: "Deletes the records of a partition below `earliest`, as retention does.",
         answer: Answer::Nothing,
         run: Run::Now(|session, given| {
             let (topic, partition) = topic_and_partition(given)?;
@@ -417,7 +442,7 @@ pub const TABLE: &[Command] = &[
     Command {
         name: "end_offsets",
         arguments: &[TOPIC],
-        about: "The offset behind the last record by partition; empty where there is no such topic.",
+        about: "The end offset of each partition; empty if the topic does not exist.",
         answer: Answer::Offsets,
         run: Run::Now(|session, given| ok(session.cluster.end_offsets(&given.text("topic")?))),
     },
@@ -469,14 +494,14 @@ pub const TABLE: &[Command] = &[
     Command {
         name: "committed",
         arguments: &[GROUP, TOPIC],
-        about: "What a group has committed in a topic: the next offset to read by partition.",
+        about: "A group's committed offsets in a topic, by partition.",
         answer: Answer::Offsets,
         run: Run::Now(|session, given| ok(session.cluster.committed(&given.text("group")?, &given.text("topic")?))),
     },
     Command {
         name: "group",
         arguments: &[GROUP],
-        about: "A group: `topic`, `generation`, `state` and `members`, partitions by member id; null where there is none.",
+        about: "A group: `topic`, `generation`, `state` and `members`, partitions by member id; null if it does not exist.",
         answer: Answer::Other,
         run: Run::Now(|session, given| ok(session.cluster.group(&given.text("group")?))),
     },
@@ -488,9 +513,24 @@ pub const TABLE: &[Command] = &[
         run: Run::Now(|session, given| ok(session.cluster.subscription_group(&given.text("group")?))),
     },
     Command {
+        name: "send",
+        arguments: &[BROKER, must("text", Kind::Text)],
+        about: "Sends one command line to a broker over a new plain connection. Returns the reply as text.",
+        answer: Answer::Other,
+        run: Run::Later(|session, given| {
+            Box::pin(async {
+                let (options, broker) = (session.cluster.options(), session.broker(given)?);
+                let address = &session.cluster.brokers()[broker];
+                let reply = send_line(&*options.network, address, options.wire_version, &given.text("text")?).await;
+                ok(reply
+                    .map_err(|error| Failure::new("no_reply", format!("no reply from broker {broker}: {error}")))?)
+            })
+        }),
+    },
+    Command {
         name: "fail_next",
         arguments: &[COMMAND, TIMES, must("error", Kind::Text)],
-        about: "Answers the next `times` of a command with `ERROR: ` and this text instead of carrying them out.",
+        about: "Answers the next `times` requests of a command with this error, without executing them.",
         answer: Answer::Nothing,
         run: Run::Now(|session, given| {
             done(session.cluster.fail_next(&given.text("command")?, times(given)?, &given.text("error")?))
@@ -499,7 +539,7 @@ pub const TABLE: &[Command] = &[
     Command {
         name: "fail_reply",
         arguments: &[COMMAND, TIMES, must("error", Kind::Text)],
-        about: "Carries out the next `times` of a command and answers with `ERROR: ` and this text all the same.",
+        about: "Executes the next `times` requests of a command, but answers with this error.",
         answer: Answer::Nothing,
         run: Run::Now(|session, given| {
             done(session.cluster.fail_reply(&given.text("command")?, times(given)?, &given.text("error")?))
@@ -508,28 +548,28 @@ pub const TABLE: &[Command] = &[
     Command {
         name: "lose_reply",
         arguments: &[COMMAND, TIMES],
-        about: "Carries out the next `times` of a command and cuts the connection instead of replying.",
+        about: "Executes the next `times` requests of a command and cuts the connection instead of replying.",
         answer: Answer::Nothing,
         run: Run::Now(|session, given| done(session.cluster.lose_reply(&given.text("command")?, times(given)?))),
     },
     Command {
         name: "corrupt_next",
         arguments: &[COMMAND, TIMES],
-        about: "Carries out the next `times` of a command and damages the replies.",
+        about: "Executes the next `times` requests of a command and corrupts the replies.",
         answer: Answer::Nothing,
         run: Run::Now(|session, given| done(session.cluster.corrupt_next(&given.text("command")?, times(given)?))),
     },
     Command {
         name: "repeat_reply",
         arguments: &[COMMAND, TIMES],
-        about: "Carries out the next `times` of a command and sends each reply twice.",
+        about: "Executes the next `times` requests of a command and sends each reply twice.",
         answer: Answer::Nothing,
         run: Run::Now(|session, given| done(session.cluster.repeat_reply(&given.text("command")?, times(given)?))),
     },
     Command {
         name: "clear_faults",
         arguments: &[],
-        about: "Takes back what is yet to happen to commands; holds stay.",
+        about: "Cancels all pending request faults except holds.",
         answer: Answer::Nothing,
         run: Run::Now(|session, _| {
             session.cluster.clear_faults();
@@ -539,14 +579,14 @@ pub const TABLE: &[Command] = &[
     Command {
         name: "hold",
         arguments: &[COMMAND],
-        about: "Holds the next of a command until `release`; the hold's number on this connection.",
+        about: "Holds the next request of a command until `release`. Returns the hold's number on this connection.",
         answer: Answer::Number,
         run: Run::Now(Session::hold),
     },
     Command {
         name: "release",
         arguments: &[HOLD],
-        about: "Lets a held request go on; without one, the hold is taken back.",
+        about: "Releases a held request, or cancels a hold that no request has reached.",
         answer: Answer::Nothing,
         run: Run::Now(Session::release),
     },
@@ -579,7 +619,7 @@ pub const TABLE: &[Command] = &[
     Command {
         name: "clear_requests",
         arguments: &[],
-        about: "Forgets the requests so far.",
+        about: "Clears the request log.",
         answer: Answer::Nothing,
         run: Run::Now(|session, _| {
             session.cluster.clear_requests();
@@ -589,7 +629,7 @@ pub const TABLE: &[Command] = &[
     Command {
         name: "wait_for_requests",
         arguments: &[COMMAND, COUNT, TIMEOUT],
-        about: "Waits until at least `count` requests of a command are among those that `requests` gives.",
+        about: "Waits until the request log has at least `count` requests of a command.",
         answer: Answer::Nothing,
         run: Run::Wait(|session, given| {
             let (command, count) =
@@ -666,7 +706,7 @@ pub const TABLE: &[Command] = &[
     Command {
         name: "stop",
         arguments: &[],
-        about: "Ends all brokers, and the control port with them; the binary ends too.",
+        about: "Stops all brokers and the control port. The binary exits.",
         answer: Answer::Nothing,
         run: Run::Later(|session, _| {
             Box::pin(async {

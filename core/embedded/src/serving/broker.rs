@@ -21,6 +21,9 @@ use crate::watch;
 /// How many connections a broker serves. One more connects, and nothing answers it until another is closed.
 const MOST_CONNECTIONS: usize = 1_000;
 
+/// How many requests a Wire v2 broker runs at once. Further ones wait silently.
+const MAX_REQUESTS: usize = 256;
+
 /// How long a broker that is told to stop gives its connections to finish what they are at.
 const GRACE: Duration = Duration::from_secs(1);
 
@@ -49,6 +52,7 @@ pub(crate) fn launch(shared: &Arc<Shared>, broker: usize, listener: Box<dyn List
         drain: CancellationToken::new(),
         paused: watch::Sender::new(false),
         slots: Arc::new(Semaphore::new(MOST_CONNECTIONS)),
+        requests: Arc::new(Semaphore::new(MAX_REQUESTS)),
         tasks: TaskTracker::new(),
     };
     let (door, entered) = watch::channel(Door(Arc::from(listener)));
@@ -174,9 +178,7 @@ async fn serve(listed: Listed, running: Running, socket: Box<dyn Socket>) -> io:
             Some(config) => Box::new(TlsAcceptor::from(config).accept(socket).await?),
             None => socket,
         };
-        Connection::new(listed.shared.clone(), listed.broker, listed.id, running, listed.delay.clone(), socket)
-            .serve()
-            .await
+        Connection::serve(listed.shared.clone(), listed.broker, listed.id, running, listed.delay.clone(), socket).await
     };
     // A frozen connection has nothing to finish.
     let frozen_at_the_end = async {

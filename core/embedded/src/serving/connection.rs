@@ -1,44 +1,139 @@
-//! A connection of a broker: whose it is, and its two halves.
+//! A broker's connection: the steps of a request that both wire versions share, including injected faults.
 
+use std::collections::VecDeque;
+use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
+use bytes::Bytes;
 use cursus_net::Socket;
+use cursus_wire::WireVersion;
 use tokio::io::{AsyncReadExt, ReadHalf};
 use tokio::time::Instant;
 
+use super::framing::{Framing, Message};
 use super::outbox::Outbox;
+use super::{binary, text};
 use crate::clock::Clock;
+use crate::commands::incoming::Incoming;
+use crate::commands::{self, Answer, Context, Session, StreamRequest};
 use crate::shared::Shared;
 use crate::state::Running;
+use crate::state::faults::{Fault, Harm};
 use crate::watch;
 
-pub(crate) struct Connection {
-    pub(crate) shared: Arc<Shared>,
-    pub(crate) broker: usize,
-    pub(crate) id: u64,
-    pub(crate) running: Running,
-    pub(crate) incoming: ReadHalf<Box<dyn Socket>>,
-    pub(crate) outgoing: Arc<Outbox>,
+/// The free space in the input buffer before each read.
+pub(super) const READ: usize = 64 << 10;
+
+pub(super) type Reader = ReadHalf<Box<dyn Socket>>;
+
+pub(super) struct Connection {
+    pub(super) shared: Arc<Shared>,
+    pub(super) broker: usize,
+    pub(super) id: u64,
+    pub(super) running: Running,
+    outgoing: Outbox,
+}
+
+/// How a connection continues after a reply.
+pub(super) enum Next {
+    Request,
+    Close,
+    /// The fault applies to the stream's first batch.
+    Stream(StreamRequest, Harm),
 }
 
 impl Connection {
-    pub(crate) fn new(
+    /// Serves a socket until either side closes it. Dropping the future cuts the connection.
+    pub(super) async fn serve(
         shared: Arc<Shared>,
         broker: usize,
         id: u64,
         running: Running,
         delay: watch::Receiver<Duration>,
         socket: Box<dyn Socket>,
-    ) -> Self {
-        let (incoming, half) = tokio::io::split(socket);
-        let outgoing = Arc::new(Outbox::new(shared.clone(), delay, half));
-        Self { shared, broker, id, running, incoming, outgoing }
+    ) -> io::Result<()> {
+        let (reader, half) = tokio::io::split(socket);
+        let outgoing = Outbox::new(shared.clone(), delay, half);
+        let connection = Self { shared, broker, id, running, outgoing };
+        let served = async {
+            match connection.shared.options.wire_version {
+                WireVersion::V1 => text::serve(&connection, reader).await?,
+                WireVersion::V2 => binary::serve(&connection, reader).await?,
+            }
+            connection.outgoing.delivered().await;
+            Ok(())
+        };
+        tokio::select! {
+            biased;
+            ended = served => ended,
+            Err(error) = connection.outgoing.deliver() => Err(error),
+        }
+    }
+
+    pub(super) fn context(&self) -> Context<'_> {
+        Context { shared: &self.shared, broker: self.broker, drain: &self.running.drain }
+    }
+
+    /// Records a request in the journal, waits while it is held, and returns its faults; `None` if the broker stops first.
+    pub(super) async fn admit(&self, name: &str, line: &[u8]) -> Option<Fault> {
+        let fault = self.shared.change(|state| {
+            state.journal.note(self.broker, self.id, name, line);
+            state.faults.next(name)
+        });
+        if let Some(gate) = &fault.hold {
+            self.shared.change(|_| gate.reach());
+            tokio::select! {
+                biased;
+                () = self.running.drain.cancelled() => return None,
+                () = gate.pass() => {}
+            }
+        }
+        Some(fault)
+    }
+
+    /// Executes a request, unless a fault fails it first.
+    pub(super) async fn execute(
+        &self,
+        session: &mut Session,
+        request: Incoming<'_>,
+        body: &Bytes,
+        fault: &Fault,
+    ) -> Answer {
+        let error = |text: &String| Answer::Text(format!("ERROR: {text}"));
+        if let Some(text) = &fault.error {
+            return error(text);
+        }
+        let answer = commands::carry_out(&self.context(), session, request, body).await;
+        if fault.lose { Answer::Hangup } else { fault.denial.as_ref().map_or(answer, error) }
+    }
+
+    pub(super) async fn reply(&self, framing: Framing, answer: Answer, harm: Harm) -> io::Result<Next> {
+        let mut answers = VecDeque::from([answer]);
+        while let Some(answer) = answers.pop_front() {
+            match answer {
+                Answer::Text(text) => self.send(framing, Message::Text(text), harm).await?,
+                Answer::Records(head, slices) => self.send(framing, Message::Batch(head, slices.bytes), harm).await?,
+                Answer::Several(several) => answers.extend(several),
+                Answer::Last(text) => return self.send(framing, Message::Text(text), harm).await.map(|()| Next::Close),
+                Answer::Hangup => return Ok(Next::Close),
+                Answer::Stream(request) => return Ok(Next::Stream(request, harm)),
+            }
+        }
+        Ok(Next::Request)
+    }
+
+    pub(super) async fn send(&self, framing: Framing, message: Message, harm: Harm) -> io::Result<()> {
+        let frame = framing.encode(message, harm.corrupt)?;
+        if harm.repeat {
+            self.outgoing.write(frame.clone()).await?;
+        }
+        self.outgoing.write(frame).await
     }
 }
 
 /// Waits until the time or until the other side has closed, whatever it sends meanwhile. Whether it has closed.
-pub(crate) async fn closed_before(clock: &Clock, socket: &mut ReadHalf<Box<dyn Socket>>, until: Instant) -> bool {
+pub(crate) async fn closed_before(clock: &Clock, socket: &mut Reader, until: Instant) -> bool {
     let mut ignored = [0; 1024];
     let closed = async { while matches!(socket.read(&mut ignored).await, Ok(read) if read > 0) {} };
     tokio::select! {

@@ -22,8 +22,7 @@ const MOST_LATE: usize = 10_000;
 /// A reply that is on its way.
 struct Late {
     due: Instant,
-    head: Bytes,
-    rest: Vec<Bytes>,
+    frame: Vec<Bytes>,
 }
 
 /// The writing half of a connection. [`Outbox::deliver`] must run beside whoever writes.
@@ -40,18 +39,18 @@ impl Outbox {
         Self { shared, delay, half: Mutex::new(half), late: watch::Sender::default() }
     }
 
-    /// Writes a frame whose body is `head` and then `rest`, without putting them together first.
-    pub(crate) async fn write(&self, head: &[u8], rest: &[Bytes]) -> io::Result<()> {
+    /// Writes a frame without joining its parts first.
+    pub(crate) async fn write(&self, frame: Vec<Bytes>) -> io::Result<()> {
         let delay = *self.delay.borrow();
         if delay.is_zero() && self.late.borrow().is_empty() {
-            return self.write_now(head, rest).await;
+            return self.write_now(&frame).await;
         }
         // The sender lives in `self`.
         drop(self.late.subscribe().wait_for(|late| late.len() < MOST_LATE).await);
         let due = self.shared.clock.now() + delay;
         self.late.send_modify(|late| {
             let due = late.back().map_or(due, |before| due.max(before.due));
-            late.push_back(Late { due, head: Bytes::copy_from_slice(head), rest: rest.to_vec() });
+            late.push_back(Late { due, frame });
         });
         Ok(())
     }
@@ -60,11 +59,11 @@ impl Outbox {
     pub(crate) async fn deliver(&self) -> io::Result<Infallible> {
         let mut late = self.late.subscribe();
         loop {
-            let next = |late: &VecDeque<Late>| late.front().map(|it| (it.due, it.head.clone(), it.rest.clone()));
+            let next = |late: &VecDeque<Late>| late.front().map(|it| (it.due, it.frame.clone()));
             let next = late.wait_for(|late| !late.is_empty()).await.ok().and_then(|late| next(&late));
-            let Some((due, head, rest)) = next else { continue };
+            let Some((due, frame)) = next else { continue };
             self.shared.clock.sleep_until(due).await;
-            self.write_now(&head, &rest).await?;
+            self.write_now(&frame).await?;
             self.late.send_modify(|late| drop(late.pop_front()));
         }
     }
@@ -74,14 +73,20 @@ impl Outbox {
         drop(self.late.subscribe().wait_for(VecDeque::is_empty).await);
     }
 
-    async fn write_now(&self, head: &[u8], rest: &[Bytes]) -> io::Result<()> {
+    /// A Wire v2 broker closes the connection if a write blocks for the request timeout.
+    async fn write_now(&self, frame: &[Bytes]) -> io::Result<()> {
+        let Shared { options, clock, .. } = &*self.shared;
+        let timed_out = async { clock.sleep_until(clock.now() + options.request_timeout).await };
+        tokio::select! {
+            biased;
+            written = self.write_all(frame) => written,
+            () = timed_out, if options.is_v2() => Err(io::ErrorKind::TimedOut.into()),
+        }
+    }
+
+    async fn write_all(&self, frame: &[Bytes]) -> io::Result<()> {
         let mut half = self.half.lock().await;
-        let length = head.len() + rest.iter().map(Bytes::len).sum::<usize>();
-        let length = u32::try_from(length).map_err(|_| io::Error::other("a reply over 4 GiB"))?.to_be_bytes();
-        let mut parts = Vec::with_capacity(2 + rest.len());
-        parts.push(IoSlice::new(&length));
-        parts.push(IoSlice::new(head));
-        parts.extend(rest.iter().map(|bytes| IoSlice::new(bytes)));
+        let mut parts: Vec<_> = frame.iter().map(|bytes| IoSlice::new(bytes)).collect();
         let mut parts = &mut parts[..];
         // Also drops the empty parts: a write of nothing would look like a closed connection.
         IoSlice::advance_slices(&mut parts, 0);

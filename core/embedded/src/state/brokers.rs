@@ -36,6 +36,8 @@ pub(crate) struct Running {
     pub(crate) paused: watch::Sender<bool>,
     /// One for each connection that it serves.
     pub(crate) slots: Arc<Semaphore>,
+    /// Wire v2: one permit for each request in progress.
+    pub(crate) requests: Arc<Semaphore>,
     pub(crate) tasks: TaskTracker,
 }
 

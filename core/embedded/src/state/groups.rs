@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use tokio::time::Instant;
 
-use super::patterns;
+use super::{patterns, sticky};
 
 /// Why the coordinator refuses: displayed, the text behind `ERROR: `.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -101,6 +101,9 @@ pub(crate) struct Group {
     pub(crate) topic: String,
     pub(crate) partitions: u32,
     pub(crate) generation: i64,
+    /// Distinguishes this group from deleted groups of the same name.
+    pub(crate) registration_epoch: u64,
+    is_sticky: bool,
     pub(crate) members: BTreeMap<String, Member>,
     pub(crate) rebalanced: Option<Instant>,
     commits: BTreeMap<u32, Commit>,
@@ -118,11 +121,13 @@ enum Change {
 }
 
 impl Group {
-    fn new(topic: &str, partitions: u32) -> Self {
+    fn new(topic: &str, partitions: u32, registration_epoch: u64, is_sticky: bool) -> Self {
         Self {
             topic: topic.to_owned(),
             partitions,
             generation: 0,
+            registration_epoch,
+            is_sticky,
             members: BTreeMap::new(),
             rebalanced: None,
             commits: BTreeMap::new(),
@@ -152,6 +157,11 @@ impl Group {
         due > 0
     }
 
+    /// Whether a join or leave has been accepted but not applied yet.
+    pub(crate) fn has_pending_change(&self) -> bool {
+        !self.coming.is_empty()
+    }
+
     /// `Stable` with members, `Dead` without.
     pub(crate) fn state(&self) -> &'static str {
         if self.members.is_empty() { "Dead" } else { "Stable" }
@@ -159,6 +169,7 @@ impl Group {
 
     /// Shares the partitions out by range over the members in the order of their ids: contiguous runs, the first members
     /// one more where they don't divide evenly, the last ones none where there are more members than partitions.
+    /// A sticky group uses [`sticky::assign`] instead.
     fn rebalance(&mut self, now: Instant) {
         self.generation += 1;
         let Ok(count) = u32::try_from(self.members.len()) else { return };
@@ -166,6 +177,12 @@ impl Group {
             return;
         }
         self.rebalanced = Some(now);
+        if self.is_sticky {
+            return sticky::assign(
+                self.partitions,
+                self.members.values_mut().map(|member| &mut member.partitions).collect(),
+            );
+        }
         let (share, more) = (self.partitions / count, self.partitions % count);
         let mut next = 0;
         for (i, member) in (0..).zip(self.members.values_mut()) {
@@ -218,11 +235,22 @@ pub(crate) struct Groups {
     groups: BTreeMap<String, Group>,
     /// How long their coordinators take to hear of who joins and leaves.
     lag: Duration,
+    is_sticky: bool,
+    registrations: u64,
 }
 
 impl Groups {
-    pub(crate) fn new(lag: Duration) -> Self {
-        Self { groups: BTreeMap::new(), lag }
+    pub(crate) fn new(lag: Duration, is_sticky: bool) -> Self {
+        Self { lag, is_sticky, ..Self::default() }
+    }
+
+    pub(crate) fn iter(&self) -> impl Iterator<Item = (&String, &Group)> {
+        self.groups.iter()
+    }
+
+    /// Deletes a topic's groups with their members and offsets.
+    pub(crate) fn remove_for_topic(&mut self, topic: &str) {
+        self.groups.retain(|_, group| group.topic != topic);
     }
 
     pub(crate) fn get(&self, group: &str) -> Option<&Group> {
@@ -250,7 +278,10 @@ impl Groups {
 
     /// Makes a group without members; the same again is fine.
     pub(crate) fn register(&mut self, group: &str, topic: &str, partitions: u32) -> Result<(), Refusal> {
-        let found = self.groups.entry(group.to_owned()).or_insert_with(|| Group::new(topic, partitions));
+        let found = self.groups.entry(group.to_owned()).or_insert_with(|| {
+            self.registrations += 1;
+            Group::new(topic, partitions, self.registrations, self.is_sticky)
+        });
         if found.topic != topic {
             let reason = format!("topic mismatch (existing: {}, requested: {topic})", found.topic);
             return Err(Refusal::Registered { reason });

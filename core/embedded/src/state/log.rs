@@ -7,7 +7,11 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 
 use bytes::{Bytes, BytesMut};
-use cursus_wire::batch::{self, Record};
+use cursus_wire::batch::Record;
+use cursus_wire::binary::record::Entry;
+use cursus_wire::command::Isolation;
+
+use super::layout::{Layout, to_entry};
 
 /// A chunk this large is closed and shared from then on. What a read needs of the open one is copied, so this also bounds
 /// that copy.
@@ -20,6 +24,8 @@ struct Index {
     base: u64,
     /// Where each record begins; a chunk is far below 4 GiB.
     starts: Vec<u32>,
+    /// Each record's producer sequence number.
+    sequences: Vec<u64>,
 }
 
 impl Index {
@@ -43,11 +49,23 @@ pub(crate) struct Slices {
     pub(crate) count: u32,
     /// The producer's sequence numbers of the first and the last record, which a batch's head repeats.
     pub(crate) sequences: (u64, u64),
-    /// The offset behind the last record.
+    /// The offset at which the next read continues.
     pub(crate) next: u64,
 }
 
 impl Slices {
+    /// Appends the records of a later read.
+    pub(crate) fn extend(&mut self, later: Self) {
+        if later.count == 0 {
+            return;
+        }
+        let first = if self.count == 0 { later.sequences.0 } else { self.sequences.0 };
+        self.sequences = (first, later.sequences.1);
+        self.count += later.count;
+        self.next = later.next;
+        self.bytes.extend(later.bytes);
+    }
+
     /// The records' size in bytes.
     pub(crate) fn len(&self) -> usize {
         self.bytes.iter().map(Bytes::len).sum()
@@ -59,6 +77,10 @@ pub(crate) type TransactionKey = (String, i64);
 
 #[derive(Debug, Default)]
 pub(crate) struct Log {
+    layout: Layout,
+    /// Every Wire v2 record repeats the topic and the partition.
+    topic: String,
+    partition: u32,
     earliest: u64,
     /// What a committed reader doesn't see: control records, and the records of aborted transactions.
     hidden: BTreeSet<u64>,
@@ -70,6 +92,25 @@ pub(crate) struct Log {
 }
 
 impl Log {
+    pub(crate) fn new(layout: Layout, topic: &str, partition: u32) -> Self {
+        Self { layout, topic: topic.to_owned(), partition, ..Self::default() }
+    }
+
+    pub(super) fn layout(&self) -> Layout {
+        self.layout
+    }
+
+    /// The first offset of the oldest undecided transaction, or the end.
+    pub(crate) fn last_stable_offset(&self) -> u64 {
+        self.undecided.values().filter_map(|offsets| offsets.first().copied()).min().unwrap_or(self.end())
+    }
+
+    /// Returns the earliest and end offsets if a read cannot start at `start`. A committed read may start past the end.
+    pub(crate) fn check_range(&self, start: u64, isolation: Isolation) -> Result<(), (u64, u64)> {
+        let beyond = start > self.end() && isolation == Isolation::ReadUncommitted;
+        if start < self.earliest || beyond { Err((self.earliest, self.end())) } else { Ok(()) }
+    }
+
     /// The first offset that is kept.
     pub(crate) fn earliest(&self) -> u64 {
         self.earliest
@@ -81,13 +122,19 @@ impl Log {
     }
 
     /// Writes a record at the end, whatever offset it says, and gives the one it got. The record must fit the
-    /// protocol's fields ([`batch::fits`]).
+    /// protocol's fields ([`cursus_wire::batch::fits`]).
     pub(crate) fn append(&mut self, record: &Record<'_>) -> u64 {
+        self.append_entry(to_entry(record))
+    }
+
+    /// Like [`Log::append`], for a record that may have Wire v2 fields.
+    pub(crate) fn append_entry(&mut self, entry: Entry<'_>) -> u64 {
         let offset = self.end();
+        self.open.sequences.push(entry.details.sequence.unwrap_or_default());
         self.open.starts.push(self.tail.len() as u32);
-        batch::put_record(&mut self.tail, &Record { offset, ..*record });
+        self.layout.put_record(&mut self.tail, &self.topic, self.partition, &Entry { offset, ..entry });
         if self.tail.len() >= CHUNK {
-            let next = Index { base: self.end(), starts: Vec::new() };
+            let next = Index { base: self.end(), ..Index::default() };
             let closed = std::mem::replace(&mut self.open, next);
             self.closed.push((closed, self.tail.split().freeze()));
         }
@@ -96,19 +143,27 @@ impl Log {
 
     /// Writes a transaction's record. It is undecided until [`Log::decide`].
     pub(crate) fn append_undecided(&mut self, transaction: &TransactionKey, record: &Record<'_>) {
-        let offset = self.append(record);
+        let mut entry = to_entry(record);
+        entry.details.transactional_id = Some(transaction.0.as_bytes());
+        entry.details.transaction_state = Some(b"open");
+        let offset = self.append_entry(entry);
         self.undecided.entry(transaction.clone()).or_default().push(offset);
     }
 
     /// Writes a record that no committed reader sees.
-    pub(crate) fn append_hidden(&mut self, record: &Record<'_>) {
-        let offset = self.append(record);
+    pub(crate) fn append_hidden(&mut self, entry: Entry<'_>) {
+        let offset = self.append_entry(entry);
         self.hidden.insert(offset);
     }
 
     /// A transaction is committed: from here on its records are like all others.
     pub(crate) fn decide(&mut self, transaction: &TransactionKey) {
         self.undecided.remove(transaction);
+    }
+
+    /// Hides an aborted transaction's records from committed readers.
+    pub(crate) fn abort(&mut self, transaction: &TransactionKey) {
+        self.hidden.extend(self.undecided.remove(transaction).into_iter().flatten());
     }
 
     /// Forgets the records below `earliest`, as retention does. Beyond the end it stops at the end.
@@ -120,9 +175,38 @@ impl Log {
 
     /// At most `most` of the records from offset `from` on that a committed reader sees.
     pub(crate) fn read_committed(&self, from: u64, most: u32) -> Slices {
-        let from = from.max(self.earliest);
-        let stable = self.undecided.values().filter_map(|offsets| offsets.first()).min();
-        let end = stable.map_or(self.end(), |stable| self.end().min(*stable));
+        self.read_visible(from.max(self.earliest), self.last_stable_offset(), most)
+    }
+
+    /// Reads at most `most` records of `range`, scanning at most `max_bytes` but at least one record. The result's `next`
+    /// also skips the filtered records at the end of the page.
+    pub(crate) fn page(&self, range: Range<u64>, most: u32, max_bytes: usize, isolation: Isolation) -> Slices {
+        let from = range.start;
+        let end = range.end.min(self.end_within(from, max_bytes).max(from.saturating_add(1)));
+        if isolation == Isolation::ReadUncommitted {
+            return self.read(from, end.saturating_sub(from).min(most.into()) as u32);
+        }
+        let end = end.min(self.last_stable_offset());
+        let slices = self.read_visible(from, end, most);
+        if slices.count < most { Slices { next: end.max(from), ..slices } } else { slices }
+    }
+
+    /// The offset after the last record that fits into `bytes`, counting from offset `from`.
+    fn end_within(&self, from: u64, mut bytes: usize) -> u64 {
+        let first = self.closed.partition_point(|(index, _)| index.end() <= from);
+        let closed = self.closed[first..].iter().map(|(index, chunk)| (index, chunk.len()));
+        for (index, length) in closed.chain([(&self.open, self.tail.len())]) {
+            let rest = index.range(from.clamp(index.base, index.end()), index.end(), length);
+            if rest.len() > bytes {
+                return index.base + index.starts.partition_point(|start| *start as usize <= rest.start + bytes) as u64
+                    - 1;
+            }
+            bytes -= rest.len();
+        }
+        self.end()
+    }
+
+    fn read_visible(&self, from: u64, end: u64, most: u32) -> Slices {
         let mut all = Slices { next: from, ..Slices::default() };
         if from >= end {
             return all;
@@ -135,14 +219,7 @@ impl Log {
                 break;
             }
             let run = u32::try_from(hidden - start).unwrap_or(u32::MAX).min(wanted);
-            let slices = self.read(start, run);
-            if slices.count > 0 {
-                let first = if all.count == 0 { slices.sequences.0 } else { all.sequences.0 };
-                all.sequences = (first, slices.sequences.1);
-                all.count += slices.count;
-                all.next = slices.next;
-                all.bytes.extend(slices.bytes);
-            }
+            all.extend(self.read(start, run));
             start = hidden + 1;
         }
         all
@@ -168,14 +245,11 @@ impl Log {
         slices
     }
 
-    /// The sequence number of the record at `offset`: it stands behind the record's own offset.
+    /// The sequence number of the record at `offset`.
     fn sequence(&self, offset: u64) -> u64 {
-        let (index, chunk) = match self.closed.get(self.closed.partition_point(|(index, _)| index.end() <= offset)) {
-            Some((index, chunk)) => (index, &chunk[..]),
-            None => (&self.open, &self.tail[..]),
-        };
-        let at = index.range(offset, offset, chunk.len()).start + 8;
-        chunk.get(at..at + 8).and_then(|bytes| bytes.try_into().ok()).map_or(0, u64::from_be_bytes)
+        let closed = self.closed.get(self.closed.partition_point(|(index, _)| index.end() <= offset));
+        let index = closed.map_or(&self.open, |(index, _)| index);
+        index.sequences[(offset - index.base) as usize]
     }
 }
 
@@ -230,6 +304,17 @@ mod tests {
     }
 
     #[test]
+    fn a_page_stops_at_its_byte_limit_but_has_at_least_one_record() {
+        let log = filled(5_000, 1_000);
+        let size = log.read(1_000, 1).len();
+        for (bytes, count) in [(0, 1), (2 * size - 1, 1), (2 * size, 2), (2_500 * size, 2_500), (9_000 * size, 4_000)] {
+            for isolation in [Isolation::ReadCommitted, Isolation::ReadUncommitted] {
+                assert_eq!(log.page(1_000..5_000, 8_192, bytes, isolation), log.read(1_000, count), "{bytes}");
+            }
+        }
+    }
+
+    #[test]
     fn at_the_end_there_is_nothing() {
         let log = filled(3, 1);
         assert_eq!(log.read(3, 10), Slices { next: 3, ..Slices::default() });
@@ -255,7 +340,7 @@ mod tests {
     fn a_committed_reader_sees_all_but_what_is_hidden_or_undecided() {
         let mut log = filled(2, 1);
         let record = |sequence| Record { sequence, value: b"v", ..Record::default() };
-        log.append_hidden(&record(0));
+        log.append_hidden(to_entry(&record(0)));
         let transaction = ("t".to_owned(), 0);
         (1..=3).for_each(|sequence| log.append_undecided(&transaction, &record(sequence)));
         log.append(&record(0));
@@ -266,7 +351,7 @@ mod tests {
         assert_eq!(log.read(0, 10).count, 7, "the other reader sees everything");
 
         log.decide(&transaction);
-        log.append_hidden(&record(0));
+        log.append_hidden(to_entry(&record(0)));
         let all = log.read_committed(0, 10);
         assert_eq!((offsets(&all), all.next, all.sequences), (vec![0, 1, 3, 4, 5, 6], 7, (0, 0)));
         let some = log.read_committed(1, 3);

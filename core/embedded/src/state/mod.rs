@@ -8,11 +8,14 @@ mod brokers;
 pub(crate) mod faults;
 pub(crate) mod groups;
 pub(crate) mod journal;
+pub(crate) mod layout;
 pub(crate) mod log;
+pub(crate) mod markers;
 pub(crate) mod patterns;
 mod producers;
 mod raft;
 mod sha256;
+mod sticky;
 pub(crate) mod subscriptions;
 pub(crate) mod topics;
 pub(crate) mod transactions;
@@ -35,6 +38,7 @@ use access::Access;
 use faults::Faults;
 use groups::Groups;
 use journal::Journal;
+use layout::Layout;
 use raft::Raft;
 use subscriptions::Subscriptions;
 use topics::{Topic, Topics};
@@ -99,7 +103,7 @@ impl State {
         mut advertised: BTreeMap<usize, Endpoint>,
         started: Instant,
     ) -> Self {
-        let mut topics = Topics::default();
+        let mut topics = Topics::new(Layout::of(&options));
         topics.create(INTERNAL_TOPIC, 4, addresses.len(), started);
         let host = advertised_host(&options);
         let id = |port| if options.brokers > 1 { format!("{host}-{port}") } else { "standalone".to_owned() };
@@ -111,7 +115,7 @@ impl State {
             raft: Raft::default(),
             access: Access::default(),
             topics,
-            groups: Groups::new(options.lag(options.rebalance_lag)),
+            groups: Groups::new(options.lag(options.rebalance_lag), options.is_v2()),
             subscriptions: Subscriptions::default(),
             transactions: Transactions::default(),
             moved: BTreeMap::new(),
@@ -201,11 +205,31 @@ impl State {
         self.brokers.get(broker).is_some_and(|broker| broker.paused.is_some())
     }
 
-    /// The broker that coordinates a group: a hash of its name, or where it was moved. A coordinator that is down stays
-    /// the coordinator, as with real brokers.
+    /// The broker that coordinates a group, unless a test moved it: on Wire v2 the leader of the group's partition of
+    /// the offsets topic, and on Wire v1 a fixed broker, even while it is down.
     pub(crate) fn coordinator(&self, group: &str) -> usize {
-        let hashed = crc32(group.as_bytes()) as usize % self.brokers.len().max(1);
-        self.moved.get(group).copied().unwrap_or(hashed)
+        if let Some(moved) = self.moved.get(group) {
+            return *moved;
+        }
+        let hash = crc32(group.as_bytes()) as usize;
+        match self.topics.get(INTERNAL_TOPIC).filter(|_| self.options.is_v2()) {
+            Some(offsets) => offsets.partitions[hash % offsets.partitions.len()].leader,
+            None => hash % self.brokers.len().max(1),
+        }
+    }
+
+    /// Deletes a topic, and on Wire v2 its groups. Returns whether the topic existed.
+    pub(crate) fn delete_topic(&mut self, name: &str) -> bool {
+        if self.options.is_v2() {
+            self.groups.remove_for_topic(name);
+        }
+        self.topics.remove(name)
+    }
+
+    /// Empties a topic and deletes its groups.
+    pub(crate) fn truncate_topic(&mut self, name: &str) {
+        self.groups.remove_for_topic(name);
+        self.topics.truncate(name);
     }
 
     /// The committed offset that a read of this group and topic starts at, if there is one: 0 counts.

@@ -7,10 +7,10 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use crate::quote::quote;
 use crate::watch;
 use cursus_assignment::TopicId;
-use cursus_wire::batch::Record;
 use cursus_wire::partition_of;
 use tokio::time::Instant;
 
+use super::layout::Layout;
 use super::log::Log;
 use super::producers::Producers;
 
@@ -26,8 +26,8 @@ pub(crate) struct Shelf {
 }
 
 impl Shelf {
-    fn new() -> Self {
-        Self { log: Mutex::default(), end: watch::Sender::new(0) }
+    fn new(log: Log) -> Self {
+        Self { log: Mutex::new((log, Producers::default())), end: watch::Sender::new(0) }
     }
 
     fn lock(&self) -> MutexGuard<'_, (Log, Producers)> {
@@ -107,7 +107,11 @@ impl fmt::Display for Policy {
 #[derive(Debug)]
 pub(crate) struct Topic {
     /// One that is made anew has another.
-    id: TopicId,
+    pub(crate) id: TopicId,
+    /// Starts at 1 and grows with each change of the definition and each truncation.
+    pub(crate) revision: u64,
+    /// Starts at 1 and grows with each truncation.
+    pub(crate) lifecycle_epoch: u64,
     pub(crate) partitions: Vec<Partition>,
     pub(crate) policy: Policy,
     /// Whether the sequence numbers of producers are checked.
@@ -153,9 +157,25 @@ pub(crate) struct Topics {
     /// The same for the assignments of subscription groups.
     image: Arc<cursus_assignment::Topics>,
     last_id: u64,
+    layout: Layout,
 }
 
 impl Topics {
+    pub(crate) fn new(layout: Layout) -> Self {
+        Self { layout, ..Self::default() }
+    }
+
+    /// Replaces a topic's logs with empty ones. Open streams keep the old logs and receive nothing more.
+    pub(super) fn truncate(&mut self, name: &str) {
+        let Some(topic) = self.topics.get_mut(name) else { return };
+        topic.revision += 1;
+        topic.lifecycle_epoch += 1;
+        for (number, partition) in (0..).zip(&mut topic.partitions) {
+            partition.shelf = Arc::new(Shelf::new(Log::new(self.layout, name, number)));
+            partition.followed = 0;
+        }
+    }
+
     pub(crate) fn get(&self, topic: &str) -> Option<&Topic> {
         self.topics.get(topic)
     }
@@ -193,6 +213,8 @@ impl Topics {
         let id = TopicId(self.last_id);
         let topic = self.topics.entry(name.to_owned()).or_insert_with(|| Topic {
             id,
+            revision: 0,
+            lifecycle_epoch: 1,
             partitions: Vec::new(),
             policy: Policy::default(),
             idempotent: false,
@@ -200,10 +222,11 @@ impl Topics {
             known_from,
             turn: 0,
         });
+        topic.revision += u64::from(topic.count() < partitions);
         while topic.count() < partitions {
             let leader = topic.partitions.len() % brokers.max(1);
             topic.partitions.push(Partition {
-                shelf: Arc::new(Shelf::new()),
+                shelf: Arc::new(Shelf::new(Log::new(self.layout, name, topic.count()))),
                 leader,
                 epoch: u64::from(brokers > 1),
                 followed: 0,
@@ -212,12 +235,6 @@ impl Topics {
         Arc::make_mut(&mut self.image).insert(topic.id, name, topic.count());
         topic
     }
-}
-
-/// The control record that ends a transaction in a partition.
-pub(crate) fn marker(producer: &str, epoch: i64) -> Record<'_> {
-    let producer_id = producer.as_bytes();
-    Record { sequence: 1, producer_id, epoch, value: b"__cursus_txn_control_marker__", ..Record::default() }
 }
 
 /// What is wrong with a topic's name, in the broker's words.

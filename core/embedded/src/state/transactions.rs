@@ -1,9 +1,10 @@
 //! The transaction coordinator's state, as a pure machine: what is staged, who may stage it, and how it ended. Writing what
 //! was committed is the commands' part.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use cursus_wire::reply::TransactionState;
+use tokio::time::Instant;
 
 use super::log::TransactionKey;
 use super::sha256;
@@ -51,6 +52,10 @@ pub(crate) struct Transaction {
     pub(crate) records: Vec<StagedRecord>,
     pub(crate) scope: Option<Scope>,
     pub(crate) offsets: BTreeMap<u32, u64>,
+    /// Wire v2: the partitions that the transaction has appended to.
+    pub(crate) participants: BTreeSet<(String, u32)>,
+    /// Wire v2: when the brokers abort the transaction if it is still open.
+    pub(crate) deadline: Option<Instant>,
 }
 
 impl Transaction {
@@ -63,7 +68,14 @@ impl Transaction {
             records: Vec::new(),
             scope: None,
             offsets: BTreeMap::new(),
+            participants: BTreeSet::new(),
+            deadline: None,
         }
+    }
+
+    /// Wire v2: whether the outcome is decided but the markers are not all written.
+    pub(crate) fn is_prepared(&self) -> bool {
+        matches!(self.state, TransactionState::PrepareCommit | TransactionState::PrepareAbort)
     }
 
     /// How logs name it.
@@ -105,6 +117,21 @@ pub(crate) enum NotBegun {
 pub(crate) struct Transactions(BTreeMap<String, Transaction>);
 
 impl Transactions {
+    pub(crate) fn iter(&self) -> impl Iterator<Item = (&String, &Transaction)> {
+        self.0.iter()
+    }
+
+    /// Fails while a prepared commit has reserved the group's offset for this partition.
+    pub(crate) fn check_unreserved(&self, group: &str, topic: &str, partition: u32) -> Result<(), String> {
+        let reserving = self.iter().find(|(_, found)| {
+            found.state == TransactionState::PrepareCommit
+                && found.offsets.contains_key(&partition)
+                && found.scope.as_ref().is_some_and(|scope| scope.group == group && scope.topic == topic)
+        });
+        let Some((id, _)) = reserving else { return Ok(()) };
+        Err(format!("unstable_offset_commit group={group} topic={topic} partition={partition} transactional_id={id}"))
+    }
+
     pub(crate) fn get(&self, id: &str) -> Result<&Transaction, String> {
         self.0.get(id).ok_or_else(|| format!("transaction {id} not found"))
     }
@@ -112,7 +139,7 @@ impl Transactions {
     /// Starts a new epoch, and with it drops what was staged in the one before.
     pub(crate) fn init(&mut self, id: &str) -> Result<&Transaction, String> {
         let next = match self.0.get(id) {
-            Some(found) if found.state == TransactionState::Committing => {
+            Some(found) if found.state == TransactionState::Committing || found.is_prepared() => {
                 return Err(format!("transaction {id} is committing; retry END_TXN before reinitializing producer"));
             }
             Some(found) => Transaction::new(found.producer.clone(), found.epoch + 1),
@@ -138,7 +165,7 @@ impl Transactions {
     }
 
     /// The transaction if it is open and the owner's. Whether it is open is looked at first.
-    fn open(&mut self, owner: Owner<'_>) -> Result<&mut Transaction, String> {
+    pub(crate) fn open(&mut self, owner: Owner<'_>) -> Result<&mut Transaction, String> {
         let id = owner.id;
         let found = self.0.get_mut(id).ok_or_else(|| format!("transaction {id} not found"))?;
         if found.state != TransactionState::Open {

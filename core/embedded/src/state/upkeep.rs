@@ -24,7 +24,8 @@ impl State {
     /// Does what is due by itself: members expire, leaders are replaced. Whether anything changed.
     pub(crate) fn keep(&mut self, now: Instant) -> bool {
         self.catch_up(now);
-        let changed = self.elect_raft_leader(now) | self.elect(now) | self.groups.settle(now);
+        let changed =
+            self.elect_raft_leader(now) | self.elect(now) | self.groups.settle(now) | self.resolve_transactions(now);
         if now < self.next_check {
             return changed;
         }
@@ -84,7 +85,12 @@ impl State {
     fn next_election(&self) -> Option<Instant> {
         self.raft_leader().ok()?;
         let leads = |index: usize| self.topics.iter().any(|(_, t)| t.partitions.iter().any(|p| p.leader == index));
-        let away = self.brokers.iter().enumerate().filter(|(index, broker)| broker.is_away() && leads(*index));
+        let coordinates = |index: usize| self.options.is_v2() && self.moved.values().any(|moved| *moved == index);
+        let away = self
+            .brokers
+            .iter()
+            .enumerate()
+            .filter(|(index, broker)| broker.is_away() && (leads(*index) || coordinates(*index)));
         away.map(|(_, broker)| broker.away_since + self.options.leader_election).min()
     }
 
@@ -97,7 +103,7 @@ impl State {
         let Ok(next) = self.raft_leader() else { return false };
         let gone: Vec<bool> =
             self.brokers.iter().map(|broker| broker.is_away() && broker.away_since + after <= now).collect();
-        let mut elected = false;
+        let mut elected = self.options.is_v2() && self.fail_over_groups(&gone, next, now);
         for (_, topic) in self.topics.iter_mut() {
             for partition in &mut topic.partitions {
                 if gone.get(partition.leader) == Some(&true) {
@@ -108,5 +114,19 @@ impl State {
             }
         }
         elected
+    }
+
+    /// Starts the grace period of the groups whose coordinator is gone, and replaces coordinators that a test had moved.
+    /// The other groups follow their partition of the offsets topic. Returns whether a moved coordinator was replaced.
+    fn fail_over_groups(&mut self, gone: &[bool], successor: usize, now: Instant) -> bool {
+        let affected: BTreeSet<String> =
+            self.groups.names().filter(|name| gone[self.coordinator(name)]).cloned().collect();
+        self.groups.taken_over(now, self.options.session_timeout, |name| affected.contains(name));
+        let mut replaced = false;
+        for coordinator in self.moved.values_mut().filter(|coordinator| gone[**coordinator]) {
+            *coordinator = successor;
+            replaced = true;
+        }
+        replaced
     }
 }

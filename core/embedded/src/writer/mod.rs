@@ -1,8 +1,10 @@
 //! A small transactional writer, for tests and examples: records and a group's offsets, all or none.
 //!
-//! It works against any brokers, the embedded ones and real ones. It sends one record at a time and waits for each; for
+//! It works against any brokers, the embedded ones and real ones, and detects their wire version.
+//! It sends one record at a time and waits for each; for
 //! throughput it is not made.
 
+mod connection;
 mod coordinator;
 mod error;
 
@@ -12,6 +14,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use cursus_net::{Network, Tcp};
+use cursus_wire::binary::MAX_COMMIT_PARTITIONS;
 use cursus_wire::command::{
     BeginTxn, Commits, EndTxn, InitProducerId, Message, Metadata, Outcome, SendOffsetsToTxn, TxnPublish,
 };
@@ -21,7 +24,9 @@ use cursus_wire::{
 };
 use tokio::time::Instant;
 
-use coordinator::{Address, TransactionCoordinator, Trouble};
+use connection::Address;
+pub(crate) use connection::send_line;
+use coordinator::{TransactionCoordinator, Trouble};
 pub use error::WriterError;
 
 /// How long a call is tried where nothing is said.
@@ -252,19 +257,27 @@ impl TransactionalWriter {
         metadata: &GroupMetadata,
         offsets: impl IntoIterator<Item = (u32, u64)>,
     ) -> Result<(), WriterError> {
-        let offsets: Vec<(u32, u64)> = offsets.into_iter().collect();
+        // Wire v2 refuses a partition that is listed twice; in Wire v1 the last entry wins.
+        let offsets = Vec::from_iter(BTreeMap::from_iter(offsets));
         let (topic, group) =
             (Topic::new(&metadata.topic).map_err(invalid_name)?, Group::new(&metadata.group).map_err(invalid_name)?);
         let member = Member::new(&metadata.member).map_err(invalid_name)?;
         self.check_open()?;
-        if offsets.is_empty() {
-            return Ok(());
+        let (generation, deadline) = (metadata.generation, self.deadline());
+        for (index, chunk) in offsets.chunks(MAX_COMMIT_PARTITIONS).enumerate() {
+            let ProducerEpoch { transactional_id, producer_id, epoch } = self.identity()?;
+            let (topic, group, member, offsets) =
+                (topic.clone(), group.clone(), member.clone(), Commits(chunk.to_vec()));
+            let request =
+                SendOffsetsToTxn { transactional_id, producer_id, epoch, topic, group, member, generation, offsets };
+            let staged = self.stage(&request, deadline).await;
+            // A transaction with only some of the offsets must not be committed.
+            if staged.is_err() && index > 0 && self.stage == Stage::Open {
+                self.stage = Stage::Doubtful;
+            }
+            staged?;
         }
-        let ProducerEpoch { transactional_id, producer_id, epoch } = self.identity()?;
-        let (generation, offsets) = (metadata.generation, Commits(offsets));
-        let request =
-            SendOffsetsToTxn { transactional_id, producer_id, epoch, topic, group, member, generation, offsets };
-        self.stage(&request, self.deadline()).await
+        Ok(())
     }
 
     /// Commits the transaction. Where the answer is lost it is asked again, which is harmless.
@@ -321,7 +334,7 @@ impl TransactionalWriter {
         Err(WriterError::Refused { command: EndTxn::NAME, error })
     }
 
-    /// Drops the transaction: nothing of it was, or will be, written.
+    /// Drops the transaction: committed readers never see its records.
     ///
     /// # Errors
     ///

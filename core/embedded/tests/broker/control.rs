@@ -322,6 +322,7 @@ fn requests(folder: &Path) -> Vec<Value> {
         json!({"do": "commands"}),
         json!({"do": "options"}),
         json!({"do": "brokers"}),
+        json!({"do": "send", "broker": 0, "text": "HELP"}),
         json!({"do": "create_topic", "name": "t", "partitions": 2}),
         json!({"do": "produce", "topic": "t", "partition": 0, "records": [{"value": "v"}]}),
         json!({"do": "fill", "topic": "t", "count": 4, "value_size": 10}),
@@ -376,6 +377,8 @@ fn requests(folder: &Path) -> Vec<Value> {
         json!({"do": "stop_broker", "broker": 0}),
         json!({"do": "restart_broker", "broker": 0}),
         json!({"do": "kill_broker", "broker": 0}),
+        json!({"do": "produce_record", "topic": "t", "partition": 0, "value": "v", "fields": "{}"}),
+        json!({"do": "truncate_topic", "name": "t"}),
         json!({"do": "delete_topic", "name": "t"}),
         json!({"do": "stop"}),
     ]

@@ -23,4 +23,5 @@ mod streams;
 mod subscriptions;
 mod topics;
 mod transactions;
+mod v2;
 mod writer;

@@ -1,0 +1,177 @@
+//! CONSUME and STREAM. Every page starts with a lookup of the committed offset at the group's coordinator.
+//!
+//! Not implemented: topic patterns, which are treated as unknown topics.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use cursus_wire::command::Isolation;
+
+use super::RECOVERING;
+use super::groups::UNAVAILABLE;
+use crate::commands::arguments::{Arguments, signed};
+use crate::commands::consume::{StreamEnd, Wanted, failed};
+use crate::commands::context::{Answer, Context, Refused, Session, StreamRequest};
+use crate::commands::forwarding::reach;
+use crate::state::layout::MAX_PAGE_BYTES;
+use crate::state::log::Slices;
+use crate::state::topics::Shelf;
+use crate::state::{At, State};
+
+const MAX_BATCH: u64 = 8_192;
+const MAX_WAIT_MS: u64 = 30_000;
+const LEADER_NOT_FOUND: &str = "leader_not_found";
+
+/// In a cluster, fails unless this broker leads the partition.
+pub(super) fn check_leader(state: &State, at: At, topic: &str, partition: i64) -> Result<(), String> {
+    if !state.is_cluster() {
+        return Ok(());
+    }
+    match state.topic(topic, at).and_then(|found| found.partition(partition.try_into().ok()?)) {
+        Some(found) if found.leader == at.broker => Ok(()),
+        Some(found) => Err(format!("NOT_LEADER leader={}", state.endpoint(found.leader))),
+        None => Err(format!("{LEADER_NOT_FOUND} topic={topic} partition={partition}")),
+    }
+}
+
+/// The broker reports an unknown leader twice, with different codes.
+fn error_reply(refused: Refused) -> Answer {
+    if !refused.text.starts_with(LEADER_NOT_FOUND) {
+        return Err(refused).into();
+    }
+    Answer::Several(vec![Err(refused).into(), Err(failed("partition leader not found").into()).into()])
+}
+
+/// An optional argument from 1 to `maximum`.
+fn bounded(arguments: &Arguments, key: &str, maximum: u64, too_large: &str) -> Result<Option<u64>, String> {
+    if !arguments.has(key) {
+        return Ok(None);
+    }
+    match arguments.get(key).and_then(signed).and_then(|value| u64::try_from(value).ok()) {
+        None | Some(0) => Err(format!("invalid_{key} maximum={maximum}")),
+        Some(value) if value > maximum => Err(format!("{too_large} requested={value} maximum={maximum}")),
+        value => Ok(value),
+    }
+}
+
+/// A validated CONSUME or STREAM request for a partition that this broker leads.
+struct Fetch<'a> {
+    wanted: Wanted<'a>,
+    group: String,
+    partition: u32,
+    shelf: Arc<Shelf>,
+    wait: Duration,
+}
+
+impl<'a> Fetch<'a> {
+    fn parse(context: &Context<'_>, arguments: &'a Arguments, topic: &'a str, partition: &str) -> Result<Self, String> {
+        let wanted = Wanted::read(arguments, topic, partition)?;
+        bounded(arguments, "batch", MAX_BATCH, "fetch_batch_too_large")?;
+        let wait = bounded(arguments, "wait_ms", MAX_WAIT_MS, "fetch_wait_too_large")?.unwrap_or(0);
+        let (_, partition, shelf) = context.shared.read(|state| {
+            check_leader(state, context.at(), topic, wanted.partition)?;
+            wanted.find_in(state, topic.to_owned())
+        })?;
+        let group = arguments.get("group").filter(|group| *group != "-");
+        let group = group.map_or_else(|| format!("default-group@{topic}"), str::to_owned);
+        Ok(Self { wanted, group, partition, shelf, wait: Duration::from_millis(wait) })
+    }
+}
+
+/// Asks the group's coordinator for the committed offset. An unknown group has none.
+async fn committed(context: &Context<'_>, group: &str, topic: &str, partition: u32) -> Result<Option<u64>, Refused> {
+    let lookup = |state: &State, at: At| {
+        let coordinator = state.coordinator(group);
+        if coordinator != at.broker {
+            reach(state, coordinator).map_err(|refused| refused.because(UNAVAILABLE))?;
+            if state.is_recovering(At { broker: coordinator, ..at }) {
+                return Err(RECOVERING.into());
+            }
+            state.groups.check_topic(group, topic)?;
+        }
+        state.transactions.check_unreserved(group, topic, partition)?;
+        Ok(state.groups.start(group, topic, partition, at.now))
+    };
+    match context.shared.read(|state| lookup(state, context.at())) {
+        Err(Refused { awaits: Some(_), .. }) => context.carry_out(|state, at| lookup(state, at)).await,
+        found => found,
+    }
+}
+
+/// Reads one page, or returns the log's bounds if `start` is out of range.
+fn page(shelf: &Shelf, start: u64, batch: u32, isolation: Isolation) -> Result<Slices, (u64, u64)> {
+    shelf.read(|log| {
+        log.check_range(start, isolation)?;
+        Ok(log.page(start..log.end(), batch, MAX_PAGE_BYTES, isolation))
+    })
+}
+
+pub(super) async fn consume(context: &Context<'_>, session: &mut Session, arguments: &Arguments) -> Answer {
+    try_consume(context, session, arguments).await.unwrap_or_else(error_reply)
+}
+
+async fn try_consume(context: &Context<'_>, session: &mut Session, arguments: &Arguments) -> Result<Answer, Refused> {
+    let mandatory = ["topic", "partition", "offset", "member"].map(|key| arguments.get(key));
+    let [Some(topic), Some(partition), Some(_), Some(member)] = mandatory else {
+        return Err("invalid_consume_syntax".into());
+    };
+    let Fetch { wanted, group, partition, shelf, wait } = Fetch::parse(context, arguments, topic, partition)?;
+    let generation = arguments.get("generation").and_then(signed).unwrap_or(-1);
+    let cursor = format!("{group} {member} {generation} {topic} {partition}");
+    let deadline = context.at().now + wait.min(context.shared.options.request_timeout);
+    let mut appended = shelf.watch_end();
+    let slices = loop {
+        let committed = committed(context, &group, topic, partition).await?;
+        let start = session.cursors.get(&cursor).copied().max(committed).or(wanted.offset).unwrap_or(0);
+        let slices = page(&shelf, start, wanted.batch, wanted.isolation).map_err(|(earliest, latest)| {
+            format!("OFFSET_OUT_OF_RANGE requested={start} earliest={earliest} latest={latest}")
+        })?;
+        // A page of only filtered records also ends a long poll, with an empty batch.
+        if slices.next > start {
+            session.cursors.insert(cursor, slices.next);
+            break slices;
+        }
+        if wait.is_zero() {
+            break slices;
+        }
+        tokio::select! {
+            biased;
+            _ = context.pause_until(deadline) => break slices,
+            _ = appended.changed() => {}
+        }
+    };
+    let head = context.layout().batch_head(topic, partition, &slices);
+    Ok(Answer::Records(head.map_err(|problem| failed(&format!("failed to encode batch: {problem}")))?, slices))
+}
+
+pub(super) async fn stream(context: &Context<'_>, arguments: &Arguments) -> Answer {
+    try_stream(context, arguments).await.map_or_else(error_reply, Answer::Stream)
+}
+
+async fn try_stream(context: &Context<'_>, arguments: &Arguments) -> Result<StreamRequest, Refused> {
+    let [Some(topic), Some(partition), Some(_)] = ["topic", "partition", "group"].map(|key| arguments.get(key)) else {
+        return Err("invalid_stream_syntax".into());
+    };
+    let Fetch { wanted, group, partition, shelf, .. } = Fetch::parse(context, arguments, topic, partition)?;
+    let Wanted { offset, batch, isolation, .. } = wanted;
+    let latest = arguments.get("autoOffsetReset").is_some_and(|reset| reset.eq_ignore_ascii_case("latest"));
+    let start = committed(context, &group, topic, partition).await?.or(offset);
+    let start = start.unwrap_or_else(|| if latest { shelf.end() } else { 0 });
+    Ok(StreamRequest { topic: topic.to_owned(), partition, group, shelf, start, batch, isolation })
+}
+
+/// Reads a stream's next page, skipping forward to the committed offset.
+pub(crate) async fn read_stream(
+    context: &Context<'_>,
+    request: &StreamRequest,
+    position: u64,
+) -> Result<Slices, StreamEnd> {
+    let StreamRequest { topic, partition, group, shelf, batch, isolation, .. } = request;
+    let committed = committed(context, group, topic, *partition).await.map_err(|_| StreamEnd::Error)?;
+    let requested = position.max(committed.unwrap_or(0));
+    page(shelf, requested, *batch, *isolation).map_err(|(earliest, latest)| StreamEnd::OutOfRange {
+        requested,
+        earliest,
+        latest,
+    })
+}

@@ -1,0 +1,88 @@
+//! The commands that a Wire v2 broker handles differently. All others use the handlers of the parent module.
+//!
+//! Not implemented: cooperative and multi-topic groups, ALTER_TOPIC_CONFIG, event sourcing and inter-broker commands.
+
+mod browse;
+mod consume;
+mod errors;
+mod groups;
+mod offsets;
+mod topics;
+mod transactions;
+
+pub(super) use consume::read_stream;
+pub(crate) use errors::structured_error;
+
+use super::arguments::Arguments;
+use super::context::{Answer, Context, Session};
+
+const RECOVERING: &str = "consumer_metadata_recovering";
+
+/// The commands that a broker refuses while it replays the offsets topic.
+const NEED_GROUP_STATE: [&str; 12] = [
+    "BATCH_COMMIT",
+    "COMMIT_OFFSET",
+    "CONSUME",
+    "FETCH_OFFSET",
+    "GROUP_STATUS",
+    "HEARTBEAT",
+    "JOIN_GROUP",
+    "LEAVE_GROUP",
+    "LIST_GROUPS",
+    "REGISTER_GROUP",
+    "STREAM",
+    "SYNC_GROUP",
+];
+
+/// Clients derive features from this list, so it names only implemented commands.
+const HELP: &str = "OK commands=AUTH,CREATE,DELETE,TRUNCATE,LIST,LIST_CLUSTER,CLUSTER_STATUS,ELECT_LEADER,PUBLISH,\
+    CONSUME,STREAM,HELP,HEARTBEAT,JOIN_GROUP,SYNC_GROUP,LEAVE_GROUP,COMMIT_OFFSET,BATCH_COMMIT,REGISTER_GROUP,\
+    GROUP_STATUS,FETCH_OFFSET,LIST_GROUPS,LIST_OFFSETS,DESCRIBE,INIT_PRODUCER_ID,BEGIN_TXN,TXN_PUBLISH,\
+    SEND_OFFSETS_TO_TXN,END_TXN,TXN_STATUS,FIND_COORDINATOR,METADATA,BROWSE_MESSAGES";
+
+/// Executes a command, or returns `None` if the handler shared with Wire v1 applies.
+pub(super) async fn execute(
+    context: &Context<'_>,
+    session: &mut Session,
+    name: &str,
+    arguments: &Arguments,
+) -> Option<Answer> {
+    let (shared, at) = (context.shared, context.at());
+    if NEED_GROUP_STATE.contains(&name) && shared.read(|state| state.is_recovering(at)) {
+        return Some(Err(RECOVERING.into()).into());
+    }
+    Some(match name {
+        "HELP" => Answer::Text(HELP.to_owned()),
+        "CONSUME" => consume::consume(context, session, arguments).await,
+        "STREAM" => consume::stream(context, arguments).await,
+        "BROWSE_MESSAGES" => browse::browse(context, arguments),
+        "JOIN_GROUP" if arguments.get("generation").is_none() => groups::join(context, arguments).await.into(),
+        "LEAVE_GROUP" => groups::leave(context, arguments).await.into(),
+        "METADATA" => shared.read(|state| topics::metadata(state, at, arguments)).into(),
+        "LIST_OFFSETS" => shared.read(|state| topics::list_offsets(state, at, arguments)).into(),
+        "FETCH_OFFSET" => shared.read(|state| offsets::fetch(state, at, arguments)).into(),
+        "TXN_STATUS" => shared.read(|state| transactions::status(state, at, arguments)).into(),
+        _ => {
+            let handler = match name {
+                "CREATE" => topics::create,
+                "DELETE" => topics::delete,
+                "TRUNCATE" => topics::truncate,
+                "REGISTER_GROUP" => groups::register,
+                "COMMIT_OFFSET" => offsets::commit,
+                "BATCH_COMMIT" => offsets::commit_batch,
+                "INIT_PRODUCER_ID" => transactions::init,
+                "BEGIN_TXN" => transactions::begin,
+                "TXN_PUBLISH" => transactions::publish,
+                "SEND_OFFSETS_TO_TXN" => transactions::send_offsets,
+                "END_TXN" => transactions::end,
+                _ => return None,
+            };
+            context.carry_out(|state, at| handler(state, at, arguments)).await.into()
+        }
+    })
+}
+
+/// Whether the arguments of a PUBLISH ask for no reply.
+pub(crate) fn is_unacknowledged(arguments: &[u8]) -> bool {
+    matches!(Arguments::parse(arguments).get("acks"), Some("0" | "none"))
+}

@@ -1,0 +1,94 @@
+//! CREATE, DELETE, TRUNCATE, METADATA and LIST_OFFSETS.
+
+use cursus_wire::reply::TransactionState;
+
+use crate::commands::arguments::{Arguments, unsigned};
+use crate::commands::context::{Refused, Said};
+use crate::commands::forwarding::lead;
+use crate::commands::topics;
+use crate::quote::quote;
+use crate::state::topics::Topic;
+use crate::state::{At, INTERNAL_TOPIC, State};
+
+fn not_found(name: &str) -> String {
+    format!("topic_not_found topic={name}")
+}
+
+fn versions(topic: &Topic) -> String {
+    format!("revision={} lifecycle_epoch={}", topic.revision, topic.lifecycle_epoch)
+}
+
+/// On an existing topic, CREATE changes only the fields that it names.
+pub(super) fn create(state: &mut State, at: At, arguments: &Arguments) -> Said {
+    let definition = |topic: &Topic| format!("partitions={} {}", topic.count(), topic.policy);
+    let name = arguments.get("topic").unwrap_or_default();
+    let (before, revision) =
+        state.topics.get(name).map(|topic| (definition(topic), topic.revision)).unwrap_or_default();
+    let reply = topics::create(state, at, &arguments.with_defaults(&before))?;
+    let topic = state.topics.get_mut(name).ok_or_else(|| not_found(name))?;
+    topic.revision = revision + u64::from(definition(topic) != before);
+    Ok(format!("{reply} {} instance_id={:032x}", versions(topic), topic.id.0))
+}
+
+pub(super) fn metadata(state: &State, at: At, arguments: &Arguments) -> Said {
+    let reply = topics::metadata(state, at, arguments)?;
+    let name = arguments.require("topic", "METADATA")?;
+    Ok(format!("{reply} {}", versions(state.topics.get(name).ok_or_else(|| not_found(name))?)))
+}
+
+/// A restarted broker that knows the topic but has not recovered its partitions reports zeros, not an error.
+pub(super) fn list_offsets(state: &State, at: At, arguments: &Arguments) -> Said {
+    let name = arguments.require("topic", "LIST_OFFSETS")?;
+    match state.led_topic(name, at).filter(|_| state.is_recovering(at)) {
+        Some((topic, _)) => topics::format_offsets(name, topic, arguments, |_| (0, 0)),
+        None => topics::list_offsets(state, at, arguments),
+    }
+}
+
+pub(super) fn delete(state: &mut State, _: At, arguments: &Arguments) -> Said {
+    let name = arguments.require("topic", "DELETE")?;
+    let if_exists = arguments.get("if_exists").unwrap_or("false");
+    let if_exists: bool = if_exists.parse().map_err(|_| format!("invalid_if_exists value={}", quote(if_exists)))?;
+    check_unused(state, name, "delete")?;
+    let deleted = state.delete_topic(name);
+    if deleted || if_exists { Ok(format!("OK topic={name} deleted={deleted}")) } else { Err(not_found(name).into()) }
+}
+
+pub(super) fn truncate(state: &mut State, _: At, arguments: &Arguments) -> Said {
+    let name = arguments.require("topic", "TRUNCATE")?;
+    let text = arguments.require("expected_revision", "TRUNCATE")?;
+    let expected = unsigned(text).filter(|revision| *revision > 0);
+    let expected = expected.ok_or_else(|| format!("invalid_expected_revision value={}", quote(text)))?;
+    check_unused(state, name, "truncate")?;
+    let current = state.topics.get(name).ok_or_else(|| not_found(name))?.revision;
+    if current != expected {
+        let code = format!("topic_revision_conflict topic={name} expected={expected}");
+        return Err(Refused::from(format!("the current revision is {current}")).because(&code));
+    }
+    state.truncate_topic(name);
+    let topic = state.topics.get(name).ok_or_else(|| not_found(name))?;
+    Ok(format!("OK topic={name} truncated=true {} leo=0 hwm=0", versions(topic)))
+}
+
+/// Refuses to delete or truncate a topic that a group member or an unfinished transaction uses.
+fn check_unused(state: &State, topic: &str, action: &str) -> Result<(), Refused> {
+    if topic == INTERNAL_TOPIC {
+        return Err(format!("internal_topic_{action}_forbidden topic={topic}").into());
+    }
+    lead(state)?;
+    let blocked = |reason: String| Err(Refused::from(reason).because(&format!("topic_{action}_blocked topic={topic}")));
+    for (name, group) in state.groups.iter() {
+        if group.topic == topic && !group.members.is_empty() {
+            return blocked(format!("consumer group {} has {} active member(s)", quote(name), group.members.len()));
+        }
+    }
+    for (id, transaction) in state.transactions.iter() {
+        let written = transaction.participants.iter().map(|(name, _)| name);
+        let mut used = written.chain(transaction.scope.iter().map(|scope| &scope.topic));
+        if (transaction.state == TransactionState::Open || transaction.is_prepared()) && used.any(|name| name == topic)
+        {
+            return blocked(format!("transaction {} is active", quote(id)));
+        }
+    }
+    Ok(())
+}

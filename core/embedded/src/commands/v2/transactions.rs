@@ -1,0 +1,75 @@
+//! Transactions: records are appended at once, and END_TXN writes commit or abort markers.
+
+use cursus_wire::batch::Record;
+use cursus_wire::command::Outcome;
+use cursus_wire::reply::TransactionState;
+
+use super::offsets::pairs;
+use crate::commands::arguments::Arguments;
+use crate::commands::context::{Refused, Said};
+use crate::commands::forwarding::agree;
+use crate::commands::transactions::{self, NOT_CHANGED, owner, transactional_id};
+use crate::state::transactions::{StagedRecord, Transaction};
+use crate::state::{At, State};
+
+/// A new epoch aborts the open transaction of the previous one.
+pub(super) fn init(state: &mut State, at: At, arguments: &Arguments) -> Said {
+    let id = transactional_id(state, at, arguments, "INIT_PRODUCER_ID")?;
+    agree(state, NOT_CHANGED)?;
+    state.end_transaction(id, Outcome::Abort, at.now);
+    transactions::init(state, at, arguments)
+}
+
+pub(super) fn begin(state: &mut State, at: At, arguments: &Arguments) -> Said {
+    let reply = transactions::begin(state, at, arguments)?;
+    let owner = owner(transactional_id(state, at, arguments, "BEGIN_TXN")?, arguments, "BEGIN_TXN")?;
+    state.transactions.open(owner)?.deadline = Some(at.now + state.options.transaction_timeout);
+    Ok(reply)
+}
+
+pub(super) fn publish(state: &mut State, at: At, arguments: &Arguments) -> Said {
+    const FAILED: &str = "transaction_publish_failed";
+    let (owner, StagedRecord { topic, partition, sequence, key, value }) =
+        transactions::parse_publish(state, at, arguments)?;
+    let open = state.transactions.open(owner).map_err(|reason| Refused::from(reason).because(FAILED))?;
+    open.participants.insert((topic.clone(), partition));
+    let transaction = open.key(owner.id);
+    let (producer_id, epoch) = (owner.producer.as_bytes(), owner.epoch);
+    let record = Record { sequence, producer_id, epoch, key: &key, value: &value, ..Record::default() };
+    transactions::append(state, (&topic, partition), &transaction, &record, false)
+        .map_err(|refused| refused.because(FAILED))?;
+    Ok(format!("OK transactional_id={} appended=true topic={topic} partition={partition} state=open", owner.id))
+}
+
+pub(super) fn send_offsets(state: &mut State, at: At, arguments: &Arguments) -> Said {
+    transactions::stage_offsets(state, at, arguments, pairs(arguments))
+}
+
+pub(super) fn status(state: &State, at: At, arguments: &Arguments) -> Said {
+    let reply = transactions::status(state, at, arguments)?;
+    let found = state.transactions.get(transactional_id(state, at, arguments, "TXN_STATUS")?)?;
+    Ok(format!("{reply} mode=exactly_once participants={}", found.participants.len()))
+}
+
+pub(super) fn end(state: &mut State, at: At, arguments: &Arguments) -> Said {
+    let (id, found, outcome) = transactions::parse_end(state, at, arguments)?;
+    if found.state == TransactionState::Open {
+        if outcome == Outcome::Commit {
+            check_commit(state, at, &found)?;
+        }
+        agree(state, NOT_CHANGED)?;
+    }
+    state.end_transaction(id, outcome, at.now);
+    // The transaction is no longer open, so the shared handler only reports its state.
+    transactions::end(state, at, arguments)
+}
+
+fn check_commit(state: &mut State, at: At, transaction: &Transaction) -> Result<(), Refused> {
+    transactions::check(state, at, transaction)
+        .map_err(|refused| refused.because("transaction_commit_failed state=open"))?;
+    let Some(scope) = &transaction.scope else { return Ok(()) };
+    let unreserved = |number: &u32| state.transactions.check_unreserved(&scope.group, &scope.topic, *number);
+    transaction.offsets.keys().try_for_each(unreserved).map_err(|error| {
+        Refused::from(format!("ERROR: {error}")).because("transaction_offset_prepare_failed state=open")
+    })
+}

@@ -1,0 +1,165 @@
+//! The request loop of a Wire v2 connection. Any protocol violation closes the connection without a reply.
+//!
+//! Not implemented: the broker-wide limit of 256 MiB for requests in progress.
+
+use std::io;
+use std::time::Duration;
+
+use bytes::{Bytes, BytesMut};
+use cursus_wire::RecordBatch;
+use cursus_wire::binary::frame::{self, Envelope, Header, Kind};
+use cursus_wire::binary::request::Arguments;
+use cursus_wire::binary::{CommandId, batch, negotiation};
+use cursus_wire::compression::Compression;
+use tokio::io::AsyncReadExt;
+
+use super::connection::{Connection, Next, READ, Reader};
+use super::framing::{Framing, Message};
+use super::stream;
+use crate::commands::incoming::Incoming;
+use crate::commands::{Answer, Session, v2};
+use crate::state::faults::Harm;
+
+struct Input {
+    reader: Reader,
+    buffer: BytesMut,
+}
+
+impl Input {
+    /// Reads more bytes; `None` at the end of the input.
+    async fn fill(&mut self) -> Option<()> {
+        self.buffer.reserve(READ);
+        self.reader.read_buf(&mut self.buffer).await.ok().filter(|count| *count > 0).map(drop)
+    }
+
+    /// The next frame; `None` if it is invalid or late, the input ends, or the broker stops.
+    async fn next(&mut self, connection: &Connection, timeout: Duration) -> Option<(Envelope, Bytes)> {
+        let read = async {
+            loop {
+                if let Some(frame) = frame::take(&mut self.buffer).ok()? {
+                    return Some(frame);
+                }
+                self.fill().await?;
+            }
+        };
+        let clock = &connection.shared.clock;
+        tokio::select! {
+            biased;
+            () = connection.running.drain.cancelled() => None,
+            frame = read => frame,
+            () = clock.sleep_until(clock.now() + timeout) => None,
+        }
+    }
+
+    /// Reads one header ahead, and completes only if the input ends there or the header is invalid.
+    async fn broken(&mut self) {
+        while self.buffer.len() < frame::HEADER && self.fill().await.is_some() {}
+        if self.buffer.first_chunk().is_some_and(|header| Header::parse(header).is_ok()) {
+            std::future::pending::<()>().await;
+        }
+    }
+}
+
+/// A decoded request frame.
+struct Request {
+    envelope: Envelope,
+    /// A batch, or the command line that the arguments stand for.
+    body: Bytes,
+}
+
+impl Request {
+    fn decode((envelope, payload): (Envelope, Bytes), compression: Compression) -> Option<Self> {
+        if envelope.kind != Kind::Request || envelope.compression != compression {
+            return None;
+        }
+        let is_batch = envelope.command == CommandId::PUBLISH && payload.starts_with(&batch::MAGIC);
+        let body = if is_batch { payload } else { Arguments::decode(&payload).ok()?.to_line(envelope.command).into() };
+        Some(Self { envelope, body })
+    }
+
+    fn incoming(&self) -> Incoming<'_> {
+        if self.body.starts_with(&batch::MAGIC) {
+            Incoming::Batch
+        } else {
+            Incoming::named(self.envelope.command.name(), &self.body)
+        }
+    }
+
+    /// Whether this is a PUBLISH that gets no reply, even if it fails.
+    fn is_unacknowledged(&self) -> bool {
+        match self.incoming() {
+            Incoming::Batch => RecordBatch::parse_published(self.body.clone())
+                .is_ok_and(|batch| matches!(batch.acks(), b"0" | b"none")),
+            Incoming::Command("PUBLISH", arguments) => v2::is_unacknowledged(arguments),
+            _ => false,
+        }
+    }
+}
+
+/// Negotiates, then answers requests one at a time until either side closes the connection.
+pub(super) async fn serve(connection: &Connection, reader: Reader) -> io::Result<()> {
+    let mut input = Input { reader, buffer: BytesMut::new() };
+    let Some(compression) = negotiate(connection, &mut input).await else { return Ok(()) };
+    let mut session = Session::default();
+    loop {
+        let frame = input.next(connection, connection.shared.options.idle_timeout).await;
+        let Some(request) = frame.and_then(|frame| Request::decode(frame, compression)) else { return Ok(()) };
+        let (framing, is_unacknowledged) = (Framing::Binary(request.envelope), request.is_unacknowledged());
+        let permit = connection.running.requests.acquire().await;
+        let handled = async {
+            match execute(connection, &mut session, &request).await {
+                (Answer::Text(_), _) if is_unacknowledged => Ok(Next::Request),
+                (answer, harm) => connection.reply(framing, answer, harm).await,
+            }
+        };
+        let can_cancel = !is_unacknowledged && request.envelope.command != CommandId::STREAM;
+        let next = tokio::select! {
+            biased;
+            next = handled => next?,
+            () = input.broken(), if can_cancel => Next::Close,
+        };
+        // A running stream does not count as a request in progress.
+        drop(permit);
+        match next {
+            Next::Request => {}
+            Next::Close => return Ok(()),
+            Next::Stream(request, harm) => return stream::run(connection, input.reader, framing, request, harm).await,
+        }
+    }
+}
+
+/// Selects the client's preferred compression. Faults for NEGOTIATE apply; an injected error closes the connection.
+async fn negotiate(connection: &Connection, input: &mut Input) -> Option<Compression> {
+    let options = &connection.shared.options;
+    let frame = input.next(connection, options.request_timeout.min(options.idle_timeout)).await;
+    let (envelope, payload) = frame.filter(|(envelope, _)| envelope.kind == Kind::NegotiationRequest)?;
+    let compression = *negotiation::decode_request(&payload).ok()?.first()?;
+    let line = format!("NEGOTIATE version=2 compression={}", compression.name());
+    let fault = connection.admit("NEGOTIATE", line.as_bytes()).await?;
+    if fault.lose || fault.error.is_some() || fault.denial.is_some() {
+        return None;
+    }
+    let response = Message::Raw(negotiation::encode_response(compression));
+    connection.send(Framing::Binary(envelope), response, fault.reply).await.ok()?;
+    Some(compression)
+}
+
+/// Executes a request within the request timeout.
+async fn execute(connection: &Connection, session: &mut Session, request: &Request) -> (Answer, Harm) {
+    let (clock, incoming) = (&connection.shared.clock, request.incoming());
+    let deadline = clock.now() + connection.shared.options.request_timeout;
+    let timed_out = |outcome| (Answer::Text(format!("ERROR: request_timeout outcome={outcome}")), Harm::default());
+    let line = if incoming == Incoming::Batch { &[][..] } else { &request.body };
+    let fault = tokio::select! {
+        biased;
+        fault = connection.admit(incoming.name(), line) => fault,
+        () = clock.sleep_until(deadline) => return timed_out("not_accepted"),
+    };
+    let Some(fault) = fault else { return (Answer::Hangup, Harm::default()) };
+    tokio::select! {
+        biased;
+        answer = connection.execute(session, incoming, &request.body, &fault) => (answer, fault.reply),
+        // A long poll limits its own wait, and ends with an empty batch.
+        () = clock.sleep_until(deadline), if incoming.name() != "CONSUME" => timed_out("unknown"),
+    }
+}

@@ -1,0 +1,75 @@
+//! The encoding of records and batches in each wire version.
+
+use bytes::BytesMut;
+use cursus_wire::batch::{self, Head, Record};
+use cursus_wire::binary::record::{Entry, RecordVersion};
+use cursus_wire::{MAX_BODY, binary};
+
+use super::log::Slices;
+use crate::options::Options;
+
+/// The most record bytes in a Wire v2 reply: the frame limit, less room for the batch's head.
+pub(crate) const MAX_PAGE_BYTES: usize = binary::frame::MAX_PAYLOAD - 512;
+
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub(crate) enum Layout {
+    #[default]
+    V1,
+    V2(RecordVersion),
+}
+
+impl Layout {
+    pub(crate) fn of(options: &Options) -> Self {
+        RecordVersion::from_number(options.record_version).filter(|_| options.is_v2()).map_or(Self::V1, Self::V2)
+    }
+
+    /// Appends a record, without the fields that this layout lacks.
+    pub(super) fn put_record(self, out: &mut BytesMut, topic: &str, partition: u32, entry: &Entry<'_>) {
+        match self {
+            Self::V1 => batch::put_record(out, &to_record(entry)),
+            Self::V2(version) => binary::record::put(out, version, topic, partition, entry),
+        }
+    }
+
+    /// Encodes the head of a batch of these records. Fails if the batch exceeds the frame limit.
+    pub(crate) fn batch_head(self, topic: &str, partition: u32, slices: &Slices) -> Result<BytesMut, String> {
+        // A topic pattern may be longer than the field.
+        let topic = topic.get(..topic.len().min(usize::from(u16::MAX))).unwrap_or_default();
+        let (sequences, count) = (slices.sequences, slices.count);
+        let head = Head { topic, partition, acks: "1", idempotent: false, sequences, count };
+        let mut out = BytesMut::with_capacity(64 + topic.len());
+        let limit = match self {
+            Self::V1 => {
+                batch::put_head(&mut out, &head);
+                MAX_BODY
+            }
+            Self::V2(_) => {
+                binary::batch::put_head(&mut out, &head);
+                binary::frame::MAX_PAYLOAD
+            }
+        };
+        let size = out.len() + slices.len();
+        if size > limit { Err(format!("data size {size} exceeds maximum {limit}")) } else { Ok(out) }
+    }
+}
+
+pub(crate) fn to_entry<'a>(record: &Record<'a>) -> Entry<'a> {
+    Entry { offset: record.offset, key: record.key, value: record.value, details: (*record).into() }
+}
+
+/// The fields of an entry that Wire v1 has.
+pub(crate) fn to_record<'a>(entry: &Entry<'a>) -> Record<'a> {
+    let Entry { offset, key, value, details } = entry;
+    Record {
+        offset: *offset,
+        key,
+        value,
+        sequence: details.sequence.unwrap_or_default(),
+        producer_id: details.producer_id.unwrap_or_default(),
+        epoch: details.producer_epoch.unwrap_or_default(),
+        event_type: details.event_type.unwrap_or_default(),
+        schema_version: details.schema_version.unwrap_or_default(),
+        aggregate_version: details.aggregate_version.unwrap_or_default(),
+        metadata: details.metadata.unwrap_or_default(),
+    }
+}

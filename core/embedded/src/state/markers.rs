@@ -1,0 +1,96 @@
+//! The control records that end a transaction, and the Wire v2 procedure that writes them.
+
+use std::time::Duration;
+
+use cursus_wire::batch::Record;
+use cursus_wire::command::Outcome;
+use cursus_wire::reply::TransactionState;
+use tokio::time::Instant;
+
+use super::State;
+use super::layout::{Layout, to_entry};
+use super::log::{Log, TransactionKey};
+use super::transactions::{Transaction, coordinator_key};
+
+/// Transaction coordinators never change their epoch here.
+const COORDINATOR_EPOCH: u8 = 1;
+
+/// The fields of a control record that both wire versions have.
+pub(crate) fn marker(producer: &str, epoch: i64) -> Record<'_> {
+    let producer_id = producer.as_bytes();
+    Record { sequence: 1, producer_id, epoch, value: b"__cursus_txn_control_marker__", ..Record::default() }
+}
+
+/// Appends a transaction's control record, and reveals or hides the transaction's records.
+pub(crate) fn append_marker(log: &mut Log, transaction: &TransactionKey, outcome: Outcome) {
+    let ((id, epoch), name) = (transaction, outcome.name());
+    let producer = match log.layout() {
+        Layout::V1 => format!("txn-marker:{id}:{name}"),
+        Layout::V2(_) => format!("txn-marker:{id}:{COORDINATOR_EPOCH}:{name}"),
+    };
+    let control_key = [0, 0, 0, u8::from(outcome == Outcome::Abort)];
+    let mut entry = to_entry(&marker(&producer, *epoch));
+    let details = &mut entry.details;
+    details.transactional_id = Some(id.as_bytes());
+    details.transaction_state = Some(final_state(outcome).name().as_bytes());
+    details.transaction_marker = Some(name.as_bytes());
+    details.control_type = Some(b"transaction");
+    details.control_version = Some(2);
+    details.control_coordinator_epoch = Some(COORDINATOR_EPOCH.into());
+    details.control_key = Some(&control_key);
+    details.control_value = Some(&[0, 0, 0, 0, 0, COORDINATOR_EPOCH]);
+    log.append_hidden(entry);
+    match outcome {
+        Outcome::Commit => log.decide(transaction),
+        Outcome::Abort => log.abort(transaction),
+    }
+}
+
+fn final_state(outcome: Outcome) -> TransactionState {
+    match outcome {
+        Outcome::Commit => TransactionState::Committed,
+        Outcome::Abort => TransactionState::Aborted,
+    }
+}
+
+impl State {
+    /// Decides an open transaction; an earlier decision stands. Then writes its markers and offsets, or leaves it prepared
+    /// if a broker needed for that is away. Returns whether this call completed it.
+    pub(crate) fn end_transaction(&mut self, id: &str, requested: Outcome, now: Instant) -> bool {
+        use TransactionState::{Open, PrepareAbort, PrepareCommit};
+        let Ok(transaction) = self.transactions.get(id).cloned() else { return false };
+        let (prepared, outcome) = match (transaction.state, requested) {
+            (Open, Outcome::Commit) | (PrepareCommit, _) => (PrepareCommit, Outcome::Commit),
+            (Open, Outcome::Abort) | (PrepareAbort, _) => (PrepareAbort, Outcome::Abort),
+            _ => return false,
+        };
+        self.transactions.set_state(id, prepared);
+        let scope = transaction.scope.as_ref().filter(|_| outcome == Outcome::Commit);
+        let partitions =
+            transaction.participants.iter().filter_map(|(topic, number)| self.topics.get(topic)?.partition(*number));
+        let group_coordinator = scope.map(|scope| self.coordinator(&scope.group));
+        let mut needed = partitions.clone().map(|partition| partition.leader).chain(group_coordinator);
+        if !needed.all(|broker| self.is_running(broker)) {
+            return false;
+        }
+        for partition in partitions {
+            partition.shelf.write(|log, _| append_marker(log, &transaction.key(id), outcome));
+        }
+        if let Some(scope) = scope {
+            // The offsets were validated and have been reserved since, so this fails only if a test deleted the group.
+            let _ = self.groups.commit(&scope.group, &Vec::from_iter(transaction.offsets), now, Duration::ZERO);
+        }
+        self.transactions.set_state(id, final_state(outcome));
+        true
+    }
+
+    /// Completes prepared transactions and aborts those that have timed out. Returns whether any was completed.
+    pub(super) fn resolve_transactions(&mut self, now: Instant) -> bool {
+        let timed_out = |found: &Transaction| {
+            found.state == TransactionState::Open && found.deadline.is_some_and(|deadline| deadline <= now)
+        };
+        let due = self.transactions.iter().filter(|(_, found)| found.is_prepared() || timed_out(found));
+        let due: Vec<String> = due.map(|(id, _)| id.clone()).filter(|id| self.decides(&coordinator_key(id))).collect();
+        due.iter().fold(false, |changed, id| self.end_transaction(id, Outcome::Abort, now) | changed)
+    }
+}

@@ -1,0 +1,173 @@
+//! Negotiation, protocol violations, time limits and injected faults.
+
+use std::time::Duration;
+
+use cursus_embedded::{Cluster, Compression, Options, SubscriptionGroups, WireVersion};
+use cursus_wire::binary::CommandId;
+use cursus_wire::binary::frame::{Envelope, Status};
+use cursus_wire::{ErrorClass, frame};
+use tokio::io::AsyncWriteExt;
+use tokio::time::{Instant, timeout};
+
+use super::client::{Client, offer, request, start};
+use crate::client::{cluster, piped, until};
+
+const LONG_POLL: &str = "CONSUME topic=t partition=0 offset=10 member=m wait_ms=20000";
+
+#[tokio::test(start_paused = true)]
+async fn invalid_option_combinations_are_rejected() {
+    let v2 = Options { wire_version: WireVersion::V2, ..piped(1) };
+    for (options, remedy) in [
+        (Options { subscription_groups: Some(SubscriptionGroups::default()), ..v2.clone() }, "use wire_version 1"),
+        (Options { record_version: 4, ..v2 }, "use 2 or 3"),
+    ] {
+        assert!(Cluster::start(options).await.unwrap_err().to_string().contains(remedy));
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_first_offered_compression_applies_to_every_frame() {
+    let (cluster, _) = start(1).await;
+    let mut offered = Compression::ALL;
+    for _ in 0..offered.len() {
+        offered.rotate_left(1);
+        let mut client = Client::raw(&cluster, 0).await;
+        assert_eq!(client.negotiate(&offered).await, offered[0]);
+        assert_eq!(client.code("METADATA topic=none").await, "topic_not_found");
+        assert_eq!(client.send("STREAM topic=t partition=0 group=g offset=8").await.offsets().await, [8, 9]);
+        let idle = Instant::now();
+        assert_eq!(client.receive(Status::Ok).await, "");
+        assert_eq!(idle.elapsed().as_secs(), 5);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_other_wire_version_is_disconnected_without_a_reply() {
+    let (v1, (v2, _)) = (cluster(1).await, start(1).await);
+    let text = |length: usize| frame::encode(&vec![b' '; length - 4]).unwrap();
+    let unnegotiated = request("HELP", 1, Compression::None);
+    for (cluster, first, seconds) in
+        [(&v1, offer(&[Compression::None]), 0), (&v2, text(32), 0), (&v2, text(31), 30), (&v2, unnegotiated, 0)]
+    {
+        let (mut client, began) = (Client::raw(cluster, 0).await, Instant::now());
+        client.write(&first).await;
+        assert_eq!((client.frame().await, began.elapsed().as_secs()), (Ok(None), seconds));
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_protocol_violation_closes_the_connection() {
+    let (cluster, _) = start(1).await;
+    // Magic, version, kind, flags, command, status, length, decompressed length, checksum and payload.
+    let damaged = [0, 5, 6, 7, 9, 11, 20, 27, 31, 32].map(|at| {
+        let mut bytes = request("HELP", 1, Compression::None).to_vec();
+        bytes[at] ^= 0x40;
+        bytes.into()
+    });
+    let stream = Envelope::request(CommandId::STREAM, 1, Compression::None);
+    let misplaced = [
+        request("HELP", 0, Compression::None),
+        request("HELP", 1, Compression::Gzip),
+        offer(&[Compression::None]),
+        stream.encode(b"topic=t").unwrap(),
+        stream.encode(b"CBV2").unwrap(),
+    ];
+    for bytes in damaged.into_iter().chain(misplaced) {
+        let (mut client, began) = (Client::connect(&cluster, 0).await, Instant::now());
+        client.write(&bytes).await;
+        assert_eq!((client.frame().await, began.elapsed().as_secs()), (Ok(None), 0), "{bytes:?}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn pipelined_requests_are_answered_in_order_and_idle_time_starts_afterwards() {
+    let ((_cluster, mut client), began) = (start(1).await, Instant::now());
+    client.send(LONG_POLL).await.send("HELP").await;
+    for id in [1, 2] {
+        assert_eq!(client.frame().await.unwrap().unwrap().0.request_id, id);
+    }
+    assert_eq!((client.frame().await, began.elapsed().as_secs()), (Ok(None), 20 + 60));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_half_close_cancels_the_running_request() {
+    let (cluster, mut client) = start(1).await;
+    let (member, hold) = (client.join("g", "m").await, cluster.hold("BATCH_COMMIT"));
+    client.send(&format!("BATCH_COMMIT {member} offsets=P0:5")).await;
+    hold.reached().await;
+    client.socket.shutdown().await.unwrap();
+    assert_eq!(client.frame().await, Ok(None));
+    assert!(cluster.committed("g", "t").is_empty());
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_request_times_out_but_a_long_poll_just_ends() {
+    let (cluster, mut client) = start(1).await;
+    let _hold = cluster.hold("HELP");
+    let error = client.send("HELP").await.error().await;
+    assert_eq!(
+        (&*error.code, error.field("outcome"), error.retryable),
+        ("request_timeout", Some("not_accepted"), Some(true))
+    );
+    assert!(client.fetch("member=m offset=10 wait_ms=30000").await.is_empty());
+}
+
+#[tokio::test(start_paused = true)]
+async fn long_polls_count_against_the_request_limit_and_streams_do_not() {
+    let (cluster, mut client) = start(1).await;
+    let mut clients = vec![Client::connect(&cluster, 0).await];
+    clients[0].send("STREAM topic=t partition=0 group=g").await.batch().await;
+    for _ in 0..256 {
+        timeout(Duration::from_secs(1), client.ok("HELP")).await.unwrap();
+        let mut polling = Client::connect(&cluster, 0).await;
+        polling.send(LONG_POLL).await;
+        clients.push(polling);
+    }
+    until(&cluster, "the last poll", |cluster| cluster.requests().last().unwrap().command == "CONSUME").await;
+    assert!(timeout(Duration::from_secs(5), client.ok("HELP")).await.is_err());
+    clients.pop();
+    timeout(Duration::from_secs(1), client.receive(Status::Ok)).await.unwrap();
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_blocked_write_closes_the_connection() {
+    for command in ["CONSUME", "STREAM"] {
+        let ((cluster, mut client), began) = (start(1).await, Instant::now());
+        cluster.produce("t", 0, [("", vec![0; 8 << 20])]).unwrap();
+        client.send(&format!("{command} topic=t partition=0 group=g member=m offset=0")).await;
+        until(&cluster, "the disconnect", |cluster| cluster.connections(0) == 0).await;
+        assert_eq!(began.elapsed().as_secs(), 30);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn faults_and_the_journal_work_on_binary_frames() {
+    let (cluster, mut client) = start(1).await;
+    cluster.fail_next("METADATA", 1, "NOT_LEADER LEADER_IS h:1").unwrap();
+    let error = client.send("METADATA topic=t").await.error().await;
+    assert_eq!((error.field("leader"), error.class), (Some("h:1"), Some(ErrorClass::Routing)));
+    let lines: Vec<_> = cluster.requests().into_iter().map(|request| request.text).collect();
+    assert_eq!(lines, ["NEGOTIATE version=2 compression=none", "METADATA topic=t"]);
+    cluster.fail_reply("CREATE", 1, "no_raft_leader").unwrap();
+    assert_eq!(client.code("CREATE topic=u").await, "no_raft_leader");
+    assert_eq!(cluster.end_offsets("u").len(), 4);
+    cluster.repeat_reply("HELP", 1).unwrap();
+    assert_eq!(client.ok("HELP").await, client.receive(Status::Ok).await);
+    cluster.corrupt_next("HELP", 1).unwrap();
+    assert!(client.send("HELP").await.frame().await.unwrap_err().to_string().contains("checksum"));
+    cluster.lose_reply("HELP", 1).unwrap();
+    assert_eq!(client.send("HELP").await.frame().await, Ok(None));
+}
+
+#[tokio::test(start_paused = true)]
+async fn help_is_public_and_the_new_commands_need_permissions() {
+    let (cluster, mut client) = start(1).await;
+    cluster.set_user("reader", "secret", ["topic.read"]).unwrap();
+    let help = client.ok("HELP").await;
+    assert!(help.contains("BROWSE_MESSAGES") && !help.contains("PROTOCOL_INFO"), "{help}");
+    let browse = "BROWSE_MESSAGES topic=t partition=0 from_offset=0";
+    assert_eq!(client.code(browse).await, "authentication_required");
+    client.ok("AUTH principal=reader token=secret").await;
+    assert_eq!(client.code("TRUNCATE topic=t expected_revision=1").await, "NOT_AUTHORIZED_FOR_OPERATION");
+    assert!(client.ok(browse).await.contains("next_offset"));
+}

@@ -1,0 +1,9 @@
+//! Wire v2: its frames and the broker behaviour that differs from Wire v1.
+
+mod client;
+mod connections;
+mod fetch;
+mod groups;
+mod records;
+mod topics;
+mod transactions;

@@ -1,0 +1,103 @@
+//! Transactions, driven by the transactional writer.
+
+use std::time::Duration;
+
+use cursus_embedded::{Cluster, GroupMetadata, TransactionalWriter, WriterError};
+
+use super::client::{Client, start};
+use crate::client::{field, numbered, until};
+
+fn writer(cluster: &Cluster) -> TransactionalWriter {
+    cluster.move_coordinator("txn:x", 0).unwrap();
+    TransactionalWriter::new(cluster.brokers(), "x").unwrap().with_network(cluster.options().network.clone())
+}
+
+/// A writer whose open transaction has one record in this partition.
+async fn open(cluster: &Cluster, partition: u32) -> TransactionalWriter {
+    let mut writer = writer(cluster);
+    writer.begin().await.unwrap();
+    writer.publish("t", "", "value", Some(partition)).await.unwrap();
+    writer
+}
+
+async fn join(client: &mut Client) -> GroupMetadata {
+    let member = field(&client.join("g", "m").await, "member").to_owned();
+    GroupMetadata { group: "g".to_owned(), topic: "t".to_owned(), member, generation: 1 }
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_open_transaction_holds_back_committed_readers_until_its_marker() {
+    for ending in ["commit", "abort", "timeout", "fenced"] {
+        let (cluster, mut client) = start(3).await;
+        let mut first = open(&cluster, 0).await;
+        cluster.produce("t", 0, numbered(1)).unwrap();
+        assert_eq!(client.fetch("member=m offset=9").await, [9]);
+        assert_eq!(client.fetch("member=n offset=9 isolation=read_uncommitted").await, [9, 10, 11]);
+        assert_eq!(client.code("DELETE topic=t").await, "topic_delete_blocked");
+        match ending {
+            "commit" => first.commit().await.unwrap(),
+            "abort" => first.abort().await.unwrap(),
+            "timeout" => {
+                cluster.advance(Duration::from_secs(60));
+                assert!(first.commit().await.is_err());
+            }
+            _ => {
+                writer(&cluster).begin().await.unwrap();
+                assert!(matches!(first.commit().await, Err(WriterError::Fenced { .. })));
+            }
+        }
+        let (visible, marker) = if ending == "commit" { (vec![10, 11], "commit") } else { (vec![11], "abort") };
+        let mut client = Client::connect(&cluster, 0).await;
+        assert_eq!(client.fetch("member=m offset=10").await, visible, "{ending}");
+        let raw = client
+            .send("CONSUME topic=t partition=0 member=n offset=10 isolation=read_uncommitted")
+            .await
+            .batch()
+            .await;
+        assert_eq!(raw.details(0).transactional_id, Some(&b"x"[..]));
+        assert_eq!((raw.len(), raw.details(2).transaction_marker), (3, Some(marker.as_bytes())), "{ending}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_prepared_commit_reserves_its_offsets_and_survives_a_rebalance() {
+    let (cluster, mut client) = start(3).await;
+    let mut writer = open(&cluster, 1).await.with_timeout(Duration::from_millis(100));
+    writer.send_offsets(&join(&mut client).await, [(0, 7)]).await.unwrap();
+    cluster.kill_broker(1).await.unwrap();
+    assert!(matches!(writer.commit().await, Err(WriterError::OutcomeUnknown { .. })));
+    assert_eq!(field(&client.ok("TXN_STATUS transactional_id=x").await, "state"), "prepare_commit");
+    for command in ["FETCH_OFFSET", "CONSUME", "STREAM"] {
+        assert_eq!(
+            client.code(&format!("{command} topic=t partition=0 group=g member=m offset=0")).await,
+            "unstable_offset_commit"
+        );
+    }
+    client.ok("FETCH_OFFSET topic=t partition=3 group=g").await;
+    client.join("g", "other").await;
+    until(&cluster, "the commit", |cluster| cluster.committed("g", "t") == [(0, 7)].into()).await;
+    assert_eq!(client.fetch("group=g member=m offset=0").await, [7, 8, 9]);
+    writer.commit().await.unwrap();
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_writer_writes_once_whichever_reply_is_lost_corrupt_or_repeated() {
+    for command in ["NEGOTIATE", "FIND_COORDINATOR", "INIT_PRODUCER_ID", "BEGIN_TXN", "TXN_PUBLISH", "END_TXN"] {
+        for fault in [Cluster::lose_reply, Cluster::corrupt_next, Cluster::repeat_reply] {
+            let (cluster, mut client) = start(3).await;
+            fault(&cluster, command, 1).unwrap();
+            open(&cluster, 0).await.commit().await.unwrap();
+            assert_eq!(client.fetch("member=m offset=10").await, [10], "{command}");
+        }
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_writer_splits_offsets_at_the_brokers_limit() {
+    let (cluster, mut client) = start(1).await;
+    cluster.create_topic("t", 1_025).unwrap();
+    let mut writer = open(&cluster, 0).await;
+    writer.send_offsets(&join(&mut client).await, (0..1_025).map(|partition| (partition, 1))).await.unwrap();
+    writer.commit().await.unwrap();
+    assert_eq!(cluster.committed("g", "t").len(), 1_025);
+}
