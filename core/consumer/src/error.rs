@@ -100,7 +100,7 @@ errors! {
     /// No secure connection can be made: a certificate, here or at the broker, has expired, is for another name or isn't trusted. The message
     /// says which.
     21 Tls "ERR_TLS" "TlsError" retryable=false fatal=true;
-    /// The brokers lack a feature that the settings ask for.
+    /// The brokers lack a feature that the settings require, or use a record version, group protocol or limit that this client does not support.
     22 Unsupported "ERR_UNSUPPORTED" "UnsupportedError" retryable=false fatal=true;
 }
 

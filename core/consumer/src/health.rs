@@ -4,9 +4,10 @@ use std::collections::BTreeMap;
 use std::fmt;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
-use cursus_wire::{Group, Topic};
+use cursus_wire::{Group, Topic, WireVersion};
 use tokio::time::Instant;
 
+use crate::outage::Outage;
 use crate::types::TopicPartition;
 
 /// What can be failing on its own.
@@ -63,7 +64,10 @@ pub(crate) struct Trouble {
 }
 
 #[derive(Default)]
-pub(crate) struct Health(Mutex<Facts>);
+pub(crate) struct Health {
+    facts: Mutex<Facts>,
+    pub(crate) outage: Outage,
+}
 
 #[derive(Default, Clone)]
 pub(crate) struct Facts {
@@ -71,6 +75,8 @@ pub(crate) struct Facts {
     pub(crate) members: BTreeMap<Group, (String, u64)>,
     pub(crate) coordinators: BTreeMap<Group, String>,
     pub(crate) leaders: BTreeMap<TopicPartition, String>,
+    /// The version of the last successful handshake.
+    pub(crate) wire_version: Option<WireVersion>,
     pub(crate) rebalances: u64,
     pub(crate) reconnects: u64,
     pub(crate) corrupt_frames: u64,
@@ -85,7 +91,7 @@ pub(crate) struct Facts {
 
 impl Health {
     pub(crate) fn facts(&self) -> MutexGuard<'_, Facts> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.facts.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Closing leaves these undone. Nobody may look at the statistics any more.

@@ -44,6 +44,8 @@ mod engine;
 pub mod error;
 mod health;
 mod membership;
+mod outage;
+mod protocol;
 pub mod settings;
 mod shared;
 pub mod statistics;

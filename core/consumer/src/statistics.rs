@@ -136,7 +136,7 @@ statistics! {
     rebalances: u64 = Integer;
     /// How often a connection was lost or given up.
     reconnects: u64 = Integer;
-    /// How many replies could not be decoded. Each closed its connection.
+    /// How many responses had a wrong checksum or length, or could not be decoded. Each closed its connection.
     corrupt_frames: u64 = Integer;
     /// How many records poll has returned.
     records: u64 = Integer;
@@ -159,6 +159,8 @@ statistics! {
     failing_seconds: Option<f64> = Number;
     /// What close gave up, at its deadline or because a rebalance came first.
     given_up: Vec<String> = Texts;
+    /// The wire protocol version that the brokers speak, 1 or 2; absent until a handshake has succeeded.
+    wire_version: Option<u64> = Integer;
 }
 
 statistics! {
@@ -210,6 +212,7 @@ mod tests {
             last_error: None,
             failing_seconds: None,
             given_up: Vec::new(),
+            wire_version: Some(2),
         };
         let rows = STATISTICS.iter().zip(statistics.values());
         for (row, (name, value)) in rows.chain(PARTITION_STATISTICS.iter().zip(of_partition.values())) {

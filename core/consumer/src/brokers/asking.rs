@@ -12,6 +12,7 @@ use tokio::time::Instant;
 
 use super::address::Address;
 use super::call::{CallError, Conditions, Still, first_answer};
+use super::codec::UNSUPPORTED_COMMAND;
 use super::links::{Links, Purpose};
 
 /// How long one broker may take to answer a question that any broker can answer before the next is asked too.
@@ -76,6 +77,10 @@ impl Links {
                     Ok(reply) => {
                         self.pool().known.answered(&address);
                         return Ok((reply, address));
+                    }
+                    // All brokers of a cluster speak the same wire version.
+                    Err(CallError::Refused(error)) if error.code == UNSUPPORTED_COMMAND => {
+                        return Err(CallError::Refused(error));
                     }
                     Err(error) => {
                         if !matches!(error, CallError::Refused(_)) {

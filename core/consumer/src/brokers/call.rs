@@ -5,16 +5,19 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
-use bytes::Bytes;
 use cursus_net::{BoxFuture, Network};
-use cursus_wire::{BrokerError, Meaning, ReplyError};
+use cursus_wire::batch::CorruptBatch;
+use cursus_wire::{BrokerError, Command, Meaning, ReplyError};
 use futures_util::future::{Either, select};
 use tokio::sync::{mpsc, oneshot};
 use tokio::time::{Instant, timeout};
 
 use super::address::Address;
 use super::buffers::Buffers;
-use super::handshake::Handshake;
+use super::codec::Response;
+use super::dialer::Connector;
+use super::handshake::{Handshake, Refusal};
+use crate::error::{Error, ErrorKind};
 use crate::health::Health;
 
 /// Why a request got no reply that can be used.
@@ -22,7 +25,8 @@ use crate::health::Health;
 pub(crate) enum CallError {
     /// The connection couldn't be made, or was lost before the request was written: nothing was carried out.
     Unsent(String),
-    /// What it asks was no longer right when it could have been written: nothing was carried out, and nothing is wrong.
+    /// The request had no effect, and nothing is wrong: it became stale before it was written, or it is a read whose
+    /// connection the broker closed because of our backpressure.
     Withdrawn(String),
     /// The connection was lost. Whether the request was carried out is unknown.
     Lost(String),
@@ -51,6 +55,7 @@ pub(crate) struct LinkContext {
     pub(crate) health: Arc<Health>,
     pub(crate) buffers: Arc<Buffers>,
     pub(crate) handshake: Arc<Handshake>,
+    pub(crate) connector: Arc<dyn Connector>,
     /// Takes refusals that nobody waits for any more, since the same request was answered on another connection first.
     pub(crate) unheard: mpsc::UnboundedSender<BrokerError>,
 }
@@ -64,21 +69,27 @@ impl LinkContext {
 
     /// What a reply is that makes no sense.
     pub(super) fn corrupt(&self, address: &Address, nonsense: ReplyError) -> CallError {
+        if let ReplyError::Corrupt(CorruptBatch { unknown_version: Some(version), .. }) = nonsense {
+            let message = format!(
+                "the broker sent record version {version}, but this client reads only versions 2 and 3: upgrade cursus-consumer"
+            );
+            self.handshake.note(address, &Refusal::Final(Error::new(ErrorKind::Unsupported, message)));
+        }
         CallError::Corrupt(format!("{address}: {}", self.handshake.nonsense(nonsense)))
     }
 
-    pub(super) fn unheard(&self, body: &[u8]) {
-        if let Some(Ok(error)) = std::str::from_utf8(body).ok().and_then(BrokerError::parse) {
+    pub(super) fn unheard(&self, response: Response) {
+        if let Err(error) = response {
             // Where nobody listens, everything is over.
             let _ = self.unheard.send(self.handshake.without_token(error));
         }
     }
 }
 
-pub(super) type Answer = oneshot::Sender<Result<Bytes, CallError>>;
+pub(super) type Answer = oneshot::Sender<Result<Response, CallError>>;
 
 pub(super) struct Call {
-    pub(super) frame: Bytes,
+    pub(super) command: Command,
     /// How long the broker may be silent about it, from when it is written. It may wait as long to be written at all.
     pub(super) time: Duration,
     pub(super) since: Instant,

@@ -1,23 +1,22 @@
-//! Connecting to a broker, and the frames that come out of the connection.
+//! One socket and its codec: writes request frames and reads response frames.
 
 use std::io;
-use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 use cursus_net::Socket;
-use cursus_wire::compression::Compression;
-use cursus_wire::{MAX_BODY, Reply, ReplyError, Request, frame};
+use cursus_wire::{BrokerError, Command, ReplyError, Request};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::time::{Instant, timeout, timeout_at};
-use zeroize::{Zeroize, Zeroizing};
+use zeroize::Zeroize;
 
-use super::address::Address;
 use super::buffers::Buffers;
 use super::call::LinkContext;
+use super::codec::{Codec, Correlation, Head, Response, parse};
 use super::handshake::{Handshake, Refusal};
 use super::liveness::Liveness;
+use crate::health::Health;
 
 pub(super) fn describe(error: &io::Error) -> String {
     match error.kind() {
@@ -27,113 +26,79 @@ pub(super) fn describe(error: &io::Error) -> String {
     }
 }
 
-/// Connects to the first address of the host that answers and lets us in.
-pub(super) async fn connect(address: &Address, context: &LinkContext) -> Result<Connection, String> {
-    match find(address, context).await {
-        Ok(connection) => {
-            context.handshake.connected(address);
-            Ok(connection)
-        }
-        Err(refusal) => {
-            context.handshake.note(address, &refusal);
-            Err(refusal.to_string())
-        }
-    }
+/// Whether the peer closed the connection. A close with unread data arrives as a reset.
+fn is_closed_by_peer(error: &io::Error) -> bool {
+    use io::ErrorKind::{BrokenPipe, ConnectionAborted, ConnectionReset, UnexpectedEof};
+    matches!(error.kind(), UnexpectedEof | ConnectionReset | ConnectionAborted | BrokenPipe)
 }
 
-async fn find(address: &Address, context: &LinkContext) -> Result<Connection, Refusal> {
-    let deadline = Instant::now() + context.connect_timeout;
-    let resolved = timeout_at(deadline, context.network.resolve(&address.host, address.port));
-    let addresses = match resolved.await {
-        Err(_) => return Err("the host name was not resolved in time".to_owned().into()),
-        Ok(Err(error)) => return Err(format!("the host name can't be resolved: {error}").into()),
-        Ok(Ok(addresses)) if addresses.is_empty() => return Err("the host name has no address".to_owned().into()),
-        Ok(Ok(addresses)) => addresses,
-    };
-    let mut problem = Refusal::Passing(String::new());
-    for (i, candidate) in addresses.iter().enumerate() {
-        // A dead address among several gets its share of the time, not all of it; one that accepts and says nothing, too.
-        let others = addresses.len() - i - 1;
-        let share = deadline.saturating_duration_since(Instant::now()) / (others + 1) as u32;
-        let answers = if others == 0 { Duration::MAX } else { share };
-        match timeout(answers, open(&address.host, *candidate, share, context)).await {
-            Ok(Ok(connection)) => return Ok(connection),
-            Ok(Err(why)) => problem = problem.or(why),
-            Err(_) => problem = problem.or("no answer in time".to_owned().into()),
-        }
-    }
-    Err(problem)
-}
-
-async fn open(host: &str, address: SocketAddr, time: Duration, context: &LinkContext) -> Result<Connection, Refusal> {
-    let handshake = &context.handshake;
-    let connected = || async {
-        let secured = async {
-            let socket = context.network.connect(address).await.map_err(|error| Refusal::Passing(describe(&error)))?;
-            handshake.secure(socket, host, address).await
-        };
-        let socket = timeout_at(Instant::now() + time, secured).await;
-        let socket = socket.unwrap_or_else(|_| Err("no connection in time".to_owned().into()))?;
-        Ok::<_, Refusal>(Connection::new(socket, context))
-    };
-    let mut connection = connected().await?;
-    if !handshake.introduce(&mut connection, context.request_timeout, true).await? {
-        connection = connected().await?;
-        handshake.introduce(&mut connection, context.request_timeout, false).await?;
-    }
-    Ok(connection)
-}
-
-/// A frame that may hold a token is gone with its bytes.
-fn wipe(frame: Bytes) {
-    if let Ok(mut frame) = frame.try_into_mut() {
-        frame.zeroize();
-    }
-}
-
-/// A socket, and the frames that come out of it.
-pub(super) struct Connection {
+/// A connection to a broker. Its read methods are cancel safe: partial frames stay here.
+pub(crate) struct Connection {
     pub(super) socket: Box<dyn Socket>,
-    /// Read and not looked at yet: small frames come many to a read.
+    codec: Box<dyn Codec>,
+    last_request_id: u64,
+    /// Bytes read ahead, so that one read can return many small frames.
     staged: BytesMut,
     stage: usize,
-    /// A large frame's body, read straight to where it stays, and its length.
-    body: Option<(Vec<u8>, usize)>,
+    /// The frame being read.
+    head: Option<Head>,
+    /// Its payload so far. Allocated only when the caller asks for the payload, after it has reserved the memory.
+    payload: Option<Vec<u8>>,
+    has_received: bool,
+    /// When backpressure stopped the reading, and for how long it has done so in total.
+    paused_since: Option<Instant>,
+    paused_for: Duration,
+    /// When bytes last arrived, or reading last resumed.
+    heard: Instant,
+    liveness: Arc<Liveness>,
+    request_timeout: Duration,
     buffers: Arc<Buffers>,
     handshake: Arc<Handshake>,
-    /// When something came last, or was last asked for.
-    heard: Instant,
-    /// Tells others when.
-    liveness: Arc<Liveness>,
+    health: Arc<Health>,
 }
 
-/// How much is read ahead. What doesn't fit is a large frame, which gets a buffer of its own size.
+/// The size of the read-ahead buffer. The rest of a larger payload is read directly into its own buffer.
 const STAGE: usize = 16 << 10;
 
-/// The same where there may be a thousand connections, on each of which a large frame waits for room.
+/// The same for streams, of which there may be a thousand.
 const SMALL_STAGE: usize = 2 << 10;
 
+/// The least backpressure that can explain a disconnect. The broker's write timeout is configurable and unknown to clients.
+/// A wrong guess only delays the report of a real failure until the reconnect fails.
+const SIGNIFICANT_PAUSE: Duration = Duration::from_millis(100);
+
 impl Connection {
-    fn new(socket: Box<dyn Socket>, context: &LinkContext) -> Self {
-        let (staged, heard) = (BytesMut::with_capacity(STAGE), Instant::now());
-        let (buffers, handshake) = (Arc::clone(&context.buffers), Arc::clone(&context.handshake));
-        Self { socket, staged, stage: STAGE, body: None, buffers, handshake, heard, liveness: Arc::default() }
+    pub(super) fn new(socket: Box<dyn Socket>, codec: Box<dyn Codec>, context: &LinkContext) -> Self {
+        Self {
+            socket,
+            codec,
+            last_request_id: 0,
+            staged: BytesMut::with_capacity(STAGE),
+            stage: STAGE,
+            head: None,
+            payload: None,
+            has_received: false,
+            paused_since: None,
+            paused_for: Duration::ZERO,
+            heard: Instant::now(),
+            liveness: Arc::default(),
+            request_timeout: context.request_timeout,
+            buffers: Arc::clone(&context.buffers),
+            handshake: Arc::clone(&context.handshake),
+            health: Arc::clone(&context.health),
+        }
     }
 
-    /// Writes a whole frame, as the broker expects it.
+    /// Assigns the next request id to a command, and returns the id and the frame.
+    pub(super) fn encode(&mut self, command: &Command) -> Result<(u64, Bytes), BrokerError> {
+        self.last_request_id += 1;
+        Ok((self.last_request_id, self.codec.encode(command, self.last_request_id)?))
+    }
+
+    /// Writes a whole frame.
     pub(super) async fn write(&mut self, frame: &[u8]) -> io::Result<()> {
-        match self.handshake.compression() {
-            Compression::None => self.socket.write_all(frame).await?,
-            compression => {
-                // Short texts are in it as they were, and a token may be among them.
-                let body = Zeroizing::new(compression.compress(&frame[frame::HEADER..])?);
-                let frame = frame::encode(&body).map_err(io::Error::other)?;
-                let written = self.socket.write_all(&frame).await;
-                wipe(frame);
-                written?;
-            }
-        }
-        // TLS may keep some of it back until then.
+        self.socket.write_all(frame).await?;
+        // TLS buffers its output.
         self.socket.flush().await
     }
 
@@ -154,40 +119,56 @@ impl Connection {
         self.liveness.hear(self.heard);
     }
 
-    /// Asks something before anybody else does.
-    pub(super) async fn ask<R: Request>(
-        &mut self,
-        request: &R,
-        time: Duration,
-    ) -> Result<Result<R::Reply, ReplyError>, Refusal> {
-        let frame = request.frame().map_err(|error| error.to_string())?;
-        let written = timeout_at(Instant::now() + time, self.write(&frame)).await;
-        wipe(frame);
-        let written = written.map_err(|_| "the broker takes no requests".to_owned())?;
-        written.map_err(|error| self.handshake.failed_first(&error))?;
-        let Some(body) = self.read_frame_within(time).await else { return Err("no answer in time".to_owned().into()) };
-        let body = body.map_err(|error| self.handshake.failed_first(&error))?;
-        Ok(R::Reply::parse(&body))
+    /// Sends one request of the handshake and waits for its reply.
+    pub(crate) async fn request<R: Request>(&mut self, request: R) -> Result<Result<R::Reply, ReplyError>, Refusal> {
+        let (_, frame) = self.encode(&request.into()).map_err(|error| error.to_string())?;
+        self.exchange(frame).await.map(parse)
     }
 
-    /// Since when nothing has come, if a request was written then.
-    pub(super) fn silent_since(&self, written: Instant) -> Instant {
-        self.heard.max(written)
+    /// Sends one frame of the handshake and waits for the response.
+    pub(crate) async fn exchange(&mut self, frame: Bytes) -> Result<Response, Refusal> {
+        let written = timeout(self.request_timeout, self.write(&frame)).await;
+        // The frame may contain a token.
+        if let Ok(mut frame) = frame.try_into_mut() {
+            frame.zeroize();
+        }
+        let response = match written.map_err(|_| "the broker takes no requests".to_owned())? {
+            Ok(()) => self.read_frame_within(self.request_timeout).await,
+            Err(error) => Some(Err(error)),
+        };
+        let response = response.ok_or_else(|| Refusal::TimedOut("no answer in time".to_owned()))?;
+        response.map_err(|error| match self.handshake.failed_first(&error) {
+            Refusal::Passing(why) if is_closed_by_peer(&error) && !self.has_received => Refusal::ClosedSilently(why),
+            refusal => refusal,
+        })
     }
 
-    /// A reply is there and isn't taken yet: the silence is ours.
-    pub(super) fn hold_up(&self) {
+    /// When a request that was written at `written` times out. `None` while reading is paused.
+    pub(super) fn deadline(&self, written: Instant, timeout: Duration) -> Option<Instant> {
+        self.paused_since.is_none().then(|| self.heard.max(written) + timeout)
+    }
+
+    /// Records that a frame stays in the socket because of backpressure. Timeouts do not run until [`resume`](Self::resume).
+    pub(super) fn pause(&mut self) {
+        self.paused_since.get_or_insert_with(Instant::now);
         self.liveness.hold_up();
     }
 
-    /// From now on its silence counts anew: it was us who didn't listen.
-    pub(super) fn listen_anew(&mut self) {
+    /// Restarts the timeouts.
+    pub(super) fn resume(&mut self) {
+        self.paused_for += self.paused_since.take().map_or(Duration::ZERO, |since| since.elapsed());
         self.hear();
     }
 
-    /// The next frame's body; nothing where no byte has come for so long. One that is arriving isn't late, however slowly it does.
-    pub(super) async fn read_frame_within(&mut self, silence: Duration) -> Option<io::Result<Bytes>> {
-        self.listen_anew();
+    /// Whether the broker probably closed the connection because of our backpressure, which is not a failure.
+    pub(super) fn is_dropped_for_backpressure(&self, error: &io::Error) -> bool {
+        let paused = self.paused_for + self.paused_since.map_or(Duration::ZERO, |since| since.elapsed());
+        self.codec.broker_drops_slow_readers() && paused >= SIGNIFICANT_PAUSE && is_closed_by_peer(error)
+    }
+
+    /// Reads the next response. Returns `None` if no byte arrives for `silence`; a slow frame does not time out.
+    pub(super) async fn read_frame_within(&mut self, silence: Duration) -> Option<io::Result<Response>> {
+        self.resume();
         loop {
             let deadline = self.heard + silence;
             if let Ok(frame) = timeout_at(deadline, self.read_frame()).await {
@@ -199,16 +180,35 @@ impl Connection {
         }
     }
 
-    /// Waits until the next frame has begun, and says how long its body is. Cancelled, it loses nothing.
-    pub(super) async fn next_length(&mut self) -> io::Result<usize> {
+    /// Waits for the header of the next response. Returns the same header until the response has been read.
+    pub(super) async fn next_head(&mut self) -> io::Result<Head> {
         loop {
-            if let Some((_, length)) = &self.body {
-                return Ok(*length);
+            match self.head {
+                Some(head) if head.correlation == Correlation::Finished => {
+                    let skipped = head.length.min(self.staged.len());
+                    self.staged.advance(skipped);
+                    self.head = (skipped < head.length).then_some(Head { length: head.length - skipped, ..head });
+                    if self.head.is_some() {
+                        self.stage().await?;
+                    }
+                }
+                Some(head) => return Ok(head),
+                None => {
+                    self.head = self.codec.decode_head(&self.staged).map_err(|problem| self.corrupt(problem))?;
+                    match self.head {
+                        Some(head) => self.staged.advance(head.header_length),
+                        None => self.stage().await?,
+                    }
+                }
             }
-            if let Some(header) = self.staged.first_chunk::<{ frame::HEADER }>() {
-                return frame::body_length(*header).map_err(|error| io::Error::new(io::ErrorKind::InvalidData, error));
-            }
-            self.stage().await?;
+        }
+    }
+
+    /// Skips the rest of the current frame without allocating or decompressing it.
+    pub(super) fn discard_frame(&mut self) {
+        if let Some(head) = &mut self.head {
+            head.correlation = Correlation::Finished;
+            head.length -= self.payload.take().map_or(0, |payload| payload.len());
         }
     }
 
@@ -217,38 +217,36 @@ impl Connection {
         if self.socket.read_buf(&mut self.staged).await? == 0 {
             return Err(io::ErrorKind::UnexpectedEof.into());
         }
+        self.has_received = true;
         self.hear();
         Ok(())
     }
 
-    /// The next frame's body. Cancelled, it loses nothing: what was read stays here.
-    pub(super) async fn read_frame(&mut self) -> io::Result<Bytes> {
+    /// Reads the next response.
+    pub(super) async fn read_frame(&mut self) -> io::Result<Response> {
+        let head = self.next_head().await?;
         loop {
-            if let Some((body, length)) = &mut self.body {
-                let missing = *length - body.len();
-                if missing == 0 {
-                    let (body, _) = self.body.take().unwrap_or_default();
-                    return Ok(self.buffers.lend(body));
-                }
-                if self.socket.read_buf(&mut body.limit(missing)).await? == 0 {
-                    return Err(io::ErrorKind::UnexpectedEof.into());
-                }
-                self.hear();
-                continue;
+            let payload = self.payload.get_or_insert_with(|| {
+                let mut payload = self.buffers.take(head.length);
+                payload.put((&mut self.staged).take(head.length));
+                payload
+            });
+            let missing = head.length - payload.len();
+            if missing == 0 {
+                break;
             }
-            if let Some(header) = self.staged.first_chunk::<{ frame::HEADER }>() {
-                let length =
-                    frame::body_length(*header).map_err(|error| io::Error::new(io::ErrorKind::InvalidData, error))?;
-                debug_assert!(length <= MAX_BODY);
-                self.staged.advance(frame::HEADER);
-                let mut body = self.buffers.take(length);
-                let there = self.staged.len().min(length);
-                body.put_slice(&self.staged[..there]);
-                self.staged.advance(there);
-                self.body = Some((body, length));
-                continue;
+            if self.socket.read_buf(&mut payload.limit(missing)).await? == 0 {
+                return Err(io::ErrorKind::UnexpectedEof.into());
             }
-            self.stage().await?;
+            self.hear();
         }
+        self.head = None;
+        let payload = self.buffers.lend(self.payload.take().unwrap_or_default());
+        self.codec.decode_payload(payload, &self.buffers).map_err(|problem| self.corrupt(problem))
+    }
+
+    fn corrupt(&self, problem: String) -> io::Error {
+        self.health.facts().corrupt_frames += 1;
+        io::Error::new(io::ErrorKind::InvalidData, problem)
     }
 }

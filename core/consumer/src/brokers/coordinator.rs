@@ -145,6 +145,7 @@ impl Coordinator {
                 | Meaning::NotOwner
                 | Meaning::OffsetRegression
                 | Meaning::OtherTopic { .. } => self.health.recovered(&Part::Coordinator(self.group.clone())),
+                _ if error.is_unstable_offset() => self.health.recovered(&Part::Coordinator(self.group.clone())),
                 _ => self.health.trouble(Part::Coordinator(self.group.clone()), &error.to_string()),
             },
         }

@@ -7,7 +7,6 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use bytes::Bytes;
 use cursus_net::BoxFuture;
 use tokio::io::AsyncWriteExt;
 use tokio::sync::mpsc;
@@ -16,8 +15,14 @@ use tokio_util::sync::DropGuard;
 
 use super::address::Address;
 use super::call::{Admit, Answer, Call, CallError, LinkContext};
-use super::connection::{Connection, connect, describe};
+use super::codec::{Correlation, Response};
+use super::connection::{Connection, describe};
+use super::dialer::connect;
 use super::liveness::Liveness;
+
+/// A larger response to a cancelled request is discarded unread, because no memory is reserved for it. A smaller one may be
+/// an error that the membership needs to see.
+const LARGEST_ERROR: usize = 16 << 10;
 
 impl Call {
     /// Whether anybody would care if it were written.
@@ -55,19 +60,28 @@ pub(super) async fn drive(
     };
     let condemned = dead.swap(true, Ordering::AcqRel);
     driven.calls.close();
-    let End::Failed(why) = end else { return };
-    let why = format!("{address}: {why}");
-    // Every reply that is missing now may have been carried out; an idle connection that the broker closed lost nothing.
     driven.waiting.extend(std::iter::from_fn(|| driven.calls.try_recv().ok()));
-    let unanswered = driven.pending.len() + driven.waiting.len();
-    if unanswered > 0 && !condemned {
-        context.health.reconnect();
-    }
+    let (in_flight, unsent) = match end {
+        End::Unused => return,
+        End::Backpressure => {
+            let error =
+                CallError::Withdrawn(format!("{address}: the broker closed the connection during backpressure"));
+            (error.clone(), error)
+        }
+        End::Failed(why) => {
+            // An idle connection that the broker closed has lost nothing.
+            if driven.pending.len() + driven.waiting.len() > 0 && !condemned {
+                context.health.reconnect();
+            }
+            let why = format!("{address}: {why}");
+            (CallError::Lost(why.clone()), CallError::Unsent(why))
+        }
+    };
     for answer in driven.pending.into_iter().filter_map(|pending| pending.answer) {
-        let _ = answer.send(Err(CallError::Lost(why.clone())));
+        let _ = answer.send(Err(in_flight.clone()));
     }
     for call in driven.waiting {
-        call.refuse(CallError::Unsent(why.clone()));
+        call.refuse(unsent.clone());
     }
 }
 
@@ -83,6 +97,7 @@ struct Driven {
 }
 
 struct Pending {
+    request_id: u64,
     written: Instant,
     time: Duration,
     room: Room,
@@ -100,7 +115,23 @@ enum Room {
 enum End {
     /// Nobody holds the link any more.
     Unused,
+    /// The broker closed the connection while a fetch response waited for memory.
+    Backpressure,
     Failed(String),
+}
+
+impl End {
+    fn from_error(connection: &Connection, error: &io::Error) -> Self {
+        if connection.is_dropped_for_backpressure(error) { Self::Backpressure } else { Self::Failed(describe(error)) }
+    }
+}
+
+enum Received {
+    /// A response was admitted or discarded, so the timeouts have changed.
+    Nothing,
+    /// The response to the request at this index of those in flight.
+    Response(usize, Response),
+    Unsolicited,
 }
 
 impl Driven {
@@ -150,44 +181,42 @@ impl Driven {
             if let Some(call) = self.waiting.pop_front() {
                 match self.write(connection, call).await {
                     Ok(()) => continue,
-                    Err(why) => return End::Failed(why),
+                    Err(end) => return end,
                 }
             }
-            if !self.open && !self.pending.iter().any(|pending| pending.answer.as_ref().is_some_and(|a| !a.is_closed()))
+            if !self.open && !self.pending.iter().any(|pending| pending.answer.as_ref().is_none_or(|a| !a.is_closed()))
             {
-                // The last handle is gone, and whoever still waits was cancelled. A dropped consumer's LEAVE is written.
+                // The last handle is gone, and every caller was cancelled. A dropped consumer's LEAVE_GROUP has been
+                // answered by now: closing earlier could make the broker cancel it.
                 let _ = connection.socket.shutdown().await;
                 return End::Unused;
             }
-            let late = self.pending.front().and_then(|oldest| oldest.late(connection));
+            let late = self.pending.front().and_then(|oldest| connection.deadline(oldest.written, oldest.time));
             tokio::select! {
                 biased;
-                body = receive(connection, self.pending.front_mut()) => match body {
-                    // It can be late again.
-                    Ok(None) => {}
-                    // What was read before it made no sense, which has shown only since.
-                    Ok(Some(_)) if dead.load(Ordering::Acquire) => {}
-                    Ok(Some(body)) => match self.pending.pop_front() {
-                        // A caller that was cancelled no longer listens; its reply is read all the same, to keep the order.
-                        Some(oldest) => {
-                            if let Some(Err(Ok(unheard))) = oldest.answer.map(|answer| answer.send(Ok(body))) {
-                                context.unheard(&unheard);
-                            }
+                received = receive(connection, &mut self.pending) => match received {
+                    Ok(Received::Nothing) => {}
+                    // An earlier response has turned out to be corrupt.
+                    Ok(_) if dead.load(Ordering::Acquire) => {}
+                    Ok(Received::Response(index, response)) => {
+                        let answer = self.pending.remove(index).and_then(|pending| pending.answer);
+                        if let Some(Err(Ok(unheard))) = answer.map(|answer| answer.send(Ok(response))) {
+                            context.unheard(unheard);
                         }
-                        None => {
-                            let why = "the broker sent a reply to no request";
-                            context.health.unasked(&format!("{address}: {why}"));
-                            return End::Failed(why.to_owned());
-                        }
-                    },
-                    Err(error) => return End::Failed(describe(&error)),
+                    }
+                    Ok(Received::Unsolicited) => {
+                        let why = "the broker sent a reply to no request";
+                        context.health.unasked(&format!("{address}: {why}"));
+                        return End::Failed(why.to_owned());
+                    }
+                    Err(error) => return End::from_error(connection, &error),
                 },
                 call = self.calls.recv(), if self.open => match call {
                     Some(call) => self.waiting.push_back(call),
                     None => self.open = false,
                 },
                 () = sleep_until(late.unwrap_or_else(Instant::now)), if late.is_some() => {
-                    let oldest = self.pending.front().and_then(|oldest| oldest.late(connection));
+                    let oldest = self.pending.front().and_then(|oldest| connection.deadline(oldest.written, oldest.time));
                     // It is arriving, or waits for us.
                     if oldest.is_some_and(|late| late <= Instant::now()) {
                         return End::Failed("no answer in time".to_owned());
@@ -197,7 +226,7 @@ impl Driven {
         }
     }
 
-    async fn write(&mut self, connection: &mut Connection, call: Call) -> Result<(), String> {
+    async fn write(&mut self, connection: &mut Connection, call: Call) -> Result<(), End> {
         if !call.matters() {
             return Ok(());
         }
@@ -209,12 +238,25 @@ impl Driven {
             call.refuse(CallError::Withdrawn("it was no longer right when it could be sent".to_owned()));
             return Ok(());
         }
+        let (request_id, frame) = match connection.encode(&call.command) {
+            Ok(encoded) => encoded,
+            Err(error) => {
+                call.refuse(CallError::Refused(error));
+                return Ok(());
+            }
+        };
         let room = call.conditions.admit.map_or(Room::Free, Room::Unasked);
-        self.pending.push_back(Pending { written: Instant::now(), time: call.time, room, answer: call.answer });
-        match timeout(call.time, connection.write(&call.frame)).await {
+        self.pending.push_back(Pending {
+            request_id,
+            written: Instant::now(),
+            time: call.time,
+            room,
+            answer: call.answer,
+        });
+        match timeout(call.time, connection.write(&frame)).await {
             Ok(Ok(())) => {}
-            Ok(Err(error)) => return Err(describe(&error)),
-            Err(_) => return Err("the broker takes no more requests".to_owned()),
+            Ok(Err(error)) => return Err(End::from_error(connection, &error)),
+            Err(_) => return Err(End::Failed("the broker takes no more requests".to_owned())),
         }
         if let Some(pending) = self.pending.back_mut() {
             pending.written = Instant::now();
@@ -223,33 +265,35 @@ impl Driven {
     }
 }
 
-impl Pending {
-    /// When its reply is late, where that is the broker's fault: time counts from what came last.
-    fn late(&self, connection: &Connection) -> Option<Instant> {
-        (!matches!(self.room, Room::Waiting(_))).then(|| connection.silent_since(self.written) + self.time)
-    }
-}
-
-/// The next reply; nothing where there is room for it from now on. Cancelled, it loses nothing.
-async fn receive(connection: &mut Connection, oldest: Option<&mut Pending>) -> io::Result<Option<Bytes>> {
-    let Some(Pending { room, answer, .. }) = oldest else { return connection.read_frame().await.map(Some) };
+/// Advances the next response by one step. Cancel safe.
+async fn receive(connection: &mut Connection, in_flight: &mut VecDeque<Pending>) -> io::Result<Received> {
+    let head = connection.next_head().await?;
+    let is_answered = |pending: &Pending| {
+        [Correlation::InOrder, Correlation::Request(pending.request_id)].contains(&head.correlation)
+    };
+    let Some(index) = in_flight.iter().position(is_answered) else { return Ok(Received::Unsolicited) };
+    let Pending { room, answer, .. } = &mut in_flight[index];
     if let Room::Unasked(admit) = room {
-        let length = connection.next_length().await?;
-        *room = Room::Waiting(admit(length));
+        *room = Room::Waiting(admit(head.memory()));
     }
     if let Room::Waiting(admitted) = room {
-        connection.hold_up();
+        connection.pause();
         tokio::select! {
             biased;
             () = admitted => {}
             // Nobody keeps it.
             () = closed(answer) => {}
         }
-        connection.listen_anew();
+        connection.resume();
         *room = Room::Free;
-        return Ok(None);
+        return Ok(Received::Nothing);
     }
-    connection.read_frame().await.map(Some)
+    if answer.as_ref().is_some_and(Answer::is_closed) && head.memory() > LARGEST_ERROR {
+        connection.discard_frame();
+        in_flight.remove(index);
+        return Ok(Received::Nothing);
+    }
+    Ok(Received::Response(index, connection.read_frame().await?))
 }
 
 async fn closed(answer: &mut Option<Answer>) {

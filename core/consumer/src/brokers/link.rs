@@ -7,15 +7,19 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use cursus_wire::reply::ProtocolInfo;
-use cursus_wire::{Reply, ReplyError, Request};
+use cursus_wire::{Meaning, ReplyError, Request};
 use tokio::sync::{mpsc, oneshot};
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
 use super::address::Address;
 use super::call::{Call, CallError, Conditions, LinkContext};
+use super::codec::parse;
 use super::driving::drive;
 use super::liveness::Liveness;
+
+/// Requests that only locate brokers and topics. They succeed even if no advertised address is reachable.
+const DISCOVERY: [&str; 6] = ["METADATA", "FIND_COORDINATOR", "LIST", "LIST_CLUSTER", "PROTOCOL_INFO", "HELP"];
 
 /// A handle to a connection; cheap to clone. The connection closes when the last handle is gone.
 #[derive(Clone)]
@@ -91,17 +95,38 @@ impl Link {
         time: Duration,
         conditions: Conditions,
     ) -> Result<R::Reply, CallError> {
-        let frame = request.frame().map_err(|error| CallError::Corrupt(error.to_string()))?;
+        let started = Instant::now();
+        let result = self.round_trip(request, time, conditions).await;
+        let outage = &self.context.health.outage;
+        match &result {
+            Ok(_) if !DISCOVERY.contains(&R::NAME) => outage.record_progress(),
+            Err(CallError::Withdrawn(_)) => {}
+            Err(CallError::Refused(error)) if error.meaning() == Meaning::Transient => {
+                outage.record_failure(started, format!("{}: {error}", self.address));
+            }
+            Ok(_) | Err(CallError::Refused(_)) => outage.record_response(),
+            Err(error) => outage.record_failure(started, error.to_string()),
+        }
+        result
+    }
+
+    async fn round_trip<R: Request>(
+        &self,
+        request: &R,
+        time: Duration,
+        conditions: Conditions,
+    ) -> Result<R::Reply, CallError> {
+        let command = request.clone().into();
         let (answer, answered) = oneshot::channel();
         let closed = || format!("the connection to {} is closed", self.address);
         let still = conditions.still.clone();
-        let call = Call { frame, time, since: Instant::now(), conditions, answer: Some(answer) };
+        let call = Call { command, time, since: Instant::now(), conditions, answer: Some(answer) };
         self.calls.send(call).map_err(|_| CallError::Unsent(closed()))?;
-        let body = answered.await.unwrap_or_else(|_| Err(CallError::Lost(closed())))?;
+        let response = answered.await.unwrap_or_else(|_| Err(CallError::Lost(closed())))?;
         if let Some(still) = still {
             still.answered();
         }
-        let reply = R::Reply::parse(&body);
+        let reply = parse::<R::Reply>(response);
         // Anybody is told what the protocol is.
         if reply.is_ok() && TypeId::of::<R::Reply>() != TypeId::of::<ProtocolInfo>() {
             self.context.handshake.served();
@@ -124,10 +149,8 @@ impl Link {
 
     /// Sends a request without waiting for anything. For the LEAVE of a consumer that is dropped.
     pub(crate) fn send<R: Request>(&self, request: &R) {
-        if let Ok(frame) = request.frame() {
-            let time = Duration::from_millis(500);
-            let call = Call { frame, time, since: Instant::now(), conditions: Conditions::default(), answer: None };
-            let _ = self.calls.send(call);
-        }
+        let (command, time) = (request.clone().into(), Duration::from_millis(500));
+        let call = Call { command, time, since: Instant::now(), conditions: Conditions::default(), answer: None };
+        let _ = self.calls.send(call);
     }
 }

@@ -20,6 +20,12 @@ use super::link::Link;
 use super::stream::StreamAt;
 use crate::types::TopicPartition;
 
+/// Distinguishes the broker's cursors for one partition on one connection. `None` if the protocol has only one.
+pub(crate) type CursorId = Option<u64>;
+
+/// The broker keeps old cursors until the connection closes, so a link with this many takes no new fetchers.
+const MAX_CURSORS: usize = cursus_wire::reply::MOST_ENTRIES;
+
 pub(crate) struct Links {
     context: Arc<LinkContext>,
     runtime: Handle,
@@ -48,6 +54,8 @@ pub(super) struct Pool {
     reading: BTreeMap<Address, Vec<Place>>,
     /// A token for each broker. Every stream from there holds it.
     streaming: BTreeMap<Address, Arc<()>>,
+    /// The same for long polls.
+    long_polls: BTreeMap<Address, Arc<()>>,
 }
 
 /// A link for reading: who reads on it, and what it has ever served.
@@ -55,21 +63,22 @@ struct Place {
     link: Link,
     readers: Arc<AtomicUsize>,
     retired: Arc<AtomicBool>,
-    served: BTreeSet<TopicPartition>,
+    served: BTreeSet<(TopicPartition, CursorId)>,
 }
 
 impl Place {
-    fn seat(&mut self, links: &Arc<Links>, partition: &TopicPartition) -> Seat {
-        self.served.insert(partition.clone());
+    fn seat(&mut self, links: &Arc<Links>, partition: &TopicPartition, cursor: CursorId) -> Seat {
+        self.served.insert((partition.clone(), cursor));
         self.readers.fetch_add(1, Ordering::Relaxed);
         let (readers, retired) = (Arc::clone(&self.readers), Arc::clone(&self.retired));
-        Seat { link: self.link.clone(), links: Arc::clone(links), readers, retired }
+        Seat { link: self.link.clone(), cursor, links: Arc::clone(links), readers, retired }
     }
 }
 
 /// A reader's place on a link. It is given up when the reader ends.
 pub(crate) struct Seat {
     pub(crate) link: Link,
+    pub(crate) cursor: CursorId,
     links: Arc<Links>,
     pub(super) readers: Arc<AtomicUsize>,
     retired: Arc<AtomicBool>,
@@ -86,6 +95,13 @@ impl Seat {
         self.readers.load(Ordering::Relaxed) == 1
     }
 
+    /// Returns a permit to hold during a long poll, unless `limit` of them are in flight to this broker.
+    pub(crate) fn long_poll_permit(&self, limit: usize) -> Option<Arc<()>> {
+        let mut pool = self.links.pool();
+        let permit = pool.long_polls.entry(self.link.address().clone()).or_default();
+        (Arc::strong_count(permit) <= limit).then(|| Arc::clone(permit))
+    }
+
     /// Whether the link has to make way for a fresh one: who reads on it moves.
     pub(crate) fn is_retired(&self) -> bool {
         self.retired.load(Ordering::Relaxed)
@@ -98,7 +114,8 @@ impl Seat {
             self.link.silence(since, long).await;
             // What has been silent for nearly as long is no better, whatever is wrong.
             let silent = Instant::now() - long / 2;
-            let other = self.links.seat_on(self.link.address(), partition, |link| link.is_heard_since(silent));
+            let other =
+                self.links.seat_on(self.link.address(), partition, self.cursor, |link| link.is_heard_since(silent));
             if !other.link.is_ready().await {
                 // It is the broker that is out of reach.
                 tokio::time::sleep(long).await;
@@ -133,7 +150,7 @@ impl Links {
         max_streams: usize,
     ) -> Self {
         let (control, reading, streaming) = (BTreeMap::new(), BTreeMap::new(), BTreeMap::new());
-        let pool = Pool { known: Known::new(bootstrap), control, reading, streaming };
+        let pool = Pool { known: Known::new(bootstrap), control, reading, streaming, long_polls: BTreeMap::new() };
         Self {
             context,
             runtime,
@@ -206,10 +223,9 @@ impl Links {
 
     /// A seat to read a partition from a broker.
     ///
-    /// A connection remembers where it stands in a partition and believes that over what it is asked. So a link serves a
-    /// partition once only: whoever begins anew gets a link that has never seen the partition.
-    pub(crate) fn seat(self: &Arc<Self>, address: &Address, partition: &TopicPartition) -> Seat {
-        self.seat_on(address, partition, |link| !link.is_doubted())
+    /// A cursor on the broker overrides the requested offset, so the link is one that has never used this cursor.
+    pub(crate) fn seat(self: &Arc<Self>, address: &Address, partition: &TopicPartition, cursor: CursorId) -> Seat {
+        self.seat_on(address, partition, cursor, |link| !link.is_doubted())
     }
 
     /// The same on a link that can be trusted. For those that can't, as many others may be opened.
@@ -217,6 +233,7 @@ impl Links {
         self: &Arc<Self>,
         address: &Address,
         partition: &TopicPartition,
+        cursor: CursorId,
         is_trusted: impl Fn(&Link) -> bool,
     ) -> Seat {
         let mut pool = self.pool();
@@ -225,9 +242,12 @@ impl Links {
         let silent = places.iter().filter(|place| !is_trusted(&place.link)).count();
         let full = places.len() >= self.max_reading + silent.min(self.max_reading);
         let readers = |place: &Place| place.readers.load(Ordering::Relaxed);
-        let fresh = |place: &&mut Place| !place.served.contains(partition) && is_trusted(&place.link);
+        let key = (partition.clone(), cursor);
+        let fresh = |place: &&mut Place| {
+            !place.served.contains(&key) && place.served.len() < MAX_CURSORS && is_trusted(&place.link)
+        };
         if full && let Some(place) = places.iter_mut().filter(fresh).min_by_key(|place| readers(place)) {
-            return place.seat(self, partition);
+            return place.seat(self, partition, cursor);
         }
         if full {
             // Every link has served the partition. A silent one makes way, or the one with the fewest readers.
@@ -241,7 +261,7 @@ impl Links {
             retired: Arc::default(),
             served: BTreeSet::new(),
         };
-        let seat = place.seat(self, partition);
+        let seat = place.seat(self, partition, cursor);
         places.push(place);
         seat
     }
@@ -257,7 +277,7 @@ impl Links {
     /// Gives up the links on which only this topic was read: its next assignment begins on fresh ones.
     pub(crate) fn retire_reading(&self, topic: &Topic) {
         for places in self.pool().reading.values_mut() {
-            places.retain(|place| place.served.iter().any(|partition| partition.topic != *topic));
+            places.retain(|place| place.served.iter().any(|(partition, _)| partition.topic != *topic));
         }
     }
 

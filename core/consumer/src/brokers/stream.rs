@@ -1,17 +1,20 @@
-//! A stream: a connection that belongs to one partition, on which the broker speaks and nobody answers.
+//! A stream: a connection that belongs to one partition, on which the broker speaks and noresponse answers.
 
+use std::io;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
 use std::time::Duration;
 
+use cursus_wire::ReplyError;
 use cursus_wire::command::Stream as Open;
 use cursus_wire::reply::{StreamClose, StreamFrame};
-use cursus_wire::{Reply, ReplyError, Request};
-use tokio::time::{sleep, timeout};
+use tokio::time::{Instant, sleep, timeout};
 
 use super::address::Address;
 use super::call::{CallError, LinkContext};
-use super::connection::{Connection, connect, describe};
+use super::codec::{Head, parse};
+use super::connection::{Connection, describe};
+use super::dialer::connect;
 
 /// How long a stream may be silent. The broker gives a sign of life every 5 seconds, so this is three of them lost.
 const SILENCE: Duration = Duration::from_secs(15);
@@ -47,9 +50,14 @@ impl StreamAt {
 
     /// Connects and asks for the stream. Whether the broker agrees is told by the first frame.
     pub(crate) async fn open(&self, request: &Open) -> Result<Stream, CallError> {
-        let lost = |why: String| CallError::Lost(format!("{}: {why}", self.address));
+        let started = Instant::now();
+        let lost = |why: String| {
+            let why = format!("{}: {why}", self.address);
+            self.context.health.outage.record_failure(started, why.clone());
+            CallError::Lost(why)
+        };
         let mut connection = connect(&self.address, &self.context).await.map_err(lost)?;
-        let frame = request.frame().map_err(|error| CallError::Corrupt(error.to_string()))?;
+        let (_, frame) = connection.encode(&request.clone().into()).map_err(CallError::Refused)?;
         match timeout(self.context.request_timeout, connection.write(&frame)).await {
             Ok(Ok(())) => {}
             Ok(Err(error)) => return Err(lost(describe(&error))),
@@ -75,41 +83,42 @@ pub(crate) struct Stream {
 }
 
 impl Stream {
-    /// Waits for the next frame to begin, and says how long it is.
-    pub(crate) async fn next_length(&mut self) -> Result<usize, CallError> {
+    /// Waits for the header of the next frame. Its payload stays in the socket until [`next`](Self::next) is called.
+    pub(crate) async fn next_head(&mut self) -> Result<Head, CallError> {
         let (address, context) = (&self.address, &self.context);
         let another = async {
             sleep(DOUBTED).await;
             connect(address, context).await
         };
-        let length = tokio::select! {
+        let head = tokio::select! {
             biased;
-            length = timeout(SILENCE, self.connection.next_length()) => length,
+            head = timeout(SILENCE, self.connection.next_head()) => head,
             Ok(_) = another, if self.doubted => {
                 self.patient.store(!self.spoken, Ordering::Relaxed);
                 self.forgotten.store(true, Ordering::Relaxed);
                 return Err(self.lost("nothing comes through any more, and another connection works"));
             }
         };
-        match length {
-            Ok(Ok(length)) => {
+        match head {
+            Ok(Ok(head)) => {
                 (self.spoken, self.doubted) = (true, true);
                 self.patient.store(false, Ordering::Relaxed);
-                Ok(length)
+                self.connection.pause();
+                Ok(head)
             }
-            Ok(Err(error)) => Err(self.lost(&describe(&error))),
+            Ok(Err(error)) => Err(self.failed(&error)),
             Err(_) => Err(self.lost(&format!("no sign of life for {SILENCE:?}"))),
         }
     }
 
     /// The frame whose beginning was waited for.
     pub(crate) async fn next(&mut self) -> Result<StreamFrame, CallError> {
-        let body = match self.connection.read_frame_within(self.context.request_timeout).await {
-            Some(Ok(body)) => body,
-            Some(Err(error)) => return Err(self.lost(&describe(&error))),
+        let response = match self.connection.read_frame_within(self.context.request_timeout).await {
+            Some(Ok(response)) => response,
+            Some(Err(error)) => return Err(self.failed(&error)),
             None => return Err(self.lost("a frame never ended")),
         };
-        let frame = StreamFrame::parse(&body).map_err(|error| match error {
+        let frame = parse::<StreamFrame>(response).map_err(|error| match error {
             ReplyError::Broker(error) => self.context.refused(&self.address, error),
             nonsense => self.context.corrupt(self.condemn(), nonsense),
         })?;
@@ -117,7 +126,10 @@ impl Stream {
             StreamFrame::Close(close) => {
                 StreamFrame::Close(StreamClose { reason: self.context.handshake.hide(&close.reason), ..close })
             }
-            other => other,
+            other => {
+                self.context.health.outage.record_progress();
+                other
+            }
         })
     }
 
@@ -125,6 +137,13 @@ impl Stream {
     pub(crate) fn condemn(&self) -> &Address {
         self.context.health.corrupt_frame();
         &self.address
+    }
+
+    fn failed(&self, error: &io::Error) -> CallError {
+        if self.connection.is_dropped_for_backpressure(error) {
+            return CallError::Withdrawn(format!("{}: the broker closed the stream during backpressure", self.address));
+        }
+        self.lost(&describe(error))
     }
 
     fn lost(&self, why: &str) -> CallError {

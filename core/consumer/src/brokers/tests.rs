@@ -18,11 +18,12 @@ use tokio_util::task::TaskTracker;
 
 use super::address::Address;
 use super::call::{CallError, Conditions, LinkContext, Still};
-use super::connection::connect;
+use super::dialer::connect;
 use super::handshake::{Credentials, Handshake};
 use super::link::Link;
 use super::links::{Links, Seat};
 use crate::health::Health;
+use crate::protocol::Negotiator;
 use crate::settings::Settings;
 use crate::types::TopicPartition;
 
@@ -112,6 +113,7 @@ fn context(at: &[At]) -> (LinkContext, mpsc::UnboundedReceiver<DuplexStream>, mp
         health: Arc::default(),
         buffers: Arc::default(),
         handshake: Arc::new(Handshake::new(&settings, None, mpsc::unbounded_channel().0)),
+        connector: Arc::new(Negotiator::new(&settings, Arc::default())),
         unheard: told,
     };
     (context, connections, unheard)
@@ -406,7 +408,7 @@ async fn who_takes_its_time_is_not_waited_for_alone() {
 async fn readers_share_a_few_connections_and_none_serves_a_partition_twice() {
     let (links, _connections) = links(&[At::Nobody]);
     let (address, topic) = (Address::new("0", 9000), Topic::new("t").unwrap());
-    let seat = |number: u32| links.seat(&address, &TopicPartition::new(topic.clone(), number));
+    let seat = |number: u32| links.seat(&address, &TopicPartition::new(topic.clone(), number), None);
     let same = |one: &Seat, other: &Seat| Arc::ptr_eq(&one.readers, &other.readers);
     let (first, second) = (seat(0), seat(1));
     assert!(!same(&first, &second) && first.is_alone() && second.is_alone());

@@ -200,6 +200,7 @@ impl Consumer {
             last_error: self.fatal_error().map(|error| error.to_string()).or_else(|| facts.last_error.clone()),
             failing_seconds: failing,
             given_up: facts.given_up,
+            wire_version: facts.wire_version.map(u64::from),
         }
     }
 }

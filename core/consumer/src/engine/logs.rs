@@ -2,18 +2,15 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
-use std::time::Duration;
 
-use cursus_wire::command::{Consume, Isolation, ListOffsets, Metadata};
+use cursus_wire::command::{Isolation, ListOffsets, Metadata};
 use cursus_wire::reply::Bounds;
-use cursus_wire::{Group, Meaning, Member, Topic};
-use futures_util::future::{join_all, try_join_all};
+use cursus_wire::{Group, Member, Topic};
+use futures_util::future::join_all;
 use tokio::time::Instant;
 
 use crate::brokers::{Address, CallError, Links};
-
-/// How many looks at where a read would start are on their way at once.
-const PROBES: usize = 8;
+use crate::protocol::{Negotiator, Prober};
 
 /// The logs of a topic, for questions. Holds no state: who leads what is asked each time.
 #[derive(Clone)]
@@ -24,7 +21,8 @@ pub(crate) struct Logs {
     /// A member name for requests that want one. The broker doesn't look it up.
     pub(super) member: Member,
     /// A group that has committed nothing, so that a probe starts where it is told to.
-    pub(super) stranger: Group,
+    pub(super) scratch_group: Group,
+    pub(super) negotiator: Arc<Negotiator>,
 }
 
 /// One partition's log, and who leads it.
@@ -34,23 +32,14 @@ pub(crate) struct Log {
     pub(crate) bounds: Bounds,
 }
 
-/// What a look at one record tells of where reading starts.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Probe {
-    /// The first record that is visible from there.
-    At(u64),
-    Nothing,
-    BelowRetention,
-    /// There is one, and it is too large for a reply.
-    TooLarge,
-}
-
 /// What METADATA says of a topic, in addresses that can be used.
 #[derive(Debug, Clone)]
 pub(crate) struct Leadership {
     pub(crate) leaders: Vec<Option<Address>>,
     /// Counts each partition's leaders; all 0 where the broker doesn't say.
     pub(crate) epochs: Vec<u64>,
+    /// Changes when the topic's offsets restart at 0. `None` if the broker does not report it.
+    pub(crate) lifecycle_epoch: Option<u64>,
 }
 
 impl Leadership {
@@ -58,7 +47,11 @@ impl Leadership {
         let address = |leader: &String| Some(leader.parse::<Address>().ok()?.seen_from(speaker));
         let mut epochs = metadata.epochs.clone();
         epochs.resize(metadata.leaders.len(), 0);
-        Self { leaders: metadata.leaders.iter().map(address).collect(), epochs }
+        Self {
+            leaders: metadata.leaders.iter().map(address).collect(),
+            epochs,
+            lifecycle_epoch: metadata.lifecycle_epoch,
+        }
     }
 }
 
@@ -101,6 +94,31 @@ impl Logs {
         leadership: &Leadership,
         partitions: &BTreeSet<u32>,
     ) -> (BTreeMap<u32, Log>, Option<CallError>) {
+        let (reported, mut problem) = self.reported_by(leadership, partitions).await;
+        let mut by_leader: BTreeMap<Address, Vec<Bounds>> = BTreeMap::new();
+        for Log { leader, bounds } in reported.into_values() {
+            by_leader.entry(leader).or_default().push(bounds);
+        }
+        let protocol = self.negotiator.protocol();
+        let checks = by_leader.iter().map(|(leader, bounds)| protocol.verify_bounds(self.prober(leader), bounds));
+        let mut logs = BTreeMap::new();
+        for (verified, leader) in join_all(checks).await.into_iter().zip(by_leader.keys()) {
+            for result in verified {
+                match result {
+                    Ok(bounds) => drop(logs.insert(bounds.partition, Log { leader: leader.clone(), bounds })),
+                    Err(error) => problem = Some(error),
+                }
+            }
+        }
+        (logs, problem)
+    }
+
+    /// Like [`led_by`](Self::led_by), but unverified: a recovering partition may appear empty.
+    pub(super) async fn reported_by(
+        &self,
+        leadership: &Leadership,
+        partitions: &BTreeSet<u32>,
+    ) -> (BTreeMap<u32, Log>, Option<CallError>) {
         let mut problem = None;
         let mut by_leader: BTreeMap<&Address, BTreeSet<u32>> = BTreeMap::new();
         for partition in partitions {
@@ -137,46 +155,9 @@ impl Logs {
         }
     }
 
-    /// Where a reader of this group that asks for an offset would start, for several partitions that one broker leads, with the offset
-    /// that is asked for of each. A group's committed offset beats that.
-    pub(super) async fn probe_all(
-        &self,
-        leader: &Address,
-        group: &Group,
-        offsets: &BTreeMap<u32, u64>,
-    ) -> Result<Vec<(u32, Probe)>, CallError> {
-        // A connection's own cursor would beat both. It has one for each partition, so that a fresh connection does for all
-        // of them, each once; a broker takes few connections.
-        let link = &self.links.fresh(leader);
-        let look = |partition: u32, offset: u64| async move {
-            let request = Consume {
-                topic: self.topic.clone(),
-                partition,
-                offset,
-                member: self.member.clone(),
-                group: Some(group.clone()),
-                generation: None,
-                isolation: Some(self.isolation),
-                batch: Some(1),
-                wait_ms: None,
-            };
-            let probe = match link.call(&request, Duration::ZERO).await {
-                Ok(records) if records.0.is_empty() => Probe::Nothing,
-                Ok(records) => Probe::At(records.0.offset(0)),
-                Err(CallError::Refused(error)) => match error.meaning() {
-                    Meaning::OutOfRange { .. } => Probe::BelowRetention,
-                    Meaning::ReplyTooLarge => Probe::TooLarge,
-                    _ => return Err(CallError::Refused(error)),
-                },
-                Err(error) => return Err(error),
-            };
-            Ok((partition, probe))
-        };
-        let (all, mut found) = (offsets.iter().collect::<Vec<_>>(), Vec::with_capacity(offsets.len()));
-        // Each reply may be a record of any size.
-        for some in all.chunks(PROBES) {
-            found.extend(try_join_all(some.iter().map(|(partition, offset)| look(**partition, **offset))).await?);
-        }
-        Ok(found)
+    /// Returns a prober for the partitions that this broker leads.
+    pub(super) fn prober<'a>(&'a self, leader: &'a Address) -> Prober<'a> {
+        let Self { links, topic, isolation, member, scratch_group, .. } = self;
+        Prober { links, leader, topic, isolation: *isolation, member, group: scratch_group }
     }
 }

@@ -5,6 +5,7 @@
 //! engine holds a set of them and runs what they ask for.
 
 mod closing;
+mod lifecycle;
 mod logs;
 mod matching;
 mod protocol;
@@ -35,6 +36,7 @@ use crate::batch::Fence;
 use crate::brokers::{CallError, Handshake, LinkContext, Links};
 use crate::error::{Error, Result};
 use crate::membership::Event;
+use crate::protocol::Negotiator;
 use crate::settings::GroupProtocol;
 use crate::shared::Shared;
 use crate::types::{State, TopicPartition};
@@ -179,6 +181,7 @@ pub(crate) struct ReaderEnd {
 pub(crate) struct Common {
     pub(crate) shared: Arc<Shared>,
     pub(crate) links: Arc<Links>,
+    pub(crate) negotiator: Arc<Negotiator>,
     pub(crate) tasks: TaskTracker,
     pub(crate) ends: mpsc::UnboundedSender<ReaderEnd>,
 }
@@ -210,6 +213,7 @@ impl Engine {
         let settings = &shared.settings;
         let (refused, unheard) = mpsc::unbounded_channel();
         let (told, barred) = mpsc::unbounded_channel();
+        let negotiator = Arc::new(Negotiator::new(settings, Arc::clone(&shared.health)));
         let context = LinkContext {
             network: Arc::clone(&shared.environment.network),
             connect_timeout: Duration::from_millis(settings.connect_timeout_ms()),
@@ -218,6 +222,7 @@ impl Engine {
             health: Arc::clone(&shared.health),
             buffers: Arc::default(),
             handshake: Arc::new(Handshake::new(settings, shared.credentials.clone(), told)),
+            connector: Arc::<Negotiator>::clone(&negotiator),
             unheard: refused,
         };
         let (tasks, cancelled) = (TaskTracker::new(), CancellationToken::new());
@@ -231,7 +236,7 @@ impl Engine {
             settings.max_streams_per_broker() as usize,
         ));
         let (ended, ends) = mpsc::unbounded_channel();
-        let common = Common { shared, links, tasks, ends: ended };
+        let common = Common { shared, links, negotiator, tasks, ends: ended };
         let (timers, backoff) = (Timers::new(&common.shared.settings), common.shared.backoff());
         let groups = match common.shared.settings.protocol() {
             GroupProtocol::Classic => Groups::Classic,
@@ -271,6 +276,7 @@ impl Engine {
             tokio::select! {
                 biased;
                 () = sleep_until(next) => self.on_time(),
+                () = self.common.negotiator.version_changed() => self.on_cluster_replaced(),
                 Some((session, outcome)) = self.operations.next() => self.on_outcome(session, outcome),
                 Some(end) = self.ends.recv() => self.on_reader_end(end),
                 Some(refused) = self.unheard.recv() => self.sessions.values_mut().for_each(|session| session.overhear(&refused)),
@@ -411,13 +417,20 @@ impl Engine {
             Groups::Subscription(group) => group.next_heartbeat(),
             Groups::Undecided | Groups::Classic => None,
         };
-        let others = commits.chain(closing).chain(self.next_retirement()).chain(heartbeat);
+        let others = commits
+            .chain(closing)
+            .chain(self.next_retirement())
+            .chain(heartbeat)
+            .chain(self.common.shared.health.outage.deadline());
         others.fold(self.timers.next(), Instant::min)
     }
 
     /// Something is due.
     fn on_time(&mut self) {
         let (due, now) = (self.timers.take_due(), Instant::now());
+        let health = &self.common.shared.health;
+        let is_failing = !health.facts().troubles.is_empty();
+        health.outage.warn_if_due(is_failing);
         for session in self.sessions.values_mut() {
             session.expire_commits(now);
             if due.heartbeat {

@@ -8,7 +8,7 @@ use cursus_wire::command::{ProtocolInfo, SUBSCRIPTION_GROUPS};
 use cursus_wire::{Topic, reply};
 use tokio::time::{Instant, sleep};
 
-use super::session::Identity;
+use super::session::{Identity, Session};
 use super::subscription_group::{Refused, SubscriptionGroup};
 use super::{Engine, Outcome};
 use crate::brokers::{CallError, is_passing};
@@ -114,6 +114,15 @@ impl Engine {
                 self.common.shared.delivery.rebalance(false);
             }
         }
+    }
+
+    /// The brokers have changed their wire version. No data or offset survives that upgrade.
+    pub(super) fn on_cluster_replaced(&mut self) {
+        if matches!(self.groups, Groups::Subscription(_)) {
+            return self
+                .fail(self.needs_subscription_groups("the cluster was replaced by one that does not offer them"));
+        }
+        self.sessions.values_mut().for_each(Session::on_cluster_replaced);
     }
 
     /// Others take their places. Whoever was asked something answers all the same.

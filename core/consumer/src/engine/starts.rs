@@ -10,24 +10,22 @@ use cursus_wire::{BrokerError, Group, Meaning, Member, Topic};
 use futures_util::StreamExt;
 use futures_util::future::{join_all, try_join_all};
 use futures_util::stream::FuturesUnordered;
-use tokio::time::{sleep, timeout};
+use tokio::time::timeout;
 use tokio_util::sync::CancellationToken;
 
 use crate::brokers::{CallError, Coordinator, Still, is_passing};
 use crate::delivery::Start;
 use crate::error::{Error, ErrorKind};
+use crate::protocol::{Prober, Protocol};
 use crate::settings::{Reset, Spelling};
 use crate::types::TopicPartition;
 
-use super::logs::{Log, Logs, Probe};
+use super::logs::{Log, Logs};
 
 pub(crate) type Starts = BTreeMap<TopicPartition, Start>;
 
 /// How many questions are on their way at once.
 const AT_ONCE: usize = 256;
-
-/// For how long, and a little more, a commit that was taken may not be seen yet.
-const FOLLOWER_LAG: Duration = Duration::from_millis(200);
 
 /// How long a leader may take to say where its logs end before the others' partitions are read without them.
 const LEADER_PATIENCE: Duration = Duration::from_secs(3);
@@ -53,6 +51,7 @@ impl From<CallError> for Unplaced {
 /// The group's committed offsets, as a member at one generation asks for them and commits them.
 #[derive(Clone)]
 pub(crate) struct GroupOffsets {
+    pub(super) protocol: Arc<dyn Protocol>,
     pub(super) coordinator: Arc<Coordinator>,
     pub(super) topic: Topic,
     pub(super) group: Group,
@@ -65,9 +64,11 @@ pub(crate) struct GroupOffsets {
 }
 
 impl GroupOffsets {
-    pub(super) async fn fetch(&self, partition: u32) -> Result<u64, CallError> {
-        let member = self.is_fenced.then(|| (self.member.clone(), self.generation));
-        fetch(&self.coordinator, &self.topic, &self.group, partition, member).await
+    pub(super) async fn fetch(&self, partition: u32) -> Result<Option<u64>, CallError> {
+        let (member, generation) = self.is_fenced.then(|| (self.member.clone(), self.generation)).unzip();
+        let request =
+            FetchOffset { topic: self.topic.clone(), partition, group: self.group.clone(), member, generation };
+        Ok(self.protocol.committed(self.coordinator.call(&request).await?))
     }
 
     pub(super) async fn commit(&self, partition: u32, offset: u64) -> Result<(), CallError> {
@@ -106,24 +107,14 @@ pub(super) fn is_fencing(error: &BrokerError) -> bool {
     matches!(error.meaning(), Meaning::GenerationMismatch { .. } | Meaning::MemberNotFound | Meaning::GroupNotFound)
 }
 
-pub(super) async fn fetch(
-    coordinator: &Coordinator,
-    topic: &Topic,
-    group: &Group,
-    partition: u32,
-    member: Option<(Member, u64)>,
-) -> Result<u64, CallError> {
-    let (member, generation) = member.unzip();
-    let request = FetchOffset { topic: topic.clone(), partition, group: group.clone(), member, generation };
-    coordinator.call(&request).await.map(|reply| reply.offset)
-}
-
 /// What has to be known before an assignment is installed.
 pub(crate) struct Preparation {
     pub(super) policy: Policy,
     pub(super) partitions: Vec<u32>,
     /// Proven processed under the assignment before, and not committed there.
     pub(super) carried: BTreeMap<TopicPartition, u64>,
+    /// The lifecycle epoch of the topic in which `carried` was read.
+    pub(super) carried_epoch: Option<u64>,
     /// Committed as far as this consumer knows.
     pub(super) known: BTreeMap<TopicPartition, u64>,
     /// Where the application wants to begin, of partitions that it assigned itself.
@@ -133,7 +124,7 @@ pub(crate) struct Preparation {
 impl Preparation {
     pub(super) async fn run(self) -> Result<Starts, Unplaced> {
         let mut starts = Starts::new();
-        let mut open = BTreeSet::new();
+        let (mut open, mut reserved) = (BTreeSet::new(), BTreeSet::new());
         let topic = &self.policy.logs.topic;
         let mut place = |partition: u32, position: Option<u64>, committed| match position {
             Some(position) => {
@@ -143,13 +134,23 @@ impl Preparation {
         };
         match &self.policy.offsets {
             Some(offsets) => {
+                if self.partitions.is_empty() {
+                    let checked = offsets.protocol.check_empty_assignment(&offsets.coordinator, &offsets.group);
+                    checked.await?.map_err(Unplaced::Fatal)?;
+                }
                 let carried = self.commit_carried(offsets).await?;
                 for some in self.partitions.chunks(AT_ONCE) {
-                    let asked = some.iter().map(|partition| self.committed(offsets, *partition, &carried));
-                    for (partition, offset) in some.iter().zip(try_join_all(asked).await?) {
-                        // 0 says "never committed" as well as "committed 0".
-                        let committed = (offset > 0).then_some(offset);
-                        place(*partition, committed, committed);
+                    let asked = some.iter().map(|partition| async {
+                        match self.committed(offsets, *partition, &carried).await {
+                            Err(CallError::Refused(error)) if error.is_unstable_offset() => Ok(Err(error)),
+                            result => result.map(Ok),
+                        }
+                    });
+                    for (partition, committed) in some.iter().zip(try_join_all(asked).await?) {
+                        match committed {
+                            Ok(committed) => place(*partition, committed, committed),
+                            Err(_unstable) => drop(reserved.insert(*partition)),
+                        }
                     }
                 }
             }
@@ -157,9 +158,10 @@ impl Preparation {
                 place(*partition, self.chosen.get(partition).copied(), None);
             }),
         }
-        let (begun, late) = self.policy.begin(&open).await?;
+        let (begun, mut late) = self.policy.begin(&open).await?;
         starts.extend(begun);
-        // They are read once they have a leader, and nobody waits for them.
+        late.append(&mut reserved);
+        // These wait for a leader or for a transaction, without delaying the other partitions.
         starts.extend(late.iter().map(|partition| self.policy.start(*partition, 0, None)));
         self.policy.late.set(late);
         Ok(starts)
@@ -171,27 +173,33 @@ impl Preparation {
         offsets: &GroupOffsets,
         partition: u32,
         carried: &BTreeMap<TopicPartition, u64>,
-    ) -> Result<u64, CallError> {
+    ) -> Result<Option<u64>, CallError> {
         let name = TopicPartition::new(offsets.topic.clone(), partition);
         let known = [carried, &self.known].into_iter().filter_map(|known| known.get(&name).copied()).max();
         let offset = offsets.fetch(partition).await?;
-        if known.is_none_or(|known| offset >= known) {
+        if offset.unwrap_or(0) >= known.unwrap_or(0) {
             return Ok(offset);
         }
-        // A follower may answer with what was before our last commit, for a moment. What it still says after that moment
-        // is the truth, even where we remember better: the broker may have come back without its data.
-        sleep(FOLLOWER_LAG).await;
+        // The second response is accepted even if it is lower: the broker may have lost its data.
+        offsets.protocol.commits_visible().await;
         offsets.fetch(partition).await
     }
 
     /// Commits what was processed before the rebalance and is still ours, so that it isn't read twice. One by one: another
     /// member may have committed beyond it in between, and a batch would fail as a whole.
     async fn commit_carried(&self, offsets: &GroupOffsets) -> Result<BTreeMap<TopicPartition, u64>, Unplaced> {
+        // The topic may have been truncated while this member was expired. Its old offsets would then skip new records.
+        let may_be_stale = !self.carried.is_empty() && self.carried_epoch.is_some();
+        if may_be_stale
+            && self.policy.logs.leadership().await.map_err(CallError::from)?.lifecycle_epoch != self.carried_epoch
+        {
+            return Ok(BTreeMap::new());
+        }
         let ours = self.carried.iter().filter(|(partition, _)| self.partitions.contains(&partition.partition));
         let commits = ours.map(|(partition, offset)| async move {
             match offsets.commit(partition.partition, *offset).await {
                 Ok(()) => Ok(Some((partition.clone(), *offset))),
-                Err(CallError::Refused(error)) if !is_fencing(&error) && !is_passing(&error.meaning()) => {
+                Err(CallError::Refused(error)) if error.is_unstable_offset() || !is_fencing(&error) && !is_passing(&error.meaning()) => {
                     // Somebody was further, or the broker won't have it: it costs a record read twice at most.
                     tracing::debug!(target: "cursus_consumer::group", %partition, offset, %error, "not committed over the rebalance");
                     Ok(None)
@@ -203,7 +211,8 @@ impl Preparation {
     }
 }
 
-/// The partitions of an assignment that have to be placed once they have a leader. Nothing else is known of where they begin.
+/// The partitions of an assignment whose start offset is not known yet: they have no usable leader, or a transaction has
+/// reserved their committed offset.
 #[derive(Clone, Default)]
 pub(crate) struct Late(Arc<Mutex<BTreeSet<u32>>>);
 
@@ -241,8 +250,9 @@ impl Policy {
             return Ok(<_>::default());
         }
         if self.reset == Reset::Earliest {
-            let logs = timeout(EARLIEST_PATIENCE, self.logs.of(partitions)).await;
-            let logs = logs.ok().and_then(Result::ok).unwrap_or_default();
+            let reported =
+                async { Some(self.logs.reported_by(&self.logs.leadership().await.ok()?, partitions).await.0) };
+            let logs = timeout(EARLIEST_PATIENCE, reported).await.ok().flatten().unwrap_or_default();
             let earliest = |partition: &u32| logs.get(partition).map_or(0, |log| log.bounds.earliest);
             let starts = partitions.iter().map(|partition| self.start(*partition, earliest(partition), None)).collect();
             return Ok((starts, BTreeSet::new()));
@@ -267,42 +277,38 @@ impl Policy {
             late.extend(wanted.into_iter().filter(|partition| !found.contains_key(partition)));
             logs.push(found);
         }
-        if self.offsets.is_some() {
-            // A commit of 0 may have been taken a moment ago, and not be seen yet.
-            sleep(FOLLOWER_LAG).await;
-        }
-        let probes = self.probes(&logs).await?;
+        let missed = self.missed_commits(&logs).await?;
         let (mut starts, all) = (Starts::new(), logs.into_iter().flatten().collect::<Vec<_>>());
         for some in all.chunks(AT_ONCE) {
-            let begun = some.iter().map(|(partition, log)| self.begin_one(*partition, log, probes.get(partition)));
+            let begun = some.iter().map(|(partition, log)| self.begin_one(*partition, log, missed.contains(partition)));
             starts.extend(all_of(begun).await?);
         }
         Ok((starts, late))
     }
 
-    /// Looks where the group would start at the ends of these logs, each map of them led by one broker.
-    async fn probes(&self, logs: &[BTreeMap<u32, Log>]) -> Result<BTreeMap<u32, Probe>, CallError> {
-        let Some(offsets) = &self.offsets else { return Ok(BTreeMap::new()) };
-        let looks = logs.iter().filter_map(|logs| {
-            let leader = &logs.values().next()?.leader;
+    /// Returns the partitions that have a committed offset although the coordinator reported none. Each map has one leader.
+    async fn missed_commits(&self, logs: &[BTreeMap<u32, Log>]) -> Result<BTreeSet<u32>, CallError> {
+        let Some(offsets) = &self.offsets else { return Ok(BTreeSet::new()) };
+        offsets.protocol.commits_visible().await;
+        let probes = logs.iter().filter_map(|logs| {
+            let prober = Prober { group: &offsets.group, ..self.logs.prober(&logs.values().next()?.leader) };
             let ends = logs.iter().map(|(partition, log)| (*partition, self.logs.end(&log.bounds)));
             let ends: BTreeMap<_, _> = ends.filter(|(_, end)| *end > 0).collect();
-            (!ends.is_empty()).then_some((leader, ends))
+            (!ends.is_empty()).then(|| offsets.protocol.missed_commits(prober, ends))
         });
-        let looks = looks.map(|(leader, ends)| async move { self.logs.probe_all(leader, &offsets.group, &ends).await });
-        Ok(try_join_all(looks).await?.into_iter().flatten().collect())
+        Ok(try_join_all(probes).await?.into_iter().flatten().collect())
     }
 
     /// Where to begin on a partition that had no leader when its assignment was prepared.
     pub(super) async fn place(&self, partition: u32) -> Result<Start, Unplaced> {
-        if let Some(offsets) = &self.offsets {
-            let committed = offsets.fetch(partition).await?;
-            if committed > 0 {
-                return Ok(Start { position: committed, committed: Some(committed) });
-            }
+        if let Some(offsets) = &self.offsets
+            && let Some(committed) = offsets.fetch(partition).await?
+        {
+            return Ok(Start { position: committed, committed: Some(committed) });
         }
         let (starts, _) = self.begin(&BTreeSet::from([partition])).await?;
-        let none = || CallError::Unsent(format!("no broker leads {}-{partition}", self.logs.topic));
+        let none =
+            || CallError::Unsent(format!("no broker leads {}-{partition}, or it is recovering", self.logs.topic));
         Ok(starts.into_values().next().ok_or_else(none)?)
     }
 
@@ -310,29 +316,17 @@ impl Policy {
         &self,
         partition: u32,
         log: &Log,
-        probe: Option<&Probe>,
+        has_missed_commit: bool,
     ) -> Result<(TopicPartition, Start), Unplaced> {
         let end = self.logs.end(&log.bounds);
-        if let Some(offsets) = &self.offsets {
-            // The group's committed offset beats the one that is asked for: a start below the end was committed. Where
-            // the log is empty, "never" and "0" are the same place.
-            let committed = match probe {
-                None => true,
-                Some(Probe::At(first)) => *first < end,
-                // What is too large to be shown lies before the end: nothing lies behind it.
-                Some(Probe::BelowRetention | Probe::TooLarge) => true,
-                Some(Probe::Nothing) => false,
+        // In an empty log, "never committed" and "committed 0" are the same position.
+        if let Some(offsets) = self.offsets.as_ref().filter(|_| has_missed_commit || end == 0) {
+            // With `latest`, committing 0 keeps the next owner from skipping the records written until then.
+            let committed = match self.reset {
+                Reset::Latest => Some(self.pin(offsets, partition, 0).await?).filter(|offset| *offset > 0),
+                _ => offsets.fetch(partition).await?,
             };
-            if committed {
-                // With latest a 0 says so to everybody who asks later, when the log isn't empty any more. And where the first
-                // answer was from before a commit, this one is not.
-                let offset = match self.reset {
-                    Reset::Latest => self.pin(offsets, partition, 0).await?,
-                    _ => offsets.fetch(partition).await?,
-                };
-                let committed = (offset > 0).then_some(offset);
-                return Ok(self.start(partition, committed.unwrap_or(log.bounds.earliest), committed));
-            }
+            return Ok(self.start(partition, committed.unwrap_or(log.bounds.earliest), committed));
         }
         match self.reset {
             Reset::Error => Err(Unplaced::Fatal(Error::new(
@@ -360,7 +354,7 @@ impl Policy {
             Ok(()) => Ok(offset),
             // Somebody was there before: theirs counts.
             Err(CallError::Refused(error)) if error.meaning() == Meaning::OffsetRegression => {
-                offsets.fetch(partition).await
+                Ok(offsets.fetch(partition).await?.unwrap_or(0))
             }
             Err(error) => Err(error),
         }

@@ -183,7 +183,7 @@ settings! {
     max_poll_interval_ms: u64 => u64 = Kind::Integer { min: 100, max: 604_800_000 }, Some("300000");
     /// The most records that one poll returns.
     max_poll_records: u64 => u64 = Kind::Integer { min: 1, max: 1_000_000 }, Some("500");
-    /// The most records asked for in one request. Large records are asked for in smaller batches by themselves.
+    /// The most records in one fetch. Batches of large records shrink automatically. Wire v2 caps the value at 8,192.
     fetch_batch_size: u64 => u64 = Kind::Integer { min: 1, max: 100_000 }, Some("8192");
     /// How long a read of an empty partition may wait for a record before it asks again, in milliseconds.
     fetch_wait_ms: u64 => u64 = Kind::Integer { min: 0, max: 30_000 }, Some("500");
@@ -231,9 +231,12 @@ settings! {
     send_token_unencrypted: bool => bool = Kind::Boolean, Some("false");
     /// Features of the protocol without which this consumer shouldn't run. Where the brokers lack one, it closes with an error.
     required_features: Option<Features> => Option<&[String]> = Kind::List, Some("");
-    /// How to compress requests, as the brokers' `compression_type` says: they close the connection over anything else. What they send is
-    /// never compressed.
+    /// The compression of network traffic. With Wire v2 any choice works, and applies to requests and responses. With Wire v1 it must
+    /// equal the brokers' `compression_type`, and applies to requests only.
     compression: String => &str = Kind::Choice(&["none", "gzip", "snappy", "lz4"]), Some("none");
+    /// The wire protocol version: `2` for current brokers, `1` for older ones. `auto` detects it with at most one extra connection, and
+    /// detects it again if the cluster is replaced.
+    wire_version: String => &str = Kind::Choice(&["auto", "1", "2"]), Some("auto");
 }
 
 /// How a group shares out partitions, as far as the settings say.

@@ -189,6 +189,7 @@ impl Field for String {
         let Kind::Choice(choices) = place.row.kind else { return place.text(value) };
         match value {
             Value::Text(text) if choices.contains(&text.as_str()) => Ok(text),
+            Value::Integer(number) if choices.contains(&number.to_string().as_str()) => Ok(number.to_string()),
             other => place.refuse(&other, format_args!("it is one of {}", choices.join(", "))),
         }
     }

@@ -80,7 +80,10 @@ impl TextReply for Assignment {
     const OF: &'static str = "JOIN_GROUP or SYNC_GROUP";
     fn from_text(text: &str) -> Result<Self, FieldError> {
         let fields = ok(text)?;
-        let assignments = fields.require("assignments")?;
+        // A multi-topic group lists its partitions in another field. The caller recognises such a group by its status.
+        let assignments = fields
+            .require("assignments")
+            .or_else(|missing| fields.get("topic_assignments").map(|_| "[]".into()).ok_or(missing))?;
         let bad = |expected| invalid("assignments", &assignments, expected);
         let inner = assignments.strip_prefix('[').and_then(|rest| rest.strip_suffix(']'));
         // The broker writes spaces; its documentation says commas.
@@ -232,6 +235,9 @@ pub struct GroupStatus {
     pub group_name: String,
     /// The topic it is bound to.
     pub topic_name: String,
+    /// The topics of a registered multi-topic or pattern group. Wire v2 only.
+    #[serde(default, deserialize_with = "in_json", skip_serializing_if = "Vec::is_empty")]
+    pub topics: Vec<String>,
     /// `Stable`, `Empty`, ….
     pub state: String,
     /// Its generation.
@@ -275,6 +281,7 @@ impl GroupStatus {
             status: "OK".to_owned(),
             group_name: group.to_string(),
             topic_name: topic.to_string(),
+            topics: Vec::new(),
             state: state.to_owned(),
             generation,
             member_count: members.len(),

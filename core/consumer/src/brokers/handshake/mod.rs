@@ -16,8 +16,6 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use cursus_net::Socket;
-use cursus_wire::command::{Negotiate, STRUCTURED_ERRORS};
-use cursus_wire::compression::Compression;
 use cursus_wire::{BrokerError, Meaning, ReplyError, Text};
 use tokio::sync::mpsc;
 use tokio::time::Instant;
@@ -27,7 +25,7 @@ use super::connection::{Connection, describe};
 use crate::error::{Error, ErrorKind};
 use crate::settings::Settings;
 pub(crate) use credentials::{Credentials, incomplete};
-pub(super) use refusal::Refusal;
+pub(crate) use refusal::Refusal;
 pub(crate) use tls::Tls;
 
 /// For how long brokers may refuse credentials that were good before: they are changed there and here, and not in the same moment.
@@ -68,10 +66,6 @@ impl Handshake {
         Self { settings: settings.clone(), tls, credentials, standing, doubted: AtomicBool::new(true), barred }
     }
 
-    pub(super) fn compression(&self) -> Compression {
-        self.settings.compressed_as()
-    }
-
     /// Begins TLS where that is wanted.
     pub(super) async fn secure(
         &self,
@@ -87,57 +81,26 @@ impl Handshake {
         }
     }
 
-    /// Says who we are, and agrees on features. False where the broker knows no NEGOTIATE: it closes the connection then, and is served without.
-    pub(super) async fn introduce(
+    /// Sends AUTH if credentials are configured. `diagnose` may blame a rejection on something other than the credentials.
+    pub(crate) async fn authenticate(
         &self,
         connection: &mut Connection,
-        time: Duration,
-        negotiate: bool,
-    ) -> Result<bool, Refusal> {
-        if let Some(credentials) = &self.credentials {
-            match connection.ask(&credentials.command().await?, time).await? {
-                Ok(_) => {}
-                Err(ReplyError::Broker(error)) if error.meaning() != Meaning::Transient => {
-                    self.check_compression(&error)?;
-                    return Err(Refusal::Settings(self.unauthenticated(error)));
-                }
-                Err(error) => return Err(Refusal::Passing(self.nonsense(error))),
-            }
-        }
-        if !negotiate {
-            return Ok(true);
-        }
-        let required = self.settings.required();
-        let features = [Text::new(STRUCTURED_ERRORS).expect("the feature's name is a plain word")];
-        let features = features.into_iter().chain(required.iter().cloned()).collect();
-        let request = Negotiate { version: 1, features: Some(features), require_features: None };
-        match connection.ask(&request, time).await? {
-            Ok(agreed) => {
-                let lacks = |feature: &&Text| !agreed.enabled.iter().any(|enabled| enabled == feature.as_str());
-                self.check_features(required.iter().filter(lacks)).map(|()| true)
-            }
-            // What it would refuse later as well is told there.
+        diagnose: impl Fn(&BrokerError) -> Option<Refusal>,
+    ) -> Result<(), Refusal> {
+        let Some(credentials) = &self.credentials else { return Ok(()) };
+        match connection.request(credentials.command().await?).await? {
+            Ok(_) => Ok(()),
             Err(ReplyError::Broker(error)) if error.meaning() != Meaning::Transient => {
-                self.check_compression(&error)?;
-                self.check_features(required.iter()).map(|()| false)
+                Err(diagnose(&error).unwrap_or_else(|| Refusal::Settings(self.unauthenticated(error))))
             }
             Err(error) => Err(Refusal::Passing(self.nonsense(error))),
         }
     }
 
-    /// A broker that takes plain requests can't read compressed ones, and says so. One that wants them compressed says nothing at all.
-    fn check_compression(&self, error: &BrokerError) -> Result<(), Refusal> {
-        if error.code != "decode_failed" || self.compression() == Compression::None {
-            return Ok(());
-        }
-        let (name, value) = (self.settings.spelled("compression"), self.settings.compression());
-        let message =
-            format!("the broker can't read requests with {name}={value}, which isn't its own: leave {name} out");
-        Err(Refusal::Settings(Error::new(ErrorKind::Unsupported, message)))
-    }
-
-    fn check_features<'a>(&self, lacking: impl Iterator<Item = &'a Text>) -> Result<(), Refusal> {
-        let lacking: Vec<_> = lacking.map(Text::as_str).collect();
+    /// Fails unless the broker has every feature in `required_features`.
+    pub(crate) fn check_features(&self, is_available: impl Fn(&str) -> bool) -> Result<(), Refusal> {
+        let required = self.settings.required().iter().map(Text::as_str);
+        let lacking: Vec<_> = required.filter(|feature| !is_available(feature)).collect();
         if lacking.is_empty() {
             return Ok(());
         }
@@ -165,7 +128,7 @@ impl Handshake {
     }
 
     /// What is wrong with an answer. Where that may quote the token, none of it is shown: it is cut already, and no longer to be recognised.
-    pub(super) fn nonsense(&self, error: ReplyError) -> String {
+    pub(crate) fn nonsense(&self, error: ReplyError) -> String {
         match error {
             ReplyError::Broker(error) => self.without_token(error).to_string(),
             ReplyError::Malformed { expected, .. } if self.credentials.is_some() => {
@@ -230,7 +193,7 @@ impl Handshake {
             standing.failed.insert(address.clone());
         }
         let error = match refusal {
-            Refusal::Passing(_) => return,
+            Refusal::Passing(_) | Refusal::ClosedSilently(_) | Refusal::TimedOut(_) => return,
             Refusal::Final(error) => error,
             Refusal::Settings(_) if !known.iter().all(|broker| standing.failed.contains(broker)) => return,
             Refusal::Settings(error) if !standing.entered => error,
@@ -262,7 +225,7 @@ impl Handshake {
             }
             io::ErrorKind::UnexpectedEof | io::ErrorKind::ConnectionReset if !entered => {
                 format!(
-                    "{} instead of answering. Where it always does it may expect {tls}another {compression}",
+                    "{} instead of answering. If this persists, it may expect {tls}another {compression}",
                     describe(error)
                 )
             }

@@ -5,9 +5,13 @@ use std::fmt;
 use crate::error::Error;
 
 #[derive(Debug)]
-pub(in crate::brokers) enum Refusal {
+pub(crate) enum Refusal {
     /// It may work the next time.
     Passing(String),
+    /// The broker closed the connection without sending a byte, as it does if it speaks another wire version.
+    ClosedSilently(String),
+    /// The broker accepted the connection but did not answer the handshake.
+    TimedOut(String),
     /// The broker answered, and as long as nobody changes a setting, here or there, it answers the same.
     Settings(Error),
     /// The same, and it would be so with every broker.
@@ -17,14 +21,15 @@ pub(in crate::brokers) enum Refusal {
 impl Refusal {
     /// What to say of a host that refuses at several addresses: what stays so, and otherwise what came last.
     pub(in crate::brokers) fn or(self, later: Self) -> Self {
-        if matches!((&self, &later), (Self::Settings(_) | Self::Final(_), Self::Passing(_))) { self } else { later }
+        let is_permanent = |refusal: &Self| matches!(refusal, Self::Settings(_) | Self::Final(_));
+        if is_permanent(&self) && !is_permanent(&later) { self } else { later }
     }
 }
 
 impl fmt::Display for Refusal {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Self::Passing(why) => f.write_str(why),
+            Self::Passing(why) | Self::ClosedSilently(why) | Self::TimedOut(why) => f.write_str(why),
             Self::Settings(error) | Self::Final(error) => write!(f, "{error}"),
         }
     }

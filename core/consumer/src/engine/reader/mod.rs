@@ -74,8 +74,11 @@ pub(crate) struct Reader {
     pub(crate) fence: Fence,
     pub(crate) turn: u64,
     pub(crate) position: u64,
-    /// The group to name: the real one only where its committed offset is exactly the position.
+    /// The group to name in requests, chosen so that the broker starts at `position`.
     pub(crate) group: Group,
+    /// The group to name in a hedged request, which starts in the middle of the log.
+    pub(crate) scratch_group: Group,
+    pub(crate) max_long_polls: usize,
     pub(crate) member: Member,
     pub(crate) generation: u64,
     pub(crate) isolation: Isolation,
@@ -143,15 +146,6 @@ fn foreign(asked: &TopicPartition, batch: &RecordBatch) -> Option<String> {
     (!is_asked).then(|| format!("asked for {asked}, got records of {:?}-{}", batch.topic(), batch.partition()))
 }
 
-/// A group name that nobody commits to, unique to this member. Reading under it makes the requested offset law.
-pub(crate) fn reader_group(group: &Group, member: &Member) -> Group {
-    let tail = format!("~{member}");
-    let room = cursus_wire::name::MAX_NAME.saturating_sub(tail.len());
-    let end = (0..=room.min(group.as_str().len())).rev().find(|&i| group.as_str().is_char_boundary(i)).unwrap_or(0);
-    // Both parts were checked, and `~` is allowed: what they make is a name. A member of 255 bytes leaves no room for `~`.
-    Group::new(format!("{}{tail}", &group.as_str()[..end])).unwrap_or_else(|_| group.clone())
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -163,16 +157,5 @@ mod tests {
         assert_eq!(asked("t", 1), None);
         assert_eq!(asked("t", 2).unwrap(), "asked for t-2, got records of \"t\"-1");
         assert_eq!(asked("u", 1).unwrap(), "asked for u-1, got records of \"t\"-1");
-    }
-
-    #[test]
-    fn the_reader_group_is_a_name_and_never_the_group() {
-        let member = Member::new(format!("{}-1", "m".repeat(200))).unwrap();
-        for group in ["billing".to_owned(), "g".repeat(255), "ž".repeat(127)] {
-            let group = Group::new(group).unwrap();
-            let reader = reader_group(&group, &member);
-            assert_ne!(reader, group);
-            assert!(reader.as_str().ends_with(member.as_str()));
-        }
     }
 }

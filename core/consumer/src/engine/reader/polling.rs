@@ -13,7 +13,7 @@ use tokio::time::{Instant, sleep};
 use crate::brokers::{CallError, Conditions, Link, Seat, first_answer};
 use crate::delivery::Room;
 
-use super::{End, Kept, Reader, foreign, reader_group};
+use super::{End, Kept, Reader, foreign};
 
 /// The first pause of a reader that shares its connection and found nothing.
 const FIRST_PAUSE: Duration = Duration::from_millis(20);
@@ -38,14 +38,15 @@ impl Reader {
             let records = self.sizing.records();
             // Nor may it wait there with room that another partition's records could have.
             let may_wait = seat.is_alone() && !self.may_change() && !self.delivery.is_room_short();
-            let wait = if may_wait { self.wait } else { Duration::ZERO };
+            let permit = may_wait.then(|| seat.long_poll_permit(self.max_long_polls)).flatten();
+            let wait = if permit.is_some() { self.wait } else { Duration::ZERO };
             let request = Consume {
                 topic: self.topic(),
                 partition: self.partition.partition,
                 offset: self.position,
                 member: self.member.clone(),
                 group: Some(self.group.clone()),
-                generation: Some(self.generation),
+                generation: Some(seat.cursor.unwrap_or(self.generation)),
                 isolation: Some(self.isolation),
                 batch: Some(records),
                 wait_ms: (!wait.is_zero()).then_some(wait.as_millis() as u64),
@@ -62,7 +63,8 @@ impl Reader {
                         _ => End::Refused(error),
                     };
                 }
-                Err(CallError::Unsent(why) | CallError::Withdrawn(why)) => return End::Lost(why),
+                Err(CallError::Withdrawn(_)) => return End::Moved,
+                Err(CallError::Unsent(why)) => return End::Lost(why),
                 Err(CallError::Lost(why) | CallError::Corrupt(why)) => {
                     self.sizing.lost();
                     return End::Lost(why);
@@ -121,8 +123,7 @@ impl Reader {
             // Who came before us on this connection may wait at the broker, too.
             beside = seat.beside(&self.partition, asked, self.soon + self.wait) => beside,
         };
-        // There the group's committed offset would beat the position, from now on as well.
-        let group = reader_group(&self.group, &self.member);
+        let group = self.scratch_group.clone();
         let (other, again) = (beside.link.clone(), Consume { group: Some(group.clone()), ..request.clone() });
         let first = first.map_ok(|reply| (reply, false));
         let second = pin!(ask_on(&other, &again, time, room, &begun).map_ok(|reply| (reply, true)));

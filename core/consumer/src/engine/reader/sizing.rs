@@ -6,11 +6,15 @@ use std::time::Duration;
 
 use cursus_wire::{MAX_BODY, RecordBatch};
 
+use crate::protocol::Limits;
+
 /// How many records to ask for: as many as make a reply of a good size, from what was seen so far.
 #[derive(Debug, Clone)]
 pub(crate) struct Sizing {
-    /// The setting's limit.
+    /// The setting's limit, or the protocol's if that is lower.
     most: u32,
+    /// The size of the largest response that the broker sends.
+    max_response: u64,
     /// The size of a reply to aim at, in bytes, and the most that it may become.
     good: u64,
     most_good: u64,
@@ -47,11 +51,27 @@ impl Sizing {
         let known = topic.load(Ordering::Relaxed);
         let record_bytes = if known == 0 { UNKNOWN_RECORD } else { known };
         let next = most.min(FIRST_RECORDS);
-        let mut sizing = Self { most, good, most_good: good, next, record_bytes, known: known != 0, topic };
+        let mut sizing = Self {
+            most,
+            max_response: MAX_BODY as u64,
+            good,
+            most_good: good,
+            next,
+            record_bytes,
+            known: known != 0,
+            topic,
+        };
         if sizing.known {
             sizing.aim(most);
         }
         sizing
+    }
+
+    /// Applies the limits of the protocol in use.
+    pub(crate) fn clamp_to(&mut self, limits: Limits) {
+        self.most = self.most.min(limits.fetch_records);
+        self.next = self.next.min(self.most);
+        self.max_response = limits.response_bytes as u64;
     }
 
     pub(crate) fn records(&self) -> u32 {
@@ -60,7 +80,7 @@ impl Sizing {
 
     /// What the reply may take.
     pub(crate) fn estimate(&self) -> u64 {
-        (u64::from(self.next) * self.record_bytes).min(MAX_BODY as u64)
+        (u64::from(self.next) * self.record_bytes).min(self.max_response)
     }
 
     pub(super) fn seen(&mut self, batch: &RecordBatch) {
@@ -103,7 +123,7 @@ impl Sizing {
 
     /// The broker couldn't send this many: the records are larger than anything seen.
     pub(crate) fn too_large(&mut self, records: u32) {
-        (self.record_bytes, self.known) = (self.record_bytes.max(MAX_BODY as u64 / u64::from(records.max(1))), true);
+        (self.record_bytes, self.known) = (self.record_bytes.max(self.max_response / u64::from(records.max(1))), true);
         self.topic.store(self.record_bytes, Ordering::Relaxed);
         self.aim(self.next);
     }

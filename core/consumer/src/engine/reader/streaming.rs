@@ -16,6 +16,9 @@ use super::{End, Reader, foreign};
 const BACKLOG: u32 = 8;
 const MANY: usize = 1_000;
 
+/// The batch size of a stream is fixed. After a frame of this size, the stream is reopened with a smaller one.
+const OVERSIZED_FRAME: usize = 16 << 20;
+
 impl Reader {
     pub(super) async fn stream(&mut self, at: &StreamAt) -> End {
         let records = self.sizing.records();
@@ -38,16 +41,17 @@ impl Reader {
         };
         let mut full = 0;
         loop {
-            let length = match stream.next_length().await {
-                Ok(length) => length,
+            let head = match stream.next_head().await {
+                Ok(head) => head,
                 Err(error) => return self.stream_end(error),
             };
-            match length {
-                0 => drop(at.idle.fetch_add(1, Ordering::Relaxed)),
-                _ => at.idle.store(0, Ordering::Relaxed),
+            if head.is_empty() {
+                at.idle.fetch_add(1, Ordering::Relaxed);
+            } else {
+                at.idle.store(0, Ordering::Relaxed);
             }
             // What is on its way stays in the socket until there is room: the broker feels it and waits.
-            let room = self.delivery.reserve(&self.partition, self.fence, self.turn, length as u64).await;
+            let room = self.delivery.reserve(&self.partition, self.fence, self.turn, head.memory() as u64).await;
             let Ok(room) = room else { return End::Stale };
             match stream.next().await {
                 Ok(StreamFrame::KeepAlive) => self.answered(),
@@ -63,7 +67,9 @@ impl Reader {
                     if full == BACKLOG && self.may_change() {
                         return End::Behind;
                     }
-                    if self.sizing.outgrew(records) {
+                    if self.sizing.outgrew(records)
+                        || head.memory() > OVERSIZED_FRAME && self.sizing.records() < records
+                    {
                         return End::Moved;
                     }
                 }
@@ -76,9 +82,8 @@ impl Reader {
     fn stream_end(&mut self, error: CallError) -> End {
         match error {
             CallError::Refused(error) => End::Refused(error),
-            CallError::Unsent(why) | CallError::Withdrawn(why) | CallError::Lost(why) | CallError::Corrupt(why) => {
-                End::Lost(why)
-            }
+            CallError::Withdrawn(_) => End::Moved,
+            CallError::Unsent(why) | CallError::Lost(why) | CallError::Corrupt(why) => End::Lost(why),
         }
     }
 }

@@ -8,9 +8,10 @@ use futures_util::future::join_all;
 
 use crate::engine::Outcome;
 use crate::engine::starts::{Preparation, Starts};
-use crate::error::Error;
+use crate::error::{Error, ErrorKind};
 use crate::health::Part;
-use crate::membership::Event;
+use crate::membership::{Event, Failure};
+use crate::settings::Reset;
 use crate::shared::Shared;
 use crate::types::{State, TopicPartition, listed};
 
@@ -21,7 +22,9 @@ use super::Session;
 pub(crate) struct Handover {
     /// What was proven processed under fences that ended: committed under the next generation.
     carried: BTreeMap<TopicPartition, u64>,
-    /// The same where the member leaves because nobody polls: committed before it goes.
+    /// The topic's lifecycle epoch when the last assignment began. Carried offsets are valid only in that epoch.
+    lifecycle_epoch: Option<u64>,
+    /// Processed offsets to commit before the member leaves after a poll timeout.
     pub(super) parting: BTreeMap<TopicPartition, u64>,
     /// What this consumer knows to be committed, over assignments: a follower's answer may be older.
     known: BTreeMap<TopicPartition, u64>,
@@ -152,6 +155,7 @@ impl Session {
             carried: self.handover.carried.clone(),
             known: self.handover.known.clone(),
             chosen: self.handover.chosen.clone(),
+            carried_epoch: self.handover.lifecycle_epoch,
         };
         self.run(async move { Outcome::Prepared { ticket, result: preparation.run().await } });
     }
@@ -159,6 +163,7 @@ impl Session {
     /// Gives what was prepared to the delivery, under new fences, and reads it.
     pub(super) fn install(&mut self) {
         let starts = self.handover.take_prepared();
+        self.handover.lifecycle_epoch = self.leaders.lifecycle.epoch();
         let is_whole = self.machine.is_joining();
         if starts.is_empty() && is_whole {
             tracing::info!(target: "cursus_consumer::group", group = %self.group, "nothing is assigned: there are more members than partitions, and this one waits to take over");
@@ -190,12 +195,43 @@ impl Session {
         self.run(async move {
             let offsets = &offsets;
             let fetched = join_all(owned.into_iter().map(|(partition, fence)| async move {
-                Some((offsets.fetch(partition.partition).await.ok()?, partition, fence))
+                Some((offsets.fetch(partition.partition).await.ok()??, partition, fence))
             }));
             // One that failed stays as it was known; the membership notices a lost coordinator by itself.
-            let known = fetched.await.into_iter().flatten().filter(|(offset, _, _)| *offset > 0);
+            let known = fetched.await.into_iter().flatten();
             Outcome::Refreshed(known.map(|(offset, partition, fence)| (partition, (fence, offset))).collect())
         });
+    }
+
+    /// Discards every offset, because the brokers now speak another wire version and so have other data.
+    pub(crate) fn on_cluster_replaced(&mut self) {
+        self.leaders.forget_epochs();
+        if self.machine.is_alone() {
+            return self.restart_manual_assignment("the cluster was replaced");
+        }
+        if let Some((member, generation)) = self.machine.identity() {
+            self.feed(Event::Fenced { member: member.clone(), generation, failure: Failure::UnknownMember });
+        }
+        self.handover.forget();
+    }
+
+    /// Reads manually assigned partitions from the beginning after their offsets restarted at 0. Every record there is
+    /// newer than the assignment, so `latest` must not skip it either.
+    pub(super) fn restart_manual_assignment(&mut self, cause: &str) {
+        let shared = std::sync::Arc::clone(&self.common.shared);
+        for (partition, owned) in shared.delivery.partitions_of(&self.topic) {
+            let position = owned.position;
+            if owned.fetched > 0 && shared.settings.reset() == Reset::Error {
+                let policy = shared.settings.spelled("auto_offset_reset");
+                let message = format!(
+                    "{cause}, so offset {position} of {partition} is gone, and {policy} is error: assign it from offset 0"
+                );
+                return self.fail(Error::new(ErrorKind::OffsetGap, message));
+            }
+            tracing::warn!(target: "cursus_consumer::reading", %partition, position, "{cause}; reading from offset 0");
+            shared.delivery.reset_position(&partition, owned.fence, owned.turn, 0);
+            self.read_anew(&partition, owned.fence);
+        }
     }
 
     /// Reads these partitions, without a group, from where the application chose or the reset policy says.

@@ -14,6 +14,7 @@ use crate::engine::Outcome;
 use crate::error::{Error, ErrorKind, Result};
 use crate::health::Part;
 use crate::membership::{Event, Failure};
+use crate::protocol::CommitOutcome;
 use crate::types::{State, TopicPartition, listed};
 
 use super::Session;
@@ -27,7 +28,7 @@ pub(crate) struct Request {
     number: u64,
     member: Member,
     generation: u64,
-    /// It went out more than once, and not all of that was answered.
+    /// Some of its offsets may be stored although the result is an error, or a hedged copy is still in flight.
     is_open: bool,
 }
 
@@ -120,11 +121,13 @@ impl Session {
             commits: Pairs(claims.iter().map(|(partition, (_, offset))| (partition.partition, *offset)).collect()),
         };
         let (coordinator, delivery) = (Arc::clone(&self.coordinator), Arc::clone(&self.common.shared.delivery));
+        let protocol = self.common.negotiator.protocol();
         // Until it is written, which may take a connection first, its fences may have ended.
         let still = Arc::new(Still::new(move || delivery.check_claims(&claims).is_ok()));
         self.run(async move {
-            let result = coordinator.call_while(&request, Arc::clone(&still)).await;
-            Outcome::Committed { request: Request { number, member, generation, is_open: still.is_open() }, result }
+            let CommitOutcome { result, may_be_stored } = protocol.commit(&coordinator, request, &still).await;
+            let is_open = may_be_stored || still.is_open();
+            Outcome::Committed { request: Request { number, member, generation, is_open }, result }
         });
     }
 

@@ -10,6 +10,7 @@ use tokio::time::{Instant, sleep};
 use crate::backoff::Backoff;
 use crate::brokers::{Address, CallError};
 use crate::engine::Outcome;
+use crate::engine::lifecycle::Lifecycle;
 use crate::engine::logs::{Leadership, Unseen};
 use crate::error::{Error, ErrorKind};
 use crate::health::Part;
@@ -24,6 +25,7 @@ const DOUBTED: u32 = 3;
 
 pub(crate) struct Leaders {
     by_partition: Vec<Leader>,
+    pub(super) lifecycle: Lifecycle,
     /// METADATA was asked for, or is about to be.
     asking: bool,
     /// Readers that go on when it is answered.
@@ -48,6 +50,7 @@ impl Leaders {
     pub(super) fn new(backoff: Backoff) -> Self {
         Self {
             by_partition: Vec::new(),
+            lifecycle: Lifecycle::default(),
             asking: false,
             waiting: BTreeSet::new(),
             backoff,
@@ -70,6 +73,12 @@ impl Leaders {
         if let Some(leader) = self.by_partition.get_mut(partition as usize) {
             leader.address = Some(address);
         }
+    }
+
+    /// Accepts the next metadata, whatever its epochs are.
+    pub(super) fn forget_epochs(&mut self) {
+        self.lifecycle = Lifecycle::default();
+        self.by_partition.iter_mut().for_each(|leader| leader.epoch = 0);
     }
 
     /// Takes what a broker says, where it isn't older than what is known.
@@ -200,7 +209,7 @@ impl Session {
 
     /// Takes what a broker says of the leaders, and goes on with the readers that waited for it.
     fn take_leaders(&mut self, leadership: &Leadership) {
-        self.leaders.learn(leadership);
+        self.learn_metadata(leadership);
         self.leaders.asking = false;
         for partition in std::mem::take(&mut self.leaders.waiting) {
             if let Some(fence) = self.readings.fence(&partition) {
@@ -214,11 +223,19 @@ impl Session {
     /// is gone. It has to be told.
     pub(super) fn follow_leaders(&mut self, leadership: &Leadership) {
         self.topic_found();
-        self.leaders.learn(leadership);
+        self.learn_metadata(leadership);
         self.renew_streams(|leaders, partition, leader| match leaders.of(partition) {
             Some(now) => now != leader,
             None => partition as usize >= leaders.count(),
         });
+    }
+
+    fn learn_metadata(&mut self, leadership: &Leadership) {
+        self.leaders.learn(leadership);
+        // Brokers refuse to truncate a topic while its group has members, so a member is fenced instead.
+        if self.leaders.lifecycle.update(leadership.lifecycle_epoch) && self.machine.is_alone() {
+            self.restart_manual_assignment("the topic was truncated or recreated");
+        }
     }
 
     /// Opens those streams anew that are no longer right.
@@ -281,7 +298,7 @@ mod tests {
     use cursus_net::SplitMix;
 
     fn named(port: u16, epoch: u64) -> Leadership {
-        Leadership { leaders: vec![Some(Address::new("h", port))], epochs: vec![epoch] }
+        Leadership { leaders: vec![Some(Address::new("h", port))], epochs: vec![epoch], lifecycle_epoch: None }
     }
 
     #[test]

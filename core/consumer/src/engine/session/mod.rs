@@ -22,11 +22,11 @@ use cursus_wire::{Group, Member, Topic};
 
 use crate::brokers::Coordinator;
 use crate::engine::logs::Logs;
-use crate::engine::reader::reader_group;
 use crate::engine::starts::{GroupOffsets, Policy, Unplaced};
 use crate::engine::{Common, Operation, Outcome};
 use crate::error::Error;
 use crate::membership::{Event, Failure, Membership};
+use crate::protocol::scratch_group;
 
 use assignment::Handover;
 use commits::Commits;
@@ -223,7 +223,8 @@ impl Session {
             topic: self.topic.clone(),
             isolation: self.common.shared.settings.isolation(),
             member: self.base.clone(),
-            stranger: reader_group(&self.group, &self.base),
+            negotiator: Arc::clone(&self.common.negotiator),
+            scratch_group: scratch_group(&self.group, &self.base),
         }
     }
 
@@ -231,6 +232,7 @@ impl Session {
     fn policy(&self) -> Option<Policy> {
         let (member, generation) = self.machine.identity()?;
         let offsets = (!self.machine.is_alone()).then(|| GroupOffsets {
+            protocol: self.common.negotiator.protocol(),
             coordinator: Arc::clone(&self.coordinator),
             topic: self.topic.clone(),
             group: self.group.clone(),

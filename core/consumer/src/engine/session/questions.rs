@@ -1,10 +1,11 @@
 //! What an application asks, and brokers answer: offsets, bounds of logs, the group.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
 
-use cursus_wire::command::GroupStatus;
+use cursus_wire::command::{FetchOffset, GroupStatus};
 use cursus_wire::{BrokerError, Group, Meaning, Topic, reply as wire};
 use futures_util::future::try_join_all;
 use tokio::sync::oneshot;
@@ -12,8 +13,7 @@ use tokio::time::{Instant, sleep};
 
 use crate::brokers::{Address, CallError, Coordinator, is_passing};
 use crate::engine::Outcome;
-use crate::engine::logs::{Logs, Probe, Unseen};
-use crate::engine::starts::fetch;
+use crate::engine::logs::{Logs, Unseen};
 use crate::error::{Error, ErrorKind, Result};
 use crate::health::{Health, Part};
 use crate::types::{GroupDescription, GroupMember, LogBounds, PartitionDescription, TopicPartition};
@@ -193,8 +193,16 @@ impl Denials {
 
 impl Asked {
     async fn committed(&self, partition: u32) -> Result<Option<u64>, CallError> {
-        match fetch(&self.coordinator, &self.topic, &self.group, partition, None).await {
-            Ok(offset) => Ok((offset > 0).then_some(offset)),
+        let request = FetchOffset {
+            topic: self.topic.clone(),
+            partition,
+            group: self.group.clone(),
+            member: None,
+            generation: None,
+        };
+        match self.coordinator.call(&request).await {
+            // The wire version may be unknown until this response has arrived.
+            Ok(reply) => Ok(self.logs.negotiator.protocol().committed(reply)),
             Err(CallError::Refused(error)) if self.may_be_missing && error.meaning() == Meaning::GroupNotFound => {
                 Ok(None)
             }
@@ -224,7 +232,7 @@ impl Asked {
     ) -> Result<BTreeMap<TopicPartition, u64>, CallError> {
         let logs = self.logs.of(&positions.keys().map(|partition| partition.partition).collect()).await?;
         let mut lags = BTreeMap::new();
-        let mut doubtful: BTreeMap<&Address, BTreeMap<u32, u64>> = BTreeMap::new();
+        let mut doubtful: BTreeMap<&Address, BTreeMap<u32, Range<u64>>> = BTreeMap::new();
         for (name, position) in positions {
             let Some(log) = logs.get(&name.partition) else { continue };
             if position.offset > log.bounds.log_end {
@@ -236,20 +244,15 @@ impl Asked {
             let from = position.offset.max(log.bounds.earliest);
             let behind = self.logs.end(&log.bounds).saturating_sub(from);
             if behind > 0 && !position.more {
-                doubtful.entry(&log.leader).or_default().insert(name.partition, from);
+                doubtful.entry(&log.leader).or_default().insert(name.partition, from..from + behind);
             }
             lags.insert(name.clone(), behind);
         }
-        let looks = doubtful.iter().map(|(leader, from)| self.logs.probe_all(leader, &self.logs.stranger, from));
-        for (partition, probe) in try_join_all(looks).await?.into_iter().flatten() {
-            let nothing = match probe {
-                Probe::At(first) => logs.get(&partition).is_some_and(|log| first >= self.logs.end(&log.bounds)),
-                Probe::Nothing => true,
-                Probe::BelowRetention | Probe::TooLarge => false,
-            };
-            if nothing {
-                lags.insert(self.partition(partition), 0);
-            }
+        let protocol = self.logs.negotiator.protocol();
+        let probes =
+            doubtful.iter().map(|(leader, ranges)| protocol.without_visible_records(self.logs.prober(leader), ranges));
+        for partition in try_join_all(probes).await?.into_iter().flatten() {
+            lags.insert(self.partition(partition), 0);
         }
         Ok(lags)
     }

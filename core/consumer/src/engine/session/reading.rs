@@ -12,10 +12,11 @@ use tracing::Instrument;
 
 use crate::batch::Fence;
 use crate::brokers::Address;
-use crate::engine::reader::{Kept, Reader, Sizing, Source, reader_group};
+use crate::engine::reader::{Kept, Reader, Sizing, Source};
 use crate::engine::starts::Late;
 use crate::engine::{Outcome, ReaderEnd};
 use crate::health::Part;
+use crate::protocol::scratch_group;
 use crate::types::TopicPartition;
 
 use super::Session;
@@ -221,7 +222,7 @@ impl Session {
         if owned.placed == 0 && !self.place(partition, fence, owned.turn) {
             return;
         }
-        let links = Arc::clone(&self.common.links);
+        let (links, protocol) = (Arc::clone(&self.common.links), self.common.negotiator.protocol());
         let Some(reading) = self.readings.of(partition, fence) else { return };
         let now = Instant::now();
         let asks_until = reading.asks_until.filter(|until| *until > now);
@@ -233,7 +234,12 @@ impl Session {
                 reading.idle = Arc::clone(&at.idle);
                 (Source::Streaming(at), kept)
             }
-            None => (Source::Polling(kept.map_or_else(|| links.seat(&leader, partition), |kept| kept.seat)), None),
+            None => (
+                Source::Polling(
+                    kept.map_or_else(|| links.seat(&leader, partition, protocol.new_cursor()), |kept| kept.seat),
+                ),
+                None,
+            ),
         };
         reading.streams = matches!(source, Source::Streaming(_));
         let (is_streaming, catches_up) = (shared.settings.is_streaming(), shared.settings.is_catching_up());
@@ -242,12 +248,12 @@ impl Session {
             true => is_streaming.then(|| asks_until.unwrap_or(now + UNSTREAMED)),
             false => catches_up.then_some(now),
         };
-        // Where the position is what is committed, the broker starts there by itself. Everywhere else the committed offset
-        // would win over the one we ask for, so the request names a group that has none. What was moved by hand is not
-        // trusted to be at the committed offset: a transaction may have committed further, or an answer may be lost.
+        // After a seek the known committed offset may be stale: a transaction may have committed further.
         let at_committed = owned.placed == 0 && owned.fetched == owned.committed.unwrap_or(0);
-        let by_group = at_committed && !(reading.streams && reading.is_contested());
-        let group = if by_group { self.group.clone() } else { reader_group(&self.group, &member) };
+        let is_group_usable = at_committed && !(reading.streams && reading.is_contested());
+        let scratch_group = scratch_group(&self.group, &member);
+        let group = protocol.fetch_group(is_group_usable.then_some(&self.group), &scratch_group).clone();
+        reading.sizing.clamp_to(protocol.limits());
         let health = Arc::clone(&shared.health);
         let (part, failures) = (Part::Partition(partition.clone()), Arc::clone(&reading.failures));
         let reader = Reader {
@@ -257,6 +263,8 @@ impl Session {
             turn: owned.turn,
             position: owned.fetched,
             group,
+            scratch_group,
+            max_long_polls: protocol.limits().long_polls,
             member,
             generation,
             isolation: shared.settings.isolation(),

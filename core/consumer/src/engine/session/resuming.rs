@@ -16,6 +16,7 @@ use crate::engine::{Outcome, ReaderEnd};
 use crate::error::{Error, ErrorKind};
 use crate::health::Part;
 use crate::membership::Event;
+use crate::protocol::StreamEnd;
 use crate::types::TopicPartition;
 
 use super::Session;
@@ -112,6 +113,14 @@ impl Session {
             Meaning::OutOfRange { earliest, .. } => {
                 self.out_of_range(partition, fence, Some(earliest), &error.to_string(), failures);
             }
+            _ if error.is_invalid_request() => {
+                let [size, wait] =
+                    ["fetch_batch_size", "fetch_wait_ms"].map(|name| self.common.shared.settings.spelled(name));
+                let message = format!(
+                    "the broker rejects the fetch request for {partition} ({error}): lower {size} or {wait} to its limit"
+                );
+                self.fail(Error::from_broker(ErrorKind::Unsupported, message, error));
+            }
             Meaning::Unauthorized => {
                 let message = format!("{partition} can't be read: {error}");
                 self.fail(Error::from_broker(ErrorKind::Authorization, message, error));
@@ -195,8 +204,8 @@ impl Session {
     ) {
         let why = format!("the broker closed the stream of {partition}: {}", close.reason);
         let Some(reading) = self.readings.of(&partition, fence) else { return };
-        match close.reason.as_str() {
-            "replaced" => {
+        match self.common.negotiator.protocol().stream_end(close) {
+            StreamEnd::Replaced => {
                 // Another reader streams under the group's name. If it is the new owner, a heartbeat tells us; if it is
                 // somebody else, both can have what they want under different names.
                 reading.replaced = true;
@@ -205,11 +214,10 @@ impl Session {
                 self.share.doubted = true;
                 self.read_later(partition, fence);
             }
-            "offset_out_of_range" => self.out_of_range(partition, fence, close.earliest, &why, failures),
-            "error" => {
-                // Perhaps the frame would have been too large, perhaps the broker couldn't read. Fewer records, and in the end
-                // one request, whose answer is precise.
-                if records == 1 {
+            StreamEnd::OutOfRange => self.out_of_range(partition, fence, close.earliest, &why, failures),
+            StreamEnd::ReadFailed { is_oversized } => {
+                // Unless a smaller batch can help, send one fetch request: its error names the cause.
+                if records == 1 || !is_oversized {
                     reading.stuck = true;
                 } else {
                     reading.sizing.too_large(records);
@@ -218,8 +226,8 @@ impl Session {
                 if failures < REDIRECTS { self.read(&partition, fence) } else { self.read_later(partition, fence) }
             }
             // Nothing came for half an hour, and nobody is to blame.
-            "timeout" => self.read(&partition, fence),
-            _ => {
+            StreamEnd::Idle => self.read(&partition, fence),
+            StreamEnd::Stopped => {
                 self.trouble_reading(&partition, &why);
                 self.read_after_metadata(partition);
             }
@@ -239,7 +247,7 @@ impl Session {
                 Ok(result) => result,
                 Err(_) => Err(CallError::Lost("no answer in time".to_owned())),
             };
-            Outcome::Recommitted { partition, fence, committed: committed.ok() }
+            Outcome::Recommitted { partition, fence, committed: committed.ok().flatten() }
         });
     }
 
@@ -247,7 +255,7 @@ impl Session {
         if self.readings.of(&partition, fence).is_none() {
             return;
         }
-        if let Some(committed) = committed.filter(|committed| *committed > 0) {
+        if let Some(committed) = committed {
             self.common.shared.delivery.learn_committed(&partition, fence, committed);
             self.handover.note_committed(&partition, committed);
         }

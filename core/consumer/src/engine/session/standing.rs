@@ -129,6 +129,21 @@ fn failure(error: CallError, group: &Group, topic: &Topic, protocol: &str) -> Fa
                 topic.as_str()
             ),
         ),
+        _ if refused.requires_cooperative_protocol() => fatal(
+            ErrorKind::Unsupported,
+            format!(
+                "group {:?} is a cooperative group, which this client cannot join: use another group ({refused})",
+                group.as_str()
+            ),
+        ),
+        _ if refused.is_invalid_request() => fatal(
+            ErrorKind::GroupTopicMismatch,
+            format!(
+                "group {:?} is registered with other topics or partitions than those of {:?}: use another group ({refused})",
+                group.as_str(),
+                topic.as_str()
+            ),
+        ),
         Meaning::OtherProtocol => fatal(
             ErrorKind::GroupTopicMismatch,
             format!(

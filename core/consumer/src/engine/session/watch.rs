@@ -77,7 +77,7 @@ impl Session {
                 Err(error) => return Outcome::Watched(Some(Seen::Around(Err(error)))),
             };
             let wanted: BTreeSet<u32> = positions.keys().map(|partition| partition.partition).collect();
-            let (logs, _) = logs.led_by(&leadership, &wanted).await;
+            let (logs, _) = logs.reported_by(&leadership, &wanted).await;
             let shared_out = match group {
                 Some(group) => coordinator.call(&GroupStatus { group }).await.ok().map(|status| status.partition_count),
                 None => None,

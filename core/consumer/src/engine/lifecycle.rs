@@ -1,0 +1,43 @@
+//! Detects from metadata that a topic's offsets have restarted at 0.
+
+/// How many consecutive responses with a lower epoch are attributed to a lagging broker. After that, the topic counts as
+/// recreated.
+const MAX_STALE_RESPONSES: u32 = 3;
+
+/// The last accepted lifecycle epoch of a topic.
+#[derive(Default)]
+pub(crate) struct Lifecycle {
+    epoch: Option<u64>,
+    stale_responses: u32,
+}
+
+impl Lifecycle {
+    pub(super) fn epoch(&self) -> Option<u64> {
+        self.epoch
+    }
+
+    /// Records the epoch of a metadata response. Returns true if offsets from before it are no longer valid.
+    pub(super) fn update(&mut self, reported: Option<u64>) -> bool {
+        let Some(reported) = reported else { return false };
+        if Some(reported) < self.epoch && self.stale_responses < MAX_STALE_RESPONSES {
+            self.stale_responses += 1;
+            return false;
+        }
+        self.stale_responses = 0;
+        self.epoch.replace(reported).is_some_and(|known| known != reported)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_higher_epoch_counts_immediately_and_a_lower_one_only_if_it_persists() {
+        let mut lifecycle = Lifecycle::default();
+        let changes = [1, 1, 2, 1, 1, 2, 1, 1, 1, 1].map(|epoch| u8::from(lifecycle.update(Some(epoch))));
+        assert_eq!(changes, [0, 0, 1, 0, 0, 0, 0, 0, 0, 1]);
+        assert!(!lifecycle.update(None));
+        assert_eq!(lifecycle.epoch(), Some(1));
+    }
+}

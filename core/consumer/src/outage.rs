@@ -1,0 +1,117 @@
+//! Detects that no broker has been usable for ten seconds, and logs one warning per outage.
+//!
+//! The warning has its own log target, because the bindings show it even if the application has not configured logging.
+
+use std::sync::{Mutex, MutexGuard, PoisonError};
+
+use tokio::time::{Duration, Instant};
+
+const WARN_AFTER: Duration = Duration::from_secs(10);
+
+#[derive(Default)]
+pub(crate) struct Outage(Mutex<State>);
+
+#[derive(Default)]
+struct State {
+    last_progress: Option<Instant>,
+    /// When the first request started that failed after the last progress.
+    since: Option<Instant>,
+    cause: String,
+    /// Whether any broker has responded since then.
+    has_response: bool,
+    is_reported: bool,
+}
+
+impl State {
+    fn deadline(&self) -> Option<Instant> {
+        self.since.filter(|_| !self.is_reported).map(|since| since + WARN_AFTER)
+    }
+}
+
+impl Outage {
+    fn state(&self) -> MutexGuard<'_, State> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// A leader or coordinator served a request, which ends the outage.
+    pub(crate) fn record_progress(&self) {
+        let ended =
+            std::mem::replace(&mut *self.state(), State { last_progress: Some(Instant::now()), ..State::default() });
+        if ended.is_reported {
+            tracing::info!(target: "cursus_consumer::outage", "a broker is usable again");
+        }
+    }
+
+    /// A broker responded, but only with metadata or an error.
+    pub(crate) fn record_response(&self) {
+        self.state().has_response = true;
+    }
+
+    /// A request that began at `started` got no response, or a retryable error.
+    pub(crate) fn record_failure(&self, started: Instant, cause: String) {
+        let mut state = self.state();
+        if state.since.is_none() {
+            (state.since, state.has_response) = (state.last_progress.max(Some(started)), false);
+        }
+        state.cause = cause;
+    }
+
+    /// When to call [`warn_if_due`](Self::warn_if_due).
+    pub(crate) fn deadline(&self) -> Option<Instant> {
+        self.state().deadline()
+    }
+
+    /// Logs the warning once the deadline has passed. `is_failing` says whether any operation is still being retried. If none
+    /// is, and a broker has responded, the consumer is merely idle.
+    pub(crate) fn warn_if_due(&self, is_failing: bool) {
+        let mut state = self.state();
+        if state.deadline().is_none_or(|deadline| deadline > Instant::now()) {
+            return;
+        }
+        if state.has_response && !is_failing {
+            state.since = None;
+            return;
+        }
+        state.is_reported = true;
+        let (seconds, cause) = (WARN_AFTER.as_secs(), state.cause.clone());
+        drop(state);
+        tracing::warn!(
+            target: "cursus_consumer::outage",
+            "no usable broker for {seconds} s: {cause}. Check that the brokers are running and reachable; the consumer keeps retrying"
+        );
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn each_outage_is_reported_once_ten_seconds_after_its_first_request() {
+        let outage = Outage::default();
+        for _ in 0..2 {
+            let started = Instant::now();
+            tokio::time::advance(WARN_AFTER / 2).await;
+            outage.record_failure(started, "timeout".to_owned());
+            outage.warn_if_due(true);
+            assert_eq!(outage.deadline(), Some(started + WARN_AFTER));
+            tokio::time::advance(WARN_AFTER / 2).await;
+            outage.warn_if_due(true);
+            outage.record_failure(Instant::now(), "connection refused".to_owned());
+            assert_eq!((outage.deadline(), outage.state().is_reported), (None, true));
+            outage.record_progress();
+        }
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn metadata_responses_suppress_the_warning_only_for_an_idle_consumer() {
+        for is_failing in [false, true] {
+            let outage = Outage::default();
+            outage.record_failure(Instant::now(), "connection refused".to_owned());
+            outage.record_response();
+            tokio::time::advance(WARN_AFTER).await;
+            outage.warn_if_due(is_failing);
+            assert_eq!((outage.deadline(), outage.state().is_reported), (None, is_failing));
+        }
+    }
+}

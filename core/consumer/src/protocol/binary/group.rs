@@ -1,0 +1,61 @@
+//! Coordinator requests that need more than one plain round trip in Wire v2.
+
+use std::sync::Arc;
+
+use cursus_wire::binary::MAX_COMMIT_PARTITIONS;
+use cursus_wire::command::{BatchCommit, Commits, GroupStatus};
+use cursus_wire::reply::BatchCommitted;
+use cursus_wire::{BrokerError, Group, Meaning};
+
+use crate::brokers::{CallError, Coordinator, Still, is_passing};
+use crate::error::{Error, ErrorKind};
+use crate::protocol::interface::CommitOutcome;
+use crate::settings::cut;
+
+/// Commits in as many requests as the broker's limit requires. Each request is atomic, but the sequence is not.
+pub(super) async fn commit(coordinator: &Coordinator, mut request: BatchCommit, still: &Arc<Still>) -> CommitOutcome {
+    let mut count = 0;
+    for chunk in std::mem::take(&mut request.commits.0).chunks(MAX_COMMIT_PARTITIONS) {
+        request.commits = Commits(chunk.to_vec());
+        match coordinator.call_while(&request, Arc::clone(still)).await {
+            Ok(reply) => count += reply.count.min(chunk.len()),
+            Err(error) => {
+                let may_be_stored =
+                    count > 0 || matches!(&error, CallError::Refused(error) if may_follow_append(error));
+                return CommitOutcome { result: Err(error), may_be_stored };
+            }
+        }
+    }
+    CommitOutcome { result: Ok(BatchCommitted { count }), may_be_stored: false }
+}
+
+/// A commit is an append to a replicated log, and the broker reports a failed append under the retryable code of its cause.
+/// Only a few retryable errors are known to come before the append.
+fn may_follow_append(error: &BrokerError) -> bool {
+    match error.code.as_str() {
+        "coordinator_error" | "request_timeout" => error.is_undecided(),
+        "consumer_metadata_recovering" | "find_coordinator_failed" | "unstable_offset_commit" => false,
+        _ => error.meaning() == Meaning::Transient,
+    }
+}
+
+/// A multi-topic group accepts a single-topic join and assigns partitions to the member, but reports an empty assignment.
+/// The member would hold those partitions without reading them.
+pub(super) async fn reject_multi_topic_group(
+    coordinator: &Coordinator,
+    group: &Group,
+) -> Result<Result<(), Error>, CallError> {
+    let status = match coordinator.call(&GroupStatus { group: group.clone() }).await {
+        // A standby must also work with credentials that may not describe the group.
+        Err(CallError::Refused(error)) if !is_passing(&error.meaning()) => return Ok(Ok(())),
+        result => result?,
+    };
+    if status.topics.is_empty() || status.members.iter().any(|member| !member.assignments.is_empty()) {
+        return Ok(Ok(()));
+    }
+    let (group, topics) = (group.as_str(), cut(&status.topics.join(", ")));
+    let message = format!(
+        "group {group:?} is a multi-topic group (of {topics:?}), which this client cannot join: use another group"
+    );
+    Ok(Err(Error::new(ErrorKind::Unsupported, message)))
+}

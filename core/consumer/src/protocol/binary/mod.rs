@@ -1,0 +1,118 @@
+//! The Wire v2 adapter.
+
+mod codec;
+mod group;
+mod handshake;
+mod log;
+
+use std::collections::BTreeMap;
+use std::future::ready;
+use std::ops::Range;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+
+use cursus_net::BoxFuture;
+use cursus_wire::Group;
+use cursus_wire::binary::MAX_FETCH_RECORDS;
+use cursus_wire::binary::frame::MAX_PAYLOAD;
+use cursus_wire::command::BatchCommit;
+use cursus_wire::reply::{Bounds, Offset, StreamClose};
+
+use super::interface::{Call, CommitOutcome, Limits, Protocol, StreamEnd};
+use super::prober::Prober;
+use crate::brokers::{CallError, Connection, Coordinator, CursorId, Dialer, Refusal, Still};
+use crate::error::Error;
+use crate::settings::Settings;
+
+/// A broker runs at most 256 requests at once for all its clients. Each long poll takes one of these slots, and heartbeats
+/// wait if none is free. Streams take none.
+const MAX_LONG_POLLS: usize = 2;
+
+pub(super) struct BinaryProtocol {
+    settings: Settings,
+    next_cursor: AtomicU64,
+    /// Early v2 brokers omit `found` from FETCH_OFFSET replies, which leaves offset 0 ambiguous.
+    omits_found: AtomicBool,
+}
+
+impl BinaryProtocol {
+    pub(super) fn new(settings: &Settings) -> Self {
+        Self { settings: settings.clone(), next_cursor: AtomicU64::new(1), omits_found: AtomicBool::new(false) }
+    }
+}
+
+impl Protocol for BinaryProtocol {
+    fn connect<'a>(&'a self, dialer: &'a Dialer<'a>) -> BoxFuture<'a, Result<Connection, Refusal>> {
+        Box::pin(handshake::connect(&self.settings, dialer))
+    }
+
+    fn limits(&self) -> Limits {
+        Limits { fetch_records: MAX_FETCH_RECORDS, response_bytes: MAX_PAYLOAD, long_polls: MAX_LONG_POLLS }
+    }
+
+    /// The id is sent as the fetch's `generation`, which the broker does not validate but includes in the cursor's key.
+    fn new_cursor(&self) -> CursorId {
+        Some(self.next_cursor.fetch_add(1, Ordering::Relaxed))
+    }
+
+    /// Under the real group, every fetch would jump to a higher committed offset, and fail while a transaction commits.
+    fn fetch_group<'a>(&self, _: Option<&'a Group>, scratch: &'a Group) -> &'a Group {
+        scratch
+    }
+
+    /// The broker limits the size of frames itself. The usual cause of `error` is a failed coordinator lookup.
+    fn stream_end(&self, close: &StreamClose) -> StreamEnd {
+        StreamEnd::parse(close, StreamEnd::ReadFailed { is_oversized: false })
+    }
+
+    fn commit<'a>(
+        &'a self,
+        coordinator: &'a Coordinator,
+        request: BatchCommit,
+        still: &'a Arc<Still>,
+    ) -> BoxFuture<'a, CommitOutcome> {
+        Box::pin(group::commit(coordinator, request, still))
+    }
+
+    fn committed(&self, reply: Offset) -> Option<u64> {
+        self.omits_found.fetch_or(reply.committed.is_none(), Ordering::Relaxed);
+        reply.committed.unwrap_or(reply.offset > 0).then_some(reply.offset)
+    }
+
+    /// The coordinator updates its state before it acknowledges a commit, and leaders ask the coordinator.
+    fn commits_visible(&self) -> BoxFuture<'static, ()> {
+        Box::pin(ready(()))
+    }
+
+    fn missed_commits<'a>(&'a self, prober: Prober<'a>, ends: BTreeMap<u32, u64>) -> Call<'a, Vec<u32>> {
+        if self.omits_found.load(Ordering::Relaxed) {
+            Box::pin(prober.committed_before(ends))
+        } else {
+            Box::pin(ready(Ok(Vec::new())))
+        }
+    }
+
+    fn verify_bounds<'a>(
+        &'a self,
+        prober: Prober<'a>,
+        reported: &'a [Bounds],
+    ) -> BoxFuture<'a, Vec<Result<Bounds, CallError>>> {
+        Box::pin(log::verify_bounds(prober, reported))
+    }
+
+    fn without_visible_records<'a>(
+        &'a self,
+        prober: Prober<'a>,
+        ranges: &'a BTreeMap<u32, Range<u64>>,
+    ) -> Call<'a, Vec<u32>> {
+        Box::pin(log::without_visible_records(prober, ranges))
+    }
+
+    fn check_empty_assignment<'a>(
+        &'a self,
+        coordinator: &'a Coordinator,
+        group: &'a Group,
+    ) -> Call<'a, Result<(), Error>> {
+        Box::pin(group::reject_multi_topic_group(coordinator, group))
+    }
+}

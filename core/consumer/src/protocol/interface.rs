@@ -1,0 +1,143 @@
+//! The operations that each wire version implements in its own way.
+
+use std::collections::BTreeMap;
+use std::ops::Range;
+use std::sync::Arc;
+
+use cursus_net::BoxFuture;
+use cursus_wire::command::BatchCommit;
+use cursus_wire::reply::{BatchCommitted, Bounds, Offset, StreamClose};
+use cursus_wire::{Group, Member};
+
+use super::prober::Prober;
+use crate::brokers::{CallError, Connection, Coordinator, CursorId, Dialer, Refusal, Still};
+use crate::error::Error;
+
+/// An operation that sends requests to a broker.
+pub(super) type Call<'a, T> = BoxFuture<'a, Result<T, CallError>>;
+
+/// The adapter for one wire version. It is called per request or per fetcher, never per record.
+pub(crate) trait Protocol: Send + Sync {
+    /// Dials, and performs the handshake: negotiation, authentication and the check of `required_features`.
+    fn connect<'a>(&'a self, dialer: &'a Dialer<'a>) -> BoxFuture<'a, Result<Connection, Refusal>>;
+
+    fn limits(&self) -> Limits;
+
+    /// Returns the cursor for a new fetcher. Its first fetch starts at the requested offset on any connection that has not
+    /// used this cursor.
+    fn new_cursor(&self) -> CursorId;
+
+    /// Chooses the group to name in a fetch, so that no committed offset overrides the requested one. `group` is given only
+    /// if its committed offset equals the position.
+    fn fetch_group<'a>(&self, group: Option<&'a Group>, scratch: &'a Group) -> &'a Group;
+
+    /// Classifies the frame that closed a stream.
+    fn stream_end(&self, close: &StreamClose) -> StreamEnd;
+
+    /// Commits any number of partitions. `still` is checked just before each request is written.
+    fn commit<'a>(
+        &'a self,
+        coordinator: &'a Coordinator,
+        request: BatchCommit,
+        still: &'a Arc<Still>,
+    ) -> BoxFuture<'a, CommitOutcome>;
+
+    /// Returns the committed offset in a FETCH_OFFSET reply. Confirm `None` with [`missed_commits`](Self::missed_commits)
+    /// before skipping records because of it.
+    fn committed(&self, reply: Offset) -> Option<u64>;
+
+    /// Waits until every broker reflects the commits that have been acknowledged so far.
+    fn commits_visible(&self) -> BoxFuture<'static, ()>;
+
+    /// Returns the partitions in which the prober's group has a committed offset although [`committed`](Self::committed)
+    /// returned `None`. `ends` has the end offset of each partition to check.
+    fn missed_commits<'a>(&'a self, prober: Prober<'a>, ends: BTreeMap<u32, u64>) -> Call<'a, Vec<u32>>;
+
+    /// Returns, for each partition in a LIST_OFFSETS reply, bounds that are safe to start from or to commit.
+    fn verify_bounds<'a>(
+        &'a self,
+        prober: Prober<'a>,
+        reported: &'a [Bounds],
+    ) -> BoxFuture<'a, Vec<Result<Bounds, CallError>>>;
+
+    /// Returns the partitions whose range holds no record that a fetch would deliver, so that their lag is zero.
+    fn without_visible_records<'a>(
+        &'a self,
+        prober: Prober<'a>,
+        ranges: &'a BTreeMap<u32, Range<u64>>,
+    ) -> Call<'a, Vec<u32>>;
+
+    /// Checks that a member with an empty assignment really is a standby. The inner error is fatal.
+    fn check_empty_assignment<'a>(
+        &'a self,
+        coordinator: &'a Coordinator,
+        group: &'a Group,
+    ) -> Call<'a, Result<(), Error>>;
+}
+
+/// The limits that settings are clamped to.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct Limits {
+    pub(crate) fetch_records: u32,
+    pub(crate) response_bytes: usize,
+    /// Long polls in flight from one consumer to one broker.
+    pub(crate) long_polls: usize,
+}
+
+pub(crate) struct CommitOutcome {
+    pub(crate) result: Result<BatchCommitted, CallError>,
+    /// Offsets may have been stored even if `result` is an error that usually means the opposite.
+    pub(crate) may_be_stored: bool,
+}
+
+/// Why the broker closed a stream.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum StreamEnd {
+    /// Another stream was opened for the same partition and group.
+    Replaced,
+    OutOfRange,
+    /// The broker could not produce the next frame, probably because of its size if `is_oversized`.
+    ReadFailed {
+        is_oversized: bool,
+    },
+    /// The stream had no records for too long.
+    Idle,
+    Stopped,
+}
+
+impl StreamEnd {
+    /// Both versions use the same reasons, but `error` has different likely causes.
+    pub(super) fn parse(close: &StreamClose, on_error: Self) -> Self {
+        match close.reason.as_str() {
+            "replaced" => Self::Replaced,
+            "offset_out_of_range" => Self::OutOfRange,
+            "error" => on_error,
+            "timeout" => Self::Idle,
+            _ => Self::Stopped,
+        }
+    }
+}
+
+/// Returns a group name that is unique to this member and never commits. A fetch under it starts at the requested offset.
+pub(crate) fn scratch_group(group: &Group, member: &Member) -> Group {
+    let suffix = format!("~{member}");
+    let end = group.as_str().floor_char_boundary(cursus_wire::name::MAX_NAME.saturating_sub(suffix.len()));
+    // Both parts are valid and `~` is allowed, so this fails only for a member id of the maximum length.
+    Group::new(format!("{}{suffix}", &group.as_str()[..end])).unwrap_or_else(|_| group.clone())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_scratch_group_is_a_valid_name_that_differs_from_the_group() {
+        let member = Member::new(format!("{}-1", "m".repeat(200))).unwrap();
+        for group in ["billing".to_owned(), "g".repeat(255), "ž".repeat(127)] {
+            let group = Group::new(group).unwrap();
+            let scratch = scratch_group(&group, &member);
+            assert_ne!(scratch, group);
+            assert!(scratch.as_str().ends_with(member.as_str()));
+        }
+    }
+}

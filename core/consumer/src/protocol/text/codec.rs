@@ -1,0 +1,61 @@
+//! Wire v1 framing: a length prefix, text commands, and responses in request order.
+
+use std::io;
+use std::sync::Arc;
+
+use bytes::Bytes;
+use cursus_wire::compression::Compression;
+use cursus_wire::{BrokerError, Command, binary, frame};
+use zeroize::Zeroizing;
+
+use crate::brokers::{Buffers, Codec, Correlation, Head, Response};
+
+/// Holds the compression of requests. Responses are never compressed.
+pub(super) struct TextCodec(pub(super) Compression);
+
+impl TextCodec {
+    fn frame(&self, command: &Command) -> io::Result<Bytes> {
+        let text = Zeroizing::new(command.text());
+        let mut padding = Vec::new();
+        loop {
+            // The two zero bytes are the envelope's empty topic.
+            let body = Zeroizing::new([&[0, 0], text.as_bytes(), &padding].concat());
+            let body = Zeroizing::new(self.0.compress(&body)?);
+            // A v2 broker rejects a first frame only after it has read a whole v2 header. NEGOTIATE is always long enough,
+            // but AUTH with very short credentials needs trailing spaces, which v1 brokers ignore.
+            if !matches!(command, Command::Auth(_)) || frame::HEADER + body.len() >= binary::frame::HEADER {
+                return frame::encode(&body).map_err(io::Error::other);
+            }
+            padding.push(b' ');
+        }
+    }
+}
+
+impl Codec for TextCodec {
+    fn encode(&mut self, command: &Command, _request_id: u64) -> Result<Bytes, BrokerError> {
+        self.frame(command).map_err(|error| BrokerError::new("encode_failed").with("reason", error))
+    }
+
+    fn decode_head(&mut self, received: &[u8]) -> Result<Option<Head>, String> {
+        let Some(header) = received.first_chunk() else { return Ok(None) };
+        let length = frame::body_length(*header).map_err(|error| error.to_string())?;
+        Ok(Some(Head {
+            correlation: Correlation::InOrder,
+            header_length: frame::HEADER,
+            length,
+            decompressed_length: None,
+        }))
+    }
+
+    fn decode_payload(&mut self, payload: Bytes, _buffers: &Arc<Buffers>) -> Result<Response, String> {
+        // A malformed error passes through, so that the reply's parser reports it with the name of the command.
+        match std::str::from_utf8(&payload).ok().and_then(BrokerError::parse) {
+            Some(Ok(error)) => Ok(Err(error)),
+            _ => Ok(Ok(payload)),
+        }
+    }
+
+    fn broker_drops_slow_readers(&self) -> bool {
+        false
+    }
+}

@@ -1,0 +1,46 @@
+//! The Wire v1 handshake: AUTH, then NEGOTIATE.
+
+use cursus_wire::command::{Negotiate, STRUCTURED_ERRORS};
+use cursus_wire::compression::Compression;
+use cursus_wire::{BrokerError, Meaning, ReplyError, Text};
+
+use super::codec::TextCodec;
+use crate::brokers::{Connection, Dialer, Refusal};
+use crate::error::{Error, ErrorKind};
+use crate::settings::Settings;
+
+pub(super) async fn connect(settings: &Settings, dialer: &Dialer<'_>) -> Result<Connection, Refusal> {
+    let handshake = dialer.handshake();
+    let mut connection = authenticated(settings, dialer).await?;
+    let structured_errors = Text::new(STRUCTURED_ERRORS).expect("the feature's name is a plain word");
+    let features = [&[structured_errors], settings.required()].concat();
+    match connection.request(Negotiate { version: 1, features: Some(features), require_features: None }).await? {
+        Ok(agreed) => {
+            handshake.check_features(|feature| agreed.enabled.iter().any(|enabled| enabled == feature))?;
+            Ok(connection)
+        }
+        // A broker that predates NEGOTIATE rejects it and closes the connection, but works without it.
+        Err(ReplyError::Broker(error)) if error.meaning() != Meaning::Transient => {
+            compression_mismatch(settings, &error).map_or(Ok(()), Err)?;
+            handshake.check_features(|_| false)?;
+            authenticated(settings, dialer).await
+        }
+        Err(error) => Err(handshake.nonsense(error).into()),
+    }
+}
+
+async fn authenticated(settings: &Settings, dialer: &Dialer<'_>) -> Result<Connection, Refusal> {
+    let mut connection = dialer.dial(TextCodec(settings.compressed_as())).await?;
+    dialer.handshake().authenticate(&mut connection, |error| compression_mismatch(settings, error)).await?;
+    Ok(connection)
+}
+
+/// A broker without compression rejects a compressed request. One that expects compression closes without a response.
+fn compression_mismatch(settings: &Settings, error: &BrokerError) -> Option<Refusal> {
+    (error.code == "decode_failed" && settings.compressed_as() != Compression::None).then(|| {
+        let (name, value) = (settings.spelled("compression"), settings.compression());
+        let message =
+            format!("the broker can't read requests with {name}={value}, which isn't its own: leave {name} out");
+        Refusal::Settings(Error::new(ErrorKind::Unsupported, message))
+    })
+}

@@ -1,0 +1,111 @@
+//! The Wire v1 adapter, with the workarounds that v1 brokers need.
+
+mod codec;
+mod handshake;
+
+use std::collections::BTreeMap;
+use std::future::ready;
+use std::ops::Range;
+use std::sync::Arc;
+use std::time::Duration;
+
+use cursus_net::BoxFuture;
+use cursus_wire::command::BatchCommit;
+use cursus_wire::reply::{Bounds, Offset, StreamClose};
+use cursus_wire::{Group, MAX_BODY};
+
+use super::interface::{Call, CommitOutcome, Limits, Protocol, StreamEnd};
+use super::prober::{Prober, filter_partitions};
+use crate::brokers::{CallError, Connection, Coordinator, CursorId, Dialer, Refusal, Still};
+use crate::error::Error;
+use crate::settings::Settings;
+
+/// Twice the time for which a broker was seen to return the previous offset after an acknowledged commit.
+const FOLLOWER_LAG: Duration = Duration::from_millis(200);
+
+pub(super) struct TextProtocol {
+    settings: Settings,
+}
+
+impl TextProtocol {
+    pub(super) fn new(settings: &Settings) -> Self {
+        Self { settings: settings.clone() }
+    }
+}
+
+impl Protocol for TextProtocol {
+    fn connect<'a>(&'a self, dialer: &'a Dialer<'a>) -> BoxFuture<'a, Result<Connection, Refusal>> {
+        Box::pin(handshake::connect(&self.settings, dialer))
+    }
+
+    fn limits(&self) -> Limits {
+        Limits { fetch_records: u32::MAX, response_bytes: MAX_BODY, long_polls: usize::MAX }
+    }
+
+    /// A connection has one cursor per partition, so every seek needs another connection.
+    fn new_cursor(&self) -> CursorId {
+        None
+    }
+
+    /// The committed offset matters only for the first fetch on a connection. Naming the real group lets the stream of a new
+    /// owner replace the stream of the previous one.
+    fn fetch_group<'a>(&self, group: Option<&'a Group>, scratch: &'a Group) -> &'a Group {
+        group.unwrap_or(scratch)
+    }
+
+    fn stream_end(&self, close: &StreamClose) -> StreamEnd {
+        StreamEnd::parse(close, StreamEnd::ReadFailed { is_oversized: true })
+    }
+
+    fn commit<'a>(
+        &'a self,
+        coordinator: &'a Coordinator,
+        request: BatchCommit,
+        still: &'a Arc<Still>,
+    ) -> BoxFuture<'a, CommitOutcome> {
+        Box::pin(async move {
+            CommitOutcome { result: coordinator.call_while(&request, Arc::clone(still)).await, may_be_stored: false }
+        })
+    }
+
+    /// Offset 0 also means that the group has never committed.
+    fn committed(&self, reply: Offset) -> Option<u64> {
+        (reply.offset > 0).then_some(reply.offset)
+    }
+
+    fn commits_visible(&self) -> BoxFuture<'static, ()> {
+        Box::pin(tokio::time::sleep(FOLLOWER_LAG))
+    }
+
+    fn missed_commits<'a>(&'a self, prober: Prober<'a>, ends: BTreeMap<u32, u64>) -> Call<'a, Vec<u32>> {
+        Box::pin(prober.committed_before(ends))
+    }
+
+    fn verify_bounds<'a>(
+        &'a self,
+        _: Prober<'a>,
+        reported: &'a [Bounds],
+    ) -> BoxFuture<'a, Vec<Result<Bounds, CallError>>> {
+        Box::pin(ready(reported.iter().copied().map(Ok).collect()))
+    }
+
+    /// A fetch skips any number of invisible records, so one probe is conclusive.
+    fn without_visible_records<'a>(
+        &'a self,
+        prober: Prober<'a>,
+        ranges: &'a BTreeMap<u32, Range<u64>>,
+    ) -> Call<'a, Vec<u32>> {
+        Box::pin(async move {
+            let link = &prober.connect();
+            filter_partitions(ranges, |partition, range| async move {
+                Ok(!prober.fetch(link, partition, range.start).await?.is_before(range.end))
+            })
+            .await
+        })
+    }
+
+    /// A v1 broker rejects the join if the group is of another kind.
+    fn check_empty_assignment<'a>(&'a self, _: &'a Coordinator, _: &'a Group) -> Call<'a, Result<(), Error>> {
+        Box::pin(ready(Ok(Ok(()))))
+    }
+}
