@@ -69,12 +69,12 @@ endforeach()
 add_library(cxx20 OBJECT reading.cpp)
 set_target_properties(cxx20 PROPERTIES CXX_STANDARD 20 CXX_EXTENSIONS OFF)
 
-# The programs that the READMEs show.
+# Complete programs in the documentation.
 set(shown ${CMAKE_CURRENT_BINARY_DIR}/readme)
 file(REMOVE_RECURSE ${shown})
 file(MAKE_DIRECTORY ${shown})
 execute_process(COMMAND awk -v "folder=${shown}/" "/^```(c|cpp)$/ { file = folder \"program\" ++n \".\" substr($0, 4); next }
-  /^```/ { file = \"\" } file { print > file }" ../../README.md ../README.md
+  /^```/ { file = \"\" } file { print > file }" ../../README.md ../README.md ../../docs/testing.md
   WORKING_DIRECTORY ${PROJECT_SOURCE_DIR} COMMAND_ERROR_IS_FATAL ANY)
 file(GLOB programs ${shown}/*)
 foreach(program ${programs})
@@ -82,6 +82,16 @@ foreach(program ${programs})
   add_executable(${name} ${program})
 endforeach()
 set_property(DIRECTORY APPEND PROPERTY CMAKE_CONFIGURE_DEPENDS ../README.md ../../README.md)
+
+# The manual's C examples are static functions, so -Werror fails the build if manual.c does not call one.
+file(GLOB pages CONFIGURE_DEPENDS ${PROJECT_SOURCE_DIR}/../../docs/*.md)
+set_property(DIRECTORY APPEND PROPERTY CMAKE_CONFIGURE_DEPENDS ${pages})
+execute_process(COMMAND awk "/^```/ { inside = /^```c$/; next } inside" ${pages}
+  OUTPUT_FILE ${CMAKE_CURRENT_BINARY_DIR}/manual.inc COMMAND_ERROR_IS_FATAL ANY)
+add_executable(manual manual.c)
+file(MAKE_DIRECTORY ${CMAKE_CURRENT_BINARY_DIR}/manual-files)
+add_test(NAME the_manual_s_c_code_runs COMMAND manual WORKING_DIRECTORY ${CMAKE_CURRENT_BINARY_DIR}/manual-files)
+set_tests_properties(the_manual_s_c_code_runs PROPERTIES TIMEOUT 120)
 
 add_subdirectory(cases)
 add_subdirectory(installed)

@@ -1,30 +1,111 @@
-/** What the README shows is right, and does what it says. */
+/** Type-checks and runs the Node examples of the package's README and the manual. */
 
 import assert from 'node:assert/strict'
-import { mkdir, readFile, rm, writeFile } from 'node:fs/promises'
+import { mkdir, mkdtemp, readdir, readFile, rm, writeFile } from 'node:fs/promises'
+import { tmpdir } from 'node:os'
 import { join } from 'node:path'
-import { test } from 'node:test'
+import { test, type TestContext } from 'node:test'
 
-import { PACKAGE, run, runNode, startCluster } from './support.mjs'
+import type { EmbeddedCluster } from 'cursus-consumer/testing'
+
+import { type Ended, PACKAGE, run, runNode, startCluster } from './support.mjs'
+
+const DOCS = join(PACKAGE, '../docs')
+const IMPORTS =
+  "import { Batch, Consumer, MaxPollIntervalError, RebalancingError, Record, setLogger } from 'cursus-consumer'\n"
 
 const readme = await readFile(join(PACKAGE, 'README.md'), 'utf8')
-const blocks = Array.from(readme.matchAll(/```js\n([^]*?)```/g), ([, block]) => block!)
+const names = (await readdir(DOCS)).filter((name) => name.endsWith('.md'))
+const pages = [readme, ...(await Promise.all(names.map((name) => readFile(join(DOCS, name), 'utf8'))))]
+const blocks = Array.from(pages.join('').matchAll(/```js\n([^]*?)```/g), ([, block]) => block!)
+const isProgram = (block: string) => block.startsWith('import')
 
-void test('every program in the README has the right types', async (t) => {
-  assert.ok(blocks.length >= 4)
+function exampleWith(text: string): string {
+  const found = blocks.filter((block) => block.includes(text))
+  assert.equal(found.length, 1, `exactly one example must contain ${text}`)
+  return found[0]!.replace("['127.0.0.1:9000']", 'process.argv[1]')
+}
+
+/** Starts a cluster with ten records in partition 0 of `orders`, and none in partition 1. */
+async function startOrders(t: TestContext): Promise<EmbeddedCluster> {
+  const cluster = await startCluster(t)
+  await cluster.createTopic('orders', 2)
+  await cluster.produce(
+    'orders',
+    Array.from({ length: 10 }, () => ({ key: 'customer-1', value: 'two apples' })),
+    0,
+  )
+  return cluster
+}
+
+function runFragment(cluster: EmbeddedCluster, code: string): Promise<Ended> {
+  const setup = `const brokers = process.argv[1]
+    const consumer = new Consumer({ brokers, topic: 'orders', groupId: 'billing', enableAutoCommit: false })
+    const print = (...values) => console.log(values.join(' '))
+    const printNext = async (reader) => print((await reader.poll()).at(0).offset)
+    const forget = () => {}, setGauge = print, offsetInMyDatabase = async () => 7n
+    let work = async (record) => { print(record.offset); process.exit() }\n`
+  return runNode(`${IMPORTS}${setup}${code}\nprocess.exit()`, cluster.brokers[0]!)
+}
+
+const START = 'await consumer.start()'
+const COUNT = 'let count = 0n; work = async () => count++'
+const ALL_COMMITTED = 'print(count === await consumer.committed(0))'
+
+/** Text that identifies a fragment, code to run before and after it, and the expected output. */
+const FRAGMENTS: [text: string, before: string, after: string, output: RegExp][] = [
+  ['consumer.batches()', '', '', /^0\n$/],
+  ['while (true)', '', '', /^0\n$/],
+  [
+    'byPartition',
+    'const seen = []; work = async (record) => { if (seen.push(record.offset) === 2) throw new Error() }\nwhile (!seen.includes(9n)) {',
+    "} await consumer.commit(); print(seen.join(''), await consumer.committed(0))",
+    /^01123456789 10\n$/,
+  ],
+  ['consumer.pause', START, 'await printNext(consumer)', /^5\n$/],
+  ['batch.values', '', '', /two apples/],
+  ['reader.assign', '', '', /^5\n$/],
+  ['consumer.commit(batch', COUNT, ALL_COMMITTED, /^true\n$/],
+  ['Promise.all', COUNT, `await consumer.commit(); ${ALL_COMMITTED}`, /^true\n$/],
+  ["on('assigned'", '', 'await printNext(consumer)', /^7\n$/],
+  ['groupTemplate', '', 'print(several.subscription())', /^orders,refunds\n$/],
+  [
+    'setLogger',
+    'console.info = (line) => { print(line); process.exit() }',
+    'while (true) await consumer.poll()',
+    /billing/,
+  ],
+  ['setGauge', START, '', /^orders 0 10\norders 1 0\n$/],
+  ['Batch.from', '', 'print(batch.at(0).offset)', /^7\n$/],
+]
+
+for (const [text, before, after, output] of FRAGMENTS) {
+  void test(`the example with ${text} runs`, async (t) => {
+    const { code, out } = await runFragment(await startOrders(t), [before, exampleWith(text), after].join('\n'))
+    assert.equal(code, 0, out)
+    assert.match(out, output)
+  })
+}
+
+void test('every fragment has a test', () => {
+  const tested = [...FRAGMENTS.map(([text]) => text), 'tlsCaFile'].map(exampleWith)
+  assert.deepEqual(new Set(blocks.filter((block) => !isProgram(block))), new Set(tested))
+})
+
+void test('every example type-checks', async (t) => {
   const folder = join(PACKAGE, 'build/readme')
   await mkdir(folder, { recursive: true })
   t.after(() => rm(folder, { recursive: true }))
+  const application = `import type { Record as Read, TopicPartition } from 'cursus-consumer'
+    declare const brokers: string[]
+    declare function work(record: Read): Promise<void>
+    declare function forget(partitions: readonly TopicPartition[]): void
+    declare function offsetInMyDatabase(partition: TopicPartition): Promise<bigint>
+    declare function setGauge(topic: string, partition: number, value: number): void\n`
   const files = await Promise.all(
     blocks.map(async (block, i) => {
-      const begin = block.includes('import')
-        ? ''
-        : "import { Consumer, setLogger } from 'cursus-consumer'\ndeclare const consumer: Consumer\n"
-      const yours = `import type { Batch, Record as Read, TopicPartition } from 'cursus-consumer'
-        declare function work(record: Read): Promise<void>
-        declare function workAll(batch: Batch): Promise<void>
-        declare function forget(partitions: readonly TopicPartition[]): void\n`
-      await writeFile(join(folder, `${i}.mts`), yours + begin + block)
+      const setup = isProgram(block) ? '' : `${IMPORTS}declare const consumer: Consumer\n`
+      await writeFile(join(folder, `${i}.mts`), application + setup + block)
       return join(folder, `${i}.mts`)
     }),
   )
@@ -35,29 +116,37 @@ void test('every program in the README has the right types', async (t) => {
   })
 })
 
-void test('the first program reads, the second one stops when it is told to, and the last one tests', async (t) => {
-  const cluster = await startCluster(t)
-  await cluster.createTopic('orders', 1)
-  await cluster.produce('orders', [{ key: 'customer-1', value: 'two apples' }])
-  const [first = '', second = '', , last = ''] = blocks.map((block) =>
-    block.replace("['127.0.0.1:9000']", 'process.argv[1]'),
-  )
-  const kill = (signal: string) => `process.kill(process.pid, '${signal}')`
-  const once = `const { log } = console; console.log = (...said) => { log(...said); ${kill('SIGKILL')} }\n`
-  const reads = await runNode(once + first, cluster.brokers[0]!)
-  assert.deepEqual(reads, { code: 'SIGKILL', out: '0 0n customer-1 two apples\n' })
-  // Its session ends at some time: now.
-  for (const member of Object.keys((await cluster.group('billing'))!.members))
-    await cluster.expireMember('billing', member)
-  const yours = `const work = async (record) => { console.log(record.value.toString()); ${kill('SIGTERM')} }\n`
-  const stops = await runNode(yours + second, cluster.brokers[0]!)
-  assert.deepEqual(stops, { code: 0, out: 'two apples\n' })
+void test('the TLS example connects', async (t) => {
+  const cluster = await startOrders(t)
+  const folder = await mkdtemp(join(tmpdir(), 'cursus-'))
+  t.after(() => rm(folder, { recursive: true }))
+  await cluster.useTls(folder)
+  await cluster.setUser('billing', 'hunter2', 'topic.read,group')
+  await writeFile(join(folder, 'token'), 'hunter2')
+  const code = `process.chdir(${JSON.stringify(folder)})\n${exampleWith('tlsCaFile')}await printNext(secure)`
+  assert.deepEqual(await runFragment(cluster, code), { code: 0, out: '0\n' })
+})
+
+void test("the README's program prints a record", async (t) => {
+  const cluster = await startOrders(t)
+  const once = 'const { log } = console; console.log = (...values) => { log(...values); process.exit() }\n'
+  const ended = await runNode(once + exampleWith('record.key.toString()'), cluster.brokers[0]!)
+  assert.deepEqual(ended, { code: 0, out: '0 0n customer-1 two apples\n' })
+})
+
+void test('the shutdown example commits only the record in progress', async (t) => {
+  const cluster = await startOrders(t)
+  const work = "const work = () => new Promise((done) => process.once('SIGTERM', done).kill(process.pid))\n"
+  assert.deepEqual(await runNode(work + exampleWith('SIGTERM'), cluster.brokers[0]!), { code: 0, out: '' })
   assert.deepEqual([...(await cluster.committed('billing', 'orders')).values()], [1n])
-  const tested = await runNode(last)
+})
+
+void test('the embedded cluster examples run', async () => {
+  const tested = await runNode(exampleWith('node:test'))
   assert.equal(tested.code, 0, tested.out)
   assert.match(tested.out, /pass 1\n/)
   const [broker] = Array.from(readme.matchAll(/```sh\nnode -e "([^]*?)"\n```/g), ([, script]) => script!)
-  // Any port will do here, and it ends with its standard input.
+  // Use a free port, and exit instead of waiting for Ctrl-C.
   const script = `${broker!.replace('{ port: 9000 }', '')}.then(() => { console.log('runs'); process.exit() })`
   assert.deepEqual(await run('node', ['-e', script], PACKAGE), { code: 0, out: 'runs\n' })
 })

@@ -1,12 +1,11 @@
-"""The examples of the documentation do what it says they do."""
+"""Runs the Python examples of the manual and the package's docstrings."""
 
 import asyncio
-import logging
 import re
-import signal
 import textwrap
+from collections.abc import Generator
 from concurrent.futures import ProcessPoolExecutor, ThreadPoolExecutor
-from contextlib import suppress
+from contextlib import contextmanager, suppress
 from copy import copy
 from functools import partial
 from multiprocessing import get_context
@@ -21,7 +20,7 @@ import polars
 import pyarrow  # type: ignore[import-untyped]
 import pytest
 from conftest import MakeConsumer
-from cursus_consumer import AsyncConsumer, ClosedError, Consumer, Record, TopicPartition, testing
+from cursus_consumer import ClosedError, Consumer, Record, testing
 from cursus_consumer.testing import EmbeddedCluster
 from support import PATIENCE, Background, line_of, start_python, take, until
 
@@ -33,6 +32,14 @@ README = REPOSITORY / "python" / "README.md"
 def python_blocks(page: Path) -> list[str]:
     """Find the Python programs of a page."""
     return re.findall(r"```python\n(.*?)```", page.read_text(), re.DOTALL)
+
+
+EXAMPLES = {
+    f"{page.stem}-{number}": block
+    for page in sorted((REPOSITORY / "docs").glob("*.md"))
+    if page != MIGRATING
+    for number, block in enumerate(python_blocks(page))
+}
 
 
 def examples(text: str | None) -> list[str]:
@@ -66,9 +73,7 @@ def test_the_first_example_reads(begun: list[Consumer], capfd: pytest.CaptureFix
 
 
 @pytest.mark.parametrize("example", [it for it in python_blocks(MIGRATING) if it.startswith("# after")])
-def test_what_replaces_another_client_reads(
-    begun: list[Consumer], capfd: pytest.CaptureFixture[str], example: str
-) -> None:
+def test_migration_example_reads(begun: list[Consumer], capfd: pytest.CaptureFixture[str], example: str) -> None:
     running = Background(lambda: exec(example, {}))
     until(lambda: "hello" in capfd.readouterr().out, "the example reads")
     begun[0].close()
@@ -77,68 +82,143 @@ def test_what_replaces_another_client_reads(
 
 
 class Enough(Exception):
-    """What the examples have to process ends with this, or they would go on for ever."""
+    """Raised by `process` to end an example that loops indefinitely."""
 
 
-@pytest.mark.parametrize("example", python_blocks(REPOSITORY / "docs" / "consuming.md"))
-def test_the_examples_of_consuming_run(
-    cluster: EmbeddedCluster, make_consumer: MakeConsumer, capfd: pytest.CaptureFixture[str], example: str
-) -> None:
+def example_with(text: str) -> str:
+    """Return the only example that contains this text."""
+    [example] = [block for block in EXAMPLES.values() if text in block]
+    return example
+
+
+def run_example(example: str, **given: object) -> dict[str, Any]:
+    """Run an example with the package's names in scope, and return its variables."""
+    names = {name: getattr(cursus_consumer, name) for name in cursus_consumer.__all__} | given
+    with suppress(Enough):
+        exec(example, names)
+    return names
+
+
+TESTED_SEPARATELY = re.compile("SIGTERM|tls|set_gauge|ConnectionError|cursus_fault|basicConfig")
+
+
+@pytest.mark.parametrize("name", [name for name, block in EXAMPLES.items() if not TESTED_SEPARATELY.search(block)])
+def test_example_runs(cluster: EmbeddedCluster, make_consumer: MakeConsumer, name: str) -> None:
+    example = EXAMPLES[name]
     if "from_arrow" in example and not hasattr(pandas.DataFrame, "from_arrow"):
-        pytest.skip("pandas can do this from version 3 on, which Python 3.10 hasn't")
+        pytest.skip("needs pandas 3, which does not support Python 3.10")
     cluster.fill("orders", 40, 10)
     consumer = make_consumer(enable_auto_commit=False)
     if "on_assigned" not in example:
-        consumer.start(timeout=10.0)
+        consumer.start(timeout=PATIENCE)
     processed: list[Record] = []
+    commits = "commit(" in example
 
     def process(record: Record) -> None:
         processed.append(record)
-        if len(processed) >= 5:
+        if not commits:
             raise Enough
 
     async def handle(record: Record) -> None:
         process(record)
 
-    async def stored_offset(_: TopicPartition) -> int:
-        return 0
-
-    names: dict[str, object] = {
-        **vars(cursus_consumer),
-        "batch": consumer.poll(timeout=10.0) if "batch.values" in example or "batch.columns" in example else None,
-        "store": lambda partition, values: None,
-        "json": SimpleNamespace(loads=lambda value: {"id": value}),
-        "asyncio": asyncio,
-        "logging": logging,
-        "signal": signal,
-        "load_settings": lambda _: {"brokers": cluster.brokers, "topic": "orders"},
-        "AsyncConsumer": partial(AsyncConsumer, auto_offset_reset="earliest", heartbeat_interval_ms=50),
-        "handle": handle,
-        "stored_offset": stored_offset,
-        "duckdb": duckdb,
-        "pandas": pandas,
-        "polars": polars,
-        "pyarrow": pyarrow,
-        "ThreadPoolExecutor": ThreadPoolExecutor,
-        "ProcessPoolExecutor": partial(ProcessPoolExecutor, mp_context=get_context("spawn")),
-        "work": copy,
-        "other": Record(topic="orders", partition=1, offset=0, value=b""),
-        "consumer": consumer,
-        "brokers": cluster.brokers,
-        "process": process,
-        "forget": list.copy,
-        "offset_in_my_database": lambda partition: 7,
-    }
-    with suppress(Enough):
-        exec(example, names)
-    assert len(processed) >= 5 or ("process(" not in example and "handle(" not in example)
+    names = run_example(
+        example,
+        batch=consumer.poll(timeout=PATIENCE) if "batch.values" in example or "batch.columns" in example else None,
+        json=SimpleNamespace(loads=lambda value: {"id": value}),
+        asyncio=asyncio,
+        load_settings=lambda _: {"brokers": cluster.brokers, "topic": "orders"},
+        handle=handle,
+        duckdb=duckdb,
+        pandas=pandas,
+        polars=polars,
+        pyarrow=pyarrow,
+        ThreadPoolExecutor=ThreadPoolExecutor,
+        ProcessPoolExecutor=partial(ProcessPoolExecutor, mp_context=get_context("spawn")),
+        work=copy,
+        consumer=consumer,
+        brokers=cluster.brokers,
+        process=processed.append if "ack(" in example else process,
+        forget=list.copy,
+        offset_in_my_database=lambda partition: 7,
+    )
+    assert bool(processed) == ("process(" in example or "handle(" in example)
+    if commits:
+        assert consumer.committed(processed[-1].partition) == processed[-1].offset + 1
     if "offset_in_my_database" in example:
         assert take(consumer, 1)[0].offset == 7
-    consumer.close()
+    names["consumer"].close()
 
 
-def test_the_service_of_the_readme_finishes_what_it_has_when_it_is_told_to_stop(cluster: EmbeddedCluster) -> None:
-    [service] = [block for block in python_blocks(REPOSITORY / "README.md") if "signal.SIGTERM" in block]
+def test_retry_example_redelivers_the_failed_record_in_order(cluster: EmbeddedCluster, consumer: Consumer) -> None:
+    cluster.produce("orders", ["a", "b", "c"], partition=0)
+    attempts: list[int] = []
+
+    def process(record: Record) -> None:
+        attempts.append(record.offset)
+        if attempts == [0, 1]:
+            raise ConnectionError
+
+    def finished() -> bool:
+        run_example(example_with("ConnectionError"), consumer=consumer, process=process)
+        return 2 in attempts
+
+    until(finished, "the last record is processed")
+    consumer.commit()
+    assert (attempts, consumer.committed(0)) == ([0, 1, 1, 2], 3)
+
+
+def test_lag_example_exports_every_partition(cluster: EmbeddedCluster, consumer: Consumer) -> None:
+    cluster.fill("orders", 40, 10)
+    consumer.start(timeout=PATIENCE)
+    gauges: list[tuple[object, ...]] = []
+    run_example(example_with("set_gauge"), consumer=consumer, set_gauge=lambda *gauge: gauges.append(gauge))
+    assert sorted(gauges) == [("orders", partition, 10) for partition in range(4)]
+
+
+def test_tls_examples_connect(cluster: EmbeddedCluster, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.chdir(tmp_path)
+    cluster.produce("orders", ["hello"], partition=0)
+    run_example(example_with("use_tls"), cluster=cluster, Path=Path)
+    with run_example(example_with("tls=True"), brokers=cluster.brokers)["secure"] as secure:
+        assert take(secure, 1)[0].value == b"hello"
+
+
+def test_logging_example_logs_the_assignment(cluster: EmbeddedCluster) -> None:
+    program = f"""
+import logging
+from cursus_consumer import Consumer
+{example_with("basicConfig")}
+with Consumer(brokers=sys.argv[1], topic="orders", group_id="billing") as consumer:
+    consumer.poll()
+"""
+    cluster.produce("orders", ["hello"], partition=0)
+    _, log = start_python(program, cluster.brokers[0]).communicate(timeout=PATIENCE)
+    assert "INFO:cursus_consumer.group:" in log
+
+
+def test_fixture_example_commits_everything(cursus_cluster: EmbeddedCluster, make_consumer: MakeConsumer) -> None:
+    @contextmanager
+    def my_service(brokers: list[str]) -> Generator[SimpleNamespace, None, None]:
+        service = SimpleNamespace(processed=0)
+        consumer = make_consumer(brokers=brokers, group_id="billing", auto_commit_interval_ms=50)
+
+        def consume() -> None:
+            for _ in consumer:
+                service.processed += 1
+
+        running = Background(consume)
+        yield service
+        consumer.close()
+        running.result()
+
+    test = run_example(example_with("cursus_fault"), my_service=my_service)["test_my_service_survives"]
+    test(cursus_cluster, cursus_cluster.cut_connections)
+    assert cursus_cluster.committed("billing", "orders") == cursus_cluster.end_offsets("orders")
+
+
+def test_shutdown_example_commits_exactly_the_processed_records(cluster: EmbeddedCluster) -> None:
+    service = example_with("signal.SIGTERM")
     program = f"""
 def process(record):
     print(record.partition, record.offset, flush=True)
