@@ -1,0 +1,47 @@
+"""MkDocs hooks that build the site from the repository's plain Markdown."""
+
+import re
+import textwrap
+from pathlib import Path
+
+from mkdocs.config.defaults import MkDocsConfig
+from mkdocs.structure.files import File, Files, InclusionLevel
+
+ROOT = Path(__file__).resolve().parents[2]
+PAGES = ("*.md", "[a-z]*/README.md", "tests/*/README.md", "docs/*.md", "docs/*.svg", "docs/internals/*.md")
+EXAMPLES = ("examples/*", "node/examples/*", "c/examples/*")
+LEXERS = {".py": "python", ".mjs": "js", ".c": "c", ".cpp": "cpp", ".rs": "rust"}
+TABS = {"python": "Python", "js": "Node", "c": "C", "cpp": "C++", "rust": "Rust"}
+CODE_BLOCK = rf"^```({'|'.join(TABS)})\n(?:(?!```).*\n)*```\n*"
+
+
+def find(patterns: tuple[str, ...]) -> list[Path]:
+    """Return the matching paths, relative to the repository root."""
+    return sorted(path.relative_to(ROOT) for pattern in patterns for path in ROOT.glob(pattern))
+
+
+def on_files(files: Files, config: MkDocsConfig) -> Files:
+    """Add the repository's pages, and a page for each example program."""
+    for path in find(PAGES):
+        files.append(File(path.as_posix(), str(ROOT), config.site_dir, config.use_directory_urls))
+    for path in find(EXAMPLES):
+        if path.suffix in LEXERS:
+            source = (ROOT / path).read_text(encoding="utf-8")
+            page = f"# {path.name}\n\n````{LEXERS[path.suffix]}\n{source}````\n"
+            files.append(File.generated(config, f"{path}.md", content=page, inclusion=InclusionLevel.NOT_IN_NAV))
+    return files
+
+
+def as_tabs(adjacent: re.Match[str]) -> str:
+    """Turn adjacent code blocks into tabs, unless a language repeats."""
+    blocks = list(re.finditer(CODE_BLOCK, adjacent[0], re.MULTILINE))
+    if len({block[1] for block in blocks}) < len(blocks):
+        return adjacent[0]
+    return "".join(f'=== "{TABS[block[1]]}"\n\n{textwrap.indent(block[0], "    ")}' for block in blocks)
+
+
+def on_page_markdown(markdown: str, **_: object) -> str:
+    """Drop rustdoc attributes, point example links at their pages, and group code blocks into tabs."""
+    markdown = markdown.replace("```rust,no_run", "```rust")
+    markdown = re.sub(r"\]\(([\w./]*examples/\w+\.\w+)\)", r"](\1.md)", markdown)
+    return re.sub(rf"(?:{CODE_BLOCK}){{2,}}", as_tabs, markdown, flags=re.MULTILINE)

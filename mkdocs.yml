@@ -1,0 +1,72 @@
+# Built by `make docs`. Pages keep their repository paths, so the same links work here and in a repository browser.
+site_name: cursus-consumer
+docs_dir: docs/site/content
+site_dir: target/site
+use_directory_urls: false
+strict: true
+hooks: [docs/site/hooks.py]
+
+validation:
+  omitted_files: warn
+  absolute_links: warn
+  unrecognized_links: warn
+  anchors: warn
+
+theme:
+  name: material
+  font: false # Web fonts would need a network.
+  features: [content.code.copy, content.tabs.link, navigation.footer, search.highlight]
+
+# The theme loads Mermaid from a CDN unless the page already has it.
+extra_javascript: [assets/mermaid.js]
+extra_css: [site.css]
+
+markdown_extensions:
+  - toc: { permalink: true }
+  - pymdownx.tabbed: { alternate_style: true }
+  - pymdownx.superfences:
+      custom_fences:
+        - name: mermaid
+          class: mermaid
+          format: !!python/name:pymdownx.superfences.fence_code_format
+
+nav:
+  - Overview: README.md
+  - docs/getting-started.md
+  - Installation:
+      - Python: python/README.md
+      - Node: node/README.md
+      - C and C++: c/README.md
+  - docs/compatibility.md
+  - docs/consuming.md
+  - docs/offsets.md
+  - Transactions: docs/transactions.md
+  - docs/groups.md
+  - docs/languages.md
+  - docs/operations.md
+  - docs/troubleshooting.md
+  - docs/security.md
+  - docs/testing.md
+  - docs/migrating.md
+  - docs/performance.md
+  - Reference:
+      - api.md
+      - Settings: docs/settings.md
+      - Errors: docs/errors.md
+      - Statistics: docs/statistics.md
+      - docs/command-line.md
+      - Embedded cluster: docs/embedded.md
+      - docs/abi.md
+  - Internals:
+      - docs/internals/architecture.md
+      - docs/internals/wire-protocols.md
+      - docs/internals/subscription-groups.md
+      - docs/internals/bindings.md
+      - docs/internals/test-suites.md
+      - docs/internals/real-broker.md
+      - tests/cases/README.md
+      - tests/golden/README.md
+  - Project:
+      - CONTRIBUTING.md
+      - CHANGELOG.md
+      - SECURITY.md
