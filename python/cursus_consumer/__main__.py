@@ -7,6 +7,7 @@ import sys
 import time
 from argparse import ArgumentParser, Namespace, RawDescriptionHelpFormatter
 from base64 import b64encode
+from collections import deque
 from collections.abc import Iterable
 from contextlib import closing, suppress
 from io import TextIOWrapper
@@ -53,9 +54,9 @@ def arguments() -> Namespace:
     parser.add_argument(
         "--from",
         dest="start",
-        default="beginning",
         metavar="WHERE",
-        help="beginning, end, an offset, or -N for the last N; of a group only where it has committed nothing",
+        help="beginning, end, an offset, or -N for the last N records of each partition; a group's committed offsets "
+        "take precedence (default: as auto_offset_reset is set, else beginning)",
     )
     parser.add_argument("--follow", action="store_true", help="go on with what comes, until Ctrl-C")
     parser.add_argument("--group", help="read as a member of this group, and commit what was printed")
@@ -68,15 +69,17 @@ def arguments() -> Namespace:
     parser.add_argument("--set", action="append", default=[], metavar="NAME=VALUE", help="any other setting")
     parser.add_argument("--version", action="version", version=__version__)
     given = parser.parse_args()
-    if given.start not in ("beginning", "end") and not given.start.removeprefix("-").isdecimal():
+    given.set = {name: value for name, _, value in (each.partition("=") for each in given.set)}
+    for name, own in (("topic", given.topic), ("brokers", given.brokers), ("group_id", given.group)):
+        if own and name in given.set:
+            parser.error(f"{name} is given twice: by --set, and as {own}")
+    given.group = given.set.pop("group_id", given.group)
+    if given.start not in (None, "beginning", "end") and not given.start.removeprefix("-").isdecimal():
         parser.error(f"--from {given.start} is neither beginning nor end nor a number")
-    if given.group and given.start not in ("beginning", "end"):
+    if given.group and given.start not in (None, "beginning", "end"):
         parser.error("a group goes on where it has committed: with it, --from is beginning or end, for where it hasn't")
     if given.lag and not given.group:
         parser.error("--lag wants the --group that it is of")
-    for name, own in (("topic", given.topic), ("brokers", given.brokers), ("group_id", given.group)):
-        if own and any(each.startswith(f"{name}=") for each in given.set):
-            parser.error(f"{name} is given twice: by --set, and as {own}")
     if given.count is not None and given.count < 1:
         parser.error("--count is 1 or more")
     return given
@@ -84,13 +87,17 @@ def arguments() -> Namespace:
 
 def settings(given: Namespace) -> Any:
     """Return the consumer's settings: of the command line, over the environment's, over the file's."""
-    named = {name: _read_setting(name, value) for name, _, value in (each.partition("=") for each in given.set)}
-    own = {"topic": given.topic, "brokers": given.brokers, "group_id": given.group}
-    reset = {"auto_offset_reset": "latest" if given.start == "end" else "earliest", "enable_auto_commit": False}
-    found = {**load_settings(given.settings), **reset, **named, **{name: value for name, value in own.items() if value}}
+    found: dict[str, Any] = {"auto_offset_reset": "earliest", **load_settings(given.settings)}
+    # The command commits each batch after printing it.
+    found["enable_auto_commit"] = False
+    if given.start in ("beginning", "end"):
+        found["auto_offset_reset"] = "latest" if given.start == "end" else "earliest"
     if not given.group:
-        # Who joins a group by accident takes records from others.
-        found.pop("group_id", None)
+        # Joining an application's group by accident would take records from it. Only the command line can name a group.
+        found = {name: value for name, value in found.items() if not name.startswith("group_")}
+    found |= {name: _read_setting(name, value) for name, value in given.set.items()}
+    own = {"topic": given.topic, "brokers": given.brokers, "group_id": given.group}
+    found |= {name: value for name, value in own.items() if value}
     return found
 
 
@@ -111,8 +118,37 @@ def start(consumer: Consumer, where: str) -> dict[TopicPartition, int | None]:
     if where == "end":
         return dict(ends)
     if where.startswith("-"):
-        return {partition: max(begins[partition], end + int(where)) for partition, end in ends.items()}
+        return dict(tail_offsets(consumer, begins, ends, -int(where)))
     return {partition: min(max(begins[partition], int(where)), end) for partition, end in ends.items()}
+
+
+def tail_offsets(
+    consumer: Consumer, begins: dict[TopicPartition, int], ends: dict[TopicPartition, int], count: int
+) -> dict[TopicPartition, int]:
+    """Return the offset at which the last `count` records of each partition start.
+
+    Transaction markers, aborted records and compaction leave gaps between offsets, so this reads a growing window.
+    """
+    starts = dict(ends)
+    searching = dict(ends) if count else {}
+    window = 2 * count
+    while searching:
+        lows = {partition: max(begins[partition], end - window) for partition, end in searching.items()}
+        seen = {partition: deque[int](maxlen=min(count, end)) for partition, end in searching.items()}
+        consumer.assign(lows)
+        consumer.start(PATIENCE)
+        while to_go(consumer, searching):
+            batch = consumer.poll(0.1)
+            for partition, records in batch.by_partition().items():
+                seen[partition].extend(offset for offset in records.offsets if offset < ends[partition])
+            if not batch and not any(consumer.lag(PATIENCE).values()):
+                break
+        for partition, offsets in seen.items():
+            if len(offsets) == count or lows[partition] == begins[partition]:
+                starts[partition] = offsets[0] if offsets else ends[partition]
+                del searching[partition]
+        window *= 8
+    return starts
 
 
 def text(payload: bytes) -> str:
@@ -160,8 +196,9 @@ class Progress:
             print("\r\x1b[K", end="", file=sys.stderr, flush=True)
 
 
-def read(consumer: Consumer, given: Namespace) -> None:
+def read(consumer: Consumer, given: Namespace, where: str) -> None:
     """Print records until there are no more, or enough."""
+    starts = None if given.group else start(consumer, where)
     ends: dict[TopicPartition, int] | None = None
 
     # In a group they change: what others read isn't this one's to wait for.
@@ -175,8 +212,8 @@ def read(consumer: Consumer, given: Namespace) -> None:
         nonlocal ends
         ends = None
 
-    if not given.group:
-        consumer.assign(start(consumer, given.start))
+    if starts is not None:
+        consumer.assign(starts)
     consumer.start(PATIENCE)
     progress, terminal, printed = Progress(given.topic), sys.stdout.isatty(), 0
     pending: PendingCommit | None = None
@@ -253,12 +290,14 @@ def main() -> int:
     # What was printed is committed also where a service manager ends it.
     signal.signal(signal.SIGTERM, lambda *_: sys.exit(128 + signal.SIGTERM))
     try:
+        configured = settings(given)
+        latest = str(configured.get("auto_offset_reset")).strip().lower() == "latest"
         # By itself `with` would join the group, also for a look at it.
-        with closing(Consumer(**settings(given))) as consumer:
+        with closing(Consumer(**configured)) as consumer:
             if given.lag:
                 lag(consumer, given.format)
             else:
-                read(consumer, given)
+                read(consumer, given, given.start or ("end" if latest else "beginning"))
             # Now, where it can still be told that nobody reads on.
             sys.stdout.flush()
     except KeyboardInterrupt:

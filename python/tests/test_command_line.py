@@ -178,3 +178,35 @@ def test_a_terminal_sees_how_far_it_is_and_nothing_that_controls_it(cluster: Emb
         reading.terminate()
     os.close(ours)
     assert b"\\x1b[2Jboo" in seen and b"\x1b[2J" not in seen
+
+
+def test_a_configured_offset_reset_applies_unless_from_is_given(run: Run, monkeypatch: pytest.MonkeyPatch) -> None:
+    assert lines(run("--set=auto_offset_reset=latest")) == []
+    monkeypatch.setenv("CURSUS_CONSUMER_AUTO_OFFSET_RESET", "latest")
+    assert lines(run()) == lines(run("--group=first")) == []
+    assert len(lines(run("--group=second", "--from=beginning"))) == 4
+
+
+def test_set_can_name_the_group(cluster: EmbeddedCluster, run: Run) -> None:
+    assert len(lines(run("--set=group_id=billing"))) == 4
+    assert cluster.committed("billing", "orders") == {0: 1, 1: 3}
+    assert lines(run("--set=group_id=billing", "--lag"))[-1] == "0 behind in all, 0 members"
+
+
+def test_a_configured_group_template_works_with_and_without_a_group(
+    cluster: EmbeddedCluster, run: Run, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setenv("CURSUS_CONSUMER_GROUP_ID", "billing")
+    monkeypatch.setenv("CURSUS_CONSUMER_GROUP_TEMPLATE", "{group}.{topic}")
+    assert len(lines(run())) == len(lines(run("--group=billing"))) == 4
+    assert cluster.committed("billing.orders", "orders") == {0: 1, 1: 3}
+    assert lines(run("--group=billing", "--lag"))[-1] == "0 behind in all, 0 members"
+
+
+@pytest.mark.parametrize(("count", "offsets"), [(0, ""), (1, "0@0 1@24"), (2, "0@0 1@2 1@24")])
+def test_the_last_records_are_counted_across_gaps(cluster: EmbeddedCluster, run: Run, count: int, offsets: str) -> None:
+    cluster.append_aborted("orders", ["aborted"] * 20, 1)
+    cluster.produce("orders", ["last"], 1)
+    for partition in (0, 0, 0, 1, 2):
+        cluster.append_marker("orders", partition)
+    assert sorted(line.split()[0] for line in lines(run("--format=hex", f"--from=-{count}"))) == offsets.split()
