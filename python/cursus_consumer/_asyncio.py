@@ -5,13 +5,16 @@ wait by a file that the loop watches, so that no thread is needed, and any loop 
 """
 
 import asyncio
+import time
 from collections.abc import AsyncIterator, Mapping
 from contextlib import suppress
 from contextvars import ContextVar
+from datetime import timedelta
 from inspect import isawaitable
 from types import EllipsisType, TracebackType
-from typing import Any, Generic, TypeVar, cast, final, overload
+from typing import Any, Generic, TypeVar, final, overload
 
+from cursus_consumer._callbacks import finish
 from cursus_consumer._group import GroupDescription
 from cursus_consumer._native import Awaited, BaseConsumer, Batch, Record, Steps, Telling, TopicPartition
 from cursus_consumer._typing import K, Partitions, Timeout, V
@@ -38,6 +41,12 @@ async def outcome(awaited: Awaited[_T]) -> _T:
         return awaited.result()
 
 
+def _deadline(timeout: Timeout) -> float | None:
+    if timeout is None:
+        return None
+    return time.monotonic() + (timeout.total_seconds() if isinstance(timeout, timedelta) else float(min(timeout, 1e9)))
+
+
 class _Call:
     """A call that waits for a callback: whatever the callback calls is inside of it until it has returned."""
 
@@ -51,6 +60,7 @@ class _Call:
 _inside: ContextVar[_Call | None] = ContextVar("cursus_consumer_inside", default=None)
 # An event loop alone doesn't keep a task from being collected.
 _callbacks: dict["asyncio.Task[None]", Telling] = {}
+_closing: set["asyncio.Task[None]"] = set()
 
 
 @final
@@ -68,13 +78,22 @@ class AsyncConsumer(BaseConsumer[K, V]):
     have a turn every few milliseconds.
 
     Callbacks may be coroutine functions. Each runs in a task of its own, which goes on where the call that waits for it
-    is cancelled; no record of the new assignment is returned before it is done.
+    is cancelled or reaches its timeout. No record of the new assignment is returned before the callback is done. If it
+    then fails, the next call raises its error; after `close` has returned, the event loop logs it.
     """
 
-    __slots__ = ("_failures",)
+    __slots__ = ("_close_returned", "_late_errors")
 
-    _failures: list[Exception]
-    """What callbacks have raised whose call was given up: the next one raises it. There only where one has."""
+    _late_errors: list[Exception]
+
+    @property
+    def _failures(self) -> list[Exception]:
+        """Errors of callbacks whose call was cancelled or timed out. The next call raises them."""
+        try:
+            return self._late_errors
+        except AttributeError:
+            self._late_errors = []
+            return self._late_errors
 
     async def start(self, timeout: Timeout = None) -> None:
         """Join the group and wait for the first assignment: see `Consumer.start`."""
@@ -84,10 +103,13 @@ class AsyncConsumer(BaseConsumer[K, V]):
         """Wait for records and take them: see `Consumer.poll`."""
         steps = self._asking.poll(timeout, max_records)
         try:
-            # A poll ends with a batch, if only an empty one.
-            return cast("Batch[K, V]", await self._found(steps, steps.next()))
+            if self._failures:
+                raise self._failures.pop(0)
+            batch = await self._found(steps, steps.next(), _deadline(timeout))
         finally:
             steps.leave()
+        # None means that a callback is still running. A new poll does not own it, and returns an empty batch.
+        return await self.poll(0, max_records=max_records) if batch is None else batch
 
     # A mapping's keys are invariant: what `next_offsets` returns has to fit as well.
     @overload
@@ -132,12 +154,12 @@ class AsyncConsumer(BaseConsumer[K, V]):
     async def close(self, timeout: Timeout = 10.0) -> None:
         """Commit what is proven processed, leave the group, and end everything that runs: see `Consumer.close`."""
         closed, untold = self._asking.close(timeout)
+        deadline = _deadline(timeout)
         await outcome(closed)
-        # First all is told that there is to tell.
-        failures, self._failures = getattr(self, "_failures", []), []
-        await self._found(untold, untold.next())
-        if failures:
-            raise failures[0]
+        await self._found(untold, untold.next(), deadline, closing=True)
+        self._close_returned = True
+        if self._failures:
+            raise self._failures.pop(0)
 
     def batches(self) -> "AsyncIterator[Batch[K, V]]":
         """Iterate batch by batch, until the consumer is closed: see `Consumer.batches`."""
@@ -156,7 +178,14 @@ class AsyncConsumer(BaseConsumer[K, V]):
         with suppress(ForkedError):
             await self.close()
 
-    async def _found(self, steps: Steps[_T], found: _T | Telling | Awaited[None] | None) -> _T | None:
+    async def _found(
+        self,
+        steps: Steps[_T],
+        found: _T | Telling | Awaited[None] | None,
+        deadline: float | None = None,
+        *,
+        closing: bool = False,
+    ) -> _T | None:
         """Take steps until there is something, taken in the moment in which this returns, or nothing more comes."""
         if isinstance(found, Awaited):
             outer = call.steps if (call := _inside.get()) else None
@@ -169,41 +198,43 @@ class AsyncConsumer(BaseConsumer[K, V]):
             if isinstance(found, Awaited):
                 await outcome(found)
             elif isinstance(found, Telling):
-                await self._tell(found, _Call(steps))
+                if not await self._tell(found, _Call(steps), deadline):
+                    return None
             else:
                 return found
-            if failures := getattr(self, "_failures", None):
-                raise failures.pop(0)
+            # Close delivers its events first.
+            if self._failures and not closing:
+                raise self._failures.pop(0)
             found = steps.next()
 
-    async def _tell(self, telling: Telling, call: _Call) -> None:
-        """Call a callback and wait for it. It goes on where this is given up, and others wait for it."""
+    async def _tell(self, telling: Telling, call: _Call, deadline: float | None) -> bool:
+        """Start a callback and return whether it finished by the deadline. If not, it continues in the background."""
         calling = asyncio.create_task(self._call(telling, call))
         _callbacks[calling] = telling
         calling.add_done_callback(lambda done: _callbacks.pop(done, None))
         try:
-            await asyncio.shield(calling)
+            await asyncio.wait([calling], timeout=None if deadline is None else max(deadline - time.monotonic(), 0))
         except asyncio.CancelledError:
             call.given_up = True
             done = calling.done() and not calling.cancelled()
             if done and isinstance(error := calling.exception(), Exception):
-                self._keep(error)
+                self._failures.append(error)
             raise
-
-    def _keep(self, error: Exception) -> None:
-        self._failures = [*getattr(self, "_failures", []), error]
+        if not calling.done():
+            call.given_up = True
+            return False
+        calling.result()
+        return True
 
     async def _call(self, telling: Telling, call: _Call) -> None:
         """Call a callback, in a task of its own, whose context is nobody else's."""
         _inside.set(call)
         try:
-            answer = telling.callback(self, telling.partitions)
-            if isawaitable(answer):
-                await answer
+            await self._run_callback(telling)
         except Exception as error:
             if not call.given_up:
                 raise
-            self._keep(error)
+            self._failures.append(error)
         except BaseException:
             # It was cancelled, if only as its event loop ends: whoever comes next is told again.
             telling.drop()
@@ -212,6 +243,22 @@ class AsyncConsumer(BaseConsumer[K, V]):
             # What it has begun, and goes on, is like any other call from now on.
             call.steps = None
             telling.done()
+        if call.given_up and getattr(self, "_close_returned", False):
+            # No call is left to deliver the remaining events.
+            closing = asyncio.create_task(self.close(None))
+            _closing.add(closing)
+            closing.add_done_callback(_closing.discard)
+
+    async def _run_callback(self, telling: Telling) -> None:
+        try:
+            result = telling.callback(self, telling.partitions)
+            if isawaitable(result):
+                await result
+            else:
+                finish(result)
+        except (StopIteration, StopAsyncIteration) as error:
+            # As in PEP 479: it would end the application's loop silently.
+            raise RuntimeError(f"a rebalance callback raised {type(error).__name__}") from error
 
 
 def _has_told_again() -> bool:
@@ -228,15 +275,17 @@ def _has_told_again() -> bool:
 class _Loop(Generic[_T]):
     """Goes through what a consumer reads."""
 
-    __slots__ = ("_consumer", "_steps")
+    __slots__ = ("_consumer", "_failures", "_steps")
 
     def __init__(self, consumer: AsyncConsumer[Any, Any], steps: Steps[_T]) -> None:
-        self._consumer, self._steps = consumer, steps
+        self._consumer, self._failures, self._steps = consumer, consumer._failures, steps
 
     def __aiter__(self) -> "_Loop[_T]":
         return self
 
     async def __anext__(self) -> _T:
+        if self._failures:
+            raise self._failures.pop(0)
         found = self._steps.next()
         if not isinstance(found, (Record, Batch)):
             found = await self._consumer._found(self._steps, found)

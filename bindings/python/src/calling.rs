@@ -11,7 +11,10 @@ use std::time::{Duration, Instant};
 use std::{mem, thread};
 
 use cursus_bindings_common::forks;
+use pyo3::exceptions::{PyRuntimeError, PyStopAsyncIteration, PyStopIteration};
 use pyo3::prelude::*;
+
+use crate::arguments::type_name;
 
 /// How long an exit waits for threads that are in Python code beneath this: most are through in microseconds, and some never are.
 const PATIENCE: Duration = Duration::from_millis(300);
@@ -86,6 +89,18 @@ pub(crate) fn call_python<T>(call: impl FnOnce() -> T) -> T {
     black_box(run)();
     mem::forget(stay);
     returned.expect("it was called")
+}
+
+/// Turns a `StopIteration` from application code into a `RuntimeError`, as PEP 479 does for generators. It would otherwise end the
+/// surrounding loop silently, and the unprocessed records would be committed.
+#[cold]
+pub(crate) fn replace_stop_iteration(py: Python<'_>, source: &str, error: PyErr) -> PyErr {
+    if !error.is_instance_of::<PyStopIteration>(py) && !error.is_instance_of::<PyStopAsyncIteration>(py) {
+        return error;
+    }
+    let replacement = PyRuntimeError::new_err(format!("{source} raised {}", type_name(error.value(py))));
+    replacement.set_cause(py, Some(error));
+    replacement
 }
 
 pub(crate) fn prepare() {

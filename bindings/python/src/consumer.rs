@@ -246,6 +246,9 @@ impl BaseConsumer {
     /// `max_poll_interval_ms`. Another rebalance may have begun meanwhile; then what it does to the partitions raises
     /// `RebalancingError`. What it raises comes out of the poll, and whatever else happened is told by the next.
     ///
+    /// `Consumer` runs an `async def` callback on a temporary event loop. If the thread already runs a loop, it warns
+    /// instead: use `AsyncConsumer` there.
+    ///
     /// A callback that is set later is called for what happens from then on, and takes the place of the one before.
     fn on_assigned<'py>(&self, callback: Bound<'py, PyAny>) -> PyResult<Bound<'py, PyAny>> {
         self.set_callback(&self.reader.on_assigned, callback)

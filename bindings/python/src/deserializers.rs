@@ -7,7 +7,7 @@ use pyo3::prelude::*;
 use pyo3::types::{PyBytes, PyTuple};
 
 use crate::arguments::type_name;
-use crate::calling::call_python;
+use crate::calling::{call_python, replace_stop_iteration};
 
 /// The functions that make something of keys and values: a consumer's, and of all that it has read.
 #[pyclass(frozen, module = "cursus_consumer._native")]
@@ -80,7 +80,8 @@ impl Deserializing {
     pub(crate) fn make<'py>(&self, py: Python<'py>, part: Part, bytes: &[u8]) -> PyResult<Bound<'py, PyAny>> {
         let bytes = PyBytes::new(py, bytes);
         match self.of(part) {
-            Some(function) => call_python(|| function.bind(py).call1((bytes,))),
+            Some(function) => call_python(|| function.bind(py).call1((bytes,)))
+                .map_err(|error| replace_stop_iteration(py, "a deserializer", error)),
             None => Ok(bytes.into_any()),
         }
     }

@@ -14,7 +14,7 @@ use pyo3::prelude::*;
 use crate::asking::Breath;
 use crate::batch::Batch;
 use crate::callbacks::Callback;
-use crate::calling::call_python;
+use crate::calling::{call_python, replace_stop_iteration};
 use crate::deserializers::Deserializing;
 use crate::errors::OrRaise;
 use crate::partition::TopicPartition;
@@ -63,7 +63,14 @@ impl Reader {
         let py = consumer.py();
         if let Some((callback, partitions)) = self.callback(py, rebalance) {
             let partitions = TopicPartition::list(py, partitions)?;
-            call_python(|| callback.call1(py, (consumer, partitions)))?;
+            let call = || -> PyResult<()> {
+                let result = callback.call1(py, (consumer, partitions))?;
+                if !result.is_none(py) {
+                    py.import("cursus_consumer._callbacks")?.call_method1("finish", (result,))?;
+                }
+                Ok(())
+            };
+            call_python(call).map_err(|error| replace_stop_iteration(py, "a rebalance callback", error))?;
         }
         Ok(())
     }

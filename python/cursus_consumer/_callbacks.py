@@ -1,0 +1,31 @@
+"""Rebalance callbacks whose body does not run when they are called: coroutine and generator functions."""
+
+import warnings
+from collections.abc import Coroutine
+from contextlib import closing
+from types import AsyncGeneratorType, GeneratorType
+
+
+def finish(result: object) -> None:
+    """Run the coroutine that a callback returned, or warn that the callback's body cannot run."""
+    if isinstance(result, (GeneratorType, AsyncGeneratorType)):
+        message = f"the callback {result.__qualname__} did not run because it is a generator: remove its yield"
+        warnings.warn(message, RuntimeWarning, stacklevel=2)
+    if not isinstance(result, Coroutine):
+        return
+
+    # Importing asyncio takes longer than importing this package.
+    import asyncio
+
+    try:
+        asyncio.get_running_loop()
+    except RuntimeError:
+        pass
+    else:
+        result.close()
+        message = "an async callback did not run because Consumer blocks this thread's event loop: use AsyncConsumer"
+        warnings.warn(message, RuntimeWarning, stacklevel=2)
+        return
+    # asyncio.run would unset the thread's current event loop.
+    with closing(asyncio.new_event_loop()) as loop:
+        loop.run_until_complete(result)
