@@ -18,19 +18,23 @@ async function work(record) {
 }
 
 const consumer = new Consumer({ brokers, topic, groupId, enableAutoCommit: false })
-while (!stop.signal.aborted) {
-  try {
-    for (const record of await consumer.poll({ signal: stop.signal })) {
-      await work(record)
-      consumer.ack(record)
+try {
+  while (!stop.signal.aborted) {
+    try {
+      for (const record of await consumer.poll({ signal: stop.signal })) {
+        await work(record)
+        consumer.ack(record)
+        if (stop.signal.aborted) break
+      }
+    } catch (error) {
       if (stop.signal.aborted) break
+      // These partitions were handed out anew, or taken away since nobody polled for five minutes. Whoever has them now reads from their
+      // last commit: drop what you still hold of `error.stale`, and poll again.
+      if (!(error instanceof RebalancingError || error instanceof MaxPollIntervalError)) throw error
     }
-  } catch (error) {
-    if (stop.signal.aborted) break
-    // These partitions were handed out anew, or taken away since nobody polled for five minutes. Whoever has them now reads from their
-    // last commit: drop what you still hold of `error.stale`, and poll again.
-    if (!(error instanceof RebalancingError || error instanceof MaxPollIntervalError)) throw error
   }
+} finally {
+  // Commits the acknowledged records, also if a record has failed.
+  await consumer.close()
 }
-await consumer.close()
 console.log('stopped')

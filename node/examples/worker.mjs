@@ -13,6 +13,11 @@ const consumer = new Consumer({ brokers, topic, groupId })
 // The loop ends once it is closed. The record that it is at then comes again, at whoever reads next.
 process.once('SIGINT', () => void consumer.close())
 
-for await (const record of consumer) {
-  console.log(`${record.topicPartition}@${record.offset}: ${record.value}`)
+try {
+  for await (const record of consumer) {
+    console.log(`${record.topicPartition}@${record.offset}: ${record.value}`)
+  }
+} finally {
+  // Commits the processed records and leaves the group, also if a record has failed.
+  await consumer.close()
 }

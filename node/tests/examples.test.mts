@@ -19,7 +19,11 @@ interface Program {
 }
 
 function start(t: TestContext, name: string, cluster: EmbeddedCluster, ...given: string[]): Program {
-  const program = spawn('node', [join(PACKAGE, 'examples', name), String(cluster.brokers), ...given])
+  return launch(t, join(PACKAGE, 'examples', name), String(cluster.brokers), ...given)
+}
+
+function launch(t: TestContext, ...nodeArguments: string[]): Program {
+  const program = spawn(process.execPath, nodeArguments)
   t.after(() => program.kill('SIGKILL'))
   const text = (stream: NodeJS.ReadableStream) => {
     const lines: string[] = []
@@ -121,3 +125,38 @@ void test('killed at any moment, the hand-off writes each result once', async (t
   await reader.close()
   assert.equal(new Set(results).size, written)
 })
+
+/** Starts an example that runs `code` instead of printing the result of its fourth record. */
+function startWithFault(t: TestContext, name: string, cluster: EmbeddedCluster, code: string): Program {
+  const preload = `import { readSync } from 'node:fs'
+    const { log } = console
+    let count = 0
+    console.log = (line) => { if (++count === 4) { ${code} } else log(line) }`
+  const flag = `--import=data:text/javascript,${encodeURIComponent(preload)}`
+  return launch(t, flag, join(PACKAGE, 'examples', name), String(cluster.brokers), 't', 'g')
+}
+
+for (const name of ['worker.mjs', 'service.mjs', 'streams.mjs']) {
+  void test(`${name} survives a rebalance while it processes a record`, async (t) => {
+    const cluster = await startCluster(t, { records: 20 })
+    const program = startWithFault(t, name, cluster, "log('blocked'); readSync(0, Buffer.alloc(1))")
+    await cluster.waitFor(() => program.lines.includes('blocked'), { timeoutMs: PATIENCE })
+    const members = async () => Object.keys((await cluster.group('g'))!.members)
+    await cluster.expireMember('g', (await members())[0]!)
+    await cluster.waitFor(async () => (await members()).length === 1, { timeoutMs: PATIENCE })
+    await cluster.produce('t', ['20'])
+    program.process.stdin!.end()
+    const printed = (offset: number) => program.lines.some((line) => new RegExp(`\\b${offset}$`).test(line))
+    await cluster.waitFor(() => printed(20) || program.process.exitCode !== null, { timeoutMs: PATIENCE })
+    assert.equal(program.process.exitCode, null, program.complaints.join('\n'))
+    assert.ok(printed(3), 'the interrupted record is redelivered')
+  })
+
+  void test(`${name} commits exactly the records before a failing one`, async (t) => {
+    const cluster = await startCluster(t, { records: 20 })
+    const program = startWithFault(t, name, cluster, "throw new Error('bad record')")
+    await once(program.process, 'close')
+    assert.equal(program.process.exitCode, 1)
+    assert.deepEqual(await cluster.committed('g', 't'), new Map([[0, 3n]]))
+  })
+}
