@@ -79,6 +79,10 @@ TEST(what_is_no_timeout_or_no_text_is_refused) {
   consumer.start(soon);
   FAILS(CURSUS_ERR_INVALID_ARGUMENT, "offset=18446744073709551615 is not accepted", consumer.seek(0, CURSUS_NO_OFFSET));
   FAILS(CURSUS_ERR_INVALID_ARGUMENT, "", consumer.commit_offsets({{0, CURSUS_NO_OFFSET}}));
+  FAILS(CURSUS_ERR_INVALID_ARGUMENT, "offset=-2 is negative", consumer.seek(0, -2));
+  FAILS(CURSUS_ERR_INVALID_ARGUMENT, "offset=-2 is negative", consumer.assign({cursus::partition(0, -2)}));
+  FAILS(CURSUS_ERR_INVALID_ARGUMENT, "offset=-1001 is negative",
+        consumer.commit_offsets({cursus::partition(0, -1001)}));
   FAILS(CURSUS_ERR_INVALID_ARGUMENT, "given twice", consumer.commit_offsets({{0, 1}, {0, 2}}));
   FAILS(CURSUS_ERR_INVALID_ARGUMENT, "partitions is NULL, and there are 3",
         cursus::check(cursus_consumer_pause(consumer.get(), nullptr, 3)));

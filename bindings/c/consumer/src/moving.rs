@@ -4,7 +4,9 @@ use cursus_c_pointers::{Given as _, Out, Several, Text};
 
 use crate::consumer::cursus_consumer_t;
 use crate::errors::{answer, cursus_error_t};
-use crate::partitions::{CURSUS_NO_OFFSET, cursus_partition_t, cursus_partitions_t, name_of, named, offsets, several};
+use crate::partitions::{
+    CURSUS_NO_OFFSET, checked_offset, cursus_partition_t, cursus_partitions_t, name_of, named, offsets, several,
+};
 
 /// Move a partition: the next record that poll returns of it is the first one at or behind this offset. `topic` may be NULL.
 ///
@@ -18,7 +20,7 @@ pub extern "C" fn cursus_consumer_seek(
     partition: u32,
     offset: u64,
 ) -> Option<Box<cursus_error_t>> {
-    answer(|| consumer.given("consumer")?.client().seek(named(topic, partition)?, offset))
+    answer(|| consumer.given("consumer")?.client().seek(named(topic, partition)?, checked_offset(offset)?))
 }
 
 /// Return nothing of these partitions until they are resumed, and ask for nothing new.

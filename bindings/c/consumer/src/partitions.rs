@@ -7,7 +7,7 @@ use std::sync::Arc;
 use arc_swap::ArcSwapOption;
 use cursus_bindings_common::Named;
 use cursus_c_pointers::{Address, Out, Several, Text, text};
-use cursus_consumer::{Result, Topic, TopicPartition};
+use cursus_consumer::{Error, ErrorKind, Result, Topic, TopicPartition};
 
 /// No offset: nothing is committed, or `auto_offset_reset` is to decide. No log has it.
 pub const CURSUS_NO_OFFSET: u64 = u64::MAX;
@@ -57,12 +57,23 @@ pub(crate) fn named(topic: Text<'_>, partition: u32) -> Result<Named> {
 /// Partitions that C names, with their offsets.
 pub(crate) fn offsets(partitions: Several<'_, cursus_partition_t<'_>>, count: usize) -> Result<Vec<(Named, u64)>> {
     let partitions = partitions.given(count, "partitions")?;
-    partitions.iter().map(|given| Ok((named(given.topic, given.partition)?, given.offset))).collect()
+    partitions.iter().map(|given| Ok((named(given.topic, given.partition)?, checked_offset(given.offset)?))).collect()
 }
 
 /// Partitions that C names.
 pub(crate) fn several(partitions: Several<'_, cursus_partition_t<'_>>, count: usize) -> Result<Vec<Named>> {
-    Ok(offsets(partitions, count)?.into_iter().map(|(partition, _)| partition).collect())
+    partitions.given(count, "partitions")?.iter().map(|given| named(given.topic, given.partition)).collect()
+}
+
+/// Rejects a negative number that C has converted to an unsigned offset, such as librdkafka's -2 for the beginning.
+pub(crate) fn checked_offset(offset: u64) -> Result<u64> {
+    let signed = offset.cast_signed();
+    if signed >= 0 || offset == CURSUS_NO_OFFSET {
+        return Ok(offset);
+    }
+    let message =
+        format!("offset={signed} is negative: pass an absolute offset, such as one from begin_offsets or end_offsets");
+    Err(Error::new(ErrorKind::InvalidArgument, message))
 }
 
 /// A topic's name for C, which stays for as long as the process lives: an application reads few topics, and nobody has to think
