@@ -14,16 +14,18 @@ export type LogLevel = (typeof LEVELS)[number]
 /** Whatever has a method for each level, as `console` and most libraries' loggers have. */
 export type Logger = Readonly<Record<LogLevel, (message: string) => void>>
 
-let listener: native.LogListener | undefined
+/** The listener is kept on the addon, so that a second copy of these modules replaces it instead of adding another. */
+const LISTENER = Symbol.for('cursus-consumer.log-listener')
+const shared = native as { [LISTENER]?: native.LogListener }
 
 /**
- * Have this logger told what all consumers of the process do and what keeps them from it: one line for each change. By default nobody is
- * told anything.
+ * Have this logger told what all consumers of the process do and what keeps them from it: one line for each change.
  *
  *     setLogger(console)
  *     setLogger(pino(), 'debug')
  *
- * Without a logger nobody is told any more. Consumers that had begun before say what happens, and not whose it is.
+ * Without a logger, which is the default, only an outage is reported: `process.emitWarning` with the code `CURSUS_OUTAGE`, once no broker
+ * has been usable for 10 seconds.
  *
  * @throws {InvalidArgumentError} for a level that there isn't.
  */
@@ -32,12 +34,17 @@ export function setLogger(logger: Logger | undefined, level: LogLevel = 'info'):
     if (typeof logger?.[needed] !== 'function')
       throw new TypeError(`a logger has a method ${needed}, and this one hasn't`)
   }
-  const made: native.LogListener | undefined =
-    logger &&
-    new native.LogListener(level, (level: string, text: string) => {
-      // What was on its way when another one was set is nobody's any more.
-      if (listener === made) logger[level as LogLevel](`cursus: ${text}`)
-    })
-  listener?.stop()
-  listener = made
+  const listener = new native.LogListener(logger && level, (level: string, text: string) => {
+    // A line may still be in flight when the logger is replaced.
+    if (shared[LISTENER] !== listener) return
+    if (logger === undefined) process.emitWarning(text, { type: 'CursusWarning', code: 'CURSUS_OUTAGE' })
+    else logger[level as LogLevel](`cursus: ${text}`)
+  })
+  shared[LISTENER]?.stop()
+  shared[LISTENER] = listener
+}
+
+/** Reports outages as process warnings, unless a logger is set. @internal */
+export function installDefaultLogger(): void {
+  if (shared[LISTENER] === undefined) setLogger(undefined)
 }

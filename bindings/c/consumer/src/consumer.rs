@@ -92,6 +92,7 @@ pub extern "C" fn cursus_consumer_new(
 ) -> Option<Box<cursus_error_t>> {
     answer(|| {
         let consumer = consumer.emptied("consumer")?;
+        crate::logs::install_default();
         let client = Client::new(settings.given("settings")?.build()?)?;
         consumer.put(Some(Box::new(cursus_consumer_t(Arc::new(Reader::new(client))))));
         Ok(())

@@ -1,12 +1,14 @@
 //! What the engine tells of itself: kept here until a thread of the application's calls, and told there.
 
 use std::collections::VecDeque;
+use std::io::{self, Write as _};
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError, Weak};
+use std::thread;
 
 use arc_swap::ArcSwapOption;
 use cursus_bindings_common::forks;
-use cursus_bindings_common::logs::{Line, Listening, listen};
+use cursus_bindings_common::logs::{Line, Listening, OUTAGE, listen};
 use cursus_c_pointers::{Text, UserData, text};
 use tokio::sync::Notify;
 
@@ -43,6 +45,25 @@ static LOG: ArcSwapOption<Log> = ArcSwapOption::const_empty();
 static WAS_WANTED: AtomicBool = AtomicBool::new(false);
 /// Who waits for events, and is to call.
 static EVENTS: ArcSwapOption<Vec<Weak<OnceLock<Event>>>> = ArcSwapOption::const_empty();
+
+/// Whether the application has called `cursus_log`, which replaces the default output.
+static IS_CONFIGURED: AtomicBool = AtomicBool::new(false);
+
+/// Writes outage warnings to stderr until the application configures the log.
+pub(crate) fn install_default() {
+    static IS_INSTALLED: AtomicBool = AtomicBool::new(false);
+    if IS_INSTALLED.swap(true, Ordering::Relaxed) {
+        return;
+    }
+    let listening = listen("warn", |Line { target, text, .. }| {
+        if target == OUTAGE && !IS_CONFIGURED.load(Ordering::Relaxed) {
+            // A full pipe must not block the engine.
+            let _ =
+                thread::Builder::new().spawn(move || io::stderr().write_all(format!("cursus: {text}\n").as_bytes()));
+        }
+    });
+    std::mem::forget(listening);
+}
 
 /// The log, if somebody wants to be told.
 pub(crate) fn wanted() -> Option<Arc<Log>> {
@@ -131,7 +152,8 @@ pub(crate) fn raises(event: &Arc<OnceLock<Event>>) {
 }
 
 /// Have `callback` called with whatever all consumers of this process log from now on that is at least as grave as `level`: "error", "warn", "info" or
-/// "debug". It takes the place of the one before; NULL ends it, and so it is in the beginning.
+/// "debug". It takes the place of the one before; NULL turns the log off. Until this function is called, only the warning that no broker has
+/// been usable for 10 seconds is logged, to stderr.
 ///
 /// It is called on your threads alone: by poll, by dispatch, and by any function that waits. Up to 1,000 lines are kept until then. Another thread
 /// may still be in the one before when this returns, so its `user_data` has to stay.
@@ -144,6 +166,7 @@ pub extern "C" fn cursus_log(
     answer(|| {
         let Some(callback) = callback else {
             LOG.store(None);
+            IS_CONFIGURED.store(true, Ordering::Relaxed);
             return Ok(());
         };
         static LAST: AtomicUsize = AtomicUsize::new(0);
@@ -155,6 +178,7 @@ pub extern "C" fn cursus_log(
         };
         let listening = Arc::new(listen(level.given("level")?, keep)?);
         LOG.store(Some(Arc::new(Log::new(id, listening, callback, user_data))));
+        IS_CONFIGURED.store(true, Ordering::Relaxed);
         WAS_WANTED.store(true, Ordering::Release);
         Ok(())
     })
