@@ -793,6 +793,149 @@ cursus_batch_t *cursus_batch_copy(const cursus_batch_t *batch);
 void cursus_batch_free(cursus_batch_t *batch);
 
 /**
+ * The producer's event time, in a unit that the producer chooses. Current brokers do not store it.
+ *
+ * Returns false, and leaves `value` unchanged, if record `i` does not exist or lacks this field.
+ */
+bool cursus_record_timestamp(const cursus_batch_t *batch, size_t i, int64_t *value);
+
+/**
+ * The id of the producer.
+ *
+ * Returns false, and leaves `value` unchanged, if record `i` does not exist or lacks this field.
+ * The bytes are not NUL-terminated, and are valid until the batch is freed.
+ */
+bool cursus_record_producer_id(const cursus_batch_t *batch, size_t i, cursus_bytes_t *value);
+
+/**
+ * The producer's sequence number.
+ *
+ * Returns false, and leaves `value` unchanged, if record `i` does not exist or lacks this field.
+ */
+bool cursus_record_sequence(const cursus_batch_t *batch, size_t i, uint64_t *value);
+
+/**
+ * The producer's epoch.
+ *
+ * Returns false, and leaves `value` unchanged, if record `i` does not exist or lacks this field.
+ */
+bool cursus_record_producer_epoch(const cursus_batch_t *batch, size_t i, int64_t *value);
+
+/**
+ * Event sourcing: the type of the event.
+ *
+ * Returns false, and leaves `value` unchanged, if record `i` does not exist or lacks this field.
+ * The bytes are not NUL-terminated, and are valid until the batch is freed.
+ */
+bool cursus_record_event_type(const cursus_batch_t *batch, size_t i, cursus_bytes_t *value);
+
+/**
+ * Event sourcing: the version of the event's schema.
+ *
+ * Returns false, and leaves `value` unchanged, if record `i` does not exist or lacks this field.
+ */
+bool cursus_record_schema_version(const cursus_batch_t *batch, size_t i, uint32_t *value);
+
+/**
+ * Event sourcing: the version of the aggregate.
+ *
+ * Returns false, and leaves `value` unchanged, if record `i` does not exist or lacks this field.
+ */
+bool cursus_record_aggregate_version(const cursus_batch_t *batch, size_t i, uint64_t *value);
+
+/**
+ * Event sourcing: free-form metadata.
+ *
+ * Returns false, and leaves `value` unchanged, if record `i` does not exist or lacks this field.
+ * The bytes are not NUL-terminated, and are valid until the batch is freed.
+ */
+bool cursus_record_metadata(const cursus_batch_t *batch, size_t i, cursus_bytes_t *value);
+
+/**
+ * The transactional id of the producer.
+ *
+ * Returns false, and leaves `value` unchanged, if record `i` does not exist or lacks this field.
+ * The bytes are not NUL-terminated, and are valid until the batch is freed.
+ */
+bool cursus_record_transactional_id(const cursus_batch_t *batch,
+                                    size_t i,
+                                    cursus_bytes_t *value);
+
+/**
+ * The state of the transaction when the record was stored: `open`, `committed` or `aborted`.
+ *
+ * Returns false, and leaves `value` unchanged, if record `i` does not exist or lacks this field.
+ * The bytes are not NUL-terminated, and are valid until the batch is freed.
+ */
+bool cursus_record_transaction_state(const cursus_batch_t *batch,
+                                     size_t i,
+                                     cursus_bytes_t *value);
+
+/**
+ * Control records: `commit` or `abort`.
+ *
+ * Returns false, and leaves `value` unchanged, if record `i` does not exist or lacks this field.
+ * The bytes are not NUL-terminated, and are valid until the batch is freed.
+ */
+bool cursus_record_transaction_marker(const cursus_batch_t *batch,
+                                      size_t i,
+                                      cursus_bytes_t *value);
+
+/**
+ * Control records: `transaction`.
+ *
+ * Returns false, and leaves `value` unchanged, if record `i` does not exist or lacks this field.
+ * The bytes are not NUL-terminated, and are valid until the batch is freed.
+ */
+bool cursus_record_control_type(const cursus_batch_t *batch, size_t i, cursus_bytes_t *value);
+
+/**
+ * Control records: the version of the control key and value.
+ *
+ * Returns false, and leaves `value` unchanged, if record `i` does not exist or lacks this field.
+ */
+bool cursus_record_control_version(const cursus_batch_t *batch, size_t i, int16_t *value);
+
+/**
+ * Control records: the epoch of the transaction coordinator.
+ *
+ * Returns false, and leaves `value` unchanged, if record `i` does not exist or lacks this field.
+ */
+bool cursus_record_control_coordinator_epoch(const cursus_batch_t *batch, size_t i, int64_t *value);
+
+/**
+ * Control records: the binary key.
+ *
+ * Returns false, and leaves `value` unchanged, if record `i` does not exist or lacks this field.
+ * The bytes are not NUL-terminated, and are valid until the batch is freed.
+ */
+bool cursus_record_control_key(const cursus_batch_t *batch, size_t i, cursus_bytes_t *value);
+
+/**
+ * Control records: the binary value.
+ *
+ * Returns false, and leaves `value` unchanged, if record `i` does not exist or lacks this field.
+ * The bytes are not NUL-terminated, and are valid until the batch is freed.
+ */
+bool cursus_record_control_value(const cursus_batch_t *batch, size_t i, cursus_bytes_t *value);
+
+/**
+ * Event sourcing: the id of the event. Requires record version 3.
+ *
+ * Returns false, and leaves `value` unchanged, if record `i` does not exist or lacks this field.
+ * The bytes are not NUL-terminated, and are valid until the batch is freed.
+ */
+bool cursus_record_event_id(const cursus_batch_t *batch, size_t i, cursus_bytes_t *value);
+
+/**
+ * Event sourcing: a digest of the value. Requires record version 3.
+ *
+ * Returns false, and leaves `value` unchanged, if record `i` does not exist or lacks this field.
+ * The bytes are not NUL-terminated, and are valid until the batch is freed.
+ */
+bool cursus_record_payload_digest(const cursus_batch_t *batch, size_t i, cursus_bytes_t *value);
+
+/**
  * Commit a batch: each partition up to its last record. May block, until the group's coordinator
  * has taken it.
  *
@@ -1179,7 +1322,8 @@ void cursus_iteration_free(cursus_iteration_t *iteration);
 /**
  * Have `callback` called with whatever all consumers of this process log from now on that is at
  * least as grave as `level`: "error", "warn", "info" or "debug". It takes the place of the one
- * before; NULL ends it, and so it is in the beginning.
+ * before; NULL turns the log off. Until this function is called, only the warning that no broker
+ * has been usable for 10 seconds is logged, to stderr.
  *
  * It is called on your threads alone: by poll, by dispatch, and by any function that waits. Up to
  * 1,000 lines are kept until then. Another thread may still be in the one before when this returns,

@@ -353,6 +353,9 @@ public:
     return batch::made([&](auto out) { return cursus_iteration_last(iteration_.get(), out); });
   }
 
+  /** Decodes the optional fields of the current record. Views are valid until the next step. */
+  record_details details() const { return last().details(0); }
+
   iterator begin() { return next(), iterator(this); }
   end_of_iteration end() const { return {}; }
 

@@ -4,6 +4,8 @@
  * @module
  */
 
+import { withJson } from './json.js'
+
 /** The commands that the cluster's control port has too. */
 export abstract class ClusterCommands {
   /** @internal */
@@ -247,5 +249,5 @@ export abstract class ClusterCommands {
 
 function offsets(answer: unknown): Map<number, bigint> {
   const entries = Object.entries(answer as Record<string, number>)
-  return new Map(entries.map(([partition, offset]) => [Number(partition), BigInt(offset)]))
+  return withJson(new Map(entries.map(([partition, offset]) => [Number(partition), BigInt(offset)])))
 }

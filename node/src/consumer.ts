@@ -9,16 +9,20 @@ import { inspect } from 'node:util'
 
 import { answer, type Described, errorOf, native } from './engine.js'
 import { type CursusError, InvalidArgumentError } from './errors.js'
-import { breathe, Life, nothing, outOfBreath, within } from './eventloop.js'
+import { breathe, deadlineAfter, Life, outOfBreath, within } from './eventloop.js'
 import type { GroupDescription, GroupMetadata } from './group.js'
+import { installDefaultLogger } from './logs.js'
 import { Batches, Records } from './loops.js'
-import { checkWait } from './options.js'
+import { checkWait, warnOfExtraArguments, warnOfUnknownFields } from './options.js'
 import {
   byPartition,
   offset as checkedOffset,
   offsets,
+  type Offset,
   type Offsets,
   type Partition,
+  type PartitionStart,
+  type Place,
   partitions,
   place,
   places,
@@ -116,6 +120,7 @@ export class Consumer extends EventEmitter<ConsumerEvents> implements AsyncItera
     if (typeof settings !== 'object' || settings === null) {
       throw new TypeError(`settings are an object, not ${typeName(settings)}`)
     }
+    installDefaultLogger()
     this.#native = new native.Consumer(readable(settings))
   }
 
@@ -208,6 +213,9 @@ export class Consumer extends EventEmitter<ConsumerEvents> implements AsyncItera
    * for how long. With `enableAutoCommit` a poll beside another one rejects with `InvalidStateError`, as does a poll without a group before
    * anything was assigned.
    *
+   * A listener that is still running at the timeout continues in the background. Later polls return no record until it has finished, and
+   * the next one rejects with its error if it fails.
+   *
    * A signal that ends it loses no record: they come with the next poll. To leave it behind in a `Promise.race` does, since it goes on.
    */
   async poll(options: PollOptions = {}): Promise<Batch> {
@@ -216,8 +224,9 @@ export class Consumer extends EventEmitter<ConsumerEvents> implements AsyncItera
     if (maxRecords !== undefined) checkCount(maxRecords)
     signal?.throwIfAborted()
     const steps = this.#native.poll(timeoutMs, maxRecords)
+    const deadline = deadlineAfter(timeoutMs)
     if (outOfBreath()) await breathe()
-    const found = await this.#taking.next(steps, () => this.#taking.batch(steps), signal)
+    const found = await this.#taking.next(steps, () => this.#taking.batch(steps), signal, deadline)
     return found.value ?? new Batch([], this.#taking.weak)
   }
 
@@ -287,7 +296,7 @@ export class Consumer extends EventEmitter<ConsumerEvents> implements AsyncItera
    * @throws {InvalidStateError} where the partition isn't assigned.
    * @throws {RebalancingError} where a rebalance has just taken it.
    */
-  seek(partition: Partition, offset: bigint | number): void {
+  seek(partition: Partition, offset: Offset): void {
     this.#native.seek(place(partition), checkedOffset(offset))
   }
 
@@ -297,12 +306,14 @@ export class Consumer extends EventEmitter<ConsumerEvents> implements AsyncItera
    * The membership goes on, and so must polling, which returns what other partitions have. All of them are paused, or none. A rebalance
    * forgets it. Throws what `seek` throws.
    */
-  pause(partitions: Partition | Iterable<Partition>): void {
+  pause(partitions: Partition | Iterable<Partition>, ...extra: []): void {
+    warnOfExtraArguments('pause', extra, 'pass several partitions as an array')
     this.#native.pause(places(partitions))
   }
 
   /** End a pause. What isn't paused stays as it is. All of them or none; throws what `seek` throws. */
-  resume(partitions: Partition | Iterable<Partition>): void {
+  resume(partitions: Partition | Iterable<Partition>, ...extra: []): void {
+    warnOfExtraArguments('resume', extra, 'pass several partitions as an array')
     this.#native.resume(places(partitions))
   }
 
@@ -314,21 +325,16 @@ export class Consumer extends EventEmitter<ConsumerEvents> implements AsyncItera
   /**
    * Read these partitions, without a group: nobody shares them, and nothing is committed. Doesn't wait.
    *
-   * A `Map` or an object says where each begins; without an offset, `autoOffsetReset` does. A later call replaces what was read before, and
+   * Pass start offsets as `[{ topic, partition, offset }]`, or as a `Map` or an object by partition. A partition without one starts
+   * according to `autoOffsetReset`. A later call replaces what was read before, and
    * no poll fails for that. `start` waits until it is in place. An empty one reads nothing. A partition that the topic doesn't have is
    * waited for, and `stats` says so.
    *
    * @throws {InvalidStateError} for a consumer that has a group: leave out `groupId` to choose partitions yourself.
    */
-  assign(
-    partitions:
-      | Partition
-      | Iterable<Partition>
-      | ReadonlyMap<Partition, bigint | number | undefined>
-      | { readonly [partition: number]: bigint | number | undefined },
-  ): void {
-    const isPlace = typeof partitions === 'object' && partitions !== null && 'topic' in partitions
-    this.#native.assign((isPlace ? undefined : offsets(partitions, true)) ?? places(partitions as Partition))
+  assign(partitions: PartitionStart | Iterable<PartitionStart> | Offsets<Offset | undefined>, ...extra: []): void {
+    warnOfExtraArguments('assign', extra, 'pass start offsets as { topic, partition, offset }')
+    this.#native.assign(startPositions(partitions))
     this.#begin()
   }
 
@@ -394,7 +400,8 @@ export class Consumer extends EventEmitter<ConsumerEvents> implements AsyncItera
    *
    * @throws {InvalidStateError} without a group, and without `groupTemplate` once it is known that it is needed.
    */
-  subscribe(topics: string | Iterable<string>): void {
+  subscribe(topics: string | Iterable<string>, ...extra: []): void {
+    warnOfExtraArguments('subscribe', extra, SUBSCRIBE_REMEDY)
     const names = typeof topics === 'string' ? [topics] : [...topics]
     for (const name of names) {
       if (typeof name !== 'string') throw new TypeError(`a topic is named by a string, not ${typeName(name)}`)
@@ -410,7 +417,8 @@ export class Consumer extends EventEmitter<ConsumerEvents> implements AsyncItera
    *
    * @throws {InvalidArgumentError} for what is no pattern.
    */
-  subscribePattern(pattern: string): void {
+  subscribePattern(pattern: string, ...extra: []): void {
+    warnOfExtraArguments('subscribePattern', extra, SUBSCRIBE_REMEDY)
     if (typeof pattern !== 'string') {
       const hint = (pattern as unknown) instanceof RegExp ? ': give its `source`' : ''
       throw new TypeError(`a pattern is a string, not ${typeName(pattern)}${hint}`)
@@ -494,17 +502,18 @@ export class Consumer extends EventEmitter<ConsumerEvents> implements AsyncItera
    *
    * Any number of calls are one; each is done once the consumer is closed, after 10 seconds at the latest where no other `timeoutMs` is
    * given. What couldn't be done in the time is in `stats().givenUp`. A poll in progress rejects with `ClosedError`, and a loop ends. Last
-   * the listeners for `revoked` are called, and awaited however long they take.
+   * the listeners for `revoked` are called. One that is still running at the deadline continues in the background.
    */
   async close(options: TimeoutOptions = {}): Promise<void> {
     checkWait(options)
     const { timeoutMs = native.closeTimeoutMs() } = options
     const closing = this.#native.closing(timeoutMs)
+    const deadline = deadlineAfter(timeoutMs)
     // Whoever waits for this wants it to happen.
     this.#life.counts = true
     await this.#life.answer(this.#native.close(timeoutMs))
     await this.#watched
-    await this.#taking.next(closing, nothing)
+    await this.#taking.close(closing, deadline, () => this.#native.closing(Infinity))
   }
 
   /** Let the process end while this consumer is open, as `unref` of a socket does. */
@@ -529,7 +538,8 @@ export class Consumer extends EventEmitter<ConsumerEvents> implements AsyncItera
    *
    * After `maxPollIntervalMs` without a step it rejects with `MaxPollIntervalError` once, and the next loop joins anew.
    */
-  batches(): AsyncIterableIterator<Batch> {
+  batches(...extra: []): AsyncIterableIterator<Batch> {
+    warnOfExtraArguments('batches', extra, 'use poll for maxRecords, timeoutMs and signal')
     this.#native.checkOpen()
     return new Batches(this.#taking, this.#native.batches())
   }
@@ -555,6 +565,24 @@ export class Consumer extends EventEmitter<ConsumerEvents> implements AsyncItera
     const { topics, group } = this.#native
     return `<Consumer of ${topics} ${group ? `in group ${group}` : 'without a group'}, ${this.state}>`
   }
+}
+
+const SUBSCRIBE_REMEDY = 'pass several topics as an array, and settings such as autoOffsetReset to the constructor'
+
+/** Converts every form of the argument of `assign`. */
+function startPositions(given: unknown): Place[] {
+  const start = (partition: PartitionStart): Place => {
+    warnOfUnknownFields('assign', partition, 'topic', 'partition', 'offset')
+    const named = place(partition)
+    const offset = typeof partition === 'object' ? (partition.offset ?? undefined) : undefined
+    return offset === undefined ? named : { ...named, offset: checkedOffset(offset) }
+  }
+  if (typeof given === 'object' && given !== null && !('topic' in given)) {
+    const byKey = offsets(given, true)
+    if (byKey !== undefined) return byKey
+    if (Symbol.iterator in given) return Array.from(given as Iterable<PartitionStart>, start)
+  }
+  return [start(given as PartitionStart)]
 }
 
 function checkCount(maxRecords: unknown): void {

@@ -21,12 +21,30 @@ export interface Described {
 
 type Made = new (message: string, options: errors.StaleErrorOptions) => errors.CursusError
 
-const classes = new Map<string, Made>(Object.entries(errors))
+const classes = new Map<string, Made>()
 
-/** Another module's errors, which the engine knows by name too. */
-export function know(error: Made): void {
-  classes.set(error.name, error)
+/** The name of an error class, on its prototype. Every copy of this package uses the same symbol. */
+const BRAND = Symbol.for('cursus-consumer.error')
+
+/**
+ * Registers an error class under the name that the engine uses. The class keeps that name if a bundler minifies it, and `instanceof`
+ * accepts the errors of another copy of this package, which test runners create when they reset modules.
+ */
+export function registerError(name: string, error: Made): void {
+  classes.set(name, error)
+  Object.defineProperty(error, 'name', { value: name })
+  Object.defineProperty(error.prototype, BRAND, { value: name })
+  Object.defineProperty(error, Symbol.hasInstance, {
+    value(this: Made, value: unknown): boolean {
+      if (Function.prototype[Symbol.hasInstance].call(this, value)) return true
+      const brand = (Object.getPrototypeOf(Object(value)) as { [BRAND]?: string } | null)?.[BRAND]
+      // An application's subclass inherits this method, but has no brand of its own.
+      return this === error && brand !== undefined && (brand === name || error === errors.CursusError)
+    },
+  })
 }
+
+for (const [name, error] of Object.entries(errors)) if (typeof error === 'function') registerError(name, error)
 
 /** Makes the error that the engine describes. It is made where it is thrown, so that its stack shows who has called. */
 export function errorOf({ class: name, message, broker, stale, owned }: Described): errors.CursusError {
@@ -58,7 +76,7 @@ native.connect(errorOf as (described: unknown) => Error, (promise, kept, value: 
 /**
  * Waits for what the engine has promised by this number.
  *
- * With a signal it ends by that too, with its reason; what the engine does then is up to the caller.
+ * An abort of the signal cancels the engine's work and rejects with the signal's reason.
  */
 export async function answer(promise: number, signal?: AbortSignal): Promise<unknown> {
   const { kept, value } = await new Promise<Settled>((settle, reject) => {
@@ -68,6 +86,7 @@ export async function answer(promise: number, signal?: AbortSignal): Promise<unk
     }
     const abort = () => {
       settlers.delete(promise)
+      native.cancel(promise)
       reject(signal.reason as Error)
     }
     settlers.set(promise, (settled) => {

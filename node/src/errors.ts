@@ -47,29 +47,27 @@ export class CursusError extends Error {
     super(message, cause === undefined ? undefined : { cause })
     // Where it is printed, it stands there as the cause.
     Object.defineProperty(this, 'broker', { value: options.broker, enumerable: false })
+    // Test runners and loggers copy an error's own properties, and some assign its name.
+    Object.defineProperty(this, 'name', { value: this.name, writable: true, configurable: true })
   }
 
   override get name(): string {
     return this.constructor.name
   }
 
-  get #traits(): Traits {
-    return (this.constructor as typeof CursusError).traits
-  }
-
   /** The error's stable number, the same in every language. */
   get number(): number {
-    return this.#traits.number
+    return (this.constructor as typeof CursusError).traits.number
   }
 
   /** Whether the same call may work later. */
   get retryable(): boolean {
-    return this.#traits.retryable ?? false
+    return (this.constructor as typeof CursusError).traits.retryable ?? false
   }
 
   /** Whether the consumer is closed by it. */
   get fatal(): boolean {
-    return this.#traits.fatal ?? false
+    return (this.constructor as typeof CursusError).traits.fatal ?? false
   }
 }
 

@@ -4,13 +4,16 @@
  * @module
  */
 
+import { performance } from 'node:perf_hooks'
+import timers from 'node:timers'
+
 import { answer, native } from './engine.js'
 import { TimedOutError } from './errors.js'
 import { checkWait } from './options.js'
 
-// As they are now: who tests with a clock of its own doesn't mean these.
-const { clearInterval, clearTimeout, setImmediate, setInterval, setTimeout } = globalThis
-const { now } = Date
+// Not the globals, which a test runner may have replaced with fake timers before this module was loaded.
+const { clearInterval, clearTimeout, setImmediate, setInterval, setTimeout } = timers
+const now = performance.now.bind(performance)
 
 /** As long as a timer can take, in milliseconds. */
 const FOR_LONG = 2 ** 31 - 1
@@ -92,6 +95,21 @@ export async function within<T>(
   }
 }
 
+/** The time at which a timeout that starts now ends. */
+export function deadlineAfter(timeoutMs: number | undefined): number {
+  return timeoutMs === undefined ? Infinity : now() + timeoutMs
+}
+
+/** Whether a promise settles before the deadline and before the signal aborts. Never rejects. */
+export async function settlesBy(promise: Promise<unknown>, deadline: number, signal?: AbortSignal): Promise<boolean> {
+  try {
+    await within(promise.catch(nothing), { timeoutMs: Math.max(deadline - now(), 0), signal }, '')
+    return true
+  } catch {
+    return false
+  }
+}
+
 /** For how long JavaScript may run on without its event loop having a turn, in milliseconds. */
 const BREATH = 2
 /** When a step was taken first in this turn. */
@@ -107,8 +125,7 @@ export function outOfBreath(): boolean {
     setImmediate(turned)
     return false
   }
-  // The clock may be put back.
-  return Math.abs(now() - since) >= BREATH
+  return now() - since >= BREATH
 }
 
 function turned(): void {

@@ -24,6 +24,7 @@ export {
   type TimeoutOptions,
   type WaitOptions,
 } from './consumer.js'
+export type { RecordDetails } from './details.js'
 export {
   AuthenticationError,
   AuthorizationError,
@@ -54,7 +55,7 @@ export {
 } from './errors.js'
 export type { GroupDescription, GroupMember, GroupMetadata, PartitionDescription } from './group.js'
 export { type Logger, type LogLevel, setLogger } from './logs.js'
-export { type Offsets, type Partition, TopicPartition } from './partition.js'
+export { type Offset, type Offsets, type Partition, type PartitionStart, TopicPartition } from './partition.js'
 export { Batch, Record, type RecordFields } from './records.js'
 export type { ConsumerSettings } from './settings.js'
 export type { PartitionStatistics, Statistics } from './statistics.js'

@@ -4,7 +4,7 @@
  * @module
  */
 
-import { typeName } from './partition.js'
+import { isPlainObject, typeName } from './partition.js'
 
 /** Refuses options that there aren't: one that is misspelt would change what the call does, and nobody would know. */
 export function checkNames(given: object, ...names: string[]): void {
@@ -26,4 +26,25 @@ export function checkWait(given: { timeoutMs?: unknown; signal?: unknown }, ...m
   if (signal !== undefined && (typeof aborted !== 'boolean' || typeof throwIfAborted !== 'function')) {
     throw new TypeError(`signal is an AbortSignal, not ${typeName(signal)}`)
   }
+}
+
+const warned = new Set<string>()
+
+function warnOnce(message: string): void {
+  if (warned.has(message)) return
+  warned.add(message)
+  process.emitWarning(message, { type: 'CursusWarning', code: 'CURSUS_IGNORED_ARGUMENT' })
+}
+
+/** Warns about properties of an object literal that a call does not use. */
+export function warnOfUnknownFields(call: string, given: unknown, ...names: string[]): void {
+  if (!isPlainObject(given)) return
+  for (const name in given) {
+    if (!names.includes(name)) warnOnce(`${call} ignores the property ${name}; it accepts ${names.join(', ')}`)
+  }
+}
+
+/** Warns about an argument after the last one that a call takes, such as another client's options. */
+export function warnOfExtraArguments(call: string, extra: readonly unknown[], remedy: string): void {
+  if (extra[0] !== undefined) warnOnce(`${call} ignores its extra argument, ${typeName(extra[0])}; ${remedy}`)
 }

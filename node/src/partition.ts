@@ -4,7 +4,10 @@
  * @module
  */
 
+import { types } from 'node:util'
+
 import { InvalidArgumentError } from './errors.js'
+import { withJson } from './json.js'
 
 const known = new Map<string, TopicPartition[]>()
 
@@ -42,8 +45,16 @@ export class TopicPartition {
 /** A partition as a call may name it: anything with a topic and a number, a record too; or its number, while there is one topic. */
 export type Partition = number | { readonly topic: string; readonly partition: number }
 
-/** Offsets by partition. An offset is a whole number from 0 to 2^64 - 1. */
-export type Offsets = ReadonlyMap<Partition, bigint | number> | { readonly [partition: number]: bigint | number }
+/** A whole number from 0 to 2^64 - 1. A string has decimal digits only, as `JSON.stringify` writes offsets. */
+export type Offset = bigint | number | string
+
+/** Offsets by partition. An object's keys are partition numbers or, as in JSON, names such as `orders-3`. */
+export type Offsets<T = Offset> =
+  ReadonlyMap<Partition, T> | { readonly [partition: number]: T } | { readonly [partition: `${string}-${number}`]: T }
+
+/** A partition to assign, optionally with the offset of the first record to read. */
+export type PartitionStart =
+  number | { readonly topic: string; readonly partition: number; readonly offset?: Offset | undefined }
 
 /** @internal */
 export interface Place {
@@ -73,14 +84,18 @@ export function partitions(of: readonly [string, number][]): TopicPartition[] {
 }
 
 /** A `Map` by partition. @internal */
-export function byPartition<T, U = T>(of: unknown, each?: (value: T) => U): Map<TopicPartition, U> {
+export function byPartition<T>(of: unknown): Map<TopicPartition, T> {
   const entries = of as [[string, number], T][]
-  return new Map(
-    entries.map(([[topic, partition], value]) => [
-      new TopicPartition(topic, partition),
-      each === undefined ? (value as unknown as U) : each(value),
-    ]),
+  return withJson(
+    new Map(entries.map(([[topic, partition], value]) => [new TopicPartition(topic, partition), withJson(value)])),
   )
+}
+
+/** Whether a value is an object literal, of any realm: Jest runs tests in a realm of their own. @internal */
+export function isPlainObject(value: unknown): value is object {
+  if (typeof value !== 'object' || value === null) return false
+  const prototype: unknown = Object.getPrototypeOf(value)
+  return prototype === null || Object.getPrototypeOf(prototype) === null
 }
 
 /** @internal */
@@ -104,6 +119,7 @@ export function places(of: Partition | Iterable<Partition>): Place[] {
 
 /** @internal */
 export function offset(given: unknown): bigint {
+  if (typeof given === 'string' && /^\d+$/.test(given)) return offset(BigInt(given))
   if (typeof given === 'number') {
     if (!Number.isSafeInteger(given)) {
       throw new InvalidArgumentError(
@@ -111,7 +127,8 @@ export function offset(given: unknown): bigint {
       )
     }
   } else if (typeof given !== 'bigint') {
-    throw new TypeError(`an offset is a bigint or a number, not ${typeName(given)}`)
+    const shown = typeof given === 'string' ? JSON.stringify(given) : typeName(given)
+    throw new TypeError(`an offset is a bigint or a number, or a string of its digits, not ${shown}`)
   }
   if (given < 0 || given >= 2n ** 64n) {
     throw new InvalidArgumentError(`${given} is not accepted: an offset is a whole number from 0 to 2**64 - 1`)
@@ -124,14 +141,14 @@ export function offsets(given: unknown, optional = false): Place[] | undefined {
   if (typeof given !== 'object' || given === null) return undefined
   const start = (named: Place, at: unknown): Place =>
     optional && (at === undefined || at === null) ? named : { ...named, offset: offset(at) }
-  if (given instanceof Map)
-    return Array.from(given as Map<Partition, unknown>, ([named, at]) => start(place(named), at))
-  const prototype: unknown = Object.getPrototypeOf(given)
-  if (prototype !== Object.prototype && prototype !== null) return undefined
+  if (types.isMap(given)) return Array.from(given as Map<Partition, unknown>, ([named, at]) => start(place(named), at))
+  if (!isPlainObject(given)) return undefined
   return Object.entries(given).map(([named, at]) => {
-    if (!/^\d+$/.test(named)) {
+    const [, topic, number] = /^(?:(.+)-)?(\d+)$/.exec(named) ?? []
+    if (number === undefined) {
       throw new TypeError(`offsets are by partition, and ${JSON.stringify(named)} is no partition's number`)
     }
-    return start(place(Number(named)), at)
+    const partition = Number(number)
+    return start(place(topic === undefined ? partition : { topic, partition }), at)
   })
 }

@@ -6,19 +6,23 @@
  */
 
 import { isAscii } from 'node:buffer'
-import { inspect } from 'node:util'
+import { createHash } from 'node:crypto'
+import { inspect, types } from 'node:util'
 import { markAsUntransferable } from 'node:worker_threads'
 
 import type { Consumer } from './consumer.js'
+import type { RecordDetails } from './details.js'
 import { native } from './engine.js'
 import { InvalidStateError } from './errors.js'
 import type { GroupMetadata } from './group.js'
-import { offset as checkedOffset, TopicPartition, typeName } from './partition.js'
+import { withJson } from './json.js'
+import { warnOfUnknownFields } from './options.js'
+import { offset as checkedOffset, type Offset, TopicPartition, typeName } from './partition.js'
 
 // Of the index, in numbers of 32 bits where nothing else is said.
 const HEAD = 8
 const PART = 8
-const RECORD = 6
+const RECORD = 8
 const CONTROL = 2 ** 31
 
 /** A record as the engine finds it again. @internal */
@@ -46,7 +50,7 @@ export class Crossing {
     this.longs = new BigUint64Array(index.buffer, index.byteOffset, index.length >> 3)
     // Transferring one value to another thread would detach all its neighbours. Node itself protects external buffers from
     // that. Marking one again gives it a detach key, and Node 24 and later abort when they detach it at exit.
-    const isExternal = this.words[5] === 1
+    const isExternal = (this.words[5]! & 1) === 1
     if (!isExternal) markAsUntransferable(bytes.buffer)
     this.length = this.words[0]!
     this.first = HEAD + PART * this.words[1]!
@@ -96,7 +100,7 @@ export interface RecordFields {
   /** The partition's number, from 0. */
   readonly partition: number
   /** Its position in the partition. */
-  readonly offset: bigint | number
+  readonly offset: Offset
   /** The payload; text is written as UTF-8. */
   readonly value: Uint8Array | string
   /** The key, up to 65,535 bytes; empty where it is left out. */
@@ -105,7 +109,7 @@ export interface RecordFields {
 
 function payload(name: string, given: unknown): Uint8Array {
   if (typeof given === 'string') return Buffer.from(given)
-  if (given instanceof Uint8Array) return given
+  if (types.isUint8Array(given)) return given
   throw new TypeError(`the ${name} is a Buffer, a Uint8Array or a string, not ${typeName(given)}`)
 }
 
@@ -113,17 +117,16 @@ function payload(name: string, given: unknown): Uint8Array {
  * A record. Its key and value are views of the memory that it came in with others. They are yours to write to, and what is written there shows
  * wherever this record is looked at.
  *
- * Whether two are alike, {@link Record.equals} tells. To another thread one goes by {@link Record.pack}; `postMessage` would leave out what it is.
+ * Compare records with {@link Record.equals} or with a test framework's deep equality. The fields are getters, so a spread or a structured
+ * clone is empty: use {@link Record.detach} for a copy, {@link Record.toJSON} for plain data, and {@link Record.pack} for another thread.
  *
  * To test your own code, make one: `new Record({ topic: 'orders', partition: 0, offset: 7n, value: '…' })`. No consumer has read it, so
  * that none can commit it.
  */
 export class Record {
-  // Not `#`: what compares two records field by field has to see that they are not the same.
-  /** @internal */
-  readonly _crossing: Crossing
-  /** @internal */
-  readonly _i: number
+  // Private, so that a spread or a structured clone does not carry the neighbouring records along.
+  readonly #crossing: Crossing
+  readonly #i: number
 
   /** @throws {InvalidArgumentError} for what the protocol has no room for. */
   constructor(fields: RecordFields)
@@ -131,24 +134,40 @@ export class Record {
   constructor(crossing: Crossing, i: number)
   constructor(from: Crossing | RecordFields, i = 0) {
     if (from instanceof Crossing) {
-      this._crossing = from
+      this.#crossing = from
     } else {
+      warnOfUnknownFields('new Record', from, 'topic', 'partition', 'offset', 'key', 'value')
       const { topic, partition, offset, key = '', value } = from
       const place = new TopicPartition(topic, partition)
       const buffers = native.newRecord(place, checkedOffset(offset), payload('key', key), payload('value', value))
-      this._crossing = Crossing.all(buffers)[0]!
+      this.#crossing = Crossing.all(buffers)[0]!
     }
-    this._i = i
+    this.#i = i
+  }
+
+  /** @internal */
+  get _crossing(): Crossing {
+    return this.#crossing
+  }
+
+  /** @internal */
+  get _i(): number {
+    return this.#i
+  }
+
+  /** See {@link contentTag}. @internal */
+  get [Symbol.toStringTag](): string {
+    return #crossing in this ? contentTag('Record', [this]) : 'Record'
   }
 
   /** The topic's name. */
   get topic(): string {
-    return this._crossing.topic
+    return this.#crossing.topic
   }
 
   /** The partition's number. */
   get partition(): number {
-    return this._crossing.words[this._crossing.part(this._i) + 6]!
+    return this.#crossing.words[this.#crossing.part(this.#i) + 6]!
   }
 
   /** Topic and partition together: what everything is keyed by. */
@@ -158,7 +177,7 @@ export class Record {
 
   /** Its position in the partition. */
   get offset(): bigint {
-    return this._crossing.longs[(this._crossing.first + RECORD * this._i) >> 1]!
+    return this.#crossing.longs[(this.#crossing.first + RECORD * this.#i) >> 1]!
   }
 
   /** The key; empty where there is none, which the protocol doesn't tell apart. */
@@ -172,14 +191,19 @@ export class Record {
   }
 
   #bytes(from: number): Buffer {
-    const { words, first, bytes } = this._crossing
-    const at = first + RECORD * this._i + from
+    const { words, first, bytes } = this.#crossing
+    const at = first + RECORD * this.#i + from
     return bytes.subarray(words[at], words[at + 1])
   }
 
   /** Whether it is a transaction's control record, which only `readIsolation: 'read_uncommitted'` shows. */
   get isControl(): boolean {
-    return this._crossing.words[this._crossing.first + RECORD * this._i + 5]! >= CONTROL
+    return this.#crossing.words[this.#crossing.first + RECORD * this.#i + 5]! >= CONTROL
+  }
+
+  /** Decodes the optional fields: producer, event and transaction data. Invalid UTF-8 in a text field becomes U+FFFD. */
+  details(): RecordDetails {
+    return withJson({ ...native.recordDetails(this.#crossing.index, this.#i, this.key, this.value) })
   }
 
   /**
@@ -188,7 +212,7 @@ export class Record {
    * The copy can be committed like this one.
    */
   detach(): Record {
-    return new Record(Crossing.all(native.copyRecord(this._crossing.index, this._i, this.key, this.value))[0]!, 0)
+    return new Record(Crossing.all(native.copyRecord(this.#crossing.index, this.#i, this.key, this.value))[0]!, 0)
   }
 
   /**
@@ -196,7 +220,7 @@ export class Record {
    * the one that left, and is refused after a rebalance like that one.
    */
   pack(): Buffer {
-    return native.packRecord(this._crossing.index, this._i, this.key, this.value)
+    return native.packRecord(this.#crossing.index, this.#i, this.key, this.value)
   }
 
   /** @throws {InvalidArgumentError} for bytes that {@link Record.pack} hasn't made. */
@@ -222,7 +246,7 @@ export class Record {
 
   /** @internal */
   _named(): Named {
-    return { index: this._crossing.index, record: this._i }
+    return { index: this.#crossing.index, record: this.#i }
   }
 
   /** Without its bytes, which are nobody's business in a log. */
@@ -234,6 +258,16 @@ export class Record {
   [inspect.custom](): string {
     return `<${this.toString()}>`
   }
+}
+
+/**
+ * A type tag that is equal exactly for equal records. Deep equality in Jest, Vitest, Chai and `node:assert` compares type tags and own
+ * properties. Own properties would have to be filled in for every record; a tag costs nothing until it is compared.
+ */
+function contentTag(type: string, records: Iterable<Record>): string {
+  const hash = createHash('sha256')
+  for (const record of records) hash.update(record.toString()).update(record.key).update(record.value)
+  return `${type} ${hash.digest('base64url')}`
 }
 
 /** Neighbouring records that have crossed together. @internal */
@@ -251,10 +285,8 @@ export interface Span {
 export class Batch implements Iterable<Record> {
   /** How many records there are. */
   readonly length: number
-  /** @internal */
-  readonly _spans: readonly Span[]
-  /** @internal */
-  readonly _consumer: WeakRef<Consumer> | undefined
+  readonly #spans: readonly Span[]
+  readonly #consumer: WeakRef<Consumer> | undefined
 
   /** @internal */
   constructor(spans: readonly Span[], consumer?: WeakRef<Consumer>) {
@@ -262,11 +294,16 @@ export class Batch implements Iterable<Record> {
     if (!Array.isArray(spans) || spans[0] instanceof Record) {
       throw new TypeError('a batch is put together by Batch.from(records)')
     }
-    this._spans = spans
-    this._consumer = consumer
+    this.#spans = spans
+    this.#consumer = consumer
     let length = 0
     for (const { from, to } of spans) length += to - from
     this.length = length
+  }
+
+  /** See {@link contentTag}. @internal */
+  get [Symbol.toStringTag](): string {
+    return #spans in this ? contentTag('Batch', this) : 'Batch'
   }
 
   /** @internal */
@@ -293,7 +330,7 @@ export class Batch implements Iterable<Record> {
   }
 
   [Symbol.iterator](): IterableIterator<Record> {
-    const spans = this._spans
+    const spans = this.#spans
     let at = 0
     let i = spans[0]?.from ?? 0
     return {
@@ -313,7 +350,7 @@ export class Batch implements Iterable<Record> {
     let i = Math.trunc(index) || 0
     if (i < 0) i += this.length
     if (i < 0) return undefined
-    for (const { crossing, from, to } of this._spans) {
+    for (const { crossing, from, to } of this.#spans) {
       if (i < to - from) return new Record(crossing, from + i)
       i -= to - from
     }
@@ -325,19 +362,19 @@ export class Batch implements Iterable<Record> {
     const place = (index: number) => Math.min(Math.max(index < 0 ? index + this.length : index, 0), this.length)
     let [skip, left] = [place(start), place(end) - place(start)]
     const spans: Span[] = []
-    for (const { crossing, from, to } of this._spans) {
+    for (const { crossing, from, to } of this.#spans) {
       const begin = Math.min(from + skip, to)
       const finish = Math.min(begin + Math.max(left, 0), to)
       if (finish > begin) spans.push({ crossing, from: begin, to: finish })
       skip -= begin - from
       left -= finish - begin
     }
-    return new Batch(spans, this._consumer)
+    return new Batch(spans, this.#consumer)
   }
 
   /** The same records, divided where they were read at different times or places. @internal */
   _parts(): Span[] {
-    return this._spans.flatMap(({ crossing, from, to }) => {
+    return this.#spans.flatMap(({ crossing, from, to }) => {
       const parts: Span[] = []
       for (let i = from; i < to;) {
         // Each part says where it ends.
@@ -374,7 +411,7 @@ export class Batch implements Iterable<Record> {
     }
     const all = new Array<Buffer | string>(this.length)
     let i = 0
-    for (const { crossing, from, to } of this._spans) {
+    for (const { crossing, from, to } of this.#spans) {
       const { words, bytes, first } = crossing
       // Key and value lie side by side, record by record.
       const begin = words[first + RECORD * from + 2]!
@@ -394,7 +431,7 @@ export class Batch implements Iterable<Record> {
     // In halves: no number is made for each.
     const halves = new Uint32Array(all.buffer)
     let i = 0
-    for (const { crossing, from, to } of this._spans) {
+    for (const { crossing, from, to } of this.#spans) {
       const { words, first } = crossing
       for (let at = first + RECORD * from; at < first + RECORD * to; at += RECORD) {
         halves[i++] = words[at]!
@@ -413,7 +450,7 @@ export class Batch implements Iterable<Record> {
       if (spans === undefined) all.set(topicPartition, [part])
       else spans.push(part)
     }
-    return new Map([...all].map(([partition, spans]) => [partition, new Batch(spans, this._consumer)]))
+    return withJson(new Map([...all].map(([partition, spans]) => [partition, new Batch(spans, this.#consumer)])))
   }
 
   /** The last record of each part: all that a commit needs. @internal */
@@ -428,7 +465,7 @@ export class Batch implements Iterable<Record> {
       const { topicPartition, offset } = new Record(crossing, to - 1)
       if (offset >= (next.get(topicPartition) ?? 0n)) next.set(topicPartition, offset + 1n)
     }
-    return next
+    return withJson(next)
   }
 
   /**
@@ -438,7 +475,7 @@ export class Batch implements Iterable<Record> {
    * without a group, and for one that was put together: ask the batch that `poll` returned.
    */
   groupMetadata(): GroupMetadata | undefined {
-    return this._consumer && this._spans[0]?.crossing.member()
+    return this.#consumer && this.#spans[0]?.crossing.member()
   }
 
   /**
@@ -447,13 +484,13 @@ export class Batch implements Iterable<Record> {
    * @throws {InvalidStateError} for a batch that was put together, which doesn't know its consumer: ask {@link Consumer.owned}.
    */
   owned(): Batch {
-    if (this._consumer === undefined) {
+    if (this.#consumer === undefined) {
       throw new InvalidStateError(
         "this batch was put together and doesn't know its consumer: ask consumer.owned(batch)",
       )
     }
     // Where it is gone nobody is left who could commit anything.
-    return this._consumer.deref()?.owned(this) ?? new Batch([])
+    return this.#consumer.deref()?.owned(this) ?? new Batch([])
   }
 
   /** As plain data: see {@link Record.toJSON}. */

@@ -8,7 +8,7 @@ import { AsyncLocalStorage } from 'node:async_hooks'
 
 import type { Consumer, ConsumerListener } from './consumer.js'
 import type { native } from './engine.js'
-import { type Life, nothing, within } from './eventloop.js'
+import { type Life, nothing, settlesBy } from './eventloop.js'
 import { partitions } from './partition.js'
 import { Batch } from './records.js'
 
@@ -27,6 +27,10 @@ export class Taking {
   readonly #consumer: Consumer
   readonly #life: Life
   readonly #begin: () => void
+  /** Errors of listeners that outlasted the timeout of their call. The next call throws them. */
+  readonly #lateErrors: unknown[] = []
+  /** Set once `close` has returned: starts the delivery of the events that remain. */
+  #remainingEvents: (() => native.Steps) | undefined
   /** For batches, which don't keep their consumer. */
   readonly weak: WeakRef<Consumer>
 
@@ -44,6 +48,7 @@ export class Taking {
 
   /** What is there by now, if nothing has to come first. */
   now<T>(steps: native.Steps, make: Make<T>): IteratorYieldResult<T> | undefined {
+    if (this.#lateErrors.length > 0) return undefined
     const found = steps.next()
     this.#begin()
     return typeof found === 'number' || found === 'taken' ? { done: false, value: make(found) } : undefined
@@ -53,16 +58,24 @@ export class Taking {
    * Goes on until there is something, or nothing more comes. What fails or is aborted has taken nothing: what is found is made at once, and
    * whoever has asked gets it. Listeners that are at it when the signal comes end on their own.
    */
-  async next<T>(steps: native.Steps, make: Make<T>, signal?: AbortSignal): Promise<IteratorResult<T, undefined>> {
+  async next<T>(
+    steps: native.Steps,
+    make: Make<T>,
+    signal?: AbortSignal,
+    deadline = Infinity,
+  ): Promise<IteratorResult<T, undefined>> {
     const outer = telling.getStore()?.steps
     if (outer !== undefined) steps.within(outer)
     try {
       for (;;) {
         signal?.throwIfAborted()
+        // A closed consumer delivers its remaining events first; `close` then throws the error.
+        if (this.#consumer.state !== 'closed') this.#throwLateError()
         const found = steps.next()
         this.#begin()
-        if (found === 'tell') await this.#tellUntil(steps, signal)
-        else if (found === 'wait') await this.#life.answer(steps.wait(), signal)
+        if (found === 'tell') {
+          if (!(await this.#tellUntil(steps, signal, deadline))) steps.leave()
+        } else if (found === 'wait') await this.#life.answer(steps.wait(), signal)
         else if (found === 'over') return { done: true, value: undefined }
         else return { done: false, value: make(found) }
       }
@@ -77,12 +90,42 @@ export class Taking {
     if (telling.getStore()?.steps === steps) steps.refuseInside()
   }
 
-  /** Tells listeners, and waits for them unless the signal comes first. What they throw after that is nobody's to hear. */
-  async #tellUntil(steps: native.Steps, signal?: AbortSignal): Promise<void> {
-    const told = this.#tell(steps)
-    if (signal === undefined) return told
-    told.catch(nothing)
-    await within(told, { signal }, '')
+  /** Delivers the last events of a closed consumer. Events that remain at the deadline follow when the running listener ends. */
+  async close(steps: native.Steps, deadline: number, remainingEvents: () => native.Steps): Promise<void> {
+    await this.next(steps, nothing, undefined, deadline)
+    this.#remainingEvents = remainingEvents
+    this.#throwLateError()
+  }
+
+  #throwLateError(): void {
+    if (this.#lateErrors.length > 0) throw this.#lateErrors.shift()
+  }
+
+  /** Calls the listeners and returns whether they finished by the deadline. Their errors after an abort are dropped. */
+  async #tellUntil(steps: native.Steps, signal: AbortSignal | undefined, deadline: number): Promise<boolean> {
+    const listeners = this.#tell(steps)
+    if (await settlesBy(listeners, deadline, signal)) {
+      await listeners
+      return true
+    }
+    void this.#finishInBackground(listeners, signal?.aborted === true)
+    signal?.throwIfAborted()
+    return false
+  }
+
+  async #finishInBackground(listeners: Promise<void>, aborted: boolean): Promise<void> {
+    try {
+      await listeners
+    } catch (error) {
+      if (!aborted) this.#lateErrors.push(error)
+    }
+    if (this.#remainingEvents === undefined) return
+    try {
+      await this.close(this.#remainingEvents(), Infinity, this.#remainingEvents)
+    } catch (error) {
+      const message = `a listener failed after close had returned: ${String(error)}`
+      process.emitWarning(message, { type: 'CursusWarning', code: 'CURSUS_LISTENER_FAILED' })
+    }
   }
 
   /** Calls the listeners for a rebalance, and waits for them. */

@@ -18,12 +18,15 @@
  * @module
  */
 
+import { types } from 'node:util'
+
 import { ClusterCommands } from './cluster.js'
-import { know, native } from './engine.js'
+import { native, registerError } from './engine.js'
 import { CursusError, InvalidArgumentError } from './errors.js'
 import { Life, sleep, within } from './eventloop.js'
 import type { GroupMetadata } from './group.js'
-import { checkNames, checkWait } from './options.js'
+import { withJson } from './json.js'
+import { checkNames, checkWait, warnOfUnknownFields } from './options.js'
 import { checkNumber, type Offsets, offsets, typeName } from './partition.js'
 
 /** Nothing else keeps the process alive until an answer is there. */
@@ -33,7 +36,7 @@ export { ClusterCommands }
 
 /** Another writer has taken over this one's transactional id: this one is done. */
 export class FencedError extends CursusError {}
-know(FencedError)
+registerError('FencedError', FencedError)
 
 /** How a cluster is set up. */
 export interface ClusterOptions {
@@ -213,7 +216,8 @@ export class EmbeddedCluster extends ClusterCommands implements AsyncDisposable 
    */
   async produce(topic: string, records: Iterable<NewRecord>, partition?: number): Promise<Map<number, bigint>> {
     if (partition !== undefined) checkNumber(partition)
-    return new Map((await life.answer(this.#native.produce(topic, written(records), partition))) as [number, bigint][])
+    const ends = await life.answer(this.#native.produce(topic, written(records), partition))
+    return withJson(new Map(ends as [number, bigint][]))
   }
 
   /**
@@ -324,16 +328,17 @@ interface ToldGroup {
 
 function bytes(given: unknown): Buffer | undefined {
   if (typeof given === 'string') return Buffer.from(given)
-  return given instanceof Uint8Array ? Buffer.from(given.buffer, given.byteOffset, given.byteLength) : undefined
+  return types.isUint8Array(given) ? Buffer.from(given.buffer, given.byteOffset, given.byteLength) : undefined
 }
 
 function written(records: Iterable<NewRecord>): { key: Buffer; value: Buffer }[] {
-  if (typeof records === 'string' || records instanceof Uint8Array) {
+  if (typeof records === 'string' || types.isUint8Array(records)) {
     throw new TypeError('records is a list of records, not a single one: put it into a list')
   }
   return Array.from(records, (record, i) => {
     const alone = bytes(record)
     if (alone !== undefined) return { key: Buffer.alloc(0), value: alone }
+    warnOfUnknownFields('a record to produce', record, 'key', 'value')
     const { key, value } = (record ?? {}) as { key?: unknown; value?: unknown }
     const [named, content] = [key === undefined ? Buffer.alloc(0) : bytes(key), bytes(value)]
     if (named !== undefined && content !== undefined) return { key: named, value: content }
@@ -445,6 +450,6 @@ export class TransactionalWriter {
 /** What the protocol takes: text. */
 function text(what: string, given: unknown): string {
   if (typeof given === 'string') return given
-  if (given instanceof Uint8Array) return new TextDecoder('utf-8', { fatal: true }).decode(given)
+  if (types.isUint8Array(given)) return new TextDecoder('utf-8', { fatal: true }).decode(given)
   throw new TypeError(`the ${what} is a string or bytes, not ${typeName(given)}`)
 }

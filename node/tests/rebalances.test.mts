@@ -209,3 +209,37 @@ void test('a loop that is left while a rebalance waits to be told leaves that to
   assert.equal((await consumer.poll({ timeoutMs: 5000 })).length, 3)
   assert.deepEqual(told, ['t-0'])
 })
+
+void test('poll keeps its timeout while a listener waits, and the next poll gets its error', async (t) => {
+  const cluster = await startCluster(t, { records: 3 })
+  const consumer = consume(cluster)
+  let fail: (error: Error) => void = () => {}
+  consumer.once('assigned', () => new Promise((_, reject) => (fail = reject)))
+  await consumer.start()
+  for (const timeoutMs of [20, 0, 20]) assert.equal((await consumer.poll({ timeoutMs })).length, 0)
+  fail(new Error('late'))
+  await assert.rejects(consumer.poll(), /^Error: late$/)
+  assert.equal((await consumer.poll()).length, 3)
+})
+
+for (const waiting of ['assigned', 'revoked'] as const) {
+  void test(`close keeps its timeout while a listener for ${waiting} waits, and loses no event`, async (t) => {
+    const cluster = await startCluster(t)
+    const consumer = consume(cluster)
+    const finished: string[] = []
+    let release = () => {}
+    for (const event of ['assigned', 'revoked'] as const) {
+      consumer.on(event, async () => {
+        if (event === waiting) await new Promise<void>((resolve) => (release = resolve))
+        finished.push(event)
+      })
+    }
+    await consumer.start()
+    await consumer.poll({ timeoutMs: 20 })
+    await consumer.close({ timeoutMs: 100 })
+    assert.ok(!finished.includes(waiting))
+    release()
+    await cluster.waitFor(() => finished.includes('revoked'))
+    assert.deepEqual(finished, ['assigned', 'revoked'])
+  })
+}

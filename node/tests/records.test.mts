@@ -33,7 +33,7 @@ void test('offsets are whole numbers however large they are', () => {
   for (const offset of [-1, 1.5, 2 ** 53, 2n ** 64n, 2n ** 64n - 1n]) {
     assert.throws(() => made({ offset }), InvalidArgumentError, String(offset))
   }
-  assert.throws(() => made({ offset: '7' as unknown as number }), TypeError)
+  assert.throws(() => made({ offset: '7.0' }), TypeError)
 })
 
 void test('a batch is a sequence of records, and so is a part of it', async (t) => {
@@ -204,4 +204,14 @@ void test('a batch of several topics names the right one of each record, and com
   ] as const) {
     assert.equal(await consumer.committed(new TopicPartition(topic, 0)), committed, topic)
   }
+})
+
+void test('a record packed by the first release is unpacked', () => {
+  const packed =
+    '029a1a326d2b3500a37886098c224cb31600000000000000000200000000000000000000005fba7c00066f7264657273000000010131' +
+    '000000000000000000000000000000000000000001000000000000000100000000000000000008656d626564646564000000000000000000' +
+    '0000000002ff0000000000000000000000000000000000'
+  const record = Record.unpack(Buffer.from(packed, 'hex'))
+  assert.deepEqual(record, new Record({ topic: 'orders', partition: 1, offset: 1, value: Buffer.of(255, 0) }))
+  assert.equal(record.details().producerId, 'embedded')
 })

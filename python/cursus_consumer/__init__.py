@@ -13,6 +13,7 @@ itself. `AsyncConsumer` is the same for asyncio. `errors` has the exceptions, `t
 from typing import TYPE_CHECKING, Any
 
 from cursus_consumer import errors
+from cursus_consumer._details import RecordDetails
 from cursus_consumer._group import GroupDescription, GroupMember, GroupMetadata, PartitionDescription
 from cursus_consumer._loading import load_settings
 from cursus_consumer._native import BaseConsumer, Batch, Consumer, PendingCommit, Record, TopicPartition, __version__
@@ -81,6 +82,7 @@ __all__ = [
     "ProtocolError",
     "RebalancingError",
     "Record",
+    "RecordDetails",
     "RecordTooLargeError",
     "State",
     "Statistics",

@@ -2,11 +2,12 @@
 
 from dataclasses import dataclass
 
+from cursus_consumer._json import JsonForm
 from cursus_consumer._native import TopicPartition
 
 
 @dataclass(frozen=True)
-class GroupMetadata:
+class GroupMetadata(JsonForm):
     """Who a consumer is in its group, under one assignment: what a transaction that commits offsets for it names."""
 
     group: str
@@ -20,7 +21,7 @@ class GroupMetadata:
 
 
 @dataclass(frozen=True)
-class GroupMember:
+class GroupMember(JsonForm):
     """A member of a group."""
 
     member: str
@@ -30,7 +31,7 @@ class GroupMember:
 
 
 @dataclass(frozen=True)
-class PartitionDescription:
+class PartitionDescription(JsonForm):
     """How far a group is in a partition."""
 
     member: str | None
@@ -46,7 +47,7 @@ class PartitionDescription:
 
 
 @dataclass(frozen=True)
-class GroupDescription:
+class GroupDescription(JsonForm):
     """A group, as its coordinator and the leaders of its topic describe it."""
 
     group: str

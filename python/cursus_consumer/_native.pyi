@@ -6,6 +6,7 @@ from typing import Any, Generic, Literal, SupportsIndex, final, overload
 
 from typing_extensions import CapsuleType, Self, TypeVar, Unpack, disjoint_base
 
+from cursus_consumer._details import RecordDetails
 from cursus_consumer._group import GroupDescription, GroupMetadata
 from cursus_consumer._settings import ConsumerSettings
 from cursus_consumer._state import State
@@ -139,6 +140,12 @@ class Record(Generic[_K, _V]):
     def is_control(self) -> bool:
         """Whether it is a transaction's control record, which only `read_isolation="read_uncommitted"` shows."""
 
+    def details(self) -> RecordDetails:
+        """Decode the optional fields: producer, event and transaction data.
+
+        Invalid UTF-8 in a text field becomes U+FFFD.
+        """
+
     def detach(self) -> Self:
         """Copy it, so that it doesn't keep the memory alive in which the records around it came.
 
@@ -196,12 +203,15 @@ class Batch(Sequence[Record[_K, _V]]):
     def by_partition(self) -> dict[TopicPartition, Self]:
         """Return the same records, each partition's by itself: batches that can be committed one by one."""
 
-    def columns(self, *, copy: bool = True) -> Columns:
+    def columns(self, *, copy: bool = True, details: bool | Sequence[str] = False) -> Columns:
         """Return the batch as Arrow data and nothing else: `polars.DataFrame(batch.columns())`.
 
         Some libraries take the batch itself for a list of objects; all of them take this. Without `copy`, keys and
         values stay where they are: they are of the type `binary_view`, which not every library knows, and keep the
         memory of whole frames, up to some MiB each, for as long as the data lives.
+
+        `details` appends nullable columns for the fields of `RecordDetails`: True for all, or a list of their names.
+        These columns are always copied.
         """
 
     def __arrow_c_array__(self, requested_schema: object | None = None) -> tuple[CapsuleType, CapsuleType]:
@@ -384,6 +394,9 @@ class BaseConsumer(Generic[_K, _V]):
         from inside, `close` included; only poll and iteration raise `InvalidStateError`. Its time counts for
         `max_poll_interval_ms`. Another rebalance may have begun meanwhile; then what it does to the partitions raises
         `RebalancingError`. What it raises comes out of the poll, and whatever else happened is told by the next.
+
+        `Consumer` runs an `async def` callback on a temporary event loop. If the thread already runs a loop, it warns
+        instead: use `AsyncConsumer` there.
 
         A callback that is set later is called for what happens from then on, and takes the place of the one before.
         """

@@ -2,12 +2,13 @@
 
 from dataclasses import dataclass
 
+from cursus_consumer._json import JsonForm
 from cursus_consumer._native import TopicPartition
 from cursus_consumer._state import State
 
 
 @dataclass(frozen=True, kw_only=True)
-class PartitionStatistics:
+class PartitionStatistics(JsonForm):
     """What a consumer is doing with one partition."""
 
     position: int
@@ -23,7 +24,7 @@ class PartitionStatistics:
 
 
 @dataclass(frozen=True, kw_only=True)
-class Statistics:
+class Statistics(JsonForm):
     """What a consumer is doing, at one moment."""
 
     state: State

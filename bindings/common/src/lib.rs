@@ -5,6 +5,7 @@
 #![deny(unsafe_code)]
 
 pub mod client;
+pub mod details;
 pub mod forks;
 pub mod logs;
 pub mod panics;

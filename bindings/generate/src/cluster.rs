@@ -94,6 +94,7 @@ const BY_HAND_IN_NODE: &[&str] = &[
 /// In TypeScript.
 pub(crate) fn node() -> String {
     let mut module = format!("/**\n * The embedded cluster's commands. {NOTICE}\n *\n * @module\n */\n\n");
+    module.push_str("import { withJson } from './json.js'\n\n");
     module.push_str(
         "/** The commands that the cluster's control port has too. */\nexport abstract class ClusterCommands {\n",
     );
@@ -105,7 +106,9 @@ pub(crate) fn node() -> String {
     }
     module.push_str("}\n\nfunction offsets(answer: unknown): Map<number, bigint> {\n");
     module.push_str("  const entries = Object.entries(answer as Record<string, number>)\n");
-    module.push_str("  return new Map(entries.map(([partition, offset]) => [Number(partition), BigInt(offset)]))\n}\n");
+    module.push_str(
+        "  return withJson(new Map(entries.map(([partition, offset]) => [Number(partition), BigInt(offset)])))\n}\n",
+    );
     module
 }
 

@@ -14,6 +14,7 @@ pub(crate) fn consumer(root: &Path) -> String {
         "generated/setters",
         "consumer",
         "batch",
+        "generated/details",
         "committing",
         "moving",
         "asking",

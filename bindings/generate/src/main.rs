@@ -8,6 +8,7 @@
 
 mod c;
 mod cluster;
+mod details;
 mod header;
 mod node;
 mod pages;
@@ -23,7 +24,11 @@ const NOTICE: &str = "Generated from the core's tables by `make generate`: chang
 /// How a file is made, in a repository that is there.
 type Make = fn(&Path) -> String;
 
-const FILES: [(&str, Make); 16] = [
+const FILES: [(&str, Make); 20] = [
+    ("bindings/c/consumer/src/generated/details.rs", |_| details::c()),
+    ("c/include/cursus/details.hpp", |_| details::cpp()),
+    ("node/src/details.ts", |_| details::node()),
+    ("python/cursus_consumer/_details.py", |_| details::python()),
     ("bindings/c/embedded/src/commands.rs", |_| cluster::c()),
     ("bindings/c/consumer/src/generated/codes.rs", |_| c::codes()),
     ("bindings/c/consumer/src/generated/setters.rs", |_| c::setters()),
@@ -65,6 +70,12 @@ fn is_current(path: &Path, text: &str) -> io::Result<bool> {
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(false),
         Err(error) => Err(io::Error::new(error.kind(), format!("{}: {error}", path.display()))),
     }
+}
+
+/// The literals that a choice accepts: each as a string, and also as a number if it is one.
+fn literals(choices: &[&str], quote: char) -> Vec<String> {
+    let numbers = choices.iter().filter(|choice| choice.parse::<u64>().is_ok()).map(ToString::to_string);
+    choices.iter().map(|choice| format!("{quote}{choice}{quote}")).chain(numbers).collect()
 }
 
 fn lines(doc: &str) -> impl Iterator<Item = &str> {

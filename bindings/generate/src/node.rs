@@ -5,7 +5,7 @@ use std::fmt::Write as _;
 use cursus_consumer::settings::{Kind, SETTINGS, Spelling};
 use cursus_consumer::statistics::{Kind as Measured, PARTITION_STATISTICS, STATISTICS, Statistic};
 
-use crate::{NOTICE, lines};
+use crate::{NOTICE, lines, literals};
 
 /// The longest line of a comment.
 const WIDTH: usize = 130;
@@ -16,7 +16,7 @@ pub(crate) fn settings() -> String {
     for row in SETTINGS {
         let kind = match row.kind {
             Kind::Text => "string".to_owned(),
-            Kind::Choice(choices) => choices.iter().map(|choice| format!("'{choice}'")).collect::<Vec<_>>().join(" | "),
+            Kind::Choice(choices) => literals(choices, '\'').join(" | "),
             Kind::List => "readonly string[] | string".to_owned(),
             Kind::Integer { .. } => "number".to_owned(),
             Kind::Boolean => "boolean".to_owned(),

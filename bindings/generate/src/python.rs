@@ -5,7 +5,7 @@ use std::fmt::Write as _;
 use cursus_consumer::settings::{Kind, SETTINGS, Setting};
 use cursus_consumer::statistics::{Kind as Measured, PARTITION_STATISTICS, STATISTICS, Statistic};
 
-use crate::{NOTICE, lines};
+use crate::{NOTICE, lines, literals};
 
 /// The longest line of the repository's Python files.
 const WIDTH: usize = 120;
@@ -31,10 +31,7 @@ fn entries(module: &mut String, rows: &[&Setting]) {
     for row in rows {
         let kind = match row.kind {
             Kind::Text => "str".to_owned(),
-            Kind::Choice(choices) => {
-                let choices: Vec<_> = choices.iter().map(|choice| format!("\"{choice}\"")).collect();
-                format!("Literal[{}]", choices.join(", "))
-            }
+            Kind::Choice(choices) => format!("Literal[{}]", literals(choices, '"').join(", ")),
             Kind::List => "Sequence[str] | str".to_owned(),
             Kind::Integer { .. } => "int".to_owned(),
             Kind::Boolean => "bool".to_owned(),
@@ -55,7 +52,7 @@ fn entries(module: &mut String, rows: &[&Setting]) {
 
 pub(crate) fn statistics() -> String {
     let mut module = format!("\"\"\"What `Consumer.stats` returns. {NOTICE}\"\"\"\n\n");
-    module.push_str("from dataclasses import dataclass\n\n");
+    module.push_str("from dataclasses import dataclass\n\nfrom cursus_consumer._json import JsonForm\n");
     module.push_str("from cursus_consumer._native import TopicPartition\nfrom cursus_consumer._state import State\n");
     class(&mut module, "PartitionStatistics", "What a consumer is doing with one partition.", PARTITION_STATISTICS);
     class(&mut module, "Statistics", "What a consumer is doing, at one moment.", STATISTICS);
@@ -63,7 +60,10 @@ pub(crate) fn statistics() -> String {
 }
 
 fn class(module: &mut String, name: &str, about: &str, rows: &[Statistic]) {
-    let _ = writeln!(module, "\n\n@dataclass(frozen=True, kw_only=True)\nclass {name}:\n    \"\"\"{about}\"\"\"\n");
+    let _ = writeln!(
+        module,
+        "\n\n@dataclass(frozen=True, kw_only=True)\nclass {name}(JsonForm):\n    \"\"\"{about}\"\"\"\n"
+    );
     for row in rows {
         let kind = match row.kind {
             Measured::Text => "str",

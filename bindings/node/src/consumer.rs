@@ -15,7 +15,7 @@ use tokio::sync::oneshot;
 use crate::arguments::{Place, offset, offsets, several, starts, timeout};
 use crate::hooks::{enter, promise};
 use crate::plain::Plain;
-use crate::records::{Named, record};
+use crate::records::{Named, position};
 use crate::settings::settings;
 use crate::steps::Steps;
 
@@ -162,7 +162,7 @@ impl Consumer {
 
     #[napi]
     pub fn ack(&self, env: &Env, index: &[u8], i: u32) -> napi::Result<()> {
-        enter(env, || self.client.ack(&record(index, i, &[], &[])?))
+        enter(env, || self.client.ack(&position(index, i)?))
     }
 
     #[napi]

@@ -2,15 +2,19 @@
 //!
 //! Each worker thread loads the addon for itself, and has its own of these.
 
-use std::sync::Arc;
+use std::collections::BTreeMap;
+use std::pin::pin;
 use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use cursus_bindings_common::{guard, guard_awaited, runtime};
 use cursus_consumer::{Error, Result};
+use futures_util::future::{Either, select};
 use napi::bindgen_prelude::{FnArgs, Function, FunctionRef, Unknown};
 use napi::threadsafe_function::{ThreadsafeFunction, ThreadsafeFunctionCallMode};
 use napi::{Env, Status};
 use napi_derive::napi;
+use tokio::sync::oneshot;
 
 use crate::errors::OrThrow;
 use crate::plain::Plain;
@@ -73,13 +77,31 @@ where
 {
     // A number that JavaScript has too, and that no process comes to the end of.
     static LAST: AtomicU64 = AtomicU64::new(0);
-    let promise = LAST.fetch_add(1, Ordering::Relaxed) as f64;
+    let promise = LAST.fetch_add(1, Ordering::Relaxed);
     let settle = Arc::clone(&hooks(env)?.settle);
     let runtime = runtime::handle().or_throw(env)?;
+    let (cancel, cancelled) = oneshot::channel();
+    running().insert(promise, cancel);
     runtime.spawn(async move {
-        let outcome = guard_awaited(future).await.map(Into::into).map_err(Into::into);
+        // `select` polls the future first, so even a `start` that is cancelled at once starts the consumer.
+        let future = pin!(guard_awaited(future));
+        let Either::Left((outcome, _)) = select(future, cancelled).await else { return };
+        running().remove(&promise);
+        let outcome = outcome.map(Into::into).map_err(Into::into);
         // An environment that is gone has nobody to tell.
-        settle.call((promise, outcome), ThreadsafeFunctionCallMode::NonBlocking);
+        settle.call((promise as f64, outcome), ThreadsafeFunctionCallMode::NonBlocking);
     });
-    Ok(promise)
+    Ok(promise as f64)
+}
+
+/// The unsettled promises. Dropping a sender cancels its future.
+fn running() -> MutexGuard<'static, BTreeMap<u64, oneshot::Sender<()>>> {
+    static RUNNING: Mutex<BTreeMap<u64, oneshot::Sender<()>>> = Mutex::new(BTreeMap::new());
+    RUNNING.lock().unwrap_or_else(PoisonError::into_inner)
+}
+
+/// Drops the future of a promise that is no longer awaited.
+#[napi]
+pub fn cancel(promise: f64) {
+    running().remove(&(promise as u64));
 }

@@ -14,10 +14,12 @@ use arrow_buffer::{Buffer, OffsetBuffer, ScalarBuffer};
 use arrow_schema::{ArrowError, DataType, Field, Schema, SchemaRef};
 use bytes::Bytes;
 use cursus_consumer::Batch;
-use cursus_consumer::driver::{FramePart, SMALLEST_RECORD, parts};
+use cursus_consumer::driver::{FramePart, parts};
 use pyo3::exceptions::PyOverflowError;
 use pyo3::prelude::*;
 use pyo3::types::PyCapsule;
+
+use crate::detail_columns::DetailColumns;
 
 /// What becomes of keys and values.
 #[derive(Clone, Copy)]
@@ -33,6 +35,7 @@ pub(crate) enum Data {
 pub(crate) struct Columns {
     pub(crate) batch: Batch,
     pub(crate) data: Data,
+    pub(crate) details: DetailColumns,
 }
 
 #[pymethods]
@@ -44,7 +47,7 @@ impl Columns {
         requested_schema: Option<&Bound<'py, PyAny>>,
     ) -> PyResult<(Bound<'py, PyCapsule>, Bound<'py, PyCapsule>)> {
         let _ = requested_schema;
-        array(py, &self.batch, self.data)
+        array(py, &self.batch, self.data, &self.details)
     }
 
     #[pyo3(signature = (requested_schema=None))]
@@ -54,7 +57,7 @@ impl Columns {
         requested_schema: Option<&Bound<'py, PyAny>>,
     ) -> PyResult<Bound<'py, PyCapsule>> {
         let _ = requested_schema;
-        stream(py, &self.batch, self.data)
+        stream(py, &self.batch, self.data, &self.details)
     }
 }
 
@@ -63,17 +66,23 @@ pub(crate) fn array<'py>(
     py: Python<'py>,
     batch: &Batch,
     data: Data,
+    details: &DetailColumns,
 ) -> PyResult<(Bound<'py, PyCapsule>, Bound<'py, PyCapsule>)> {
     let (array, schema): (FFI_ArrowArray, _) = py
-        .detach(|| to_ffi(&StructArray::from(columns(batch, data)?).into_data()))
+        .detach(|| to_ffi(&StructArray::from(columns(batch, data, details)?).into_data()))
         .map_err(|error| too_large(&error))?;
     let schema = PyCapsule::new_with_value(py, schema, c"arrow_schema")?;
     Ok((schema, PyCapsule::new_with_value(py, array, c"arrow_array")?))
 }
 
 /// The same as a stream of one.
-pub(crate) fn stream<'py>(py: Python<'py>, batch: &Batch, data: Data) -> PyResult<Bound<'py, PyCapsule>> {
-    let columns = py.detach(|| columns(batch, data)).map_err(|error| too_large(&error))?;
+pub(crate) fn stream<'py>(
+    py: Python<'py>,
+    batch: &Batch,
+    data: Data,
+    details: &DetailColumns,
+) -> PyResult<Bound<'py, PyCapsule>> {
+    let columns = py.detach(|| columns(batch, data, details)).map_err(|error| too_large(&error))?;
     let schema = columns.schema();
     let stream = FFI_ArrowArrayStream::new(Box::new(RecordBatchIterator::new([Ok(columns)], schema)));
     PyCapsule::new_with_value(py, stream, c"arrow_array_stream")
@@ -85,7 +94,7 @@ fn too_large(error: &ArrowError) -> PyErr {
     ))
 }
 
-fn columns(batch: &Batch, data: Data) -> Result<RecordBatch, ArrowError> {
+fn columns(batch: &Batch, data: Data, details: &DetailColumns) -> Result<RecordBatch, ArrowError> {
     let parts: Vec<_> = parts(batch).collect();
     let (offsets, key, value) = match data {
         Data::Copied => copied(&parts, batch.len())?,
@@ -102,7 +111,7 @@ fn columns(batch: &Batch, data: Data) -> Result<RecordBatch, ArrowError> {
         key,
         value,
     ];
-    RecordBatch::try_new(schema(data), columns)
+    details.append_to(RecordBatch::try_new(schema(data), columns)?, batch)
 }
 
 /// Made once: for a batch of a few hundred records it would be a good part of the work.
@@ -166,15 +175,16 @@ impl Column {
 
 /// Offsets, keys and values in one pass: most of what this costs is to have the records come to the processor.
 fn copied(parts: &[FramePart], records: usize) -> Result<(Vec<i64>, ArrayRef, ArrayRef), ArrowError> {
-    // As much as there can be, which is hardly more than there is: larger memory costs more to get and to give back.
-    let most = |part: &FramePart| {
-        let (first, last) = (part.layout(0), part.layout(part.len() - 1));
-        last.value.end - first.key.start - (part.len() - 1) * SMALLEST_RECORD
+    // Estimates the size of keys and values, assuming that all records of a part have the overhead of its first one.
+    let estimate = |part: &FramePart| {
+        let (first, last, layout) = (part.encoded(0), part.encoded(part.len() - 1), part.layout(0));
+        let overhead = first.len() - layout.key.len() - layout.value.len();
+        (last.as_ptr_range().end.addr() - first.as_ptr().addr()).saturating_sub(overhead.saturating_mul(part.len()))
     };
     let key = parts.first().map_or(0, |part| part.layout(0).key.len());
-    let most = parts.iter().map(most).sum();
-    let mut keys = Column::with_capacity(records, (key * records).min(most));
-    let mut values = Column::with_capacity(records, most);
+    let estimate = parts.iter().map(estimate).sum();
+    let mut keys = Column::with_capacity(records, (key * records).min(estimate));
+    let mut values = Column::with_capacity(records, estimate);
     let mut offsets = Vec::with_capacity(records);
     for part in parts {
         for record in part.records() {

@@ -17,6 +17,7 @@ use crate::arrow::{self, Columns, Data};
 use crate::calling::call_python;
 use crate::consumer::BaseConsumer;
 use crate::deserializers::{Deserializing, Part};
+use crate::detail_columns::DetailColumns;
 use crate::errors::{OrRaise, invalid_argument};
 use crate::group;
 use crate::partition::{TopicPartition, numbers};
@@ -209,9 +210,15 @@ impl Batch {
     /// Some libraries take the batch itself for a list of objects; all of them take this. Without `copy`, keys and
     /// values stay where they are: they are of the type `binary_view`, which not every library knows, and keep the
     /// memory of whole frames, up to some MiB each, for as long as the data lives.
-    #[pyo3(signature = (*, copy=true))]
-    fn columns(&self, copy: bool) -> Columns {
-        Columns { batch: self.batch.clone(), data: if copy { Data::Copied } else { Data::Viewed } }
+    ///
+    /// `details` appends nullable columns for the fields of `RecordDetails`: True for all, or a list of their names.
+    /// These columns are always copied.
+    #[pyo3(
+        signature = (*, copy=true, details=DetailColumns::default()),
+        text_signature = "($self, *, copy=True, details=False)"
+    )]
+    fn columns(&self, copy: bool, details: DetailColumns) -> Columns {
+        Columns { batch: self.batch.clone(), data: if copy { Data::Copied } else { Data::Viewed }, details }
     }
 
     /// Give the batch to a library that takes Arrow data: `pyarrow.record_batch(batch)`, for one.
@@ -225,7 +232,7 @@ impl Batch {
         requested_schema: Option<&Bound<'py, PyAny>>,
     ) -> PyResult<(Bound<'py, PyCapsule>, Bound<'py, PyCapsule>)> {
         let _ = requested_schema;
-        arrow::array(py, &self.batch, Data::Copied)
+        arrow::array(py, &self.batch, Data::Copied, &DetailColumns::default())
     }
 
     /// Give the same as a stream, for DuckDB and `pandas.DataFrame.from_arrow(batch)` among others.
@@ -236,7 +243,7 @@ impl Batch {
         requested_schema: Option<&Bound<'py, PyAny>>,
     ) -> PyResult<Bound<'py, PyCapsule>> {
         let _ = requested_schema;
-        arrow::stream(py, &self.batch, Data::Copied)
+        arrow::stream(py, &self.batch, Data::Copied, &DetailColumns::default())
     }
 
     /// Return what committing this batch commits: partition by partition, the offset after the last record.

@@ -15,6 +15,7 @@ mod calling;
 mod commits;
 mod consumer;
 mod deserializers;
+mod detail_columns;
 #[cfg(feature = "testing")]
 mod embedded;
 mod errors;

@@ -3,15 +3,17 @@
 use std::hash::{Hash, Hasher};
 use std::sync::OnceLock;
 
+use cursus_bindings_common::details::{FIELDS, Getter};
 use cursus_consumer::Topic;
 use cursus_consumer::driver::{pack, unpack};
 use pyo3::PyTraverseError;
 use pyo3::exceptions::PyTypeError;
 use pyo3::gc::PyVisit;
 use pyo3::prelude::*;
-use pyo3::types::{PyByteArray, PyBytes, PyTuple};
+use pyo3::types::{PyByteArray, PyBytes, PyDict, PyTuple};
 
 use crate::arguments::{Whole, type_name};
+use crate::calling::call_python;
 use crate::deserializers::{Deserializing, Part};
 use crate::errors::{OrRaise, invalid_argument};
 use crate::partition::TopicPartition;
@@ -218,6 +220,26 @@ impl Record {
     #[getter]
     fn is_control(&self) -> bool {
         self.record.is_control()
+    }
+
+    /// Decode the optional fields: producer, event and transaction data.
+    ///
+    /// Invalid UTF-8 in a text field becomes U+FFFD.
+    fn details<'py>(&self, py: Python<'py>) -> PyResult<Bound<'py, PyAny>> {
+        let (details, fields) = (self.record.details(), PyDict::new(py));
+        for field in FIELDS {
+            let name = field.name;
+            let written = match field.getter {
+                Getter::Text(get) => get(&details).map(|text| fields.set_item(name, String::from_utf8_lossy(text))),
+                Getter::Bytes(get) => get(&details).map(|bytes| fields.set_item(name, bytes)),
+                Getter::I16(get) => get(&details).map(|number| fields.set_item(name, number)),
+                Getter::U32(get) => get(&details).map(|number| fields.set_item(name, number)),
+                Getter::I64(get) => get(&details).map(|number| fields.set_item(name, number)),
+                Getter::U64(get) => get(&details).map(|number| fields.set_item(name, number)),
+            };
+            written.transpose()?;
+        }
+        call_python(|| py.import("cursus_consumer._details")?.getattr("RecordDetails")?.call((), Some(&fields)))
     }
 
     /// Copy it, so that it doesn't keep the memory alive in which the records around it came.

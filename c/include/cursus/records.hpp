@@ -9,6 +9,7 @@
 #include <utility>
 #include <vector>
 
+#include "details.hpp"
 #include "errors.hpp"
 
 namespace [[gnu::visibility("default")]] cursus {
@@ -97,6 +98,8 @@ public:
   std::size_t size() const { return count_; }
   bool empty() const { return count_ == 0; }
   record operator[](std::size_t i) const { return record(records_ + i); }
+  /** Decodes the optional fields of record `i`: producer, event and transaction data. */
+  record_details details(std::size_t i) const { return detail::read_details(get(), i); }
 
   /** What committing it commits: partition by partition, the offset after the last record. */
   offsets next_offsets() const {

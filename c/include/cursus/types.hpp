@@ -10,6 +10,7 @@
 #include <limits>
 #include <map>
 #include <memory>
+#include <optional>
 #include <string>
 #include <string_view>
 #include <tuple>
@@ -124,6 +125,20 @@ private:
 };
 
 namespace detail {
+
+/** Calls an accessor such as `cursus_record_sequence`. */
+template <class T>
+auto optional_field(bool (*read)(const cursus_batch_t *, std::size_t, T *), const cursus_batch_t *batch,
+                    std::size_t i) {
+  T value{};
+  const bool present = read(batch, i, &value);
+  if constexpr (std::is_same_v<T, cursus_bytes_t>) {
+    const std::string_view bytes(reinterpret_cast<const char *>(value.data), value.length);
+    return present ? std::optional(bytes) : std::nullopt;
+  } else {
+    return present ? std::optional(value) : std::nullopt;
+  }
+}
 
 inline std::vector<topic_partition> named(const cursus_partition_t *all, std::size_t count) {
   std::vector<topic_partition> named;

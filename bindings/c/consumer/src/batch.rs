@@ -4,7 +4,7 @@ use std::sync::{Arc, OnceLock};
 
 use cursus_c_pointers::{Address, Given as _, Out, Several, Text, cursus_bytes_t};
 use cursus_consumer::driver;
-use cursus_consumer::{Batch, Error, ErrorKind, Record, RecordView, Result};
+use cursus_consumer::{Batch, Error, ErrorKind, Record, RecordDetails, RecordView, Result};
 
 use crate::errors::{answer, cursus_error_t, otherwise};
 use crate::partitions::{array, cursus_partitions_t, name_of};
@@ -82,6 +82,16 @@ impl cursus_record_t {
             value: record.value().into(),
         }
     }
+}
+
+/// Writes an optional field of record `i` to `value`, and returns whether the field is present.
+pub(crate) fn detail<'a, F, T: From<F>>(
+    batch: Option<&'a cursus_batch_t>,
+    i: usize,
+    value: Out<'_, T>,
+    field: impl FnOnce(RecordDetails<'a>) -> Option<F>,
+) -> bool {
+    otherwise(false, || value.put_some(batch.and_then(|batch| field(batch.batch.view(i)?.details())).map(T::from)))
 }
 
 /// The records of a batch, and how many: an array. Valid until the batch is freed; NULL where there are none.

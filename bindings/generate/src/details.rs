@@ -1,0 +1,109 @@
+//! A record's optional fields as a Python dataclass, a TypeScript interface, C accessors and a C++ struct.
+
+use std::fmt::Write as _;
+
+use cursus_bindings_common::details::{FIELDS, Field, Getter};
+use cursus_consumer::settings::Spelling;
+
+use crate::NOTICE;
+
+const ABOUT: &str = "The optional fields of a record.";
+
+/// The type of a field in Python, TypeScript, the C library's Rust, and C++.
+fn types(getter: Getter) -> [&'static str; 4] {
+    match getter {
+        Getter::Text(_) => ["str", "string", "cursus_bytes_t", "std::string_view"],
+        Getter::Bytes(_) => ["bytes", "Buffer", "cursus_bytes_t", "std::string_view"],
+        Getter::I16(_) => ["int", "number", "i16", "std::int16_t"],
+        Getter::U32(_) => ["int", "number", "u32", "std::uint32_t"],
+        Getter::I64(_) => ["int", "bigint", "i64", "std::int64_t"],
+        Getter::U64(_) => ["int", "bigint", "u64", "std::uint64_t"],
+    }
+}
+
+pub(crate) fn python() -> String {
+    let mut module = format!(
+        r#""""{ABOUT} {NOTICE}"""
+
+from dataclasses import dataclass
+
+
+@dataclass(frozen=True, kw_only=True)
+class RecordDetails:
+    """{ABOUT} A field is None if the broker did not send it."""
+
+"#
+    );
+    for Field { name, doc, getter } in FIELDS {
+        let [kind, ..] = types(*getter);
+        let _ = writeln!(module, "    {name}: {kind} | None = None\n    \"\"\"{doc}\"\"\"");
+    }
+    module
+}
+
+pub(crate) fn node() -> String {
+    let mut module = format!(
+        "/**\n * {ABOUT} {NOTICE}\n *\n * @module\n */\n\n\
+         /** {ABOUT} A field is absent if the broker did not send it. */\nexport interface RecordDetails {{\n"
+    );
+    for Field { name, doc, getter } in FIELDS {
+        let [_, kind, ..] = types(*getter);
+        let _ = writeln!(module, "  /** {doc} */\n  readonly {}?: {kind}", Spelling::Camel.spell(name));
+    }
+    module + "}\n"
+}
+
+pub(crate) fn c() -> String {
+    let mut module = format!(
+        "//! {ABOUT} {NOTICE}\n\nuse cursus_c_pointers::{{Out, cursus_bytes_t}};\n\nuse crate::batch::{{cursus_batch_t, detail}};\n"
+    );
+    for Field { name, doc, getter } in FIELDS {
+        let [_, _, kind, _] = types(*getter);
+        let mut docs = vec![
+            *doc,
+            "",
+            "Returns false, and leaves `value` unchanged, if record `i` does not exist or lacks this field.",
+        ];
+        if kind == "cursus_bytes_t" {
+            docs.push("The bytes are not NUL-terminated, and are valid until the batch is freed.");
+        }
+        let arguments = ["batch: Option<&cursus_batch_t>", "i: usize", &format!("value: Out<'_, {kind}>")];
+        let body = format!("detail(batch, i, value, |details| details.{name})");
+        crate::c::function(&mut module, &docs, &format!("cursus_record_{name}"), &arguments, "bool", &body);
+    }
+    module
+}
+
+pub(crate) fn cpp() -> String {
+    let (mut members, mut reads) = (String::new(), String::new());
+    for Field { name, doc, getter } in FIELDS {
+        let [.., kind] = types(*getter);
+        let _ = writeln!(members, "  /** {doc} */\n  std::optional<{kind}> {name};");
+        let _ = writeln!(reads, "      optional_field(cursus_record_{name}, batch, i),");
+    }
+    format!(
+        r#"// {ABOUT} {NOTICE}
+
+#pragma once
+
+#include "types.hpp"
+
+namespace [[gnu::visibility("default")]] cursus {{
+
+/** {ABOUT} A field is empty if the broker did not send it. Views are valid as long as the record. */
+struct record_details {{
+{members}}};
+
+namespace detail {{
+
+inline record_details read_details(const cursus_batch_t *batch, std::size_t i) {{
+  return {{
+{reads}  }};
+}}
+
+}}  // namespace detail
+
+}}  // namespace cursus
+"#
+    )
+}
