@@ -61,7 +61,7 @@ explore: ## Take membership and assignments through every order of events in lar
 	cargo test --release --locked -p cursus-consumer --lib -- --ignored --nocapture membership::exploration delivery::interleavings
 	cargo test --release --locked -p cursus-assignment --lib -- --ignored --nocapture exploration
 
-lint: python node c ## Check formatting, lints, types, and that what is generated is current
+lint: python node c docs-check ## Check formatting, lints, types, and that what is generated is current
 	cargo fmt --all --check
 	cargo clippy --workspace --all-targets --locked -- -D warnings
 	cargo clippy -p cursus-bindings-common -p cursus-consumer-node -p cursus-consumer-python --lib --no-default-features --locked -- -D warnings

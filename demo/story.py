@@ -213,8 +213,8 @@ class Story:
 
 
 def run(records: int) -> int:
-    say("[bold]Three brokers start[/bold], all inside of this process: the embedded cluster.")
-    with EmbeddedCluster(brokers=3, leader_election_ms=800) as cluster:
+    say("[bold]Three brokers start[/bold], all inside of this process: the embedded cluster, on Wire v2.")
+    with EmbeddedCluster(brokers=3, wire_version=2, leader_election_ms=800) as cluster:
         cluster.create_topic(TOPIC, PARTITIONS)
         cluster.fill(TOPIC, records, 100)
         say(f"Topic {TOPIC} has {PARTITIONS} partitions with {records:,} records of 100 bytes.")

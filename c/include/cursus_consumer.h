@@ -104,7 +104,10 @@ typedef enum {
    * another name or isn't trusted. The message says which.
    */
   CURSUS_ERR_TLS = 21,
-  /** The brokers lack a feature that the settings ask for. */
+  /**
+   * The brokers lack a feature that the settings require, or use a record version, group protocol
+   * or limit that this client does not support.
+   */
   CURSUS_ERR_UNSUPPORTED = 22,
 } cursus_code_t;
 
@@ -449,8 +452,8 @@ void cursus_settings_set_max_poll_interval_ms(cursus_settings_t *settings,
 void cursus_settings_set_max_poll_records(cursus_settings_t *settings, uint64_t value);
 
 /**
- * The most records asked for in one request. Large records are asked for in smaller batches by
- * themselves.
+ * The most records in one fetch. Batches of large records shrink automatically. Wire v2 caps the
+ * value at 8,192.
  *
  * From 1 to 100000. By default 8192.
  */
@@ -634,13 +637,23 @@ void cursus_settings_set_required_features(cursus_settings_t *settings,
                                            const char *value);
 
 /**
- * How to compress requests, as the brokers' `compression_type` says: they close the connection over
- * anything else. What they send is never compressed.
+ * The compression of network traffic. With Wire v2 any choice works, and applies to requests and
+ * responses. With Wire v1 it must equal the brokers' `compression_type`, and applies to requests
+ * only.
  *
  * One of none, gzip, snappy, lz4. By default none.
  */
 void cursus_settings_set_compression(cursus_settings_t *settings,
                                      const char *value);
+
+/**
+ * The wire protocol version: `2` for current brokers, `1` for older ones. `auto` detects it with at
+ * most one extra connection, and detects it again if the cluster is replaced.
+ *
+ * One of auto, 1, 2. By default auto.
+ */
+void cursus_settings_set_wire_version(cursus_settings_t *settings,
+                                      const char *value);
 
 /**
  * Make a consumer of these settings. Nothing is sent yet. It is yours to free.
@@ -1473,7 +1486,10 @@ uint64_t cursus_stats_rebalances(const cursus_stats_t *stats);
 /** How often a connection was lost or given up. */
 uint64_t cursus_stats_reconnects(const cursus_stats_t *stats);
 
-/** How many replies could not be decoded. Each closed its connection. */
+/**
+ * How many responses had a wrong checksum or length, or could not be decoded. Each closed its
+ * connection.
+ */
 uint64_t cursus_stats_corrupt_frames(const cursus_stats_t *stats);
 
 /** How many records poll has returned. */
@@ -1522,6 +1538,13 @@ bool cursus_stats_failing_seconds(const cursus_stats_t *stats, double *value);
  * Number `i` of them, from 0; NULL behind the last one. Valid until the statistics are freed.
  */
 const char *cursus_stats_given_up(const cursus_stats_t *stats, size_t i);
+
+/**
+ * The wire protocol version that the brokers speak, 1 or 2; absent until a handshake has succeeded.
+ *
+ * False where it is absent, and then `value` is left as it is.
+ */
+bool cursus_stats_wire_version(const cursus_stats_t *stats, uint64_t *value);
 
 /** The next offset that poll will return. */
 uint64_t cursus_partition_stats_position(const cursus_partition_stats_t *stats);

@@ -81,6 +81,17 @@ typedef struct {
   const char *advertised_host;
 } cursus_embedded_options_t;
 
+/** A numeric option of a cluster, by name. */
+typedef struct {
+  /**
+   * "wire_version" (1 by default; 2 for current brokers), "record_version" (3 by default, or 2),
+   * "request_timeout_ms", "transaction_timeout_ms", or a duration of `cursus_embedded_options_t`.
+   */
+  const char *name;
+  /** The value. */
+  uint64_t value;
+} cursus_embedded_option_t;
+
 /** A record to write. The bytes are copied. */
 typedef struct {
   /** The key; NULL for none. */
@@ -100,6 +111,15 @@ extern "C" {
 /** Start a cluster. `options` may be NULL. It is yours to free. */
 cursus_embedded_error_t *cursus_embedded_new(const cursus_embedded_options_t *options,
                                              cursus_embedded_t **cluster);
+
+/**
+ * Start a cluster like `cursus_embedded_new`, with `count` named options that are applied after
+ * `options`.
+ */
+cursus_embedded_error_t *cursus_embedded_new_with(const cursus_embedded_options_t *options,
+                                                  const cursus_embedded_option_t *named,
+                                                  size_t count,
+                                                  cursus_embedded_t **cluster);
 
 /**
  * Where the brokers listen, for `cursus_settings_set_brokers`: "127.0.0.1:41001,127.0.0.1:41002".
@@ -146,7 +166,7 @@ const char *cursus_embedded_text(const cursus_embedded_text_t *text);
 /** Free a text. NULL is allowed. */
 void cursus_embedded_text_free(cursus_embedded_text_t *text);
 
-/** Whether a broker runs, paused or not. */
+/** Whether a broker exists and is running, paused or not. */
 cursus_embedded_error_t *cursus_embedded_is_running(cursus_embedded_t *cluster,
                                                     uint32_t broker,
                                                     bool *answer);
@@ -161,7 +181,7 @@ cursus_embedded_error_t *cursus_embedded_connections(cursus_embedded_t *cluster,
                                                      uint32_t broker,
                                                      uint32_t *answer);
 
-/** Stops a broker as SIGTERM does: what its connections are at is finished. */
+/** Stops a broker as SIGTERM does: requests in progress finish first. */
 cursus_embedded_error_t *cursus_embedded_stop_broker(cursus_embedded_t *cluster,
                                                      uint32_t broker);
 
@@ -169,27 +189,23 @@ cursus_embedded_error_t *cursus_embedded_stop_broker(cursus_embedded_t *cluster,
 cursus_embedded_error_t *cursus_embedded_kill_broker(cursus_embedded_t *cluster,
                                                      uint32_t broker);
 
-/** Starts a broker again, on the port it had. */
+/** Restarts a broker on its previous port. */
 cursus_embedded_error_t *cursus_embedded_restart_broker(cursus_embedded_t *cluster,
                                                         uint32_t broker);
 
-/** Pauses a broker as SIGSTOP does: nothing in it moves, and it can still be connected to. */
+/** Pauses a broker as SIGSTOP does: connecting succeeds, but the broker does no work. */
 cursus_embedded_error_t *cursus_embedded_pause_broker(cursus_embedded_t *cluster,
                                                       uint32_t broker);
 
-/** Lets a paused broker go on where it was. */
+/** Resumes a paused broker. */
 cursus_embedded_error_t *cursus_embedded_resume_broker(cursus_embedded_t *cluster,
                                                        uint32_t broker);
 
-/**
- * Puts only the brokers' clock forward; once it returns, members have expired and leaders are
- * elected.
- */
-cursus_embedded_error_t *cursus_embedded_advance(cursus_embedded_t *cluster,
-                                                 uint64_t by_ms);
+/** Advances the brokers' clock. Member expiry and leader elections are complete when it returns. */
+cursus_embedded_error_t *cursus_embedded_advance(cursus_embedded_t *cluster, uint64_t by_ms);
 
 /**
- * Writes every reply of one broker, or of all, this much later, in order, until set to 0.
+ * Delays every reply of one broker, or of all, in order, until set to 0.
  *
  * `broker` may be `CURSUS_EMBEDDED_ALL`: all brokers.
  */
@@ -206,7 +222,8 @@ cursus_embedded_error_t *cursus_embedded_cut_connections(cursus_embedded_t *clus
                                                          uint32_t broker);
 
 /**
- * Has new connections speak TLS, and writes `ca.pem`, `client.pem` and `client.key` to the folder.
+ * Requires TLS on new connections, and writes `ca.pem`, `client.pem` and `client.key` to the
+ * folder.
  *
  * `certificate` may be NULL: valid.
  *
@@ -218,7 +235,7 @@ cursus_embedded_error_t *cursus_embedded_use_tls(cursus_embedded_t *cluster,
                                                  const char *clients);
 
 /**
- * Has the brokers ask who is there, and know this principal by this token from now on.
+ * Turns on authentication, and adds a principal or replaces its token.
  *
  * `permissions` may be NULL: all of them.
  */
@@ -227,31 +244,28 @@ cursus_embedded_error_t *cursus_embedded_set_user(cursus_embedded_t *cluster,
                                                   const char *token,
                                                   const char *permissions);
 
-/** Has the brokers forget somebody, who is refused from then on. */
+/** Removes a principal. Its further requests are rejected. */
 cursus_embedded_error_t *cursus_embedded_remove_user(cursus_embedded_t *cluster,
                                                      const char *principal);
 
-/**
- * Lets only these principals read a topic, and only those write to it; `*` is all whom brokers
- * know.
- */
+/** Sets the principals that may read and write a topic; `*` is any authenticated principal. */
 cursus_embedded_error_t *cursus_embedded_restrict_topic(cursus_embedded_t *cluster,
                                                         const char *topic,
                                                         const char *readers,
                                                         const char *writers);
 
-/** Has the brokers take only requests compressed as `none`, `gzip`, `snappy` or `lz4`. */
+/**
+ * Requires requests to be compressed with `none`, `gzip`, `snappy` or `lz4`. No effect on Wire v2.
+ */
 cursus_embedded_error_t *cursus_embedded_use_compression(cursus_embedded_t *cluster,
                                                          const char *compression);
 
-/**
- * Ends all open streams with a control frame of this reason, as `timeout`, `stopped` or `error`.
- */
+/** Ends all open streams with this reason, such as `timeout`, `stopped` or `error`. */
 cursus_embedded_error_t *cursus_embedded_close_streams(cursus_embedded_t *cluster,
                                                        const char *reason);
 
 /**
- * Silences all connections of one broker, or of all, for ever, without closing them; new ones work.
+ * Leaves the existing connections of one broker, or of all, open but unresponsive; new ones work.
  *
  * `broker` may be `CURSUS_EMBEDDED_ALL`: all brokers.
  */
@@ -259,7 +273,7 @@ cursus_embedded_error_t *cursus_embedded_freeze_connections(cursus_embedded_t *c
                                                             uint32_t broker);
 
 /**
- * Lets brokers name this `host:port` for a broker; without one, where it listens again.
+ * Sets a broker's advertised `host:port`, or resets it to the listen address.
  *
  * `address` may be NULL: where it listens.
  */
@@ -267,37 +281,50 @@ cursus_embedded_error_t *cursus_embedded_advertise(cursus_embedded_t *cluster,
                                                    uint32_t broker,
                                                    const char *address);
 
-/** Lets two brokers listen where the other did; their connections are cut. */
+/** Swaps the listen addresses of two brokers and cuts their connections. */
 cursus_embedded_error_t *cursus_embedded_swap_addresses(cursus_embedded_t *cluster,
                                                         uint32_t a,
                                                         uint32_t b);
 
-/** Makes a topic, or gives an existing one more partitions. */
+/** Creates a topic, or adds partitions to an existing one. */
 cursus_embedded_error_t *cursus_embedded_create_topic(cursus_embedded_t *cluster,
                                                       const char *name,
                                                       uint32_t partitions);
 
-/** Deletes a topic with its records; groups keep their members and offsets. */
+/** Deletes a topic with its records. Its groups are kept on Wire v1 and deleted on Wire v2. */
 cursus_embedded_error_t *cursus_embedded_delete_topic(cursus_embedded_t *cluster, const char *name);
 
+/** Empties a topic and deletes its groups. Offsets restart at 0. */
+cursus_embedded_error_t *cursus_embedded_truncate_topic(cursus_embedded_t *cluster,
+                                                        const char *name);
+
 /**
- * Writes a transaction's control record, which committed readers don't see; the offset behind it.
+ * Appends a record with the key and optional fields in `fields`, a JSON object as text. Returns the
+ * end offset.
  */
+cursus_embedded_error_t *cursus_embedded_produce_record(cursus_embedded_t *cluster,
+                                                        const char *topic,
+                                                        uint32_t partition,
+                                                        const char *value,
+                                                        const char *fields,
+                                                        uint64_t *answer);
+
+/** Appends a transaction's control record, which committed readers skip. Returns the end offset. */
 cursus_embedded_error_t *cursus_embedded_append_marker(cursus_embedded_t *cluster,
                                                        const char *topic,
                                                        uint32_t partition,
                                                        uint64_t *answer);
 
 /**
- * Writes `count` records of `value_size` bytes, dealt out over all partitions in turn; keys from
- * `0` on.
+ * Appends `count` records of `value_size` bytes, round-robin over all partitions, with keys
+ * counting from `0`.
  */
 cursus_embedded_error_t *cursus_embedded_fill(cursus_embedded_t *cluster,
                                               const char *topic,
                                               uint64_t count,
                                               uint32_t value_size);
 
-/** Forgets the records of a partition below `earliest`, as retention does. */
+/** Deletes the records of a partition below `earliest`, as retention does. */
 cursus_embedded_error_t *cursus_embedded_delete_records(cursus_embedded_t *cluster,
                                                         const char *topic,
                                                         uint32_t partition,
@@ -330,46 +357,45 @@ cursus_embedded_error_t *cursus_embedded_expire_member(cursus_embedded_t *cluste
                                                        const char *group,
                                                        const char *member);
 
-/**
- * Answers the next `times` of a command with `ERROR: ` and this text instead of carrying them out.
- */
+/** Answers the next `times` requests of a command with this error, without executing them. */
 cursus_embedded_error_t *cursus_embedded_fail_next(cursus_embedded_t *cluster,
                                                    const char *command,
                                                    uint32_t times,
                                                    const char *error);
 
-/**
- * Carries out the next `times` of a command and answers with `ERROR: ` and this text all the same.
- */
+/** Executes the next `times` requests of a command, but answers with this error. */
 cursus_embedded_error_t *cursus_embedded_fail_reply(cursus_embedded_t *cluster,
                                                     const char *command,
                                                     uint32_t times,
                                                     const char *error);
 
-/** Carries out the next `times` of a command and cuts the connection instead of replying. */
+/** Executes the next `times` requests of a command and cuts the connection instead of replying. */
 cursus_embedded_error_t *cursus_embedded_lose_reply(cursus_embedded_t *cluster,
                                                     const char *command,
                                                     uint32_t times);
 
-/** Carries out the next `times` of a command and damages the replies. */
+/** Executes the next `times` requests of a command and corrupts the replies. */
 cursus_embedded_error_t *cursus_embedded_corrupt_next(cursus_embedded_t *cluster,
                                                       const char *command,
                                                       uint32_t times);
 
-/** Carries out the next `times` of a command and sends each reply twice. */
+/** Executes the next `times` requests of a command and sends each reply twice. */
 cursus_embedded_error_t *cursus_embedded_repeat_reply(cursus_embedded_t *cluster,
                                                       const char *command,
                                                       uint32_t times);
 
-/** Takes back what is yet to happen to commands; holds stay. */
+/** Cancels all pending request faults except holds. */
 cursus_embedded_error_t *cursus_embedded_clear_faults(cursus_embedded_t *cluster);
 
-/** Holds the next of a command until `release`; the hold's number on this connection. */
+/**
+ * Holds the next request of a command until `release`. Returns the hold's number on this
+ * connection.
+ */
 cursus_embedded_error_t *cursus_embedded_hold(cursus_embedded_t *cluster,
                                               const char *command,
                                               uint32_t *answer);
 
-/** Lets a held request go on; without one, the hold is taken back. */
+/** Releases a held request, or cancels a hold that no request has reached. */
 cursus_embedded_error_t *cursus_embedded_release(cursus_embedded_t *cluster, uint64_t hold);
 
 /** Whether a request is held. */
@@ -382,10 +408,10 @@ cursus_embedded_error_t *cursus_embedded_wait_held(cursus_embedded_t *cluster,
                                                    uint64_t hold,
                                                    uint64_t timeout_ms);
 
-/** Forgets the requests so far. */
+/** Clears the request log. */
 cursus_embedded_error_t *cursus_embedded_clear_requests(cursus_embedded_t *cluster);
 
-/** Waits until at least `count` requests of a command are among those that `requests` gives. */
+/** Waits until the request log has at least `count` requests of a command. */
 cursus_embedded_error_t *cursus_embedded_wait_for_requests(cursus_embedded_t *cluster,
                                                            const char *command,
                                                            uint32_t count,

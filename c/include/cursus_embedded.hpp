@@ -8,6 +8,7 @@
 #include <memory>
 #include <stdexcept>
 #include <string>
+#include <vector>
 
 #include "cursus_embedded.h"
 
@@ -37,9 +38,12 @@ inline void check(cursus_embedded_error_t *of) {
 /** A cluster in this process. Its brokers end with it. */
 class embedded_cluster {
 public:
-  explicit embedded_cluster(const cursus_embedded_options_t &options = {}) : cluster_(nullptr, cursus_embedded_free) {
+  /** `embedded_cluster({}, {{"wire_version", 2}})` starts brokers that speak Wire v2. */
+  explicit embedded_cluster(const cursus_embedded_options_t &options = {},
+                            const std::vector<cursus_embedded_option_t> &named = {})
+      : cluster_(nullptr, cursus_embedded_free) {
     cursus_embedded_t *started = nullptr;
-    check(cursus_embedded_new(&options, &started));
+    check(cursus_embedded_new_with(&options, named.data(), named.size(), &started));
     cluster_.reset(started);
   }
 

@@ -65,7 +65,10 @@ void fails(const char *file, int line, cursus_code_t code, const char *word, Cal
 /** Three brokers, and the topic "t" with some partitions. */
 class cluster : public cursus::embedded_cluster {
 public:
-  explicit cluster(unsigned partitions = 2) { cursus::check(cursus_embedded_create_topic(*this, "t", partitions)); }
+  explicit cluster(unsigned partitions = 2, std::uint64_t wire_version = 1)
+      : embedded_cluster({}, {{"wire_version", wire_version}}) {
+    cursus::check(cursus_embedded_create_topic(*this, "t", partitions));
+  }
 
   /** Writes so many records of some bytes, evenly over the partitions. */
   void fill(std::uint64_t count, std::uint32_t value_size = 10) {

@@ -5,7 +5,7 @@ use std::process::{Child, Command, Stdio};
 use std::time::Duration;
 
 use cursus_consumer::{Consumer, Environment, ErrorKind, Settings, Topic, TopicPartition};
-use cursus_embedded::{Cluster, Hold, Options};
+use cursus_embedded::{Cluster, Hold, Options, WireVersion};
 use tokio::time::timeout;
 
 const PARTITIONS: u32 = 4;
@@ -78,6 +78,7 @@ async fn cluster(brokers: usize, records: u64) -> Cluster {
     // Nobody expires but on command.
     let options = Options {
         brokers,
+        wire_version: WireVersion::V2,
         session_timeout: Duration::from_secs(600),
         leader_election: Duration::from_millis(50),
         ..Options::default()

@@ -11,7 +11,7 @@ export abstract class ClusterCommands {
   /** @internal */
   abstract _call(command: string, given: Record<string, unknown>): Promise<unknown>
 
-  /** Whether a broker runs, paused or not. */
+  /** Whether a broker exists and is running, paused or not. */
   async isRunning(broker: number): Promise<boolean> {
     return (await this._call('is_running', { broker })) as boolean
   }
@@ -26,7 +26,7 @@ export abstract class ClusterCommands {
     return (await this._call('connections', { broker })) as number
   }
 
-  /** Stops a broker as SIGTERM does: what its connections are at is finished. */
+  /** Stops a broker as SIGTERM does: requests in progress finish first. */
   async stopBroker(broker: number): Promise<void> {
     await this._call('stop_broker', { broker })
   }
@@ -36,27 +36,27 @@ export abstract class ClusterCommands {
     await this._call('kill_broker', { broker })
   }
 
-  /** Starts a broker again, on the port it had. */
+  /** Restarts a broker on its previous port. */
   async restartBroker(broker: number): Promise<void> {
     await this._call('restart_broker', { broker })
   }
 
-  /** Pauses a broker as SIGSTOP does: nothing in it moves, and it can still be connected to. */
+  /** Pauses a broker as SIGSTOP does: connecting succeeds, but the broker does no work. */
   async pauseBroker(broker: number): Promise<void> {
     await this._call('pause_broker', { broker })
   }
 
-  /** Lets a paused broker go on where it was. */
+  /** Resumes a paused broker. */
   async resumeBroker(broker: number): Promise<void> {
     await this._call('resume_broker', { broker })
   }
 
-  /** Puts only the brokers' clock forward; once it returns, members have expired and leaders are elected. */
+  /** Advances the brokers' clock. Member expiry and leader elections are complete when it returns. */
   async advance(byMs: number): Promise<void> {
     await this._call('advance', { by_ms: byMs })
   }
 
-  /** Writes every reply of one broker, or of all, this much later, in order, until set to 0. */
+  /** Delays every reply of one broker, or of all, in order, until set to 0. */
   async delay(delayMs: number, broker?: number): Promise<void> {
     await this._call('delay', { delay_ms: delayMs, broker })
   }
@@ -66,77 +66,87 @@ export abstract class ClusterCommands {
     await this._call('cut_connections', { broker })
   }
 
-  /** Has new connections speak TLS, and writes `ca.pem`, `client.pem` and `client.key` to the folder. */
+  /** Requires TLS on new connections, and writes `ca.pem`, `client.pem` and `client.key` to the folder. */
   async useTls(folder: string, certificate?: string, clients?: string): Promise<void> {
     await this._call('use_tls', { folder, certificate, clients })
   }
 
-  /** Has the brokers ask who is there, and know this principal by this token from now on. */
+  /** Turns on authentication, and adds a principal or replaces its token. */
   async setUser(principal: string, token: string, permissions?: string): Promise<void> {
     await this._call('set_user', { principal, token, permissions })
   }
 
-  /** Has the brokers forget somebody, who is refused from then on. */
+  /** Removes a principal. Its further requests are rejected. */
   async removeUser(principal: string): Promise<void> {
     await this._call('remove_user', { principal })
   }
 
-  /** Lets only these principals read a topic, and only those write to it; `*` is all whom brokers know. */
+  /** Sets the principals that may read and write a topic; `*` is any authenticated principal. */
   async restrictTopic(topic: string, readers: string, writers: string): Promise<void> {
     await this._call('restrict_topic', { topic, readers, writers })
   }
 
-  /** Has the brokers take only requests compressed as `none`, `gzip`, `snappy` or `lz4`. */
+  /** Requires requests to be compressed with `none`, `gzip`, `snappy` or `lz4`. No effect on Wire v2. */
   async useCompression(compression: string): Promise<void> {
     await this._call('use_compression', { compression })
   }
 
-  /** Ends all open streams with a control frame of this reason, as `timeout`, `stopped` or `error`. */
+  /** Ends all open streams with this reason, such as `timeout`, `stopped` or `error`. */
   async closeStreams(reason: string): Promise<void> {
     await this._call('close_streams', { reason })
   }
 
-  /** Silences all connections of one broker, or of all, for ever, without closing them; new ones work. */
+  /** Leaves the existing connections of one broker, or of all, open but unresponsive; new ones work. */
   async freezeConnections(broker?: number): Promise<void> {
     await this._call('freeze_connections', { broker })
   }
 
-  /** Lets brokers name this `host:port` for a broker; without one, where it listens again. */
+  /** Sets a broker's advertised `host:port`, or resets it to the listen address. */
   async advertise(broker: number, address?: string): Promise<void> {
     await this._call('advertise', { broker, address })
   }
 
-  /** Lets two brokers listen where the other did; their connections are cut. */
+  /** Swaps the listen addresses of two brokers and cuts their connections. */
   async swapAddresses(a: number, b: number): Promise<void> {
     await this._call('swap_addresses', { a, b })
   }
 
-  /** Makes a topic, or gives an existing one more partitions. */
+  /** Creates a topic, or adds partitions to an existing one. */
   async createTopic(name: string, partitions: number): Promise<void> {
     await this._call('create_topic', { name, partitions })
   }
 
-  /** Deletes a topic with its records; groups keep their members and offsets. */
+  /** Deletes a topic with its records. Its groups are kept on Wire v1 and deleted on Wire v2. */
   async deleteTopic(name: string): Promise<void> {
     await this._call('delete_topic', { name })
   }
 
-  /** Writes a transaction's control record, which committed readers don't see; the offset behind it. */
+  /** Empties a topic and deletes its groups. Offsets restart at 0. */
+  async truncateTopic(name: string): Promise<void> {
+    await this._call('truncate_topic', { name })
+  }
+
+  /** Appends a record with the key and optional fields in `fields`, a JSON object as text. Returns the end offset. */
+  async produceRecord(topic: string, partition: number, value: string, fields: string): Promise<bigint> {
+    return BigInt((await this._call('produce_record', { topic, partition, value, fields })) as number)
+  }
+
+  /** Appends a transaction's control record, which committed readers skip. Returns the end offset. */
   async appendMarker(topic: string, partition: number): Promise<bigint> {
     return BigInt((await this._call('append_marker', { topic, partition })) as number)
   }
 
-  /** Writes `count` records of `value_size` bytes, dealt out over all partitions in turn; keys from `0` on. */
+  /** Appends `count` records of `value_size` bytes, round-robin over all partitions, with keys from `0`. */
   async fill(topic: string, count: number | bigint, valueSize: number): Promise<void> {
     await this._call('fill', { topic, count, value_size: valueSize })
   }
 
-  /** Forgets the records of a partition below `earliest`, as retention does. */
+  /** Deletes the records of a partition below `earliest`, as retention does. */
   async deleteRecords(topic: string, partition: number, earliest: number | bigint): Promise<void> {
     await this._call('delete_records', { topic, partition, earliest })
   }
 
-  /** The offset behind the last record by partition; empty where there is no such topic. */
+  /** The end offset of each partition; empty if the topic does not exist. */
   async endOffsets(topic: string): Promise<Map<number, bigint>> {
     return offsets(await this._call('end_offsets', { topic }))
   }
@@ -166,47 +176,47 @@ export abstract class ClusterCommands {
     await this._call('expire_member', { group, member })
   }
 
-  /** What a group has committed in a topic: the next offset to read by partition. */
+  /** A group's committed offsets in a topic, by partition. */
   async committed(group: string, topic: string): Promise<Map<number, bigint>> {
     return offsets(await this._call('committed', { group, topic }))
   }
 
-  /** Answers the next `times` of a command with `ERROR: ` and this text instead of carrying them out. */
+  /** Answers the next `times` requests of a command with this error, without executing them. */
   async failNext(command: string, times: number, error: string): Promise<void> {
     await this._call('fail_next', { command, times, error })
   }
 
-  /** Carries out the next `times` of a command and answers with `ERROR: ` and this text all the same. */
+  /** Executes the next `times` requests of a command, but answers with this error. */
   async failReply(command: string, times: number, error: string): Promise<void> {
     await this._call('fail_reply', { command, times, error })
   }
 
-  /** Carries out the next `times` of a command and cuts the connection instead of replying. */
+  /** Executes the next `times` requests of a command and cuts the connection instead of replying. */
   async loseReply(command: string, times = 1): Promise<void> {
     await this._call('lose_reply', { command, times })
   }
 
-  /** Carries out the next `times` of a command and damages the replies. */
+  /** Executes the next `times` requests of a command and corrupts the replies. */
   async corruptNext(command: string, times = 1): Promise<void> {
     await this._call('corrupt_next', { command, times })
   }
 
-  /** Carries out the next `times` of a command and sends each reply twice. */
+  /** Executes the next `times` requests of a command and sends each reply twice. */
   async repeatReply(command: string, times = 1): Promise<void> {
     await this._call('repeat_reply', { command, times })
   }
 
-  /** Takes back what is yet to happen to commands; holds stay. */
+  /** Cancels all pending request faults except holds. */
   async clearFaults(): Promise<void> {
     await this._call('clear_faults', {})
   }
 
-  /** Forgets the requests so far. */
+  /** Clears the request log. */
   async clearRequests(): Promise<void> {
     await this._call('clear_requests', {})
   }
 
-  /** Waits until at least `count` requests of a command are among those that `requests` gives. */
+  /** Waits until the request log has at least `count` requests of a command. */
   async waitForRequests(command: string, count: number, timeoutMs = 10000): Promise<void> {
     await this._call('wait_for_requests', { command, count, timeout_ms: timeoutMs })
   }
@@ -241,7 +251,7 @@ export abstract class ClusterCommands {
     await this._call('wait_for_connections', { broker, count, timeout_ms: timeoutMs })
   }
 
-  /** Ends all brokers, and the control port with them; the binary ends too. */
+  /** Stops all brokers and the control port. The binary exits. */
   async stop(): Promise<void> {
     await this._call('stop', {})
   }

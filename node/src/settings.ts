@@ -81,8 +81,8 @@ export interface ConsumerSettings {
   /** The most records that one poll returns. 500 by default; from 1 to 1000000. */
   readonly maxPollRecords?: number | undefined
   /**
-   * The most records asked for in one request. Large records are asked for in smaller batches by themselves. 8192 by default;
-   * from 1 to 100000.
+   * The most records in one fetch. Batches of large records shrink automatically. Wire v2 caps the value at 8,192. 8192 by
+   * default; from 1 to 100000.
    */
   readonly fetchBatchSize?: number | undefined
   /**
@@ -162,8 +162,13 @@ export interface ConsumerSettings {
    */
   readonly requiredFeatures?: readonly string[] | string | undefined
   /**
-   * How to compress requests, as the brokers' `compression_type` says: they close the connection over anything else. What they
-   * send is never compressed. `none` by default.
+   * The compression of network traffic. With Wire v2 any choice works, and applies to requests and responses. With Wire v1 it
+   * must equal the brokers' `compression_type`, and applies to requests only. `none` by default.
    */
   readonly compression?: 'none' | 'gzip' | 'snappy' | 'lz4' | undefined
+  /**
+   * The wire protocol version: `2` for current brokers, `1` for older ones. `auto` detects it with at most one extra connection,
+   * and detects it again if the cluster is replaced. `auto` by default.
+   */
+  readonly wireVersion?: 'auto' | '1' | '2' | 1 | 2 | undefined
 }

@@ -41,7 +41,7 @@ export interface Statistics {
   readonly rebalances: number
   /** How often a connection was lost or given up. */
   readonly reconnects: number
-  /** How many replies could not be decoded. Each closed its connection. */
+  /** How many responses had a wrong checksum or length, or could not be decoded. Each closed its connection. */
   readonly corruptFrames: number
   /** How many records poll has returned. */
   readonly records: number
@@ -66,4 +66,6 @@ export interface Statistics {
   readonly failingSeconds: number | undefined
   /** What close gave up, at its deadline or because a rebalance came first. */
   readonly givenUp: readonly string[]
+  /** The wire protocol version that the brokers speak, 1 or 2; absent until a handshake has succeeded. */
+  readonly wireVersion: number | undefined
 }

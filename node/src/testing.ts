@@ -42,6 +42,14 @@ registerError('FencedError', FencedError)
 export interface ClusterOptions {
   /** How many brokers, 3 by default. One is a standalone broker, which answers a few commands differently. */
   readonly brokers?: number
+  /** The protocol and behaviour of the brokers: 2 is that of current brokers. 1 by default, and required for subscription groups. */
+  readonly wireVersion?: 1 | 2
+  /** Wire v2: the record layout. 3 by default. */
+  readonly recordVersion?: 2 | 3
+  /** Wire v2: the time limit of a request. 30,000 by default. */
+  readonly requestTimeoutMs?: number
+  /** Wire v2: the time after which an open transaction is aborted. 60,000 by default. */
+  readonly transactionTimeoutMs?: number
   /** How long a member may be silent before it expires. 10,000 by default. */
   readonly sessionTimeoutMs?: number
   /** How often silent members are looked for. 5,000 by default. */
@@ -78,6 +86,10 @@ export interface ClusterOptions {
 /** What each option is, and for numbers the largest. */
 const OPTIONS = {
   brokers: 2 ** 32 - 1,
+  wireVersion: Number.MAX_SAFE_INTEGER,
+  recordVersion: Number.MAX_SAFE_INTEGER,
+  requestTimeoutMs: Number.MAX_SAFE_INTEGER,
+  transactionTimeoutMs: Number.MAX_SAFE_INTEGER,
   sessionTimeoutMs: Number.MAX_SAFE_INTEGER,
   expiryCheckMs: Number.MAX_SAFE_INTEGER,
   realistic: 'boolean',
@@ -244,6 +256,11 @@ export class EmbeddedCluster extends ClusterCommands implements AsyncDisposable 
       return [id, { ...rest, pendingRevocation }]
     })
     return { epoch: found.epoch, targetEpoch: found.target_epoch, members: Object.fromEntries(members) }
+  }
+
+  /** Sends one command line to a broker over a new plain connection, and returns the reply as text. */
+  async send(broker: number, text: string): Promise<string> {
+    return (await this._call('send', { broker, text })) as string
   }
 
   /** The last 10,000 requests that the brokers received, oldest first. */

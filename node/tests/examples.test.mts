@@ -45,7 +45,7 @@ async function end({ process: program, complaints }: Program): Promise<number | 
 }
 
 void test('the worker prints each record until Ctrl-C', async (t) => {
-  const cluster = await startCluster(t, { records: 100 })
+  const cluster = await startCluster(t, { wireVersion: 2, records: 100 })
   const worker = start(t, 'worker.mjs', cluster, 't', 'g')
   await cluster.waitFor(() => worker.lines.length === 100, { timeoutMs: PATIENCE })
   assert.equal(worker.lines[99], 't-0@99: 99')
@@ -55,7 +55,7 @@ void test('the worker prints each record until Ctrl-C', async (t) => {
 })
 
 void test('the service finishes what it is at on SIGTERM, and repeats nothing', async (t) => {
-  const cluster = await startCluster(t, { partitions: 2, records: 2000 })
+  const cluster = await startCluster(t, { wireVersion: 2, partitions: 2, records: 2000 })
   const service = start(t, 'service.mjs', cluster, 't', 'g')
   await cluster.waitFor(() => service.lines.length > 50, { timeoutMs: PATIENCE })
   service.process.kill('SIGTERM')
@@ -78,7 +78,7 @@ void test('the service finishes what it is at on SIGTERM, and repeats nothing', 
 })
 
 void test('streams take records as they go', async (t) => {
-  const cluster = await startCluster(t)
+  const cluster = await startCluster(t, { wireVersion: 2 })
   await cluster.produce('t', ['one', 'two', 'three', 'four'])
   const program = start(t, 'streams.mjs', cluster, 't', 'g', '3')
   await once(program.process, 'exit')
@@ -88,7 +88,7 @@ void test('streams take records as they go', async (t) => {
 })
 
 void test('killed at any moment, the hand-off writes each result once', async (t) => {
-  const cluster = await startCluster(t, { partitions: 2 })
+  const cluster = await startCluster(t, { wireVersion: 2, partitions: 2 })
   await cluster.createTopic('out', 1)
   const begin = () => start(t, 'exactly_once.mjs', cluster, 't', 'out', 'g', 'transactions')
   let written = 0
@@ -138,7 +138,7 @@ function startWithFault(t: TestContext, name: string, cluster: EmbeddedCluster, 
 
 for (const name of ['worker.mjs', 'service.mjs', 'streams.mjs']) {
   void test(`${name} survives a rebalance while it processes a record`, async (t) => {
-    const cluster = await startCluster(t, { records: 20 })
+    const cluster = await startCluster(t, { wireVersion: 2, records: 20 })
     const program = startWithFault(t, name, cluster, "log('blocked'); readSync(0, Buffer.alloc(1))")
     await cluster.waitFor(() => program.lines.includes('blocked'), { timeoutMs: PATIENCE })
     const members = async () => Object.keys((await cluster.group('g'))!.members)
@@ -153,7 +153,7 @@ for (const name of ['worker.mjs', 'service.mjs', 'streams.mjs']) {
   })
 
   void test(`${name} commits exactly the records before a failing one`, async (t) => {
-    const cluster = await startCluster(t, { records: 20 })
+    const cluster = await startCluster(t, { wireVersion: 2, records: 20 })
     const program = startWithFault(t, name, cluster, "throw new Error('bad record')")
     await once(program.process, 'close')
     assert.equal(program.process.exitCode, 1)

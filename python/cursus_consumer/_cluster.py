@@ -11,7 +11,7 @@ class ClusterCommands(EmbeddedCluster):
     __slots__ = ()
 
     def is_running(self, broker: int) -> bool:
-        """Whether a broker runs, paused or not."""
+        """Whether a broker exists and is running, paused or not."""
         answer: bool = self._call("is_running", broker=broker)
         return answer
 
@@ -26,7 +26,7 @@ class ClusterCommands(EmbeddedCluster):
         return answer
 
     def stop_broker(self, broker: int) -> None:
-        """Stops a broker as SIGTERM does: what its connections are at is finished."""
+        """Stops a broker as SIGTERM does: requests in progress finish first."""
         self._call("stop_broker", broker=broker)
 
     def kill_broker(self, broker: int) -> None:
@@ -34,23 +34,26 @@ class ClusterCommands(EmbeddedCluster):
         self._call("kill_broker", broker=broker)
 
     def restart_broker(self, broker: int) -> None:
-        """Starts a broker again, on the port it had."""
+        """Restarts a broker on its previous port."""
         self._call("restart_broker", broker=broker)
 
     def pause_broker(self, broker: int) -> None:
-        """Pauses a broker as SIGSTOP does: nothing in it moves, and it can still be connected to."""
+        """Pauses a broker as SIGSTOP does: connecting succeeds, but the broker does no work."""
         self._call("pause_broker", broker=broker)
 
     def resume_broker(self, broker: int) -> None:
-        """Lets a paused broker go on where it was."""
+        """Resumes a paused broker."""
         self._call("resume_broker", broker=broker)
 
     def advance(self, by_ms: int) -> None:
-        """Puts only the brokers' clock forward; once it returns, members have expired and leaders are elected."""
+        """Advances the brokers' clock.
+
+        Member expiry and leader elections are complete when it returns.
+        """
         self._call("advance", by_ms=by_ms)
 
     def delay(self, delay_ms: int, broker: int | None = None) -> None:
-        """Writes every reply of one broker, or of all, this much later, in order, until set to 0."""
+        """Delays every reply of one broker, or of all, in order, until set to 0."""
         self._call("delay", delay_ms=delay_ms, broker=broker)
 
     def cut_connections(self, broker: int | None = None) -> None:
@@ -58,64 +61,91 @@ class ClusterCommands(EmbeddedCluster):
         self._call("cut_connections", broker=broker)
 
     def use_tls(self, folder: str | PathLike[str], certificate: str | None = None, clients: str | None = None) -> None:
-        """Has new connections speak TLS, and writes `ca.pem`, `client.pem` and `client.key` to the folder."""
+        """Requires TLS on new connections, and writes `ca.pem`, `client.pem` and `client.key` to the folder."""
         self._call("use_tls", folder=folder, certificate=certificate, clients=clients)
 
     def set_user(self, principal: str, token: str, permissions: str | None = None) -> None:
-        """Has the brokers ask who is there, and know this principal by this token from now on."""
+        """Turns on authentication, and adds a principal or replaces its token."""
         self._call("set_user", principal=principal, token=token, permissions=permissions)
 
     def remove_user(self, principal: str) -> None:
-        """Has the brokers forget somebody, who is refused from then on."""
+        """Removes a principal.
+
+        Its further requests are rejected.
+        """
         self._call("remove_user", principal=principal)
 
     def restrict_topic(self, topic: str, readers: str, writers: str) -> None:
-        """Lets only these principals read a topic, and only those write to it; `*` is all whom brokers know."""
+        """Sets the principals that may read and write a topic; `*` is any authenticated principal."""
         self._call("restrict_topic", topic=topic, readers=readers, writers=writers)
 
     def use_compression(self, compression: str) -> None:
-        """Has the brokers take only requests compressed as `none`, `gzip`, `snappy` or `lz4`."""
+        """Requires requests to be compressed with `none`, `gzip`, `snappy` or `lz4`.
+
+        No effect on Wire v2.
+        """
         self._call("use_compression", compression=compression)
 
     def close_streams(self, reason: str) -> None:
-        """Ends all open streams with a control frame of this reason, as `timeout`, `stopped` or `error`."""
+        """Ends all open streams with this reason, such as `timeout`, `stopped` or `error`."""
         self._call("close_streams", reason=reason)
 
     def freeze_connections(self, broker: int | None = None) -> None:
-        """Silences all connections of one broker, or of all, for ever, without closing them; new ones work."""
+        """Leaves the existing connections of one broker, or of all, open but unresponsive; new ones work."""
         self._call("freeze_connections", broker=broker)
 
     def advertise(self, broker: int, address: str | None = None) -> None:
-        """Lets brokers name this `host:port` for a broker; without one, where it listens again."""
+        """Sets a broker's advertised `host:port`, or resets it to the listen address."""
         self._call("advertise", broker=broker, address=address)
 
     def swap_addresses(self, a: int, b: int) -> None:
-        """Lets two brokers listen where the other did; their connections are cut."""
+        """Swaps the listen addresses of two brokers and cuts their connections."""
         self._call("swap_addresses", a=a, b=b)
 
     def create_topic(self, name: str, partitions: int) -> None:
-        """Makes a topic, or gives an existing one more partitions."""
+        """Creates a topic, or adds partitions to an existing one."""
         self._call("create_topic", name=name, partitions=partitions)
 
     def delete_topic(self, name: str) -> None:
-        """Deletes a topic with its records; groups keep their members and offsets."""
+        """Deletes a topic with its records.
+
+        Its groups are kept on Wire v1 and deleted on Wire v2.
+        """
         self._call("delete_topic", name=name)
 
+    def truncate_topic(self, name: str) -> None:
+        """Empties a topic and deletes its groups.
+
+        Offsets restart at 0.
+        """
+        self._call("truncate_topic", name=name)
+
+    def produce_record(self, topic: str, partition: int, value: str, fields: str) -> int:
+        """Appends a record with the key and optional fields in `fields`, a JSON object as text.
+
+        Returns the end offset.
+        """
+        answer: int = self._call("produce_record", topic=topic, partition=partition, value=value, fields=fields)
+        return answer
+
     def append_marker(self, topic: str, partition: int) -> int:
-        """Writes a transaction's control record, which committed readers don't see; the offset behind it."""
+        """Appends a transaction's control record, which committed readers skip.
+
+        Returns the end offset.
+        """
         answer: int = self._call("append_marker", topic=topic, partition=partition)
         return answer
 
     def fill(self, topic: str, count: int, value_size: int) -> None:
-        """Writes `count` records of `value_size` bytes, dealt out over all partitions in turn; keys from `0` on."""
+        """Appends `count` records of `value_size` bytes, round-robin over all partitions, with keys from `0`."""
         self._call("fill", topic=topic, count=count, value_size=value_size)
 
     def delete_records(self, topic: str, partition: int, earliest: int) -> None:
-        """Forgets the records of a partition below `earliest`, as retention does."""
+        """Deletes the records of a partition below `earliest`, as retention does."""
         self._call("delete_records", topic=topic, partition=partition, earliest=earliest)
 
     def end_offsets(self, topic: str) -> dict[int, int]:
-        """The offset behind the last record by partition; empty where there is no such topic."""
+        """The end offset of each partition; empty if the topic does not exist."""
         answer: dict[str, int] = self._call("end_offsets", topic=topic)
         return {int(partition): offset for partition, offset in answer.items()}
 
@@ -142,34 +172,34 @@ class ClusterCommands(EmbeddedCluster):
         self._call("expire_member", group=group, member=member)
 
     def committed(self, group: str, topic: str) -> dict[int, int]:
-        """What a group has committed in a topic: the next offset to read by partition."""
+        """A group's committed offsets in a topic, by partition."""
         answer: dict[str, int] = self._call("committed", group=group, topic=topic)
         return {int(partition): offset for partition, offset in answer.items()}
 
     def fail_next(self, command: str, times: int, error: str) -> None:
-        """Answers the next `times` of a command with `ERROR: ` and this text instead of carrying them out."""
+        """Answers the next `times` requests of a command with this error, without executing them."""
         self._call("fail_next", command=command, times=times, error=error)
 
     def fail_reply(self, command: str, times: int, error: str) -> None:
-        """Carries out the next `times` of a command and answers with `ERROR: ` and this text all the same."""
+        """Executes the next `times` requests of a command, but answers with this error."""
         self._call("fail_reply", command=command, times=times, error=error)
 
     def lose_reply(self, command: str, times: int = 1) -> None:
-        """Carries out the next `times` of a command and cuts the connection instead of replying."""
+        """Executes the next `times` requests of a command and cuts the connection instead of replying."""
         self._call("lose_reply", command=command, times=times)
 
     def corrupt_next(self, command: str, times: int = 1) -> None:
-        """Carries out the next `times` of a command and damages the replies."""
+        """Executes the next `times` requests of a command and corrupts the replies."""
         self._call("corrupt_next", command=command, times=times)
 
     def repeat_reply(self, command: str, times: int = 1) -> None:
-        """Carries out the next `times` of a command and sends each reply twice."""
+        """Executes the next `times` requests of a command and sends each reply twice."""
         self._call("repeat_reply", command=command, times=times)
 
     def clear_faults(self) -> None:
-        """Takes back what is yet to happen to commands; holds stay."""
+        """Cancels all pending request faults except holds."""
         self._call("clear_faults")
 
     def clear_requests(self) -> None:
-        """Forgets the requests so far."""
+        """Clears the request log."""
         self._call("clear_requests")

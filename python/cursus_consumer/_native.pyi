@@ -673,6 +673,10 @@ class EmbeddedCluster:
         port: int | None = None,
         advertised_host: str | None = None,
         advertised: dict[int, str] | None = None,
+        wire_version: int = 1,
+        record_version: int = 3,
+        request_timeout_ms: int = 30000,
+        transaction_timeout_ms: int = 60000,
     ) -> Self: ...
     @property
     def brokers(self) -> list[str]:

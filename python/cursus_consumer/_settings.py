@@ -78,7 +78,7 @@ class OptionalSettings(TypedDict, total=False):
     max_poll_records: int
     """The most records that one poll returns. 500 by default; from 1 to 1000000."""
     fetch_batch_size: int
-    """The most records asked for in one request. Large records are asked for in smaller batches by themselves.
+    """The most records in one fetch. Batches of large records shrink automatically. Wire v2 caps the value at 8,192.
     8192 by default; from 1 to 100000.
     """
     fetch_wait_ms: int
@@ -160,9 +160,14 @@ class OptionalSettings(TypedDict, total=False):
     Not given by default.
     """
     compression: Literal["none", "gzip", "snappy", "lz4"]
-    """How to compress requests, as the brokers' `compression_type` says: they close the connection over anything else.
-    What they send is never compressed.
+    """The compression of network traffic. With Wire v2 any choice works, and applies to requests and responses. With
+    Wire v1 it must equal the brokers' `compression_type`, and applies to requests only.
     `none` by default.
+    """
+    wire_version: Literal["auto", "1", "2", 1, 2]
+    """The wire protocol version: `2` for current brokers, `1` for older ones. `auto` detects it with at most one extra
+    connection, and detects it again if the cluster is replaced.
+    `auto` by default.
     """
 
 

@@ -48,7 +48,7 @@ class Statistics(JsonForm):
     reconnects: int
     """How often a connection was lost or given up."""
     corrupt_frames: int
-    """How many replies could not be decoded. Each closed its connection."""
+    """How many responses had a wrong checksum or length, or could not be decoded. Each closed its connection."""
     records: int
     """How many records poll has returned."""
     dropped_records: int
@@ -71,3 +71,5 @@ class Statistics(JsonForm):
     """For how long it has been failing, in seconds; absent once it works again."""
     given_up: list[str]
     """What close gave up, at its deadline or because a rebalance came first."""
+    wire_version: int | None
+    """The wire protocol version that the brokers speak, 1 or 2; absent until a handshake has succeeded."""

@@ -56,7 +56,7 @@ def cursus_cluster(
 def _kill_a_broker(cluster: "EmbeddedCluster") -> None:
     if len(cluster.brokers) < 2:
         pytest.skip("with one broker nobody takes over from it")
-    # A coordinator that is gone is never replaced: what its groups commit would wait for it.
+    # On Wire v1 a coordinator that is gone is never replaced: what its groups commit would wait for it.
     coordinating = {request.broker for request in cluster.requests() if request.command in ("JOIN_GROUP", "SUBSCRIBE")}
     others = [broker for broker in range(len(cluster.brokers)) if broker not in coordinating]
     cluster.kill_broker(others[0] if others else 0)

@@ -15,7 +15,7 @@ hold any command, freeze connections, swap addresses, and put the brokers' clock
 
 pytest has it as a fixture once this package is installed:
 
-    @pytest.mark.cursus(brokers=3, realistic=True)  # or without: three quick ones
+    @pytest.mark.cursus(wire_version=2, realistic=True)  # default: three quick Wire v1 brokers
     def test_my_service(cursus_cluster, cursus_fault):
         cursus_cluster.create_topic("orders", 6)
         ...  # let it read, and in the middle
@@ -118,6 +118,9 @@ class EmbeddedCluster(ClusterCommands):
     brokers name instead of where they listen, as with `advertise`. With `subscription_groups` the brokers have these,
     which today's real ones don't.
 
+    `wire_version=2` selects the protocol and behaviour of current brokers; the default is 1, and subscription groups
+    require it. `record_version` (2 or 3), `request_timeout_ms` and `transaction_timeout_ms` apply to Wire v2 only.
+
     A cluster is quicker than a real one unless it is told otherwise. `realistic=True` makes it as slow: what passes
     without it and fails with it would fail in production. Each time that this sets can be given by itself, too:
     `leader_election_ms`, how long nobody replaces a leader that went down (500; 5,000 if realistic),
@@ -141,6 +144,11 @@ class EmbeddedCluster(ClusterCommands):
             return None
         members = {member: SubscriptionMember(**view) for member, view in found.pop("members").items()}
         return SubscriptionGroup(members=members, **found)
+
+    def send(self, broker: int, text: str) -> str:
+        """Send one command line to a broker over a new plain connection, and return the reply as text."""
+        reply: str = self._call("send", broker=broker, text=text)
+        return reply
 
     def requests(self) -> list[Request]:
         """Return the last 10,000 requests that the brokers received, oldest first."""

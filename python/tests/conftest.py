@@ -15,13 +15,19 @@ MakeCluster = Callable[..., EmbeddedCluster]
 
 
 @pytest.fixture
-def make_cluster() -> Iterator[MakeCluster]:
+def wire_version() -> int:
+    """The protocol of the test's clusters. A module overrides it with a fixture or a parameter of the same name."""
+    return 1
+
+
+@pytest.fixture
+def make_cluster(wire_version: int) -> Iterator[MakeCluster]:
     """Start clusters with short sessions, so that little has to be waited for."""
     clusters: list[EmbeddedCluster] = []
 
     def make(**options: Any) -> EmbeddedCluster:
         quick = {"session_timeout_ms": 3000, "expiry_check_ms": 50, "leader_election_ms": 50}
-        cluster = EmbeddedCluster(**{**quick, **options})
+        cluster = EmbeddedCluster(**{"wire_version": wire_version, **quick, **options})
         clusters.append(cluster)
         return cluster
 

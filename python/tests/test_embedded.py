@@ -16,7 +16,7 @@ def test_a_cluster_has_its_brokers(make_cluster: MakeCluster) -> None:
     with make_cluster(brokers=2) as cluster:
         assert len(set(cluster.brokers)) == 2
         assert all(broker.startswith("127.0.0.1:") for broker in cluster.brokers)
-        assert [cluster.is_running(broker) for broker in range(2)] == [True, True]
+        assert [cluster.is_running(broker) for broker in range(3)] == [True, True, False]
         assert repr(cluster) == f"<EmbeddedCluster of {', '.join(cluster.brokers)}>"
     assert not cluster.is_running(0)
     cluster.stop()
@@ -57,8 +57,7 @@ def test_what_does_not_exist_is_named_with_what_does(cluster: EmbeddedCluster, c
         (lambda: cluster.produce("orders", ["x"], partition=4), "no partition 4 in topic"),
         (lambda: cluster.leader("orders", 9), "no partition 9 in topic"),
         (lambda: cluster.kill_broker(3), "no broker 3; there are 3, counted from 0"),
-        (lambda: cluster.is_running(3), "no broker 3; there are 3, counted from 0"),
-        (lambda: cluster.is_paused(3), "no broker 3"),
+        (lambda: cluster.is_paused(3), "no broker 3; there are 3, counted from 0"),
         (lambda: cluster.connections(3), "no broker 3"),
         (lambda: cluster.move_leader("orders", 0, 3), "no broker 3"),
         (lambda: cluster.move_coordinator("g", 3), "no broker 3"),

@@ -22,6 +22,11 @@ Start = Callable[[str], Program]
 
 
 @pytest.fixture
+def wire_version() -> int:
+    return 2
+
+
+@pytest.fixture
 def processing(make_cluster: MakeCluster) -> EmbeddedCluster:
     """Three brokers with something to process. Nobody expires but on command."""
     cluster = make_cluster(session_timeout_ms=600_000)

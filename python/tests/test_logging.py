@@ -8,7 +8,7 @@ import pytest
 from conftest import MakeConsumer
 from cursus_consumer import Consumer
 from cursus_consumer.testing import EmbeddedCluster
-from support import run_python, until
+from support import PATIENCE, line_of, run_python, start_python, until
 
 
 def heard(caplog: pytest.LogCaptureFixture, logger: str, level: int, text: str) -> None:
@@ -37,7 +37,7 @@ def test_its_loggers_tell_of_groups_and_of_brokers(
     assert not [record for record in caplog.records if record.levelno < logging.INFO]
 
 
-def test_by_default_nothing_is_printed_however_grave() -> None:
+def test_by_default_a_short_failure_prints_nothing() -> None:
     program = """
         import {}
         with Consumer(brokers="127.0.0.1:1", topic="orders") as consumer:
@@ -111,3 +111,28 @@ def test_a_consumer_that_nobody_closed_is_warned_of(cluster: EmbeddedCluster, gr
     closed.close()
     del unused, closed
     gc.collect()
+
+
+def test_an_outage_is_reported_once_without_configuration(cluster: EmbeddedCluster) -> None:
+    program = """
+        {}
+        from cursus_consumer.testing import EmbeddedCluster
+
+        with EmbeddedCluster(brokers=1) as dead, Consumer(brokers=sys.argv[1], **SETTINGS) as healthy:
+            healthy.start()
+            dead.kill_broker(0)
+            with Consumer(brokers=dead.brokers, topic="unreachable", group_id="g"):
+                sys.stdin.read()
+    """
+    configure = "import logging; logging.basicConfig(stream=sys.stdout)"
+    with (
+        start_python(program.format(""), cluster.brokers[0]) as default,
+        start_python(program.format(configure), cluster.brokers[0]) as configured,
+    ):
+        assert default.stderr is not None
+        warning = default.stderr.readline()
+        assert "refused" in warning and "topic=unreachable" in warning
+        assert default.communicate(timeout=PATIENCE) == ("", "")
+        while not line_of(configured).startswith("WARNING:cursus_consumer.outage:"):
+            pass
+        assert configured.communicate(timeout=PATIENCE)[1] == ""

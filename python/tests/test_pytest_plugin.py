@@ -44,6 +44,23 @@ def elsewhere(pytester: pytest.Pytester) -> None:
     )
 
 
+def test_the_marker_selects_the_wire_version(pytester: pytest.Pytester) -> None:
+    pytester.makepyfile(
+        """
+        import pytest
+        from cursus_consumer import Consumer
+
+        @pytest.mark.parametrize("expected", [1, pytest.param(2, marks=pytest.mark.cursus(wire_version=2))])
+        def test_version(cursus_cluster, expected):
+            cursus_cluster.create_topic("orders", 1)
+            with Consumer(brokers=cursus_cluster.brokers, topic="orders", group_id="billing") as consumer:
+                consumer.start()
+                assert consumer.stats().wire_version == expected
+        """
+    )
+    pytester.runpytest_subprocess().assert_outcomes(passed=2)
+
+
 def test_a_service_survives_each_fault(pytester: pytest.Pytester) -> None:
     pytester.makepyfile(
         SERVICE

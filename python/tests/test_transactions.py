@@ -25,6 +25,11 @@ from cursus_consumer.testing import EmbeddedCluster, FencedError, TransactionalW
 from support import PATIENCE, Background, line_of, run_python, start_python, take
 
 
+@pytest.fixture(params=[1, 2], ids=["v1", "v2"])
+def wire_version(request: pytest.FixtureRequest) -> int:
+    return int(request.param)
+
+
 @pytest.fixture
 def writer(cluster: EmbeddedCluster) -> TransactionalWriter:
     """A writer of the test's cluster."""

@@ -96,6 +96,29 @@ impl From<WriterError> for Failed {
     }
 }
 
+/// The names that [`set_option`] accepts.
+pub fn numeric_options() -> Vec<&'static str> {
+    ["wire_version", "record_version"]
+        .into_iter()
+        .chain(Options::default().times().into_iter().map(|(name, _)| name))
+        .collect()
+}
+
+/// Sets a version, or a duration in milliseconds, by its name.
+pub fn set_option(options: &mut Options, name: &str, value: u64) -> Result<()> {
+    let invalid = |message: String| Error::new(ErrorKind::InvalidArgument, message);
+    match name {
+        "wire_version" => options.wire_version = value.try_into().map_err(invalid)?,
+        "record_version" => {
+            let too_large = |_| invalid(format!("record version {value} does not exist: use 2 or 3"));
+            options.record_version = value.try_into().map_err(too_large)?;
+        }
+        _ if options.set_time(name, value) => {}
+        _ => return Err(invalid(format!("there is no option {name:?}: choose from {}", numeric_options().join(", ")))),
+    }
+    Ok(())
+}
+
 /// A cluster of this process.
 #[derive(Debug)]
 pub struct TestCluster {

@@ -21,6 +21,7 @@ const BY_HAND: &[&str] = &[
     "release",
     "is_held",
     "requests",
+    "send",
     "stop",
 ];
 
@@ -57,6 +58,10 @@ fn method(module: &mut String, Command { name, arguments, about, answer, .. }: &
         Answer::Other => unreachable!("{name} answers what Python has no type for: write it by hand"),
     };
     let _ = write!(module, "\n    def {name}({signature}) -> {kind}:\n");
+    let about = match about.split_once(". ") {
+        Some((summary, rest)) => format!("{summary}.\n\n        {rest}\n        "),
+        None => (*about).to_owned(),
+    };
     let _ = write!(module, "        \"\"\"{about}\"\"\"\n        {body}\n");
 }
 
@@ -89,6 +94,7 @@ const BY_HAND_IN_NODE: &[&str] = &[
     "is_held",
     "wait_held",
     "requests",
+    "send",
 ];
 
 /// In TypeScript.
@@ -162,6 +168,7 @@ const BY_HAND_IN_C: &[&str] = &[
     "group",
     "subscription_group",
     "requests",
+    "send",
     "stop",
 ];
 

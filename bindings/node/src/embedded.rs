@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, OnceLock};
 
 use bytes::Bytes;
-use cursus_bindings_common::testing::{Failed, TestCluster};
+use cursus_bindings_common::testing::{Failed, TestCluster, set_option};
 use cursus_consumer::{Error, ErrorKind};
 use cursus_embedded::{NewRecord, Options, SubscriptionGroups};
 use napi::Env;
@@ -33,6 +33,10 @@ pub struct ClusterOptions {
     pub follower_lag_ms: Option<f64>,
     pub recovery_ms: Option<f64>,
     pub idle_timeout_ms: Option<f64>,
+    pub wire_version: Option<f64>,
+    pub record_version: Option<f64>,
+    pub request_timeout_ms: Option<f64>,
+    pub transaction_timeout_ms: Option<f64>,
     pub subscription_groups: Option<bool>,
     pub port: Option<u16>,
     pub advertised_host: Option<String>,
@@ -60,7 +64,11 @@ impl TryFrom<ClusterOptions> for Options {
             advertised: given.advertised.unwrap_or_default().into_iter().map(numbered).collect::<Result<_, _>>()?,
             ..usual
         };
-        for (name, ms) in [
+        for (name, value) in [
+            ("wire_version", given.wire_version),
+            ("record_version", given.record_version),
+            ("request_timeout_ms", given.request_timeout_ms),
+            ("transaction_timeout_ms", given.transaction_timeout_ms),
             ("session_timeout_ms", given.session_timeout_ms),
             ("expiry_check_ms", given.expiry_check_ms),
             ("leader_election_ms", given.leader_election_ms),
@@ -71,9 +79,8 @@ impl TryFrom<ClusterOptions> for Options {
             ("recovery_ms", given.recovery_ms),
             ("idle_timeout_ms", given.idle_timeout_ms),
         ] {
-            if let Some(ms) = ms {
-                let known = options.set_time(name, ms as u64);
-                debug_assert!(known, "{name}");
+            if let Some(value) = value {
+                set_option(&mut options, name, value as u64)?;
             }
         }
         Ok(options)

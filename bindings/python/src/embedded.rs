@@ -60,12 +60,13 @@ impl EmbeddedCluster {
     #[pyo3(
         signature = (
             *, brokers=Whole(3), realistic=false, subscription_groups=false, port=None, advertised_host=None,
-            advertised=None, **times
+            advertised=None, **numbers
         ),
         text_signature = "(*, brokers=3, realistic=False, session_timeout_ms=10000, expiry_check_ms=5000, \
                           leader_election_ms=500, coordinator_commit_lag_ms=0, rebalance_lag_ms=0, metadata_lag_ms=0, \
                           follower_lag_ms=0, recovery_ms=0, idle_timeout_ms=60000, subscription_groups=False, \
-                          port=None, advertised_host=None, advertised=None)"
+                          port=None, advertised_host=None, advertised=None, wire_version=1, record_version=3, \
+                          request_timeout_ms=30000, transaction_timeout_ms=60000)"
     )]
     // As many as there are options, each by its name.
     #[allow(clippy::too_many_arguments)]
@@ -77,7 +78,7 @@ impl EmbeddedCluster {
         port: Option<Whole<u16>>,
         advertised_host: Option<String>,
         advertised: Option<BTreeMap<Whole<usize>, String>>,
-        times: Option<&Bound<'_, PyDict>>,
+        numbers: Option<&Bound<'_, PyDict>>,
     ) -> PyResult<Self> {
         let mut options = Options {
             brokers: brokers.0,
@@ -87,13 +88,13 @@ impl EmbeddedCluster {
             advertised: advertised.unwrap_or_default().into_iter().map(|(broker, it)| (broker.0, it)).collect(),
             ..if realistic { Options::realistic() } else { Options::default() }
         };
-        for (name, ms) in times.into_iter().flatten() {
+        let names = testing::numeric_options();
+        for (name, value) in numbers.into_iter().flatten() {
             let name: String = name.extract()?;
-            if options.times().iter().any(|(known, _)| *known == name) {
-                let ms = ms.extract::<Whole<u64>>().map_err(|error| of_argument(&ms, &name, &error))?;
-                options.set_time(&name, ms.0);
+            if names.contains(&name.as_str()) {
+                let number = value.extract::<Whole<u64>>().map_err(|error| of_argument(&value, &name, &error))?;
+                testing::set_option(&mut options, &name, number.0).or_raise(py)?;
             } else {
-                let names: Vec<&str> = options.times().into_iter().map(|(name, _)| name).collect();
                 let message = format!(
                     "EmbeddedCluster has no option '{name}'; there are brokers, realistic, subscription_groups, port, \
                      advertised_host, advertised, {}",

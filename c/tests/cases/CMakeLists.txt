@@ -2,7 +2,7 @@
 set(folder ${PROJECT_SOURCE_DIR}/../../tests/cases)
 
 find_package(Threads REQUIRED)
-add_executable(cases main.cpp cases.cpp schema.cpp world.cpp reader.cpp client.cpp
+add_executable(cases main.cpp cases.cpp schema.cpp world.cpp reader.cpp
   cluster_steps.cpp reading_steps.cpp consumer_steps.cpp question_steps.cpp)
 target_include_directories(cases SYSTEM PRIVATE ${NLOHMANN_JSON})
 target_compile_definitions(cases PRIVATE CASES="${folder}")

@@ -1,6 +1,5 @@
 // Steps that command the cluster, write to it, and wait for what it has seen.
 
-#include "client.hpp"
 #include "world.hpp"
 
 namespace {
@@ -96,7 +95,7 @@ void send(world &world, const json &step) {
     const json &found = it->second;
     text = replaced(text, "$" + it->first, found.is_string() ? found.get<std::string>() : found.dump());
   }
-  const std::string reply = reply_to(text, world.tell("brokers")[step.value("broker", 0)]);
+  const std::string reply = world.tell("send", {{"broker", step.value("broker", 0)}, {"text", text}});
   if (reply.find(step["says"]) == std::string::npos) throw mistake("the reply to " + text + " is " + reply);
 }
 

@@ -2,6 +2,8 @@
 
 #include "world.hpp"
 
+#include <cstdlib>
+
 std::string replaced(std::string text, const std::string &from, const std::string &to) {
   for (std::size_t at = 0; (at = text.find(from, at)) != std::string::npos; at += to.size()) {
     text.replace(at, from.size(), to);
@@ -21,6 +23,14 @@ outcome::outcome(const cursus_error_t *error) : message(cursus_error_message(err
   owned = partitions(cursus_error_owned);
 }
 
+/** The version to run a case on: 2, or CURSUS_TEST_WIRE_VERSION, unless the case excludes it. */
+static std::uint64_t wire_version(const json &test_case) {
+  const char *variable = std::getenv("CURSUS_TEST_WIRE_VERSION");
+  const std::uint64_t preferred = variable ? std::stoul(variable) : 2;
+  const auto allowed = test_case.value("wire_versions", std::vector{preferred});
+  return std::count(allowed.begin(), allowed.end(), preferred) ? preferred : allowed.at(0);
+}
+
 world::world(json given, std::string mode) : test_case(std::move(given)), mode(std::move(mode)) {
   json cluster = defaults()["cluster"];
   cluster.update(test_case.value("cluster", json::object()));
@@ -32,7 +42,7 @@ world::world(json given, std::string mode) : test_case(std::move(given)), mode(s
   options.coordinator_commit_lag_ms = cluster["coordinator_commit_lag_ms"];
   options.idle_timeout_ms = cluster["idle_timeout_ms"];
   options.subscription_groups = cluster["subscription_groups"];
-  cluster_.emplace(options);
+  cluster_.emplace(options, std::vector<cursus_embedded_option_t>{{"wire_version", wire_version(test_case)}});
   const json topics = test_case.value("topics", json::object());
   for (const auto &[topic, partitions] : topics.items()) {
     tell("create_topic", {{"name", topic}, {"partitions", partitions}});

@@ -25,7 +25,7 @@ static std::string asked(std::uint16_t port) {
 }
 
 int main(int, char **arguments) {
-  cluster cluster;
+  cluster cluster(2, /*wire_version=*/2);
   cluster.fill(100);
   int output[2];
   CHECK(pipe(output) == 0);

@@ -1,7 +1,6 @@
 /** Cases as they are read and checked, and what their numbers and deadlines mean. */
 
 import { readFileSync } from 'node:fs'
-import { connect } from 'node:net'
 import { fileURLToPath } from 'node:url'
 import { isDeepStrictEqual } from 'node:util'
 
@@ -97,24 +96,11 @@ export function fits(expected: Record<string, unknown>, found: Record<string, un
   return Object.entries(expected).every(([name, what]) => isDeepStrictEqual(found[name], what))
 }
 
-/** Sends one command over a connection of its own, and gives the reply. */
-export async function exchange(address: string, text: string): Promise<string> {
-  const at = address.lastIndexOf(':')
-  const socket = connect(Number(address.slice(at + 1)), address.slice(0, at))
-  try {
-    const head = Buffer.alloc(6)
-    // The length of the body, and in it that of a topic, which commands don't have.
-    head.writeUInt32BE(Buffer.byteLength(text) + 2)
-    socket.write(Buffer.concat([head, Buffer.from(text)]))
-    let reply = Buffer.alloc(0)
-    for await (const part of socket) {
-      reply = Buffer.concat([reply, part as Buffer])
-      if (reply.length >= 4 && reply.length >= 4 + reply.readUInt32BE()) break
-    }
-    return reply.toString('utf8', 4)
-  } finally {
-    socket.destroy()
-  }
+/** The version to run a case on: 2, or CURSUS_TEST_WIRE_VERSION, unless the case excludes it. */
+export function wireVersion(testCase: Step): 1 | 2 {
+  const preferred = Number(process.env.CURSUS_TEST_WIRE_VERSION ?? 2)
+  const allowed = testCase.wire_versions ?? [preferred]
+  return allowed.includes(preferred) ? (preferred as 1 | 2) : allowed[0]
 }
 
 /** A step's deadline in milliseconds. */

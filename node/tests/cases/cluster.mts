@@ -3,7 +3,7 @@
 import { CursusError } from 'cursus-consumer'
 import { TransactionalWriter } from 'cursus-consumer/testing'
 
-import { becomes, equal, exchange, Mistake, type Step, value, within } from './cases.mjs'
+import { becomes, equal, Mistake, type Step, value, within } from './cases.mjs'
 import type { World } from './world.mjs'
 
 type Steps = Record<string, (world: World, step: Step) => Promise<void>>
@@ -87,7 +87,7 @@ export const clusterSteps: Steps = {
       (text, [name, found]) => text.replaceAll(`$${name}`, String(found)),
       world.filledIn(given),
     )
-    const reply = await exchange(world.cluster.brokers[broker]!, text)
+    const reply = await world.cluster.send(broker, text)
     if (!reply.includes(says)) throw new Mistake(`the reply to ${text} is ${reply}`)
   },
   move_coordinator: ({ cluster }, { group = 'g', broker }) => cluster.moveCoordinator(group, broker),

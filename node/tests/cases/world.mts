@@ -5,7 +5,19 @@ import { inspect } from 'node:util'
 import { type Batch, Consumer, CursusError, type PendingCommit, type Record as Read } from 'cursus-consumer'
 import { EmbeddedCluster, type Hold, type TransactionalWriter } from 'cursus-consumer/testing'
 
-import { camel, defaults, fits, Mistake, numbers, place, respelled, shown, type Step, value } from './cases.mjs'
+import {
+  camel,
+  defaults,
+  fits,
+  Mistake,
+  numbers,
+  place,
+  respelled,
+  shown,
+  type Step,
+  value,
+  wireVersion,
+} from './cases.mjs'
 
 /** A consumer and what it has read last. */
 export class Reader {
@@ -67,7 +79,9 @@ export class World {
   ) {}
 
   async begin(): Promise<void> {
-    this.cluster = await EmbeddedCluster.start(respelled({ ...defaults.cluster, ...this.testCase.cluster }))
+    this.cluster = await EmbeddedCluster.start(
+      respelled({ ...defaults.cluster, ...this.testCase.cluster, wire_version: wireVersion(this.testCase) }),
+    )
     for (const [topic, partitions] of Object.entries((this.testCase.topics ?? {}) as Record<string, number>)) {
       await this.cluster.createTopic(topic, partitions)
     }

@@ -1,8 +1,7 @@
 """Cases as they are read and checked, and what their numbers and deadlines mean."""
 
 import json
-import socket
-import struct
+import os
 import time
 from collections.abc import Callable, Iterable, Mapping
 from functools import cache
@@ -97,15 +96,11 @@ def is_change(told: tuple[str, list[int]], expected: Arguments) -> bool:
     return told[0] == change and what.items() <= {"partitions": told[1], "count": len(told[1])}.items()
 
 
-def exchange(address: str, text: str) -> str:
-    """Send one command over a connection of its own, and give the reply."""
-    host, _, port = address.rpartition(":")
-    with socket.create_connection((host, int(port)), timeout=within({})) as connection:
-        # The length of the body, and in it that of a topic, which commands don't have.
-        connection.sendall(struct.pack(">IH", len(text) + 2, 0) + text.encode())
-        replies = connection.makefile("rb")
-        (length,) = struct.unpack(">I", replies.read(4))
-        return replies.read(length).decode("utf-8", "replace")
+def wire_version(case: Any) -> int:
+    """Return the version to run a case on: 2, or CURSUS_TEST_WIRE_VERSION, unless the case excludes it."""
+    preferred = {"1": 1, "2": 2}[os.environ.get("CURSUS_TEST_WIRE_VERSION", "2")]
+    allowed: list[int] = case.get("wire_versions", [preferred])
+    return preferred if preferred in allowed else allowed[0]
 
 
 def within(arguments: Arguments, key: str = "within_ms") -> float:

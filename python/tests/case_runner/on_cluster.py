@@ -3,7 +3,7 @@
 from cursus_consumer import CursusError
 from cursus_consumer.testing import TransactionalWriter
 
-from case_runner.cases import Arguments, Mistake, becomes, by_partition, equal, exchange, value, within
+from case_runner.cases import Arguments, Mistake, becomes, by_partition, equal, value, within
 from case_runner.world import World
 
 
@@ -102,7 +102,7 @@ class ClusterSteps(World):
         # From the last one: `$a` is also how `$ab` begins.
         for name, found in sorted(self.remembered.items(), reverse=True):
             text = text.replace(f"${name}", str(found))
-        reply = exchange(self.cluster.brokers[step.get("broker", 0)], text)
+        reply = self.cluster.send(step.get("broker", 0), text)
         if step["says"] not in reply:
             raise Mistake(f"the reply to {text!r} is {reply!r}")
 

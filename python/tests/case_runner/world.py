@@ -8,7 +8,7 @@ from cursus_consumer import Batch, Consumer, CursusError, PendingCommit, Record,
 from cursus_consumer.testing import EmbeddedCluster, Hold, TransactionalWriter
 from support import Background
 
-from case_runner.cases import GRACE, Arguments, Mistake, defaults, longest, numbers, place, value, within
+from case_runner.cases import GRACE, Arguments, Mistake, defaults, longest, numbers, place, value, wire_version, within
 
 
 class Reader:
@@ -62,7 +62,9 @@ class World:
         self.case = case
         self.mode = mode
         self.make_consumer = make_consumer
-        self.cluster = EmbeddedCluster(**{**defaults()["cluster"], **case.get("cluster", {})})
+        self.cluster = EmbeddedCluster(
+            wire_version=wire_version(case), **{**defaults()["cluster"], **case.get("cluster", {})}
+        )
         for topic, partitions in case.get("topics", {}).items():
             self.cluster.create_topic(topic, partitions)
         self.readers: dict[str, Reader] = {}

@@ -2,7 +2,7 @@
 
 use std::ffi::CString;
 
-use cursus_bindings_common::testing::{Failed, TestCluster};
+use cursus_bindings_common::testing::{Failed, TestCluster, set_option};
 use cursus_c_pointers::{Given as _, Out, Several, Text, text};
 use cursus_consumer::{Error, ErrorKind, Result};
 use cursus_embedded::control_port::TABLE;
@@ -114,9 +114,33 @@ pub extern "C" fn cursus_embedded_new(
     options: Option<&cursus_embedded_options_t<'_>>,
     cluster: Out<'_, Option<Box<cursus_embedded_t>>>,
 ) -> Option<Box<cursus_embedded_error_t>> {
+    cursus_embedded_new_with(options, Several::null(), 0, cluster)
+}
+
+/// A numeric option of a cluster, by name.
+#[repr(C)]
+pub struct cursus_embedded_option_t<'a> {
+    /// "wire_version" (1 by default; 2 for current brokers), "record_version" (3 by default, or 2), "request_timeout_ms",
+    /// "transaction_timeout_ms", or a duration of `cursus_embedded_options_t`.
+    pub name: Text<'a>,
+    /// The value.
+    pub value: u64,
+}
+
+/// Start a cluster like `cursus_embedded_new`, with `count` named options that are applied after `options`.
+#[unsafe(no_mangle)]
+pub extern "C" fn cursus_embedded_new_with(
+    options: Option<&cursus_embedded_options_t<'_>>,
+    named: Several<'_, cursus_embedded_option_t<'_>>,
+    count: usize,
+    cluster: Out<'_, Option<Box<cursus_embedded_t>>>,
+) -> Option<Box<cursus_embedded_error_t>> {
     answer(async {
         let cluster = cluster.emptied("cluster")?;
-        let options = options.map_or_else(|| Ok(Options::default()), cursus_embedded_options_t::options)?;
+        let mut options = options.map_or_else(|| Ok(Options::default()), cursus_embedded_options_t::options)?;
+        for option in named.given(count, "named")? {
+            set_option(&mut options, option.name.given("name")?, option.value)?;
+        }
         let started = TestCluster::start(options).await?;
         let brokers = text(&started.cluster()?.brokers().join(","));
         cluster.put(Some(Box::new(cursus_embedded_t { cluster: started, brokers })));

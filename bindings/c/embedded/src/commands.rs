@@ -5,7 +5,7 @@ use cursus_c_pointers::{Out, Text};
 use crate::cluster::{ask, cursus_embedded_t, given, tell};
 use crate::errors::cursus_embedded_error_t;
 
-/// Whether a broker runs, paused or not.
+/// Whether a broker exists and is running, paused or not.
 #[unsafe(no_mangle)]
 pub extern "C" fn cursus_embedded_is_running(
     cluster: Option<&cursus_embedded_t>,
@@ -35,7 +35,7 @@ pub extern "C" fn cursus_embedded_connections(
     ask(cluster, "connections", given![broker], answer)
 }
 
-/// Stops a broker as SIGTERM does: what its connections are at is finished.
+/// Stops a broker as SIGTERM does: requests in progress finish first.
 #[unsafe(no_mangle)]
 pub extern "C" fn cursus_embedded_stop_broker(
     cluster: Option<&cursus_embedded_t>,
@@ -53,7 +53,7 @@ pub extern "C" fn cursus_embedded_kill_broker(
     tell(cluster, "kill_broker", given![broker])
 }
 
-/// Starts a broker again, on the port it had.
+/// Restarts a broker on its previous port.
 #[unsafe(no_mangle)]
 pub extern "C" fn cursus_embedded_restart_broker(
     cluster: Option<&cursus_embedded_t>,
@@ -62,7 +62,7 @@ pub extern "C" fn cursus_embedded_restart_broker(
     tell(cluster, "restart_broker", given![broker])
 }
 
-/// Pauses a broker as SIGSTOP does: nothing in it moves, and it can still be connected to.
+/// Pauses a broker as SIGSTOP does: connecting succeeds, but the broker does no work.
 #[unsafe(no_mangle)]
 pub extern "C" fn cursus_embedded_pause_broker(
     cluster: Option<&cursus_embedded_t>,
@@ -71,7 +71,7 @@ pub extern "C" fn cursus_embedded_pause_broker(
     tell(cluster, "pause_broker", given![broker])
 }
 
-/// Lets a paused broker go on where it was.
+/// Resumes a paused broker.
 #[unsafe(no_mangle)]
 pub extern "C" fn cursus_embedded_resume_broker(
     cluster: Option<&cursus_embedded_t>,
@@ -80,7 +80,7 @@ pub extern "C" fn cursus_embedded_resume_broker(
     tell(cluster, "resume_broker", given![broker])
 }
 
-/// Puts only the brokers' clock forward; once it returns, members have expired and leaders are elected.
+/// Advances the brokers' clock. Member expiry and leader elections are complete when it returns.
 #[unsafe(no_mangle)]
 pub extern "C" fn cursus_embedded_advance(
     cluster: Option<&cursus_embedded_t>,
@@ -89,7 +89,7 @@ pub extern "C" fn cursus_embedded_advance(
     tell(cluster, "advance", given![by_ms])
 }
 
-/// Writes every reply of one broker, or of all, this much later, in order, until set to 0.
+/// Delays every reply of one broker, or of all, in order, until set to 0.
 ///
 /// `broker` may be `CURSUS_EMBEDDED_ALL`: all brokers.
 #[unsafe(no_mangle)]
@@ -112,7 +112,7 @@ pub extern "C" fn cursus_embedded_cut_connections(
     tell(cluster, "cut_connections", given![broker])
 }
 
-/// Has new connections speak TLS, and writes `ca.pem`, `client.pem` and `client.key` to the folder.
+/// Requires TLS on new connections, and writes `ca.pem`, `client.pem` and `client.key` to the folder.
 ///
 /// `certificate` may be NULL: valid.
 ///
@@ -127,7 +127,7 @@ pub extern "C" fn cursus_embedded_use_tls(
     tell(cluster, "use_tls", given![folder, certificate, clients])
 }
 
-/// Has the brokers ask who is there, and know this principal by this token from now on.
+/// Turns on authentication, and adds a principal or replaces its token.
 ///
 /// `permissions` may be NULL: all of them.
 #[unsafe(no_mangle)]
@@ -140,7 +140,7 @@ pub extern "C" fn cursus_embedded_set_user(
     tell(cluster, "set_user", given![principal, token, permissions])
 }
 
-/// Has the brokers forget somebody, who is refused from then on.
+/// Removes a principal. Its further requests are rejected.
 #[unsafe(no_mangle)]
 pub extern "C" fn cursus_embedded_remove_user(
     cluster: Option<&cursus_embedded_t>,
@@ -149,7 +149,7 @@ pub extern "C" fn cursus_embedded_remove_user(
     tell(cluster, "remove_user", given![principal])
 }
 
-/// Lets only these principals read a topic, and only those write to it; `*` is all whom brokers know.
+/// Sets the principals that may read and write a topic; `*` is any authenticated principal.
 #[unsafe(no_mangle)]
 pub extern "C" fn cursus_embedded_restrict_topic(
     cluster: Option<&cursus_embedded_t>,
@@ -160,7 +160,7 @@ pub extern "C" fn cursus_embedded_restrict_topic(
     tell(cluster, "restrict_topic", given![topic, readers, writers])
 }
 
-/// Has the brokers take only requests compressed as `none`, `gzip`, `snappy` or `lz4`.
+/// Requires requests to be compressed with `none`, `gzip`, `snappy` or `lz4`. No effect on Wire v2.
 #[unsafe(no_mangle)]
 pub extern "C" fn cursus_embedded_use_compression(
     cluster: Option<&cursus_embedded_t>,
@@ -169,7 +169,7 @@ pub extern "C" fn cursus_embedded_use_compression(
     tell(cluster, "use_compression", given![compression])
 }
 
-/// Ends all open streams with a control frame of this reason, as `timeout`, `stopped` or `error`.
+/// Ends all open streams with this reason, such as `timeout`, `stopped` or `error`.
 #[unsafe(no_mangle)]
 pub extern "C" fn cursus_embedded_close_streams(
     cluster: Option<&cursus_embedded_t>,
@@ -178,7 +178,7 @@ pub extern "C" fn cursus_embedded_close_streams(
     tell(cluster, "close_streams", given![reason])
 }
 
-/// Silences all connections of one broker, or of all, for ever, without closing them; new ones work.
+/// Leaves the existing connections of one broker, or of all, open but unresponsive; new ones work.
 ///
 /// `broker` may be `CURSUS_EMBEDDED_ALL`: all brokers.
 #[unsafe(no_mangle)]
@@ -189,7 +189,7 @@ pub extern "C" fn cursus_embedded_freeze_connections(
     tell(cluster, "freeze_connections", given![broker])
 }
 
-/// Lets brokers name this `host:port` for a broker; without one, where it listens again.
+/// Sets a broker's advertised `host:port`, or resets it to the listen address.
 ///
 /// `address` may be NULL: where it listens.
 #[unsafe(no_mangle)]
@@ -201,7 +201,7 @@ pub extern "C" fn cursus_embedded_advertise(
     tell(cluster, "advertise", given![broker, address])
 }
 
-/// Lets two brokers listen where the other did; their connections are cut.
+/// Swaps the listen addresses of two brokers and cuts their connections.
 #[unsafe(no_mangle)]
 pub extern "C" fn cursus_embedded_swap_addresses(
     cluster: Option<&cursus_embedded_t>,
@@ -211,7 +211,7 @@ pub extern "C" fn cursus_embedded_swap_addresses(
     tell(cluster, "swap_addresses", given![a, b])
 }
 
-/// Makes a topic, or gives an existing one more partitions.
+/// Creates a topic, or adds partitions to an existing one.
 #[unsafe(no_mangle)]
 pub extern "C" fn cursus_embedded_create_topic(
     cluster: Option<&cursus_embedded_t>,
@@ -221,7 +221,7 @@ pub extern "C" fn cursus_embedded_create_topic(
     tell(cluster, "create_topic", given![name, partitions])
 }
 
-/// Deletes a topic with its records; groups keep their members and offsets.
+/// Deletes a topic with its records. Its groups are kept on Wire v1 and deleted on Wire v2.
 #[unsafe(no_mangle)]
 pub extern "C" fn cursus_embedded_delete_topic(
     cluster: Option<&cursus_embedded_t>,
@@ -230,7 +230,29 @@ pub extern "C" fn cursus_embedded_delete_topic(
     tell(cluster, "delete_topic", given![name])
 }
 
-/// Writes a transaction's control record, which committed readers don't see; the offset behind it.
+/// Empties a topic and deletes its groups. Offsets restart at 0.
+#[unsafe(no_mangle)]
+pub extern "C" fn cursus_embedded_truncate_topic(
+    cluster: Option<&cursus_embedded_t>,
+    name: Text<'_>,
+) -> Option<Box<cursus_embedded_error_t>> {
+    tell(cluster, "truncate_topic", given![name])
+}
+
+/// Appends a record with the key and optional fields in `fields`, a JSON object as text. Returns the end offset.
+#[unsafe(no_mangle)]
+pub extern "C" fn cursus_embedded_produce_record(
+    cluster: Option<&cursus_embedded_t>,
+    topic: Text<'_>,
+    partition: u32,
+    value: Text<'_>,
+    fields: Text<'_>,
+    answer: Out<'_, u64>,
+) -> Option<Box<cursus_embedded_error_t>> {
+    ask(cluster, "produce_record", given![topic, partition, value, fields], answer)
+}
+
+/// Appends a transaction's control record, which committed readers skip. Returns the end offset.
 #[unsafe(no_mangle)]
 pub extern "C" fn cursus_embedded_append_marker(
     cluster: Option<&cursus_embedded_t>,
@@ -241,7 +263,7 @@ pub extern "C" fn cursus_embedded_append_marker(
     ask(cluster, "append_marker", given![topic, partition], answer)
 }
 
-/// Writes `count` records of `value_size` bytes, dealt out over all partitions in turn; keys from `0` on.
+/// Appends `count` records of `value_size` bytes, round-robin over all partitions, with keys from `0`.
 #[unsafe(no_mangle)]
 pub extern "C" fn cursus_embedded_fill(
     cluster: Option<&cursus_embedded_t>,
@@ -252,7 +274,7 @@ pub extern "C" fn cursus_embedded_fill(
     tell(cluster, "fill", given![topic, count, value_size])
 }
 
-/// Forgets the records of a partition below `earliest`, as retention does.
+/// Deletes the records of a partition below `earliest`, as retention does.
 #[unsafe(no_mangle)]
 pub extern "C" fn cursus_embedded_delete_records(
     cluster: Option<&cursus_embedded_t>,
@@ -315,7 +337,7 @@ pub extern "C" fn cursus_embedded_expire_member(
     tell(cluster, "expire_member", given![group, member])
 }
 
-/// Answers the next `times` of a command with `ERROR: ` and this text instead of carrying them out.
+/// Answers the next `times` requests of a command with this error, without executing them.
 #[unsafe(no_mangle)]
 pub extern "C" fn cursus_embedded_fail_next(
     cluster: Option<&cursus_embedded_t>,
@@ -326,7 +348,7 @@ pub extern "C" fn cursus_embedded_fail_next(
     tell(cluster, "fail_next", given![command, times, error])
 }
 
-/// Carries out the next `times` of a command and answers with `ERROR: ` and this text all the same.
+/// Executes the next `times` requests of a command, but answers with this error.
 #[unsafe(no_mangle)]
 pub extern "C" fn cursus_embedded_fail_reply(
     cluster: Option<&cursus_embedded_t>,
@@ -337,7 +359,7 @@ pub extern "C" fn cursus_embedded_fail_reply(
     tell(cluster, "fail_reply", given![command, times, error])
 }
 
-/// Carries out the next `times` of a command and cuts the connection instead of replying.
+/// Executes the next `times` requests of a command and cuts the connection instead of replying.
 #[unsafe(no_mangle)]
 pub extern "C" fn cursus_embedded_lose_reply(
     cluster: Option<&cursus_embedded_t>,
@@ -347,7 +369,7 @@ pub extern "C" fn cursus_embedded_lose_reply(
     tell(cluster, "lose_reply", given![command, times])
 }
 
-/// Carries out the next `times` of a command and damages the replies.
+/// Executes the next `times` requests of a command and corrupts the replies.
 #[unsafe(no_mangle)]
 pub extern "C" fn cursus_embedded_corrupt_next(
     cluster: Option<&cursus_embedded_t>,
@@ -357,7 +379,7 @@ pub extern "C" fn cursus_embedded_corrupt_next(
     tell(cluster, "corrupt_next", given![command, times])
 }
 
-/// Carries out the next `times` of a command and sends each reply twice.
+/// Executes the next `times` requests of a command and sends each reply twice.
 #[unsafe(no_mangle)]
 pub extern "C" fn cursus_embedded_repeat_reply(
     cluster: Option<&cursus_embedded_t>,
@@ -367,7 +389,7 @@ pub extern "C" fn cursus_embedded_repeat_reply(
     tell(cluster, "repeat_reply", given![command, times])
 }
 
-/// Takes back what is yet to happen to commands; holds stay.
+/// Cancels all pending request faults except holds.
 #[unsafe(no_mangle)]
 pub extern "C" fn cursus_embedded_clear_faults(
     cluster: Option<&cursus_embedded_t>,
@@ -375,7 +397,7 @@ pub extern "C" fn cursus_embedded_clear_faults(
     tell(cluster, "clear_faults", given![])
 }
 
-/// Holds the next of a command until `release`; the hold's number on this connection.
+/// Holds the next request of a command until `release`. Returns the hold's number on this connection.
 #[unsafe(no_mangle)]
 pub extern "C" fn cursus_embedded_hold(
     cluster: Option<&cursus_embedded_t>,
@@ -385,7 +407,7 @@ pub extern "C" fn cursus_embedded_hold(
     ask(cluster, "hold", given![command], answer)
 }
 
-/// Lets a held request go on; without one, the hold is taken back.
+/// Releases a held request, or cancels a hold that no request has reached.
 #[unsafe(no_mangle)]
 pub extern "C" fn cursus_embedded_release(
     cluster: Option<&cursus_embedded_t>,
@@ -414,7 +436,7 @@ pub extern "C" fn cursus_embedded_wait_held(
     tell(cluster, "wait_held", given![hold, timeout_ms])
 }
 
-/// Forgets the requests so far.
+/// Clears the request log.
 #[unsafe(no_mangle)]
 pub extern "C" fn cursus_embedded_clear_requests(
     cluster: Option<&cursus_embedded_t>,
@@ -422,7 +444,7 @@ pub extern "C" fn cursus_embedded_clear_requests(
     tell(cluster, "clear_requests", given![])
 }
 
-/// Waits until at least `count` requests of a command are among those that `requests` gives.
+/// Waits until the request log has at least `count` requests of a command.
 #[unsafe(no_mangle)]
 pub extern "C" fn cursus_embedded_wait_for_requests(
     cluster: Option<&cursus_embedded_t>,

@@ -92,6 +92,11 @@ unsafe impl<T: Sync> Send for Several<'_, T> {}
 unsafe impl<T: Sync> Sync for Several<'_, T> {}
 
 impl<'a, T> Several<'a, T> {
+    /// No values.
+    pub fn null() -> Self {
+        Self(std::ptr::null(), PhantomData)
+    }
+
     /// Whether it is NULL.
     pub fn is_null(self) -> bool {
         self.0.is_null()

@@ -420,7 +420,7 @@ pub const TABLE: &[Command] = &[
     Command {
         name: "fill",
         arguments: &[TOPIC, must("count", Kind::Large), must("value_size", Kind::Number)],
-        about: "Appends `count` records of `value_size` bytes, round-robin over all partitions, with keys counting from `0`.",
+        about: "Appends `count` records of `value_size` bytes, round-robin over all partitions, with keys from `0`.",
         answer: Answer::Nothing,
         run: Run::Later(|session, given| {
             Box::pin(async move {

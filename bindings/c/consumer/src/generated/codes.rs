@@ -51,7 +51,7 @@ pub enum cursus_code_t {
     /// No secure connection can be made: a certificate, here or at the broker, has expired, is for another name or isn't trusted. The message
     /// says which.
     CURSUS_ERR_TLS = 21,
-    /// The brokers lack a feature that the settings ask for.
+    /// The brokers lack a feature that the settings require, or use a record version, group protocol or limit that this client does not support.
     CURSUS_ERR_UNSUPPORTED = 22,
 }
 

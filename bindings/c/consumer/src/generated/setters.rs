@@ -141,7 +141,7 @@ pub extern "C" fn cursus_settings_set_max_poll_records(settings: Option<&cursus_
     cursus_settings_t::keep(settings, "max_poll_records", value);
 }
 
-/// The most records asked for in one request. Large records are asked for in smaller batches by themselves.
+/// The most records in one fetch. Batches of large records shrink automatically. Wire v2 caps the value at 8,192.
 ///
 /// From 1 to 100000. By default 8192.
 #[unsafe(no_mangle)]
@@ -321,11 +321,20 @@ pub extern "C" fn cursus_settings_set_required_features(settings: Option<&cursus
     cursus_settings_t::keep(settings, "required_features", value);
 }
 
-/// How to compress requests, as the brokers' `compression_type` says: they close the connection over anything else. What they send is
-/// never compressed.
+/// The compression of network traffic. With Wire v2 any choice works, and applies to requests and responses. With Wire v1 it must
+/// equal the brokers' `compression_type`, and applies to requests only.
 ///
 /// One of none, gzip, snappy, lz4. By default none.
 #[unsafe(no_mangle)]
 pub extern "C" fn cursus_settings_set_compression(settings: Option<&cursus_settings_t>, value: Text<'_>) {
     cursus_settings_t::keep(settings, "compression", value);
+}
+
+/// The wire protocol version: `2` for current brokers, `1` for older ones. `auto` detects it with at most one extra connection, and
+/// detects it again if the cluster is replaced.
+///
+/// One of auto, 1, 2. By default auto.
+#[unsafe(no_mangle)]
+pub extern "C" fn cursus_settings_set_wire_version(settings: Option<&cursus_settings_t>, value: Text<'_>) {
+    cursus_settings_t::keep(settings, "wire_version", value);
 }

@@ -75,7 +75,7 @@ pub extern "C" fn cursus_stats_reconnects(stats: Option<&cursus_stats_t>) -> u64
     stats.map_or(0, |stats| stats.integer("reconnects").unwrap_or_default())
 }
 
-/// How many replies could not be decoded. Each closed its connection.
+/// How many responses had a wrong checksum or length, or could not be decoded. Each closed its connection.
 #[unsafe(no_mangle)]
 pub extern "C" fn cursus_stats_corrupt_frames(stats: Option<&cursus_stats_t>) -> u64 {
     stats.map_or(0, |stats| stats.integer("corrupt_frames").unwrap_or_default())
@@ -146,6 +146,14 @@ pub extern "C" fn cursus_stats_failing_seconds(stats: Option<&cursus_stats_t>, v
 #[unsafe(no_mangle)]
 pub extern "C" fn cursus_stats_given_up(stats: Option<&cursus_stats_t>, i: usize) -> Text<'_> {
     stats.map_or(Text::NULL, |stats| stats.nth("given_up", i))
+}
+
+/// The wire protocol version that the brokers speak, 1 or 2; absent until a handshake has succeeded.
+///
+/// False where it is absent, and then `value` is left as it is.
+#[unsafe(no_mangle)]
+pub extern "C" fn cursus_stats_wire_version(stats: Option<&cursus_stats_t>, value: Out<'_, u64>) -> bool {
+    value.put_some(stats.and_then(|stats| stats.integer("wire_version")))
 }
 
 /// The next offset that poll will return.
