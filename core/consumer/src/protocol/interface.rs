@@ -23,6 +23,9 @@ pub(crate) trait Protocol: Send + Sync {
 
     fn limits(&self) -> Limits;
 
+    /// Whether a restarted coordinator reports that it is recovering, instead of reporting its groups as missing.
+    fn reports_recovery(&self) -> bool;
+
     /// Returns the cursor for a new fetcher. Its first fetch starts at the requested offset on any connection that has not
     /// used this cursor.
     fn new_cursor(&self) -> CursorId;

@@ -16,6 +16,9 @@ use super::Session;
 /// For how long the coordinator may deny the group before it is believed: twice what was seen of one that came back.
 const GROUP_DENIED: Duration = Duration::from_secs(30);
 
+/// The same for a coordinator that reports its recovery. Only a request that races with the start of the recovery gets a false denial.
+const GROUP_DENIED_BRIEFLY: Duration = Duration::from_secs(3);
+
 pub(crate) struct Standing {
     /// Whose member this is, and at which generation.
     identity: Option<(Member, u64)>,
@@ -65,11 +68,11 @@ impl Standing {
     }
 
     /// The coordinator denies that there is such a group. Whether that is to be believed.
-    fn believes_denial(&mut self) -> bool {
+    fn believes_denial(&mut self, grace: Duration) -> bool {
         // A coordinator that has just come back denies groups until it has read its log again, which after a long absence
         // takes ten seconds and more. To join afresh there would leave a ghost, and end fences that are still good.
         let since = *self.denied_since.get_or_insert_with(Instant::now);
-        if since.elapsed() < GROUP_DENIED {
+        if since.elapsed() < grace {
             return false;
         }
         self.denied_since = None;
@@ -104,7 +107,8 @@ impl Session {
         if !denied {
             return failure(error, &self.group, &self.topic, &self.common.shared.settings.spelled("group_protocol"));
         }
-        if !self.standing.believes_denial() {
+        let reports_recovery = self.common.negotiator.protocol().reports_recovery();
+        if !self.standing.believes_denial(if reports_recovery { GROUP_DENIED_BRIEFLY } else { GROUP_DENIED }) {
             return Failure::InTransition;
         }
         // What was committed is gone with it.

@@ -50,6 +50,10 @@ impl Protocol for BinaryProtocol {
         Limits { fetch_records: MAX_FETCH_RECORDS, response_bytes: MAX_PAYLOAD, long_polls: MAX_LONG_POLLS }
     }
 
+    fn reports_recovery(&self) -> bool {
+        true
+    }
+
     /// The id is sent as the fetch's `generation`, which the broker does not validate but includes in the cursor's key.
     fn new_cursor(&self) -> CursorId {
         Some(self.next_cursor.fetch_add(1, Ordering::Relaxed))

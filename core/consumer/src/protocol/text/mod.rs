@@ -42,6 +42,10 @@ impl Protocol for TextProtocol {
         Limits { fetch_records: u32::MAX, response_bytes: MAX_BODY, long_polls: usize::MAX }
     }
 
+    fn reports_recovery(&self) -> bool {
+        false
+    }
+
     /// A connection has one cursor per partition, so every seek needs another connection.
     fn new_cursor(&self) -> CursorId {
         None
