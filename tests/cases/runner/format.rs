@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use cursus_embedded::WireVersion;
 use serde::Deserialize;
 use serde_json::{Map, Value};
 
@@ -15,6 +16,8 @@ pub(crate) struct Case {
     pub(crate) _why: String,
     #[serde(default = "auto")]
     pub(crate) modes: Vec<Mode>,
+    #[serde(default = "all_wire_versions")]
+    pub(crate) wire_versions: Vec<WireVersion>,
     #[serde(default)]
     pub(crate) cluster: Map<String, Value>,
     #[serde(default)]
@@ -68,6 +71,10 @@ impl Mode {
             Self::Streaming => "streaming",
         }
     }
+}
+
+fn all_wire_versions() -> Vec<WireVersion> {
+    WireVersion::ALL.into()
 }
 
 fn auto() -> Vec<Mode> {

@@ -15,6 +15,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, LazyLock};
 use std::{fs, process};
 
+use cursus_embedded::WireVersion;
 use libtest_mimic::{Arguments, Failed, Trial};
 
 use crate::format::{Case, Defaults, Mode, Wrong};
@@ -53,12 +54,12 @@ fn runtime() -> Result<tokio::runtime::Runtime, String> {
     builder.worker_threads(2).enable_all().build().map_err(|error| error.to_string())
 }
 
-fn run(case: Case, mode: Mode) -> Result<(), world::Failure> {
+fn run(case: Case, mode: Mode, version: WireVersion) -> Result<(), world::Failure> {
     let runtime = runtime().map_err(world::Failure::before)?;
-    runtime.block_on(world::run(Arc::new(case), mode))
+    runtime.block_on(world::run(Arc::new(case), mode, version))
 }
 
-/// A file's trials, one for each mode; one that fails where the file can't be read.
+/// A file's trials, one for each mode and wire version; one that fails where the file can't be read.
 fn trials(path: &Path) -> Vec<Trial> {
     let name = stem(path);
     let case: Result<Case, String> = if path.extension().is_some_and(|end| end == "json") {
@@ -66,20 +67,21 @@ fn trials(path: &Path) -> Vec<Trial> {
     } else {
         Err("a case is a .json file".to_owned())
     };
-    let modes = match case {
+    let (modes, versions) = match case {
         Ok(case) if case.modes.is_empty() => return vec![refused(name, "it has no mode to run in")],
-        Ok(case) => case.modes,
+        Ok(case) if case.wire_versions.is_empty() => return vec![refused(name, "wire_versions is empty")],
+        Ok(case) => (case.modes, case.wire_versions),
         Err(problem) => return vec![refused(name, &problem)],
     };
-    let trial = |mode: &Mode| {
-        let (mode, path) = (*mode, path.to_owned());
-        Trial::test(format!("{name} ({})", mode.name()), move || {
-            run(read(&path)?, mode).map_err(|failure| Failed::from(failure.to_string()))?;
+    let trial = |mode: Mode, version: WireVersion| {
+        let path = path.to_owned();
+        Trial::test(format!("{name} ({}, v{version})", mode.name()), move || {
+            run(read(&path)?, mode, version).map_err(|failure| Failed::from(failure.to_string()))?;
             PASSED.fetch_add(1, Ordering::Relaxed);
             Ok(())
         })
     };
-    modes.iter().map(trial).collect()
+    modes.iter().flat_map(|mode| versions.iter().map(|version| trial(*mode, *version))).collect()
 }
 
 fn refused(name: String, problem: &str) -> Trial {
@@ -96,7 +98,8 @@ fn finds_fault(path: &Path) -> Result<(), Failed> {
         (Ok(_), None) => return Err("the case was read, and should have been refused".into()),
         (Ok(case), Some(step)) => {
             let name = case.name.clone();
-            let failure = run(case, Mode::Auto).err().ok_or("the case passed, and should have failed")?;
+            let failure =
+                run(case, Mode::Auto, WireVersion::V1).err().ok_or("the case passed, and should have failed")?;
             let message = failure.to_string();
             if failure.step != Some(step) || !message.contains(&name) {
                 return Err(format!("{name:?} should fail at step {step}: {message}").into());

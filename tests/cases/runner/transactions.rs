@@ -1,12 +1,10 @@
 //! The steps that write transactions, and the one that sends what any client may.
 
 use std::sync::Arc;
-use std::time::Duration;
 
+use cursus_embedded::control_port::Session;
 use cursus_embedded::{TransactionalWriter, WriterError};
-use serde_json::Value;
-use tokio::io::{AsyncReadExt, AsyncWriteExt};
-use tokio::net::TcpStream;
+use serde_json::{Map, Value};
 use tokio::time::timeout;
 
 use crate::cluster::{records, value};
@@ -95,9 +93,11 @@ impl World {
     /// Sends a command over a connection of its own.
     async fn send(&self, step: &Send) -> Result<(), String> {
         let text = self.with_remembered(&step.text);
-        let brokers = self.cluster.brokers();
-        let address = brokers.get(step.broker).ok_or_else(|| format!("there is no broker {}", step.broker))?;
-        let reply = exchange(address, &text).await.map_err(|error| error.to_string())?;
+        let arguments =
+            Map::from_iter([("broker".to_owned(), step.broker.into()), ("text".to_owned(), text.clone().into())]);
+        let reply =
+            Session::new(self.cluster.clone()).call("send", arguments).await.map_err(|error| error.to_string())?;
+        let reply = reply.as_str().unwrap_or_default();
         if reply.contains(&step.says) { Ok(()) } else { Err(format!("the reply to {text:?} is {reply:?}")) }
     }
 
@@ -111,18 +111,4 @@ impl World {
         }
         text
     }
-}
-
-async fn exchange(address: &str, text: &str) -> std::io::Result<String> {
-    let mut socket = timeout(Duration::from_secs(5), TcpStream::connect(address)).await??;
-    // The length of the body, and in it that of a topic, which commands don't have.
-    let length = u32::try_from(text.len() + 2).map_err(std::io::Error::other)?;
-    let mut frame = length.to_be_bytes().to_vec();
-    frame.extend([0, 0]);
-    frame.extend(text.as_bytes());
-    socket.write_all(&frame).await?;
-    let length = socket.read_u32().await?;
-    let mut reply = vec![0; length as usize];
-    socket.read_exact(&mut reply).await?;
-    Ok(String::from_utf8_lossy(&reply).into_owned())
 }

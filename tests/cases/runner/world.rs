@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use cursus_consumer::driver::Telling;
 use cursus_consumer::{Batch, Consumer, Environment, Rebalance, Settings, Topic, TopicPartition, Value as Setting};
-use cursus_embedded::{Cluster, Hold, Options, SubscriptionGroups, TransactionalWriter};
+use cursus_embedded::{Cluster, Hold, Options, SubscriptionGroups, TransactionalWriter, WireVersion};
 use serde_json::{Map, Value};
 use tokio::task::JoinHandle;
 use tokio::time::{Instant, timeout, timeout_at};
@@ -122,10 +122,10 @@ pub(crate) fn within(given: Option<u64>) -> Duration {
 }
 
 /// Runs a case to its end.
-pub(crate) async fn run(case: Arc<Case>, mode: Mode) -> Result<(), Failure> {
+pub(crate) async fn run(case: Arc<Case>, mode: Mode, version: WireVersion) -> Result<(), Failure> {
     let name = case.name.clone();
-    let about = |what: String| Failure::before(format!("{name:?} ({}): {what}", mode.name()));
-    let world = World::new(case.clone(), mode).await.map_err(about)?;
+    let about = |what: String| Failure::before(format!("{name:?} ({}, v{version}): {what}", mode.name()));
+    let world = World::new(case.clone(), mode, version).await.map_err(about)?;
     for (index, step) in case.steps.iter().enumerate() {
         if let Err(what) = world.watched(step).await {
             let (number, count) = (index + 1, case.steps.len());
@@ -143,11 +143,11 @@ fn shown(step: &Step) -> String {
 }
 
 impl World {
-    async fn new(case: Arc<Case>, mode: Mode) -> Result<Arc<Self>, String> {
+    async fn new(case: Arc<Case>, mode: Mode, wire_version: WireVersion) -> Result<Arc<Self>, String> {
         let options = merged(&DEFAULTS.cluster, &case.cluster);
         let given: ClusterOptions = serde_json::from_value(options).map_err(|error| format!("cluster: {error}"))?;
         let subscription_groups = given.subscription_groups.then(SubscriptionGroups::default);
-        let mut options = Options { brokers: given.brokers, subscription_groups, ..Options::default() };
+        let mut options = Options { brokers: given.brokers, wire_version, subscription_groups, ..Options::default() };
         if let Some((unknown, _)) = given.times.iter().find(|(name, ms)| !options.set_time(name, **ms)) {
             return Err(format!("cluster: there is no option {unknown}"));
         }
