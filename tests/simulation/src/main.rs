@@ -10,6 +10,7 @@ use std::time::{Duration, Instant};
 
 use clap::Parser;
 use cursus_simulation::{Checks, Outcome, Plan, run, shrink};
+use cursus_wire::WireVersion;
 
 /// Runs the engine and the embedded cluster on a simulated network and clock.
 #[derive(Parser)]
@@ -29,6 +30,9 @@ struct Arguments {
     /// With a subscription group instead of a classic one.
     #[arg(long, conflicts_with = "plan")]
     subscription: bool,
+    /// The wire protocol of the brokers: 1 or 2.
+    #[arg(long, default_value_t = WireVersion::V1, value_name = "VERSION", conflicts_with = "plan")]
+    wire_version: WireVersion,
     /// Finds the smallest schedule of this seed or plan that still fails.
     #[arg(long)]
     shrink: bool,
@@ -43,6 +47,7 @@ struct Arguments {
 impl Arguments {
     fn drawn(&self, seed: u64) -> Plan {
         let plan = Plan::drawn(seed);
+        let plan = if self.wire_version == WireVersion::V2 { plan.on_wire_v2() } else { plan };
         if self.subscription { plan.in_subscription_group() } else { plan }
     }
 }
@@ -58,7 +63,8 @@ struct Totals {
 }
 
 impl Totals {
-    fn add(&mut self, seed: u64, outcome: Outcome) {
+    fn add(&mut self, plan: &Plan, outcome: Outcome) {
+        let seed = plan.seed;
         for (kind, count) in outcome.done {
             *self.done.entry(kind).or_default() += count;
         }
@@ -70,7 +76,8 @@ impl Totals {
         self.longest_silence = self.longest_silence.max((outcome.longest_silence, seed));
         if let Some(violation) = outcome.violation {
             println!("seed {seed} FAILED {violation}");
-            println!("  to see it again: make simulate SEED={seed}; its smallest schedule: add ARGS=--shrink");
+            println!("  replay: {}", plan.replay_command(&[]));
+            println!("  shrink: {}", plan.replay_command(&["--shrink"]));
             self.failed.push((seed, violation));
         }
     }
@@ -78,6 +85,9 @@ impl Totals {
 
 fn main() -> ExitCode {
     let arguments = Arguments::parse();
+    if let Err(error) = arguments.drawn(arguments.from).check() {
+        return refuse(&error);
+    }
     let one = match (&arguments.plan, arguments.seed) {
         (Some(path), _) => {
             let text = match std::fs::read_to_string(path) {
@@ -147,12 +157,13 @@ fn many(arguments: &Arguments) -> ExitCode {
                     if seed >= end {
                         return;
                     }
-                    let outcome = run(&arguments.drawn(seed), false);
+                    let plan = arguments.drawn(seed);
+                    let outcome = run(&plan, false);
                     if outcome.violation.is_some() && !arguments.keep_going {
                         stop.store(true, Ordering::Relaxed);
                     }
                     let mut totals = totals.lock().expect("nobody panics while it is held");
-                    totals.add(seed, outcome);
+                    totals.add(&plan, outcome);
                 }
             });
         }
@@ -173,8 +184,9 @@ fn report(totals: &Totals, arguments: &Arguments, took: Duration) -> ExitCode {
     );
     let (from, seeds) = (arguments.from, arguments.seeds);
     println!(
-        "seeds {from}..{}: {} records delivered in {:.1} simulated hours, {:.0} s; {} violations",
+        "seeds {from}..{} on wire version {}: {} records delivered in {:.1} simulated hours, {:.0} s; {} violations",
         from.saturating_add(seeds),
+        arguments.wire_version,
         totals.delivered,
         totals.simulated.as_secs_f64() / 3_600.0,
         took.as_secs_f64(),

@@ -6,16 +6,29 @@ use cursus_simulation::{Plan, Step, What, run};
 
 #[test]
 fn no_seed_contradicts_the_contract() {
-    check("make simulate", 0..200, Plan::drawn);
+    check(0..200, on_alternating_versions);
+}
+
+fn on_alternating_versions(seed: u64) -> Plan {
+    if seed.is_multiple_of(2) { Plan::drawn(seed) } else { Plan::drawn(seed).on_wire_v2() }
+}
+
+#[test]
+fn the_replay_command_has_every_flag() {
+    assert_eq!(Plan::drawn(7).on_wire_v2().replay_command(&[]), "make simulate SEED=7 ARGS='--wire-version 2'");
+    assert_eq!(
+        Plan::drawn(7).in_subscription_group().replay_command(&["--shrink"]),
+        "make simulate SEED=7 ARGS='--wire-version 1 --subscription --shrink'"
+    );
 }
 
 #[test]
 fn nor_does_one_in_a_subscription_group() {
     // Others, so that each tells something that the ones above don't.
-    check("make simulate ARGS=--subscription", 1000..1080, |seed| Plan::drawn(seed).in_subscription_group());
+    check(1000..1080, |seed| Plan::drawn(seed).in_subscription_group());
 }
 
-fn check(command: &str, seeds: std::ops::Range<u64>, drawn: fn(u64) -> Plan) {
+fn check(seeds: std::ops::Range<u64>, drawn: fn(u64) -> Plan) {
     let (next, found) = (AtomicU64::new(seeds.start), std::sync::Mutex::new(Vec::new()));
     let threads = std::thread::available_parallelism().map_or(1, Into::into);
     std::thread::scope(|scope| {
@@ -26,8 +39,9 @@ fn check(command: &str, seeds: std::ops::Range<u64>, drawn: fn(u64) -> Plan) {
                     if seed >= seeds.end {
                         return;
                     }
-                    if let Some(violation) = run(&drawn(seed), false).violation {
-                        found.lock().unwrap().push(format!("`{command} SEED={seed}`: {violation}"));
+                    let plan = drawn(seed);
+                    if let Some(violation) = run(&plan, false).violation {
+                        found.lock().unwrap().push(format!("`{}`: {violation}", plan.replay_command(&[])));
                     }
                 }
             });
@@ -40,8 +54,8 @@ fn check(command: &str, seeds: std::ops::Range<u64>, drawn: fn(u64) -> Plan) {
 #[test]
 fn a_seed_does_the_same_again() {
     for seed in 0..20 {
-        let plan = Plan::drawn(seed);
-        let (once, again) = (run(&plan, false), run(&plan, false));
+        let plan = on_alternating_versions(seed);
+        let (once, again) = (run(&plan, true), run(&plan, true));
         assert_eq!(once.fingerprint, again.fingerprint, "seed {seed} went two ways");
         assert!(once.delivered > 0 || once.done.is_empty(), "seed {seed} delivered nothing");
     }
@@ -58,7 +72,8 @@ fn a_plan_is_read_back_as_it_was_written() {
 #[test]
 fn a_plan_that_names_what_is_not_there_is_refused() {
     type Harm = fn(&mut Plan);
-    let wrong: [(&str, Harm); 6] = [
+    let wrong: [(&str, Harm); 7] = [
+        ("subscription groups", |plan| *plan = plan.clone().on_wire_v2().in_subscription_group()),
         ("a member", |plan| plan.members.clear()),
         ("earliest or latest", |plan| plan.reset = "sometimes".to_owned()),
         ("fetch_wait", |plan| plan.members[0].settings.push(("fetch_wait".to_owned(), "1".to_owned()))),

@@ -3,16 +3,17 @@
 use std::net::{Ipv4Addr, SocketAddr};
 use std::time::Duration;
 
-use cursus_embedded::{Cluster, Options, control_port};
+use cursus_embedded::{Cluster, Options, WireVersion, control_port};
 
 use crate::{BROKERS, PARTITIONS, Result, TOPIC, end_with_parent};
 
 /// Prints one line with the addresses, and serves until the standard input closes.
-pub(crate) fn run() -> Result<()> {
+pub(crate) fn run(wire_version: WireVersion) -> Result<()> {
     let parent_ended = end_with_parent()?;
     tokio::runtime::Builder::new_multi_thread().worker_threads(2).enable_all().build()?.block_on(async {
         let cluster = Cluster::start(Options {
             brokers: BROKERS,
+            wire_version,
             // As real brokers do.
             leader_election: Duration::from_secs(5),
             coordinator_commit_lag: Duration::from_millis(100),

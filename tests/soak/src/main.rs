@@ -1,6 +1,6 @@
 //! The soak: a group of three members, each a process of its own, reads from three brokers in another one while a fault
 //! comes every 20 seconds. One program in three roles: who orchestrates, starts the other two. `make soak` runs it, and
-//! `docs/reliability.md` says what it shows. It reads `/proc`, so it is for Linux.
+//! `docs/internals/test-suites.md` says what it shows. It reads `/proc`, so it is for Linux.
 #![forbid(unsafe_code)]
 // What a program says, it prints.
 #![allow(clippy::print_stdout, clippy::print_stderr)]
@@ -26,6 +26,7 @@ use std::process::ExitCode;
 
 use cap::Cap;
 use clap::{Parser, Subcommand};
+use cursus_embedded::WireVersion;
 use tokio::sync::oneshot;
 
 /// Whatever goes wrong ends the program with its message.
@@ -59,7 +60,7 @@ struct Arguments {
 #[derive(Debug, Subcommand)]
 enum Role {
     /// A cluster with a control port, until the standard input closes.
-    Brokers,
+    Brokers { wire_version: WireVersion },
     /// A member of the group, until the standard input closes.
     Member(member::Member),
 }
@@ -68,7 +69,7 @@ fn main() -> ExitCode {
     let arguments = Arguments::parse();
     let ended = match arguments.role {
         None => orchestrator::run(&arguments.plan),
-        Some(Role::Brokers) => brokers::run().map(|()| ExitCode::SUCCESS),
+        Some(Role::Brokers { wire_version }) => brokers::run(wire_version).map(|()| ExitCode::SUCCESS),
         Some(Role::Member(member)) => member::run(&member),
     };
     ended.unwrap_or_else(|error| {

@@ -5,6 +5,7 @@ use std::process::ExitCode;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use clap::Args;
+use cursus_embedded::WireVersion;
 use serde_json::{Value, json};
 use tokio::signal::unix::{Signal, SignalKind, signal};
 use tokio::sync::{mpsc, watch};
@@ -39,6 +40,9 @@ pub(crate) struct Plan {
     /// How long records are written and faults brought.
     #[arg(long, default_value_t = 60.0, value_parser = positive)]
     minutes: f64,
+    /// The wire protocol of the brokers: 1 or 2.
+    #[arg(long, default_value_t = WireVersion::V1, value_name = "VERSION")]
+    wire_version: WireVersion,
     /// What the faults are drawn from. Also decides who reads by streams and whose process is killed; one from the clock
     /// without it.
     #[arg(long)]
@@ -104,7 +108,7 @@ async fn soak(plan: &Plan) -> Result<ExitCode> {
     let mut signals = (signal(SignalKind::interrupt())?, signal(SignalKind::terminate())?);
     let clock = || SystemTime::now().duration_since(UNIX_EPOCH).map_or(1, |time| time.as_secs());
     let seed = plan.seed.unwrap_or_else(clock);
-    let brokers = Brokers::start().await?;
+    let brokers = Brokers::start(plan.wire_version).await?;
     let control = Control::connect(&brokers.control).await?;
     let (events, mut happening) = mpsc::channel(1000);
     let (stop, stopped) = watch::channel(false);

@@ -2,6 +2,7 @@
 
 use std::process::Stdio;
 
+use cursus_embedded::WireVersion;
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 use serde::Deserialize;
@@ -42,13 +43,13 @@ pub(crate) struct Brokers {
 }
 
 impl Brokers {
-    pub(crate) async fn start() -> Result<Self> {
+    pub(crate) async fn start(wire_version: WireVersion) -> Result<Self> {
         #[derive(Deserialize)]
         struct Ready {
             brokers: Vec<String>,
             control: String,
         }
-        let mut child = start(&["brokers"])?;
+        let mut child = start(&["brokers", &wire_version.to_string()])?;
         let mut line = String::new();
         let out = child.stdout.take().ok_or("the brokers' process has no output")?;
         BufReader::new(out).read_line(&mut line).await?;

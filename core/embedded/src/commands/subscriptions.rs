@@ -1,4 +1,4 @@
-//! SUBSCRIBE and UNSUBSCRIBE, and what commits and offsets are in a subscription group. docs/subscription-groups.md says why.
+//! SUBSCRIBE and UNSUBSCRIBE, and what commits and offsets are in a subscription group. docs/internals/subscription-groups.md says why.
 //!
 //! No real broker has these yet, so there are no quirks to keep to: arguments are read by `cursus_wire`'s types.
 

@@ -2,6 +2,7 @@
 //! at everything that happens. What contradicts the contract ends the run.
 
 mod commits;
+mod decoder;
 mod joining;
 mod log;
 mod quiet;
@@ -9,7 +10,7 @@ mod wire;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
-use std::hash::{DefaultHasher, Hasher};
+use std::hash::{DefaultHasher, Hash, Hasher};
 use std::sync::{Arc, Mutex, MutexGuard, Weak};
 
 use cursus_consumer::{Batch, Consumer, Record, State};
@@ -101,7 +102,6 @@ struct Facts {
     /// How many requests to join or resume were sent.
     joins: u64,
     checks: Checks,
-    hash: DefaultHasher,
     trace: Option<Vec<String>>,
     violation: Option<String>,
     delivered: u64,
@@ -133,7 +133,6 @@ impl Oracle {
             topic_doubted: Instant::now(),
             joins: 0,
             checks: Checks::new(),
-            hash: DefaultHasher::new(),
             trace: traced.then(Vec::new),
             violation: None,
             delivered: 0,
@@ -190,9 +189,11 @@ impl Oracle {
         self.facts().delivered
     }
 
-    /// Two runs in which the same happened have the same.
+    /// A hash of the trace.
     pub(crate) fn fingerprint(&self) -> u64 {
-        self.facts().hash.finish()
+        let mut hasher = DefaultHasher::new();
+        self.facts().trace.hash(&mut hasher);
+        hasher.finish()
     }
 
     pub(crate) fn trace(&self) -> Vec<String> {
@@ -452,10 +453,8 @@ impl Watched {
 
 impl Facts {
     fn note(&mut self, what: fmt::Arguments<'_>) {
-        let line = format!("{:>10.3} {what}", self.began.elapsed().as_secs_f64());
-        self.hash.write(line.as_bytes());
         if let Some(trace) = &mut self.trace {
-            trace.push(line);
+            trace.push(format!("{:>10.3} {what}", self.began.elapsed().as_secs_f64()));
         }
     }
 

@@ -80,7 +80,11 @@ impl Facts {
         let (now, mut works) = (Instant::now(), false);
         self.quiet.uncoordinated = (!is_coordinated).then(|| self.quiet.uncoordinated.unwrap_or(now));
         // Who went meanwhile keeps what it had until a session after the coordinator's return, and who has nothing gets nothing.
-        let waits = self.members.values().any(|watched| watched.unassigned.is_some());
+        // A member of a subscription group has an empty assignment while it waits to join.
+        let waits = self
+            .members
+            .values()
+            .any(|watched| watched.unassigned.is_some() || self.subscription && watched.state == State::Rebalancing);
         if self.quiet.uncoordinated.is_some_and(|since| waits || self.quiet.harmed > since) {
             self.quiet.harmed = self.quiet.harmed.max(now);
         }

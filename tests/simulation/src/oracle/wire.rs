@@ -3,14 +3,14 @@
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
-use bytes::BytesMut;
 use cursus_consumer::State;
 use cursus_wire::command::Command;
 use cursus_wire::reply::Subscribed;
-use cursus_wire::{BrokerError, Meaning, TextReply, frame};
+use cursus_wire::{BrokerError, Meaning, TextReply};
 use tokio::time::Instant;
 
 use super::commits::Sent;
+use super::decoder::{Decoder, Reply};
 use super::{Facts, Oracle, Watched};
 use crate::network::Tap;
 use crate::plan::Style;
@@ -18,6 +18,8 @@ use crate::plan::Style;
 /// A request, as far as its answer tells a member something.
 #[derive(Default)]
 struct Asked {
+    /// The Wire v2 request id.
+    id: Option<u64>,
     /// Whose assignment it says is over, or not.
     whose: Option<(String, u64)>,
     /// That request, and when it was sent.
@@ -33,12 +35,11 @@ struct Asked {
 #[derive(Default)]
 struct Wire {
     host: usize,
-    written: BytesMut,
-    read: BytesMut,
+    decoder: Decoder,
     asked: VecDeque<Asked>,
     /// It carries a stream: what comes answers nothing.
     streams: bool,
-    /// An answer was no text. Whoever reads that believes nothing that follows.
+    /// A reply was corrupt, so the client ignores the rest of the connection.
     is_corrupt: bool,
 }
 
@@ -88,15 +89,14 @@ impl Tap for Oracle {
         self.look(|facts| {
             let wire = facts.wires.wires.entry(connection).or_default();
             wire.host = host;
-            wire.written.extend_from_slice(bytes);
-            let mut requests = Vec::new();
-            while let Ok(Some(body)) = frame::take(&mut wire.written) {
-                requests.push(body);
-            }
-            for body in requests {
-                let Ok((_, text)) = frame::open_envelope(&body) else { continue };
+            wire.decoder.written.extend_from_slice(bytes);
+            let requests: Vec<_> = match std::iter::from_fn(|| wire.decoder.next_request().transpose()).collect() {
+                Ok(requests) => requests,
+                Err(error) => return facts.fail(format_args!("host {host} sent an invalid frame: {error}")),
+            };
+            for (id, text) in requests {
                 facts.note(format_args!("host {host} on {connection} asks {text}"));
-                let asked = facts.request(host, text);
+                let asked = Asked { id, ..facts.request(host, &text) };
                 let wire = facts.wires.wires.entry(connection).or_default();
                 wire.streams |= text.starts_with("STREAM ");
                 wire.asked.push_back(asked);
@@ -108,23 +108,27 @@ impl Tap for Oracle {
         let mut facts = self.facts();
         let facts = &mut *facts;
         let wire = facts.wires.wires.entry(connection).or_default();
-        wire.read.extend_from_slice(bytes);
+        wire.decoder.read.extend_from_slice(bytes);
         let mut answers = Vec::new();
-        while let Some(body) = frame::take(&mut wire.read).ok().flatten().filter(|_| !wire.is_corrupt) {
-            let mut asked = if wire.streams { None } else { wire.asked.pop_front() }.unwrap_or_default();
+        while !wire.is_corrupt {
+            let reply = wire.decoder.next_reply();
+            wire.is_corrupt = reply.is_err();
+            let Ok(Some(Reply { id, body, size })) = reply else { break };
+            let position = wire.asked.iter().position(|asked| asked.id == id).filter(|_| !wire.streams);
+            let mut asked = position.and_then(|position| wire.asked.remove(position)).unwrap_or_default();
             wire.is_corrupt = asked.question.is_some() && std::str::from_utf8(&body).is_err();
             // Whoever has asked again, since nothing came, waits for that answer: it follows on the same connection.
             asked.whose.take_if(|whose| wire.asked.iter().any(|again| again.whose.as_ref() == Some(whose)));
-            answers.push((asked, body));
+            answers.push((asked, body, size));
         }
-        for (asked, body) in answers {
+        for (asked, body, size) in answers {
             if let Some(watched) = facts.members.get_mut(&host) {
-                watched.longest_frame = watched.longest_frame.max(body.len() as u64 + 4);
+                watched.longest_frame = watched.longest_frame.max(size as u64);
                 if let Some(sent) = asked.commit.and_then(|commit| watched.sent.get_mut(commit)) {
                     sent.answered(&body);
                 }
             }
-            let text = String::from_utf8_lossy(&body[..body.len().min(200)]).into_owned();
+            let text = String::from_utf8_lossy(&body[..body.len().min(200)]);
             facts.note(format_args!("host {host} on {connection} hears {text:?}"));
             if let member @ Some(_) = asked.subscribes {
                 facts.told_assignment(host, member.filter(|_| asked.joins.is_some()), &String::from_utf8_lossy(&body));
@@ -212,7 +216,7 @@ impl Facts {
             });
         }
         let question = whose.is_some().then(|| (text.to_owned(), Instant::now()));
-        Asked { whose, question, commit, joins, subscribes }
+        Asked { id: None, whose, question, commit, joins, subscribes }
     }
 
     /// A member asks what it is assigned, and only then what is committed there. Where it has an assignment, that goes on.

@@ -2,10 +2,12 @@
 //! read from a file in which a found schedule was kept.
 
 mod seeds;
+mod wire_v2;
 
 use std::time::Duration;
 
 use cursus_consumer::{Settings, Value};
+use cursus_wire::WireVersion;
 use serde::{Deserialize, Serialize};
 
 /// A run, whole: with the same plan everything happens again.
@@ -13,6 +15,9 @@ use serde::{Deserialize, Serialize};
 pub struct Plan {
     /// What delays, members' work and jitter are drawn from.
     pub seed: u64,
+    /// The wire protocol of the brokers.
+    #[serde(default = "wire_v1")]
+    pub wire_version: WireVersion,
     /// Brokers; one stands alone, more are a cluster.
     pub brokers: usize,
     /// Partitions of the topic.
@@ -44,7 +49,20 @@ pub struct Plan {
     pub steps: Vec<Step>,
 }
 
+fn wire_v1() -> WireVersion {
+    WireVersion::V1
+}
+
 impl Plan {
+    /// The command that draws and runs this plan again, with any extra flags.
+    pub fn replay_command(&self, extra: &[&str]) -> String {
+        let version = format!("--wire-version {}", self.wire_version);
+        let mut flags = vec![version.as_str()];
+        flags.extend(self.subscription.then_some("--subscription"));
+        flags.extend(extra);
+        format!("make simulate SEED={} ARGS='{}'", self.seed, flags.join(" "))
+    }
+
     /// Whether a plan from a file can be run: what it names is there. An error says what isn't.
     pub fn check(&self) -> Result<(), String> {
         if self.brokers == 0 || self.partitions == 0 || self.members.is_empty() {
@@ -52,6 +70,9 @@ impl Plan {
         }
         if !["earliest", "latest"].contains(&self.reset.as_str()) {
             return Err(format!("reset is {:?}, and can be earliest or latest", self.reset));
+        }
+        if self.wire_version == WireVersion::V2 {
+            self.check_wire_v2()?;
         }
         for member in &self.members {
             let settings = member.settings.iter().map(|(name, value)| (name.as_str(), Value::from(value.as_str())));
@@ -81,7 +102,7 @@ impl Plan {
             if let Some(count) = count.filter(|count| value.as_u64().is_none_or(|index| index >= *count)) {
                 return Err(format!("{:?} names {name} {value}, and there are {count}, counted from 0", step.what));
             }
-            let mut commands = COMMANDS.iter().chain(&SUBSCRIPTION_COMMANDS);
+            let mut commands = COMMANDS.iter().chain(&SUBSCRIPTION_COMMANDS).chain(&wire_v2::NEW_COMMANDS);
             if name == "command" && !commands.any(|command| value == command) {
                 return Err(format!("{:?} names no command; there are {}", step.what, COMMANDS.join(", ")));
             }
@@ -214,6 +235,10 @@ pub enum What {
     },
     KillBroker {
         broker: usize,
+        ms: u64,
+    },
+    /// Kills the broker that coordinates the group at that moment.
+    KillCoordinator {
         ms: u64,
     },
     StopBroker {

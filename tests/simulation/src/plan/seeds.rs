@@ -1,5 +1,7 @@
 //! The plan that a seed stands for.
 
+use cursus_wire::WireVersion;
+
 use super::{COMMANDS, MemberPlan, Plan, SUBSCRIPTION_COMMANDS, Step, Style, What};
 use crate::draw::Draw;
 
@@ -30,6 +32,7 @@ impl Plan {
         let members: Vec<MemberPlan> = (0..crowd).map(|_| member(&draw)).collect();
         let mut plan = Self {
             seed,
+            wire_version: WireVersion::V1,
             brokers,
             partitions,
             commit_lag_ms: if draw.one_in(2) { 0 } else { 100 },

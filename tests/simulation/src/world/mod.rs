@@ -37,7 +37,7 @@ pub struct Outcome {
     pub longest_silence: Duration,
     /// How long it took on the simulated clock.
     pub simulated: Duration,
-    /// The same where the same happened.
+    /// A hash of the trace; meaningful only for a traced run.
     pub fingerprint: u64,
     /// What happened, line by line, where that was asked for.
     pub trace: Vec<String>,
@@ -132,6 +132,7 @@ impl<'a> World<'a> {
         let network = SimulatedNetwork::new(draw.fork());
         let options = Options {
             brokers: plan.brokers,
+            wire_version: plan.wire_version,
             port: Some(9000),
             leader_election: Duration::from_millis(plan.leader_election_ms),
             coordinator_commit_lag: Duration::from_millis(plan.commit_lag_ms),

@@ -24,6 +24,12 @@ impl World<'_> {
         self.lasts(ms, End::Open(ways));
     }
 
+    async fn kill_broker(&mut self, broker: usize, ms: u64) -> bool {
+        let done = self.cluster.kill_broker(broker).await.is_ok();
+        self.lasts(ms, End::Restart(broker));
+        done
+    }
+
     /// Writes records that say where they are.
     fn produce(&self, partition: u32, count: u64, size: usize) -> bool {
         let from = self.oracle.end(partition);
@@ -195,11 +201,8 @@ impl World<'_> {
                 self.lasts(*ms, End::SpeedUp);
                 true
             }
-            What::KillBroker { broker, ms } => {
-                let done = cluster.kill_broker(*broker).await.is_ok();
-                self.lasts(*ms, End::Restart(*broker));
-                done
-            }
+            What::KillBroker { broker, ms } => self.kill_broker(*broker, *ms).await,
+            What::KillCoordinator { ms } => self.kill_broker(cluster.coordinator(GROUP), *ms).await,
             What::StopBroker { broker, ms } => {
                 let done = cluster.stop_broker(*broker).await.is_ok();
                 self.lasts(*ms, End::Restart(*broker));
