@@ -12,7 +12,7 @@ use cursus_wire::reply::{
     TransactionEnded, TransactionState, TransactionStatus,
 };
 use cursus_wire::{BrokerError, ErrorClass, Group, InvalidName, Member, Principal, Record, RecordBatch, Text, Topic};
-use cursus_wire::{Reply, ReplyError, TextReply, batch, frame};
+use cursus_wire::{Reply, ReplyError, TextReply, batch, binary, frame};
 use proptest::collection::{btree_set, vec};
 use proptest::option;
 use proptest::prelude::*;
@@ -213,6 +213,20 @@ proptest! {
         let (topic, text) = frame::open_envelope(&body).unwrap();
         prop_assert_eq!(topic, "");
         prop_assert_eq!(Command::parse(text).unwrap(), command);
+    }
+
+    #[test]
+    fn a_command_survives_wire_v2(command in Union::new(commands()), id in 1u64..) {
+        let encoded = binary::request::encode(&command, id, Default::default());
+        let is_v1_only = ["NEGOTIATE", "PROTOCOL_INFO", "SUBSCRIBE", "UNSUBSCRIBE"].contains(&command.name());
+        prop_assert_eq!(encoded.is_err(), is_v1_only);
+        if let Ok(encoded) = encoded {
+            let (envelope, payload) = binary::frame::take(&mut encoded.into()).unwrap().unwrap();
+            let arguments = binary::request::Arguments::decode(&payload).unwrap();
+            prop_assert!(arguments.positionals.is_empty());
+            let line = String::from_utf8(arguments.to_line(envelope.command)).unwrap();
+            prop_assert_eq!((envelope.request_id, Command::parse(&line).unwrap()), (id, command));
+        }
     }
 
     /// Whatever a name is made from, a command of it has the words it should have, or there is no name.

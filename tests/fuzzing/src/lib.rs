@@ -1,6 +1,7 @@
 //! What is fuzzed: each function takes any bytes, and panics where something is wrong. `fuzz_targets/` hands them to libFuzzer, `tests/`
 //! what was recorded and found.
 
+mod binary;
 mod c;
 mod recorded;
 mod replies;

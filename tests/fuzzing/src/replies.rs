@@ -17,7 +17,8 @@ pub fn replies(bytes: &[u8]) {
     // These tell more than is kept of them.
     let _ = (Authenticated::parse(&body), Created::parse(&body), Metadata::parse(&body), Assignment::parse(&body));
     let _ = (BatchCommitted::parse(&body), Done::parse(&body), Subscribed::parse(&body), Brokers::parse(&body));
-    let _ = StreamFrame::parse(&body);
+    let _ = (StreamFrame::parse(&body), Capabilities::parse(&body), BrowsePage::parse(&body));
+    crate::binary::response(bytes);
     let _ = RecordBatch::parse_published(body.clone());
     if let Ok(batch) = RecordBatch::parse(body) {
         let length: usize = batch.iter().map(|record| record.key.len() + record.value.len()).sum();

@@ -8,6 +8,7 @@ use cursus_wire::{Command, Group, MAX_BODY, Member, Principal, Request, Topic, f
 
 /// Names, a command, frames in pieces, and a body that says that it is compressed.
 pub fn requests(bytes: &[u8]) {
+    crate::binary::request(bytes);
     names(&String::from_utf8_lossy(bytes));
     if let Ok(command) = std::str::from_utf8(bytes).map_err(drop).and_then(|text| Command::parse(text).map_err(drop)) {
         assert_eq!(Command::parse(&command.text()).as_ref(), Ok(&command), "{:?}", command.text());

@@ -24,3 +24,4 @@ mod subscribing;
 mod subscription_groups;
 mod transactions;
 mod visibility;
+mod wire_v2;

@@ -1,0 +1,150 @@
+//! Limits, cursors, streams and backpressure.
+
+use std::time::Duration;
+
+use cursus_consumer::ErrorKind;
+use cursus_embedded::Options;
+
+use super::support::*;
+use crate::common::*;
+
+#[tokio::test]
+async fn fetch_settings_are_clamped_to_the_brokers_limits() {
+    let cluster = start(options(), 1, 30_000).await;
+    for (mode, command) in [("polling", "CONSUME"), ("streaming", "STREAM")] {
+        let given = [
+            ("mode", mode.into()),
+            ("fetch_batch_size", 100_000u64.into()),
+            ("fetch_wait_ms", 0u64.into()),
+            ("max_poll_records", 30_000u64.into()),
+        ];
+        let consumer = consumer_with(&cluster, &given);
+        offsets(&consumer, 30_000).await;
+        assert!(requests(&cluster, command).iter().any(|request| request.contains(" batch=8192")));
+        assert!(requests(&cluster, command).iter().all(|request| request.contains(" group=g~")));
+        assert_eq!(consumer.statistics().last_error, None);
+        closed(&consumer).await;
+    }
+    cluster.stop().await;
+}
+
+#[tokio::test]
+async fn a_rejected_fetch_is_fatal_and_names_the_setting() {
+    let cluster = start(options(), 1, 1).await;
+    cluster.fail_next("CONSUME", 1, "fetch_batch_too_large maximum=4").unwrap();
+    let error = fatal_error(&consumer(&cluster)).await;
+    assert!(error.message().contains("maximum=4") && error.message().contains("fetch_batch_size"), "{error}");
+    cluster.stop().await;
+}
+
+#[tokio::test]
+async fn a_response_above_16_mib_is_read() {
+    let cluster = start(options(), 1, 0).await;
+    cluster.fill("t", 3, 7 << 20).unwrap();
+    for mode in ["polling", "streaming"] {
+        let consumer = consumer_with(&cluster, &[("mode", mode.into())]);
+        let batch = soon("records", consumer.poll(None)).await.unwrap();
+        assert!(batch.len() == 3 && batch.bytes() > 21 << 20, "{batch:?}");
+        closed(&consumer).await;
+    }
+    cluster.stop().await;
+}
+
+#[tokio::test]
+async fn decompressed_bytes_count_against_the_buffer() {
+    let cluster = start(options(), 8, 0).await;
+    cluster.fill("t", 16, 400_000).unwrap();
+    for mode in ["polling", "streaming"] {
+        let given =
+            [("mode", mode), ("compression", "snappy"), ("max_buffered_bytes", "2000000"), ("max_poll_records", "1")];
+        let consumer = consumer_with(&cluster, &given.map(|(name, value)| (name, value.into())));
+        for _ in 0..16 {
+            assert_eq!(soon("a record", consumer.poll(None)).await.unwrap().len(), 1);
+            // A round trip gives the fetchers time to fill the buffer.
+            soon("an offset", consumer.committed(&tp(0), None)).await.unwrap();
+            assert!(consumer.statistics().buffered_bytes <= 2_000_000);
+        }
+        closed(&consumer).await;
+    }
+    cluster.stop().await;
+}
+
+#[tokio::test]
+async fn a_seek_selects_a_new_cursor_on_the_same_connection() {
+    let cluster = start(options(), 2, 20).await;
+    let consumer = consumer_with(&cluster, &[("max_connections_per_broker", 1u64.into())]);
+    offsets(&consumer, 20).await;
+    let connections = received(&cluster, "NEGOTIATE");
+    for offset in [7, 2, 7] {
+        consumer.seek(&tp(0), offset).unwrap();
+        assert_eq!(offsets(&consumer, 10 - offset).await, Vec::from_iter(offset..10));
+    }
+    assert_eq!(received(&cluster, "NEGOTIATE"), connections);
+    closed(&consumer).await;
+    cluster.stop().await;
+}
+
+#[tokio::test]
+async fn at_most_two_long_polls_are_in_flight_to_a_broker() {
+    let cluster = start(options(), 8, 0).await;
+    let given = [("max_connections_per_broker", 8u64), ("fetch_wait_ms", 29_000), ("request_timeout_ms", 60_000)];
+    let consumer = consumer_with(&cluster, &given.map(|(name, value)| (name, value.into())));
+    started(&consumer).await;
+    wait_for_requests(&cluster, "CONSUME", 20).await;
+    assert_eq!(requests(&cluster, "CONSUME").iter().filter(|request| request.contains("wait_ms=")).count(), 2);
+    cluster.fill("t", 8, 1).unwrap();
+    offsets(&consumer, 8).await;
+    closed(&consumer).await;
+    cluster.stop().await;
+}
+
+#[tokio::test]
+async fn a_stream_error_does_not_shrink_the_batches() {
+    let cluster = start(options(), 1, 100).await;
+    let consumer = consumer_with(&cluster, &[("mode", "streaming".into())]);
+    offsets(&consumer, 100).await;
+    cluster.clear_requests();
+    cluster.close_streams("error").unwrap();
+    wait_for_requests(&cluster, "CONSUME", 1).await;
+    cluster.fill("t", 1, 100).unwrap();
+    assert_eq!(offsets(&consumer, 1).await, [100]);
+    wait_for_requests(&cluster, "STREAM", 1).await;
+    assert!(requests(&cluster, "STREAM")[0].contains(" batch=8192"), "{:?}", requests(&cluster, "STREAM"));
+    closed(&consumer).await;
+    cluster.stop().await;
+}
+
+#[tokio::test]
+async fn a_disconnect_during_backpressure_is_not_a_failure() {
+    let cluster = start(Options { request_timeout: Duration::from_secs(2), ..options() }, 1, 0).await;
+    cluster.fill("t", 64, 1 << 20).unwrap();
+    let given = [("mode", "streaming".into()), ("max_buffered_bytes", 1u64.into()), ("fetch_batch_size", 1u64.into())];
+    let consumer = consumer_with(&cluster, &given);
+    started(&consumer).await;
+    wait_for_requests(&cluster, "STREAM", 1).await;
+    let open = cluster.connections(0);
+    cluster.wait_for("the write timeout", |cluster| cluster.connections(0) < open).await;
+    assert_eq!(offsets(&consumer, 64).await, Vec::from_iter(0..64));
+    assert!(received(&cluster, "STREAM") > 1);
+    assert_eq!((consumer.statistics().reconnects, consumer.statistics().last_error), (0, None));
+    closed(&consumer).await;
+    cluster.stop().await;
+}
+
+#[tokio::test]
+async fn a_manual_assignment_restarts_after_truncation() {
+    for (mode, reset) in [("polling", "earliest"), ("streaming", "latest"), ("auto", "error")] {
+        let cluster = start(options(), 1, 10).await;
+        let consumer = manual(&cluster.brokers()[0], mode, reset);
+        offsets(&consumer, 10).await;
+        cluster.truncate_topic("t").unwrap();
+        cluster.fill("t", 3, 1).unwrap();
+        if reset == "error" {
+            assert_eq!(fatal_error(&consumer).await.kind(), ErrorKind::OffsetGap);
+        } else {
+            assert_eq!(offsets(&consumer, 3).await, [0, 1, 2]);
+        }
+        closed(&consumer).await;
+        cluster.stop().await;
+    }
+}

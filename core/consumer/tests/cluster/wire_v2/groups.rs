@@ -1,0 +1,100 @@
+//! Membership and commits.
+
+use std::time::Duration;
+
+use cursus_consumer::{Commit, ErrorKind};
+
+use super::proxy::editing;
+use super::support::*;
+use crate::common::*;
+
+#[tokio::test]
+async fn a_commit_is_split_at_1024_partitions() {
+    let cluster = start(options(), 1_030, 1_030).await;
+    let consumer = consumer_with(&cluster, &[("fetch_wait_ms", 5_000u64.into())]);
+    offsets(&consumer, 1_030).await;
+    cluster.clear_requests();
+    soon("the commit", consumer.commit(Commit::All, None)).await.unwrap();
+    assert_eq!(
+        Vec::from_iter(requests(&cluster, "BATCH_COMMIT").iter().map(|line| line.split(',').count())),
+        [1_024, 6]
+    );
+    assert_eq!(cluster.committed("g", "t").values().sum::<u64>(), 1_030);
+    closed(&consumer).await;
+    cluster.stop().await;
+}
+
+#[tokio::test]
+async fn a_failed_commit_is_unknown_only_if_it_may_have_been_appended() {
+    for (error, expected) in [
+        ("coordinator_error reason=\"lifecycle update in progress\"", ErrorKind::Rebalancing),
+        ("request_timeout outcome=not_accepted", ErrorKind::Rebalancing),
+        ("coordinator_error reason=\"consumer offset append failed\"", ErrorKind::CommitOutcomeUnknown),
+        ("coordinator_not_available", ErrorKind::CommitOutcomeUnknown),
+        ("request_timeout outcome=unknown", ErrorKind::CommitOutcomeUnknown),
+    ] {
+        let cluster = start(options(), 1, 5).await;
+        let consumer = consumer(&cluster);
+        offsets(&consumer, 5).await;
+        cluster.fail_next("BATCH_COMMIT", 1, error).unwrap();
+        cluster.fail_next("BATCH_COMMIT", 1, "NOT_OWNER").unwrap();
+        assert_eq!(
+            soon("the commit", consumer.commit(Commit::All, None)).await.unwrap_err().kind(),
+            expected,
+            "{error}"
+        );
+        closed(&consumer).await;
+        cluster.stop().await;
+    }
+}
+
+#[tokio::test]
+async fn joining_a_cooperative_group_is_fatal() {
+    let cluster = start(options(), 1, 1).await;
+    for refusal in
+        ["cooperative_protocol_required", "coordinator_not_available reason=\"join: cooperative_protocol_required\""]
+    {
+        cluster.fail_next("JOIN_GROUP", 1, refusal).unwrap();
+        let error = fatal_error(&consumer(&cluster)).await;
+        assert!(error.kind() == ErrorKind::Unsupported && error.message().contains("cooperative group"), "{error}");
+    }
+    cluster.stop().await;
+}
+
+#[tokio::test]
+async fn joining_a_multi_topic_group_is_fatal_and_releases_the_partitions() {
+    for assignment in ["assignments=[]", "topic_assignments=t:P0"] {
+        let cluster = start(options(), 1, 1).await;
+        let brokers = editing(&cluster, &["JOIN_GROUP", "SYNC_GROUP", "GROUP_STATUS"], move |text| {
+            text.replace("assignments=[0]", assignment)
+                .replace("[0]", "[]")
+                .replace("\"state\"", "\"topics\":[\"t\",\"u\"],\"state\"")
+        });
+        let error = fatal_error(&consumer_with(&cluster, &[brokers.await])).await;
+        assert!(error.kind() == ErrorKind::Unsupported && error.message().contains("multi-topic group"), "{error}");
+        assert!(cluster.group("g").unwrap().members.is_empty());
+        cluster.stop().await;
+    }
+}
+
+#[tokio::test]
+async fn subscription_groups_are_not_offered() {
+    let cluster = start(options(), 1, 1).await;
+    let error = fatal_error(&consumer_with(&cluster, &[("group_protocol", "subscription".into())])).await;
+    assert!(error.message().contains("don't offer"), "{error}");
+    cluster.stop().await;
+}
+
+#[tokio::test]
+async fn offsets_from_before_a_truncation_are_not_committed_after_it() {
+    let cluster = start(options(), 1, 5).await;
+    let given = [("enable_auto_commit", true.into()), ("auto_commit_interval_ms", 3_600_000u64.into())];
+    let consumer = consumer_with(&cluster, &given);
+    offsets(&consumer, 5).await;
+    consumer.poll(Some(Duration::ZERO)).await.unwrap();
+    cluster.truncate_topic("t").unwrap();
+    cluster.fill("t", 3, 1).unwrap();
+    assert_eq!(offsets(&consumer, 3).await, [0, 1, 2]);
+    closed(&consumer).await;
+    cluster.stop().await;
+}

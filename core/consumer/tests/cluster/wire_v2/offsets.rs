@@ -1,0 +1,98 @@
+//! Start offsets and lag.
+
+use std::sync::atomic::{AtomicUsize, Ordering};
+
+use bytes::Bytes;
+use cursus_consumer::ErrorKind;
+use cursus_wire::BrokerError;
+use cursus_wire::binary::error;
+use cursus_wire::binary::frame::{Envelope, Status};
+
+use super::proxy::{editing, proxy};
+use super::support::*;
+use crate::common::*;
+
+#[tokio::test]
+async fn a_committed_zero_is_honoured_with_or_without_found() {
+    for has_found in [true, false] {
+        let cluster = start(options(), 1, 0).await;
+        let brokers = editing(&cluster, &["FETCH_OFFSET"], move |text| {
+            text.replace("found=", if has_found { "found=" } else { "other=" })
+        });
+        let given = [brokers.await, ("auto_offset_reset", "latest".into())];
+        let first = consumer_with(&cluster, &given);
+        started(&first).await;
+        closed(&first).await;
+        cluster.fill("t", 3, 1).unwrap();
+        let second = consumer_with(&cluster, &given);
+        assert_eq!(offsets(&second, 3).await, [0, 1, 2]);
+        let has_probed = requests(&cluster, "CONSUME").iter().any(|request| request.contains(" group=g "));
+        assert_eq!(has_probed, !has_found);
+        closed(&second).await;
+        cluster.stop().await;
+    }
+}
+
+#[tokio::test]
+async fn the_zero_bounds_of_a_recovering_partition_are_not_trusted() {
+    for reset in ["latest", "error"] {
+        let cluster = start(options(), 1, 77).await;
+        cluster.fail_next("CONSUME", 1, "command_failed reason=recovering").unwrap();
+        let responses = AtomicUsize::new(0);
+        let brokers = editing(&cluster, &["LIST_OFFSETS"], move |text| {
+            text.replace("=77", if responses.fetch_add(1, Ordering::Relaxed) < 5 { "=0" } else { "=77" })
+        });
+        let consumer = consumer_with(&cluster, &[brokers.await, ("auto_offset_reset", reset.into())]);
+        if reset == "error" {
+            assert_eq!(fatal_error(&consumer).await.kind(), ErrorKind::OffsetGap);
+        } else {
+            started(&consumer).await;
+            cluster.wait_for("the start to be committed", |cluster| !cluster.committed("g", "t").is_empty()).await;
+            cluster.fill("t", 1, 1).unwrap();
+            assert_eq!(offsets(&consumer, 1).await, [77]);
+        }
+        closed(&consumer).await;
+        cluster.stop().await;
+    }
+}
+
+#[tokio::test]
+async fn a_reserved_offset_delays_only_its_partition() {
+    let cluster = start(options(), 2, 0).await;
+    cluster.produce("t", 0, [("", "committed")]).unwrap();
+    let first = consumer(&cluster);
+    let batch = soon("a record", first.poll(None)).await.unwrap();
+    soon("the commit", first.commit(&batch, None)).await.unwrap();
+    closed(&first).await;
+    cluster.fill("t", 4, 1).unwrap();
+    let (release, released) = tokio::sync::watch::channel(false);
+    let brokers = proxy(&cluster, move |envelope: Envelope, payload: &Bytes| {
+        let unstable = error::encode(&BrokerError::new("unstable_offset_commit"));
+        (payload.starts_with(b"OK offset=1 ") && !*released.borrow())
+            .then(|| envelope.response(Status::Error).encode(&unstable).unwrap().into())
+    });
+    let second = consumer_with(&cluster, &[brokers.await]);
+    assert!(offsets(&second, 2).await.is_empty(), "partition 0 was read while its offset was reserved");
+    release.send_replace(true);
+    assert_eq!(offsets(&second, 2).await, [1, 2]);
+    closed(&second).await;
+    cluster.stop().await;
+}
+
+#[tokio::test]
+async fn lag_sees_past_aborted_records_and_browses_only_if_help_lists_it() {
+    for listed in ["BROWSE_MESSAGES", "OTHER"] {
+        let cluster = start(options(), 1, 0).await;
+        let brokers = editing(&cluster, &["HELP"], move |text| text.replace("BROWSE_MESSAGES", listed));
+        let consumer = consumer_with(&cluster, &[brokers.await]);
+        let lag = async || soon("the group", consumer.describe_group(None)).await.unwrap().partitions[&tp(0)].lag;
+        cluster.append_aborted("t", 0, [("", "aborted"); 5]).unwrap();
+        assert_eq!(lag().await, Some(0));
+        cluster.fill("t", 1, 1).unwrap();
+        assert_eq!(lag().await, Some(cluster.end_offsets("t")[&0]));
+        assert_eq!(received(&cluster, "BROWSE_MESSAGES") > 0, listed == "BROWSE_MESSAGES");
+        assert_eq!(consumer.statistics().corrupt_frames, 0);
+        closed(&consumer).await;
+        cluster.stop().await;
+    }
+}

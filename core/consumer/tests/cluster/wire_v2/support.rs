@@ -1,0 +1,57 @@
+//! Fixtures for the Wire v2 tests.
+
+use std::time::Duration;
+
+use cursus_consumer::{Consumer, Environment, Error, Settings, State};
+use cursus_embedded::{Cluster, Options, WireVersion};
+
+use crate::common::*;
+
+pub(super) fn options() -> Options {
+    Options {
+        brokers: 1,
+        wire_version: WireVersion::V2,
+        session_timeout: Duration::from_secs(60),
+        ..Options::default()
+    }
+}
+
+/// Starts a cluster whose topic `t` has `count` records.
+pub(super) async fn start(options: Options, partitions: u32, count: u64) -> Cluster {
+    let cluster = Cluster::start(options).await.unwrap();
+    cluster.create_topic("t", partitions).unwrap();
+    cluster.fill("t", count, 100).unwrap();
+    cluster
+}
+
+/// A consumer without a group that reads partition 0 from the start.
+pub(super) fn manual(broker: &str, mode: &str, reset: &str) -> Consumer {
+    let settings =
+        Settings::builder().brokers(broker).topic("t").mode(mode).auto_offset_reset(reset).metadata_refresh_ms(100u64);
+    let consumer = Consumer::new(settings.build().unwrap(), Environment::current());
+    consumer.assign([(tp(0), Some(0))]).unwrap();
+    consumer
+}
+
+/// Polls `count` distinct records and returns the offsets of partition 0.
+pub(super) async fn offsets(consumer: &Consumer, count: u64) -> Vec<u64> {
+    let mut seen = Seen::default();
+    read(consumer, &mut seen, count).await;
+    seen.0.remove(&tp(0)).unwrap_or_default()
+}
+
+pub(super) async fn fatal_error(consumer: &Consumer) -> Error {
+    let error = soon("a fatal error", consumer.poll(None)).await.unwrap_err();
+    until("the consumer to close", consumer, |consumer| consumer.state() == State::Closed).await;
+    assert!(error.is_fatal(), "{error:?}");
+    error
+}
+
+/// The command lines that the cluster has received for one command.
+pub(super) fn requests(cluster: &Cluster, command: &str) -> Vec<String> {
+    cluster.requests().into_iter().filter(|request| request.command == command).map(|request| request.text).collect()
+}
+
+pub(super) async fn wait_for_requests(cluster: &Cluster, command: &str, count: usize) {
+    cluster.wait_for(command, |cluster| received(cluster, command) >= count).await;
+}
