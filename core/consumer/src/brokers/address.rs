@@ -47,7 +47,7 @@ impl FromStr for Address {
             return Err("leave out the user and the password in front of the host");
         }
         if text.contains("://") {
-            return Err("leave out what stands before ://, and what follows the port");
+            return Err("leave out the scheme before :// and anything after the port; for encryption, set tls");
         }
         let (host, port) = text.rsplit_once(':').ok_or("the port is missing")?;
         let host = match host.strip_prefix('[') {
@@ -61,7 +61,7 @@ impl FromStr for Address {
         if host.len() > 255 {
             return Err("no host has so long a name");
         }
-        if host.contains(|c: char| c.is_whitespace() || c.is_control() || c == '/') {
+        if host.contains(|c: char| c.is_whitespace() || c.is_control() || "/\"'\u{feff}\u{200b}".contains(c)) {
             return Err("the host has a character that no host name has");
         }
         if !port.bytes().all(|b| b.is_ascii_digit()) {

@@ -44,7 +44,7 @@ impl SettingsBuilder {
     ///
     /// Errors: [`ErrorKind::InvalidSetting`] for what is wrong already, for what must be given and isn't, and for values
     /// that contradict each other.
-    pub fn build(self) -> Result<Settings> {
+    pub fn build(mut self) -> Result<Settings> {
         if let Some(wrong) = self.wrong {
             return Err(wrong);
         }
@@ -55,6 +55,9 @@ impl SettingsBuilder {
         if !missing.is_empty() {
             let message = format!("what must be given is missing: {}", missing.join("; "));
             return Err(Error::new(ErrorKind::InvalidSetting, message));
+        }
+        if let Some(Some(mode)) = &self.given.commit_mode {
+            self.given.enable_auto_commit.get_or_insert(mode == "auto");
         }
         let settings = self.given.complete(self.spelling)?;
         settings.check()?;

@@ -15,6 +15,7 @@ use crate::brokers::{Address, Credentials, Tls, incomplete};
 use crate::error::{Error, ErrorKind, Result};
 
 mod builder;
+mod normalize;
 mod spelling;
 mod value;
 
@@ -105,8 +106,9 @@ macro_rules! settings {
 
         impl Given {
             fn set(&mut self, place: Place, value: Value) -> Result<()> {
+                let value = Some(place.row.normalize(value)).filter(|value| *value != Value::Unset);
                 match place.row.name {
-                    $(stringify!($name) => self.$name = Some(<$type as Field>::from_value(place, value)?),)*
+                    $(stringify!($name) => self.$name = value.map(|value| <$type as Field>::from_value(place, value)).transpose()?,)*
                     other => unreachable!("{other} has its row and no field"),
                 }
                 Ok(())
@@ -167,7 +169,8 @@ settings! {
     auto_offset_reset: String => &str = Kind::Choice(&["earliest", "latest", "error"]), Some("earliest");
     /// What to see: `read_committed` hides open and aborted transactions, `read_uncommitted` shows the raw log.
     read_isolation: String => &str = Kind::Choice(&["read_committed", "read_uncommitted"]), Some("read_committed");
-    /// Whether to commit what is proven processed by itself: every interval, and at close.
+    /// Whether each poll marks the previous records as processed, to be committed periodically and at close. Prefer `commit_mode`,
+    /// which sets this too.
     enable_auto_commit: bool => bool = Kind::Boolean, Some("true");
     /// How often to commit automatically, in milliseconds. For 30 seconds after a rebalance up to 50 times as often, since what is not
     /// committed when the next one comes is done twice.
@@ -237,6 +240,12 @@ settings! {
     /// The wire protocol version: `2` for current brokers, `1` for older ones. `auto` detects it with at most one extra connection, and
     /// detects it again if the cluster is replaced.
     wire_version: String => &str = Kind::Choice(&["auto", "1", "2"]), Some("auto");
+    /// How records become committed. `auto`: each poll or loop step marks the previous records as processed. `manual`: only `commit`
+    /// commits. `ack`: only records passed to `ack` are ever committed, periodically, at close and by `commit`. If unset,
+    /// `enable_auto_commit` decides, and without auto-commit the first `ack` limits `commit()` to acknowledged records.
+    commit_mode: Option<String> => Option<&str> = Kind::Choice(&["auto", "manual", "ack"]), Some("");
+    /// The most bytes that one poll returns, counted as encoded by the broker. A larger record is returned alone.
+    max_poll_bytes: u64 => u64 = Kind::Integer { min: 1, max: 1 << 40 }, Some("4194304");
 }
 
 /// How a group shares out partitions, as far as the settings say.
@@ -245,6 +254,16 @@ pub(crate) enum GroupProtocol {
     Auto,
     Classic,
     Subscription,
+}
+
+/// How records become committed: `commit_mode` and `enable_auto_commit` combined.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum CommitMode {
+    Auto,
+    Manual,
+    Ack,
+    /// Auto-commit is off and no mode is set: both commits and acknowledgements count.
+    Mixed,
 }
 
 /// Where to start where nothing says it.
@@ -286,6 +305,13 @@ impl Settings {
                 "{} is more than a third of {}: one lost heartbeat could end the membership",
                 shown("heartbeat_interval_ms", self.heartbeat_interval_ms),
                 shown("expected_session_timeout_ms", self.expected_session_timeout_ms)
+            ));
+        }
+        if let Some(mode) = self.commit_mode().filter(|mode| (*mode == "auto") != self.enable_auto_commit) {
+            let (name, auto) = (self.spelled("commit_mode"), self.spelled("enable_auto_commit"));
+            return contradiction(format!(
+                "{name}={mode} contradicts {auto}={}: leave out {auto}",
+                self.enable_auto_commit
             ));
         }
         if self.group_template.is_some() && self.group_id.is_none() {
@@ -420,6 +446,15 @@ impl Settings {
     /// The isolation, as the protocol has it.
     pub(crate) fn isolation(&self) -> Isolation {
         if self.read_isolation == "read_uncommitted" { Isolation::ReadUncommitted } else { Isolation::ReadCommitted }
+    }
+
+    pub(crate) fn effective_commit_mode(&self) -> CommitMode {
+        match self.commit_mode() {
+            Some("manual") => CommitMode::Manual,
+            Some("ack") => CommitMode::Ack,
+            _ if self.enable_auto_commit => CommitMode::Auto,
+            _ => CommitMode::Mixed,
+        }
     }
 
     pub(crate) fn reset(&self) -> Reset {

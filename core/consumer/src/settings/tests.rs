@@ -70,16 +70,23 @@ fn wrong_values_are_named_with_the_right_ones() {
     for (name, value, must) in [
         ("auto_offset_reset", Value::from("newest"), "one of earliest"),
         ("read_isolation", "dirty".into(), "one of read_committed, read_uncommitted"),
-        ("enable_auto_commit", "yes".into(), "true or false"),
-        ("enable_auto_commit", 1u64.into(), "true or false"),
-        ("group_id", Value::Other("None".into()), "it is text"),
-        ("group_id", "".into(), "can't be empty"),
+        ("enable_auto_commit", "maybe".into(), "true or false"),
+        ("enable_auto_commit", 2u64.into(), "true or false"),
+        ("group_id", true.into(), "it is text"),
+        ("request_timeout_ms", "5s".into(), "milliseconds, without a unit"),
+        ("max_buffered_bytes", "64 MB".into(), "bytes, without a unit"),
+        ("max_poll_records", "1,000".into(), "separator is ambiguous"),
+        ("mode", "'auto'".into(), "quotes are part of the value"),
+        ("brokers", "\"h:1\"".into(), "quotes are part of the value"),
+        ("brokers", "${BROKERS}".into(), "not expanded"),
+        ("brokers", "['h:1']".into(), "double quotes"),
+        ("brokers", "tls://h:1".into(), "set tls"),
         ("group_id", "a b".into(), "' ' at byte 1"),
         ("topic", "a=b".into(), "'=' at byte 1"),
         ("topic", "a*".into(), "pattern"),
         ("group_template", "{group}.{topic}.{foo}".into(), "\"{foo}\" is neither"),
         ("brokers", "localhost".into(), "not host:port"),
-        ("brokers", Value::List(vec![]), "at least one"),
+        ("brokers", Value::List(vec![]), "missing"),
         ("max_poll_records", "many".into(), "whole number"),
         ("heartbeat_interval_ms", 5000u64.into(), "more than a third"),
         ("retry_backoff_ms", 5000u64.into(), "retry_backoff_max_ms"),
@@ -115,11 +122,44 @@ fn only_who_has_a_group_may_name_its_topics_later() {
 }
 
 #[test]
-fn a_group_may_be_left_out_but_not_be_empty() {
-    let base = [("brokers", Value::from("h:1")), ("topic", "t".into())];
-    assert_eq!(Settings::from_values(base.clone()).unwrap().group_id(), None);
-    let error = Settings::from_values(base.into_iter().chain([("group_id", "".into())])).unwrap_err();
-    assert!(error.to_string().starts_with("group_id="), "{error}");
+fn an_empty_value_is_the_same_as_none() {
+    let base = || Settings::builder().brokers("h:1").topic("t");
+    for row in SETTINGS.iter().filter(|row| !["brokers", "topic"].contains(&row.name)) {
+        for empty in [Value::Unset, "".into(), " \r\n".into()] {
+            assert_eq!(base().set(row.name, empty).unwrap().clone().build().unwrap(), base().build().unwrap());
+        }
+    }
+}
+
+#[test]
+fn values_as_people_type_them_equal_their_clean_form() {
+    let brokers = [" a:1 , [::1]:2,", "a:1 [::1]:2\n", "tcp://a:1/;TCP://[::1]:2", r#"[ "a:1", "tcp://[::1]:2" ]"#];
+    for (name, clean, typed) in [
+        ("send_token_unencrypted", Value::from(true), vec![1u64.into(), "1".into(), "Yes".into(), " ON\r\n".into()]),
+        ("enable_auto_commit", false.into(), vec![0u64.into(), "0".into(), "no".into(), "off".into()]),
+        ("auto_offset_reset", "latest".into(), vec!["LATEST".into(), "\u{a0}Latest\n".into()]),
+        ("read_isolation", "read_uncommitted".into(), vec!["READ-UNCOMMITTED".into()]),
+        ("tls_min_version", "1.3".into(), vec![Value::Other("1.3".into())]),
+        ("wire_version", "2".into(), vec![2u64.into()]),
+        ("max_poll_records", 1_000u64.into(), vec![" 1000\n".into(), "1_000".into()]),
+        ("group_id", "None".into(), vec!["\tNone\r\n".into()]),
+        ("brokers", vec!["a:1", "[::1]:2"].into(), brokers.map(Value::from).into()),
+        ("brokers", vec!["a:1", "b:2"].into(), vec![vec![" a:1", "b:2", ""].into(), vec!["a:1,b:2"].into()]),
+    ] {
+        let expected = with(&[(name, clean)]).unwrap();
+        assert_ne!(expected, with(&[]).unwrap());
+        typed.into_iter().for_each(|value| assert_eq!(with(&[(name, value)]).unwrap(), expected, "{name}"));
+    }
+}
+
+#[test]
+fn commit_mode_implies_enable_auto_commit_and_may_not_contradict_it() {
+    for (mode, is_auto) in [("auto", true), ("manual", false), ("ack", false)] {
+        assert_eq!(with(&[("commit_mode", mode.into())]).unwrap().enable_auto_commit(), is_auto);
+        assert!(
+            refused(&[("commit_mode", mode.into()), ("enable_auto_commit", (!is_auto).into())]).contains("contradicts")
+        );
+    }
 }
 
 /// What is wrong, and what is said of it, however it is given. Python's tests have the same.
@@ -133,7 +173,7 @@ const WRONG: [(&str, &str, &str); 6] = [
     ),
     ("brokers", "nowhere", "brokers has \"nowhere\", which is not host:port: the port is missing"),
     ("mode", "push", "mode=\"push\" is not accepted: it is one of auto, polling, streaming"),
-    ("group_id", "", "group_id=\"\" is not accepted: it can't be empty"),
+    ("group_id", "a b", "group_id is not accepted: "),
 ];
 
 #[test]

@@ -6,6 +6,7 @@ use cursus_wire::name::Secret;
 use cursus_wire::{Group, InvalidName, Member, Principal, Text, Topic};
 use zeroize::Zeroizing;
 
+use super::normalize::hint;
 use super::{Kind, Setting, Spelling};
 use crate::brokers::Address;
 use crate::error::{Error, ErrorKind, Result};
@@ -24,6 +25,8 @@ pub enum Value {
     Boolean(bool),
     /// Something else, described for the error's message.
     Other(String),
+    /// No value, such as Python's `None` or an empty variable. The setting takes its default.
+    Unset,
 }
 
 impl Value {
@@ -35,6 +38,7 @@ impl Value {
             Self::Integer(number) => number.to_string(),
             Self::Boolean(truth) => truth.to_string(),
             Self::Other(other) => other.clone(),
+            Self::Unset => "<unset>".to_owned(),
         }
     }
 }
@@ -47,6 +51,7 @@ impl fmt::Debug for Value {
             Self::Integer(_) => "a whole number",
             Self::Boolean(_) => "a truth value",
             Self::Other(_) => "a value of another kind",
+            Self::Unset => "no value",
         })
     }
 }
@@ -66,6 +71,12 @@ impl From<String> for Value {
 impl From<Vec<&str>> for Value {
     fn from(list: Vec<&str>) -> Self {
         Self::List(list.into_iter().map(str::to_owned).collect())
+    }
+}
+
+impl<T: Into<Value>> From<Option<T>> for Value {
+    fn from(value: Option<T>) -> Self {
+        value.map_or(Self::Unset, Into::into)
     }
 }
 
@@ -107,13 +118,13 @@ impl Place {
     fn refuse<T>(self, value: &Value, accepted: impl fmt::Display) -> Result<T> {
         let shown = if self.row.secret { "<secret>".to_owned() } else { cut(&value.shown()) };
         let name = self.spelling.spell(self.row.name);
-        Err(Error::new(ErrorKind::InvalidSetting, format!("{name}={shown} is not accepted: {accepted}")))
+        let hint = if let Value::Text(text) = value { hint(self.row, text) } else { "" };
+        Err(Error::new(ErrorKind::InvalidSetting, format!("{name}={shown} is not accepted: {accepted}{hint}")))
     }
 
     /// The text of a value, which has some.
     fn text(self, value: Value) -> Result<String> {
         match value {
-            Value::Text(text) if text.is_empty() => self.refuse(&Value::Text(text), "it can't be empty"),
             Value::Text(text) => Ok(text),
             other => self.refuse(&other, "it is text"),
         }
@@ -121,15 +132,12 @@ impl Place {
 
     /// The texts of a value that has several.
     fn list(self, value: Value) -> Result<Vec<String>> {
-        let list = match value {
-            Value::List(list) => list,
-            Value::Text(text) => text.split(',').map(|word| word.trim().to_owned()).collect(),
-            other => return self.refuse(&other, "it is a list of texts, or one text with commas between"),
-        };
-        if list.is_empty() || list.iter().any(String::is_empty) {
-            return self.refuse(&Value::List(list), "it has at least one entry, and none is empty");
+        match value {
+            Value::List(list) => Ok(list),
+            // Text is left only if it is a malformed array. It is not shown, because it may contain credentials.
+            Value::Text(_) => self.refuse(&Value::Other("[…]".to_owned()), "it is not a JSON array of strings: put each entry in double quotes, or separate the entries with commas"),
+            other => self.refuse(&other, "it is a list of texts, or one text with commas between"),
         }
-        Ok(list)
     }
 
     /// The same checked as the protocol has it.
@@ -154,7 +162,7 @@ pub(super) trait Field: Sized {
 
     /// What has no default was asked for already.
     fn from_default(place: Place) -> Result<Self> {
-        Self::from_value(place, Value::Text(place.row.default.unwrap_or_default().to_owned()))
+        Self::from_value(place, place.row.normalize(place.row.default.into()))
     }
 
     fn given(&self) -> Self::Given<'_>;
@@ -189,7 +197,6 @@ impl Field for String {
         let Kind::Choice(choices) = place.row.kind else { return place.text(value) };
         match value {
             Value::Text(text) if choices.contains(&text.as_str()) => Ok(text),
-            Value::Integer(number) if choices.contains(&number.to_string().as_str()) => Ok(number.to_string()),
             other => place.refuse(&other, format_args!("it is one of {}", choices.join(", "))),
         }
     }
@@ -220,10 +227,6 @@ impl Field for Group {
     type Given<'a> = &'a str;
 
     fn from_value(place: Place, value: Value) -> Result<Self> {
-        if !matches!(value, Value::Text(_)) {
-            // A variable that wasn't set must not turn a member of a group into a consumer without one.
-            return place.refuse(&value, "it is text. To read without a group, leave it out");
-        }
         place.name(value, |text| Group::new(text))
     }
 
@@ -399,7 +402,8 @@ impl Field for Brokers {
                     } else {
                         format!("{:?}", cut(broker))
                     };
-                    let message = format!("{name} has {shown}, which is not host:port: {problem}");
+                    let hint = hint(place.row, broker);
+                    let message = format!("{name} has {shown}, which is not host:port: {problem}{hint}");
                     return Err(Error::new(ErrorKind::InvalidSetting, message));
                 }
             }
@@ -419,7 +423,6 @@ impl Field for u64 {
         let Kind::Integer { min, max } = place.row.kind else { unreachable!("an integer field has an integer row") };
         let number = match &value {
             Value::Integer(number) => Some(*number),
-            Value::Text(text) => text.parse().ok(),
             _ => None,
         };
         match number.and_then(|number| Self::try_from(number).ok()) {
@@ -439,10 +442,7 @@ impl Field for bool {
     fn from_value(place: Place, value: Value) -> Result<Self> {
         match &value {
             Value::Boolean(truth) => Ok(*truth),
-            // As Python and others write it, too.
-            Value::Text(text) if text.eq_ignore_ascii_case("true") => Ok(true),
-            Value::Text(text) if text.eq_ignore_ascii_case("false") => Ok(false),
-            _ => place.refuse(&value, "it is true or false"),
+            _ => place.refuse(&value, "it is true or false (or yes/no, on/off, 1/0)"),
         }
     }
 

@@ -57,7 +57,7 @@ impl Credentials {
                 format!("the token comes from {file}, which is read again for each connection: write it there");
             return Err(Error::new(ErrorKind::InvalidState, message));
         }
-        let token = Secret::new("the token", token)
+        let token = Secret::new("the token", token.trim())
             .map_err(|problem| Error::new(ErrorKind::InvalidArgument, format!("{name} is not accepted: {problem}")))?;
         self.take(token);
         Ok(())

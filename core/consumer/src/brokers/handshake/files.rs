@@ -77,5 +77,28 @@ pub(super) fn read(path: &str, most: u64) -> Result<Held, String> {
     if held.len() as u64 > most {
         return Err(format!("it has more than {most} bytes"));
     }
-    Ok(held)
+    if held.starts_with(b"\xff\xfe") || held.starts_with(b"\xfe\xff") {
+        return Err("it is encoded as UTF-16: save it as UTF-8".to_owned());
+    }
+    Ok(normalize_lines(&held))
+}
+
+/// Removes byte order marks and the whitespace around each line, and separates PEM blocks that were concatenated without a
+/// line end. The PEM parser silently skips a block whose marker does not start its line.
+fn normalize_lines(mut text: &[u8]) -> Held {
+    // The buffers never grow, which would leave copies of a secret in freed memory.
+    let mut separated = Held::new(Vec::with_capacity(2 * text.len()));
+    while let Some((byte, rest)) = text.split_first() {
+        if let Some(rest) = text.strip_prefix("\u{feff}".as_bytes()) {
+            text = rest;
+            continue;
+        }
+        if text.starts_with(b"-----BEGIN ") && separated.ends_with(b"-----") {
+            separated.push(b'\n');
+        }
+        separated.push(*byte);
+        text = rest;
+    }
+    let lines: Vec<_> = separated.split(|byte| b"\r\n".contains(byte)).map(<[u8]>::trim_ascii).collect();
+    Held::new(lines.join(&b'\n'))
 }

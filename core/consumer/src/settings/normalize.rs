@@ -1,0 +1,98 @@
+//! Converts values as people type them into the canonical form of their setting.
+//!
+//! A value that has no canonical form passes through, and validation rejects it with its original text.
+
+use zeroize::Zeroizing;
+
+use super::{Kind, Setting, Value};
+
+impl Setting {
+    /// Returns the canonical, typed form of a value: `" YES\n"` becomes `true`, and empty text becomes [`Value::Unset`].
+    /// [`SettingsBuilder::set`](super::SettingsBuilder::set) does this itself, and also validates the value.
+    pub fn normalize(&self, value: Value) -> Value {
+        match (self.kind, value) {
+            // A file name may really begin or end with a space.
+            (Kind::Path, Value::Text(path)) if path.trim() != path && std::path::Path::new(&path).exists() => {
+                path.into()
+            }
+            (kind, Value::Text(text)) => {
+                let text = Zeroizing::new(text);
+                parse(kind, text.trim()).unwrap_or_else(|| text.trim().into())
+            }
+            (Kind::List, Value::List(entries)) => list(entries.iter().map(String::as_str)),
+            (Kind::Boolean, Value::Integer(number @ (0 | 1))) => Value::Boolean(number == 1),
+            // Versions are often written without quotes: `wire_version = 2`, `tls_min_version = 1.3`.
+            (Kind::Choice(choices), Value::Integer(number)) if choices.contains(&&*number.to_string()) => {
+                number.to_string().into()
+            }
+            (Kind::Choice(choices), Value::Other(shown))
+                if shown.parse::<f64>().is_ok() && choices.contains(&&*shown) =>
+            {
+                shown.into()
+            }
+            (_, value) => value,
+        }
+    }
+}
+
+fn parse(kind: Kind, text: &str) -> Option<Value> {
+    match kind {
+        _ if text.is_empty() => Some(Value::Unset),
+        Kind::Text | Kind::Path => None,
+        Kind::Integer { min, max } => {
+            text.replace('_', "").parse().ok().filter(|number| (min..=max).contains(number)).map(u64::into)
+        }
+        Kind::Boolean => match &*text.to_ascii_lowercase() {
+            "true" | "t" | "yes" | "y" | "on" | "1" => Some(true.into()),
+            "false" | "f" | "no" | "n" | "off" | "0" => Some(false.into()),
+            _ => None,
+        },
+        Kind::Choice(choices) => {
+            let word = text.to_ascii_lowercase().replace('-', "_");
+            choices.contains(&&*word).then(|| word.into())
+        }
+        // An IPv6 address also starts with a bracket, but it ends with its port.
+        Kind::List if text.starts_with('[') && text.ends_with(']') => {
+            serde_json::from_str::<Vec<String>>(text).ok().map(|entries| list(entries.iter().map(String::as_str)))
+        }
+        Kind::List => Some(list([text])),
+    }
+}
+
+fn list<'a>(entries: impl IntoIterator<Item = &'a str>) -> Value {
+    let words = entries.into_iter().flat_map(|entry| {
+        // An entry with credentials stays whole, so that the error message can recognise and hide it.
+        let may_be_secret = entry.contains(['@', '?', '=']);
+        entry.split(move |c: char| !may_be_secret && (c == ',' || c == ';' || c.is_whitespace()))
+    });
+    let words: Vec<_> = words.filter(|word| !word.is_empty()).map(|word| without_scheme(word).to_owned()).collect();
+    if words.is_empty() { Value::Unset } else { Value::List(words) }
+}
+
+fn without_scheme(address: &str) -> &str {
+    match address.split_once("://") {
+        Some((scheme, rest)) if scheme.eq_ignore_ascii_case("tcp") => rest.trim_end_matches('/'),
+        _ => address,
+    }
+}
+
+/// Names the likely mistake in a rejected value, as a sentence to append to the error message.
+pub(super) fn hint(row: &Setting, text: &str) -> &'static str {
+    let is_number = matches!(row.kind, Kind::Integer { .. }) && text.starts_with(|c: char| c.is_ascii_digit());
+    let has_unit = is_number && text.ends_with(char::is_alphabetic);
+    if text.starts_with(['"', '\'', '“', '‘']) {
+        ". The quotes are part of the value: remove them"
+    } else if text.contains(['\u{feff}', '\u{200b}']) {
+        ". The value contains an invisible character: retype it"
+    } else if text.starts_with('$') {
+        ". The value looks like a variable that was not expanded"
+    } else if has_unit && row.name.ends_with("_ms") {
+        ". Give milliseconds, without a unit"
+    } else if has_unit && row.name.ends_with("_bytes") {
+        ". Give bytes, without a unit"
+    } else if is_number && text.contains([',', '.', ' ']) {
+        ". A decimal or thousands separator is ambiguous: use digits only"
+    } else {
+        ""
+    }
+}
