@@ -1,38 +1,22 @@
 //! A consumer for the Cursus message broker. It runs on the tokio runtime that it is given.
 //!
 //! ```no_run
-//! # async fn example() -> cursus_consumer::Result<()> {
-//! use std::time::Duration;
-//! use cursus_consumer::{Consumer, Environment, ErrorKind, Settings};
+#![doc = include_str!("../tests/cluster/front_example.rs")]
 //!
-//! let settings = Settings::from_values([
-//!     ("brokers", "127.0.0.1:9000".into()),
-//!     ("topic", "orders".into()),
-//!     ("group_id", "billing".into()),
-//! ])?;
-//! let consumer = Consumer::new(settings, Environment::current());
-//! loop {
-//!     match consumer.poll(Some(Duration::from_secs(1))).await {
-//!         Ok(batch) => {
-//!             for record in batch.iter() {
-//!                 println!("{}@{}: {} bytes", record.partition(), record.offset(), record.value().len());
-//!             }
-//!             consumer.commit(&batch, None).await?;
-//!         }
-//!         // Partitions were handed out anew: drop what is still held of them, and go on.
-//!         Err(error) if error.kind() == ErrorKind::Rebalancing => {}
-//!         Err(error) if error.kind() == ErrorKind::Closed => break,
-//!         Err(error) => return Err(error),
-//!     }
-//! }
+//! # async fn example() -> Result<()> {
+//! use cursus_consumer::{Environment, Settings};
+//!
+//! let settings = Settings::builder().brokers("127.0.0.1:9000").topic("orders").group_id("billing").commit_mode("ack");
+//! let consumer = Consumer::new(settings.build()?, Environment::current());
+//! let result = consume(&consumer, |record| std::fs::write("last-order", record.value())).await;
 //! consumer.close(None).await;
-//! # Ok(())
+//! result
 //! # }
 //! ```
 //!
-//! The way of a record through the crate: a link to a broker (`brokers`) reads a frame off its socket, `cursus-wire` checks
-//! and indexes it, the partition's reader (`engine`) pushes it into the queue (`delivery`), where [`Consumer::poll`] takes
-//! it. The engine decides who reads what; the membership machine (`membership`) decides when that changes.
+//! A record passes through these modules: a connection (`brokers`) reads a frame, the adapter of its wire version (`protocol`)
+//! decodes it, and the partition's fetcher (`engine`) adds it to the buffer (`delivery`), from which [`Consumer::poll`] takes
+//! it. The group state machine (`membership`) decides which partitions are fetched.
 #![forbid(unsafe_code)]
 
 mod backoff;
@@ -51,7 +35,7 @@ mod shared;
 pub mod statistics;
 mod types;
 
-pub use batch::{Batch, Record, RecordView};
+pub use batch::{Batch, Record, RecordRef, RecordView};
 pub use consumer::{Batches, Commit, Consumer, Records, RunError, Worker, driver};
 pub use error::{Error, ErrorKind, Result};
 pub use settings::{Settings, SettingsBuilder, Value};

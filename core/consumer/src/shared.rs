@@ -81,7 +81,8 @@ impl Shared {
             identity,
             settings.topic().cloned(),
             settings.max_buffered_bytes(),
-            settings.enable_auto_commit(),
+            usize::try_from(settings.max_poll_bytes()).unwrap_or(usize::MAX),
+            settings.effective_commit_mode(),
             settings.spelling(),
         ));
         let is_classic = settings.protocol() == GroupProtocol::Classic;

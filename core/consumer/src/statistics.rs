@@ -161,6 +161,8 @@ statistics! {
     given_up: Vec<String> = Texts;
     /// The wire protocol version that the brokers speak, 1 or 2; absent until a handshake has succeeded.
     wire_version: Option<u64> = Integer;
+    /// The age of the oldest record that is delivered but not acknowledged, in seconds; absent if there is none or `ack` is not used.
+    oldest_unacknowledged_seconds: Option<f64> = Number;
 }
 
 statistics! {
@@ -175,6 +177,8 @@ statistics! {
     buffered_bytes: u64 = Integer;
     /// The broker it is read from; absent while the leader is unknown.
     leader: Option<String> = Text;
+    /// The oldest offset that is delivered but not acknowledged, at which commits stop; absent if there is none or `ack` is not used.
+    unacknowledged_offset: Option<u64> = Offset;
 }
 
 #[cfg(test)]
@@ -190,6 +194,7 @@ mod tests {
             committed: None,
             buffered_bytes: 0,
             leader: Some("h:1".to_owned()),
+            unacknowledged_offset: Some(3),
         };
         let statistics = Statistics {
             state: State::Running,
@@ -213,6 +218,7 @@ mod tests {
             failing_seconds: None,
             given_up: Vec::new(),
             wire_version: Some(2),
+            oldest_unacknowledged_seconds: Some(0.5),
         };
         let rows = STATISTICS.iter().zip(statistics.values());
         for (row, (name, value)) in rows.chain(PARTITION_STATISTICS.iter().zip(of_partition.values())) {

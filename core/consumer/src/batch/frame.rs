@@ -1,5 +1,6 @@
 //! A frame as it came from a broker, and the neighbouring records of it that are handed out together.
 
+use std::collections::BTreeMap;
 use std::fmt;
 use std::ops::Range;
 use std::sync::Arc;
@@ -67,6 +68,16 @@ impl fmt::Debug for Slice {
 }
 
 impl Slice {
+    /// Per partition, the oldest fence of these slices and the offset after their last record.
+    pub(crate) fn claims(slices: &[Self]) -> BTreeMap<TopicPartition, (Fence, u64)> {
+        let mut claims = BTreeMap::new();
+        for slice in slices {
+            let claim = claims.entry(slice.partition.clone()).or_insert((slice.fence, 0));
+            *claim = (slice.fence.min(claim.0), slice.next_offset().max(claim.1));
+        }
+        claims
+    }
+
     /// Its frame without the other records, in memory of its own.
     pub(super) fn by_itself(&self) -> RecordBatch {
         RecordBatch::parse(self.frame.batch.copy_range(self.records.clone())).expect("a part of a valid batch is valid")

@@ -19,7 +19,7 @@ use crate::types::TopicPartition;
 pub(crate) use frame::{Fence, Frame, Slice};
 pub use part::{FramePart, Origin, RecordLayout};
 pub(crate) use record::check_offset;
-pub use record::{Record, RecordView};
+pub use record::{Record, RecordRef, RecordView};
 
 /// Who reads nothing: the records that an application makes by itself are of this consumer.
 pub(crate) const BY_HAND: u64 = 0;
@@ -148,12 +148,7 @@ impl Batch {
 
     /// Partition by partition, the fence the records were born under, the oldest where there are several, and the next offset.
     pub(crate) fn claims(&self) -> BTreeMap<TopicPartition, (Fence, u64)> {
-        let mut claims = BTreeMap::new();
-        for slice in &self.slices {
-            let claim = claims.entry(slice.partition.clone()).or_insert((slice.fence, 0));
-            *claim = (slice.fence.min(claim.0), slice.next_offset().max(claim.1));
-        }
-        claims
+        Slice::claims(&self.slices)
     }
 
     pub(crate) fn filtered(&self, keep: impl Fn(&TopicPartition, Fence) -> bool) -> Self {

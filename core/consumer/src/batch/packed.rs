@@ -29,7 +29,7 @@ const CHECKED: usize = 1 + 8;
 impl Record {
     /// The record as bytes, which [`unpack`](Self::unpack) makes a record of, in this process or another.
     pub(crate) fn pack(&self) -> Vec<u8> {
-        let alone = Slice { records: self.index..self.index + 1, ..self.slice.clone() };
+        let alone = self.to_slice();
         pack(self.consumer, None, &[alone])
     }
 

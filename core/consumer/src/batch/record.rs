@@ -19,6 +19,9 @@ pub struct RecordView<'a> {
     record: Payload<'a>,
 }
 
+/// An earlier name of [`RecordView`].
+pub type RecordRef<'a> = RecordView<'a>;
+
 impl<'a> RecordView<'a> {
     #[inline(always)]
     pub(super) fn new(slice: &'a Slice, index: usize) -> Self {
@@ -128,6 +131,11 @@ impl Record {
         Self { consumer, slice, index }
     }
 
+    /// A slice with only this record.
+    pub(crate) fn to_slice(&self) -> Slice {
+        Slice { records: self.index..self.index + 1, ..self.slice.clone() }
+    }
+
     /// The same, borrowed: where several fields are asked for, they are looked up once.
     pub fn view(&self) -> RecordView<'_> {
         RecordView::new(&self.slice, self.index)
@@ -166,7 +174,7 @@ impl Record {
     /// A copy that no longer keeps the frame alive. It can be committed as before.
     #[must_use]
     pub fn detach(&self) -> Self {
-        let alone = Slice { records: self.index..self.index + 1, ..self.slice.clone() };
+        let alone = self.to_slice();
         let frame = Arc::new(alone.frame.beside(alone.by_itself()));
         Self::first_of(self.consumer, Slice { frame, records: 0..1, ..alone })
     }

@@ -24,6 +24,9 @@ use super::liveness::Liveness;
 /// an error that the membership needs to see.
 const LARGEST_ERROR: usize = 16 << 10;
 
+/// How many cancelled requests in a row may be in flight on a connection.
+const MAX_CANCELLED: usize = 3;
+
 impl Call {
     /// Whether anybody would care if it were written.
     fn matters(&self) -> bool {
@@ -178,7 +181,9 @@ impl Driven {
             if dead.load(Ordering::Acquire) {
                 return End::Failed("closed after a reply that made no sense".to_owned());
             }
-            if let Some(call) = self.waiting.pop_front() {
+            if !self.is_stalled()
+                && let Some(call) = self.waiting.pop_front()
+            {
                 match self.write(connection, call).await {
                     Ok(()) => continue,
                     Err(end) => return end,
@@ -224,6 +229,13 @@ impl Driven {
                 }
             }
         }
+    }
+
+    /// Whether the last requests in flight were all cancelled before the broker answered. Further requests then wait here
+    /// instead of in the socket, where they could no longer be cancelled.
+    fn is_stalled(&self) -> bool {
+        let is_cancelled = |pending: &&Pending| pending.answer.as_ref().is_some_and(Answer::is_closed);
+        self.open && self.pending.iter().rev().take_while(is_cancelled).nth(MAX_CANCELLED - 1).is_some()
     }
 
     async fn write(&mut self, connection: &mut Connection, call: Call) -> Result<(), End> {

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use cursus_wire::{Group, GroupMetadata};
+use cursus_wire::{Group, GroupMetadata, Topic};
 use tokio::sync::oneshot;
 use tokio::time::{Instant, timeout_at};
 
@@ -61,8 +61,8 @@ impl Consumer {
         self.0.shared.delivery.partition(partition).filter(|owned| !owned.revoking).map(|owned| owned.position)
     }
 
-    /// The offset that the group has committed for a partition, asked of the coordinator; `None` where nothing is, and the
-    /// broker doesn't tell that from 0.
+    /// The offset that the group has committed for a partition, asked of the coordinator; `None` if there is none.
+    /// With Wire v1, a committed offset of 0 is `None` too.
     pub async fn committed(&self, partition: &TopicPartition, timeout: Option<Duration>) -> Result<Option<u64>> {
         self.check_group("a committed offset")?;
         self.check_topic([partition])?;
@@ -93,7 +93,16 @@ impl Consumer {
         self.bounds(partitions, timeout, |bounds| bounds.end).await
     }
 
-    async fn bounds(
+    /// Lists the partitions of any topic. It does not join the group.
+    ///
+    /// # Errors
+    /// [`ErrorKind::Broker`] if the topic does not exist; [`ErrorKind::TimedOut`]; [`ErrorKind::Closed`].
+    pub async fn partitions_for(&self, topic: &Topic, timeout: Option<Duration>) -> Result<Vec<TopicPartition>> {
+        let ask = |answer| Question::Partitions { topic: topic.clone(), answer };
+        self.find_out(ask, timeout, &format!("no broker listed the partitions of {topic}")).await
+    }
+
+    pub(super) async fn bounds(
         &self,
         partitions: &[TopicPartition],
         timeout: Option<Duration>,
@@ -160,8 +169,10 @@ impl Consumer {
     pub fn statistics(&self) -> Statistics {
         let delivery = &self.0.shared.delivery;
         let (counts, facts) = (delivery.counts(), self.0.shared.health.facts().clone());
+        let unacknowledged = delivery.unacknowledged();
         let partition = |(partition, owned): (TopicPartition, Owned)| {
             let leader = facts.leaders.get(&partition).cloned();
+            let unacknowledged_offset = unacknowledged.get(&partition).map(|(offset, _)| *offset);
             (
                 partition,
                 PartitionStatistics {
@@ -170,6 +181,7 @@ impl Consumer {
                     committed: owned.committed,
                     buffered_bytes: owned.buffered,
                     leader,
+                    unacknowledged_offset,
                 },
             )
         };
@@ -201,6 +213,7 @@ impl Consumer {
             failing_seconds: failing,
             given_up: facts.given_up,
             wire_version: facts.wire_version.map(u64::from),
+            oldest_unacknowledged_seconds: unacknowledged.values().map(|(_, age)| age.as_secs_f64()).reduce(f64::max),
         }
     }
 }

@@ -25,6 +25,14 @@ pub enum Commit<'a> {
     Record(&'a Record),
     /// The next offset to read, partition by partition. Not beyond what poll returned.
     Offsets(&'a BTreeMap<TopicPartition, u64>),
+    /// In each partition, everything up to and including the last of these records.
+    Records(&'a [Record]),
+}
+
+impl<'a> From<&'a [Record]> for Commit<'a> {
+    fn from(records: &'a [Record]) -> Self {
+        Self::Records(records)
+    }
 }
 
 impl<'a> From<&'a Batch> for Commit<'a> {
@@ -48,7 +56,9 @@ impl<'a> From<&'a BTreeMap<TopicPartition, u64>> for Commit<'a> {
 impl Consumer {
     /// Commits, and waits until the group's coordinator has taken it. `None` waits for ever.
     ///
-    /// What is committed is the next offset to read. All partitions of one call are committed or none.
+    /// What is committed is the next offset to read. All partitions of one call are committed or none, up to 1,024 of one
+    /// topic. A commit stops before a record that was passed to [`nack`](Self::nack), and with `commit_mode=ack` before the first
+    /// unacknowledged one.
     ///
     /// Errors: [`ErrorKind::Rebalancing`] where a partition's assignment has ended since it was read: nothing was sent;
     /// [`ErrorKind::OffsetRegression`]; [`ErrorKind::InvalidArgument`] for a batch of another consumer or an offset beyond the
@@ -106,18 +116,19 @@ impl Consumer {
     fn claims(&self, what: Commit<'_>) -> Result<BTreeMap<TopicPartition, (Fence, u64)>> {
         let delivery = &self.0.shared.delivery;
         self.check_committing()?;
-        let (consumer, claims) = match what {
-            Commit::All => return delivery.claim_all(&[]),
-            Commit::Offsets(offsets) => return delivery.claim_offsets(offsets),
-            Commit::Batch(batch) if batch.is_empty() => return Ok(BTreeMap::new()),
-            Commit::Batch(batch) => (batch.consumer, batch.claims()),
+        match what {
+            Commit::All => delivery.claim_all(&[]),
+            Commit::Offsets(offsets) => delivery.claim_offsets(offsets),
+            Commit::Batch(batch) => self.check_own_batch(batch).and_then(|()| delivery.claim_records(batch.slices())),
             Commit::Record(record) => {
-                let claim = (record.partition().clone(), (record.slice.fence, record.offset() + 1));
-                (record.consumer, BTreeMap::from([claim]))
+                self.check_own(record.consumer).and_then(|()| delivery.claim_records(&[record.to_slice()]))
             }
-        };
-        self.check_own(consumer)?;
-        Ok(claims)
+            Commit::Records(records) => self.claims(Commit::Batch(&Batch::from_records(records)?)),
+        }
+    }
+
+    fn check_own_batch(&self, batch: &Batch) -> Result<()> {
+        if batch.is_empty() { Ok(()) } else { self.check_own(batch.consumer) }
     }
 
     fn check_own(&self, consumer: u64) -> Result<()> {
@@ -142,7 +153,40 @@ impl Consumer {
     pub fn ack(&self, record: &Record) -> Result<()> {
         self.check_group("an acknowledgement")?;
         self.check_own(record.consumer)?;
-        self.0.shared.delivery.acknowledge(record)
+        self.0.shared.delivery.acknowledge(&[record.to_slice()])
+    }
+
+    /// Acknowledges every record of a batch. For a list of records, use [`Batch::from_records`].
+    ///
+    /// # Errors
+    /// As for [`ack`](Self::ack). After an error, none of the records is acknowledged.
+    pub fn ack_batch(&self, batch: &Batch) -> Result<()> {
+        self.check_group("an acknowledgement")?;
+        self.check_own_batch(batch)?;
+        self.0.shared.delivery.acknowledge(batch.slices())
+    }
+
+    /// Reports that a record failed. That record and all later ones of its batch, in every partition, are delivered again.
+    /// Stop processing the batch: the old copies of those records can no longer be acknowledged or committed.
+    ///
+    /// Works in every commit mode and without a group. It has no effect on a revoked partition, whose next owner starts at the
+    /// committed offset, and it cannot undo a commit.
+    ///
+    /// # Errors
+    /// [`ErrorKind::InvalidArgument`] for a record of another consumer; [`ErrorKind::InvalidState`] while handlers run;
+    /// [`ErrorKind::Closed`].
+    pub fn nack(&self, record: &Record) -> Result<()> {
+        self.check_own(record.consumer)?;
+        self.0.shared.delivery.nack_record(record).map(|rewound| self.refetch(rewound))
+    }
+
+    /// Delivers a whole batch again. Otherwise like [`nack`](Self::nack).
+    ///
+    /// # Errors
+    /// As for [`nack`](Self::nack).
+    pub fn nack_batch(&self, batch: &Batch) -> Result<()> {
+        self.check_own_batch(batch)?;
+        self.0.shared.delivery.nack_batch(batch).map(|rewound| self.refetch(rewound))
     }
 
     /// The records of a batch that may still be committed: those of partitions whose assignment goes on.

@@ -8,7 +8,7 @@ use std::fmt;
 use std::time::Duration;
 
 use super::Consumer;
-use crate::batch::{Batch, Record, Slice};
+use crate::batch::{Batch, Record};
 use crate::delivery::Polling;
 use crate::error::{Error, ErrorKind, Result};
 use crate::types::Iteration;
@@ -76,6 +76,7 @@ impl Driver {
         let max = self.0.max_poll_records();
         let max = max_records.map_or(max, |wanted| wanted.min(max));
         self.0.begin()?;
+        self.restart_after_loop(None);
         let polling = self.0.0.shared.delivery.begin_poll()?;
         Ok(Poll { consumer: self.0.clone(), max, _polling: polling })
     }
@@ -112,6 +113,7 @@ impl Driver {
     /// The next record of an iteration, if there is one by now. Asking for it says that the one before is processed; a rebalance
     /// is a boundary and not an error.
     pub fn try_next_record(&self, iteration: &Iterating) -> Result<Iteration<Record>> {
+        self.restart_after_loop(Some(iteration));
         let found = self.0.rejoining(self.0.0.shared.delivery.next_record(iteration));
         // Where there is a record the consumer has begun, and most steps find one.
         if !matches!(found, Ok(Iteration::Item(_))) {
@@ -123,6 +125,7 @@ impl Driver {
     /// The next batch of an iteration, if there is one by now. Otherwise as [`try_next_record`](Self::try_next_record).
     pub fn try_next_batch(&self, iteration: &Iterating) -> Result<Iteration<Batch>> {
         self.begin_iteration()?;
+        self.restart_after_loop(Some(iteration));
         self.0.rejoining(self.0.0.shared.delivery.next_batch(iteration, self.0.max_poll_records()))
     }
 
@@ -135,6 +138,10 @@ impl Driver {
     /// for [`position`](Consumer::position), [`lag`](Consumer::lag) and a commit of all.
     pub fn leave(&self, iteration: &Iterating) {
         self.0.0.shared.delivery.leave(iteration);
+    }
+
+    fn restart_after_loop(&self, iteration: Option<&Iterating>) {
+        self.0.refetch(self.0.0.shared.delivery.restart_after_loop(iteration));
     }
 
     /// Iterating over a closed consumer ends; over one that failed it raises.
@@ -153,8 +160,7 @@ impl Driver {
 
     /// The same for a record.
     pub fn give_back_record(&self, record: &Record) {
-        let records = record.index..record.index + 1;
-        self.give_back(&Batch::new(record.consumer, None, vec![Slice { records, ..record.slice.clone() }]));
+        self.give_back(&Batch::new(record.consumer, None, vec![record.to_slice()]));
     }
 
     /// [`Consumer::begin_commit`] of all that was returned, while the language still has these `in_hand`: an interrupt may commit, and then

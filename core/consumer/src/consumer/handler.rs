@@ -10,7 +10,6 @@ use super::Consumer;
 use super::workers::{News, Worker, Workers};
 use crate::batch::Record;
 use crate::delivery::Proof;
-use crate::engine::Message;
 use crate::error::{Error, ErrorKind, Result};
 use crate::types::TopicPartition;
 
@@ -132,10 +131,7 @@ impl Consumer {
 
     /// Goes back to the first records that were not handled.
     fn go_back(&self) {
-        for (partition, fence) in self.shared().delivery.rewind() {
-            // An engine that is gone reads nothing on.
-            let _ = self.send(Message::Moved { partition, fence });
-        }
+        self.refetch(self.shared().delivery.rewind());
     }
 
     /// One turn: hands out what is ready, or waits for something to happen.
@@ -186,7 +182,9 @@ struct Handling<'a>(&'a Consumer, Proof);
 
 impl<'a> Handling<'a> {
     fn begin(consumer: &'a Consumer) -> Result<Self> {
-        Ok(Self(consumer, consumer.shared().delivery.begin_handling()?))
+        let handling = Self(consumer, consumer.shared().delivery.begin_handling()?);
+        consumer.go_back();
+        Ok(handling)
     }
 }
 

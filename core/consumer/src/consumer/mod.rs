@@ -12,6 +12,7 @@ use tokio::time::{Instant, timeout_at};
 use tracing::Instrument;
 
 use crate::batch::check_offset;
+use crate::delivery::Rewound;
 use crate::engine::{Engine, Message};
 use crate::error::{Error, ErrorKind, Result};
 use crate::settings::Settings;
@@ -23,6 +24,7 @@ mod committing;
 pub mod driver;
 mod handler;
 mod polling;
+mod seek;
 mod subscribing;
 mod workers;
 
@@ -219,6 +221,15 @@ impl Consumer {
 
     fn send(&self, message: Message) -> Result<()> {
         self.0.messages.send(message).map_err(|_| self.ended())
+    }
+
+    /// Restarts the fetchers of these partitions at their positions.
+    #[inline]
+    fn refetch(&self, rewound: Rewound) {
+        for (partition, fence) in rewound {
+            // This fails only if the engine has ended, and then nothing needs to be fetched.
+            let _ = self.send(Message::Moved { partition, fence });
+        }
     }
 
     fn check_topic<'a>(&self, partitions: impl IntoIterator<Item = &'a TopicPartition>) -> Result<()> {

@@ -10,7 +10,7 @@ use crate::error::{ErrorKind, Result};
 use crate::types::Iteration;
 
 impl Consumer {
-    /// Waits for records and takes them: at most `max_poll_records`, from any of the assigned partitions. The batch is empty
+    /// Waits for records and takes them: at most `max_poll_records` and `max_poll_bytes`, from any of the assigned partitions. The batch is empty
     /// where the time is over first. `None` waits for ever, zero doesn't wait.
     ///
     /// Cancelling the future loses no record. With auto-commit this poll says that what the one before returned is processed.
@@ -52,8 +52,8 @@ impl Consumer {
     ///
     /// With auto-commit, asking it for the next record says that the one before is processed. Where it is dropped, its last record is
     /// not: the next poll or iteration begins with it, unless it is committed. One at a time takes records then, and one that another
-    /// has taken over from ends with [`ErrorKind::InvalidState`]. Without auto-commit only commits and acknowledgements say what is
-    /// processed.
+    /// has taken over from ends with [`ErrorKind::InvalidState`]. With `commit_mode=ack`, the next poll or iteration begins with the
+    /// records that a dropped iterator left unacknowledged. With manual commits nothing is redelivered unless you call [`nack`](Self::nack).
     pub fn records(&self) -> Records {
         Records { consumer: self.clone(), iteration: Iterating::default() }
     }

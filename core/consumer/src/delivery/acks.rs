@@ -2,6 +2,10 @@
 
 use std::collections::BTreeMap;
 
+use tokio::time::Instant;
+
+use super::delivery_times::DeliveryTimes;
+
 /// What of a partition was delivered and acknowledged, since a position.
 ///
 /// Only the contiguous prefix counts: what lies behind a record that nobody has acknowledged waits for it. Offsets that no
@@ -16,6 +20,7 @@ pub(super) struct Acks {
     ahead: BTreeMap<u64, u64>,
     /// There were too many of these to keep, so that nobody can tell how far the prefix reaches.
     overgrown: bool,
+    times: DeliveryTimes,
 }
 
 /// How many runs are kept while nobody acknowledges anything. Those who commit offsets elsewhere never do, and each control
@@ -42,6 +47,21 @@ impl Acks {
         }
     }
 
+    /// Records the time of the delivery that started at `first`.
+    pub(super) fn stamp(&mut self, first: u64, now: Instant) {
+        self.times.record(first, self.done, now);
+    }
+
+    /// The offset and delivery time of the oldest record that is delivered but not acknowledged.
+    pub(super) fn oldest(&self) -> Option<(u64, Instant)> {
+        self.times.of(self.done).filter(|_| self.done < self.delivered).map(|time| (self.done, time))
+    }
+
+    /// Whether this offset is acknowledged.
+    pub(super) fn contains(&self, offset: u64) -> bool {
+        offset < self.done || self.ahead.range(..=offset).next_back().is_some_and(|(_, end)| offset < *end)
+    }
+
     /// Nothing more is handed out before there: it counts as acknowledged.
     pub(super) fn skip_to(&mut self, offset: u64) {
         self.add(self.delivered, offset);
@@ -60,6 +80,7 @@ impl Acks {
         }
         self.delivered = offset;
         self.done = self.done.min(offset);
+        self.overgrown &= self.done < offset;
         drop(self.ahead.split_off(&offset));
         if let Some(mut last) = self.ahead.last_entry() {
             let end = last.get_mut();

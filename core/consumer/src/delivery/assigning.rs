@@ -131,6 +131,8 @@ impl Delivery {
                 dropped: false,
                 acks: Acks::at(start.position),
                 handling: 0,
+                nacked: None,
+                reported_stall: None,
                 begun: start.position,
                 claimed: start.committed.unwrap_or(0),
                 passed: start.committed.unwrap_or(0),
@@ -182,6 +184,7 @@ impl Delivery {
         inner.note_revoked(&ended);
         inner.topics.values_mut().for_each(|share| share.member = None);
         inner.proofs.forget();
+        inner.ack_loops = Default::default();
     }
 
     /// What is proven processed of a topic and not committed yet, as claims for an automatic commit.

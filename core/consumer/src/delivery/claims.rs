@@ -3,10 +3,12 @@
 use std::collections::BTreeMap;
 
 use cursus_wire::Topic;
+use tokio::time::Duration;
 
 use super::{Delivery, Inner, Kept, Proof};
-use crate::batch::{Fence, FramePart, Record};
+use crate::batch::{Fence, FramePart, Record, Slice};
 use crate::error::{Error, ErrorKind, Result};
+use crate::settings::CommitMode;
 use crate::types::{State, TopicPartition, listed};
 
 type Claims = BTreeMap<TopicPartition, (Fence, u64)>;
@@ -50,9 +52,33 @@ impl Delivery {
                     format!("{partition} can't be committed at {offset}: it was read only up to {}", owned.position);
                 return Err(Error::new(ErrorKind::InvalidArgument, message));
             }
-            claims.insert(partition.clone(), (owned.fence, *offset));
+            if let Some(offset) = self.capped(owned, *offset, u64::MAX) {
+                claims.insert(partition.clone(), (owned.fence, offset));
+            }
         }
         Ok(claims)
+    }
+
+    /// The offsets that a commit of these records stores. Fails if any of them is from an earlier assignment.
+    pub(crate) fn claim_records(&self, slices: &[Slice]) -> Result<Claims> {
+        let inner = self.lock();
+        inner.check_slices(slices)?;
+        let mut claims = Claims::new();
+        for slice in slices {
+            let owned = &inner.partitions[&slice.partition];
+            if let Some(offset) = self.capped(owned, slice.next_offset(), owned.void_from(slice)) {
+                let (_, highest) = claims.entry(slice.partition.clone()).or_insert((slice.fence, offset));
+                *highest = offset.max(*highest);
+            }
+        }
+        Ok(claims)
+    }
+
+    /// Lowers an offset to `limit`, and in `ack` mode to the acknowledged prefix. Returns `None` if that leaves nothing new.
+    fn capped(&self, owned: &Kept, offset: u64, limit: u64) -> Option<u64> {
+        let is_blocked = self.commit_mode == CommitMode::Ack && owned.acks.oldest().is_some();
+        let limit = if is_blocked { limit.min(owned.acks.first_open()) } else { limit };
+        if offset <= limit { Some(offset) } else { (limit >= owned.claimed && limit > 0).then_some(limit) }
     }
 
     /// All that poll has returned, or where records are acknowledged or handled, all that is without a gap, as claims. An error
@@ -88,33 +114,69 @@ impl Delivery {
         Ok(inner.partitions.iter().filter_map(claim).collect())
     }
 
-    /// A record is processed. What is acknowledged without a gap counts as proven, and is committed as such.
-    pub(crate) fn acknowledge(&self, record: &Record) -> Result<()> {
+    /// Marks records as processed: all of them or none. Each partition can be committed up to its first unacknowledged record.
+    pub(crate) fn acknowledge(&self, slices: &[Slice]) -> Result<()> {
         let mut inner = self.lock();
         inner.usable()?;
-        if inner.proofs.by == Proof::Polls {
-            let setting = self.spelling.spell("enable_auto_commit");
+        if inner.proofs.by == Proof::Polls || self.commit_mode == CommitMode::Manual {
+            let [mode, auto] = ["commit_mode", "enable_auto_commit"].map(|name| self.spelling.spell(name));
+            let current = if self.commit_mode == CommitMode::Manual {
+                format!("{mode}=manual")
+            } else {
+                format!("auto-commit ({auto})")
+            };
+            let message = format!("records can't be acknowledged with {current}: set {mode} to ack");
+            return Err(Error::new(ErrorKind::InvalidState, message));
+        }
+        inner.check_slices(slices)?;
+        inner.proofs.acking |= !slices.is_empty();
+        if let Some(Slice { partition, .. }) =
+            slices.iter().find(|slice| inner.partitions[&slice.partition].acks.is_overgrown())
+        {
+            let offset = inner.partitions[partition].acks.first_open();
             let message = format!(
-                "records can't be acknowledged with {setting}: each poll says that the records before it are processed. Set \
-                 {setting} to false"
+                "the records of {partition} can't be acknowledged one by one any more: too many since offset {offset} are unacknowledged. \
+                 Seek back to that offset, and acknowledge each record"
             );
             return Err(Error::new(ErrorKind::InvalidState, message));
         }
-        let partition = record.partition();
-        inner.check_claims(&Claims::from([(partition.clone(), (record.slice.fence, record.offset()))]))?;
-        inner.proofs.acking = true;
-        let Some(owned) = inner.partitions.get_mut(partition) else { return Ok(()) };
-        if owned.acks.is_overgrown() {
-            let message = format!(
-                "the records of {partition} can't be acknowledged one by one any more: too many were read before the first was. \
-                 Commit them, or acknowledge from the start"
-            );
-            return Err(Error::new(ErrorKind::InvalidState, message));
-        }
-        if let Some(done) = owned.acks.acknowledge(record.offset()) {
-            owned.processed = Some(owned.processed.map_or(done, |known| known.max(done)));
+        for slice in slices {
+            let Some(owned) = inner.partitions.get_mut(&slice.partition) else { continue };
+            let void_from = owned.void_from(slice);
+            for offset in
+                slice.records.clone().map(|i| slice.frame.batch.offset(i)).filter(|offset| *offset < void_from)
+            {
+                let prefix = owned.acks.acknowledge(offset);
+                owned.processed = owned.processed.max(prefix);
+            }
         }
         Ok(())
+    }
+
+    /// Per partition, the offset and age of the oldest unacknowledged record. Empty unless the application uses `ack`.
+    pub(crate) fn unacknowledged(&self) -> BTreeMap<TopicPartition, (u64, Duration)> {
+        let inner = self.lock();
+        if !inner.proofs.acking || inner.takers.handlers {
+            return BTreeMap::new();
+        }
+        let oldest = inner.partitions.iter().filter_map(|(partition, owned)| Some((partition, owned.acks.oldest()?)));
+        oldest.map(|(partition, (offset, delivered))| (partition.clone(), (offset, delivered.elapsed()))).collect()
+    }
+
+    /// Logs one warning for each record that has blocked its partition's commits for longer than `limit`.
+    pub(crate) fn warn_of_stalled_commits(&self, limit: Duration) {
+        for (partition, (offset, _)) in self.unacknowledged().into_iter().filter(|(_, (_, age))| *age > limit) {
+            let reported =
+                self.lock().partitions.get_mut(&partition).and_then(|owned| owned.reported_stall.replace(offset));
+            if reported != Some(offset) {
+                let (setting, limit) = (self.spelling.spell("max_poll_interval_ms"), limit.as_millis());
+                tracing::warn!(
+                    target: "cursus_consumer::stalled",
+                    "offset {offset} of {partition} has been unacknowledged for longer than {setting}={limit}, so no later record of the \
+                     partition can be committed: ack or nack every record"
+                );
+            }
+        }
     }
 
     /// A handler has finished a record, and before it all that it was given. What a seek has left behind proves nothing: what
@@ -141,6 +203,12 @@ impl Delivery {
 }
 
 impl Inner {
+    fn check_slices(&self, slices: &[Slice]) -> Result<()> {
+        let is_current =
+            |slice: &Slice| self.partitions.get(&slice.partition).is_some_and(|owned| owned.fence == slice.fence);
+        if slices.iter().all(is_current) { Ok(()) } else { self.check_claims(&Slice::claims(slices)) }
+    }
+
     fn check_claims(&self, claims: &Claims) -> Result<()> {
         let current = |partition: &TopicPartition, fence| {
             self.partitions.get(partition).is_some_and(|owned| owned.fence == fence)

@@ -28,9 +28,11 @@ use tokio::sync::Notify;
 mod acks;
 mod assigning;
 mod claims;
+mod delivery_times;
 mod moving;
 mod partition;
 mod queue;
+mod redelivery;
 mod revoking;
 mod room;
 mod serving;
@@ -40,6 +42,7 @@ mod telling;
 mod waking;
 
 pub(crate) use partition::{Owned, Start};
+pub(crate) use redelivery::Rewound;
 pub(crate) use room::Room;
 pub use taking::Iterating;
 pub(crate) use taking::{Polling, Proof};
@@ -48,9 +51,10 @@ pub use waking::{Changed, WakeUp};
 
 use crate::batch::Slice;
 use crate::error::{Error, Result};
-use crate::settings::Spelling;
+use crate::settings::{CommitMode, Spelling};
 use crate::types::{State, TopicPartition};
 use partition::Kept;
+use redelivery::{AckLoops, BatchHistory};
 use room::Budget;
 use serving::Serving;
 use taking::{Proofs, Takers};
@@ -76,6 +80,8 @@ pub(crate) struct Delivery {
     /// How messages spell settings.
     spelling: Spelling,
     max_buffered: u64,
+    max_poll_bytes: usize,
+    commit_mode: CommitMode,
 }
 
 struct Inner {
@@ -97,6 +103,8 @@ struct Inner {
     budget: Budget,
     takers: Takers,
     proofs: Proofs,
+    batches: BatchHistory,
+    ack_loops: AckLoops,
     untold: Untold,
     wakes: Wakes,
     counts: Counts,
@@ -140,7 +148,8 @@ impl Delivery {
         identity: u64,
         topic: Option<Topic>,
         max_buffered: u64,
-        auto_commit: bool,
+        max_poll_bytes: usize,
+        commit_mode: CommitMode,
         spelling: Spelling,
     ) -> Self {
         Self {
@@ -157,7 +166,9 @@ impl Delivery {
                 fatal: None,
                 budget: Budget::default(),
                 takers: Takers::new(),
-                proofs: Proofs::new(if auto_commit { Proof::Polls } else { Proof::Words }),
+                proofs: Proofs::new(commit_mode),
+                batches: BatchHistory::default(),
+                ack_loops: AckLoops::default(),
                 untold: Untold::default(),
                 wakes: Wakes::default(),
                 counts: Counts::default(),
@@ -169,6 +180,8 @@ impl Delivery {
             held: Arc::default(),
             spelling,
             max_buffered,
+            max_poll_bytes,
+            commit_mode,
         }
     }
 
@@ -203,7 +216,12 @@ impl Delivery {
     /// Who this is in its group, while it has an assignment.
     pub(crate) fn member(&self) -> Option<Arc<GroupMetadata>> {
         let inner = self.lock();
-        inner.topics.values().filter(|share| !share.is_dropped).find_map(|share| share.member.clone())
+        // A member that has left a subscription group is at generation 0 until it joins again.
+        inner
+            .topics
+            .values()
+            .filter(|share| !share.is_dropped)
+            .find_map(|share| share.member.clone().filter(|member| member.generation > 0))
     }
 
     pub(crate) fn counts(&self) -> Counts {

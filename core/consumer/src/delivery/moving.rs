@@ -25,6 +25,11 @@ impl Delivery {
         Ok(fence)
     }
 
+    /// Fails as [`seek`](Self::seek) would for any of these partitions.
+    pub(crate) fn check_seekable(&self, partitions: &[TopicPartition]) -> Result<()> {
+        self.lock().owned_or_refuse(partitions, "moved")
+    }
+
     /// From now on nothing of these partitions is delivered, and nothing new is asked for. All of them or none.
     pub(crate) fn pause(&self, partitions: &[TopicPartition]) -> Result<()> {
         let mut inner = self.lock();

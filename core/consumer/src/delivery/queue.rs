@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
 
 use cursus_wire::RecordBatch;
+use tokio::time::Instant;
 
 use super::partition::Kept;
 use super::{Delivery, Inner, Proof, Room, Stale};
@@ -35,8 +36,14 @@ impl Delivery {
 }
 
 impl Inner {
+    /// How many of the next slice's records fit into `bytes`.
+    pub(super) fn count_within(&mut self, bytes: usize) -> Option<usize> {
+        let front = self.partitions.get(self.serving.next()?.0)?.queue.front()?;
+        Some(front.frame.batch.count_within(front.records.clone(), bytes))
+    }
+
     /// The next records, at most `max`, all of one frame.
-    pub(super) fn take_slice(&mut self, max: usize) -> Option<Slice> {
+    pub(super) fn take_slice(&mut self, max: usize, now: Instant) -> Option<Slice> {
         let (partition, most) = self.serving.next()?;
         let owned = self.partitions.get_mut(partition)?;
         let front = owned.queue.front_mut()?;
@@ -65,6 +72,7 @@ impl Inner {
             let whole = last - first + 1 == count as u64;
             let inside = if whole { 0..0 } else { slice.records.clone() };
             owned.acks.deliver(first, last, inside.map(|i| batch.offset(i)));
+            owned.acks.stamp(first, now);
         }
         Some(slice)
     }

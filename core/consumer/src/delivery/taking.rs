@@ -10,6 +10,7 @@ use super::acks::Acks;
 use super::{Delivery, Inner, Kept};
 use crate::batch::{Batch, Fence, Record, Slice};
 use crate::error::{Error, ErrorKind, Result};
+use crate::settings::CommitMode;
 use crate::types::{Iteration, State, TopicPartition};
 
 /// What proves that a record is processed.
@@ -40,9 +41,27 @@ pub(super) struct Proofs {
 #[derive(Debug, Default)]
 pub struct Iterating(AtomicU64);
 
+impl Iterating {
+    pub(super) fn has_begun(&self) -> bool {
+        self.id() != 0
+    }
+
+    fn id(&self) -> u64 {
+        self.0.load(Ordering::Relaxed)
+    }
+}
+
 impl Proofs {
-    pub(super) fn new(by: Proof) -> Self {
-        Self { by, acking: false, outstanding: BTreeMap::new(), handed: Vec::new(), iterating: 0, iterations: 0 }
+    pub(super) fn new(mode: CommitMode) -> Self {
+        let by = if mode == CommitMode::Auto { Proof::Polls } else { Proof::Words };
+        Self {
+            by,
+            acking: mode == CommitMode::Ack,
+            outstanding: BTreeMap::new(),
+            handed: Vec::new(),
+            iterating: 0,
+            iterations: 0,
+        }
     }
 
     /// What was given out proves nothing any more.
@@ -51,11 +70,16 @@ impl Proofs {
         self.handed.clear();
     }
 
-    /// An iteration gives these out.
-    fn hand(&mut self, slices: &[Slice]) {
-        if self.by == Proof::Polls {
-            self.handed.extend_from_slice(slices);
+    /// Limits the records that the next poll or step marks as processed to those before `offset`.
+    pub(super) fn truncate(&mut self, partition: &TopicPartition, offset: u64, placed: u64) {
+        if let Some((_, next)) = self.outstanding.get_mut(partition) {
+            *next = offset.min(*next);
         }
+        for slice in self.handed.iter_mut().filter(|slice| slice.partition == *partition) {
+            slice.records.end = slice.records.end.min(slice.frame.batch.position_of(offset));
+            slice.placed = placed;
+        }
+        self.handed.retain(|slice| !slice.records.is_empty());
     }
 
     /// What was given out of one partition proves nothing any more.
@@ -209,8 +233,9 @@ impl Delivery {
         inner.take_back_unfinished();
         inner.takers.handlers = true;
         for kept in inner.partitions.values_mut() {
-            // What was returned before is not theirs.
-            kept.acks = Acks::at(kept.position);
+            // In `ack` mode the handlers start at the first unacknowledged record, since their commits would cover it.
+            let unacknowledged = kept.acks.oldest().filter(|_| self.commit_mode == CommitMode::Ack);
+            kept.acks = Acks::at(unacknowledged.map_or(kept.position, |(offset, _)| offset.min(kept.position)));
         }
         // What the last poll returned was not said to be processed.
         inner.proofs.forget();
@@ -247,9 +272,14 @@ impl Delivery {
 
     fn take_batch(&self, inner: &mut Inner, max: usize) -> Option<Batch> {
         let mut slices = Vec::new();
-        let mut left = max;
-        while let Some(slice) = inner.take_slice(left) {
+        let (mut left, mut bytes_left, now) = (max, self.max_poll_bytes, Instant::now());
+        while left > 0
+            && let Some(fitting) = inner.count_within(bytes_left)
+        {
+            // The first record is returned whatever its size.
+            let Some(slice) = inner.take_slice(left.min(fitting.max(slices.is_empty().into())), now) else { break };
             left -= slice.records.len();
+            bytes_left = bytes_left.saturating_sub(slice.frame.batch.encoded_length(slice.records.clone()));
             slices.push(slice);
         }
         if slices.is_empty() {
@@ -257,6 +287,7 @@ impl Delivery {
         }
         inner.takers.idle = false;
         inner.grant_room(self.max_buffered);
+        inner.batches.record(&slices);
         Some(Batch::new(self.identity, inner.member_of(&slices), slices))
     }
 
@@ -283,7 +314,7 @@ impl Delivery {
     pub(crate) fn next_batch(&self, iteration: &Iterating, max: usize) -> Result<Iteration<Batch>> {
         self.step(iteration, |inner| {
             let batch = self.take_batch(inner, max)?;
-            inner.proofs.hand(batch.slices());
+            self.note_step(inner, iteration, batch.slices());
             Some(batch)
         })
     }
@@ -292,18 +323,34 @@ impl Delivery {
     /// what was given out.
     pub(crate) fn next_record(&self, iteration: &Iterating) -> Result<Iteration<Record>> {
         self.step(iteration, |inner| {
-            let slice = inner.take_slice(1)?;
+            let slice = inner.take_slice(1, inner.takers.last)?;
             inner.takers.idle = false;
-            inner.proofs.hand(std::slice::from_ref(&slice));
+            self.note_step(inner, iteration, std::slice::from_ref(&slice));
             inner.grant_room(self.max_buffered);
             Some(Record::first_of(self.identity, slice))
         })
     }
 
+    /// Remembers the last item of an iterator, in case the application leaves the loop before it has processed the item.
+    fn note_step(&self, inner: &mut Inner, iteration: &Iterating, slices: &[Slice]) {
+        match self.commit_mode {
+            CommitMode::Auto => inner.proofs.handed.extend_from_slice(slices),
+            CommitMode::Ack => {
+                if !iteration.has_begun() {
+                    inner.proofs.iterations += 1;
+                    iteration.0.store(inner.proofs.iterations, Ordering::Relaxed);
+                }
+                inner.ack_loops.delivered(iteration.id(), slices);
+            }
+            CommitMode::Manual | CommitMode::Mixed => {}
+        }
+    }
+
     /// An iteration is left. What it had not finished is what comes next, also for those who ask where reading stands, or commit all.
     pub(crate) fn leave(&self, iteration: &Iterating) {
         let mut inner = self.lock();
-        if inner.proofs.iterating == iteration.0.load(Ordering::Relaxed) {
+        inner.ack_loops.end(iteration.id());
+        if inner.proofs.iterating == iteration.id() {
             inner.proofs.iterating = 0;
         }
     }
@@ -406,7 +453,7 @@ impl Inner {
     /// An iteration asks for more: what it had before is processed. One that begins takes over; false where another one has
     /// taken over from this.
     fn go_on_with(&mut self, iteration: &Iterating) -> bool {
-        let number = iteration.0.load(Ordering::Relaxed);
+        let number = iteration.id();
         if number == 0 {
             self.take_back_unfinished();
             self.proofs.iterations += 1;
@@ -464,7 +511,7 @@ impl Inner {
     }
 }
 
-fn handled_by_handlers() -> Error {
+pub(super) fn handled_by_handlers() -> Error {
     let message = "handlers take this consumer's records already: they can't be polled or iterated over beside a run, and one \
                    run has to end before another begins";
     Error::new(ErrorKind::InvalidState, message)

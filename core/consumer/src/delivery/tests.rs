@@ -29,7 +29,8 @@ pub(super) fn tp(partition: u32) -> TopicPartition {
 }
 
 pub(super) fn delivery(max_buffered: u64, auto_commit: bool) -> Arc<Delivery> {
-    Arc::new(Delivery::new(1, Some(topic()), max_buffered, auto_commit, Spelling::Snake))
+    let mode = if auto_commit { CommitMode::Auto } else { CommitMode::Mixed };
+    Arc::new(Delivery::new(1, Some(topic()), max_buffered, usize::MAX, mode, Spelling::Snake))
 }
 
 pub(super) fn install(delivery: &Delivery, partitions: &[(u32, u64)]) {
@@ -272,11 +273,11 @@ fn acknowledged_records_are_proven_up_to_the_first_that_is_not() {
     let batch = delivery.take(100).unwrap().unwrap();
     let proven = || delivery.partition(&tp(0)).unwrap().processed;
     for (index, expected) in [(1, None), (0, Some(5)), (4, Some(5)), (2, Some(8)), (3, Some(10))] {
-        delivery.acknowledge(&batch.get(index).unwrap()).unwrap();
+        delivery.acknowledge(&[batch.get(index).unwrap().to_slice()]).unwrap();
         assert_eq!(proven(), expected, "after record {index}");
     }
     delivery.end_fences(Some(&topic()));
-    let error = delivery.acknowledge(&batch.get(0).unwrap()).unwrap_err();
+    let error = delivery.acknowledge(&[batch.get(0).unwrap().to_slice()]).unwrap_err();
     assert_eq!(error.kind(), ErrorKind::Rebalancing);
 }
 
@@ -405,7 +406,7 @@ fn offsets_without_a_record_inside_a_frame_hold_no_acknowledgement_up() {
     delivery.push(&tp(0), fence, 0, frame("t", 0, [0, 1, 3, 4]), room).unwrap();
     let batch = delivery.take(100).unwrap().unwrap();
     for (index, expected) in [(0, 1), (1, 3), (2, 4), (3, 5)] {
-        delivery.acknowledge(&batch.get(index).unwrap()).unwrap();
+        delivery.acknowledge(&[batch.get(index).unwrap().to_slice()]).unwrap();
         assert_eq!(delivery.partition(&tp(0)).unwrap().processed, Some(expected));
     }
 }

@@ -449,6 +449,9 @@ impl Engine {
         if due.look && self.closing.is_none() {
             self.match_topics();
         }
+        if due.heartbeat || due.activity {
+            self.common.shared.delivery.warn_of_stalled_commits(self.common.shared.settings.max_poll_interval());
+        }
         if due.activity {
             self.check_group_activity();
             let next = self.sessions.values_mut().map(Session::check_activity).min();

@@ -7,7 +7,7 @@ use tokio::sync::oneshot;
 use tokio::time::Instant;
 
 use super::protocol::Groups;
-use super::session::{Claims, Session};
+use super::session::{Claims, Identity, Session};
 use super::subscribing::by_session;
 use super::{Answer, Engine, Outcome, Question};
 use crate::error::{Error, ErrorKind, Result};
@@ -53,6 +53,15 @@ impl Engine {
                 };
                 self.spread(shares, answer, ask, together);
             }
+            Question::Partitions { topic, answer } => {
+                // The topic need not be subscribed to, so the query runs in a session that never starts.
+                let mut session =
+                    Session::new(0, self.common.clone(), topic.clone(), Identity::new(&self.common, None));
+                session.ask_for_application(Question::Partitions { topic, answer });
+                for operation in session.take_operations() {
+                    self.operations.push(Box::pin(async move { (0, operation.await) }));
+                }
+            }
             Question::Group { answer } => {
                 let mut sessions = self.sessions.values_mut();
                 match (sessions.next(), sessions.next()) {
@@ -78,7 +87,7 @@ impl Engine {
         let dropped = match question {
             Question::Committed { partition, .. } => Some(partition).filter(|partition| !is_read(partition)),
             Question::Bounds { partitions, .. } => partitions.iter().find(|partition| !is_read(partition)),
-            Question::Lag { .. } => None,
+            Question::Lag { .. } | Question::Partitions { .. } => None,
             Question::Group { .. } => {
                 let Groups::Subscription(_) = &self.groups else { return None };
                 let group = self.common.shared.settings.group_id().unwrap_or_default();

@@ -293,6 +293,20 @@ impl RecordBatch {
         &self.frame[self.start_of(i)..self.start_of(i + 1)]
     }
 
+    /// The encoded size of these records.
+    pub fn encoded_length(&self, records: Range<usize>) -> usize {
+        self.start_of(records.end) - self.start_of(records.start)
+    }
+
+    /// How many of these records, counted from the first, fit into `bytes`.
+    pub fn count_within(&self, records: Range<usize>, bytes: usize) -> usize {
+        if self.encoded_length(records.clone()) <= bytes {
+            return records.len();
+        }
+        let first = self.index[records.start];
+        self.index[records].partition_point(|position| (position - first) as usize <= bytes) - 1
+    }
+
     /// The position of the first byte of record `i`, or the end of the frame if `i` is the number of records.
     fn start_of(&self, i: usize) -> usize {
         let before_offset = match self.layout {

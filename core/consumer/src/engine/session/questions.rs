@@ -37,6 +37,10 @@ pub(crate) enum Question {
         positions: BTreeMap<TopicPartition, Position>,
         answer: Answer<BTreeMap<TopicPartition, u64>>,
     },
+    Partitions {
+        topic: Topic,
+        answer: Answer<Vec<TopicPartition>>,
+    },
     /// Who is in the group, and how far it is.
     Group {
         answer: Answer<GroupDescription>,
@@ -57,6 +61,7 @@ impl Question {
             Self::Committed { answer, .. } => drop(answer.send(Err(error))),
             Self::Bounds { answer, .. } => drop(answer.send(Err(error))),
             Self::Lag { answer, .. } => drop(answer.send(Err(error))),
+            Self::Partitions { answer, .. } => drop(answer.send(Err(error))),
             Self::Group { answer } => drop(answer.send(Err(error))),
         }
     }
@@ -104,6 +109,15 @@ impl Session {
                     async move { asked.lag(&positions).await }
                 });
             }
+            Question::Partitions { topic, answer } => {
+                self.find_out(format!("which partitions {topic} has"), answer, move || {
+                    let asked = asked.clone();
+                    async move {
+                        let count = asked.logs.leadership().await?.leaders.len() as u32;
+                        Ok((0..count).map(|partition| asked.partition(partition)).collect())
+                    }
+                });
+            }
             Question::Group { answer } => {
                 let what = format!("what group {:?} does", self.group.as_str());
                 self.find_out(what, answer, move || {
@@ -119,20 +133,20 @@ impl Session {
     fn find_out<T: Send + 'static, F: Future<Output = Result<T, CallError>> + Send>(
         &mut self,
         what: String,
-        answer: Answer<T>,
+        mut answer: Answer<T>,
         ask: impl Fn() -> F + Send + 'static,
     ) {
         let mut backoff = self.common.shared.backoff();
         let health = Arc::clone(&self.common.shared.health);
         let patience = Duration::from_millis(self.common.shared.settings.topic_missing_timeout_ms());
         let mut denials = Denials { logs: self.logs(), health: Arc::clone(&health), patience, since: None };
-        self.run(async move {
-            while !answer.is_closed() {
+        let shared = Arc::clone(&self.common.shared);
+        let attempts = async move {
+            loop {
                 let error = match ask().await {
                     Ok(found) => {
                         health.recovered(&Part::Question);
-                        let _ = answer.send(Ok(found));
-                        break;
+                        return Ok(found);
                     }
                     Err(error) => error,
                 };
@@ -144,12 +158,19 @@ impl Session {
                 }
                 if let Some(refused) = denials.believed(error).await {
                     let message = format!("the broker doesn't say {what}: {refused}");
-                    let _ = answer.send(Err(Error::from_broker(ErrorKind::Broker, message, refused)));
-                    break;
+                    return Err(Error::from_broker(ErrorKind::Broker, message, refused));
                 }
                 sleep(backoff.next()).await;
             }
-            health.dropped(&Part::Question);
+        };
+        self.run(async move {
+            tokio::select! {
+                biased;
+                // Dropping the attempt withdraws its unsent requests.
+                () = answer.closed() => {}
+                result = attempts => drop(answer.send(result)),
+            }
+            shared.health.dropped(&Part::Question);
             Outcome::Nothing
         });
     }

@@ -44,7 +44,7 @@ async fn a_response_above_16_mib_is_read() {
     for mode in ["polling", "streaming"] {
         let consumer = consumer_with(&cluster, &[("mode", mode.into())]);
         let batch = soon("records", consumer.poll(None)).await.unwrap();
-        assert!(batch.len() == 3 && batch.bytes() > 21 << 20, "{batch:?}");
+        assert!(batch.len() == 1 && batch.bytes() > 21 << 20, "{batch:?}");
         closed(&consumer).await;
     }
     cluster.stop().await;
