@@ -20,12 +20,6 @@ use super::link::Link;
 use super::stream::StreamAt;
 use crate::types::TopicPartition;
 
-/// Distinguishes the broker's cursors for one partition on one connection. `None` if the protocol has only one.
-pub(crate) type CursorId = Option<u64>;
-
-/// The broker keeps old cursors until the connection closes, so a link with this many takes no new fetchers.
-const MAX_CURSORS: usize = cursus_wire::reply::MOST_ENTRIES;
-
 pub(crate) struct Links {
     context: Arc<LinkContext>,
     runtime: Handle,
@@ -63,22 +57,21 @@ struct Place {
     link: Link,
     readers: Arc<AtomicUsize>,
     retired: Arc<AtomicBool>,
-    served: BTreeSet<(TopicPartition, CursorId)>,
+    served: BTreeSet<TopicPartition>,
 }
 
 impl Place {
-    fn seat(&mut self, links: &Arc<Links>, partition: &TopicPartition, cursor: CursorId) -> Seat {
-        self.served.insert((partition.clone(), cursor));
+    fn seat(&mut self, links: &Arc<Links>, partition: &TopicPartition) -> Seat {
+        self.served.insert(partition.clone());
         self.readers.fetch_add(1, Ordering::Relaxed);
         let (readers, retired) = (Arc::clone(&self.readers), Arc::clone(&self.retired));
-        Seat { link: self.link.clone(), cursor, links: Arc::clone(links), readers, retired }
+        Seat { link: self.link.clone(), links: Arc::clone(links), readers, retired }
     }
 }
 
 /// A reader's place on a link. It is given up when the reader ends.
 pub(crate) struct Seat {
     pub(crate) link: Link,
-    pub(crate) cursor: CursorId,
     links: Arc<Links>,
     pub(super) readers: Arc<AtomicUsize>,
     retired: Arc<AtomicBool>,
@@ -114,8 +107,7 @@ impl Seat {
             self.link.silence(since, long).await;
             // What has been silent for nearly as long is no better, whatever is wrong.
             let silent = Instant::now() - long / 2;
-            let other =
-                self.links.seat_on(self.link.address(), partition, self.cursor, |link| link.is_heard_since(silent));
+            let other = self.links.seat_on(self.link.address(), partition, |link| link.is_heard_since(silent));
             if !other.link.is_ready().await {
                 // It is the broker that is out of reach.
                 tokio::time::sleep(long).await;
@@ -223,9 +215,11 @@ impl Links {
 
     /// A seat to read a partition from a broker.
     ///
-    /// A cursor on the broker overrides the requested offset, so the link is one that has never used this cursor.
-    pub(crate) fn seat(self: &Arc<Self>, address: &Address, partition: &TopicPartition, cursor: CursorId) -> Seat {
-        self.seat_on(address, partition, cursor, |link| !link.is_doubted())
+    /// The broker keeps a cursor per connection and partition, which overrides the requested offset, so a link never serves a
+    /// partition twice. This holds for both wire versions: later v2 brokers also key cursors by generation, but a client cannot
+    /// tell them from earlier ones.
+    pub(crate) fn seat(self: &Arc<Self>, address: &Address, partition: &TopicPartition) -> Seat {
+        self.seat_on(address, partition, |link| !link.is_doubted())
     }
 
     /// The same on a link that can be trusted. For those that can't, as many others may be opened.
@@ -233,7 +227,6 @@ impl Links {
         self: &Arc<Self>,
         address: &Address,
         partition: &TopicPartition,
-        cursor: CursorId,
         is_trusted: impl Fn(&Link) -> bool,
     ) -> Seat {
         let mut pool = self.pool();
@@ -242,12 +235,9 @@ impl Links {
         let silent = places.iter().filter(|place| !is_trusted(&place.link)).count();
         let full = places.len() >= self.max_reading + silent.min(self.max_reading);
         let readers = |place: &Place| place.readers.load(Ordering::Relaxed);
-        let key = (partition.clone(), cursor);
-        let fresh = |place: &&mut Place| {
-            !place.served.contains(&key) && place.served.len() < MAX_CURSORS && is_trusted(&place.link)
-        };
+        let fresh = |place: &&mut Place| !place.served.contains(partition) && is_trusted(&place.link);
         if full && let Some(place) = places.iter_mut().filter(fresh).min_by_key(|place| readers(place)) {
-            return place.seat(self, partition, cursor);
+            return place.seat(self, partition);
         }
         if full {
             // Every link has served the partition. A silent one makes way, or the one with the fewest readers.
@@ -261,7 +251,7 @@ impl Links {
             retired: Arc::default(),
             served: BTreeSet::new(),
         };
-        let seat = place.seat(self, partition, cursor);
+        let seat = place.seat(self, partition);
         places.push(place);
         seat
     }
@@ -277,7 +267,7 @@ impl Links {
     /// Gives up the links on which only this topic was read: its next assignment begins on fresh ones.
     pub(crate) fn retire_reading(&self, topic: &Topic) {
         for places in self.pool().reading.values_mut() {
-            places.retain(|place| place.served.iter().any(|(partition, _)| partition.topic != *topic));
+            places.retain(|place| place.served.iter().any(|partition| partition.topic != *topic));
         }
     }
 

@@ -27,5 +27,5 @@ pub(crate) use coordinator::Coordinator;
 pub(crate) use dialer::{Connector, Dialer};
 pub(crate) use handshake::{Credentials, Handshake, Refusal, Tls, incomplete};
 pub(crate) use link::Link;
-pub(crate) use links::{CursorId, Links, Seat};
+pub(crate) use links::{Links, Seat};
 pub(crate) use stream::StreamAt;

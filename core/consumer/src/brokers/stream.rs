@@ -1,4 +1,4 @@
-//! A stream: a connection that belongs to one partition, on which the broker speaks and noresponse answers.
+//! A stream: a connection on which the broker pushes the records of one partition.
 
 use std::io;
 use std::sync::Arc;

@@ -408,7 +408,7 @@ async fn who_takes_its_time_is_not_waited_for_alone() {
 async fn readers_share_a_few_connections_and_none_serves_a_partition_twice() {
     let (links, _connections) = links(&[At::Nobody]);
     let (address, topic) = (Address::new("0", 9000), Topic::new("t").unwrap());
-    let seat = |number: u32| links.seat(&address, &TopicPartition::new(topic.clone(), number), None);
+    let seat = |number: u32| links.seat(&address, &TopicPartition::new(topic.clone(), number));
     let same = |one: &Seat, other: &Seat| Arc::ptr_eq(&one.readers, &other.readers);
     let (first, second) = (seat(0), seat(1));
     assert!(!same(&first, &second) && first.is_alone() && second.is_alone());

@@ -10,6 +10,7 @@ use super::Consumer;
 use super::workers::{News, Worker, Workers};
 use crate::batch::Record;
 use crate::delivery::Proof;
+use crate::engine::Message;
 use crate::error::{Error, ErrorKind, Result};
 use crate::types::TopicPartition;
 

@@ -10,7 +10,7 @@ use cursus_wire::reply::{BatchCommitted, Bounds, Offset, StreamClose};
 use cursus_wire::{Group, Member};
 
 use super::prober::Prober;
-use crate::brokers::{CallError, Connection, Coordinator, CursorId, Dialer, Refusal, Still};
+use crate::brokers::{CallError, Connection, Coordinator, Dialer, Refusal, Still};
 use crate::error::Error;
 
 /// An operation that sends requests to a broker.
@@ -25,10 +25,6 @@ pub(crate) trait Protocol: Send + Sync {
 
     /// Whether a restarted coordinator reports that it is recovering, instead of reporting its groups as missing.
     fn reports_recovery(&self) -> bool;
-
-    /// Returns the cursor for a new fetcher. Its first fetch starts at the requested offset on any connection that has not
-    /// used this cursor.
-    fn new_cursor(&self) -> CursorId;
 
     /// Chooses the group to name in a fetch, so that no committed offset overrides the requested one. `group` is given only
     /// if its committed offset equals the position.
@@ -56,7 +52,8 @@ pub(crate) trait Protocol: Send + Sync {
     /// returned `None`. `ends` has the end offset of each partition to check.
     fn missed_commits<'a>(&'a self, prober: Prober<'a>, ends: BTreeMap<u32, u64>) -> Call<'a, Vec<u32>>;
 
-    /// Returns, for each partition in a LIST_OFFSETS reply, bounds that are safe to start from or to commit.
+    /// Returns, for each partition in a LIST_OFFSETS reply, bounds that are safe to start from or to commit. With
+    /// `read_committed`, `latest` is never inside an open transaction.
     fn verify_bounds<'a>(
         &'a self,
         prober: Prober<'a>,

@@ -10,7 +10,7 @@ use futures_util::future::try_join_all;
 use crate::brokers::{Address, CallError, Link, Links};
 
 /// How many probes are in flight at once. Each response may hold a record of any size.
-pub(super) const CONCURRENCY: usize = 8;
+const CONCURRENCY: usize = 8;
 
 /// The result of fetching one record.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

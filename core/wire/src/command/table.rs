@@ -173,7 +173,7 @@ commands! {
         generation: Option<u64> = "generation",
     }
     /// The heartbeat of a subscription group: says what a member wants and holds, and hears what it may read. Only of brokers that
-    /// name [`SUBSCRIPTION_GROUPS`](super::SUBSCRIPTION_GROUPS); docs/subscription-groups.md is about it.
+    /// name [`SUBSCRIPTION_GROUPS`](super::SUBSCRIPTION_GROUPS); docs/internals/subscription-groups.md is about it.
     Subscribe = "SUBSCRIBE" -> reply::Subscribed {
         /// The group.
         group: Group = "group",

@@ -88,7 +88,7 @@ pub(crate) struct Reader {
     /// How long the connection may be silent before another is tried beside it.
     pub(crate) soon: Duration,
     pub(crate) sizing: Sizing,
-    /// Whether to end as [`End::Moved`] once something was read.
+    /// Whether to end as [`End::Moved`] after the first successful fetch.
     pub(crate) once: bool,
     /// From when on to end where the other way of reading is better: as [`End::CaughtUp`], or [`End::Behind`].
     pub(crate) changes: Option<Instant>,

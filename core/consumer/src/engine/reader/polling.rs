@@ -18,6 +18,9 @@ use super::{End, Kept, Reader, foreign};
 /// The first pause of a reader that shares its connection and found nothing.
 const FIRST_PAUSE: Duration = Duration::from_millis(20);
 
+/// The longest pause in place of a long poll that had no permit or returned early.
+const SHORT_POLL_INTERVAL: Duration = Duration::from_millis(200);
+
 impl Reader {
     pub(super) async fn poll(&mut self, mut seat: Seat) -> End {
         let mut pause = FIRST_PAUSE;
@@ -46,7 +49,7 @@ impl Reader {
                 offset: self.position,
                 member: self.member.clone(),
                 group: Some(self.group.clone()),
-                generation: Some(seat.cursor.unwrap_or(self.generation)),
+                generation: Some(self.generation),
                 isolation: Some(self.isolation),
                 batch: Some(records),
                 wait_ms: (!wait.is_zero()).then_some(wait.as_millis() as u64),
@@ -83,6 +86,12 @@ impl Reader {
             if self.once && self.position > before {
                 return End::Moved;
             }
+            drop(permit);
+            if self.once && is_empty {
+                // The pause keeps a stream that always fails from being reopened in a tight loop.
+                sleep(SHORT_POLL_INTERVAL).await;
+                return End::Moved;
+            }
             if is_empty && self.may_change() {
                 return End::CaughtUp(Kept { seat, turn: self.turn });
             }
@@ -92,7 +101,8 @@ impl Reader {
                 // Waiting at the broker would hold up every partition behind us on this connection; and a broker that doesn't
                 // wait, whatever it was asked, isn't asked without end.
                 sleep(pause).await;
-                pause = (pause * 2).min(self.wait.max(FIRST_PAUSE));
+                let longest = if may_wait { self.wait.min(SHORT_POLL_INTERVAL) } else { self.wait };
+                pause = (pause * 2).min(longest.max(FIRST_PAUSE));
             }
         }
     }

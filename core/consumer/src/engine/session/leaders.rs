@@ -234,7 +234,7 @@ impl Session {
         self.leaders.learn(leadership);
         // Brokers refuse to truncate a topic while its group has members, so a member is fenced instead.
         if self.leaders.lifecycle.update(leadership.lifecycle_epoch) && self.machine.is_alone() {
-            self.restart_manual_assignment("the topic was truncated or recreated");
+            self.restart_manual_assignment("the topic was truncated");
         }
     }
 

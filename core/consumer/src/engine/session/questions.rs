@@ -5,7 +5,7 @@ use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
 
-use cursus_wire::command::{FetchOffset, GroupStatus};
+use cursus_wire::command::{FetchOffset, GroupStatus, Isolation};
 use cursus_wire::{BrokerError, Group, Meaning, Topic, reply as wire};
 use futures_util::future::try_join_all;
 use tokio::sync::oneshot;
@@ -251,7 +251,9 @@ impl Asked {
         &self,
         positions: &BTreeMap<TopicPartition, Position>,
     ) -> Result<BTreeMap<TopicPartition, u64>, CallError> {
-        let logs = self.logs.of(&positions.keys().map(|partition| partition.partition).collect()).await?;
+        // Lag counts up to the high watermark, which saves the request for each partition's last stable offset.
+        let raw = Logs { isolation: Isolation::ReadUncommitted, ..self.logs.clone() };
+        let logs = raw.of(&positions.keys().map(|partition| partition.partition).collect()).await?;
         let mut lags = BTreeMap::new();
         let mut doubtful: BTreeMap<&Address, BTreeMap<u32, Range<u64>>> = BTreeMap::new();
         for (name, position) in positions {

@@ -234,12 +234,7 @@ impl Session {
                 reading.idle = Arc::clone(&at.idle);
                 (Source::Streaming(at), kept)
             }
-            None => (
-                Source::Polling(
-                    kept.map_or_else(|| links.seat(&leader, partition, protocol.new_cursor()), |kept| kept.seat),
-                ),
-                None,
-            ),
+            None => (Source::Polling(kept.map_or_else(|| links.seat(&leader, partition), |kept| kept.seat)), None),
         };
         reading.streams = matches!(source, Source::Streaming(_));
         let (is_streaming, catches_up) = (shared.settings.is_streaming(), shared.settings.is_catching_up());

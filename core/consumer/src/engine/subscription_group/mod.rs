@@ -1,4 +1,4 @@
-//! One membership for all topics, in a group that is shared out by what its members subscribe to: docs/subscription-groups.md.
+//! One membership for all topics, in a group that is shared out by what its members subscribe to: docs/internals/subscription-groups.md.
 //!
 //! Here it says what it wants and has, hears what it gets, and leaves. What sessions do with that is in `reconciling`.
 

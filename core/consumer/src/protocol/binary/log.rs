@@ -5,35 +5,56 @@ use std::ops::Range;
 use std::time::Duration;
 
 use cursus_wire::command::{BrowseMessages, Help, Isolation, ListOffsets};
-use cursus_wire::reply::Bounds;
+use cursus_wire::reply::{Bounds, BrowsePage};
 use cursus_wire::{Meaning, Request};
 use futures_util::future::join_all;
 
 use crate::brokers::{CallError, Link, is_passing};
-use crate::protocol::prober::{CONCURRENCY, Probe, Prober, filter_partitions};
+use crate::protocol::prober::{Probe, Prober, filter_partitions};
+
+/// How many requests are in flight at once if their responses normally hold no record.
+const PIPELINE_DEPTH: usize = 256;
 
 /// Without BROWSE_MESSAGES, how many empty pages are fetched before the rest of a range is reported as lag.
 const MAX_EMPTY_PAGES: u64 = 16;
 
-/// A recovering partition reports the same bounds as an empty one: all zero. Only a fetch tells them apart.
+/// LIST_OFFSETS misleads in two ways: a recovering partition appears empty, and `latest` may be inside an open transaction.
 pub(super) async fn verify_bounds(prober: Prober<'_>, reported: &[Bounds]) -> Vec<Result<Bounds, CallError>> {
-    let (empty, others): (Vec<Bounds>, Vec<Bounds>) = reported.iter().partition(|bounds| bounds.log_end == 0);
-    let mut verified: Vec<_> = others.into_iter().map(Ok).collect();
-    if !empty.is_empty() {
-        let link = prober.connect();
-        for chunk in empty.chunks(CONCURRENCY) {
-            verified.extend(join_all(chunk.iter().map(|bounds| verify_empty(prober, &link, bounds.partition))).await);
-        }
+    let needs_stable_end = prober.isolation == Isolation::ReadCommitted;
+    if !needs_stable_end && reported.iter().all(|bounds| bounds.log_end > 0) {
+        return reported.iter().copied().map(Ok).collect();
+    }
+    let link = &prober.connect();
+    let browses = &if needs_stable_end { can_browse(link).await } else { Ok(false) };
+    let verify = |bounds: Bounds| async move {
+        let bounds = if bounds.log_end == 0 { verify_empty(prober, link, bounds.partition).await? } else { bounds };
+        if browses.clone()? && bounds.latest > 0 { with_stable_end(prober, link, bounds).await } else { Ok(bounds) }
+    };
+    let mut verified = Vec::new();
+    for chunk in reported.chunks(PIPELINE_DEPTH) {
+        verified.extend(join_all(chunk.iter().copied().map(verify)).await);
     }
     verified
 }
 
+/// Lowers `latest` to the last stable offset, so that a consumer that starts there receives whole transactions.
+async fn with_stable_end(prober: Prober<'_>, link: &Link, bounds: Bounds) -> Result<Bounds, CallError> {
+    match browse(prober, link, bounds.partition, bounds.latest..bounds.latest).await {
+        Ok(page) => Ok(Bounds { latest: page.readable_end_offset.max(bounds.earliest).min(bounds.latest), ..bounds }),
+        Err(CallError::Refused(error)) if !is_passing(&error.meaning()) => Ok(bounds),
+        Err(error) => Err(CallError::Unsent(error.to_string())),
+    }
+}
+
+/// Only a fetch tells an empty partition from a recovering one.
 async fn verify_empty(prober: Prober<'_>, link: &Link, partition: u32) -> Result<Bounds, CallError> {
     let not_ready = |cause: &str| {
         CallError::Unsent(format!("the offsets of {}-{partition} are not available yet: {cause}", prober.topic))
     };
+    // In an empty log only a `read_committed` fetch is known to succeed.
+    let prober = Prober { isolation: Isolation::ReadCommitted, ..prober };
     let has_records = match prober.fetch(link, partition, 0).await {
-        Ok(probe) => matches!(probe, Probe::At(_) | Probe::TooLarge),
+        Ok(probe) => probe != Probe::Empty,
         // Credentials that cannot fetch cannot replay the log either.
         Err(CallError::Refused(error)) if error.meaning() == Meaning::Unauthorized => false,
         Err(error) => return Err(not_ready(&error.to_string())),
@@ -67,12 +88,7 @@ async fn can_browse(link: &Link) -> Result<bool, CallError> {
     }
 }
 
-async fn is_empty_by_browse(
-    prober: Prober<'_>,
-    link: &Link,
-    partition: u32,
-    range: Range<u64>,
-) -> Result<bool, CallError> {
+async fn browse(prober: Prober<'_>, link: &Link, partition: u32, range: Range<u64>) -> Result<BrowsePage, CallError> {
     let request = BrowseMessages {
         topic: prober.topic.clone(),
         partition,
@@ -82,7 +98,16 @@ async fn is_empty_by_browse(
         // Every record exceeds one byte, so the broker reports the first one as an error instead of sending it.
         max_bytes: Some(1),
     };
-    match link.call(&request, Duration::ZERO).await {
+    link.call(&request, Duration::ZERO).await
+}
+
+async fn is_empty_by_browse(
+    prober: Prober<'_>,
+    link: &Link,
+    partition: u32,
+    range: Range<u64>,
+) -> Result<bool, CallError> {
+    match browse(prober, link, partition, range.clone()).await {
         Ok(page) => Ok(!page.has_more),
         Err(CallError::Refused(error)) if error.code == "record_too_large" => Ok(false),
         Err(CallError::Refused(_)) => is_empty_by_fetch(prober, link, partition, range).await,

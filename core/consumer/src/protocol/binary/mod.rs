@@ -9,7 +9,7 @@ use std::collections::BTreeMap;
 use std::future::ready;
 use std::ops::Range;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use cursus_net::BoxFuture;
 use cursus_wire::Group;
@@ -20,7 +20,7 @@ use cursus_wire::reply::{Bounds, Offset, StreamClose};
 
 use super::interface::{Call, CommitOutcome, Limits, Protocol, StreamEnd};
 use super::prober::Prober;
-use crate::brokers::{CallError, Connection, Coordinator, CursorId, Dialer, Refusal, Still};
+use crate::brokers::{CallError, Connection, Coordinator, Dialer, Refusal, Still};
 use crate::error::Error;
 use crate::settings::Settings;
 
@@ -30,14 +30,13 @@ const MAX_LONG_POLLS: usize = 2;
 
 pub(super) struct BinaryProtocol {
     settings: Settings,
-    next_cursor: AtomicU64,
     /// Early v2 brokers omit `found` from FETCH_OFFSET replies, which leaves offset 0 ambiguous.
     omits_found: AtomicBool,
 }
 
 impl BinaryProtocol {
     pub(super) fn new(settings: &Settings) -> Self {
-        Self { settings: settings.clone(), next_cursor: AtomicU64::new(1), omits_found: AtomicBool::new(false) }
+        Self { settings: settings.clone(), omits_found: AtomicBool::new(false) }
     }
 }
 
@@ -52,11 +51,6 @@ impl Protocol for BinaryProtocol {
 
     fn reports_recovery(&self) -> bool {
         true
-    }
-
-    /// The id is sent as the fetch's `generation`, which the broker does not validate but includes in the cursor's key.
-    fn new_cursor(&self) -> CursorId {
-        Some(self.next_cursor.fetch_add(1, Ordering::Relaxed))
     }
 
     /// Under the real group, every fetch would jump to a higher committed offset, and fail while a transaction commits.

@@ -16,7 +16,7 @@ use cursus_wire::{Group, MAX_BODY};
 
 use super::interface::{Call, CommitOutcome, Limits, Protocol, StreamEnd};
 use super::prober::{Prober, filter_partitions};
-use crate::brokers::{CallError, Connection, Coordinator, CursorId, Dialer, Refusal, Still};
+use crate::brokers::{CallError, Connection, Coordinator, Dialer, Refusal, Still};
 use crate::error::Error;
 use crate::settings::Settings;
 
@@ -44,11 +44,6 @@ impl Protocol for TextProtocol {
 
     fn reports_recovery(&self) -> bool {
         false
-    }
-
-    /// A connection has one cursor per partition, so every seek needs another connection.
-    fn new_cursor(&self) -> CursorId {
-        None
     }
 
     /// The committed offset matters only for the first fetch on a connection. Naming the real group lets the stream of a new

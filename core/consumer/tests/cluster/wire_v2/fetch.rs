@@ -70,16 +70,16 @@ async fn decompressed_bytes_count_against_the_buffer() {
 }
 
 #[tokio::test]
-async fn a_seek_selects_a_new_cursor_on_the_same_connection() {
+async fn a_seek_uses_a_new_connection_because_early_brokers_have_one_cursor_per_partition() {
     let cluster = start(options(), 2, 20).await;
     let consumer = consumer_with(&cluster, &[("max_connections_per_broker", 1u64.into())]);
     offsets(&consumer, 20).await;
-    let connections = received(&cluster, "NEGOTIATE");
     for offset in [7, 2, 7] {
+        let connections = received(&cluster, "NEGOTIATE");
         consumer.seek(&tp(0), offset).unwrap();
         assert_eq!(offsets(&consumer, 10 - offset).await, Vec::from_iter(offset..10));
+        assert!(received(&cluster, "NEGOTIATE") > connections);
     }
-    assert_eq!(received(&cluster, "NEGOTIATE"), connections);
     closed(&consumer).await;
     cluster.stop().await;
 }
@@ -99,16 +99,15 @@ async fn at_most_two_long_polls_are_in_flight_to_a_broker() {
 }
 
 #[tokio::test]
-async fn a_stream_error_does_not_shrink_the_batches() {
+async fn after_a_stream_error_an_idle_partition_is_streamed_again_with_full_batches() {
     let cluster = start(options(), 1, 100).await;
     let consumer = consumer_with(&cluster, &[("mode", "streaming".into())]);
     offsets(&consumer, 100).await;
     cluster.clear_requests();
     cluster.close_streams("error").unwrap();
-    wait_for_requests(&cluster, "CONSUME", 1).await;
+    wait_for_requests(&cluster, "STREAM", 1).await;
     cluster.fill("t", 1, 100).unwrap();
     assert_eq!(offsets(&consumer, 1).await, [100]);
-    wait_for_requests(&cluster, "STREAM", 1).await;
     assert!(requests(&cluster, "STREAM")[0].contains(" batch=8192"), "{:?}", requests(&cluster, "STREAM"));
     closed(&consumer).await;
     cluster.stop().await;

@@ -96,3 +96,18 @@ async fn lag_sees_past_aborted_records_and_browses_only_if_help_lists_it() {
         cluster.stop().await;
     }
 }
+
+#[tokio::test]
+async fn latest_starts_before_an_open_transaction() {
+    let cluster = start(options(), 1, 5).await;
+    let mut writer = cursus_embedded::TransactionalWriter::new(cluster.brokers(), "writer").unwrap();
+    writer.begin().await.unwrap();
+    writer.publish("t", "", "first", None).await.unwrap();
+    let consumer = consumer_with(&cluster, &[("auto_offset_reset", "latest".into())]);
+    started(&consumer).await;
+    writer.publish("t", "", "second", None).await.unwrap();
+    writer.commit().await.unwrap();
+    assert_eq!(offsets(&consumer, 2).await, [5, 6]);
+    closed(&consumer).await;
+    cluster.stop().await;
+}
