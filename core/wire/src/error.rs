@@ -241,7 +241,7 @@ impl BrokerError {
             return Err(FieldError::Missing("code"));
         }
         let mut error = Self::new(kept(code));
-        for word in Fields::parse(text, start + code.len())?.words().flatten().take(MOST_WORDS) {
+        for word in Fields::first_words(text, start + code.len(), MOST_WORDS)? {
             match word {
                 (None, word) => error.words.push(kept(&word)),
                 (Some("class"), name) if error.class.is_none() && ErrorClass::from_name(&name).is_some() => {

@@ -68,6 +68,11 @@ impl<'a> Fields<'a> {
         Ok(fields)
     }
 
+    /// The first `count` words of `text` from byte `from` on. The rest of the text is not scanned.
+    pub(crate) fn first_words(text: &'a str, from: usize, count: usize) -> Result<Vec<Word<'a>>, FieldError> {
+        Self { text, from }.words().take(count).collect()
+    }
+
     /// The words in order. It ends at the first error.
     pub(crate) fn words(&self) -> impl Iterator<Item = Result<Word<'a>, FieldError>> + use<'a> {
         let Self { text, from } = *self;

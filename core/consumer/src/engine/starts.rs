@@ -158,6 +158,10 @@ impl Preparation {
                 place(*partition, self.chosen.get(partition).copied(), None);
             }),
         }
+        // A committed 0 stands for the beginning of the log, even after retention has moved that.
+        let zero =
+            starts.iter().filter(|(_, start)| start.committed == Some(0)).map(|(name, _)| name.partition).collect();
+        starts.extend(self.policy.earliest(&zero, Some(0)).await);
         let (begun, mut late) = self.policy.begin(&open).await?;
         starts.extend(begun);
         late.append(&mut reserved);
@@ -250,12 +254,7 @@ impl Policy {
             return Ok(<_>::default());
         }
         if self.reset == Reset::Earliest {
-            let reported =
-                async { Some(self.logs.reported_by(&self.logs.leadership().await.ok()?, partitions).await.0) };
-            let logs = timeout(EARLIEST_PATIENCE, reported).await.ok().flatten().unwrap_or_default();
-            let earliest = |partition: &u32| logs.get(partition).map_or(0, |log| log.bounds.earliest);
-            let starts = partitions.iter().map(|partition| self.start(*partition, earliest(partition), None)).collect();
-            return Ok((starts, BTreeSet::new()));
+            return Ok((self.earliest(partitions, None).await, BTreeSet::new()));
         }
         let leadership = self.logs.leadership().await.map_err(CallError::from)?;
         let mut by_leader: BTreeMap<_, BTreeSet<u32>> = BTreeMap::new();
@@ -284,6 +283,17 @@ impl Policy {
             starts.extend(all_of(begun).await?);
         }
         Ok((starts, late))
+    }
+
+    /// Starts partitions at their earliest retained offset, or at 0 if their leader does not report it in time.
+    async fn earliest(&self, partitions: &BTreeSet<u32>, committed: Option<u64>) -> Starts {
+        if partitions.is_empty() {
+            return Starts::new();
+        }
+        let reported = async { Some(self.logs.reported_by(&self.logs.leadership().await.ok()?, partitions).await.0) };
+        let logs = timeout(EARLIEST_PATIENCE, reported).await.ok().flatten().unwrap_or_default();
+        let earliest = |partition: &u32| logs.get(partition).map_or(0, |log| log.bounds.earliest);
+        partitions.iter().map(|partition| self.start(*partition, earliest(partition), committed)).collect()
     }
 
     /// Returns the partitions that have a committed offset although the coordinator reported none. Each map has one leader.

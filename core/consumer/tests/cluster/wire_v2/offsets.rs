@@ -23,9 +23,10 @@ async fn a_committed_zero_is_honoured_with_or_without_found() {
         let first = consumer_with(&cluster, &given);
         started(&first).await;
         closed(&first).await;
-        cluster.fill("t", 3, 1).unwrap();
+        cluster.fill("t", 4, 1).unwrap();
+        cluster.delete_records("t", 0, 1).unwrap();
         let second = consumer_with(&cluster, &given);
-        assert_eq!(offsets(&second, 3).await, [0, 1, 2]);
+        assert_eq!(offsets(&second, 3).await, [1, 2, 3]);
         let has_probed = requests(&cluster, "CONSUME").iter().any(|request| request.contains(" group=g "));
         assert_eq!(has_probed, !has_found);
         closed(&second).await;
