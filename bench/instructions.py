@@ -7,11 +7,12 @@ Time is noisy, and this isn't: valgrind's callgrind counts what the processor is
 that reads. The cluster is a process of its own.
 """
 
+import argparse
 import re
 import subprocess
 import sys
 
-from measuring import HERE, TOPIC, built, cluster
+from measuring import HERE, TOPIC, add_wire_version, built, cluster
 
 # So many that starting counts for little, which takes more in C, where a library is linked first.
 RECORDS = 2_000_000
@@ -42,10 +43,13 @@ def heartbeats(program: str) -> float:
 
 def main() -> int:
     """Print what both cost; 1 where C adds too much."""
+    parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.ArgumentDefaultsHelpFormatter)
+    add_wire_version(parser)
+    arguments = parser.parse_args()
     binaries = built()
     most = 0.0
     print(f"{'instructions per record':<24}{'Rust':>8}{'C':>8}{'C adds':>10}")
-    with cluster(binaries, 1, 2, [(RECORDS, 100)]) as brokers:
+    with cluster(binaries, 1, 2, [(RECORDS, 100)], arguments.wire_version) as brokers:
         options = [f"--brokers={brokers}", f"--topic={TOPIC}", f"--records={RECORDS}", "--batch=8192"]
         for name, (rust, c) in PROGRAMS.items():
             in_rust = instructions([str(binaries / "cursus-bench"), *rust, *options, f"--group=Rust-{c}"], []) / RECORDS

@@ -11,7 +11,7 @@ from contextlib import ExitStack
 from statistics import median
 from uuid import uuid4
 
-from measuring import built, cluster, peers, publish, told
+from measuring import add_wire_version, built, cluster, peers, publish, told
 
 RATE = 1_000
 MODES = ("auto", "streaming", "polling")
@@ -25,12 +25,13 @@ def main() -> None:
     )
     parser.add_argument("--seconds", type=int, default=5)
     parser.add_argument("--rounds", type=int, default=5)
+    add_wire_version(parser)
     arguments = parser.parse_args()
     bench = str(built() / "cursus-bench")
     programs = {f"engine, {mode}": [bench, "latency", f"--set=mode={mode}"] for mode in MODES} | peers()
     measured: dict[str, list[tuple[float, ...]]] = {name: [] for name in programs}
     with ExitStack() as stack:
-        brokers = f"--brokers={arguments.on or stack.enter_context(cluster(built(), 1, 1, []))}"
+        brokers = f"--brokers={arguments.on or stack.enter_context(cluster(built(), 1, 1, [], arguments.wire_version))}"
         for _ in range(arguments.rounds):
             for name, command in programs.items():
                 busy, idle = f"--topic=busy-{uuid4()}", f"--topic=idle-{uuid4()}"

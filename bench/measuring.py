@@ -1,5 +1,6 @@
 """What every measurement needs: a cluster in a process of its own, and programs that read and print what that took."""
 
+import argparse
 import json
 import os
 import subprocess
@@ -12,6 +13,7 @@ from uuid import uuid4
 
 HERE = Path(__file__).resolve().parent
 TOPIC = "orders"
+COMPRESSIONS = ("gzip", "snappy", "lz4")
 
 
 @dataclass
@@ -58,12 +60,19 @@ def peers() -> dict[str, list[str]]:
     return {name: command.split() for name, _, command in (peer.partition("=") for peer in given)}
 
 
+def add_wire_version(parser: argparse.ArgumentParser) -> None:
+    """Add the option that selects the cluster's protocol. The programs detect it."""
+    parser.add_argument("--wire-version", type=int, choices=(1, 2), default=2, help="the brokers' wire protocol")
+
+
 @contextmanager
-def cluster(binaries: Path, brokers: int, partitions: int, produced: list[tuple[int, int]]) -> Iterator[str]:
+def cluster(
+    binaries: Path, brokers: int, partitions: int, produced: list[tuple[int, int]], wire_version: int
+) -> Iterator[str]:
     """Run a cluster that holds so many records of such a size, one kind behind the other, and give its brokers."""
     command = [str(binaries / "cursus-embedded"), f"--brokers={brokers}", f"--topic={TOPIC}:{partitions}"]
     command += [f"--produce={TOPIC}:{records}:{size}" for records, size in produced]
-    with process(command) as ready:
+    with process([*command, f"--wire-version={wire_version}"]) as ready:
         yield ",".join(ready["brokers"])
 
 
@@ -82,10 +91,16 @@ def process(command: list[str]) -> Iterator[dict[str, list[str]]]:
 
 
 def built() -> Path:
-    """Find where cargo puts what it builds."""
+    """Return the folder of the Rust binaries. CURSUS_BENCH_PROFILE=debug selects a debug build, to test a script."""
     command = ["cargo", "metadata", "--no-deps", "--format-version=1"]
     metadata = json.loads(subprocess.run(command, cwd=HERE, check=True, capture_output=True).stdout)
-    return Path(metadata["target_directory"]) / "release"
+    return Path(metadata["target_directory"]) / os.environ.get("CURSUS_BENCH_PROFILE", "release")
+
+
+def ratios(program: Program, other: Program) -> str:
+    """Give the ratios of two programs' rates and costs, round by round."""
+    both = ((program.rates, other.rates), (program.costs, other.costs))
+    return "   ".join(spread([here / there for here, there in zip(*each, strict=True)]) for each in both).rstrip()
 
 
 def spread(ratios: list[float]) -> str:

@@ -10,24 +10,24 @@ from pathlib import Path
 from statistics import median
 from uuid import uuid4
 
-from measuring import TOPIC, Program, built, cluster, told
+from measuring import TOPIC, Program, add_wire_version, built, cluster, told
 
 PARTITIONS = (1, 6, 64, 250, 1_000)
 # How many records there are of each size.
 SIZES = {16: 4_000_000, 100: 4_000_000, 1_000: 1_000_000, 10_000: 100_000, 100_000: 10_000}
 SPREAD = (1, 6, 64)
-# Of the largest records no more come at once: a reply has 16 MiB at most.
+# Of the largest records no more come at once: a Wire v1 reply has 16 MiB at most.
 FRAME = 8_000_000
 MEMBERS = (1, 5, 10, 25, 50)
 
 Curve = dict[int, float]
 
 
-def beside_bare(partitions: int, records: int, size: int, rounds: int) -> tuple[float, float]:
+def beside_bare(partitions: int, records: int, size: int, rounds: int, wire_version: int) -> tuple[float, float]:
     """Return the engine's rate, and its processor time per record, as shares of the bare loop's."""
     bench = str(built() / "cursus-bench")
     bare, engine = Program("bare", [bench, "bare"], in_group=False), Program("engine", [bench, "engine"])
-    with cluster(built(), 3, partitions, [(records, size)]) as brokers:
+    with cluster(built(), 3, partitions, [(records, size)], wire_version) as brokers:
         options = [f"--brokers={brokers}", f"--topic={TOPIC}", f"--records={records}"]
         options.append(f"--batch={min(8192, FRAME // size)}")
         Program("warm-up", bare.command, in_group=False).measure(options)
@@ -39,10 +39,10 @@ def beside_bare(partitions: int, records: int, size: int, rounds: int) -> tuple[
     return median(rates), median(costs)
 
 
-def members(count: int, rounds: int) -> dict[str, float]:
+def members(count: int, rounds: int, wire_version: int) -> dict[str, float]:
     """Return what so many members of one group take in one process."""
     command = [str(built() / "cursus-bench"), "members", f"--members={count}"]
-    with cluster(built(), 3, max(MEMBERS), [(max(MEMBERS), 100)]) as brokers:
+    with cluster(built(), 3, max(MEMBERS), [(max(MEMBERS), 100)], wire_version) as brokers:
         options = [f"--brokers={brokers}", f"--topic={TOPIC}"]
         runs = [told([*command, *options, f"--group={uuid4()}"]) for _ in range(rounds)]
     return {name: median(run[name] for run in runs) for name in runs[0]}
@@ -76,24 +76,25 @@ def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.ArgumentDefaultsHelpFormatter)
     parser.add_argument("--rounds", type=int, default=5)
     parser.add_argument("--chart", type=Path, help="where to draw what came out")
+    add_wire_version(parser)
     arguments = parser.parse_args()
     rounds = arguments.rounds
     print(f"{'4,000,000 records of 100 bytes':<40}{'records/s of bare':>20}{'CPU/record of bare':>20}")
     partitions = {}
     for number in PARTITIONS:
-        rate, partitions[number] = beside_bare(number, 4_000_000, 100, rounds)
+        rate, partitions[number] = beside_bare(number, 4_000_000, 100, rounds, arguments.wire_version)
         print(f"{f'{number:,} partitions':<40}{rate:>20.2f}{partitions[number]:>20.1f}", flush=True)
     sizes: dict[int, Curve] = {}
     for number in SPREAD:
         sizes[number] = {}
         for size, records in SIZES.items():
-            sizes[number][size], cost = beside_bare(number, records, size, rounds)
+            sizes[number][size], cost = beside_bare(number, records, size, rounds, arguments.wire_version)
             name = f"{size:,} bytes, {number} partitions"
             print(f"{name:<40}{sizes[number][size]:>20.2f}{cost:>20.1f}", flush=True)
     print(f"\n{'members in one process':<24}{'to start':>10}{'% of a core, idle':>20}{'to close':>10}{'peak':>10}")
     idle = {}
     for count in MEMBERS:
-        took = members(count, rounds)
+        took = members(count, rounds, arguments.wire_version)
         idle[count] = took["cores"] * 100
         start, close, peak = took["start_seconds"], took["close_seconds"], took["peak_bytes"] / 1e6
         print(f"{count:<24}{start:>8.2f} s{idle[count]:>20.2f}{close:>8.2f} s{peak:>7.0f} MB", flush=True)

@@ -9,7 +9,7 @@ import time
 from pathlib import Path
 from statistics import median
 
-from measuring import HERE, TOPIC, built, cluster
+from measuring import HERE, TOPIC, add_wire_version, built, cluster
 
 READ = {
     "Python": """
@@ -48,7 +48,9 @@ def main() -> None:
     """Print what each takes."""
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.ArgumentDefaultsHelpFormatter)
     parser.add_argument("--rounds", type=int, default=9)
-    rounds = parser.parse_args().rounds
+    add_wire_version(parser)
+    arguments = parser.parse_args()
+    rounds = arguments.rounds
     python, node = [sys.executable, "-c"], ["node", "--input-type=module", "--eval"]
     bare = {"Python": took([*python, ""], rounds), "Node": took([*node, ""], rounds)}
     loads = {
@@ -64,7 +66,7 @@ def main() -> None:
         language = "Node" if command[0] == "node" else "Python"
         print(f"  {name:<20}{took(command, rounds) - bare[language]:>8.0f}   ({language} itself: {bare[language]:.0f})")
     print("from the program's start to its end, with a first record read from a group of its own, in ms")
-    with cluster(built(), 3, 6, [(600, 100)]) as brokers:
+    with cluster(built(), 3, 6, [(600, 100)], arguments.wire_version) as brokers:
         for language, program in READ.items():
             command = [*(python if language == "Python" else node)]
             command += [program, *(["--"] if language == "Node" else []), brokers, TOPIC, f"{language}-ROUND"]

@@ -16,7 +16,19 @@ from pathlib import Path
 from statistics import median
 from uuid import uuid4
 
-from measuring import HERE, TOPIC, Program, built, cluster, peers, process, publish, spread
+from measuring import (
+    COMPRESSIONS,
+    HERE,
+    TOPIC,
+    Program,
+    add_wire_version,
+    built,
+    cluster,
+    peers,
+    process,
+    publish,
+    ratios,
+)
 
 # What is measured beside the bare loop, by its name in the table.
 ENGINE = {"engine, batches": ["engine"], "engine, every key and value": ["engine", "--touch"]}
@@ -56,13 +68,16 @@ BESIDE = [
 ]
 
 
-def programs(binaries: Path) -> list[Program]:
+def programs(binaries: Path, wire_version: int) -> list[Program]:
     """What is measured, the bare loop first."""
     rust = str(binaries / "cursus-bench")
     found = [
         Program("bare loop", [rust, "bare"], in_group=False),
         *(Program(name, [rust, *arguments]) for name, arguments in ENGINE.items()),
     ]
+    # Wire v1 never compresses responses.
+    if wire_version == 2:
+        found += [Program(f"engine, {name}", [rust, "engine", f"--set=compression={name}"]) for name in COMPRESSIONS]
     in_c = HERE.parent / "target/c/bench-poll"
     if in_c.exists():
         found += [Program(name, [str(in_c), what]) for name, what in C.items()]
@@ -107,7 +122,7 @@ def filled(arguments: argparse.Namespace, binaries: Path) -> Iterator[list[str]]
     rest = [f"--records={arguments.records}", f"--batch={arguments.batch}"]
     if arguments.on is None:
         produced = [(arguments.records, arguments.size)]
-        with cluster(binaries, arguments.brokers, arguments.partitions, produced) as brokers:
+        with cluster(binaries, arguments.brokers, arguments.partitions, produced, arguments.wire_version) as brokers:
             yield [f"--brokers={brokers}", f"--topic={TOPIC}", *rest]
         return
     where = [f"--brokers={arguments.on}", f"--topic=bench-{uuid4()}"]
@@ -128,12 +143,6 @@ def beside(tree: Path) -> list[Program]:
     if missing:
         raise SystemExit(f"{missing[0]} isn't there: run `make bench` in {tree} first")
     return found
-
-
-def ratios(program: Program, other: Program) -> str:
-    """Give the ratios of two programs' rates and costs, round by round."""
-    both = ((program.rates, other.rates), (program.costs, other.costs))
-    return "   ".join(spread([here / there for here, there in zip(*each, strict=True)]) for each in both).rstrip()
 
 
 def table(measured: list[Program], others: list[Program]) -> str:
@@ -197,8 +206,9 @@ def parsed() -> argparse.Namespace:
     parser.add_argument(
         "--beside",
         type=Path,
-        help="another checkout with its own `make bench` behind it: measured in turn with this one",
+        help="another checkout to compare with, built by `make bench`; it must support --wire-version's protocol",
     )
+    add_wire_version(parser)
     arguments = parser.parse_args()
     if arguments.quick:
         arguments.records, arguments.rounds = arguments.records // 4, 2
@@ -210,11 +220,11 @@ def main() -> None:
     arguments, binaries = parsed(), built()
     title = (
         f"{arguments.records:,} records of {arguments.size} bytes, {arguments.partitions} partitions, "
-        f"{arguments.batch} records a frame"
+        f"{arguments.batch} records a frame, Wire v{arguments.wire_version}"
     )
     print(f"{title}; medians of {arguments.rounds} rounds; {os.cpu_count()} processors\n")
     with ExitStack() as stack:
-        measured = programs(binaries)
+        measured = programs(binaries, arguments.wire_version)
         others = beside(arguments.beside.resolve()) if arguments.beside else []
         options = stack.enter_context(filled(arguments, binaries))
         if arguments.on is None:

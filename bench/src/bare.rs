@@ -1,16 +1,16 @@
-//! The bare loop: plain blocking sockets, one connection per partition, the next requests on their way while a reply is
-//! read. Replies are read into one buffer, over and over; of each only its length and its count of records are looked at.
+//! The bare loop: one blocking socket per partition, with pipelined requests. It reads every response through one small
+//! buffer and parses only the record count. On Wire v2 it also verifies the checksum, with the engine's CRC library.
 
 use std::io::{Read as _, Write as _};
-use std::net::TcpStream;
 
-use cursus_wire::batch::MAGIC;
+use bytes::Bytes;
+use crc_fast::{CrcAlgorithm, Digest};
+use cursus_wire::binary::record::RecordVersion;
 use cursus_wire::command::Consume;
-use cursus_wire::frame::{HEADER, body_length};
-use cursus_wire::{Group, Member, Request, Topic};
+use cursus_wire::{Group, Member, Topic, WireVersion, batch, binary};
 
+use crate::connection::Connection;
 use crate::meter::{Measured, Meter};
-use crate::publish::leaders;
 use crate::{Result, Source};
 
 /// How much is read at once at most. It stays in the processor's cache, which is why a larger one isn't faster.
@@ -18,22 +18,22 @@ const READ: usize = 256 << 10;
 
 pub(crate) fn run(source: &Source, depth: u32) -> Result<Measured> {
     let topic = Topic::new(&source.topic)?;
-    let mut connections = Vec::new();
-    for (partition, leader) in (0..).zip(leaders(&source.brokers, &topic)?) {
-        let mut connection = Connection::open(source, &topic, partition, &leader)?;
+    let mut fetchers = Vec::new();
+    for (partition, connection) in (0..).zip(Connection::bootstrap(&source.brokers)?.connect_to_leaders(&topic)?) {
+        let mut fetcher = Fetcher::new(connection, &topic, partition, source.batch)?;
         for _ in 0..depth {
-            connection.ask()?;
+            fetcher.send_request()?;
         }
-        connections.push(connection);
+        fetchers.push(fetcher);
     }
     let mut buffer = vec![0; READ];
-    let start = connections.first_mut().ok_or("the topic has no partitions")?.next(&mut buffer)?;
+    let start = fetchers.first_mut().ok_or("the topic has no partitions")?.next(&mut buffer)?;
     let meter = Meter::start()?;
     let mut read = start;
     while read < source.records {
         let before = read;
-        for connection in &mut connections {
-            read += connection.next(&mut buffer)?;
+        for fetcher in &mut fetchers {
+            read += fetcher.next(&mut buffer)?;
         }
         if read == before {
             return Err(format!("the topic ends after {read} records").into());
@@ -42,18 +42,17 @@ pub(crate) fn run(source: &Source, depth: u32) -> Result<Measured> {
     meter.stop(read - start)
 }
 
-struct Connection {
-    socket: TcpStream,
-    /// The broker remembers where the connection stands, so that every request is the same.
-    request: Vec<u8>,
-    /// How long a batch's head is: everything up to its count of records.
-    head: usize,
+struct Fetcher {
+    connection: Connection,
+    /// The broker keeps a cursor for the connection, so every request is the same.
+    request: Bytes,
+    magic: &'static [u8],
+    /// The length of an empty batch, which ends with the record count.
+    head_length: usize,
 }
 
-impl Connection {
-    fn open(source: &Source, topic: &Topic, partition: u32, leader: &str) -> Result<Self> {
-        let socket = TcpStream::connect(leader)?;
-        socket.set_nodelay(true)?;
+impl Fetcher {
+    fn new(connection: Connection, topic: &Topic, partition: u32, max_records: u32) -> Result<Self> {
         let consume = Consume {
             topic: topic.clone(),
             partition,
@@ -63,37 +62,49 @@ impl Connection {
             group: Some(Group::new("bare")?),
             generation: None,
             isolation: None,
-            batch: Some(source.batch),
+            batch: Some(max_records),
             wait_ms: None,
         };
-        let head = MAGIC.len() + (2 + topic.as_str().len()) + 4 + (1 + "1".len()) + 1 + 16 + 4;
-        Ok(Self { socket, request: consume.frame()?.to_vec(), head })
+        let (magic, empty): (&[u8], _) = match connection.version {
+            WireVersion::V1 => (&batch::MAGIC, batch::encode(topic.as_str(), partition, "1", false, &[])),
+            WireVersion::V2 => (
+                &binary::batch::MAGIC,
+                binary::batch::encode(RecordVersion::V3, topic.as_str(), partition, "1", false, &[]),
+            ),
+        };
+        Ok(Self { request: connection.encode(consume)?, connection, magic, head_length: empty.len() })
     }
 
-    fn ask(&mut self) -> Result<()> {
-        Ok(self.socket.write_all(&self.request)?)
+    fn send_request(&mut self) -> Result<()> {
+        Ok(self.connection.socket.write_all(&self.request)?)
     }
 
-    /// Reads a reply, asks for one more, and tells how many records there were.
+    /// Reads a response, sends another request, and returns the number of records.
     fn next(&mut self, buffer: &mut [u8]) -> Result<u64> {
-        let mut header = [0; HEADER];
-        self.socket.read_exact(&mut header)?;
-        let length = body_length(header)?;
-        let head = &mut buffer[..self.head.min(length)];
-        self.socket.read_exact(head)?;
-        if !head.starts_with(&MAGIC) {
-            return Err(format!("the broker says {}…", String::from_utf8_lossy(head)).into());
+        let header = self.connection.read_header()?;
+        let socket = &mut self.connection.socket;
+        let head = &mut buffer[..self.head_length.min(header.length)];
+        socket.read_exact(head)?;
+        if !head.starts_with(self.magic) {
+            return Err(format!("expected a batch, got {}…", String::from_utf8_lossy(head)).into());
         }
         let count = head.last_chunk().map_or(0, |count| u32::from_be_bytes(*count));
-        let mut left = length - head.len();
+        let mut digest = Digest::new(CrcAlgorithm::Crc32Iscsi);
+        digest.update(head);
+        let mut left = header.length - head.len();
         while left > 0 {
-            let most = left.min(buffer.len());
-            match self.socket.read(&mut buffer[..most])? {
-                0 => return Err("the broker closed the connection".into()),
-                read => left -= read,
+            let limit = left.min(buffer.len());
+            let read = socket.read(&mut buffer[..limit])?;
+            if read == 0 {
+                return Err("the broker closed the connection".into());
             }
+            if header.checksum.is_some() {
+                digest.update(&buffer[..read]);
+            }
+            left -= read;
         }
-        self.ask()?;
+        header.verify(digest.finalize() as u32)?;
+        self.send_request()?;
         Ok(u64::from(count))
     }
 }

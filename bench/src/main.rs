@@ -5,6 +5,7 @@
 #![allow(clippy::print_stdout)]
 
 mod bare;
+mod connection;
 mod engine;
 mod latency;
 mod members;
@@ -29,7 +30,7 @@ struct Arguments {
 
 #[derive(Debug, Subcommand)]
 enum Program {
-    /// Only takes frames off sockets: the floor that everything else is measured against.
+    /// Only reads frames and, on Wire v2, verifies their checksums: the baseline for the other programs.
     Bare {
         #[command(flatten)]
         source: Source,
