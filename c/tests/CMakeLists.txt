@@ -40,8 +40,7 @@ include_directories(${CMAKE_CURRENT_BINARY_DIR})
 
 # Each test is a process of its own.
 set(sources access.cpp embedded.cpp events.cpp life.cpp processes.cpp reading.cpp versions.cpp wrong.cpp)
-add_executable(tests main.cpp ${sources} cases/client.cpp)
-target_include_directories(tests SYSTEM PRIVATE ${NLOHMANN_JSON})
+add_executable(tests main.cpp ${sources})
 add_library(layout OBJECT layout.c)
 
 # A plug-in's host, which isn't linked against the library that it loads and unloads.

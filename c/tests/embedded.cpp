@@ -1,20 +1,27 @@
 // The cluster that tests are written with.
 
-#include "cases/client.hpp"
 #include "test.hpp"
 
-/** The group "g" as the cluster shows it. */
-static std::string subscription_group(cursus_embedded_t *cluster) {
+/** Runs a control command and returns its answer as JSON text. */
+static std::string call(cursus_embedded_t *cluster, const char *command, const std::string &arguments) {
   cursus_embedded_text_t *text = nullptr;
-  cursus::check(cursus_embedded_call(cluster, "subscription_group", R"({"group": "g"})", &text));
-  const std::string group = cursus_embedded_text(text);
+  cursus::check(cursus_embedded_call(cluster, command, arguments.c_str(), &text));
+  const std::string answer = cursus_embedded_text(text);
   cursus_embedded_text_free(text);
-  return group;
+  return answer;
+}
+
+static std::string subscription_group(cursus_embedded_t *cluster) {
+  return call(cluster, "subscription_group", R"({"group": "g"})");
+}
+
+static std::string reply_to(const std::string &line, cursus_embedded_t *cluster, int broker = 0) {
+  return call(cluster, "send", R"({"broker": )" + std::to_string(broker) + R"(, "text": ")" + line + R"("})");
 }
 
 TEST(subscription_groups_are_there_where_they_are_asked_for) {
   const auto has_them = [](const cursus::embedded_cluster &cluster) {
-    return reply_to("PROTOCOL_INFO", cluster.brokers()).find("subscription_groups_v1") != std::string::npos;
+    return reply_to("PROTOCOL_INFO", cluster).find("subscription_groups_v1") != std::string::npos;
   };
   cursus_embedded_options_t options{};
   options.brokers = 1;
@@ -29,7 +36,7 @@ TEST(subscription_groups_are_there_where_they_are_asked_for) {
   cursus::check(cursus_embedded_create_topic(cluster, "t", 2));
   // It joins, and then asks what it may read.
   for (const std::string heartbeat : {"epoch=0 heartbeat=1", "epoch=1 heartbeat=2"}) {
-    reply_to("SUBSCRIBE group=g member=m " + heartbeat + " topics=t owned=-", cluster.brokers());
+    reply_to("SUBSCRIBE group=g member=m " + heartbeat + " topics=t owned=-", cluster);
   }
   const std::string group = subscription_group(cluster);
   CHECK(group.find(R"("assigned":{"t":[0,1]})") != std::string::npos);
@@ -37,8 +44,7 @@ TEST(subscription_groups_are_there_where_they_are_asked_for) {
 
 TEST(news_travel_slowly_in_a_realistic_cluster_only) {
   const auto last_broker_knows = [](const cursus::embedded_cluster &cluster) {
-    const std::string brokers = cluster.brokers();
-    return reply_to("METADATA topic=new", brokers.substr(brokers.rfind(',') + 1)).rfind("OK", 0) == 0;
+    return reply_to("METADATA topic=new", cluster, 2).rfind("\"OK", 0) == 0;
   };
   const cursus::embedded_cluster quick;
   cursus::check(cursus_embedded_create_topic(quick, "new", 1));

@@ -5,20 +5,19 @@ import { test } from 'node:test'
 
 import { EmbeddedCluster, TransactionalWriter, type WriterOptions } from 'cursus-consumer/testing'
 
-import { exchange } from './cases/cases.mjs'
 import { startCluster } from './support.mjs'
 
 void test('subscription groups are there where they are asked for', async (t) => {
   const today = await startCluster(t, { brokers: 1 })
-  assert.doesNotMatch(await exchange(today.brokers[0]!, 'PROTOCOL_INFO'), /subscription_groups_v1/)
+  assert.doesNotMatch(await today.send(0, 'PROTOCOL_INFO'), /subscription_groups_v1/)
   assert.equal(await today.subscriptionGroup('g'), undefined)
   const cluster = await startCluster(t, { brokers: 1, partitions: 2, subscriptionGroups: true })
-  assert.match(await exchange(cluster.brokers[0]!, 'PROTOCOL_INFO'), /subscription_groups_v1/)
+  assert.match(await cluster.send(0, 'PROTOCOL_INFO'), /subscription_groups_v1/)
   assert.equal(await cluster.subscriptionGroup('g'), undefined)
   // It joins, and then asks what it may read.
   for (const epoch of [0, 1]) {
     const subscribe = `SUBSCRIBE group=g member=m epoch=${epoch} heartbeat=${epoch + 1} topics=t owned=-`
-    assert.match(await exchange(cluster.brokers[0]!, subscribe), /"status":"OK"/)
+    assert.match(await cluster.send(0, subscribe), /"status":"OK"/)
   }
   const member = { epoch: 2, state: 'Stable', assigned: { t: [0, 1] }, pendingRevocation: {} }
   assert.deepEqual(await cluster.subscriptionGroup('g'), { epoch: 2, targetEpoch: 2, members: { m: member } })
@@ -27,10 +26,10 @@ void test('subscription groups are there where they are asked for', async (t) =>
 void test('news travel slowly in a realistic cluster only', async (t) => {
   const [quick, realistic] = [await startCluster(t), await startCluster(t, { realistic: true })]
   await quick.createTopic('new', 1)
-  assert.match(await exchange(quick.brokers[1]!, 'METADATA topic=new'), /^OK/)
+  assert.match(await quick.send(1, 'METADATA topic=new'), /^OK/)
   const began = performance.now()
   await realistic.createTopic('new', 1)
-  while (!(await exchange(realistic.brokers[1]!, 'METADATA topic=new')).startsWith('OK'));
+  while (!(await realistic.send(1, 'METADATA topic=new')).startsWith('OK'));
   assert.ok(performance.now() - began >= 100)
 })
 

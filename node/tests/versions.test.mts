@@ -83,9 +83,9 @@ for (const wireVersion of [1, 2] as const) {
   })
 }
 
-void test('a record beyond the v1 limits is read, copied and committed', async (t) => {
+void test('a record too large for a v1 frame is read, copied and committed', async (t) => {
   const cluster = await startCluster(t, { wireVersion: 2, recordVersion: 2 })
-  const value = Buffer.alloc(17 << 20, 'v')
+  const value = Buffer.alloc(16 << 20, 'v')
   await cluster.produce('t', [{ key: 'k', value }])
   const consumer = consume(cluster)
   const record = Record.unpack((await consumer.poll()).at(0)!.detach().pack())

@@ -5,7 +5,6 @@ import time
 from collections.abc import Callable
 
 import pytest
-from case_runner.cases import exchange
 from conftest import MakeCluster, MakeConsumer
 from cursus_consumer import Consumer, CursusError, InvalidArgumentError, InvalidStateError, TimedOutError
 from cursus_consumer.testing import EmbeddedCluster, Group, Request, SubscriptionGroup, SubscriptionMember
@@ -262,16 +261,16 @@ def test_groups_and_requests_can_be_looked_at(cluster: EmbeddedCluster, consumer
 
 def test_subscription_groups_are_there_where_they_are_asked_for(make_cluster: MakeCluster) -> None:
     today = make_cluster(brokers=1)
-    assert "subscription_groups_v1" not in exchange(today.brokers[0], "PROTOCOL_INFO")
+    assert "subscription_groups_v1" not in today.send(0, "PROTOCOL_INFO")
     assert today.subscription_group("g") is None
     cluster = make_cluster(brokers=1, subscription_groups=True)
     cluster.create_topic("orders", 2)
-    assert "subscription_groups_v1" in exchange(cluster.brokers[0], "PROTOCOL_INFO")
+    assert "subscription_groups_v1" in cluster.send(0, "PROTOCOL_INFO")
     assert cluster.subscription_group("g") is None
     # It joins, and then asks what it may read.
     for epoch in (0, 1):
         subscribe = f"SUBSCRIBE group=g member=m epoch={epoch} heartbeat={epoch + 1} topics=orders owned=-"
-        assert '"status":"OK"' in exchange(cluster.brokers[0], subscribe)
+        assert '"status":"OK"' in cluster.send(0, subscribe)
     member = SubscriptionMember(2, "Stable", {"orders": [0, 1]}, {})
     assert cluster.subscription_group("g") == SubscriptionGroup(2, 2, {"m": member})
 
@@ -279,10 +278,10 @@ def test_subscription_groups_are_there_where_they_are_asked_for(make_cluster: Ma
 def test_news_travel_slowly_in_a_realistic_cluster_only(make_cluster: MakeCluster) -> None:
     quick, realistic = make_cluster(), make_cluster(realistic=True)
     quick.create_topic("new", 1)
-    assert exchange(quick.brokers[1], "METADATA topic=new").startswith("OK")
+    assert quick.send(1, "METADATA topic=new").startswith("OK")
     began = time.monotonic()
     realistic.create_topic("new", 1)
-    while not exchange(realistic.brokers[1], "METADATA topic=new").startswith("OK"):
+    while not realistic.send(1, "METADATA topic=new").startswith("OK"):
         pass
     assert time.monotonic() - began >= 0.1
 

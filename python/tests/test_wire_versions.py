@@ -121,10 +121,10 @@ def test_detail_columns_are_opt_in(batch: Batch, copied: bool) -> None:
 
 
 @pytest.mark.parametrize("wire_version", [2])
-def test_a_record_beyond_the_v1_limits_is_read_and_copied(
+def test_a_record_too_large_for_a_v1_frame_is_read_and_copied(
     cluster: EmbeddedCluster, make_consumer: MakeConsumer
 ) -> None:
-    value = b"v" * (17 << 20)
+    value = b"v" * (16 << 20)
     cluster.produce("orders", [(b"k", value)])
     (record,) = take(make_consumer(request_timeout_ms=20_000), 1)
     assert pickle.loads(pickle.dumps(record.detach())) == record
