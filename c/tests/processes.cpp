@@ -85,6 +85,7 @@ TEST(the_destructor_of_a_global_can_use_the_whole_library) {
   const int code = forked([&] {
     // Constructed before the library's statics, and therefore destroyed after them.
     static const global first{cluster.settings()};
+    cursus::log("debug", [](auto, auto) {});
     first.use();
   });
   EQUAL(code, 0);

@@ -1,5 +1,6 @@
 //! What the engine tells of itself, for a language's own logger. Nothing is told before somebody listens.
 
+use std::cell::Cell;
 use std::fmt::{Debug, Write as _};
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Once};
@@ -87,6 +88,28 @@ fn is_heard(level: &Level) -> bool {
     LISTENERS.load().as_deref().is_some_and(|all| all.iter().any(|listener| *level <= listener.level))
 }
 
+/// Detects that this thread's thread-local values are being destroyed. The registry of spans panics if it is used after that, which
+/// the destructor of a C++ global could cause. Such a thread logs without spans.
+struct ThreadExit;
+
+thread_local! {
+    static IS_EXITING: Cell<bool> = const { Cell::new(false) };
+}
+
+impl ThreadExit {
+    /// Call this after using the registry: thread-local values are destroyed in the reverse order of their creation.
+    fn watch() {
+        thread_local!(static GUARD: ThreadExit = const { ThreadExit });
+        let _ = GUARD.try_with(|_| ());
+    }
+}
+
+impl Drop for ThreadExit {
+    fn drop(&mut self) {
+        IS_EXITING.set(true);
+    }
+}
+
 /// Makes a line of each event.
 struct Lines;
 
@@ -101,10 +124,11 @@ impl<S: Subscriber + for<'a> LookupSpan<'a>> Layer<S> for Lines {
     }
 
     fn enabled(&self, metadata: &Metadata<'_>, _: Context<'_, S>) -> bool {
-        is_heard(metadata.level())
+        is_heard(metadata.level()) && !(metadata.is_span() && IS_EXITING.get())
     }
 
     fn on_new_span(&self, attributes: &Attributes<'_>, id: &Id, context: Context<'_, S>) {
+        ThreadExit::watch();
         let mut text = Text::default();
         attributes.record(&mut text);
         if let Some(span) = context.span(id) {
@@ -117,7 +141,9 @@ impl<S: Subscriber + for<'a> LookupSpan<'a>> Layer<S> for Lines {
         event.record(&mut text);
         let Text { mut message, fields } = text;
         message.push_str(&fields);
-        for span in context.event_scope(event).into_iter().flatten() {
+        let scope = if IS_EXITING.get() { None } else { context.event_scope(event) };
+        ThreadExit::watch();
+        for span in scope.into_iter().flatten() {
             if let Some(Said(said)) = span.extensions().get() {
                 message.push_str(said);
             }
