@@ -39,6 +39,8 @@ export class Crossing {
   /** Where the first record stands, in numbers of 32 bits. */
   readonly first: number
   readonly topic: string
+  readonly #memory: ArrayBufferLike
+  readonly #start: number
 
   constructor(
     readonly index: Buffer,
@@ -52,6 +54,8 @@ export class Crossing {
     // that. Marking one again gives it a detach key, and Node 24 and later abort when they detach it at exit.
     const isExternal = (this.words[5]! & 1) === 1
     if (!isExternal) markAsUntransferable(bytes.buffer)
+    this.#memory = bytes.buffer
+    this.#start = bytes.byteOffset
     this.length = this.words[0]!
     this.first = HEAD + PART * this.words[1]!
     this.topic = this.#text(0, this.words[2]!)
@@ -62,6 +66,11 @@ export class Crossing {
     const all: Crossing[] = []
     for (let i = 0; i < buffers.length; i += 2) all.push(new Crossing(buffers[i]!, buffers[i + 1]!))
     return all
+  }
+
+  /** A view of some of the bytes. Faster than `subarray`, which looks the underlying buffer up each time. */
+  view(from: number, to: number): Buffer {
+    return Buffer.from(this.#memory, this.#start + from, to - from)
   }
 
   #text(from: number, length: number): string {
@@ -191,9 +200,9 @@ export class Record {
   }
 
   #bytes(from: number): Buffer {
-    const { words, first, bytes } = this.#crossing
+    const { words, first } = this.#crossing
     const at = first + RECORD * this.#i + from
-    return bytes.subarray(words[at], words[at + 1])
+    return this.#crossing.view(words[at]!, words[at + 1]!)
   }
 
   /** Whether it is a transaction's control record, which only `readIsolation: 'read_uncommitted'` shows. */
@@ -419,7 +428,7 @@ export class Batch implements Iterable<Record> {
       for (let at = first + RECORD * from + field; at < first + RECORD * to; at += RECORD) {
         const [start, end] = [words[at]!, words[at + 1]!]
         if (text !== undefined) all[i++] = text.slice(start - begin, end - begin)
-        else all[i++] = encoding === undefined ? bytes.subarray(start, end) : bytes.toString(encoding, start, end)
+        else all[i++] = encoding === undefined ? crossing.view(start, end) : bytes.toString(encoding, start, end)
       }
     }
     return all
