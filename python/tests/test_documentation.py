@@ -73,9 +73,10 @@ def test_the_first_example_reads(begun: list[Consumer], capfd: pytest.CaptureFix
 
 
 @pytest.mark.parametrize("example", [it for it in python_blocks(MIGRATING) if it.startswith("# after")])
-def test_migration_example_reads(begun: list[Consumer], capfd: pytest.CaptureFixture[str], example: str) -> None:
-    running = Background(lambda: exec(example, {}))
-    until(lambda: "hello" in capfd.readouterr().out, "the example reads")
+def test_migration_example_reads(begun: list[Consumer], example: str) -> None:
+    printed: list[object] = []
+    running = Background(lambda: exec(example, {"print": lambda *values: printed.append(values)}))
+    until(lambda: "hello" in str(printed), "the example reads")
     begun[0].close()
     with suppress(ClosedError):
         running.result()

@@ -13,6 +13,7 @@ from conftest import MakeConsumer
 from cursus_consumer import (
     BrokerResponseError,
     CommitOutcomeUnknownError,
+    Consumer,
     CursusError,
     GroupMetadata,
     InvalidArgumentError,
@@ -46,6 +47,17 @@ def member(cluster: EmbeddedCluster, make_consumer: MakeConsumer, group: str) ->
     return GroupMetadata(group, "orders", name, known.generation)
 
 
+def visible(cluster: EmbeddedCluster) -> list[bytes]:
+    """Return the values that a committed reader sees. Unlike Wire v1, Wire v2 also stores open and aborted records."""
+    values: list[bytes] = []
+    with Consumer(brokers=cluster.brokers, topic="orders") as reader:
+        reader.assign(range(4))
+        reader.start(PATIENCE)
+        while any(reader.lag(PATIENCE).values()):
+            values += reader.poll(0.05).values()
+    return values
+
+
 def test_what_a_transaction_holds_is_read_after_its_end(
     cluster: EmbeddedCluster, writer: TransactionalWriter, member: GroupMetadata, make_consumer: MakeConsumer
 ) -> None:
@@ -53,7 +65,7 @@ def test_what_a_transaction_holds_is_read_after_its_end(
         assert transaction.publish("orders", "one", key="k", partition=2) == 2
         assert transaction.publish("orders", b"two", partition=2) == 2
         transaction.send_offsets(member, {0: 5, TopicPartition("orders", 1): 7})
-        assert sum(cluster.end_offsets("orders").values()) == 0
+        assert visible(cluster) == []
     assert cluster.committed(member.group, "orders") == {0: 5, 1: 7}
     reader = make_consumer(group_id="reader")
     records = take(reader, 2)
@@ -64,14 +76,14 @@ def test_an_exception_aborts_and_is_what_is_raised(cluster: EmbeddedCluster, wri
     with pytest.raises(ZeroDivisionError), writer.transaction() as transaction:
         transaction.publish("orders", "never")
         raise ZeroDivisionError
-    assert sum(cluster.end_offsets("orders").values()) == 0
+    assert visible(cluster) == []
     # Also where the abort itself isn't possible any more.
     with pytest.raises(ZeroDivisionError), writer.transaction():
         writer.abort()
         raise ZeroDivisionError
     with writer.transaction() as transaction:
-        partition = transaction.publish("orders", "kept")
-    assert cluster.end_offsets("orders")[partition] == 2
+        transaction.publish("orders", "kept")
+    assert visible(cluster) == [b"kept"]
 
 
 def test_without_a_context_each_step_is_a_call(cluster: EmbeddedCluster, writer: TransactionalWriter) -> None:
@@ -79,7 +91,7 @@ def test_without_a_context_each_step_is_a_call(cluster: EmbeddedCluster, writer:
         writer.begin()
         writer.publish("orders", "x", partition=0)
         end()
-    assert cluster.end_offsets("orders")[0] == 2
+    assert visible(cluster) == [b"x"]
     for step in (writer.commit, writer.abort, lambda: writer.publish("orders", "x")):
         with pytest.raises(InvalidStateError, match="begin one first"):
             step()
@@ -96,7 +108,7 @@ def test_a_newer_writer_fences_the_older_one(cluster: EmbeddedCluster, writer: T
     assert isinstance(caught.value, CursusError)
     newer.publish("orders", "new", partition=0)
     newer.commit()
-    assert cluster.end_offsets("orders")[0] == 2
+    assert visible(cluster) == [b"new"]
 
 
 def test_refusals_carry_what_the_broker_said(
@@ -199,7 +211,7 @@ def test_ctrl_c_ends_a_call_and_the_transaction_with_it(cluster: EmbeddedCluster
         assert line_of(process) == "interrupted"
     _, errors = process.communicate(timeout=PATIENCE)
     assert (process.returncode, errors) == (0, "")
-    assert cluster.end_offsets("orders")[0] == 2
+    assert visible(cluster) == [b"kept"]
 
 
 @pytest.mark.skipif(sys.platform == "win32", reason="signals are sent as Unix has them")
