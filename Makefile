@@ -77,10 +77,13 @@ lint: python node c docs-check ## Check formatting, lints, types, and that what 
 	$(BIN)/clang-format --dry-run --Werror $(C_FILES)
 	cd node && npm run lint
 
-bench: python node target/c/bench-poll ## Measure the engine, C, Python and Node beside a bare loop that reads the same frames, and draw it. WHAT=latency, start, memory, scaling for the rest
+# WHAT=wire needs only the Rust binaries and the standard library.
+WIRE_ONLY = $(filter wire,$(WHAT))
+
+bench: $(if $(WIRE_ONLY),,python node target/c/bench-poll) ## Measure the engine, C, Python and Node beside a bare loop that reads the same frames, and draw it. WHAT=latency, start, memory, scaling, wire for the rest
 	cargo build --release --locked -p cursus-bench -p cursus-embedded
-	@$(BIN)/pip install --quiet --disable-pip-version-check -r bench/requirements.txt
-	$(BIN)/python bench/$(or $(WHAT),throughput).py $(or $(ARGS),$(if $(WHAT),,--chart docs/throughput.svg))
+	@$(if $(WIRE_ONLY),,$(BIN)/pip install --quiet --disable-pip-version-check -r bench/requirements.txt)
+	$(if $(WIRE_ONLY),$(PYTHON),$(BIN)/python) bench/$(or $(WHAT),throughput).py $(or $(ARGS),$(if $(WHAT),,--chart docs/throughput.svg))
 
 instructions: target/c/bench-poll ## Count the processor's instructions per record, in C beside the engine's own API in Rust; needs valgrind
 	cargo build --release --locked -p cursus-bench -p cursus-embedded
