@@ -296,7 +296,7 @@ cursus_settings_t *cursus_settings_new(void);
 
 /**
  * Set any setting by its name, to its value as text: "max_poll_records", "500". For those that come
- * from a file or an environment.
+ * from a file or an environment. NULL or empty text restores the default.
  *
  * Fails with `CURSUS_ERR_INVALID_SETTING` for a name that there isn't, telling what there is, and
  * for a value that isn't accepted, telling what is. Nothing is changed then.
@@ -401,11 +401,13 @@ void cursus_settings_set_read_isolation(cursus_settings_t *settings,
                                         const char *value);
 
 /**
- * Whether to commit what is proven processed by itself: every interval, and at close.
+ * Whether each poll marks the previous records as processed, to be committed periodically and at
+ * close. Prefer `commit_mode`, which sets this too.
  *
  * By default true.
  */
-void cursus_settings_set_enable_auto_commit(cursus_settings_t *settings, bool value);
+void cursus_settings_set_enable_auto_commit(cursus_settings_t *settings,
+                                            bool value);
 
 /**
  * How often to commit automatically, in milliseconds. For 30 seconds after a rebalance up to 50
@@ -654,6 +656,26 @@ void cursus_settings_set_compression(cursus_settings_t *settings,
  */
 void cursus_settings_set_wire_version(cursus_settings_t *settings,
                                       const char *value);
+
+/**
+ * How records become committed. `auto`: each poll or loop step marks the previous records as
+ * processed. `manual`: only `commit` commits. `ack`: only records passed to `ack` are ever
+ * committed, periodically, at close and by `commit`. If unset, `enable_auto_commit` decides, and
+ * without auto-commit the first `ack` limits `commit()` to acknowledged records.
+ *
+ * One of auto, manual, ack. Not given by default.
+ */
+void cursus_settings_set_commit_mode(cursus_settings_t *settings,
+                                     const char *value);
+
+/**
+ * The most bytes that one poll returns, counted as encoded by the broker. A larger record is
+ * returned alone.
+ *
+ * From 1 to 1099511627776. By default 4194304.
+ */
+void cursus_settings_set_max_poll_bytes(cursus_settings_t *settings,
+                                        uint64_t value);
 
 /**
  * Make a consumer of these settings. Nothing is sent yet. It is yours to free.
@@ -1018,15 +1040,40 @@ cursus_error_t *cursus_consumer_owned(cursus_consumer_t *consumer,
  * Say that record `i` of a batch is processed, in whatever order.
  *
  * What is acknowledged without a gap is committed every "auto_commit_interval_ms" and at close, so
- * that several workers can share a batch. It is for consumers with "enable_auto_commit" at false.
+ * that several workers can share a batch. It is for consumers with "commit_mode" set to "ack".
  *
  * Fails with `CURSUS_ERR_REBALANCING` where the partition's assignment has ended since the record
- * was read; with `CURSUS_ERR_INVALID_STATE` with "enable_auto_commit" and without a group; with
- * `CURSUS_ERR_INVALID_ARGUMENT` for a record of another consumer.
+ * was read; with `CURSUS_ERR_INVALID_STATE` in the commit modes "auto" and "manual", and without a
+ * group; with `CURSUS_ERR_INVALID_ARGUMENT` for a record of another consumer.
  */
 cursus_error_t *cursus_consumer_ack(cursus_consumer_t *consumer,
                                     const cursus_batch_t *batch,
                                     size_t i);
+
+/**
+ * Acknowledge every record of a batch, as `cursus_consumer_ack` does for one. After an error, none
+ * is acknowledged.
+ */
+cursus_error_t *cursus_consumer_ack_batch(cursus_consumer_t *consumer,
+                                          const cursus_batch_t *batch);
+
+/**
+ * Redeliver the failed record `i` and all later records of the batch that it was polled in, in
+ * every partition.
+ *
+ * Stop processing the batch afterwards. This works in every commit mode. It has no effect on a
+ * revoked partition, and cannot undo a commit.
+ */
+cursus_error_t *cursus_consumer_nack(cursus_consumer_t *consumer,
+                                     const cursus_batch_t *batch,
+                                     size_t i);
+
+/**
+ * Redeliver a whole batch: each partition restarts at its first record in it. Otherwise like
+ * `cursus_consumer_nack`.
+ */
+cursus_error_t *cursus_consumer_nack_batch(cursus_consumer_t *consumer,
+                                           const cursus_batch_t *batch);
 
 /**
  * Move a partition: the next record that poll returns of it is the first one at or behind this
@@ -1041,6 +1088,28 @@ cursus_error_t *cursus_consumer_seek(cursus_consumer_t *consumer,
                                      const char *topic,
                                      uint32_t partition,
                                      uint64_t offset);
+
+/**
+ * Move partitions to their earliest retained record. NULL with `count` 0 means all assigned
+ * partitions. May block.
+ *
+ * Waits for the assignment if there is none yet, and asks the leaders for the offsets.
+ */
+cursus_error_t *cursus_consumer_seek_to_beginning(cursus_consumer_t *consumer,
+                                                  const cursus_partition_t *partitions,
+                                                  size_t count,
+                                                  int64_t timeout_ms);
+
+/**
+ * Move partitions to their end, so that only new records are delivered. NULL with `count` 0 means
+ * all assigned partitions. May block.
+ *
+ * Waits for the assignment if there is none yet, and asks the leaders for the offsets.
+ */
+cursus_error_t *cursus_consumer_seek_to_end(cursus_consumer_t *consumer,
+                                            const cursus_partition_t *partitions,
+                                            size_t count,
+                                            int64_t timeout_ms);
 
 /**
  * Return nothing of these partitions until they are resumed, and ask for nothing new.
@@ -1186,6 +1255,15 @@ cursus_error_t *cursus_consumer_end_offsets(cursus_consumer_t *consumer,
 cursus_error_t *cursus_consumer_lag(cursus_consumer_t *consumer,
                                     int64_t timeout_ms,
                                     cursus_partitions_t **lag);
+
+/**
+ * List the partitions of any topic. May block. The list is yours to free. Fails with
+ * `CURSUS_ERR_BROKER` if the topic does not exist.
+ */
+cursus_error_t *cursus_consumer_partitions_for(cursus_consumer_t *consumer,
+                                               const char *topic,
+                                               int64_t timeout_ms,
+                                               cursus_partitions_t **partitions);
 
 /**
  * Who this consumer is in its group now.
@@ -1335,8 +1413,8 @@ void cursus_iteration_free(cursus_iteration_t *iteration);
 /**
  * Have `callback` called with whatever all consumers of this process log from now on that is at
  * least as grave as `level`: "error", "warn", "info" or "debug". It takes the place of the one
- * before; NULL turns the log off. Until this function is called, only the warning that no broker
- * has been usable for 10 seconds is logged, to stderr.
+ * before; NULL turns the log off. Until this function is called, only two warnings are logged, to
+ * stderr: no broker has been usable for 10 seconds, or an unacknowledged record blocks commits.
  *
  * It is called on your threads alone: by poll, by dispatch, and by any function that waits. Up to
  * 1,000 lines are kept until then. Another thread may still be in the one before when this returns,
@@ -1546,6 +1624,15 @@ const char *cursus_stats_given_up(const cursus_stats_t *stats, size_t i);
  */
 bool cursus_stats_wire_version(const cursus_stats_t *stats, uint64_t *value);
 
+/**
+ * The age of the oldest record that is delivered but not acknowledged, in seconds; absent if there
+ * is none or `ack` is not used.
+ *
+ * False where it is absent, and then `value` is left as it is.
+ */
+bool cursus_stats_oldest_unacknowledged_seconds(const cursus_stats_t *stats,
+                                                double *value);
+
 /** The next offset that poll will return. */
 uint64_t cursus_partition_stats_position(const cursus_partition_stats_t *stats);
 
@@ -1570,6 +1657,15 @@ uint64_t cursus_partition_stats_buffered_bytes(const cursus_partition_stats_t *s
  * NULL where it is absent. Valid until the statistics are freed.
  */
 const char *cursus_partition_stats_leader(const cursus_partition_stats_t *stats);
+
+/**
+ * The oldest offset that is delivered but not acknowledged, at which commits stop; absent if there
+ * is none or `ack` is not used.
+ *
+ * False where it is absent, and then `value` is left as it is.
+ */
+bool cursus_partition_stats_unacknowledged_offset(const cursus_partition_stats_t *stats,
+                                                  uint64_t *value);
 
 #ifdef __cplusplus
 }  // extern "C"

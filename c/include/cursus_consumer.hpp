@@ -32,7 +32,8 @@ public:
   /** A setting's value: text, a whole number, or true and false. */
   class value {
   public:
-    value(const char *text) : text_(text) {}
+    /** Null, as `std::getenv` returns it, means not set. */
+    value(const char *text) : text_(text ? text : "") {}
     value(std::string_view text) : text_(text) {}
     value(const std::string &text) : text_(text) {}
     template <class Number, class = std::enable_if_t<std::is_arithmetic_v<Number>>>
@@ -139,6 +140,12 @@ public:
 
   /** Says that record `i` of a batch is processed. */
   void ack(const batch &of, std::size_t i) { check(cursus_consumer_ack(get(), of.get(), i)); }
+  /** Marks every record of a batch as processed. */
+  void ack(const batch &all) { check(cursus_consumer_ack_batch(get(), all.get())); }
+  /** Redelivers the failed record `i` and all later records of its batch, in every partition. */
+  void nack(const batch &of, std::size_t i) { check(cursus_consumer_nack(get(), of.get(), i)); }
+  /** Redelivers a whole batch. */
+  void nack(const batch &all) { check(cursus_consumer_nack_batch(get(), all.get())); }
   /** The records that may still be committed. */
   batch owned(const batch &of) const {
     return batch::made([&](auto out) { return cursus_consumer_owned(get(), of.get(), out); });
@@ -146,6 +153,20 @@ public:
 
   void seek(const partition &of, std::uint64_t offset) {
     check(cursus_consumer_seek(get(), of.value.topic, of.value.partition, offset));
+  }
+  /** Moves these partitions, or all assigned ones, to their earliest retained record. */
+  void seek_to_beginning(const partitions &these, timeout limit = forever) {
+    check(cursus_consumer_seek_to_beginning(get(), these.data(), these.size(), limit.milliseconds()));
+  }
+  void seek_to_beginning(timeout limit = forever) {
+    check(cursus_consumer_seek_to_beginning(get(), nullptr, 0, limit.milliseconds()));
+  }
+  /** Moves these partitions, or all assigned ones, to their end, so that only new records are delivered. */
+  void seek_to_end(const partitions &these, timeout limit = forever) {
+    check(cursus_consumer_seek_to_end(get(), these.data(), these.size(), limit.milliseconds()));
+  }
+  void seek_to_end(timeout limit = forever) {
+    check(cursus_consumer_seek_to_end(get(), nullptr, 0, limit.milliseconds()));
   }
   void pause(const partitions &these) { check(cursus_consumer_pause(get(), these.data(), these.size())); }
   void resume(const partitions &these) { check(cursus_consumer_resume(get(), these.data(), these.size())); }
@@ -194,6 +215,11 @@ public:
   offsets end_offsets(timeout limit = forever) const { return end_offsets(nullptr, 0, limit); }
   offsets end_offsets(const partitions &of, timeout limit = forever) const {
     return end_offsets(of.data(), of.size(), limit);
+  }
+  /** Lists the partitions of any topic. */
+  std::vector<topic_partition> partitions_for(const std::string &topic, timeout limit = forever) const {
+    return detail::partitions_of(
+        [&](auto out) { return cursus_consumer_partitions_for(get(), topic.c_str(), limit.milliseconds(), out); });
   }
   offsets lag(timeout limit = forever) const {
     return detail::offsets_of([&](auto out) { return cursus_consumer_lag(get(), limit.milliseconds(), out); });

@@ -316,8 +316,8 @@ cursus_embedded_error_t *cursus_embedded_append_marker(cursus_embedded_t *cluste
                                                        uint64_t *answer);
 
 /**
- * Appends `count` records of `value_size` bytes, round-robin over all partitions, with keys
- * counting from `0`.
+ * Appends `count` records of `value_size` bytes, round-robin over all partitions, with keys from
+ * `0`.
  */
 cursus_embedded_error_t *cursus_embedded_fill(cursus_embedded_t *cluster,
                                               const char *topic,

@@ -143,3 +143,33 @@ TEST(batches_are_chosen_from_and_joined_and_one_without_records_is_a_batch) {
   consumer.commit(none, soon);
   CHECK(consumer.begin_offsets({0}, soon).size() == 1 && consumer.end_offsets(soon).size() == 1);
 }
+
+TEST(nack_redelivers_and_ack_mode_commits_only_acknowledged_records) {
+  cluster cluster(1, 2);
+  cluster.fill(10);
+  const char *unset = nullptr;
+  cursus::consumer consumer(cluster.settings().set("commit_mode", " ACK\n").set("tls", unset));
+  consumer.nack(polled(consumer));
+  const cursus::batch batch = polled(consumer);
+  EQUAL(batch[0].offset(), 0u);
+  consumer.ack(batch.slice(0, 3));
+  consumer.nack(batch, 3);
+  // Leaving a loop without an ack redelivers the record too.
+  for (int round = 0; round < 2; round++) EQUAL(consumer.records().begin()->offset(), 3u);
+  consumer.commit_all(soon);
+  EQUAL(consumer.committed(0, soon).value_or(0), 3u);
+}
+
+TEST(partitions_are_listed_and_moved_to_their_ends) {
+  cluster cluster(2, 2);
+  cluster.fill(20);
+  cursus::check(cursus_embedded_delete_records(cluster, "t", 1, 4));
+  cursus::consumer consumer(cluster.settings());
+  CHECK((consumer.partitions_for("t", soon) == std::vector<cursus::topic_partition>{{"t", 0}, {"t", 1}}));
+  consumer.seek_to_end(soon);
+  consumer.seek_to_beginning({1}, soon);
+  CHECK(consumer.position(0) == 10u && consumer.position(1) == 4u);
+  consumer.seek_to_beginning();
+  consumer.seek_to_end({1});
+  CHECK(consumer.position(0) == 0u && consumer.position(1) == 10u);
+}

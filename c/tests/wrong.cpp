@@ -52,8 +52,8 @@ TEST(settings_are_checked_with_the_same_words_however_they_are_set) {
         kept([](auto *settings) { cursus_settings_set_max_poll_records(settings, 0); }));
   FAILS(CURSUS_ERR_INVALID_SETTING, "mode=\"fast\" is not accepted: it is one of auto, polling, streaming",
         kept([](auto *settings) { cursus_settings_set_mode(settings, "fast"); }));
-  FAILS(CURSUS_ERR_INVALID_SETTING, "group_id=NULL is not accepted",
-        kept([](auto *settings) { cursus_settings_set_group_id(settings, nullptr); }));
+  FAILS(CURSUS_ERR_INVALID_SETTING, "topic is missing",
+        kept([](auto *settings) { cursus_settings_set_topic(settings, nullptr); }));
   FAILS(CURSUS_ERR_INVALID_SETTING, "not UTF-8",
         kept([](auto *settings) { cursus_settings_set_topic(settings, "\xff"); }));
 }

@@ -231,7 +231,7 @@ export class Consumer extends EventEmitter<ConsumerEvents> implements AsyncItera
   }
 
   /**
-   * Commit a batch, everything up to a record, offsets by partition, or all that poll has returned.
+   * Commit a batch, an array of records, everything up to a record, offsets by partition, or all that poll has returned.
    *
    * It is handed over at once, and done when the group's coordinator has taken it. Offsets are the next ones to read; a partition's bare
    * number is enough while there is one topic. All partitions of one call are committed, or none.
@@ -241,25 +241,28 @@ export class Consumer extends EventEmitter<ConsumerEvents> implements AsyncItera
    * `TimedOutError` where it couldn't be sent in time and was withdrawn; `CommitOutcomeUnknownError` where it was sent and not answered in
    * time.
    */
-  async commit(what?: Batch | Record | Offsets, options: TimeoutOptions = {}): Promise<void> {
+  async commit(what?: Record | Iterable<Record> | Offsets, options: TimeoutOptions = {}): Promise<void> {
     await this.#life.answer(this.#commit(what, options))
   }
 
-  #commit(what: Batch | Record | Offsets | undefined, options: TimeoutOptions): number {
+  #commit(what: Record | Iterable<Record> | Offsets | undefined, options: TimeoutOptions): number {
     checkWait(options)
     const promise = this.#handOver(what, options.timeoutMs)
     this.#begin()
     return promise
   }
 
-  #handOver(what: Batch | Record | Offsets | undefined, timeoutMs: number | undefined): number {
+  #handOver(what: Record | Iterable<Record> | Offsets | undefined, timeoutMs: number | undefined): number {
     if (what === undefined) return this.#native.commitAll(timeoutMs)
-    if (what instanceof Batch) return this.#native.commitRecords(what._last(), timeoutMs)
     if (what instanceof Record) return this.#native.commitRecords([what._named()], timeoutMs)
     const given = offsets(what)
     if (given !== undefined) return this.#native.commitOffsets(given, timeoutMs)
+    const batch = asBatch(what)
+    if (batch !== undefined) return this.#native.commitRecords(batch._last(), timeoutMs)
     const hint = what === null ? '. To commit all that poll has returned, give nothing' : ''
-    throw new TypeError(`a commit is of a Batch, a Record or offsets by partition, not ${typeName(what)}${hint}`)
+    throw new TypeError(
+      `a commit is of a Batch, a Record or offsets by partition, or of an array of records, not ${typeName(what)}${hint}`,
+    )
   }
 
   /**
@@ -268,23 +271,34 @@ export class Consumer extends EventEmitter<ConsumerEvents> implements AsyncItera
    * What can be known at once is thrown at once: a rebalance, records of another consumer, an offset that wasn't read. What fails later
    * is told to who asks for the result, and is no unhandled rejection. `close` waits for it.
    */
-  commitAsync(what?: Batch | Record | Offsets, options: TimeoutOptions = {}): PendingCommit {
+  commitAsync(what?: Record | Iterable<Record> | Offsets, options: TimeoutOptions = {}): PendingCommit {
     return pending(this.#life.answer(this.#commit(what, options)) as Promise<void>)
   }
 
   /**
-   * Say that a record is processed, in whatever order. Never waits.
+   * Mark a record, a batch or an array of records as processed, in any order. Never waits.
    *
    * What is acknowledged without a gap is committed every `autoCommitIntervalMs` and at close, so that several workers can share a batch. It
-   * is for consumers with `enableAutoCommit: false`.
+   * is for consumers with `commitMode: 'ack'`.
    *
    * @throws {RebalancingError} where the partition's assignment has ended since the record was read.
-   * @throws {InvalidStateError} with `enableAutoCommit` and without a group.
+   * @throws {InvalidStateError} in the commit modes `auto` and `manual`, and without a group.
    * @throws {InvalidArgumentError} for a record of another consumer.
    */
-  ack(record: Record): void {
-    if (!(record instanceof Record)) throw new TypeError(`what is acknowledged is a Record, not ${typeName(record)}`)
-    this.#native.ack(record._crossing.index, record._i)
+  ack(records: Record | Iterable<Record>): void {
+    if (records instanceof Record) this.#native.ack(records._crossing.index, records._i)
+    else this.#native.ackBatch(spansOf(records))
+  }
+
+  /**
+   * Redeliver a failed record and all later records of its batch, in every partition. Never waits.
+   *
+   * Stop processing the batch afterwards. Given a batch or an array, each partition restarts at its first record in it. This works in every
+   * commit mode. It has no effect on a revoked partition, and cannot undo a commit.
+   */
+  nack(records: Record | Iterable<Record>): void {
+    if (records instanceof Record) this.#native.nack(records._crossing.index, records._i)
+    else this.#native.nackBatch(spansOf(records))
   }
 
   /**
@@ -298,6 +312,33 @@ export class Consumer extends EventEmitter<ConsumerEvents> implements AsyncItera
    */
   seek(partition: Partition, offset: Offset): void {
     this.#native.seek(place(partition), checkedOffset(offset))
+  }
+
+  /**
+   * Move these partitions, or all assigned ones, to their earliest retained record.
+   *
+   * Waits for the assignment if there is none yet, and asks the leaders for the offsets.
+   */
+  async seekToBeginning(partitions?: Partition | Iterable<Partition>, options: WaitOptions = {}): Promise<void> {
+    const named = partitions === undefined ? undefined : places(partitions)
+    await this.#ask(options, (timeoutMs) => this.#native.seekToBeginning(named, timeoutMs))
+  }
+
+  /**
+   * Move these partitions, or all assigned ones, to their end, so that only new records are delivered.
+   *
+   * Waits for the assignment if there is none yet, and asks the leaders for the offsets.
+   */
+  async seekToEnd(partitions?: Partition | Iterable<Partition>, options: WaitOptions = {}): Promise<void> {
+    const named = partitions === undefined ? undefined : places(partitions)
+    await this.#ask(options, (timeoutMs) => this.#native.seekToEnd(named, timeoutMs))
+  }
+
+  /** List the partitions of any topic. Rejects with `BrokerResponseError` if the topic does not exist. */
+  async partitionsFor(topic: string, options: WaitOptions = {}): Promise<TopicPartition[]> {
+    if (typeof topic !== 'string') throw new TypeError(`a topic is named by a string, not ${typeName(topic)}`)
+    const found = await this.#ask(options, (timeoutMs) => this.#native.partitionsFor(topic, timeoutMs))
+    return partitions(found as [string, number][])
   }
 
   /**
@@ -533,8 +574,8 @@ export class Consumer extends EventEmitter<ConsumerEvents> implements AsyncItera
    *
    * With `enableAutoCommit` asking for the next batch says that the last one is processed. Where the loop is left, by an error or `break`,
    * that isn't: the next loop or poll begins with it. One loop at a time takes records then, and one that another has taken over from
-   * rejects with `InvalidStateError`. Without it only `commit` and `ack` say what is processed, and the next loop goes on behind what this
-   * one returned.
+   * rejects with `InvalidStateError`. With `commitMode: 'ack'` the next loop begins with the unacknowledged records. Otherwise it continues
+   * after the last record returned, unless you call `nack`.
    *
    * After `maxPollIntervalMs` without a step it rejects with `MaxPollIntervalError` once, and the next loop joins anew.
    */
@@ -548,7 +589,7 @@ export class Consumer extends EventEmitter<ConsumerEvents> implements AsyncItera
    * Loop record by record, until the consumer is closed. Otherwise as {@link Consumer.batches}.
    *
    * A stream asks for more than it has passed on, which says that it is processed: for `Readable.from(consumer)` and `pipeline` set
-   * `enableAutoCommit` to false, and acknowledge at the end of the pipeline.
+   * `commitMode` to `ack`, and acknowledge at the end of the pipeline.
    */
   [Symbol.asyncIterator](): AsyncIterableIterator<Record> {
     this.#native.checkOpen()
@@ -565,6 +606,21 @@ export class Consumer extends EventEmitter<ConsumerEvents> implements AsyncItera
     const { topics, group } = this.#native
     return `<Consumer of ${topics} ${group ? `in group ${group}` : 'without a group'}, ${this.state}>`
   }
+}
+
+/** Converts a batch or another iterable of records. Returns `undefined` for anything else. */
+function asBatch(given: unknown): Batch | undefined {
+  if (given instanceof Batch) return given
+  if (typeof given !== 'object' || given === null || !(Symbol.iterator in given)) return undefined
+  const items = [...(given as Iterable<unknown>)]
+  return items.every((item) => item instanceof Record) ? Batch.from(items) : undefined
+}
+
+function spansOf(records: unknown): native.Span[] {
+  const batch = asBatch(records)
+  if (batch === undefined)
+    throw new TypeError(`expected a Record, a Batch or an array of records, not ${typeName(records)}`)
+  return batch._parts().map(({ crossing, from, to }) => ({ index: crossing.index, from, to }))
 }
 
 const SUBSCRIBE_REMEDY = 'pass several topics as an array, and settings such as autoOffsetReset to the constructor'

@@ -24,8 +24,8 @@ const shared = native as { [LISTENER]?: native.LogListener }
  *     setLogger(console)
  *     setLogger(pino(), 'debug')
  *
- * Without a logger, which is the default, only an outage is reported: `process.emitWarning` with the code `CURSUS_OUTAGE`, once no broker
- * has been usable for 10 seconds.
+ * Without a logger, which is the default, `process.emitWarning` reports two conditions: no broker has been usable for 10 seconds (code
+ * `CURSUS_OUTAGE`), or an unacknowledged record blocks commits (`CURSUS_STALLED`).
  *
  * @throws {InvalidArgumentError} for a level that there isn't.
  */
@@ -34,17 +34,18 @@ export function setLogger(logger: Logger | undefined, level: LogLevel = 'info'):
     if (typeof logger?.[needed] !== 'function')
       throw new TypeError(`a logger has a method ${needed}, and this one hasn't`)
   }
-  const listener = new native.LogListener(logger && level, (level: string, text: string) => {
+  const listener = new native.LogListener(logger && level, (level: string, text: string, target: string) => {
     // A line may still be in flight when the logger is replaced.
     if (shared[LISTENER] !== listener) return
-    if (logger === undefined) process.emitWarning(text, { type: 'CursusWarning', code: 'CURSUS_OUTAGE' })
+    const code = target.replace('_consumer::', '_').toUpperCase()
+    if (logger === undefined) process.emitWarning(text, { type: 'CursusWarning', code })
     else logger[level as LogLevel](`cursus: ${text}`)
   })
   shared[LISTENER]?.stop()
   shared[LISTENER] = listener
 }
 
-/** Reports outages as process warnings, unless a logger is set. @internal */
+/** Reports outages and stalled commits as process warnings, unless a logger is set. @internal */
 export function installDefaultLogger(): void {
   if (shared[LISTENER] === undefined) setLogger(undefined)
 }

@@ -19,6 +19,11 @@ export interface PartitionStatistics {
   readonly bufferedBytes: number
   /** The broker it is read from; absent while the leader is unknown. */
   readonly leader: string | undefined
+  /**
+   * The oldest offset that is delivered but not acknowledged, at which commits stop; absent if there is none or `ack` is not
+   * used.
+   */
+  readonly unacknowledgedOffset: bigint | undefined
 }
 
 /** What a consumer is doing, at one moment. */
@@ -68,4 +73,9 @@ export interface Statistics {
   readonly givenUp: readonly string[]
   /** The wire protocol version that the brokers speak, 1 or 2; absent until a handshake has succeeded. */
   readonly wireVersion: number | undefined
+  /**
+   * The age of the oldest record that is delivered but not acknowledged, in seconds; absent if there is none or `ack` is not
+   * used.
+   */
+  readonly oldestUnacknowledgedSeconds: number | undefined
 }

@@ -94,7 +94,7 @@ void test('every setting is there by its name, and a wrong one is refused with t
   refused({ maxPollRecords: 0 }, 'maxPollRecords=0')
   refused({ maxPollRecords: 1.5 }, '1.5')
   refused({ maxPollRecords: 2n ** 200n }, '127 bits')
-  refused({ groupId: null }, 'groupId', 'null')
+  refused({ brokers: null }, 'missing: brokers')
   refused({ groupId: {} }, 'an object')
   refused({ brokers: [5] }, 'brokers')
   refused({ enableAutoCommit: 'perhaps' }, 'enableAutoCommit')

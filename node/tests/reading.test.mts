@@ -224,3 +224,28 @@ void test('a clock that a test has in hand stops nothing', async (t) => {
   await cluster.waitFor(() => true)
   t.mock.timers.reset()
 })
+
+void test('partitions are listed and moved to their ends', async (t) => {
+  const cluster = await startCluster(t, { partitions: 2, records: 20 })
+  await cluster.deleteRecords('t', 1, 4)
+  const consumer = consume(cluster)
+  assert.equal(String(await consumer.partitionsFor('t')), 't-0,t-1')
+  await consumer.seekToEnd()
+  await consumer.seekToBeginning(1)
+  assert.deepEqual([consumer.position(0), consumer.position(1)], [10n, 4n])
+})
+
+void test('aborted queries are not sent after an outage', async (t) => {
+  const cluster = await startCluster(t, { brokers: 1 })
+  const consumer = consume(cluster, { groupId: null, retryBackoffMaxMs: 100 })
+  consumer.assign([0])
+  await consumer.start()
+  await cluster.killBroker(0)
+  const abortedLag = () => assert.rejects(consumer.lag({ signal: AbortSignal.timeout(100) }), { name: 'TimeoutError' })
+  await Promise.all(Array.from({ length: 200 }, abortedLag))
+  await cluster.clearRequests()
+  await cluster.restartBroker(0)
+  await consumer.lag()
+  await consumer.poll({ timeoutMs: 300 })
+  assert.ok((await cluster.requests()).filter(({ command }) => command === 'LIST_OFFSETS').length < 10)
+})

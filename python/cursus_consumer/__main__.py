@@ -73,6 +73,8 @@ def arguments() -> Namespace:
     for name, own in (("topic", given.topic), ("brokers", given.brokers), ("group_id", given.group)):
         if own and name in given.set:
             parser.error(f"{name} is given twice: by --set, and as {own}")
+    if given.set.get("commit_mode", "").strip().lower() not in ("", "manual"):
+        parser.error("commit_mode can only be manual here: the command commits each batch after printing it")
     given.group = given.set.pop("group_id", given.group)
     if given.start not in (None, "beginning", "end") and not given.start.removeprefix("-").isdecimal():
         parser.error(f"--from {given.start} is neither beginning nor end nor a number")
@@ -89,7 +91,7 @@ def settings(given: Namespace) -> Any:
     """Return the consumer's settings: of the command line, over the environment's, over the file's."""
     found: dict[str, Any] = {"auto_offset_reset": "earliest", **load_settings(given.settings)}
     # The command commits each batch after printing it.
-    found["enable_auto_commit"] = False
+    found |= {"enable_auto_commit": False, "commit_mode": None}
     if given.start in ("beginning", "end"):
         found["auto_offset_reset"] = "latest" if given.start == "end" else "earliest"
     if not given.group:
@@ -101,17 +103,9 @@ def settings(given: Namespace) -> Any:
     return found
 
 
-def partitions(consumer: Consumer) -> dict[TopicPartition, int]:
-    """Return where each partition of the topic begins. What doesn't exist is left out of answers."""
-    asked = 64
-    while len(begins := consumer.begin_offsets(range(asked), PATIENCE)) == asked:
-        asked *= 2
-    return begins
-
-
-def start(consumer: Consumer, where: str) -> dict[TopicPartition, int | None]:
+def start(consumer: Consumer, topic: str, where: str) -> dict[TopicPartition, int | None]:
     """Return where to begin in each partition."""
-    begins = partitions(consumer)
+    begins = consumer.begin_offsets(consumer.partitions_for(topic, PATIENCE), PATIENCE)
     if where == "beginning":
         return dict(begins)
     ends = consumer.end_offsets(begins, PATIENCE)
@@ -198,7 +192,7 @@ class Progress:
 
 def read(consumer: Consumer, given: Namespace, where: str) -> None:
     """Print records until there are no more, or enough."""
-    starts = None if given.group else start(consumer, where)
+    starts = None if given.group else start(consumer, given.topic, where)
     ends: dict[TopicPartition, int] | None = None
 
     # In a group they change: what others read isn't this one's to wait for.
@@ -291,7 +285,7 @@ def main() -> int:
     signal.signal(signal.SIGTERM, lambda *_: sys.exit(128 + signal.SIGTERM))
     try:
         configured = settings(given)
-        latest = str(configured.get("auto_offset_reset")).strip().lower() == "latest"
+        latest = configured["auto_offset_reset"] == "latest"
         # By itself `with` would join the group, also for a look at it.
         with closing(Consumer(**configured)) as consumer:
             if given.lag:

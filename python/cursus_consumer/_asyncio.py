@@ -6,7 +6,7 @@ wait by a file that the loop watches, so that no thread is needed, and any loop 
 
 import asyncio
 import time
-from collections.abc import AsyncIterator, Mapping
+from collections.abc import AsyncIterator, Mapping, Sequence
 from contextlib import suppress
 from contextvars import ContextVar
 from datetime import timedelta
@@ -115,7 +115,7 @@ class AsyncConsumer(BaseConsumer[K, V]):
     @overload
     async def commit(
         self,
-        what: Batch[K, V] | Record[K, V] | Mapping[TopicPartition | int, int] | EllipsisType = ...,
+        what: Sequence[Record[K, V]] | Record[K, V] | Mapping[TopicPartition | int, int] | EllipsisType = ...,
         timeout: Timeout = None,
     ) -> None: ...
     @overload
@@ -142,6 +142,18 @@ class AsyncConsumer(BaseConsumer[K, V]):
     ) -> dict[TopicPartition, int]:
         """Ask where the logs of these partitions end: see `Consumer.end_offsets`."""
         return await outcome(self._asking.end_offsets(partitions, timeout))
+
+    async def seek_to_beginning(self, partitions: Partitions | None = None, timeout: Timeout = None) -> None:
+        """Move these partitions, or all assigned ones, to their beginning: see `Consumer.seek_to_beginning`."""
+        await outcome(self._asking.seek_to_beginning(partitions, timeout))
+
+    async def seek_to_end(self, partitions: Partitions | None = None, timeout: Timeout = None) -> None:
+        """Move these partitions, or all assigned ones, to their end: see `Consumer.seek_to_end`."""
+        await outcome(self._asking.seek_to_end(partitions, timeout))
+
+    async def partitions_for(self, topic: str, timeout: Timeout = None) -> list[TopicPartition]:
+        """List the partitions of any topic: see `Consumer.partitions_for`."""
+        return await outcome(self._asking.partitions_for(topic, timeout))
 
     async def lag(self, timeout: Timeout = None) -> dict[TopicPartition, int]:
         """Ask how many offsets each assigned partition has ahead of its position: see `Consumer.lag`."""

@@ -1,5 +1,6 @@
 """Settings from files and from the environment."""
 
+import codecs
 import os
 import re
 import sys
@@ -14,8 +15,8 @@ if TYPE_CHECKING:
     from typing_extensions import Unpack
 
 PREFIX = "CURSUS_CONSUMER_"
-# What Kubernetes tells every program beside a service that is called cursus-consumer.
-SERVICE = re.compile(r"(SERVICE_HOST|(SERVICE_)?PORT(_.*)?)")
+# Kubernetes sets these for every service whose name starts with cursus-consumer.
+SERVICE = re.compile(r"(.+_)?(SERVICE_HOST|PORT(_.*)?)")
 
 
 def load_settings(
@@ -30,20 +31,20 @@ def load_settings(
 
     In the file they stand in the table `[cursus_consumer]`, or in another: `table="tool.billing.consumer"`. In the
     environment `CURSUS_CONSUMER_GROUP_ID` is `group_id`, and so on; a list has commas between its entries.
-    `environment={}` leaves it out. What is given here goes over both: `load_settings(topic="orders")`.
+    `environment={}` leaves it out. What is given here goes over both: `load_settings(topic="orders")`. An empty
+    value or None counts as not set, and overrides nothing.
 
     Each is checked here, and what is wrong raises an `InvalidSettingError` that says where it stands. What has to be
     there, and what has to fit together, only the consumer checks, which is given all of it. The path of a file is one
     from where the program runs, also where it stands in a file itself.
     """
-    settings = {} if file is None else _of_file(os.fspath(file), table)
+    settings = [] if file is None else list(_of_file(os.fspath(file), table).items())
     for variable, text in (os.environ if environment is None else environment).items():
         if variable.startswith(PREFIX) and not SERVICE.fullmatch(variable.removeprefix(PREFIX)):
             name = variable.removeprefix(PREFIX).lower()
-            settings[name] = _checked(f"the environment's {variable}", name, text)
-    given = over if brokers is None else {"brokers": brokers, **over}
-    settings |= {name: _read_setting(name, value) for name, value in given.items()}
-    return cast("ConsumerSettings", settings)
+            settings.append((name, _checked(f"the environment's {variable}", name, text)))
+    settings += [(name, _read_setting(name, value)) for name, value in {"brokers": brokers, **over}.items()]
+    return cast("ConsumerSettings", {name: value for name, value in settings if value is not None})
 
 
 def _of_file(file: str, table: str) -> dict[str, Any]:
@@ -53,10 +54,15 @@ def _of_file(file: str, table: str) -> dict[str, Any]:
         import tomli as tomllib
 
     with open(file, "rb") as opened:  # noqa: PTH123, since pathlib takes a while to load
-        try:
-            found: Any = tomllib.load(opened)
-        except (tomllib.TOMLDecodeError, UnicodeDecodeError) as error:
-            raise InvalidSettingError(f"{file} is no TOML: {error}") from None
+        content = opened.read()
+    # Windows editors write a byte order mark, and PowerShell writes UTF-16.
+    encoding = "utf-16" if content.startswith((codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE)) else "utf-8-sig"
+    try:
+        found: Any = tomllib.loads(content.decode(encoding))
+    except (tomllib.TOMLDecodeError, UnicodeDecodeError) as error:
+        is_misencoded = isinstance(error, UnicodeDecodeError) or (encoding != "utf-16" and 0 in content)
+        remedy = ". Save the file as UTF-8" if is_misencoded else ""
+        raise InvalidSettingError(f"{file} is no TOML: {error}{remedy}") from None
     for name in table.split("."):
         if not isinstance(found, dict) or not isinstance(found.get(name), dict):
             there = ", ".join(found) if isinstance(found, dict) and found else "nothing"

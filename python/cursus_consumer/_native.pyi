@@ -1,6 +1,6 @@
 """The native part of cursus_consumer. Import from `cursus_consumer` instead."""
 
-from collections.abc import Awaitable, Callable, Generator, Iterable, Iterator, Mapping, Sequence
+from collections.abc import Awaitable, Callable, Collection, Generator, Iterable, Iterator, Mapping, Sequence
 from types import EllipsisType, TracebackType
 from typing import Any, Generic, Literal, SupportsIndex, final, overload
 
@@ -283,7 +283,7 @@ class BaseConsumer(Generic[_K, _V]):
     @overload
     def commit_async(
         self,
-        what: Batch[_K, _V] | Record[_K, _V] | Mapping[TopicPartition | int, int] | EllipsisType = ...,
+        what: Sequence[Record[_K, _V]] | Record[_K, _V] | Mapping[TopicPartition | int, int] | EllipsisType = ...,
         timeout: Timeout = None,
     ) -> PendingCommit:
         """Hand a commit over and go on: what `commit` does, without waiting for it.
@@ -298,15 +298,22 @@ class BaseConsumer(Generic[_K, _V]):
     def commit_async(
         self, what: Mapping[TopicPartition, int] | Mapping[int, int], timeout: Timeout = None
     ) -> PendingCommit: ...
-    def ack(self, record: Record[_K, _V]) -> None:
-        """Say that a record is processed, in whatever order. Never waits.
+    def ack(self, record: Record[_K, _V] | Collection[Record[_K, _V]]) -> None:
+        """Mark a record, a batch or a list of records as processed, in any order. Never waits.
 
         What is acknowledged without a gap is committed every `auto_commit_interval_ms` and at close, so that several
-        workers can share a batch. It is for consumers with `enable_auto_commit=False`.
+        workers can share a batch. Use it with `commit_mode="ack"`.
 
         Raises `RebalancingError` where the partition's assignment has ended since the record was read;
-        `InvalidStateError` with `enable_auto_commit` and without a group; `InvalidArgumentError` for a record of
-        another consumer.
+        `InvalidStateError` in the commit modes `auto` and `manual`, and without a group; `InvalidArgumentError` for a
+        record of another consumer.
+        """
+
+    def nack(self, record: Record[_K, _V] | Collection[Record[_K, _V]]) -> None:
+        """Redeliver a failed record and all later records of its batch, in every partition. Never waits.
+
+        Stop processing the batch afterwards. Given a batch or a list, each partition restarts at its first record in
+        it. This works in every commit mode. It has no effect on a revoked partition, and cannot undo a commit.
         """
 
     def seek(self, partition: TopicPartition | int, offset: int) -> None:
@@ -474,10 +481,10 @@ class Consumer(BaseConsumer[_K, _V]):
     @overload
     def commit(
         self,
-        what: Batch[_K, _V] | Record[_K, _V] | Mapping[TopicPartition | int, int] | EllipsisType = ...,
+        what: Sequence[Record[_K, _V]] | Record[_K, _V] | Mapping[TopicPartition | int, int] | EllipsisType = ...,
         timeout: Timeout = None,
     ) -> None:
-        """Commit a batch, everything up to a record, offsets by partition, or all that poll has returned.
+        """Commit a batch, a list of records, everything up to a record, offsets, or all that poll has returned.
 
         It waits until the group's coordinator has taken it. Offsets are the next ones to read; a partition's bare
         number is enough while there is one topic. All partitions of one call are committed, or none.
@@ -502,6 +509,21 @@ class Consumer(BaseConsumer[_K, _V]):
         With `read_committed` that is one past the last offset whose fate is known; where it is a control record, no
         position ever equals it. A partition that doesn't exist is left out.
         """
+
+    def seek_to_beginning(self, partitions: Partitions | None = None, timeout: Timeout = None) -> None:
+        """Move these partitions, or all assigned ones, to their earliest retained record.
+
+        Waits for the assignment if there is none yet, and asks the leaders for the offsets.
+        """
+
+    def seek_to_end(self, partitions: Partitions | None = None, timeout: Timeout = None) -> None:
+        """Move these partitions, or all assigned ones, to their end, so that only new records are delivered.
+
+        Waits for the assignment if there is none yet, and asks the leaders for the offsets.
+        """
+
+    def partitions_for(self, topic: str, timeout: Timeout = None) -> list[TopicPartition]:
+        """List the partitions of any topic. Raises `BrokerResponseError` if the topic does not exist."""
 
     def lag(self, timeout: Timeout = None) -> dict[TopicPartition, int]:
         """Ask how many offsets each assigned partition has ahead of its position: 0 where nothing is left to read.
@@ -532,8 +554,9 @@ class Consumer(BaseConsumer[_K, _V]):
 
         With `enable_auto_commit` asking for the next batch says that the last one is processed. Where the loop is
         left, by an error or `break`, that isn't: the next loop or poll begins with it. One loop at a time takes
-        records then, and one that another has taken over from raises `InvalidStateError`. Without it only `commit` and
-        `ack` say what is processed, and the next loop goes on behind what this one returned.
+        records then, and one that another has taken over from raises `InvalidStateError`. With `commit_mode="ack"`
+        the next loop begins with the unacknowledged records. Otherwise it continues after the last record returned,
+        unless you call `nack`.
 
         After `max_poll_interval_ms` without a step it raises `MaxPollIntervalError` once, and the next step joins anew.
         """
@@ -543,8 +566,9 @@ class Consumer(BaseConsumer[_K, _V]):
 
         With `enable_auto_commit` asking for the next record says that the last one is processed. Where the loop is
         left, by an error or `break`, that isn't: the next loop or poll begins with it. One loop at a time takes
-        records then, and one that another has taken over from raises `InvalidStateError`. Without it only `commit` and
-        `ack` say what is processed, and the next loop goes on behind what this one returned.
+        records then, and one that another has taken over from raises `InvalidStateError`. With `commit_mode="ack"`
+        the next loop begins with the unacknowledged records. Otherwise it continues after the last record returned,
+        unless you call `nack`.
 
         After `max_poll_interval_ms` without a step it raises `MaxPollIntervalError` once, and the next step joins anew.
         """
@@ -559,12 +583,15 @@ class Asking(Generic[_K, _V]):
     def start(self, timeout: Timeout) -> Awaited[None]: ...
     def commit(
         self,
-        what: Batch[_K, _V] | Record[_K, _V] | Mapping[TopicPartition | int, int] | EllipsisType,
+        what: Sequence[Record[_K, _V]] | Record[_K, _V] | Mapping[TopicPartition | int, int] | EllipsisType,
         timeout: Timeout,
     ) -> Awaited[None]: ...
     def committed(self, partition: TopicPartition | int, timeout: Timeout) -> Awaited[int | None]: ...
     def begin_offsets(self, partitions: Partitions | None, timeout: Timeout) -> Awaited[dict[TopicPartition, int]]: ...
     def end_offsets(self, partitions: Partitions | None, timeout: Timeout) -> Awaited[dict[TopicPartition, int]]: ...
+    def seek_to_beginning(self, partitions: Partitions | None, timeout: Timeout) -> Awaited[None]: ...
+    def seek_to_end(self, partitions: Partitions | None, timeout: Timeout) -> Awaited[None]: ...
+    def partitions_for(self, topic: str, timeout: Timeout) -> Awaited[list[TopicPartition]]: ...
     def lag(self, timeout: Timeout) -> Awaited[dict[TopicPartition, int]]: ...
     def describe_group(self, timeout: Timeout) -> Awaited[GroupDescription]: ...
     def close(self, timeout: Timeout = 10.0) -> tuple[Awaited[None], Steps[None]]:
@@ -824,7 +851,7 @@ def _raise_error(number: int, message: str) -> None:
     """Raise the error of a number with a message; without such a number it panics. For the package's tests."""
 
 def _read_setting(name: str, given: Any, /) -> Any:
-    """Return a setting's value as its type has it, where it is given as text too, or raise what is wrong with it."""
+    """Validate a setting and return its canonical value, or None if it is not set."""
 
 def _setting_names() -> list[str]:
     """Return the names of all settings. For the package's tests."""

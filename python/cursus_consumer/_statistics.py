@@ -21,6 +21,10 @@ class PartitionStatistics(JsonForm):
     """Bytes fetched and not yet returned by poll."""
     leader: str | None
     """The broker it is read from; absent while the leader is unknown."""
+    unacknowledged_offset: int | None
+    """The oldest offset that is delivered but not acknowledged, at which commits stop; absent if there is none or `ack`
+    is not used.
+    """
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -73,3 +77,7 @@ class Statistics(JsonForm):
     """What close gave up, at its deadline or because a rebalance came first."""
     wire_version: int | None
     """The wire protocol version that the brokers speak, 1 or 2; absent until a handshake has succeeded."""
+    oldest_unacknowledged_seconds: float | None
+    """The age of the oldest record that is delivered but not acknowledged, in seconds; absent if there is none or `ack`
+    is not used.
+    """

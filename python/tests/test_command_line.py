@@ -84,6 +84,7 @@ def test_a_group_gets_each_record_once_and_can_be_looked_at(cluster: EmbeddedClu
         (["--from=x"], 2, "--from x is neither beginning nor end nor a number"),
         (["--lag"], 2, "--lag wants the --group"),
         (["--group=g", "--from=7"], 2, "a group goes on where it has committed"),
+        (["--set=commit_mode=ack"], 2, "commit_mode can only be manual"),
         (["--count=0"], 2, "--count is 1 or more"),
         (["--set=topic=returns"], 2, "topic is given twice: by --set, and as orders"),
         (["--set=grup_id=x"], 1, "did you mean group_id?"),
@@ -210,3 +211,12 @@ def test_the_last_records_are_counted_across_gaps(cluster: EmbeddedCluster, run:
     for partition in (0, 0, 0, 1, 2):
         cluster.append_marker("orders", partition)
     assert sorted(line.split()[0] for line in lines(run("--format=hex", f"--from=-{count}"))) == offsets.split()
+
+
+@pytest.mark.parametrize("mode", ["auto", "ack"])
+def test_it_commits_with_any_configured_commit_mode(
+    cluster: EmbeddedCluster, run: Run, monkeypatch: pytest.MonkeyPatch, mode: str
+) -> None:
+    monkeypatch.setenv("CURSUS_CONSUMER_COMMIT_MODE", mode)
+    assert len(lines(run("--group=billing"))) == 4
+    assert cluster.committed("billing", "orders") == {0: 1, 1: 3}

@@ -152,7 +152,7 @@ def test_what_can_not_be_acknowledged_says_why(
 ) -> None:
     cluster.produce("orders", ["x", "y"], partition=1)
     automatic = make_consumer(group_id="automatic")
-    with pytest.raises(InvalidStateError, match="can't be acknowledged with enable_auto_commit"):
+    with pytest.raises(InvalidStateError, match="can't be acknowledged with auto-commit"):
         automatic.ack(take(automatic, 1)[0])
     record = take(consumer, 1)[0]
     with pytest.raises(InvalidArgumentError, match="read by another consumer"):

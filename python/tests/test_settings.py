@@ -108,7 +108,7 @@ def test_a_wrong_variable_with_a_secret_does_not_show_it(token: str) -> None:
         ("[cursus_consumer]\nmax_poll_records = 1.5", "whole number from 1"),
         ("[cursus_consumer]\ntopic = 7", "topic is not accepted|topic=7 is not accepted"),
         ('[cursus_consumer]\nauth_token = ["x"]', "auth_token=<secret> is not accepted"),
-        ("[cursus_consumer]\nbrokers = []", "at least one entry|can't be empty|host:port"),
+        ("[cursus_consumer]\nbrokers = ['a']", "host:port"),
     ],
 )
 def test_a_wrong_file_is_told_where(file: Path, text: str, said: str) -> None:
@@ -117,3 +117,43 @@ def test_a_wrong_file_is_told_where(file: Path, text: str, said: str) -> None:
         load_settings(file, environment={})
     with pytest.raises(FileNotFoundError):
         load_settings(file.with_name("other.toml"))
+
+
+@pytest.mark.parametrize("encoding", ["utf-8-sig", "utf-16"])
+def test_a_file_saved_on_windows_gives_the_same_settings(file: Path, encoding: str) -> None:
+    clean = load_settings(file, environment={})
+    file.write_text(SERVICE, encoding, newline="\r\n")
+    assert load_settings(file, environment={}) == clean
+
+
+@pytest.mark.parametrize("encoding", ["cp1252", "utf-16-le"])
+def test_an_unmarked_encoding_is_named_as_the_cause(file: Path, encoding: str) -> None:
+    file.write_text(SERVICE + "# café", encoding)
+    with pytest.raises(InvalidSettingError, match="Save the file as UTF-8"):
+        load_settings(file, environment={})
+
+
+@pytest.mark.parametrize(
+    ("name", "typed", "clean"),
+    [
+        ("tls", "1", True),
+        ("tls", " yes\n", True),
+        ("tls", "off", False),
+        ("auto_offset_reset", "EARLIEST", "earliest"),
+        ("max_poll_bytes", " 7\r\n", 7),
+        ("group_id", "billing\n", "billing"),
+        ("brokers", "tcp://a:1, b:2,", "a:1,b:2"),
+        ("brokers", '["a:1", "b:2"]', "a:1,b:2"),
+    ],
+)
+def test_a_typed_value_gives_its_clean_form(name: str, typed: str, clean: object) -> None:
+    assert dict(load_settings(environment={f"CURSUS_CONSUMER_{name.upper()}": typed})) == {name: clean}
+
+
+def test_unset_values_and_kubernetes_services_override_nothing(file: Path) -> None:
+    variables = {"TOPIC": "", "BROKERS": " ", "ENABLE_AUTO_COMMIT": "\n"}
+    for suffix in ("SERVICE_HOST", "SERVICE_PORT", "SERVICE_PORT_HTTP", "PORT", "PORT_9090_TCP", "PORT_53_UDP_ADDR"):
+        variables[f"METRICS_{suffix}"] = "10.0.0.1"
+    environment = {f"CURSUS_CONSUMER_{name}": value for name, value in variables.items()}
+    assert load_settings(file, environment=environment, request_timeout_ms=None) == load_settings(file, environment={})
+    assert "without a group" in repr(Consumer(brokers="a:1", topic="orders", group_id=None, tls=None))

@@ -18,18 +18,22 @@ use tracing_subscriber::registry::{LookupSpan, Registry};
 const LEVELS: [(&str, Level); 4] =
     [("error", Level::ERROR), ("warn", Level::WARN), ("info", Level::INFO), ("debug", Level::DEBUG)];
 
-/// The target of the warning that no broker has been usable for a while. Bindings show it even if no logger is configured.
-pub const OUTAGE: &str = "cursus_consumer::outage";
-
 /// What is told.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Line {
     /// How grave it is: `error`, `warn`, `info` or `debug`.
     pub level: &'static str,
-    /// What it is about: `cursus_consumer::brokers`, `group`, `reading` or `outage`, also in later versions.
+    /// What it is about: `cursus_consumer::brokers`, `group`, `reading`, `outage` or `stalled`, also in later versions.
     pub target: &'static str,
     /// What has happened, and whose it is.
     pub text: String,
+}
+
+impl Line {
+    /// Whether the line is shown even if no logger is configured: no broker is usable, or an unacknowledged record blocks commits.
+    pub fn is_shown_by_default(&self) -> bool {
+        self.level == "warn" && matches!(self.target, "cursus_consumer::outage" | "cursus_consumer::stalled")
+    }
 }
 
 type Tell = Arc<dyn Fn(Line) + Send + Sync>;

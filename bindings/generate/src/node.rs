@@ -33,7 +33,7 @@ pub(crate) fn settings() -> String {
         let name = Spelling::Camel.spell(row.name);
         let _ = match row.default {
             None => writeln!(module, "  readonly {name}: {kind}"),
-            Some(_) => writeln!(module, "  readonly {name}?: {kind} | undefined"),
+            Some(_) => writeln!(module, "  readonly {name}?: {kind} | null | undefined"),
         };
     }
     module.push_str("}\n");

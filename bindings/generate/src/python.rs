@@ -38,7 +38,8 @@ fn entries(module: &mut String, rows: &[&Setting]) {
             Kind::Path => "str | PathLike[str]".to_owned(),
             other => unreachable!("{} is of a kind that Python has no type for: {other:?}", row.name),
         };
-        let _ = writeln!(module, "    {}: {kind}", row.name);
+        let unset = if row.default.is_some() { " | None" } else { "" };
+        let _ = writeln!(module, "    {}: {kind}{unset}", row.name);
         let default = match (row.default, row.kind) {
             (None, _) => String::new(),
             (Some(number), Kind::Integer { min, max }) => format!("{number} by default; from {min} to {max}."),

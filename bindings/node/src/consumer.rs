@@ -15,7 +15,7 @@ use tokio::sync::oneshot;
 use crate::arguments::{Place, offset, offsets, several, starts, timeout};
 use crate::hooks::{enter, promise};
 use crate::plain::Plain;
-use crate::records::{Named, position};
+use crate::records::{Named, Span, position, positions};
 use crate::settings::settings;
 use crate::steps::Steps;
 
@@ -163,6 +163,46 @@ impl Consumer {
     #[napi]
     pub fn ack(&self, env: &Env, index: &[u8], i: u32) -> napi::Result<()> {
         enter(env, || self.client.ack(&position(index, i)?))
+    }
+
+    #[napi]
+    pub fn nack(&self, env: &Env, index: &[u8], i: u32) -> napi::Result<()> {
+        enter(env, || self.client.nack(&position(index, i)?))
+    }
+
+    #[napi]
+    pub fn ack_batch(&self, env: &Env, spans: Vec<Span>) -> napi::Result<()> {
+        enter(env, || self.client.ack_batch(&positions(&spans)?))
+    }
+
+    #[napi]
+    pub fn nack_batch(&self, env: &Env, spans: Vec<Span>) -> napi::Result<()> {
+        enter(env, || self.client.nack_batch(&positions(&spans)?))
+    }
+
+    #[napi]
+    pub fn seek_to_beginning(
+        &self,
+        env: &Env,
+        places: Option<Vec<Place>>,
+        timeout_ms: Option<f64>,
+    ) -> napi::Result<f64> {
+        self.ask(env, |client| {
+            client.seek_to_beginning(places.as_deref().map(several).transpose()?, timeout(timeout_ms)?)
+        })
+    }
+
+    #[napi]
+    pub fn seek_to_end(&self, env: &Env, places: Option<Vec<Place>>, timeout_ms: Option<f64>) -> napi::Result<f64> {
+        self.ask(env, |client| client.seek_to_end(places.as_deref().map(several).transpose()?, timeout(timeout_ms)?))
+    }
+
+    #[napi]
+    pub fn partitions_for(&self, env: &Env, topic: String, timeout_ms: Option<f64>) -> napi::Result<f64> {
+        self.ask(env, |client| {
+            let query = client.partitions_for(&topic, timeout(timeout_ms)?)?;
+            Ok(async move { Ok(Plain::list(&query.await?)) })
+        })
     }
 
     #[napi]

@@ -2,7 +2,7 @@
 
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
-use cursus_bindings_common::logs::{Line, Listening, OUTAGE, listen};
+use cursus_bindings_common::logs::{Line, Listening, listen};
 use napi::Env;
 use napi::bindgen_prelude::{FnArgs, Function};
 use napi::threadsafe_function::ThreadsafeFunctionCallMode;
@@ -40,30 +40,28 @@ impl Drop for Registration {
 
 #[napi]
 impl LogListener {
-    /// From now on `tell` is called with what is at least as grave as `level`; without a level, with outage warnings only.
+    /// From now on `tell` is called with what is at least as grave as `level`; without a level, with the default warnings only.
     #[napi(constructor)]
     pub fn new(
         env: &Env,
         level: Option<String>,
-        tell: Function<'_, FnArgs<(String, String)>, ()>,
+        tell: Function<'_, FnArgs<(String, String, String)>, ()>,
     ) -> napi::Result<Self> {
-        let tell = tell
-            .build_threadsafe_function::<(&'static str, String)>()
-            .weak::<true>()
-            .callee_handled::<false>()
-            .build_callback(|call| {
-                let (level, text) = call.value;
-                Ok(FnArgs::from((level.to_owned(), text)))
-            })?;
+        let tell = tell.build_threadsafe_function::<Line>().weak::<true>().callee_handled::<false>().build_callback(
+            |call| {
+                let Line { level, text, target } = call.value;
+                Ok(FnArgs::from((level.to_owned(), text, target.to_owned())))
+            },
+        )?;
         let registration = Registration::new(level.is_none());
         let entry @ (is_default, _) = registration.0;
-        let tell = move |Line { level, text, target }: Line| {
+        let tell = move |line: Line| {
             // One thread warns, and only if no thread has a logger.
-            if is_default && (target != OUTAGE || listeners().iter().min() != Some(&entry)) {
+            if is_default && (!line.is_shown_by_default() || listeners().iter().min() != Some(&entry)) {
                 return;
             }
             // An environment that is gone has nobody to tell.
-            let _ = tell.call((level, text), ThreadsafeFunctionCallMode::NonBlocking);
+            let _ = tell.call(line, ThreadsafeFunctionCallMode::NonBlocking);
         };
         enter(env, || listen(level.as_deref().unwrap_or("warn"), tell))
             .map(|listening| Self(Some((listening, registration))))

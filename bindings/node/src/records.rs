@@ -197,6 +197,20 @@ impl Named {
     }
 }
 
+/// Consecutive records of an index.
+#[napi(object, object_to_js = false)]
+pub struct Span {
+    pub index: Buffer,
+    pub from: u32,
+    pub to: u32,
+}
+
+/// These records without their content, as a batch to acknowledge or redeliver.
+pub(crate) fn positions(spans: &[Span]) -> Result<Batch> {
+    let records = spans.iter().flat_map(|span| (span.from..span.to).map(|i| position(&span.index, i)));
+    Batch::from_records(&records.collect::<Result<Vec<_>>>()?)
+}
+
 /// One record of an index.
 struct Entry<'a> {
     origin: Origin,

@@ -35,7 +35,7 @@ fn setting(given: Unknown<'_>) -> Result<Value> {
             let (number, whole) = BigInt::from_unknown(given)?.get_i128();
             if whole { Value::Integer(number) } else { Value::Other("a number of over 127 bits".to_owned()) }
         }
-        ValueType::Null => Value::Other("null".to_owned()),
+        ValueType::Null => Value::Unset,
         ValueType::Object if given.is_array()? => list(Array::from_unknown(given)?)?,
         ValueType::Object => Value::Other("an object".to_owned()),
         ValueType::Function => Value::Other("a function".to_owned()),

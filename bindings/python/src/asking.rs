@@ -116,6 +116,23 @@ impl Asking {
         Awaited::of(py, ask, |py, offsets| Ok(numbers(py, offsets)?.into_any().unbind()))
     }
 
+    #[pyo3(signature = (partitions, timeout))]
+    fn seek_to_beginning(&self, py: Python<'_>, partitions: Option<Several>, timeout: Seconds) -> PyResult<Awaited> {
+        let partitions = partitions.map(|partitions| partitions.0);
+        Awaited::of(py, || self.0.client.seek_to_beginning(partitions, timeout.0), nothing)
+    }
+
+    #[pyo3(signature = (partitions, timeout))]
+    fn seek_to_end(&self, py: Python<'_>, partitions: Option<Several>, timeout: Seconds) -> PyResult<Awaited> {
+        let partitions = partitions.map(|partitions| partitions.0);
+        Awaited::of(py, || self.0.client.seek_to_end(partitions, timeout.0), nothing)
+    }
+
+    fn partitions_for(&self, py: Python<'_>, topic: &str, timeout: Seconds) -> PyResult<Awaited> {
+        let query = || self.0.client.partitions_for(topic, timeout.0);
+        Awaited::of(py, query, |py, partitions| Ok(TopicPartition::list(py, &partitions)?.into_any().unbind()))
+    }
+
     fn lag(&self, py: Python<'_>, timeout: Seconds) -> PyResult<Awaited> {
         let ask = || self.0.client.lag(timeout.0);
         Awaited::of(py, ask, |py, offsets| Ok(numbers(py, offsets)?.into_any().unbind()))

@@ -6,7 +6,7 @@ use cursus_bindings_common::{Caller, Client, Step, Taking, Timeout};
 use cursus_consumer::driver::Iterating;
 use cursus_consumer::{Error, ErrorKind, Result};
 use pyo3::prelude::*;
-use pyo3::types::{PyDict, PyTuple};
+use pyo3::types::{PyDict, PyList, PyTuple};
 
 use crate::arguments::{CLOSE, MaxRecords, Seconds};
 use crate::batch::Batch;
@@ -14,7 +14,7 @@ use crate::commits::CommitArgument;
 use crate::consumer::BaseConsumer;
 use crate::errors::OrRaise;
 use crate::group;
-use crate::partition::{Named, Several, numbers};
+use crate::partition::{Named, Several, TopicPartition, numbers};
 use crate::reading::{Batches, Reader, Records};
 use crate::runtime::wait;
 
@@ -96,7 +96,7 @@ impl Consumer {
         Ok(reader.batch(slf.py(), reader.take(slf, poll)?))
     }
 
-    /// Commit a batch, everything up to a record, offsets by partition, or all that poll has returned.
+    /// Commit a batch, a list of records, everything up to a record, offsets, or all that poll has returned.
     ///
     /// It waits until the group's coordinator has taken it. Offsets are the next ones to read; a partition's bare
     /// number is enough while there is one topic. All partitions of one call are committed, or none.
@@ -146,6 +146,37 @@ impl Consumer {
         numbers(slf.py(), answer(slf.py(), client(slf).end_offsets(partitions, timeout.0).or_raise(slf.py())?)?)
     }
 
+    /// Move these partitions, or all assigned ones, to their earliest retained record.
+    ///
+    /// Waits for the assignment if there is none yet, and asks the leaders for the offsets.
+    #[pyo3(
+        signature = (partitions=None, timeout=Seconds::NEVER),
+        text_signature = "($self, partitions=None, timeout=None)"
+    )]
+    fn seek_to_beginning(slf: &Bound<'_, Self>, partitions: Option<Several>, timeout: Seconds) -> PyResult<()> {
+        let partitions = partitions.map(|partitions| partitions.0);
+        answer(slf.py(), client(slf).seek_to_beginning(partitions, timeout.0).or_raise(slf.py())?)
+    }
+
+    /// Move these partitions, or all assigned ones, to their end, so that only new records are delivered.
+    ///
+    /// Waits for the assignment if there is none yet, and asks the leaders for the offsets.
+    #[pyo3(
+        signature = (partitions=None, timeout=Seconds::NEVER),
+        text_signature = "($self, partitions=None, timeout=None)"
+    )]
+    fn seek_to_end(slf: &Bound<'_, Self>, partitions: Option<Several>, timeout: Seconds) -> PyResult<()> {
+        let partitions = partitions.map(|partitions| partitions.0);
+        answer(slf.py(), client(slf).seek_to_end(partitions, timeout.0).or_raise(slf.py())?)
+    }
+
+    /// List the partitions of any topic. Raises `BrokerResponseError` if the topic does not exist.
+    #[pyo3(signature = (topic, timeout=Seconds::NEVER), text_signature = "($self, topic, timeout=None)")]
+    fn partitions_for<'py>(slf: &Bound<'py, Self>, topic: &str, timeout: Seconds) -> PyResult<Bound<'py, PyList>> {
+        let py = slf.py();
+        TopicPartition::list(py, &answer(py, client(slf).partitions_for(topic, timeout.0).or_raise(py)?)?)
+    }
+
     /// Ask how many offsets each assigned partition has ahead of its position: 0 where nothing is left to read.
     ///
     /// Where the position is beyond the end of the log, as after a topic was made anew, it is how far the log has to
@@ -193,8 +224,9 @@ impl Consumer {
     ///
     /// With `enable_auto_commit` asking for the next batch says that the last one is processed. Where the loop is
     /// left, by an error or `break`, that isn't: the next loop or poll begins with it. One loop at a time takes
-    /// records then, and one that another has taken over from raises `InvalidStateError`. Without it only `commit` and
-    /// `ack` say what is processed, and the next loop goes on behind what this one returned.
+    /// records then, and one that another has taken over from raises `InvalidStateError`. With `commit_mode="ack"`
+    /// the next loop begins with the unacknowledged records. Otherwise it continues after the last record returned,
+    /// unless you call `nack`.
     ///
     /// After `max_poll_interval_ms` without a step it raises `MaxPollIntervalError` once, and the next step joins anew.
     fn batches(slf: Bound<'_, Self>) -> PyResult<Batches> {
@@ -207,8 +239,9 @@ impl Consumer {
     ///
     /// With `enable_auto_commit` asking for the next record says that the last one is processed. Where the loop is
     /// left, by an error or `break`, that isn't: the next loop or poll begins with it. One loop at a time takes
-    /// records then, and one that another has taken over from raises `InvalidStateError`. Without it only `commit` and
-    /// `ack` say what is processed, and the next loop goes on behind what this one returned.
+    /// records then, and one that another has taken over from raises `InvalidStateError`. With `commit_mode="ack"`
+    /// the next loop begins with the unacknowledged records. Otherwise it continues after the last record returned,
+    /// unless you call `nack`.
     ///
     /// After `max_poll_interval_ms` without a step it raises `MaxPollIntervalError` once, and the next step joins anew.
     fn __iter__(slf: Bound<'_, Self>) -> PyResult<Records> {

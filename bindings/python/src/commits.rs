@@ -5,7 +5,7 @@ use cursus_bindings_common::{Client, OfProcess, Pending};
 use cursus_consumer::{Error, ErrorKind, Result};
 use pyo3::exceptions::PyTypeError;
 use pyo3::prelude::*;
-use pyo3::types::PyEllipsis;
+use pyo3::types::{PyBytes, PyEllipsis, PyMapping, PyString};
 
 use crate::arguments::{Seconds, type_name};
 use crate::asking::{Awaited, nothing};
@@ -16,10 +16,51 @@ use crate::partition::offsets;
 use crate::record::Record;
 use crate::runtime::{enter, wait};
 
+/// A record, a batch, or a collection of records.
+pub(crate) enum RecordsArgument<'py> {
+    One(Bound<'py, Record>),
+    Several(cursus_consumer::Batch),
+}
+
+impl<'py> RecordsArgument<'py> {
+    /// Returns `None` for a value of another type. An iterator is one, because it could be an endless loop over a consumer.
+    fn convert(value: &Bound<'py, PyAny>) -> PyResult<Option<Self>> {
+        if let Ok(record) = value.cast::<Record>() {
+            return Ok(Some(Self::One(record.clone())));
+        }
+        if let Ok(batch) = value.cast::<Batch>() {
+            return Ok(Some(Self::Several(batch.get().batch.clone())));
+        }
+        let is_text = value.is_instance_of::<PyString>() || value.is_instance_of::<PyBytes>();
+        if is_text || call_python(|| value.cast::<PyMapping>().is_ok() || value.len().is_err()) {
+            return Ok(None);
+        }
+        let items = call_python(|| value.try_iter()?.collect::<PyResult<Vec<_>>>())?;
+        let records: Option<Vec<_>> =
+            items.iter().map(|item| Some(&item.cast::<Record>().ok()?.get().record)).collect();
+        records
+            .map(|records| cursus_consumer::Batch::from_records(records).map(Self::Several))
+            .transpose()
+            .or_raise(value.py())
+    }
+}
+
+impl<'py> FromPyObject<'_, 'py> for RecordsArgument<'py> {
+    type Error = PyErr;
+
+    fn extract(value: Borrowed<'_, 'py, PyAny>) -> PyResult<Self> {
+        Self::convert(&value)?.ok_or_else(|| {
+            PyTypeError::new_err(format!(
+                "it must be a Record, a Batch or a list of records, not {}",
+                type_name(&value)
+            ))
+        })
+    }
+}
+
 pub(crate) enum CommitArgument<'py> {
     All,
-    Batch(Bound<'py, Batch>),
-    Record(Bound<'py, Record>),
+    Records(RecordsArgument<'py>),
     Offsets(Vec<(Named, u64)>),
 }
 
@@ -32,8 +73,10 @@ impl CommitArgument<'_> {
     ) -> Result<impl Future<Output = Result<()>> + Send + 'static + use<>> {
         match self {
             Self::All => client.commit(ToCommit::All, timeout.0),
-            Self::Batch(batch) => client.commit(ToCommit::Batch(&batch.get().batch), timeout.0),
-            Self::Record(record) => client.commit(ToCommit::Record(&record.get().record), timeout.0),
+            Self::Records(RecordsArgument::Several(batch)) => client.commit(ToCommit::Batch(&batch), timeout.0),
+            Self::Records(RecordsArgument::One(record)) => {
+                client.commit(ToCommit::Record(&record.get().record), timeout.0)
+            }
             Self::Offsets(offsets) => client.commit(ToCommit::Offsets(offsets), timeout.0),
         }
     }
@@ -46,18 +89,15 @@ impl<'py> FromPyObject<'_, 'py> for CommitArgument<'py> {
         if value.is(PyEllipsis::get(value.py())) {
             return Ok(Self::All);
         }
-        if let Ok(batch) = value.cast::<Batch>() {
-            return Ok(Self::Batch(batch.to_owned()));
-        }
-        if let Ok(record) = value.cast::<Record>() {
-            return Ok(Self::Record(record.to_owned()));
+        if let Some(records) = RecordsArgument::convert(&value)? {
+            return Ok(Self::Records(records));
         }
         if let Some(offsets) = offsets(&value)? {
             return Ok(Self::Offsets(offsets));
         }
         let hint = if value.is_none() { ". To commit all that poll has returned, give nothing" } else { "" };
         Err(PyTypeError::new_err(format!(
-            "a commit is of a Batch, a Record or a mapping from partitions to offsets, not {}{hint}",
+            "a commit is of a Batch, a Record or a mapping from partitions to offsets, or of a list of records, not {}{hint}",
             type_name(&value)
         )))
     }

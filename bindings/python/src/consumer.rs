@@ -17,14 +17,13 @@ use crate::asking::{Asking, Breath};
 use crate::batch::Batch;
 use crate::callbacks::Callback;
 use crate::calling::call_python;
-use crate::commits::{CommitArgument, PendingCommit};
+use crate::commits::{CommitArgument, PendingCommit, RecordsArgument};
 use crate::deserializers::Deserializing;
 use crate::errors::{OrRaise, exception};
 use crate::group;
 use crate::logs;
 use crate::partition::{Assigned, Named, Several, TopicPartition, Topics};
 use crate::reading::Reader;
-use crate::record::Record;
 use crate::runtime::{enter, is_finalizing};
 use crate::settings::{secret, settings};
 use crate::statistics;
@@ -135,16 +134,30 @@ impl BaseConsumer {
         PendingCommit::of(py, what.begin(self.client(), timeout).or_raise(py)?)
     }
 
-    /// Say that a record is processed, in whatever order. Never waits.
+    /// Mark a record, a batch or a list of records as processed, in any order. Never waits.
     ///
     /// What is acknowledged without a gap is committed every `auto_commit_interval_ms` and at close, so that several
-    /// workers can share a batch. It is for consumers with `enable_auto_commit=False`.
+    /// workers can share a batch. Use it with `commit_mode="ack"`.
     ///
     /// Raises `RebalancingError` where the partition's assignment has ended since the record was read;
-    /// `InvalidStateError` with `enable_auto_commit` and without a group; `InvalidArgumentError` for a record of
-    /// another consumer.
-    fn ack(&self, py: Python<'_>, record: &Bound<'_, Record>) -> PyResult<()> {
-        self.client().ack(&record.get().record).or_raise(py)
+    /// `InvalidStateError` in the commit modes `auto` and `manual`, and without a group; `InvalidArgumentError` for a
+    /// record of another consumer.
+    fn ack(&self, py: Python<'_>, record: RecordsArgument<'_>) -> PyResult<()> {
+        match record {
+            RecordsArgument::One(record) => self.client().ack(&record.get().record).or_raise(py),
+            RecordsArgument::Several(batch) => self.client().ack_batch(&batch).or_raise(py),
+        }
+    }
+
+    /// Redeliver a failed record and all later records of its batch, in every partition. Never waits.
+    ///
+    /// Stop processing the batch afterwards. Given a batch or a list, each partition restarts at its first record in
+    /// it. This works in every commit mode. It has no effect on a revoked partition, and cannot undo a commit.
+    fn nack(&self, py: Python<'_>, record: RecordsArgument<'_>) -> PyResult<()> {
+        match record {
+            RecordsArgument::One(record) => self.client().nack(&record.get().record).or_raise(py),
+            RecordsArgument::Several(batch) => self.client().nack_batch(&batch).or_raise(py),
+        }
     }
 
     /// Move a partition: the next record that poll returns of it is the first one at or behind this offset.

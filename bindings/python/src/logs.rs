@@ -7,7 +7,7 @@ use std::sync::{Mutex, PoisonError};
 use std::thread::{self, JoinHandle};
 use std::time::{Duration, Instant};
 
-use cursus_bindings_common::logs::{Line, Listening, OUTAGE, listen};
+use cursus_bindings_common::logs::{Line, Listening, listen};
 use cursus_bindings_common::{OfProcess, forks};
 use pyo3::prelude::*;
 use pyo3::types::PyDict;
@@ -68,8 +68,7 @@ fn tell_all(lines: Receiver<Line>) {
 fn tell(py: Python<'_>, line: &Line) -> PyResult<()> {
     // Who hasn't loaded it has no handler, and needn't wait for it to be loaded now.
     let modules = py.import("sys")?.getattr("modules")?.cast_into::<PyDict>()?;
-    let is_outage = line.target == OUTAGE;
-    if !is_outage && !modules.contains("logging")? {
+    if !line.is_shown_by_default() && !modules.contains("logging")? {
         return Ok(());
     }
     // Somebody may still be loading it: this waits for that.
@@ -81,8 +80,8 @@ fn tell(py: Python<'_>, line: &Line) -> PyResult<()> {
         _ => 10,
     };
     let logger = logging.call_method1("getLogger", (line.target.replace("::", "."),))?;
-    // Without a handler, `logging` prints warnings to stderr. Only an outage warrants that.
-    let is_wanted = is_outage || logger.call_method0("hasHandlers")?.is_truthy()?;
+    // Without a handler, `logging` prints warnings to stderr. Most do not warrant that.
+    let is_wanted = line.is_shown_by_default() || logger.call_method0("hasHandlers")?.is_truthy()?;
     if is_wanted && logger.call_method1("isEnabledFor", (level,))?.is_truthy()? {
         // By `log` it would be said to come from whatever Python code stands next.
         let record = (logger.getattr("name")?, level, "cursus_consumer", 0, "%s", (&line.text,), py.None());

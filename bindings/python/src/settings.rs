@@ -3,8 +3,9 @@
 use std::borrow::Cow;
 use std::path::PathBuf;
 
-use cursus_consumer::settings::{Kind, SETTINGS};
+use cursus_consumer::settings::SETTINGS;
 use cursus_consumer::{Settings, Value};
+use pyo3::IntoPyObjectExt as _;
 use pyo3::prelude::*;
 use pyo3::types::{PyBool, PyDict, PyFloat, PyInt, PyList, PyString, PyTuple};
 
@@ -30,6 +31,9 @@ fn text(given: &Bound<'_, PyString>) -> Option<String> {
 }
 
 fn value(given: &Bound<'_, PyAny>) -> PyResult<Value> {
+    if given.is_none() {
+        return Ok(Value::Unset);
+    }
     if let Ok(text) = given.cast::<PyString>() {
         return Ok(match self::text(text) {
             Some(text) => Value::Text(text),
@@ -61,26 +65,29 @@ fn value(given: &Bound<'_, PyAny>) -> PyResult<Value> {
         return Ok(path.into_os_string().into_string().map_or_else(|_| Value::Other(NO_TEXT.to_owned()), Value::Text));
     }
     // Only what has a short text of its own is shown as it is.
-    if given.is_none() || given.is_instance_of::<PyFloat>() {
+    if given.is_instance_of::<PyFloat>() {
         return Ok(Value::Other(given.repr()?.to_string()));
     }
     Ok(Value::Other(format!("a value of type {}", type_name(given))))
 }
 
-/// Return a setting's value as its type has it, where it is given as text too, or raise what is wrong with it.
+/// Validate a setting and return its canonical value, or None if it is not set.
 #[pyfunction]
 #[pyo3(name = "_read_setting", signature = (name, given, /))]
 pub(crate) fn read_setting<'py>(py: Python<'py>, name: &str, given: Bound<'py, PyAny>) -> PyResult<Bound<'py, PyAny>> {
     let value = value(&given)?;
     enter(py, || Settings::builder().set(name, value.clone()).map(drop))?;
-    let kind = SETTINGS.iter().find(|row| row.name == name).map(|row| row.kind);
-    Ok(match (value, kind) {
-        (Value::Text(text), Some(Kind::Integer { .. })) => py.get_type::<PyInt>().call1((text,))?,
-        (Value::Text(text), Some(Kind::Boolean)) => {
-            PyBool::new(py, text.eq_ignore_ascii_case("true")).to_owned().into_any()
-        }
-        _ => given,
-    })
+    let is_text = given.is_instance_of::<PyString>();
+    match SETTINGS.iter().find(|row| row.name == name).map(|row| row.normalize(value)) {
+        Some(Value::Unset) => Ok(py.None().into_bound(py)),
+        Some(Value::Integer(number)) => number.into_bound_py_any(py),
+        Some(Value::Boolean(truth)) => truth.into_bound_py_any(py),
+        // Lists and paths keep the type that they were given as.
+        Some(Value::List(entries)) if is_text => entries.join(",").into_bound_py_any(py),
+        Some(Value::List(entries)) => entries.into_bound_py_any(py),
+        Some(Value::Text(text)) if is_text => text.into_bound_py_any(py),
+        _ => Ok(given),
+    }
 }
 
 /// A secret that an application gives: where it is no text, Python's own error would show it.

@@ -10,7 +10,10 @@ use crate::errors::{answer, cursus_error_t};
 use crate::partitions::{CURSUS_NO_OFFSET, cursus_partition_t, cursus_partitions_t, named, several};
 
 /// The partitions that a question is about; nothing for all that are assigned.
-fn these_or_assigned(partitions: Several<'_, cursus_partition_t<'_>>, count: usize) -> Result<Option<Vec<Named>>> {
+pub(crate) fn these_or_assigned(
+    partitions: Several<'_, cursus_partition_t<'_>>,
+    count: usize,
+) -> Result<Option<Vec<Named>>> {
     if partitions.is_null() && count == 0 { Ok(None) } else { several(partitions, count).map(Some) }
 }
 
@@ -90,4 +93,20 @@ pub extern "C" fn cursus_consumer_lag(
     lag: Out<'_, Option<Box<cursus_partitions_t>>>,
 ) -> Option<Box<cursus_error_t>> {
     give(lag, || finished(consumer.given("consumer")?.client().lag(timeout(timeout_ms)?)?))
+}
+
+/// List the partitions of any topic. May block. The list is yours to free. Fails with `CURSUS_ERR_BROKER` if the topic does not exist.
+#[unsafe(no_mangle)]
+pub extern "C" fn cursus_consumer_partitions_for(
+    consumer: Option<&cursus_consumer_t>,
+    topic: Text<'_>,
+    timeout_ms: i64,
+    partitions: Out<'_, Option<Box<cursus_partitions_t>>>,
+) -> Option<Box<cursus_error_t>> {
+    answer(|| {
+        let partitions = partitions.emptied("partitions")?;
+        let query = consumer.given("consumer")?.client().partitions_for(topic.given("topic")?, timeout(timeout_ms)?)?;
+        partitions.put(cursus_partitions_t::of(&finished(query)?));
+        Ok(())
+    })
 }

@@ -134,10 +134,10 @@ pub extern "C" fn cursus_consumer_owned(
 /// Say that record `i` of a batch is processed, in whatever order.
 ///
 /// What is acknowledged without a gap is committed every "auto_commit_interval_ms" and at close, so that several workers can share a batch. It is
-/// for consumers with "enable_auto_commit" at false.
+/// for consumers with "commit_mode" set to "ack".
 ///
-/// Fails with `CURSUS_ERR_REBALANCING` where the partition's assignment has ended since the record was read; with `CURSUS_ERR_INVALID_STATE` with
-/// "enable_auto_commit" and without a group; with `CURSUS_ERR_INVALID_ARGUMENT` for a record of another consumer.
+/// Fails with `CURSUS_ERR_REBALANCING` where the partition's assignment has ended since the record was read; with `CURSUS_ERR_INVALID_STATE` in
+/// the commit modes "auto" and "manual", and without a group; with `CURSUS_ERR_INVALID_ARGUMENT` for a record of another consumer.
 #[unsafe(no_mangle)]
 pub extern "C" fn cursus_consumer_ack(
     consumer: Option<&cursus_consumer_t>,
@@ -145,4 +145,34 @@ pub extern "C" fn cursus_consumer_ack(
     i: usize,
 ) -> Option<Box<cursus_error_t>> {
     answer(|| consumer.given("consumer")?.client().ack(&batch.given("batch")?.record(i)?))
+}
+
+/// Acknowledge every record of a batch, as `cursus_consumer_ack` does for one. After an error, none is acknowledged.
+#[unsafe(no_mangle)]
+pub extern "C" fn cursus_consumer_ack_batch(
+    consumer: Option<&cursus_consumer_t>,
+    batch: Option<&cursus_batch_t>,
+) -> Option<Box<cursus_error_t>> {
+    answer(|| consumer.given("consumer")?.client().ack_batch(batch.given("batch")?.batch()))
+}
+
+/// Redeliver the failed record `i` and all later records of the batch that it was polled in, in every partition.
+///
+/// Stop processing the batch afterwards. This works in every commit mode. It has no effect on a revoked partition, and cannot undo a commit.
+#[unsafe(no_mangle)]
+pub extern "C" fn cursus_consumer_nack(
+    consumer: Option<&cursus_consumer_t>,
+    batch: Option<&cursus_batch_t>,
+    i: usize,
+) -> Option<Box<cursus_error_t>> {
+    answer(|| consumer.given("consumer")?.client().nack(&batch.given("batch")?.record(i)?))
+}
+
+/// Redeliver a whole batch: each partition restarts at its first record in it. Otherwise like `cursus_consumer_nack`.
+#[unsafe(no_mangle)]
+pub extern "C" fn cursus_consumer_nack_batch(
+    consumer: Option<&cursus_consumer_t>,
+    batch: Option<&cursus_batch_t>,
+) -> Option<Box<cursus_error_t>> {
+    answer(|| consumer.given("consumer")?.client().nack_batch(batch.given("batch")?.batch()))
 }

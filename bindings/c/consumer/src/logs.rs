@@ -8,7 +8,7 @@ use std::thread;
 
 use arc_swap::ArcSwapOption;
 use cursus_bindings_common::forks;
-use cursus_bindings_common::logs::{Line, Listening, OUTAGE, listen};
+use cursus_bindings_common::logs::{Line, Listening, listen};
 use cursus_c_pointers::{Text, UserData, text};
 use tokio::sync::Notify;
 
@@ -49,17 +49,17 @@ static EVENTS: ArcSwapOption<Vec<Weak<OnceLock<Event>>>> = ArcSwapOption::const_
 /// Whether the application has called `cursus_log`, which replaces the default output.
 static IS_CONFIGURED: AtomicBool = AtomicBool::new(false);
 
-/// Writes outage warnings to stderr until the application configures the log.
+/// Writes warnings about outages and stalled commits to stderr until the application configures the log.
 pub(crate) fn install_default() {
     static IS_INSTALLED: AtomicBool = AtomicBool::new(false);
     if IS_INSTALLED.swap(true, Ordering::Relaxed) {
         return;
     }
-    let listening = listen("warn", |Line { target, text, .. }| {
-        if target == OUTAGE && !IS_CONFIGURED.load(Ordering::Relaxed) {
+    let listening = listen("warn", |line| {
+        if line.is_shown_by_default() && !IS_CONFIGURED.load(Ordering::Relaxed) {
             // A full pipe must not block the engine.
-            let _ =
-                thread::Builder::new().spawn(move || io::stderr().write_all(format!("cursus: {text}\n").as_bytes()));
+            let _ = thread::Builder::new()
+                .spawn(move || io::stderr().write_all(format!("cursus: {}\n", line.text).as_bytes()));
         }
     });
     std::mem::forget(listening);
@@ -152,8 +152,8 @@ pub(crate) fn raises(event: &Arc<OnceLock<Event>>) {
 }
 
 /// Have `callback` called with whatever all consumers of this process log from now on that is at least as grave as `level`: "error", "warn", "info" or
-/// "debug". It takes the place of the one before; NULL turns the log off. Until this function is called, only the warning that no broker has
-/// been usable for 10 seconds is logged, to stderr.
+/// "debug". It takes the place of the one before; NULL turns the log off. Until this function is called, only two warnings are logged, to stderr:
+/// no broker has been usable for 10 seconds, or an unacknowledged record blocks commits.
 ///
 /// It is called on your threads alone: by poll, by dispatch, and by any function that waits. Up to 1,000 lines are kept until then. Another thread
 /// may still be in the one before when this returns, so its `user_data` has to stay.

@@ -2,7 +2,8 @@
 
 use cursus_c_pointers::{Given as _, Out, Several, Text};
 
-use crate::consumer::cursus_consumer_t;
+use crate::asking::these_or_assigned;
+use crate::consumer::{cursus_consumer_t, finished, timeout};
 use crate::errors::{answer, cursus_error_t};
 use crate::partitions::{
     CURSUS_NO_OFFSET, checked_offset, cursus_partition_t, cursus_partitions_t, name_of, named, offsets, several,
@@ -21,6 +22,38 @@ pub extern "C" fn cursus_consumer_seek(
     offset: u64,
 ) -> Option<Box<cursus_error_t>> {
     answer(|| consumer.given("consumer")?.client().seek(named(topic, partition)?, checked_offset(offset)?))
+}
+
+/// Move partitions to their earliest retained record. NULL with `count` 0 means all assigned partitions. May block.
+///
+/// Waits for the assignment if there is none yet, and asks the leaders for the offsets.
+#[unsafe(no_mangle)]
+pub extern "C" fn cursus_consumer_seek_to_beginning(
+    consumer: Option<&cursus_consumer_t>,
+    partitions: Several<'_, cursus_partition_t<'_>>,
+    count: usize,
+    timeout_ms: i64,
+) -> Option<Box<cursus_error_t>> {
+    answer(|| {
+        let partitions = these_or_assigned(partitions, count)?;
+        finished(consumer.given("consumer")?.client().seek_to_beginning(partitions, timeout(timeout_ms)?)?)
+    })
+}
+
+/// Move partitions to their end, so that only new records are delivered. NULL with `count` 0 means all assigned partitions. May block.
+///
+/// Waits for the assignment if there is none yet, and asks the leaders for the offsets.
+#[unsafe(no_mangle)]
+pub extern "C" fn cursus_consumer_seek_to_end(
+    consumer: Option<&cursus_consumer_t>,
+    partitions: Several<'_, cursus_partition_t<'_>>,
+    count: usize,
+    timeout_ms: i64,
+) -> Option<Box<cursus_error_t>> {
+    answer(|| {
+        let partitions = these_or_assigned(partitions, count)?;
+        finished(consumer.given("consumer")?.client().seek_to_end(partitions, timeout(timeout_ms)?)?)
+    })
 }
 
 /// Return nothing of these partitions until they are resumed, and ask for nothing new.

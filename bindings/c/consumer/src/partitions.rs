@@ -72,7 +72,7 @@ pub(crate) fn checked_offset(offset: u64) -> Result<u64> {
         return Ok(offset);
     }
     let message =
-        format!("offset={signed} is negative: pass an absolute offset, such as one from begin_offsets or end_offsets");
+        format!("offset={signed} is negative: pass an absolute offset, or use seek_to_beginning or seek_to_end");
     Err(Error::new(ErrorKind::InvalidArgument, message))
 }
 

@@ -30,7 +30,7 @@ impl IntoValue for Text<'_> {
     fn value(self) -> Value {
         match self.optional("value") {
             Ok(Some(text)) => Value::Text(text.to_owned()),
-            Ok(None) => Value::Other("NULL".to_owned()),
+            Ok(None) => Value::Unset,
             Err(_) => Value::Other("text that is not UTF-8".to_owned()),
         }
     }
@@ -85,6 +85,7 @@ pub extern "C" fn cursus_settings_new() -> Box<cursus_settings_t> {
 }
 
 /// Set any setting by its name, to its value as text: "max_poll_records", "500". For those that come from a file or an environment.
+/// NULL or empty text restores the default.
 ///
 /// Fails with `CURSUS_ERR_INVALID_SETTING` for a name that there isn't, telling what there is, and for a value that isn't accepted, telling
 /// what is. Nothing is changed then.

@@ -259,6 +259,21 @@ impl Client {
         guard(|| self.open()?.ack(record))
     }
 
+    /// Acknowledges every record of a batch.
+    pub fn ack_batch(&self, batch: &Batch) -> Result<()> {
+        guard(|| self.open()?.ack_batch(batch))
+    }
+
+    /// Redelivers a record and the rest of its batch.
+    pub fn nack(&self, record: &Record) -> Result<()> {
+        guard(|| self.open()?.nack(record))
+    }
+
+    /// Redelivers a whole batch.
+    pub fn nack_batch(&self, batch: &Batch) -> Result<()> {
+        guard(|| self.open()?.nack_batch(batch))
+    }
+
     /// What of a batch may still be committed.
     pub fn owned(&self, batch: &Batch) -> Result<Batch> {
         guard(|| Ok(self.open()?.owned(batch)))
@@ -267,6 +282,38 @@ impl Client {
     /// Moves a partition.
     pub fn seek(&self, partition: Named, offset: u64) -> Result<()> {
         guard(|| self.open()?.seek(&self.name(partition)?, offset))
+    }
+
+    /// Moves these partitions, or all assigned ones, to their beginning.
+    pub fn seek_to_beginning(
+        &self,
+        partitions: Option<Vec<Named>>,
+        timeout: Timeout,
+    ) -> Result<impl Future<Output = Result<()>> + Send + 'static + use<>> {
+        let consumer = self.open()?.clone();
+        let partitions = partitions.map(|partitions| self.all(partitions)).transpose()?;
+        Ok(async move { consumer.seek_to_beginning(partitions.as_deref(), timeout.limit()).await })
+    }
+
+    /// Moves these partitions, or all assigned ones, to their end.
+    pub fn seek_to_end(
+        &self,
+        partitions: Option<Vec<Named>>,
+        timeout: Timeout,
+    ) -> Result<impl Future<Output = Result<()>> + Send + 'static + use<>> {
+        let consumer = self.open()?.clone();
+        let partitions = partitions.map(|partitions| self.all(partitions)).transpose()?;
+        Ok(async move { consumer.seek_to_end(partitions.as_deref(), timeout.limit()).await })
+    }
+
+    /// Lists the partitions of any topic.
+    pub fn partitions_for(
+        &self,
+        topic: &str,
+        timeout: Timeout,
+    ) -> Result<impl Future<Output = Result<Vec<TopicPartition>>> + Send + 'static + use<>> {
+        let (consumer, topic) = (self.open()?.clone(), Topic::new(topic)?);
+        Ok(async move { consumer.partitions_for(&topic, timeout.limit()).await })
     }
 
     /// Returns nothing of these until they are resumed.

@@ -89,7 +89,8 @@ pub extern "C" fn cursus_settings_set_read_isolation(settings: Option<&cursus_se
     cursus_settings_t::keep(settings, "read_isolation", value);
 }
 
-/// Whether to commit what is proven processed by itself: every interval, and at close.
+/// Whether each poll marks the previous records as processed, to be committed periodically and at close. Prefer `commit_mode`,
+/// which sets this too.
 ///
 /// By default true.
 #[unsafe(no_mangle)]
@@ -337,4 +338,22 @@ pub extern "C" fn cursus_settings_set_compression(settings: Option<&cursus_setti
 #[unsafe(no_mangle)]
 pub extern "C" fn cursus_settings_set_wire_version(settings: Option<&cursus_settings_t>, value: Text<'_>) {
     cursus_settings_t::keep(settings, "wire_version", value);
+}
+
+/// How records become committed. `auto`: each poll or loop step marks the previous records as processed. `manual`: only `commit`
+/// commits. `ack`: only records passed to `ack` are ever committed, periodically, at close and by `commit`. If unset,
+/// `enable_auto_commit` decides, and without auto-commit the first `ack` limits `commit()` to acknowledged records.
+///
+/// One of auto, manual, ack. Not given by default.
+#[unsafe(no_mangle)]
+pub extern "C" fn cursus_settings_set_commit_mode(settings: Option<&cursus_settings_t>, value: Text<'_>) {
+    cursus_settings_t::keep(settings, "commit_mode", value);
+}
+
+/// The most bytes that one poll returns, counted as encoded by the broker. A larger record is returned alone.
+///
+/// From 1 to 1099511627776. By default 4194304.
+#[unsafe(no_mangle)]
+pub extern "C" fn cursus_settings_set_max_poll_bytes(settings: Option<&cursus_settings_t>, value: u64) {
+    cursus_settings_t::keep(settings, "max_poll_bytes", value);
 }

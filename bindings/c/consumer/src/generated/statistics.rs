@@ -156,6 +156,17 @@ pub extern "C" fn cursus_stats_wire_version(stats: Option<&cursus_stats_t>, valu
     value.put_some(stats.and_then(|stats| stats.integer("wire_version")))
 }
 
+/// The age of the oldest record that is delivered but not acknowledged, in seconds; absent if there is none or `ack` is not used.
+///
+/// False where it is absent, and then `value` is left as it is.
+#[unsafe(no_mangle)]
+pub extern "C" fn cursus_stats_oldest_unacknowledged_seconds(
+    stats: Option<&cursus_stats_t>,
+    value: Out<'_, f64>,
+) -> bool {
+    value.put_some(stats.and_then(|stats| stats.number("oldest_unacknowledged_seconds")))
+}
+
 /// The next offset that poll will return.
 #[unsafe(no_mangle)]
 pub extern "C" fn cursus_partition_stats_position(stats: Option<&cursus_partition_stats_t>) -> u64 {
@@ -191,4 +202,15 @@ pub extern "C" fn cursus_partition_stats_buffered_bytes(stats: Option<&cursus_pa
 #[unsafe(no_mangle)]
 pub extern "C" fn cursus_partition_stats_leader(stats: Option<&cursus_partition_stats_t>) -> Text<'_> {
     stats.map_or(Text::NULL, |stats| stats.text("leader"))
+}
+
+/// The oldest offset that is delivered but not acknowledged, at which commits stop; absent if there is none or `ack` is not used.
+///
+/// False where it is absent, and then `value` is left as it is.
+#[unsafe(no_mangle)]
+pub extern "C" fn cursus_partition_stats_unacknowledged_offset(
+    stats: Option<&cursus_partition_stats_t>,
+    value: Out<'_, u64>,
+) -> bool {
+    value.put_some(stats.and_then(|stats| stats.integer("unacknowledged_offset")))
 }
