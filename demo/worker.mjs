@@ -18,7 +18,7 @@ const consumer = new Consumer({
   topic: values.topic,
   groupId: values.group,
   consumerId: 'demo-node',
-  enableAutoCommit: false,
+  commitMode: 'manual',
   heartbeatIntervalMs: 200,
   maxPollRecords: 500,
 })

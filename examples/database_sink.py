@@ -12,7 +12,7 @@
 
 import sqlite3
 import sys
-from contextlib import suppress
+from contextlib import closing, suppress
 from typing import Any
 
 from cursus_consumer import Batch, Consumer, MaxPollIntervalError, RebalancingError, TopicPartition
@@ -80,7 +80,8 @@ def main(brokers: str, topic: str, group: str, database: str) -> None:
     """Store until interrupted."""
     sink = Sink(database)
     stored: dict[TopicPartition, int] = {}
-    with Consumer(brokers=brokers, topic=topic, group_id=group, enable_auto_commit=False) as consumer:
+    consumer = Consumer(brokers=brokers, topic=topic, group_id=group, commit_mode="manual")
+    with closing(sink.connection), consumer:
 
         def go_on(partition: TopicPartition) -> None:
             stored[partition] = sink.position(partition)

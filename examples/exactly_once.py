@@ -60,7 +60,7 @@ def main(brokers: str, topic: str, output: str, group: str, transactional_id: st
         brokers=brokers.split(","),
         topic=topic,
         group_id=group,
-        enable_auto_commit=False,
+        commit_mode="manual",
         max_poll_records=50,  # A transaction is a batch.
         heartbeat_interval_ms=500,  # How soon a rebalance is noticed; until then transactions are refused.
     )

@@ -38,7 +38,7 @@ async fn main() -> Result<(), Box<dyn Error>> {
         ("brokers", brokers.as_str().into()),
         ("topic", input.as_str().into()),
         ("group_id", group.as_str().into()),
-        ("enable_auto_commit", false.into()),
+        ("commit_mode", "manual".into()),
         // A transaction is a batch.
         ("max_poll_records", 50u64.into()),
         // How soon a rebalance is noticed; until then transactions are refused.

@@ -46,7 +46,7 @@ class Worker:
 @asynccontextmanager
 async def lifespan(app: FastAPI) -> AsyncGenerator[None]:
     """Work for as long as the server runs."""
-    async with AsyncConsumer(**load_settings(enable_auto_commit=False)) as consumer:
+    async with AsyncConsumer(**load_settings(commit_mode="ack")) as consumer:
         app.state.worker = worker = Worker(consumer)
         app.state.running = running = asyncio.create_task(worker.run())
         yield

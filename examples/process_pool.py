@@ -13,6 +13,7 @@
 import signal
 import sys
 from concurrent.futures import Future, ProcessPoolExecutor
+from contextlib import suppress
 from multiprocessing import get_context
 from zlib import crc32
 
@@ -35,21 +36,27 @@ def main(brokers: str, topic: str, group: str) -> None:
     running: dict[TopicPartition, tuple[Batch, Future[str]]] = {}
     with (
         ProcessPoolExecutor(mp_context=get_context("spawn")) as pool,
-        Consumer(brokers=brokers, topic=topic, group_id=group, enable_auto_commit=False) as consumer,
+        Consumer(brokers=brokers, topic=topic, group_id=group, commit_mode="manual") as consumer,
     ):
         while running or not stopping:
             if stopping:
-                consumer.pause(consumer.assignment())
+                with suppress(RebalancingError):
+                    consumer.pause(consumer.assignment())
             try:
                 # Soon again: what is done meanwhile is to be committed.
                 batch = consumer.poll(timeout=0.05)
             except (RebalancingError, MaxPollIntervalError) as error:
                 for partition in error.stale:
                     running.pop(partition, None)
+                # A pause that came just after the rebalance has paused the new assignment.
+                with suppress(RebalancingError):
+                    consumer.resume(set(consumer.paused()) - set(running))
                 continue
             for partition, part in batch.by_partition().items():
-                consumer.pause(partition)
-                running[partition] = part, pool.submit(work, part)
+                # A rebalance may have revoked the partition since the poll. Its next owner reads these records again.
+                with suppress(RebalancingError):
+                    consumer.pause(partition)
+                    running[partition] = part, pool.submit(work, part)
             for partition, (part, done) in list(running.items()):
                 if done.done():
                     del running[partition]

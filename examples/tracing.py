@@ -51,7 +51,7 @@ def process_all(group: str, partition: TopicPartition, batch: Batch) -> None:
 
 def main(brokers: str, topic: str, group: str) -> None:
     """Process until interrupted."""
-    with Consumer(brokers=brokers, topic=topic, group_id=group, enable_auto_commit=False) as consumer:
+    with Consumer(brokers=brokers, topic=topic, group_id=group, commit_mode="manual") as consumer:
         while True:
             try:
                 for partition, batch in consumer.poll().by_partition().items():

@@ -38,7 +38,12 @@ static bool run(cursus_consumer_t *consumer) {
       size_t count;
       const cursus_record_t *records = cursus_batch_records(batch, &count);
       for (size_t i = 0; i < count; i++) process(&records[i]);
-      fflush(stdout); /* First done, then committed. */
+      /* Commit only after the output is written. After a failure, the next consumer reads the batch again. */
+      if (fflush(stdout) != 0 || ferror(stdout)) {
+        perror("writing records");
+        cursus_batch_free(batch);
+        return false;
+      }
       /* With a time limit: a commit that waits for brokers wouldn't see the flag. What isn't committed comes again. */
       if (count > 0) error = cursus_consumer_commit(consumer, batch, 5000);
       cursus_batch_free(batch);
@@ -62,7 +67,7 @@ int main(int count, char **arguments) {
   cursus_settings_set_brokers(settings, arguments[1]);
   cursus_settings_set_topic(settings, arguments[2]);
   cursus_settings_set_group_id(settings, arguments[3]);
-  cursus_settings_set_enable_auto_commit(settings, false);
+  cursus_settings_set_commit_mode(settings, "manual");
   cursus_consumer_t *consumer;
   cursus_error_t *error = cursus_consumer_new(settings, &consumer);
   cursus_settings_free(settings);

@@ -6,6 +6,7 @@
 
 #include <csignal>
 #include <iostream>
+#include <stdexcept>
 
 #include <cursus_consumer.hpp>
 
@@ -14,6 +15,7 @@ static volatile std::sig_atomic_t stopping = 0;
 static void process(const cursus::record &record) {
   std::cout << record.topic() << '-' << record.partition() << '@' << record.offset() << ' ' << record.value()
             << std::endl;
+  if (!std::cout) throw std::runtime_error("cannot write to standard output");
 }
 
 static void run(cursus::consumer &consumer) {
@@ -40,11 +42,15 @@ int main(int count, char **arguments) try {
   std::signal(SIGINT, [](int) { stopping = 1; });
   std::signal(SIGTERM, [](int) { stopping = 1; });
   cursus::consumer consumer(
-      {{"brokers", arguments[1]}, {"topic", arguments[2]}, {"group_id", arguments[3]}, {"enable_auto_commit", false}});
+      {{"brokers", arguments[1]}, {"topic", arguments[2]}, {"group_id", arguments[3]}, {"commit_mode", "ack"}});
   run(consumer);
   consumer.close();
   return 0;
 } catch (const cursus::error &error) {
   std::cerr << error.name() << ": " << error.what() << '\n';
+  return 1;
+} catch (const std::exception &error) {
+  // The consumer's destructor has committed the acknowledged records. The next consumer starts with the failed one.
+  std::cerr << error.what() << '\n';
   return 1;
 }

@@ -395,3 +395,18 @@ async fn who_starts_with_the_same_id_ends_the_one_before() {
     second.kill();
     assert_exactly_once(&cluster).await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_failing_record_ends_the_program_and_is_not_committed() {
+    let cluster = cluster(1, 0).await;
+    cluster.produce("in", 0, [("the writer rejects spaces", "v"), ("k", "v")]).unwrap();
+    let mut running = Running::start(&cluster, "worker");
+    soon("the program to end", async {
+        while !running.has_ended() {
+            tokio::time::sleep(Duration::from_millis(10)).await;
+        }
+    })
+    .await;
+    assert!(received(&cluster, "SEND_OFFSETS_TO_TXN") > 0);
+    assert!(cluster.committed("g", "in").is_empty());
+}

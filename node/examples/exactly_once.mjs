@@ -23,7 +23,7 @@ const consumer = new Consumer({
   brokers,
   topic,
   groupId,
-  enableAutoCommit: false,
+  commitMode: 'manual',
   maxPollRecords: 50, // A transaction is a batch.
   heartbeatIntervalMs: 500, // How soon a rebalance is noticed; until then transactions are refused.
 })

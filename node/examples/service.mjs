@@ -17,7 +17,7 @@ async function work(record) {
   console.log(`${record.partition}@${record.offset}`)
 }
 
-const consumer = new Consumer({ brokers, topic, groupId, enableAutoCommit: false })
+const consumer = new Consumer({ brokers, topic, groupId, commitMode: 'ack' })
 try {
   while (!stop.signal.aborted) {
     try {

@@ -10,7 +10,7 @@ import { pipeline } from 'node:stream/promises'
 import { Consumer, RebalancingError } from 'cursus-consumer'
 
 const [brokers, topic, groupId, count = 'Infinity'] = process.argv.slice(2)
-const consumer = new Consumer({ brokers, topic, groupId, enableAutoCommit: false })
+const consumer = new Consumer({ brokers, topic, groupId, commitMode: 'ack' })
 consumer.on('state', (state) => console.error(`it is ${state}`))
 consumer.on('assigned', (partitions) => console.error(`it reads ${partitions.join(', ') || 'nothing'}`))
 consumer.on('revoked', (partitions) => console.error(`it no longer reads ${partitions.join(', ')}`))

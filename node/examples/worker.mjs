@@ -8,7 +8,7 @@
 import { Consumer } from 'cursus-consumer'
 
 const [brokers, topic, groupId] = process.argv.slice(2)
-const consumer = new Consumer({ brokers, topic, groupId })
+const consumer = new Consumer({ brokers, topic, groupId, commitMode: 'auto' })
 
 // The loop ends once it is closed. The record that it is at then comes again, at whoever reads next.
 process.once('SIGINT', () => void consumer.close())

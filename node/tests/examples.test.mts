@@ -160,3 +160,20 @@ for (const name of ['worker.mjs', 'service.mjs', 'streams.mjs']) {
     assert.deepEqual(await cluster.committed('g', 't'), new Map([[0, 3n]]))
   })
 }
+
+void test('the hand-off survives a rebalance, and commits nothing of a failing batch', async (t) => {
+  const cluster = await startCluster(t, { wireVersion: 2, records: 5 })
+  await cluster.createTopic('out', 1)
+  const hold = await cluster.hold('SEND_OFFSETS_TO_TXN')
+  const program = start(t, 'exactly_once.mjs', cluster, 't', 'out', 'g', 'transactions')
+  await hold.reached({ timeoutMs: PATIENCE })
+  const other = consume(cluster)
+  await other.start()
+  await other.close()
+  await hold.release()
+  await cluster.waitFor(() => program.lines.length > 0 || program.process.exitCode !== null, { timeoutMs: PATIENCE })
+  assert.equal(program.process.exitCode, null, program.complaints.join('\n'))
+  await cluster.produce('t', [{ key: 'the writer rejects spaces', value: 'v' }, 'next'])
+  assert.match(String(await end(program)), /InvalidArgumentError/)
+  assert.deepEqual(await cluster.committed('g', 't'), new Map([[0, 5n]]))
+})

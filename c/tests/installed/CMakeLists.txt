@@ -26,6 +26,14 @@ foreach(kind shared static)
   set_tests_properties(examples.${kind} PROPERTIES ENVIRONMENT PKG_CONFIG_PATH=${folder}/pkgconfig)
 endforeach()
 
+add_executable(example_faults faults.cpp)
+# epoll only counts records, so none of them can fail.
+foreach(test poll.rebalance epoll.rebalance service.rebalance poll.failure service.failure)
+  string(REPLACE "." ";" arguments ${test})
+  add_test(NAME examples.${test} COMMAND example_faults ${built}/cmake/${arguments})
+  set_tests_properties(examples.${test} PROPERTIES FIXTURES_REQUIRED cmake TIMEOUT 120 ENVIRONMENT LD_LIBRARY_PATH=${folder})
+endforeach()
+
 add_executable(run_example example.cpp)
 foreach(kind cmake shared static)
   set_tests_properties(examples.${kind} PROPERTIES FIXTURES_SETUP ${kind} TIMEOUT 300)

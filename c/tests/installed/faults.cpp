@@ -1,0 +1,45 @@
+// `example_faults PROGRAM rebalance`: the example keeps consuming after a rebalance.
+// `example_faults PROGRAM failure`: the example cannot write its output, and commits nothing.
+
+#include <fcntl.h>
+#include <signal.h>
+#include <sys/wait.h>
+#include <unistd.h>
+
+#include "../test.hpp"
+
+static std::uint64_t committed(const cluster &cluster) {
+  std::uint64_t offset;
+  cursus::check(cursus_embedded_committed(cluster, "g", "t", 0, &offset));
+  return offset;
+}
+
+int main(int, char **arguments) {
+  const bool failure = arguments[2] == std::string("failure");
+  cluster cluster(1, /*wire_version=*/2);
+  const std::string brokers = cluster.brokers();
+  const pid_t example = fork();
+  if (example == 0) {
+    alarm(100);
+    dup2(open("/dev/null", failure ? O_RDONLY : O_WRONLY), STDOUT_FILENO);
+    execl(arguments[1], arguments[1], brokers.c_str(), "t", "g", nullptr);
+    _exit(127);
+  }
+  cursus::check(cursus_embedded_wait_for_members(cluster, "g", 1, 20'000));
+  int status = 0;
+  if (failure) {
+    cluster.fill(10);
+  } else {
+    // Another member joins and leaves. The example can commit only after it has joined the new generation.
+    cursus::consumer(cluster.settings()).start(soon);
+    while (committed(cluster) == 0) {
+      CHECK(waitpid(example, &status, WNOHANG) == 0);
+      cluster.fill(1);
+      usleep(20'000);
+    }
+    kill(example, SIGTERM);
+  }
+  CHECK(waitpid(example, &status, 0) == example && WIFEXITED(status));
+  EQUAL(WEXITSTATUS(status), failure ? 1 : 0);
+  EQUAL(committed(cluster) == 0, failure);
+}

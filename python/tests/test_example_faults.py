@@ -1,0 +1,112 @@
+"""Each example survives a rebalance in the middle of a batch, and commits no record that failed."""
+
+import asyncio
+import signal
+from collections.abc import Callable
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import closing
+from pathlib import Path
+from typing import Any
+
+import pytest
+from conftest import MakeConsumer
+from cursus_consumer import AsyncConsumer, Batch, Consumer, Record
+from cursus_consumer.testing import EmbeddedCluster
+from support import Background, until
+from test_examples import load
+
+Rebalance = Callable[[Consumer | AsyncConsumer], None]
+BAD = b"\xff"
+
+
+@pytest.fixture
+def wire_version() -> int:
+    return 2
+
+
+@pytest.fixture
+def rebalance_once(cluster: EmbeddedCluster, make_consumer: MakeConsumer) -> Rebalance:
+    """Write five records. The first call lets another member join and leave, and waits for the new assignment."""
+    cluster.produce("orders", ["1"] * 5, 0)
+
+    def rebalance(consumer: Consumer | AsyncConsumer) -> None:
+        if consumer.stats().rebalances == 0:
+            with make_consumer() as other:
+                other.start()
+            until(lambda: consumer.stats().rebalances > 0 and len(consumer.assignment()) == 4, "it has rejoined")
+
+    return rebalance
+
+
+@pytest.mark.parametrize("name", ["database_sink", "exactly_once", "process_pool", "tracing"])
+def test_a_blocking_example(
+    cluster: EmbeddedCluster,
+    group: str,
+    rebalance_once: Rebalance,
+    monkeypatch: pytest.MonkeyPatch,
+    tmp_path: Path,
+    name: str,
+) -> None:
+    class Interrupted:
+        """A consumer whose first batch is revoked before the example sees it."""
+
+        def __init__(self, **settings: Any) -> None:
+            self.consumer = Consumer(**settings | {"heartbeat_interval_ms": 50})
+
+        def __getattr__(self, name: str) -> Any:
+            return getattr(self.consumer, name)
+
+        def __enter__(self) -> "Interrupted":
+            return self
+
+        def __exit__(self, *_: object) -> None:
+            self.consumer.close()
+
+        def poll(self, timeout: float | None = None) -> Batch:
+            if batch := self.consumer.poll(timeout):
+                rebalance_once(self.consumer)
+            return batch
+
+    def process(record: Record) -> str:
+        return {b"1": "done"}[record.value]
+
+    def stored() -> int:
+        if name != "database_sink":
+            return cluster.committed(group, "orders").get(0, 0)
+        return int(database.execute("select total(position) from progress").fetchone()[0])
+
+    example, file = load(name), str(tmp_path / "orders.db")
+    vars(example).update(Consumer=Interrupted, process=process, work=lambda batch: list(map(process, batch)))
+    vars(example).update(ProcessPoolExecutor=lambda **_: ThreadPoolExecutor())
+    monkeypatch.setattr(signal, "signal", lambda *_: None)
+    cluster.create_topic("out", 1)
+    arguments = {"database_sink": [group, file], "exactly_once": ["out", group, "tx"]}.get(name, [group])
+    with closing(load("database_sink").Sink(file).connection) as database:
+        running = Background(lambda: example.main(",".join(cluster.brokers), "orders", *arguments))
+        until(lambda: stored() == 5 or running.error, "the records are processed")
+        cluster.produce("orders", [BAD, b"1"], 0)
+        with pytest.raises((KeyError, UnicodeDecodeError), match="xff"):
+            running.result()
+        assert stored() == 5
+
+
+def test_the_web_worker(cluster: EmbeddedCluster, group: str, rebalance_once: Rebalance) -> None:
+    cluster.produce("orders", [(BAD, "1"), "1"], 0)
+
+    async def main() -> None:
+        async with AsyncConsumer(
+            brokers=cluster.brokers, topic="orders", group_id=group, commit_mode="ack", heartbeat_interval_ms=50
+        ) as consumer:
+            worker = load("fastapi_worker").Worker(consumer)
+            process = worker.process
+
+            async def interrupted(record: Record) -> None:
+                rebalance_once(consumer)
+                await process(record)
+
+            worker.process = interrupted
+            await worker.run()
+
+    with pytest.raises(UnicodeDecodeError):
+        asyncio.run(main())
+    assert cluster.committed(group, "orders") == {0: 5}
