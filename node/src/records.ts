@@ -25,6 +25,13 @@ const PART = 8
 const RECORD = 8
 const CONTROL = 2 ** 31
 
+/** The constructor of derived buffers. Unlike `Buffer.from`, it does not inspect its arguments first. */
+const BufferView = Reflect.get(Buffer, Symbol.species) as new (
+  memory: ArrayBufferLike,
+  start: number,
+  length: number,
+) => Buffer
+
 /** A record as the engine finds it again. @internal */
 export interface Named {
   index: Buffer
@@ -70,7 +77,7 @@ export class Crossing {
 
   /** A view of some of the bytes. Faster than `subarray`, which looks the underlying buffer up each time. */
   view(from: number, to: number): Buffer {
-    return Buffer.from(this.#memory, this.#start + from, to - from)
+    return new BufferView(this.#memory, this.#start + from, to - from)
   }
 
   #text(from: number, length: number): string {
