@@ -12,7 +12,8 @@ use cursus_wire::command::Outcome;
 use super::finding::{self, check_broker, topic};
 use super::handle::Cluster;
 use crate::error::ControlError;
-use crate::state::layout::to_record;
+use crate::options::Options;
+use crate::state::layout::{Layout, to_record};
 use crate::state::markers::append_marker;
 use crate::state::topics::{MAX_PARTITIONS, Shelf, Topic, check_name};
 
@@ -24,7 +25,7 @@ const PRODUCER: &[u8] = b"embedded";
 pub struct NewRecord {
     /// The key; empty for none. At most 65,535 bytes.
     pub key: Bytes,
-    /// The payload. At most 16 MiB, and then it can't be read any more: a reply has room for a little less.
+    /// The payload. At most 16 MiB, or 64 MiB on Wire v2. A reply holds slightly less, so the largest values are unreadable.
     pub value: Bytes,
 }
 
@@ -41,15 +42,21 @@ fn slices(count: u64, value_size: usize) -> impl Iterator<Item = Range<u64>> {
     std::iter::successors(Some(slice(0)), move |last| (last.end < count).then(|| slice(last.end)))
 }
 
-fn check_sizes(records: &[NewRecord]) -> Result<(), ControlError> {
+fn check_sizes(options: &Options, records: &[NewRecord]) -> Result<(), ControlError> {
     for (index, record) in records.iter().enumerate() {
-        let problem = if record.key.len() > usize::from(u16::MAX) {
-            format!("a key of {} bytes, over 65,535", record.key.len())
-        } else if record.value.len() > cursus_wire::MAX_BODY {
-            format!("a value of {} bytes, over 16 MiB", record.value.len())
-        } else {
-            continue;
-        };
+        if record.key.len() > usize::from(u16::MAX) {
+            let problem = format!("a key of {} bytes, over 65,535", record.key.len());
+            return Err(ControlError::RecordTooLarge { index, problem });
+        }
+        check_value_size(options, index, record.value.len())?;
+    }
+    Ok(())
+}
+
+fn check_value_size(options: &Options, index: usize, size: usize) -> Result<(), ControlError> {
+    let limit = Layout::of(options).frame_limit();
+    if size > limit {
+        let problem = format!("a value of {size} bytes, over {} MiB", limit >> 20);
         return Err(ControlError::RecordTooLarge { index, problem });
     }
     Ok(())
@@ -125,9 +132,9 @@ impl Cluster {
         details: RecordDetails<'_>,
     ) -> Result<u64, ControlError> {
         let record = record.into();
-        check_sizes(std::slice::from_ref(&record))?;
+        check_sizes(self.options(), std::slice::from_ref(&record))?;
         let entry = Entry { offset: 0, key: &record.key, value: &record.value, details };
-        if !batch::fits(&to_record(&entry)) {
+        if !batch::fits(&Record { value: &[], ..to_record(&entry) }) {
             let problem = "a producer id, event type or metadata of over 65,535 bytes".to_owned();
             return Err(ControlError::RecordTooLarge { index: 0, problem });
         }
@@ -149,7 +156,7 @@ impl Cluster {
     ) -> Result<u64, ControlError> {
         let shelf = self.shelf(topic, partition)?;
         let records: Vec<NewRecord> = records.into_iter().map(Into::into).collect();
-        check_sizes(&records)?;
+        check_sizes(self.options(), &records)?;
         let end = shelf.write(|log, _| {
             for record in &records {
                 log.append(&record.as_written());
@@ -183,7 +190,7 @@ impl Cluster {
         records: impl IntoIterator<Item = R>,
     ) -> Result<u64, ControlError> {
         let records: Vec<NewRecord> = records.into_iter().map(Into::into).collect();
-        check_sizes(&records)?;
+        check_sizes(self.options(), &records)?;
         self.append_transaction(topic, partition, &records, Outcome::Abort)
     }
 
@@ -217,7 +224,7 @@ impl Cluster {
     ///
     /// # Errors
     ///
-    /// No such topic, or a value over 16 MiB.
+    /// No such topic, or a value over 16 MiB (64 MiB on Wire v2).
     pub fn fill(&self, topic_name: &str, count: u64, value_size: usize) -> Result<(), ControlError> {
         slices(count, value_size).try_for_each(|slice| self.fill_slice(topic_name, slice, value_size))
     }
@@ -236,10 +243,7 @@ impl Cluster {
         let shelves: Vec<_> = self.shared().read(|state| {
             Ok(topic(state, topic_name)?.partitions.iter().map(|partition| partition.shelf.clone()).collect())
         })?;
-        if value_size > cursus_wire::MAX_BODY {
-            let problem = format!("a value of {value_size} bytes, over 16 MiB");
-            return Err(ControlError::RecordTooLarge { index: 0, problem });
-        }
+        check_value_size(self.options(), 0, value_size)?;
         let mut value = Vec::with_capacity(value_size.max(20));
         for (first, _) in slice.clone().zip(&shelves) {
             shelves[(first % shelves.len() as u64) as usize].write(|log, _| {
@@ -249,7 +253,6 @@ impl Cluster {
                     value.extend_from_slice(&digits.as_bytes()[digits.len().saturating_sub(value_size)..]);
                     value.resize(value_size, b'.');
                     let (key, value) = (key.as_bytes(), &value[..]);
-                    debug_assert!(batch::fits(&Record { key, value, ..Record::default() }));
                     log.append(&Record { producer_id: PRODUCER, key, value, ..Record::default() });
                 }
             });

@@ -13,7 +13,7 @@ use super::context::{Answer, Context, Refused, Said};
 use super::forwarding::reach;
 use crate::quote::quote;
 use crate::state::INTERNAL_TOPIC;
-use crate::state::layout::{to_entry, to_record};
+use crate::state::layout::{Layout, to_entry, to_record};
 use crate::state::topics::Shelf;
 
 /// What a record takes on the broker's disk beside its value, as its refusal of a full frame shows.
@@ -121,7 +121,7 @@ fn append<'a>(shelf: &Shelf, idempotent: bool, entries: impl IntoIterator<Item =
     shelf.write(|log, producers| {
         for entry in entries {
             let record = to_record(&entry);
-            check_size(&record)?;
+            check_size(log.layout(), &record)?;
             if !idempotent || producers.accept(record.producer_id, record.epoch, record.sequence)? {
                 log.append_entry(entry);
             }
@@ -131,10 +131,10 @@ fn append<'a>(shelf: &Shelf, idempotent: bool, entries: impl IntoIterator<Item =
 }
 
 /// Whether the broker's disk takes a record.
-pub(super) fn check_size(record: &Record<'_>) -> Result<(), String> {
+pub(super) fn check_size(layout: Layout, record: &Record<'_>) -> Result<(), String> {
     let size = record.value.len() + record.key.len() + record.producer_id.len() + DISK_OVERHEAD;
-    let most = cursus_wire::MAX_BODY;
-    if size <= most && batch::fits(record) {
+    let most = layout.frame_limit();
+    if size <= most && batch::fits(&Record { value: &[], ..*record }) {
         return Ok(());
     }
     let problem = format!("serialized disk message size {size} exceeds maximum {most}");

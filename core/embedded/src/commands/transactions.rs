@@ -377,7 +377,7 @@ pub(super) fn append(
         reach(state, target.leader).map_err(|refused| as_reply(refused.because(&code)))?;
     }
     let appended = target.shelf.write(|log, producers| {
-        check_size(record)?;
+        check_size(log.layout(), record)?;
         // The sequence numbers count here whether the topic checks those of others or not.
         if producers.accept(record.producer_id, record.epoch, record.sequence)? {
             if is_marker {

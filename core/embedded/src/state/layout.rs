@@ -23,6 +23,14 @@ impl Layout {
         RecordVersion::from_number(options.record_version).filter(|_| options.is_v2()).map_or(Self::V1, Self::V2)
     }
 
+    /// The largest frame payload, which also limits a stored value.
+    pub(crate) fn frame_limit(self) -> usize {
+        match self {
+            Self::V1 => MAX_BODY,
+            Self::V2(_) => binary::frame::MAX_PAYLOAD,
+        }
+    }
+
     /// Appends a record, without the fields that this layout lacks.
     pub(super) fn put_record(self, out: &mut BytesMut, topic: &str, partition: u32, entry: &Entry<'_>) {
         match self {
@@ -38,17 +46,11 @@ impl Layout {
         let (sequences, count) = (slices.sequences, slices.count);
         let head = Head { topic, partition, acks: "1", idempotent: false, sequences, count };
         let mut out = BytesMut::with_capacity(64 + topic.len());
-        let limit = match self {
-            Self::V1 => {
-                batch::put_head(&mut out, &head);
-                MAX_BODY
-            }
-            Self::V2(_) => {
-                binary::batch::put_head(&mut out, &head);
-                binary::frame::MAX_PAYLOAD
-            }
-        };
-        let size = out.len() + slices.len();
+        match self {
+            Self::V1 => batch::put_head(&mut out, &head),
+            Self::V2(_) => binary::batch::put_head(&mut out, &head),
+        }
+        let (size, limit) = (out.len() + slices.len(), self.frame_limit());
         if size > limit { Err(format!("data size {size} exceeds maximum {limit}")) } else { Ok(out) }
     }
 }

@@ -96,7 +96,7 @@ impl Log {
         Self { layout, topic: topic.to_owned(), partition, ..Self::default() }
     }
 
-    pub(super) fn layout(&self) -> Layout {
+    pub(crate) fn layout(&self) -> Layout {
         self.layout
     }
 

@@ -100,6 +100,17 @@ async fn a_reply_stops_at_64_mib() {
     assert_eq!(client.fetch("member=m offset=10").await, [14]);
 }
 
+#[tokio::test(start_paused = true)]
+async fn a_value_is_readable_only_if_it_fits_into_a_frame() {
+    let (cluster, mut client) = start(1).await;
+    let produce = |size: usize| cluster.produce("t", 0, [("", vec![0; size])]);
+    assert!(produce((64 << 20) + 1).unwrap_err().to_string().contains("over 64 MiB"));
+    produce((64 << 20) - 200).unwrap();
+    produce(64 << 20).unwrap();
+    assert_eq!(client.fetch("member=m offset=10").await, [10]);
+    assert_eq!(client.code("CONSUME topic=t partition=0 member=m offset=11").await, "command_failed");
+}
+
 async fn browse(client: &mut Client, arguments: &str) -> Value {
     serde_json::from_str(&client.ok(&format!("BROWSE_MESSAGES topic=t {arguments}")).await).unwrap()
 }
