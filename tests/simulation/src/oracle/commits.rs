@@ -28,14 +28,21 @@ pub(crate) struct Begun {
 
 impl Sent {
     /// An answer that was damaged says nothing, and one by which the brokers didn't agree not enough.
-    pub(super) fn answered(&mut self, answer: &[u8]) {
+    pub(super) fn answered(&mut self, answer: &[u8], is_v2: bool) {
         let text = std::str::from_utf8(answer).unwrap_or_default();
         self.taken = match BrokerError::parse(text) {
-            Some(Ok(error)) => (!error.is_undecided()).then_some(false),
+            Some(Ok(error)) => (!(error.is_undecided() || is_v2 && is_failed_append(&error))).then_some(false),
             Some(Err(_)) => None,
             None => text.starts_with("OK").then_some(true),
         };
     }
+}
+
+/// Whether a Wire v2 broker may have stored a commit despite this error. Deliberately independent of the engine's list.
+fn is_failed_append(error: &BrokerError) -> bool {
+    matches!(error.code.as_str(), "coordinator_not_available" | "replication_unavailable")
+        || error.field("outcome") == Some("unknown")
+        || error.field("reason") == Some("consumer offset append failed")
 }
 
 impl Oracle {

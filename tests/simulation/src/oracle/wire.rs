@@ -125,7 +125,7 @@ impl Tap for Oracle {
             if let Some(watched) = facts.members.get_mut(&host) {
                 watched.longest_frame = watched.longest_frame.max(size as u64);
                 if let Some(sent) = asked.commit.and_then(|commit| watched.sent.get_mut(commit)) {
-                    sent.answered(&body);
+                    sent.answered(&body, asked.id.is_some());
                 }
             }
             let text = String::from_utf8_lossy(&body[..body.len().min(200)]);

@@ -71,18 +71,3 @@ impl Plan {
         Ok(())
     }
 }
-
-#[cfg(test)]
-mod tests {
-    use cursus_wire::BrokerError;
-
-    use super::*;
-
-    /// The oracle shares this classification with the engine, so it could not notice a mistake in it.
-    #[test]
-    fn errors_injected_after_a_commit_are_classified_as_undecided() {
-        for text in UNDECIDED {
-            assert!(BrokerError::parse(&format!("ERROR: {text}")).unwrap().unwrap().is_undecided(), "{text}");
-        }
-    }
-}
