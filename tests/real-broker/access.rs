@@ -103,6 +103,8 @@ async fn each_wrong_setup_is_told_what_is_wrong() {
         (with(&[("compression", "gzip".into())]), ErrorKind::Unsupported, "leave compression out"),
         (with(&[("required_features", "time_travel_v1".into())]), ErrorKind::Unsupported, "time_travel_v1"),
     ] {
+// On Wire v2 the client chooses the compression.
+if place.is_v2() && what.contains("compression") { continue; }
         let consumer = place.consumer(&settings);
         let error = soon("a poll to fail", consumer.poll(None)).await.expect_err(what);
         println!("{error:?}");

@@ -1,12 +1,18 @@
-//! A client that asks one thing at a time, and publishes.
+//! A client that asks one thing at a time, and publishes. It detects the wire version.
 
-use std::fmt;
-use std::io::{Read as _, Write as _};
+use std::collections::BTreeMap;
+use std::sync::Mutex;
+use std::{fmt, io};
 use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
-use cursus_wire::command::{Delete, FindCoordinator};
-use cursus_wire::{Group, Record, Reply, ReplyError, Request, Topic, batch, frame, reply};
+use cursus_wire::binary::frame::{Envelope, Status};
+use cursus_wire::binary::record::{Entry, RecordVersion};
+use cursus_wire::binary::request::Arguments;
+use cursus_wire::binary::{self, CommandId, negotiation};
+use cursus_wire::compression::Compression;
+use cursus_wire::command::{Delete, FindCoordinator, GroupStatus};
+use cursus_wire::{Group, Record, Reply, ReplyError, Request, Topic, WireVersion, batch, frame, reply};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 use tokio::time::timeout;
@@ -23,7 +29,7 @@ const BATCH: (usize, usize) = (1000, 12 << 20);
 /// Why there was no answer that can be used.
 #[derive(Debug)]
 pub(crate) enum Failure {
-    Io(std::io::Error),
+    Io(io::Error),
     Reply(ReplyError),
 }
 
@@ -36,8 +42,8 @@ impl fmt::Display for Failure {
     }
 }
 
-impl From<std::io::Error> for Failure {
-    fn from(error: std::io::Error) -> Self {
+impl From<io::Error> for Failure {
+    fn from(error: io::Error) -> Self {
         Self::Io(error)
     }
 }
@@ -45,61 +51,140 @@ impl From<std::io::Error> for Failure {
 /// Asks one broker one thing, on a connection of its own.
 pub(crate) async fn ask<R: Request>(broker: &str, request: &R) -> Result<R::Reply, Failure> {
     let mut client = Client::connect(broker).await?;
-    let body = client.exchange(&request.frame().expect("a command fits a frame"), ANSWER).await?;
+    client.send(request).await?;
+    let body = client.receive(ANSWER).await?;
     R::Reply::parse(&body).map_err(Failure::Reply)
 }
 
-/// Whether a broker answers what any client asks first.
+/// Whether a broker answers and has recovered. Until then a Wire v2 broker reports zeros in LIST_OFFSETS.
 pub(crate) async fn answers(broker: &str) -> bool {
-    let question = FindCoordinator { group: Group::new("is-anybody-there").unwrap() };
-    matches!(timeout(Duration::from_secs(2), ask(broker, &question)).await, Ok(Ok(_)))
+    let group = Group::new("is-anybody-there").unwrap();
+    let is_ready = async {
+        let status = ask(broker, &GroupStatus { group: group.clone() }).await;
+        !status.is_err_and(|error| error.to_string().contains("consumer_metadata_recovering"))
+            && ask(broker, &FindCoordinator { group }).await.is_ok()
+    };
+    timeout(Duration::from_secs(2), is_ready).await.unwrap_or(false)
 }
 
-/// Deletes a topic, as well as that can be done at the end of a test: without a runtime, and by any broker that will.
+/// Deletes a topic, as well as that can be done at the end of a test: outside the test's runtime, and by any broker that will.
+/// Wire v2 brokers refuse while a member is left.
 pub(crate) fn delete(brokers: &[String], topic: &Topic) {
-    let frame = Delete { topic: topic.clone() }.frame().expect("a command fits a frame");
-    let ask = |broker: &String| -> std::io::Result<bool> {
-        let mut socket = std::net::TcpStream::connect(broker)?;
-        socket.set_read_timeout(Some(Duration::from_secs(5)))?;
-        socket.write_all(&frame)?;
-        let mut start = [0; 4 + 2];
-        socket.read_exact(&mut start)?;
-        Ok(start.ends_with(b"OK"))
+    let request = Delete { topic: topic.clone() };
+    let deleting = async {
+        for broker in brokers {
+            if ask(broker, &request).await.is_ok() {
+                return;
+            }
+        }
     };
-    let _done = brokers.iter().any(|broker| ask(broker).unwrap_or(false));
+    let runtime = || tokio::runtime::Builder::new_current_thread().enable_all().build().expect("a runtime");
+    std::thread::scope(|scope| drop(scope.spawn(|| runtime().block_on(deleting))));
 }
 
 pub(crate) struct Client {
+    pub(crate) version: WireVersion,
     socket: TcpStream,
     buffer: BytesMut,
+    last_request_id: u64,
 }
 
 impl Client {
-    pub(crate) async fn connect(broker: &str) -> std::io::Result<Self> {
-        let socket = timeout(Duration::from_secs(5), TcpStream::connect(broker)).await??;
-        socket.set_nodelay(true)?;
-        Ok(Self { socket, buffer: BytesMut::new() })
+    pub(crate) async fn connect(broker: &str) -> io::Result<Self> {
+        static DETECTED: Mutex<BTreeMap<String, WireVersion>> = Mutex::new(BTreeMap::new());
+        let known = DETECTED.lock().unwrap().get(broker).copied();
+        if let Some(version) = known {
+            return Self::open(broker, version).await;
+        }
+        // This request is longer than a v2 header, so a v2 broker closes the connection at once.
+        let mut client = Self::open(broker, WireVersion::V1).await?;
+        client.send(&FindCoordinator { group: Group::new("wire-version-probe").unwrap() }).await?;
+        match client.receive(ANSWER).await {
+            Ok(_) => {}
+            Err(error) if error.kind() == io::ErrorKind::TimedOut => return Err(error),
+            Err(_) => client = Self::open(broker, WireVersion::V2).await?,
+        }
+        DETECTED.lock().unwrap().insert(broker.to_owned(), client.version);
+        Ok(client)
     }
 
-    /// Sends a frame and waits for the body of the next one.
-    async fn exchange(&mut self, frame: &[u8], time: Duration) -> std::io::Result<Bytes> {
+    async fn open(broker: &str, version: WireVersion) -> io::Result<Self> {
+        let socket = timeout(Duration::from_secs(5), TcpStream::connect(broker)).await??;
+        socket.set_nodelay(true)?;
+        let mut client = Self { version, socket, buffer: BytesMut::new(), last_request_id: 0 };
+        if version == WireVersion::V2 {
+            let offer = negotiation::REQUEST.encode(&negotiation::encode_request(&[Compression::None])).unwrap();
+            negotiation::decode_response(&client.exchange(&offer, ANSWER).await?).map_err(io::Error::other)?;
+        }
+        Ok(client)
+    }
+
+    pub(crate) async fn send<R: Request>(&mut self, request: &R) -> io::Result<()> {
+        self.last_request_id += 1;
+        let frame = match self.version {
+            WireVersion::V1 => request.frame().unwrap(),
+            WireVersion::V2 => binary::request::encode(&request.clone().into(), self.last_request_id, Compression::None).unwrap(),
+        };
+        self.socket.write_all(&frame).await
+    }
+
+    /// The body of the next reply to the last request. An error is returned as its v1 line.
+    pub(crate) async fn receive(&mut self, time: Duration) -> io::Result<Bytes> {
         timeout(time, async {
-            self.socket.write_all(frame).await?;
             loop {
-                if let Some(body) = frame::take(&mut self.buffer).map_err(std::io::Error::other)? {
+                if let Some(body) = self.take_reply()? {
                     return Ok(body);
                 }
                 if self.socket.read_buf(&mut self.buffer).await? == 0 {
-                    return Err(std::io::ErrorKind::UnexpectedEof.into());
+                    return Err(io::ErrorKind::UnexpectedEof.into());
                 }
             }
         })
         .await?
     }
 
+    fn take_reply(&mut self) -> io::Result<Option<Bytes>> {
+        if self.version == WireVersion::V1 {
+            return frame::take(&mut self.buffer).map_err(io::Error::other);
+        }
+        let Some((envelope, payload)) = binary::frame::take(&mut self.buffer).map_err(io::Error::other)? else { return Ok(None) };
+        assert_eq!(envelope.request_id, self.last_request_id, "a reply to another request");
+        Ok(Some(match envelope.status {
+            Status::Error => binary::error::decode(&payload).map_err(io::Error::other)?.to_string().into(),
+            _ => payload,
+        }))
+    }
+
+    /// Sends a frame and waits for the body of the next one.
+    async fn exchange(&mut self, frame: &[u8], time: Duration) -> io::Result<Bytes> {
+        timeout(time, self.socket.write_all(frame)).await??;
+        self.receive(time).await
+    }
+
+    fn binary_frame(&mut self, command: CommandId, payload: &[u8]) -> Bytes {
+        self.last_request_id += 1;
+        Envelope::request(command, self.last_request_id, Compression::None).encode(payload).expect("a payload below the limit")
+    }
+
+    fn batch_frame(&mut self, topic: &str, partition: u32, records: &[Record<'_>]) -> Bytes {
+        if self.version == WireVersion::V1 {
+            return frame::encode(&batch::encode(topic, partition, "1", false, records)).expect("a batch below the limit");
+        }
+        let entries: Vec<_> = records.iter().map(|record| Entry { offset: 0, key: record.key, value: record.value, details: (*record).into() }).collect();
+        // Every v2 broker reads record version 2.
+        self.binary_frame(CommandId::PUBLISH, &binary::batch::encode(RecordVersion::V2, topic, partition, "1", false, &entries))
+    }
+
     /// Sends a command as it is written here, and gives its reply, which must be no error.
     pub(crate) async fn tell(&mut self, command: &str) -> String {
-        let body = self.exchange(&frame::encode_text(command).unwrap(), WRITTEN).await.expect("an answer");
+        let frame = match self.version {
+            WireVersion::V1 => frame::encode_text(command).unwrap(),
+            WireVersion::V2 => {
+                let (id, arguments) = Arguments::from_line(command).unwrap();
+                self.binary_frame(id, &arguments.encode().unwrap())
+            }
+        };
+        let body = self.exchange(&frame, WRITTEN).await.expect("an answer");
         let text = String::from_utf8(body.to_vec()).expect("a text");
         assert!(!text.starts_with("ERROR"), "{command}: {text}");
         text
@@ -121,8 +206,8 @@ impl Client {
                 .iter()
                 .map(|(key, value)| Record { producer_id: b"real-broker-tests", key, value, ..Default::default() })
                 .collect();
-            let body = batch::encode(topic.as_str(), partition, "1", false, &borrowed);
-            let answer = self.exchange(&frame::encode(&body).expect("a batch below the limit"), WRITTEN).await;
+            let frame = self.batch_frame(topic.as_str(), partition, &borrowed);
+            let answer = self.exchange(&frame, WRITTEN).await;
             let answer = answer.unwrap_or_else(|error| panic!("publishing to {topic}-{partition}: {error}"));
             reply::Published::parse(&answer)
                 .unwrap_or_else(|error| panic!("publishing to {topic}-{partition}: {error}"));

@@ -78,6 +78,11 @@ async fn a_mere_leader(place: &Place) -> Option<String> {
     place.leaders().await.into_iter().find(|leader| *leader != coordinator)
 }
 
+/// The same if there is one. After a failover on Wire v2, the new coordinator may lead every partition.
+async fn leader_after_failover(place: &Place) -> String {
+    a_mere_leader(place).await.unwrap_or(place.leader(0).await)
+}
+
 /// How long it takes from now on until the cluster names other leaders than this broker.
 async fn failover(place: &Place, dead: &str) -> Duration {
     let before = Instant::now();
@@ -117,7 +122,9 @@ async fn a_coordinator_is_killed_for_a_minute_and_a_leader_for_good_while_a_slow
     let (killed, before) = (Instant::now(), seen.distinct());
     work(&consumer, &mut seen, pause, |_| killed.elapsed() < Duration::from_secs(60)).await;
     assert!(seen.distinct() > before + 15_000, "reading stood still: {before} to {}", seen.distinct());
-    assert!(consumer.statistics().coordinator_unreachable_seconds.is_some_and(|seconds| seconds > 50.0));
+// Only Wire v2 replaces a coordinator.
+let is_unreachable = consumer.statistics().coordinator_unreachable_seconds.is_some_and(|seconds| seconds > 50.0);
+assert_eq!(is_unreachable, !place.is_v2());
     let committed = consumer.statistics().commits;
     // A commit of that time waits, and is carried out when the coordinator is back.
     let commit = consumer.begin_commit(Commit::All, Some(PATIENCE)).unwrap();
@@ -133,8 +140,7 @@ async fn a_coordinator_is_killed_for_a_minute_and_a_leader_for_good_while_a_slow
     assert_eq!(consumer.statistics().member, member, "resumed, not joined afresh");
     work(&consumer, &mut seen, pause, |seen| seen.distinct() < 45_000).await;
     assert!(consumer.statistics().commits > committed + 10, "{:#?}", consumer.statistics());
-    // After the coordinator's death another broker may lead all that it led.
-    let leader = a_mere_leader(&place).await.unwrap();
+    let leader = leader_after_failover(&place).await;
     place.cluster().kill(&leader);
     let all = |seen: &Seen| seen.distinct() < 60_000;
     let (took, ()) = tokio::join!(failover(&place, &leader), work(&consumer, &mut seen, pause, all));
@@ -183,7 +189,7 @@ async fn handlers_outlive_a_coordinator_killed_for_a_minute_and_then_a_leader() 
     report("handlers, coordinator down for 60 s", &consumer, &mut seen.lock().unwrap());
     until_handled(45_000).await;
     assert_eq!(consumer.statistics().member, member, "resumed, not joined afresh");
-    let leader = a_mere_leader(&place).await.unwrap();
+    let leader = leader_after_failover(&place).await;
     place.cluster().kill(&leader);
     let took = failover(&place, &leader).await;
     until_handled(60_000).await;
@@ -253,7 +259,8 @@ async fn a_new_member_joins_once_the_coordinator_is_back() {
     let coordinator = place.coordinator(&place.group).await;
     place.cluster().kill(&coordinator);
     let consumer = place.consumer(&[]);
-    assert!(consumer.start(Some(Duration::from_secs(2))).await.is_err(), "nobody replaces a coordinator");
+if place.is_v2() { consumer.start(Some(PATIENCE)).await.expect("the coordinator fails over"); } else {
+    assert!(consumer.start(Some(Duration::from_secs(2))).await.is_err(), "nobody replaces a coordinator"); }
     place.cluster().heal(&coordinator).await;
     let mut seen = Seen::default();
     finished(&place, &consumer, &mut seen).await;

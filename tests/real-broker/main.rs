@@ -1,4 +1,4 @@
-//! The engine against a real broker, which the environment names; `docs/real-broker.md` says how. Where it names none, every
+//! The engine against a real broker, which the environment names; `docs/internals/real-broker.md` says how. Where it names none, every
 //! test is ignored, and says why.
 
 include!("shared.rs");

@@ -11,7 +11,7 @@ use cursus_wire::command::{
     CommitOffset, Create, Delete, FetchOffset, FindCoordinator, GroupStatus, JoinGroup, LeaveGroup, ListOffsets,
     Metadata,
 };
-use cursus_wire::{Group, Member, Request, reply};
+use cursus_wire::{Group, Member, Request, WireVersion, reply};
 use futures_util::future::join_all;
 
 use crate::broker::Broker;
@@ -52,6 +52,7 @@ pub(crate) struct Place {
     pub(crate) broker: Option<Broker>,
     /// How to harm the cluster, where this test may.
     pub(crate) cluster: Option<Cluster>,
+    wire_version: WireVersion,
     pub(crate) topic: Topic,
     pub(crate) group: Group,
     /// What is left in a running cluster when this test ends, to be deleted.
@@ -107,18 +108,30 @@ impl Place {
 
     async fn started(binary: &str, lines: &[&str], variables: &[(&'static str, &str)]) -> Self {
         let broker = Broker::start(binary, lines, variables).await;
-        Self::new(vec![broker.address()], Some(broker), None)
+        Self::new(vec![broker.address()], Some(broker), None).await
     }
 
     async fn running(brokers: &str, alone: bool) -> Self {
         let turn = tokio::task::spawn_blocking(move || take_turn(alone)).await.expect("a turn");
-        Self::new(brokers.split(',').map(|address| address.trim().to_owned()).collect(), None, Some(turn))
+        Self::new(brokers.split(',').map(|address| address.trim().to_owned()).collect(), None, Some(turn)).await
     }
 
-    fn new(brokers: Vec<String>, broker: Option<Broker>, turn: Option<File>) -> Self {
+    async fn new(brokers: Vec<String>, broker: Option<Broker>, turn: Option<File>) -> Self {
         let (topic, group) = (unique("topic").parse().unwrap(), unique("group").parse().unwrap());
-        Self { brokers, broker, cluster: None, topic, group, made: Mutex::default(), _turn: turn }
+        let wire_version = soon("the first broker to answer", async {
+            loop {
+                match Client::connect(&brokers[0]).await {
+                    Ok(client) => return client.version,
+                    Err(error) => again(error.into()).await,
+                }
+            }
+        }).await;
+        Self { brokers, broker, cluster: None, wire_version, topic, group, made: Mutex::default(), _turn: turn }
     }
+
+    pub(crate) fn is_v2(&self) -> bool {
+ self.wire_version == WireVersion::V2
+ }
 
     pub(crate) fn broker(&mut self) -> &mut Broker {
         self.broker.as_mut().expect("this test has a broker of its own")
@@ -154,7 +167,7 @@ impl Place {
         }
     }
 
-    /// Deletes the topic and makes it anew, empty: what a group has committed stays.
+    /// Deletes the topic and makes it anew, empty. Committed offsets survive only on Wire v1.
     pub(crate) async fn remake(&self, partitions: u32) {
         if mode() != "polling" {
             tokio::time::sleep(UNREAD).await;

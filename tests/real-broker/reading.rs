@@ -112,11 +112,10 @@ async fn a_transactions_marker_is_a_gap_for_some_and_a_marked_record_for_others(
             _ => soon("the abort", writer.abort()).await.unwrap(),
         }
     }
-    // Five records, the transaction's, its marker; nothing of the one that was aborted.
-    place.fill(1, 7..10, 10).await;
-    for (isolation, expected) in
-        [("read_committed", vec![0, 1, 2, 3, 4, 5, 7, 8, 9]), ("read_uncommitted", (0..10).collect::<Vec<u64>>())]
-    {
+    // Five records, the committed one and its marker. Only Wire v2 appends the aborted record, also with a marker.
+    let (next, all_markers) = if place.is_v2() { (9, vec![6, 8]) } else { (7, vec![6]) };
+    place.fill(1, next..10, 10).await;
+    for (isolation, expected) in [("read_committed", (0..6).chain(next..10).collect()), ("read_uncommitted", (0..10).collect::<Vec<u64>>())] {
         let group = unique("group");
         let consumer = place.consumer(&[("read_isolation", isolation.into()), ("group_id", group.as_str().into())]);
         let (mut offsets, mut markers, mut values) = (Vec::new(), Vec::new(), Vec::new());
@@ -131,7 +130,7 @@ async fn a_transactions_marker_is_a_gap_for_some_and_a_marked_record_for_others(
         .await;
         assert_eq!(offsets, expected, "{isolation}");
         assert_eq!(values[5], b"commit");
-        let (marked, skipped) = if isolation == "read_committed" { (vec![], 1) } else { (vec![6], 0) };
+        let (marked, skipped) = if isolation == "read_committed" { (vec![], next - 6) } else { (all_markers.clone(), 0) };
         assert_eq!((markers, consumer.statistics().skipped_offsets), (marked, skipped), "{isolation}");
         closed(&consumer).await;
     }

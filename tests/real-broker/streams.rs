@@ -2,14 +2,12 @@
 
 use std::time::{Duration, Instant};
 
-use bytes::BytesMut;
 use cursus_wire::command::Stream;
 use cursus_wire::reply::StreamFrame;
-use cursus_wire::{Member, Reply, Request, frame};
-use tokio::io::{AsyncReadExt, AsyncWriteExt};
-use tokio::net::TcpStream;
+use cursus_wire::{Member, Reply};
 
-use crate::consumers::{Seen, closed, poll, read, soon, started};
+use crate::client::Client;
+use crate::consumers::{PATIENCE, Seen, closed, poll, read, soon, started};
 use crate::place::Place;
 
 async fn a_stream_without_records_lives_by_its_signs_of_life() {
@@ -40,7 +38,7 @@ async fn another_reader_under_the_groups_name_gets_it_and_both_read_everything()
     let mut seen = Seen::default();
     place.fill(1, 0..10, 50).await;
     read(&consumer, &mut seen, 10).await;
-    let stranger = Stream {
+    let request = Stream {
         topic: place.topic.clone(),
         partition: 0,
         member: Member::new("stranger").unwrap(),
@@ -50,7 +48,8 @@ async fn another_reader_under_the_groups_name_gets_it_and_both_read_everything()
         batch: None,
         offset: Some(0),
     };
-    let mut stranger = Stranger::connect(&place.leader(0).await, &stranger).await;
+    let mut stranger = Client::connect(&place.leader(0).await).await.unwrap();
+    stranger.send(&request).await.unwrap();
     let mut theirs = Vec::new();
     for round in 1..=5 {
         let all = 10 * (round + 1);
@@ -58,7 +57,7 @@ async fn another_reader_under_the_groups_name_gets_it_and_both_read_everything()
         read(&consumer, &mut seen, all).await;
         soon("the stranger's records", async {
             while theirs.len() < all as usize {
-                match stranger.next().await {
+                match StreamFrame::parse(&stranger.receive(PATIENCE).await.unwrap()).unwrap() {
                     StreamFrame::Records(batch) => theirs.extend((0..batch.len()).map(|i| batch.offset(i))),
                     StreamFrame::KeepAlive => {}
                     StreamFrame::Close(close) => panic!("taken away from the stranger again: {close:?}"),
@@ -73,30 +72,6 @@ async fn another_reader_under_the_groups_name_gets_it_and_both_read_everything()
     let statistics = consumer.statistics();
     assert_eq!((statistics.rebalances, statistics.failing_seconds), (0, None), "{statistics:#?}");
     closed(&consumer).await;
-}
-
-/// A client that streams and knows nothing of us.
-struct Stranger {
-    socket: TcpStream,
-    buffer: BytesMut,
-}
-
-impl Stranger {
-    async fn connect(broker: &str, request: &Stream) -> Self {
-        let mut socket = TcpStream::connect(broker).await.expect("a broker");
-        socket.write_all(&request.frame().expect("a command fits a frame")).await.expect("a broker that listens");
-        Self { socket, buffer: BytesMut::new() }
-    }
-
-    async fn next(&mut self) -> StreamFrame {
-        loop {
-            if let Some(body) = frame::take(&mut self.buffer).expect("a frame") {
-                return StreamFrame::parse(&body).expect("a frame that makes sense");
-            }
-            let read = self.socket.read_buf(&mut self.buffer).await.expect("the stream goes on");
-            assert!(read > 0, "the broker ended the stranger's stream without a word");
-        }
-    }
 }
 
 crate::harness::tests! {

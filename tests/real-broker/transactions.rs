@@ -63,27 +63,34 @@ async fn records_and_offsets_are_written_together_or_not_at_all() {
     let metadata = joined(&place).await;
     let mut writer = writer(&place, &unique("transactional"));
     for (round, value) in (1..).zip(["first", "dropped", "second"]) {
+        let before = place.ends().await;
+        // The records, and a marker in each partition.
+        let written = BTreeMap::from([(0, before[&0] + 3), (1, before[&1] + 2)]);
         soon("a transaction", writer.begin()).await.unwrap();
         for partition in [0, 1, 0] {
             assert_eq!(soon("a record", writer.publish(topic, "k", value, Some(partition))).await, Ok(partition));
         }
         soon("offsets", writer.send_offsets(&metadata, [(0, round), (1, 10 * round)])).await.unwrap();
-        let before = place.ends().await;
         if value == "dropped" {
             soon("the abort", writer.abort()).await.unwrap();
-            assert_eq!(place.ends().await, before, "an abort writes nothing");
+            assert_eq!(place.ends().await, if place.is_v2() { written } else { before });
         } else {
             soon("the commit", writer.commit()).await.unwrap();
-            // A marker in each.
-            assert_eq!(place.ends().await, BTreeMap::from([(0, before[&0] + 3), (1, before[&1] + 2)]));
+            assert_eq!(place.ends().await, written);
             place.wait_committed(&BTreeMap::from([(0, round), (1, 10 * round)])).await;
         }
     }
     let record = |offset, value: &str| (offset, value.to_owned(), false);
     let marker = |offset| (offset, "__cursus_txn_control_marker__".to_owned(), true);
-    let seen = [record(0, "first"), record(1, "first"), record(3, "second"), record(4, "second")];
+    let second = if place.is_v2() { 6 } else { 3 };
+    let seen = [record(0, "first"), record(1, "first"), record(second, "second"), record(second + 1, "second")];
     assert_shown(&place, 0, Isolation::ReadCommitted, &seen).await;
-    let raw = [record(0, "first"), marker(1), record(2, "second"), marker(3)];
+    let appended = ["first", "dropped", "second"].into_iter().filter(|value| place.is_v2() || *value != "dropped");
+    let raw: Vec<_> = (0..)
+        .step_by(2)
+        .zip(appended)
+        .flat_map(|(offset, value)| [record(offset, value), marker(offset + 1)])
+        .collect();
     assert_shown(&place, 1, Isolation::ReadUncommitted, &raw).await;
 }
 
@@ -103,7 +110,9 @@ async fn a_newer_writer_fences_the_older_one() {
     assert_eq!(soon("a refusal", old.begin()).await, Err(fenced));
     soon("a transaction", new.begin()).await.unwrap();
     soon("the abort", new.abort()).await.unwrap();
-    assert_shown(&place, 0, Isolation::ReadCommitted, &[(0, "new".to_owned(), false)]).await;
+    // On Wire v2 the fenced record and its abort marker come first.
+    let offset = if place.is_v2() { 2 } else { 0 };
+    assert_shown(&place, 0, Isolation::ReadCommitted, &[(offset, "new".to_owned(), false)]).await;
 }
 
 async fn between_transactions_an_older_writer_is_fenced_too() {
@@ -133,7 +142,9 @@ async fn offsets_of_a_generation_that_is_over_keep_the_records_out_too() {
     assert_eq!(soon("a refusal", writer.commit()).await.unwrap_err().meaning(), over);
     assert_eq!(soon("a refusal", writer.send_offsets(&metadata, [(0, 5)])).await.unwrap_err().meaning(), over);
     soon("the abort", writer.abort()).await.unwrap();
-    assert_eq!((place.ends().await[&0], place.committed(0).await), (0, 0));
+    let end = if place.is_v2() { 2 } else { 0 };
+    assert_eq!((place.ends().await[&0], place.committed(0).await), (end, 0));
+    assert_shown(&place, 0, Isolation::ReadCommitted, &[]).await;
 }
 
 async fn a_transaction_outlives_its_broker() {

@@ -45,8 +45,11 @@ async fn a_topic_made_anew_is_spoken_up_about_and_read_again_after_a_seek() {
     place.fill(1, 0..10, 50).await;
     let consumer = place.consumer(&[(REFRESH.0, REFRESH.1.into())]);
     started(&consumer).await;
+// Wire v2 deletes the offsets with the topic, so the consumer starts at 0 by itself.
+if !place.is_v2() {
     says(&consumer, &["is read from 50", "ends at 10", "made anew"]).await;
     consumer.seek(&place.tp(0), 0).unwrap();
+}
     let mut again = Seen::default();
     read(&consumer, &mut again, 10).await;
     place.fill(1, 10..20, 50).await;
