@@ -57,50 +57,55 @@ macro_rules! errors {
 }
 
 errors! {
-    /// A setting's name or value is wrong. The message lists the right ones.
+    /// A setting's name or value is invalid. The message lists the accepted ones.
     1 InvalidSetting "ERR_INVALID_SETTING" "InvalidSettingError" retryable=false fatal=false;
-    /// An argument of a call is wrong: a negative timeout, a batch of another consumer, an offset beyond the position.
+    /// An argument is invalid, such as a negative timeout, another consumer's batch or an offset past the
+    /// position.
     2 InvalidArgument "ERR_INVALID_ARGUMENT" "InvalidArgumentError" retryable=false fatal=false;
-    /// The call isn't possible in the consumer's present state.
+    /// The call is not allowed in the consumer's current state.
     3 InvalidState "ERR_INVALID_STATE" "InvalidStateError" retryable=false fatal=false;
     /// The consumer is closed, or was closed while the call waited.
     4 Closed "ERR_CLOSED" "ClosedError" retryable=false fatal=false;
-    /// The partitions of what was asked are no longer this consumer's, or are being handed out anew. Poll again.
+    /// The partitions were revoked, or a rebalance is in progress. Poll again.
     5 Rebalancing "ERR_REBALANCING" "RebalancingError" retryable=true fatal=false;
-    /// The time given to a call was over before it was done. A commit was not sent; a start goes on trying.
+    /// The call timed out. A timed-out commit was not sent; a timed-out start continues in the background.
     6 TimedOut "ERR_TIMED_OUT" "TimedOutError" retryable=true fatal=false;
-    /// A commit was sent and not confirmed, or an earlier one of the same offsets: all or part of it may count.
+    /// This commit, or an earlier one of the same offsets, was sent but not confirmed. Any part may have been
+    /// applied.
     7 CommitOutcomeUnknown "ERR_COMMIT_OUTCOME_UNKNOWN" "CommitOutcomeUnknownError" retryable=true fatal=false;
-    /// A commit is below what is committed. Nothing was changed, here or there.
+    /// An offset is below the committed offset. The commit was rejected.
     8 OffsetRegression "ERR_OFFSET_REGRESSION" "OffsetRegressionError" retryable=false fatal=false;
     /// No broker could be reached.
     9 Unreachable "ERR_UNREACHABLE" "UnreachableError" retryable=true fatal=false;
-    /// Every reachable broker says that there is no such topic.
+    /// Every reachable broker reports that the topic does not exist.
     10 UnknownTopic "ERR_UNKNOWN_TOPIC" "UnknownTopicError" retryable=false fatal=true;
-    /// The group reads another topic, or can't read what was subscribed to: with today's brokers, more than one.
+    /// The group belongs to another topic, or cannot serve a subscription to several topics.
     11 GroupTopicMismatch "ERR_GROUP_TOPIC_MISMATCH" "GroupTopicMismatchError" retryable=false fatal=true;
-    /// The broker asks for credentials, or refuses these.
+    /// The broker requires credentials, or rejected the configured ones.
     12 Authentication "ERR_AUTHENTICATION" "AuthenticationError" retryable=false fatal=true;
-    /// These credentials may not do this.
+    /// The principal lacks permission for the operation.
     13 Authorization "ERR_AUTHORIZATION" "AuthorizationError" retryable=false fatal=true;
-    /// A record is too large for any reply: at the protocol's frame limit it can't be read at all.
+    /// A record exceeds the protocol's frame limit and cannot be fetched.
     14 RecordTooLarge "ERR_RECORD_TOO_LARGE" "RecordTooLargeError" retryable=false fatal=true;
-    /// The broker answered with an error that has no kind of its own here.
+    /// The broker returned an error that has no more specific kind.
     15 Broker "ERR_BROKER" "BrokerResponseError" retryable=false fatal=false;
-    /// The broker answered a question of the application with something that the protocol doesn't allow.
+    /// The broker's response to a query violates the protocol.
     16 Protocol "ERR_PROTOCOL" "ProtocolError" retryable=true fatal=false;
-    /// This object was made before a fork and belongs to the parent process.
+    /// The object was created before a fork and belongs to the parent process.
     17 Forked "ERR_FORKED" "ForkedError" retryable=false fatal=false;
-    /// A defect of this library. Please report it.
+    /// A bug in this library. Please report it.
     18 Internal "ERR_INTERNAL" "InternalError" retryable=false fatal=false;
-    /// Nobody polled for `max_poll_interval_ms`, so the member left its group. Raised once; poll again to join anew.
+    /// The application did not poll within `max_poll_interval_ms`, so the consumer left its group. Raised once;
+    /// poll again to rejoin.
     19 MaxPollInterval "ERR_MAX_POLL_INTERVAL" "MaxPollIntervalError" retryable=true fatal=false;
-    /// With `auto_offset_reset=error`: nothing is committed for a partition, or its next record is no longer kept.
+    /// With `auto_offset_reset=error`: a partition has no committed offset, or retention has deleted its next
+    /// record.
     20 OffsetGap "ERR_OFFSET_GAP" "OffsetGapError" retryable=false fatal=true;
-    /// No secure connection can be made: a certificate, here or at the broker, has expired, is for another name or isn't trusted. The message
-    /// says which.
+    /// The TLS handshake failed: a client or broker certificate is expired, untrusted or issued for another name.
+    /// The message gives the cause.
     21 Tls "ERR_TLS" "TlsError" retryable=false fatal=true;
-    /// The brokers lack a feature that the settings require, or use a record version, group protocol or limit that this client does not support.
+    /// The brokers lack a feature that the settings require, or use a record version, group protocol or limit that
+    /// this client does not support.
     22 Unsupported "ERR_UNSUPPORTED" "UnsupportedError" retryable=false fatal=true;
 }
 

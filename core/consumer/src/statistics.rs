@@ -117,67 +117,69 @@ macro_rules! statistics {
 }
 
 statistics! {
-    STATISTICS, Statistics, "What a consumer is doing, at one moment.":
-    /// Where the consumer is in its life.
+    STATISTICS, Statistics, "A snapshot of a consumer's statistics.":
+    /// The lifecycle state.
     state: State = State;
-    /// This member's id, once the group has given one. Absent, as the next two of the group, where there are several groups.
+    /// The member id, once joined; absent if the consumer is in several groups.
     member: Option<String> = Text;
-    /// The group's generation, once joined.
+    /// The group's generation, once joined; absent if the consumer is in several groups.
     generation: Option<u64> = Integer;
-    /// The local assignment generation: grows with every assignment that is installed.
+    /// A local counter that increases with every assignment.
     local_generation: u64 = Integer;
-    /// The coordinator's address, once found.
+    /// The coordinator's address, once discovered; absent if the consumer is in several groups.
     coordinator: Option<String> = Text;
-    /// For how long the coordinator has been out of reach, in seconds; absent while it answers, if only to refuse.
+    /// How long the coordinator has been unreachable, in seconds; absent while it responds, even with errors.
     coordinator_unreachable_seconds: Option<f64> = Number;
-    /// Partition by partition, those that are owned.
+    /// The statistics of each assigned partition.
     partitions: BTreeMap<TopicPartition, PartitionStatistics> = Partitions;
-    /// How often the assignment was replaced; the first one doesn't count.
+    /// The number of rebalances, excluding the first assignment.
     rebalances: u64 = Integer;
-    /// How often a connection was lost or given up.
+    /// The number of connections that were lost or abandoned.
     reconnects: u64 = Integer;
-    /// How many responses had a wrong checksum or length, or could not be decoded. Each closed its connection.
+    /// The number of responses with a wrong checksum, length or encoding. Each closed its connection.
     corrupt_frames: u64 = Integer;
-    /// How many records poll has returned.
+    /// The number of records that poll has returned.
     records: u64 = Integer;
-    /// How many records came in again below the position and were dropped.
+    /// The number of fetched records that were discarded because they were below the position.
     dropped_records: u64 = Integer;
-    /// How many offsets were skipped between records: control records, aborted transactions, compaction.
+    /// The number of offsets skipped because of control records, aborted transactions or compaction.
     skipped_offsets: u64 = Integer;
-    /// How many commits the broker has taken.
+    /// The number of commits that the broker accepted.
     commits: u64 = Integer;
-    /// How many commits counted as carried out because the group was further already: an assignment may begin before the last
-    /// commit of the member before is seen.
+    /// The number of commits treated as successful because the group's offset was already higher. This happens if
+    /// the previous owner's last commit becomes visible after the assignment starts.
     overtaken_commits: u64 = Integer;
     /// Bytes fetched and not yet returned by poll.
     buffered_bytes: u64 = Integer;
     /// Bytes of frames that the application still holds through batches and records.
     held_bytes: u64 = Integer;
-    /// What is failing now, or failed last.
+    /// The current or most recent error.
     last_error: Option<String> = Text;
-    /// For how long it has been failing, in seconds; absent once it works again.
+    /// How long the current failure has lasted, in seconds; absent after recovery.
     failing_seconds: Option<f64> = Number;
-    /// What close gave up, at its deadline or because a rebalance came first.
+    /// The work that close abandoned because of its timeout or a rebalance.
     given_up: Vec<String> = Texts;
     /// The wire protocol version that the brokers speak, 1 or 2; absent until a handshake has succeeded.
     wire_version: Option<u64> = Integer;
-    /// The age of the oldest record that is delivered but not acknowledged, in seconds; absent if there is none or `ack` is not used.
+    /// The age of the oldest record that is delivered but not acknowledged, in seconds; absent if there is none or
+    /// `ack` is not used.
     oldest_unacknowledged_seconds: Option<f64> = Number;
 }
 
 statistics! {
-    PARTITION_STATISTICS, PartitionStatistics, "What a consumer is doing with one partition.":
+    PARTITION_STATISTICS, PartitionStatistics, "The statistics of one assigned partition.":
     /// The next offset that poll will return.
     position: u64 = Offset;
-    /// The next offset that is asked of the broker: what lies between the position and this is buffered.
+    /// The next offset to fetch. Records between the position and this offset are buffered.
     fetched: u64 = Offset;
-    /// The committed offset, as far as this consumer knows; absent where nothing is committed.
+    /// The last known committed offset; absent if there is none.
     committed: Option<u64> = Offset;
     /// Bytes fetched and not yet returned by poll.
     buffered_bytes: u64 = Integer;
-    /// The broker it is read from; absent while the leader is unknown.
+    /// The address of the partition's leader; absent while it is unknown.
     leader: Option<String> = Text;
-    /// The oldest offset that is delivered but not acknowledged, at which commits stop; absent if there is none or `ack` is not used.
+    /// The oldest offset that is delivered but not acknowledged, at which commits stop; absent if there is none or
+    /// `ack` is not used.
     unacknowledged_offset: Option<u64> = Offset;
 }
 

@@ -138,113 +138,117 @@ fn row(name: &str) -> &'static Setting {
 }
 
 settings! {
-    /// Where to find the cluster first: `host:port` of one or more brokers. The others are learned from them.
+    /// The bootstrap brokers, as one or more `host:port` addresses. The consumer discovers the rest of the
+    /// cluster.
     brokers: Brokers => &[String] = Kind::List, None;
-    /// The topic to read. Without one a member of a group reads nothing until it subscribes to a topic. Who has no group needs one, and
-    /// reads no other.
+    /// The topic to read. Required without `group_id`; a group member may call `subscribe` instead.
     topic: Option<Topic> => Option<&Topic> = Kind::Text, Some("");
-    /// The consumer group: its members share the partitions. A group reads one topic, unless it is a `subscription` group (see
-    /// `group_protocol`). Without one the consumer reads what it assigns to itself, and commits nothing.
+    /// The consumer group, whose members share the partitions. A classic group reads one topic. Without a group,
+    /// the consumer reads the partitions passed to `assign` and cannot commit.
     group_id: Option<Group> => Option<&str> = Kind::Text, Some("");
-    /// What the group of each topic is called, where a consumer reads several: `{group}.{topic}`, with `group_id` and the topic's name
-    /// in those places. A group reads one topic, so each topic needs one of its own, which begins where it has committed itself. Where it
-    /// is set, it is so for a single topic too.
+    /// The name of each topic's group when reading several topics, such as `{group}.{topic}`. The placeholders
+    /// stand for `group_id` and the topic. Each group has its own offsets. The template also applies to a single
+    /// topic.
     group_template: Option<GroupTemplate> => Option<&str> = Kind::Text, Some("");
-    /// How the group shares out partitions. `classic` is the protocol that all brokers have: a group reads one topic, and each change
-    /// takes all partitions away and gives them anew. With `subscription` a group reads all topics that its members subscribe to, and a
-    /// change takes away only what another member gets; brokers have to offer `subscription_groups_v1`. `auto` is `subscription` where they
-    /// do, `subscribe` was called before the consumer began, and there is no `group_template`, unless there is such a group already
-    /// that is `classic`.
+    /// The rebalance protocol. `classic`: one topic per group, and each rebalance revokes all partitions.
+    /// `subscription`: several topics, and only moved partitions are revoked; it needs `subscription_groups_v1`,
+    /// which only the embedded cluster has. `auto` selects `subscription` if the brokers offer it, `subscribe` was
+    /// called before starting, `group_template` is unset and the group is not already classic.
     group_protocol: String => &str = Kind::Choice(&["auto", "classic", "subscription"]), Some("auto");
-    /// The base of this member's id. A random suffix is always added, since the broker's own four digits can collide.
+    /// The prefix of the member id. The consumer appends a random suffix, because the broker's suffix can collide.
     consumer_id: Member => &str = Kind::Text, Some("consumer");
-    /// How to read: `polling` asks for records, which brokers answer fastest where there are many. `streaming` has them sent, on a
-    /// connection per partition, which is soonest and costs least where there are few. `auto` asks until it has caught up, and has
-    /// the rest sent. What is promised is the same.
+    /// The fetch mode. `polling` sends fetch requests, which is fastest on a backlog. `streaming` has the broker
+    /// push records on one connection per partition, for the lowest latency. `auto` polls until it has caught up,
+    /// then streams. Delivery guarantees are the same.
     mode: String => &str = Kind::Choice(&["auto", "polling", "streaming"]), Some("auto");
-    /// Where to start on a partition for which the group has committed nothing, or whose next record is no longer kept:
-    /// `earliest` is the earliest record kept, `latest` what is written from now on (committed at once, so that nothing
-    /// written later is missed), and `error` closes the consumer with an error (an empty log excepted, where there is
-    /// nothing to miss).
+    /// Where to start if a partition has no committed offset, or retention has deleted its next record.
+    /// `earliest`: the oldest retained record. `latest`: the end of the log, which is committed immediately.
+    /// `error`: close the consumer with an error, unless the log is empty.
     auto_offset_reset: String => &str = Kind::Choice(&["earliest", "latest", "error"]), Some("earliest");
-    /// What to see: `read_committed` hides open and aborted transactions, `read_uncommitted` shows the raw log.
+    /// The isolation level. `read_committed` hides open and aborted transactions; `read_uncommitted` returns the
+    /// raw log.
     read_isolation: String => &str = Kind::Choice(&["read_committed", "read_uncommitted"]), Some("read_committed");
-    /// Whether each poll marks the previous records as processed, to be committed periodically and at close. Prefer `commit_mode`,
-    /// which sets this too.
+    /// Whether each poll marks the previous records as processed, to be committed periodically and at close.
+    /// Prefer `commit_mode`, which sets this too.
     enable_auto_commit: bool => bool = Kind::Boolean, Some("true");
-    /// How often to commit automatically, in milliseconds. For 30 seconds after a rebalance up to 50 times as often, since what is not
-    /// committed when the next one comes is done twice.
+    /// The interval between automatic commits, in milliseconds. For 30 seconds after a rebalance, commits are up
+    /// to 50 times as frequent, to limit duplicates if another rebalance follows.
     auto_commit_interval_ms: u64 => u64 = Kind::Integer { min: 10, max: 3_600_000 }, Some("5000");
-    /// How often to tell the coordinator that this member is alive, in milliseconds. For 30 seconds after a rebalance up to 6 times as
-    /// often, since that is how it hears of the next one.
+    /// The interval between heartbeats, in milliseconds. For 30 seconds after a rebalance, heartbeats are up to 6
+    /// times as frequent, to detect the next rebalance sooner.
     heartbeat_interval_ms: u64 => u64 = Kind::Integer { min: 10, max: 300_000 }, Some("3000");
-    /// After how long without a heartbeat the broker expires a member, in milliseconds. The broker owns the real value;
-    /// this one only checks that heartbeats come at least three times as often.
+    /// The session timeout configured on the brokers, in milliseconds. It must be at least three heartbeat
+    /// intervals. The consumer uses it to detect silent connections; it does not change when a broker expires a
+    /// member.
     expected_session_timeout_ms: u64 => u64 = Kind::Integer { min: 100, max: 3_600_000 }, Some("10000");
-    /// The longest time between two polls, in milliseconds. Where it passes, the member leaves its group, so that others read
-    /// what it doesn't; the next poll raises an error once and joins again. A poll that waits may wait for ever.
+    /// The maximum time between polls, in milliseconds, excluding time spent waiting in a poll. If it is exceeded,
+    /// the consumer leaves the group; the next poll raises an error once and rejoins. A record that stays
+    /// unacknowledged for this long causes a warning.
     max_poll_interval_ms: u64 => u64 = Kind::Integer { min: 100, max: 604_800_000 }, Some("300000");
-    /// The most records that one poll returns.
+    /// The maximum number of records that one poll returns.
     max_poll_records: u64 => u64 = Kind::Integer { min: 1, max: 1_000_000 }, Some("500");
-    /// The most records in one fetch. Batches of large records shrink automatically. Wire v2 caps the value at 8,192.
+    /// The maximum number of records per fetch. Fetches of large records shrink automatically. Wire v2 caps the
+    /// value at 8,192.
     fetch_batch_size: u64 => u64 = Kind::Integer { min: 1, max: 100_000 }, Some("8192");
-    /// How long a read of an empty partition may wait for a record before it asks again, in milliseconds.
+    /// The maximum time that a fetch waits for new records (long poll), in milliseconds.
     fetch_wait_ms: u64 => u64 = Kind::Integer { min: 0, max: 30_000 }, Some("500");
-    /// The most bytes fetched and not yet returned by poll, over all partitions. One frame may always exceed it.
+    /// The size of the prefetch buffer for all partitions, in bytes. Fetching stops while it is full
+    /// (backpressure). One frame may exceed it.
     max_buffered_bytes: u64 => u64 = Kind::Integer { min: 1, max: 1 << 40 }, Some("67108864");
-    /// The most connections for reading to one broker. Partitions beyond it share connections.
+    /// The maximum number of fetch connections per broker. Additional partitions share them.
     max_connections_per_broker: u64 => u64 = Kind::Integer { min: 1, max: 256 }, Some("4");
-    /// The most streams from one broker, each on a connection of its own. Partitions beyond it are read by requests. A broker takes 1,000 connections
-    /// from all its clients together.
+    /// The maximum number of streams per broker, each with its own connection. Additional partitions use fetch
+    /// requests. By default, a broker accepts 1,000 connections in total.
     max_streams_per_broker: u64 => u64 = Kind::Integer { min: 1, max: 1000 }, Some("32");
-    /// How long to wait for a connection, in milliseconds.
+    /// The timeout for opening a connection, in milliseconds.
     connect_timeout_ms: u64 => u64 = Kind::Integer { min: 10, max: 600_000 }, Some("5000");
-    /// How long to wait for the answer to a request, in milliseconds.
+    /// The timeout for a response, in milliseconds, counted from the last byte received.
     request_timeout_ms: u64 => u64 = Kind::Integer { min: 10, max: 600_000 }, Some("10000");
-    /// The first pause before something that failed is tried again, in milliseconds. It doubles, with jitter.
+    /// The delay before the first retry, in milliseconds. It doubles with each failure, with jitter.
     retry_backoff_ms: u64 => u64 = Kind::Integer { min: 1, max: 60_000 }, Some("50");
-    /// The longest pause between two tries, in milliseconds.
+    /// The maximum delay between retries, in milliseconds.
     retry_backoff_max_ms: u64 => u64 = Kind::Integer { min: 1, max: 600_000 }, Some("2000");
-    /// How often to look for leaders that changed, logs that end before the position, and partitions that nobody reads, in
-    /// milliseconds.
+    /// The interval between checks for leader changes, truncated logs and unassigned partitions, in milliseconds.
     metadata_refresh_ms: u64 => u64 = Kind::Integer { min: 100, max: 3_600_000 }, Some("10000");
-    /// For how long every reachable broker must deny the topic before it counts as missing, in milliseconds.
+    /// How long every reachable broker must report a topic as unknown before it counts as missing, in
+    /// milliseconds.
     topic_missing_timeout_ms: u64 => u64 = Kind::Integer { min: 0, max: 3_600_000 }, Some("5000");
-    /// Whether to talk to brokers over TLS. Each has to prove that it is the host it was asked for, by a certificate of an authority that
-    /// this system trusts.
+    /// Whether to connect with TLS. The consumer verifies each broker's certificate and host name.
     tls: bool => bool = Kind::Boolean, Some("false");
-    /// A file in PEM with the authorities to trust instead of the system's, or with the certificate of a broker that signed its own. It is
-    /// read again for each connection, as are the two below.
+    /// A PEM file with the CA or self-signed certificates to trust instead of the system's. Each new connection
+    /// rereads it, and also the client certificate and key.
     tls_ca_file: Option<FilePath> => Option<&str> = Kind::Path, Some("");
-    /// A file in PEM with a certificate of ours, where brokers ask for one. `tls_key_file` belongs to it.
+    /// A PEM file with the client certificate for mutual TLS. Requires `tls_key_file`.
     tls_cert_file: Option<FilePath> => Option<&str> = Kind::Path, Some("");
-    /// A file in PEM with the private key of that certificate, without a password.
+    /// A PEM file with the unencrypted private key of the client certificate.
     tls_key_file: Option<FilePath> => Option<&str> = Kind::Path, Some("");
-    /// The name that the brokers' certificates are for, where that isn't the host by which they are reached.
+    /// The host name to verify in the brokers' certificates, if it differs from their address.
     tls_server_name: Option<String> => Option<&str> = Kind::Text, Some("");
-    /// The oldest version of TLS to accept.
+    /// The minimum TLS version.
     tls_min_version: String => &str = Kind::Choice(&["1.2", "1.3"]), Some("1.2");
-    /// Who this is to the brokers, where they ask. A token belongs to it: `auth_token` or `auth_token_file`.
+    /// The user name for authentication. Requires `auth_token` or `auth_token_file`.
     principal: Option<Principal> => Option<&str> = Kind::Text, Some("");
-    /// The token that proves it. It is sent at the beginning of each connection; `set_auth_token` changes it for those to come.
+    /// The authentication token, sent when a connection opens. `set_auth_token` replaces it for new connections.
     auth_token: Option<Secret> => Option<&Secret> = Kind::Text, Some("");
-    /// A file with the token, and nothing else. It is read again for each connection.
+    /// A file that contains only the authentication token. Each new connection rereads it.
     auth_token_file: Option<FilePath> => Option<&str> = Kind::Path, Some("");
-    /// Whether the token may be sent to other machines without `tls`, where everybody on the way can read it.
+    /// Whether to allow sending the token to remote hosts without `tls`, which exposes it to eavesdroppers.
     send_token_unencrypted: bool => bool = Kind::Boolean, Some("false");
-    /// Features of the protocol without which this consumer shouldn't run. Where the brokers lack one, it closes with an error.
+    /// Protocol features that the brokers must support. If one is missing, the consumer closes with an error.
     required_features: Option<Features> => Option<&[String]> = Kind::List, Some("");
-    /// The compression of network traffic. With Wire v2 any choice works, and applies to requests and responses. With Wire v1 it must
-    /// equal the brokers' `compression_type`, and applies to requests only.
+    /// The compression of network traffic. With Wire v2 any choice works, and applies to requests and responses.
+    /// With Wire v1 it must equal the brokers' `compression_type`, and applies to requests only.
     compression: String => &str = Kind::Choice(&["none", "gzip", "snappy", "lz4"]), Some("none");
-    /// The wire protocol version: `2` for current brokers, `1` for older ones. `auto` detects it with at most one extra connection, and
-    /// detects it again if the cluster is replaced.
+    /// The wire protocol version: `2` for current brokers, `1` for older ones. `auto` detects it with at most one
+    /// extra connection, and detects it again if the cluster is replaced.
     wire_version: String => &str = Kind::Choice(&["auto", "1", "2"]), Some("auto");
-    /// How records become committed. `auto`: each poll or loop step marks the previous records as processed. `manual`: only `commit`
-    /// commits. `ack`: only records passed to `ack` are ever committed, periodically, at close and by `commit`. If unset,
-    /// `enable_auto_commit` decides, and without auto-commit the first `ack` limits `commit()` to acknowledged records.
+    /// How records become committed. `auto`: each poll or loop step marks the previous records as processed.
+    /// `manual`: only `commit` commits. `ack`: only records passed to `ack` are ever committed, periodically, at
+    /// close and by `commit`. If unset, `enable_auto_commit` decides, and without auto-commit the first `ack`
+    /// limits `commit()` to acknowledged records.
     commit_mode: Option<String> => Option<&str> = Kind::Choice(&["auto", "manual", "ack"]), Some("");
-    /// The most bytes that one poll returns, counted as encoded by the broker. A larger record is returned alone.
+    /// The maximum number of bytes that one poll returns, as encoded by the broker. A larger record is returned
+    /// alone.
     max_poll_bytes: u64 => u64 = Kind::Integer { min: 1, max: 1 << 40 }, Some("4194304");
 }
 
