@@ -48,14 +48,14 @@ static void set_gauge(const char *topic, uint32_t partition, uint64_t lag) {
 
 static cursus_embedded_t *cluster;
 
-static cursus_consumer_t *new_consumer(const char *group, const char *group_template) {
+static cursus_consumer_t *new_consumer(const char *group, const char *group_template, const char *commit_mode) {
   memset(&app, 0, sizeof app);
   cursus_settings_t *settings = cursus_settings_new();
   cursus_settings_set_brokers(settings, cursus_embedded_brokers(cluster));
   cursus_settings_set_topic(settings, "orders");
   if (group) cursus_settings_set_group_id(settings, group);
   if (group_template) cursus_settings_set_group_template(settings, group_template);
-  cursus_settings_set_enable_auto_commit(settings, false);
+  cursus_settings_set_commit_mode(settings, commit_mode);
   enable_tls(settings);
   cursus_consumer_t *consumer;
   SUCCEEDS(cursus_consumer_new(settings, &consumer));
@@ -75,19 +75,19 @@ static uint64_t committed(const char *group) {
 }
 
 static void retries_and_stops_on_sigterm(void) {
-  cursus_consumer_t *consumer = new_consumer("retry", NULL);
+  cursus_consumer_t *consumer = new_consumer("retry", NULL, "ack");
   app.fail_at_call = 2;
-  app.stop_at_call = 4;
+  app.stop_at_call = 11;
   SUCCEEDS(set_callbacks(consumer));
   SUCCEEDS(run_until_sigterm(consumer));
-  EXPECT(strcmp(app.offsets, "0112") == 0);
-  EXPECT(committed("retry") == 3);
+  EXPECT(strcmp(app.offsets, "01123456789") == 0);
+  EXPECT(committed("retry") == 10);
   EXPECT(app.revoked == 2);
   finish(consumer);
 }
 
 static void exports_lag_seeks_and_commits(void) {
-  cursus_consumer_t *consumer = new_consumer("seek", NULL);
+  cursus_consumer_t *consumer = new_consumer("seek", NULL, "manual");
   SUCCEEDS(cursus_consumer_start(consumer, TIMEOUT_MS));
   SUCCEEDS(export_lag(consumer));
   EXPECT(app.lag == 10);
@@ -95,6 +95,8 @@ static void exports_lag_seeks_and_commits(void) {
   cursus_batch_t *batch;
   SUCCEEDS(cursus_consumer_poll(consumer, TIMEOUT_MS, &batch));
   SUCCEEDS(process_and_commit(consumer, batch));
+  cursus_bytes_t type;
+  EXPECT(!first_event_type(batch, &type));
   cursus_batch_free(batch);
   EXPECT(app.offsets[0] == '5');
   EXPECT(committed("seek") == 5 + app.calls);
@@ -102,7 +104,7 @@ static void exports_lag_seeks_and_commits(void) {
 }
 
 static void polls_a_manual_assignment(void) {
-  cursus_consumer_t *consumer = new_consumer(NULL, NULL);
+  cursus_consumer_t *consumer = new_consumer(NULL, NULL, NULL);
   SUCCEEDS(assign_partitions(consumer));
   while (app.calls < 5) SUCCEEDS(poll_once(consumer));
   EXPECT(strcmp(app.offsets, "56789") == 0);
@@ -110,7 +112,7 @@ static void polls_a_manual_assignment(void) {
 }
 
 static void subscribes_to_two_topics(void) {
-  cursus_consumer_t *consumer = new_consumer("several", "{group}.{topic}");
+  cursus_consumer_t *consumer = new_consumer("several", "{group}.{topic}", "auto");
   SUCCEEDS(subscribe_to_topics(consumer));
   EXPECT(strcmp(cursus_consumer_subscription(consumer, 1), "refunds") == 0);
   finish(consumer);
@@ -118,7 +120,7 @@ static void subscribes_to_two_topics(void) {
 
 int main(void) {
   /* Partition 0 has ten records, and partition 1 is empty. */
-  EXPECT(!cursus_embedded_new(NULL, &cluster));
+  EXPECT(!cursus_embedded_new_with(NULL, &(cursus_embedded_option_t){"wire_version", 2}, 1, &cluster));
   EXPECT(!cursus_embedded_create_topic(cluster, "orders", 1));
   EXPECT(!cursus_embedded_fill(cluster, "orders", 10, 10));
   EXPECT(!cursus_embedded_create_topic(cluster, "orders", 2));

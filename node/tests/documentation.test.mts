@@ -12,6 +12,7 @@ import { type Ended, PACKAGE, run, runNode, startCluster } from './support.mjs'
 
 const DOCS = join(PACKAGE, '../docs')
 const IMPORTS =
+  "import { Readable } from 'node:stream'\nimport { pipeline } from 'node:stream/promises'\n" +
   "import { Batch, Consumer, MaxPollIntervalError, RebalancingError, Record, setLogger } from 'cursus-consumer'\n"
 
 const readme = await readFile(join(PACKAGE, 'README.md'), 'utf8')
@@ -28,7 +29,7 @@ function exampleWith(text: string): string {
 
 /** Starts a cluster with ten records in partition 0 of `orders`, and none in partition 1. */
 async function startOrders(t: TestContext): Promise<EmbeddedCluster> {
-  const cluster = await startCluster(t)
+  const cluster = await startCluster(t, { wireVersion: 2 })
   await cluster.createTopic('orders', 2)
   await cluster.produce(
     'orders',
@@ -40,7 +41,7 @@ async function startOrders(t: TestContext): Promise<EmbeddedCluster> {
 
 function runFragment(cluster: EmbeddedCluster, code: string): Promise<Ended> {
   const setup = `const brokers = process.argv[1]
-    const consumer = new Consumer({ brokers, topic: 'orders', groupId: 'billing', enableAutoCommit: false })
+    const consumer = new Consumer({ brokers, topic: 'orders', groupId: 'billing', commitMode: '${code.includes('.ack(') ? 'ack' : 'manual'}' })
     const print = (...values) => console.log(values.join(' '))
     const printNext = async (reader) => print((await reader.poll()).at(0).offset)
     const forget = () => {}, setGauge = print, offsetInMyDatabase = async () => 7n
@@ -57,7 +58,7 @@ const FRAGMENTS: [text: string, before: string, after: string, output: RegExp][]
   ['consumer.batches()', '', '', /^0\n$/],
   ['while (true)', '', '', /^0\n$/],
   [
-    'byPartition',
+    'consumer.nack',
     'const seen = []; work = async (record) => { if (seen.push(record.offset) === 2) throw new Error() }\nwhile (!seen.includes(9n)) {',
     "} await consumer.commit(); print(seen.join(''), await consumer.committed(0))",
     /^01123456789 10\n$/,
@@ -66,7 +67,13 @@ const FRAGMENTS: [text: string, before: string, after: string, output: RegExp][]
   ['batch.values', '', '', /two apples/],
   ['reader.assign', '', '', /^5\n$/],
   ['consumer.commit(batch', COUNT, ALL_COMMITTED, /^true\n$/],
-  ['Promise.all', COUNT, `await consumer.commit(); ${ALL_COMMITTED}`, /^true\n$/],
+  [
+    'await pipeline',
+    "work = async ({ offset }) => { if (offset === 3n) throw new Error('failed') }\ntry {",
+    '} catch (error) { await consumer.commit(); print(error.message, await consumer.committed(0)) }',
+    /^failed 3\n$/,
+  ],
+  ['details()', '', '', /^(undefined\n)+$/],
   ["on('assigned'", '', 'await printNext(consumer)', /^7\n$/],
   ['groupTemplate', '', 'print(several.subscription())', /^orders,refunds\n$/],
   [
@@ -147,6 +154,6 @@ void test('the embedded cluster examples run', async () => {
   assert.match(tested.out, /pass 1\n/)
   const [broker] = Array.from(readme.matchAll(/```sh\nnode -e "([^]*?)"\n```/g), ([, script]) => script!)
   // Use a free port, and exit instead of waiting for Ctrl-C.
-  const script = `${broker!.replace('{ port: 9000 }', '')}.then(() => { console.log('runs'); process.exit() })`
+  const script = `${broker!.replace('port: 9000,', '')}.then(() => { console.log('runs'); process.exit() })`
   assert.deepEqual(await run('node', ['-e', script], PACKAGE), { code: 0, out: 'runs\n' })
 })

@@ -1,6 +1,7 @@
 """Runs the Python examples of the manual and the package's docstrings."""
 
 import asyncio
+import itertools
 import re
 import textwrap
 from collections.abc import Generator
@@ -20,7 +21,7 @@ import polars
 import pyarrow  # type: ignore[import-untyped]
 import pytest
 from conftest import MakeConsumer
-from cursus_consumer import ClosedError, Consumer, Record, testing
+from cursus_consumer import AsyncConsumer, ClosedError, Consumer, Record, testing
 from cursus_consumer.testing import EmbeddedCluster
 from support import PATIENCE, Background, line_of, start_python, take, until
 
@@ -46,6 +47,11 @@ def examples(text: str | None) -> list[str]:
     """Find the indented blocks of a text that are programs."""
     blocks = re.findall(r"(?:^    .*\n(?:\s*\n)*)+", (text or "") + "\n", re.MULTILINE)
     return [textwrap.dedent(block) for block in blocks if "import" in block]
+
+
+@pytest.fixture
+def wire_version() -> int:
+    return 2
 
 
 @pytest.fixture
@@ -100,7 +106,7 @@ def run_example(example: str, **given: object) -> dict[str, Any]:
     return names
 
 
-TESTED_SEPARATELY = re.compile("SIGTERM|tls|set_gauge|ConnectionError|cursus_fault|basicConfig")
+TESTED_SEPARATELY = re.compile("SIGTERM|tls|set_gauge|ConnectionError|cursus_fault|basicConfig|acknowledge")
 
 
 @pytest.mark.parametrize("name", [name for name, block in EXAMPLES.items() if not TESTED_SEPARATELY.search(block)])
@@ -109,7 +115,7 @@ def test_example_runs(cluster: EmbeddedCluster, make_consumer: MakeConsumer, nam
     if "from_arrow" in example and not hasattr(pandas.DataFrame, "from_arrow"):
         pytest.skip("needs pandas 3, which does not support Python 3.10")
     cluster.fill("orders", 40, 10)
-    consumer = make_consumer(enable_auto_commit=False)
+    consumer = make_consumer(commit_mode="ack" if "ack(" in example else "manual")
     if "on_assigned" not in example:
         consumer.start(timeout=PATIENCE)
     processed: list[Record] = []
@@ -134,12 +140,11 @@ def test_example_runs(cluster: EmbeddedCluster, make_consumer: MakeConsumer, nam
         pandas=pandas,
         polars=polars,
         pyarrow=pyarrow,
-        ThreadPoolExecutor=ThreadPoolExecutor,
         ProcessPoolExecutor=partial(ProcessPoolExecutor, mp_context=get_context("spawn")),
         work=copy,
         consumer=consumer,
         brokers=cluster.brokers,
-        process=processed.append if "ack(" in example else process,
+        process=process,
         forget=list.copy,
         offset_in_my_database=lambda partition: 7,
     )
@@ -151,7 +156,10 @@ def test_example_runs(cluster: EmbeddedCluster, make_consumer: MakeConsumer, nam
     names["consumer"].close()
 
 
-def test_retry_example_redelivers_the_failed_record_in_order(cluster: EmbeddedCluster, consumer: Consumer) -> None:
+def test_retry_example_redelivers_the_failed_record_in_order(
+    cluster: EmbeddedCluster, make_consumer: MakeConsumer
+) -> None:
+    consumer = make_consumer(commit_mode="ack")
     cluster.produce("orders", ["a", "b", "c"], partition=0)
     attempts: list[int] = []
 
@@ -167,6 +175,62 @@ def test_retry_example_redelivers_the_failed_record_in_order(cluster: EmbeddedCl
     until(finished, "the last record is processed")
     consumer.commit()
     assert (attempts, consumer.committed(0)) == ([0, 1, 1, 2], 3)
+
+
+def test_readme_retries_and_commits_only_processed_records(cluster: EmbeddedCluster, begun: list[Consumer]) -> None:
+    [example] = [block for block in python_blocks(REPOSITORY / "README.md") if "nack" in block]
+    cluster.produce("orders", ["second"], partition=1)
+    attempts: list[int] = []
+
+    def process(record: Record) -> None:
+        attempts.append(record.offset)
+        if attempts != [0, 0]:
+            raise Enough if record.offset else ConnectionError
+
+    run_example(example, process=process)
+    assert (attempts, cluster.committed("billing", "orders")) == ([0, 0, 1], {1: 1})
+
+
+def fail_at_30(record: Record) -> None:
+    if record.offset == 30:
+        raise Enough
+
+
+@pytest.mark.parametrize("idiom", ["executor.map", "itertools.batched", "itertools.islice"])
+def test_read_ahead_example_resumes_at_the_failed_chunk(
+    cluster: EmbeddedCluster, make_consumer: MakeConsumer, idiom: str
+) -> None:
+    if idiom == "itertools.batched" and not hasattr(itertools, "batched"):
+        pytest.skip("needs Python 3.12")
+    cluster.produce("orders", ["v"] * 100, partition=0)
+    consumer = make_consumer(commit_mode="ack", max_poll_records=10)
+    example = example_with("def acknowledge") + example_with(idiom)
+    run_example(
+        example, consumer=consumer, process=fail_at_30, itertools=itertools, ThreadPoolExecutor=ThreadPoolExecutor
+    )
+    consumer.commit()
+    resumed = take(consumer, 1)[0].offset
+    assert consumer.committed(0) == resumed and 20 < resumed <= 30
+
+
+def test_shared_iterator_example_commits_up_to_the_failed_record(cluster: EmbeddedCluster) -> None:
+    cluster.produce("orders", ["v"] * 100, partition=0)
+    example = example_with("def acknowledge") + example_with("def worker")
+
+    async def handle(record: Record) -> None:
+        await asyncio.sleep(0)
+        if record.offset in (30, 99):
+            raise Enough
+
+    async def main() -> None:
+        async with AsyncConsumer(brokers=cluster.brokers, topic="orders", group_id="g", commit_mode="ack") as consumer:
+            worker = run_example(example, consumer=consumer, handle=handle)["worker"]
+            records = aiter(consumer)
+            outcomes = await asyncio.gather(worker(records), worker(records), return_exceptions=True)
+            assert [type(outcome) for outcome in outcomes] == [Enough, Enough]
+
+    asyncio.run(main())
+    assert cluster.committed("g", "orders") == {0: 30}
 
 
 def test_lag_example_exports_every_partition(cluster: EmbeddedCluster, consumer: Consumer) -> None:
@@ -198,6 +262,7 @@ with Consumer(brokers=sys.argv[1], topic="orders", group_id="billing") as consum
     assert "INFO:cursus_consumer.group:" in log
 
 
+@pytest.mark.cursus(wire_version=2)
 def test_fixture_example_commits_everything(cursus_cluster: EmbeddedCluster, make_consumer: MakeConsumer) -> None:
     @contextmanager
     def my_service(brokers: list[str]) -> Generator[SimpleNamespace, None, None]:
