@@ -82,7 +82,11 @@ impl Compression {
             Self::Gzip => read_all(flate2::bufread::MultiGzDecoder::new(compressed), limit, body),
             Self::Snappy if compressed.starts_with(XERIAL) => read_xerial(compressed, limit, body),
             Self::Snappy => read_block(compressed, limit, body),
-            Self::Lz4 => read_all(lz4_flex::frame::FrameDecoder::new(compressed), limit, body),
+            Self::Lz4 => {
+                let header = smaller_lz4_header(compressed, limit.max(compressed.len()));
+                let header = header.as_ref().map_or(&[][..], |header| header);
+                read_all(lz4_flex::frame::FrameDecoder::new(header.chain(&compressed[header.len()..])), limit, body)
+            }
         }
     }
 }
@@ -99,6 +103,18 @@ fn read_all(mut from: impl Read, limit: usize, body: &mut Vec<u8>) -> io::Result
     from.by_ref().take(limit as u64).read_to_end(body)?;
     // Reading past the limit also makes the decoder verify its trailer.
     if body.len() == limit && from.read(&mut [0])? > 0 { Err(too_long(limit)) } else { Ok(()) }
+}
+
+/// Brokers declare 4 MiB blocks for every frame, and the decoder allocates two buffers of the declared size. Returns the
+/// same header with the smallest block size that holds `length` bytes, unless it is invalid or has optional fields.
+fn smaller_lz4_header(frame: &[u8], length: usize) -> Option<[u8; 7]> {
+    const OPTIONAL_FIELDS: u8 = 0b1001;
+    let checksum = |descriptor: [u8; 2]| (twox_hash::XxHash32::oneshot(0, &descriptor) >> 8) as u8;
+    let mut header @ [.., flags, declared, sum] = *frame.first_chunk::<7>()?;
+    // Codes 4 to 7 stand for 64 KiB, 256 KiB, 1 MiB and 4 MiB.
+    let block_size = (4..(declared >> 4) & 7).find(|code| length <= 1 << (8 + 2 * code))? << 4;
+    header[5..].copy_from_slice(&[block_size, checksum([flags, block_size])]);
+    (flags & OPTIONAL_FIELDS == 0 && sum == checksum([flags, declared])).then_some(header)
 }
 
 /// Appends what a block of snappy holds. It says how much that is, and may lie.

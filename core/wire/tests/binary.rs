@@ -161,3 +161,24 @@ fn new_errors_are_classified_regardless_of_their_retryable_flag() {
         assert_eq!((error.meaning(), error.is_undecided(), error.is_invalid_request()), expected, "{text}");
     }
 }
+
+#[test]
+fn a_small_lz4_frame_that_declares_large_blocks_needs_little_memory() {
+    use lz4_flex::frame::{BlockSize, FrameEncoder, FrameInfo};
+    for (size, most) in [(0, 200_000), (65_536, 200_000), (65_537, 600_000)] {
+        let mut encoder = FrameEncoder::with_frame_info(
+            FrameInfo::new().block_size(BlockSize::Max4MB).content_checksum(true),
+            Vec::new(),
+        );
+        std::io::Write::write_all(&mut encoder, &vec![7; size]).unwrap();
+        let sent = Bytes::from(encoder.finish().unwrap());
+        let header = Header {
+            envelope: response(Compression::Lz4),
+            length: sent.len(),
+            decompressed_length: size,
+            checksum: frame::checksum([&sent[..]]),
+        };
+        let memory = allocation_counter::measure(|| assert_eq!(header.decode(sent).unwrap(), vec![7; size]));
+        assert!(memory.bytes_max < most, "{} bytes for {size}", memory.bytes_max);
+    }
+}
