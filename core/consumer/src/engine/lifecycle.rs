@@ -12,10 +12,6 @@ pub(crate) struct Lifecycle {
 }
 
 impl Lifecycle {
-    pub(super) fn epoch(&self) -> Option<u64> {
-        self.epoch
-    }
-
     /// Records the epoch of a metadata response. Returns true if offsets from before it are no longer valid.
     pub(super) fn update(&mut self, reported: Option<u64>) -> bool {
         let Some(reported) = reported else { return false };
@@ -38,6 +34,6 @@ mod tests {
         let changes = [1, 1, 2, 1, 1, 2, 1, 1, 1, 1].map(|epoch| u8::from(lifecycle.update(Some(epoch))));
         assert_eq!(changes, [0, 0, 1, 0, 0, 0, 0, 0, 0, 1]);
         assert!(!lifecycle.update(None));
-        assert_eq!(lifecycle.epoch(), Some(1));
+        assert_eq!(lifecycle.epoch, Some(1));
     }
 }

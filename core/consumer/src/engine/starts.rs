@@ -113,8 +113,6 @@ pub(crate) struct Preparation {
     pub(super) partitions: Vec<u32>,
     /// Proven processed under the assignment before, and not committed there.
     pub(super) carried: BTreeMap<TopicPartition, u64>,
-    /// The lifecycle epoch of the topic in which `carried` was read.
-    pub(super) carried_epoch: Option<u64>,
     /// Committed as far as this consumer knows.
     pub(super) known: BTreeMap<TopicPartition, u64>,
     /// Where the application wants to begin, of partitions that it assigned itself.
@@ -192,13 +190,6 @@ impl Preparation {
     /// Commits what was processed before the rebalance and is still ours, so that it isn't read twice. One by one: another
     /// member may have committed beyond it in between, and a batch would fail as a whole.
     async fn commit_carried(&self, offsets: &GroupOffsets) -> Result<BTreeMap<TopicPartition, u64>, Unplaced> {
-        // The topic may have been truncated while this member was expired. Its old offsets would then skip new records.
-        let may_be_stale = !self.carried.is_empty() && self.carried_epoch.is_some();
-        if may_be_stale
-            && self.policy.logs.leadership().await.map_err(CallError::from)?.lifecycle_epoch != self.carried_epoch
-        {
-            return Ok(BTreeMap::new());
-        }
         let ours = self.carried.iter().filter(|(partition, _)| self.partitions.contains(&partition.partition));
         let commits = ours.map(|(partition, offset)| async move {
             match offsets.commit(partition.partition, *offset).await {

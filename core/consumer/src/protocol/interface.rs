@@ -26,6 +26,10 @@ pub(crate) trait Protocol: Send + Sync {
     /// Whether a restarted coordinator reports that it is recovering, instead of reporting its groups as missing.
     fn reports_recovery(&self) -> bool;
 
+    /// Whether deleting or truncating a topic deletes its groups that have no members. An expired member then cannot know
+    /// whether its offsets still refer to the same log.
+    fn deletes_empty_groups(&self) -> bool;
+
     /// Chooses the group to name in a fetch, so that no committed offset overrides the requested one. `group` is given only
     /// if its committed offset equals the position.
     fn fetch_group<'a>(&self, group: Option<&'a Group>, scratch: &'a Group) -> &'a Group;

@@ -66,6 +66,9 @@ impl Session {
         if self.machine.is_sharing() {
             return;
         }
+        if self.machine.identity().is_none() {
+            self.handover.end_membership(self.common.negotiator.protocol().deletes_empty_groups());
+        }
         let mut facts = self.common.shared.health.facts();
         match self.machine.identity() {
             Some((member, generation)) => facts.members.insert(self.group.clone(), (member.to_string(), generation)),

@@ -22,8 +22,8 @@ use super::Session;
 pub(crate) struct Handover {
     /// What was proven processed under fences that ended: committed under the next generation.
     carried: BTreeMap<TopicPartition, u64>,
-    /// The topic's lifecycle epoch when the last assignment began. Carried offsets are valid only in that epoch.
-    lifecycle_epoch: Option<u64>,
+    /// The group no longer exists, so the offsets of the assignment that is ending must not be carried either.
+    is_group_gone: bool,
     /// Processed offsets to commit before the member leaves after a poll timeout.
     pub(super) parting: BTreeMap<TopicPartition, u64>,
     /// What this consumer knows to be committed, over assignments: a follower's answer may be older.
@@ -96,6 +96,15 @@ impl Handover {
     pub(super) fn forget(&mut self) {
         self.known.clear();
         self.carried.clear();
+        self.is_group_gone = true;
+    }
+
+    /// The membership has ended. Discards its offsets if the next one may be in a new group, whose log they would skip.
+    pub(super) fn end_membership(&mut self, may_be_recreated: bool) {
+        if self.is_group_gone || may_be_recreated {
+            self.forget();
+            self.is_group_gone = false;
+        }
     }
 }
 
@@ -155,7 +164,6 @@ impl Session {
             carried: self.handover.carried.clone(),
             known: self.handover.known.clone(),
             chosen: self.handover.chosen.clone(),
-            carried_epoch: self.handover.lifecycle_epoch,
         };
         self.run(async move { Outcome::Prepared { ticket, result: preparation.run().await } });
     }
@@ -163,7 +171,6 @@ impl Session {
     /// Gives what was prepared to the delivery, under new fences, and reads it.
     pub(super) fn install(&mut self) {
         let starts = self.handover.take_prepared();
-        self.handover.lifecycle_epoch = self.leaders.lifecycle.epoch();
         let is_whole = self.machine.is_joining();
         if starts.is_empty() && is_whole {
             tracing::info!(target: "cursus_consumer::group", group = %self.group, "nothing is assigned: there are more members than partitions, and this one waits to take over");
@@ -212,7 +219,7 @@ impl Session {
         if let Some((member, generation)) = self.machine.identity() {
             self.feed(Event::Fenced { member: member.clone(), generation, failure: Failure::UnknownMember });
         }
-        self.handover.forget();
+        self.handover.end_membership(true);
     }
 
     /// Reads manually assigned partitions from the beginning after their offsets restarted at 0. Every record there is

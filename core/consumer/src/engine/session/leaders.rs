@@ -25,7 +25,7 @@ const DOUBTED: u32 = 3;
 
 pub(crate) struct Leaders {
     by_partition: Vec<Leader>,
-    pub(super) lifecycle: Lifecycle,
+    lifecycle: Lifecycle,
     /// METADATA was asked for, or is about to be.
     asking: bool,
     /// Readers that go on when it is answered.

@@ -45,6 +45,10 @@ impl Protocol for BinaryProtocol {
         Box::pin(handshake::connect(&self.settings, dialer))
     }
 
+    fn deletes_empty_groups(&self) -> bool {
+        true
+    }
+
     fn limits(&self) -> Limits {
         Limits { fetch_records: MAX_FETCH_RECORDS, response_bytes: MAX_PAYLOAD, long_polls: MAX_LONG_POLLS }
     }

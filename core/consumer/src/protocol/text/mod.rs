@@ -38,6 +38,10 @@ impl Protocol for TextProtocol {
         Box::pin(handshake::connect(&self.settings, dialer))
     }
 
+    fn deletes_empty_groups(&self) -> bool {
+        false
+    }
+
     fn limits(&self) -> Limits {
         Limits { fetch_records: u32::MAX, response_bytes: MAX_BODY, long_polls: usize::MAX }
     }

@@ -83,15 +83,22 @@ async fn subscription_groups_are_not_offered() {
 }
 
 #[tokio::test]
-async fn offsets_from_before_a_truncation_are_not_committed_after_it() {
-    let cluster = start(options(), 1, 5).await;
-    let given = [("enable_auto_commit", true.into()), ("auto_commit_interval_ms", 3_600_000u64.into())];
-    let consumer = consumer_with(&cluster, &given);
-    offsets(&consumer, 5).await;
-    consumer.poll(Some(Duration::ZERO)).await.unwrap();
-    cluster.truncate_topic("t").unwrap();
-    cluster.fill("t", 3, 1).unwrap();
-    assert_eq!(offsets(&consumer, 3).await, [0, 1, 2]);
-    closed(&consumer).await;
-    cluster.stop().await;
+async fn offsets_of_a_truncated_or_recreated_topic_are_not_committed_to_the_new_log() {
+    for is_recreated in [false, true] {
+        let cluster = start(options(), 1, 5).await;
+        let given = [("enable_auto_commit", true.into()), ("auto_commit_interval_ms", 3_600_000u64.into())];
+        let consumer = consumer_with(&cluster, &given);
+        offsets(&consumer, 5).await;
+        consumer.poll(Some(Duration::ZERO)).await.unwrap();
+        if is_recreated {
+            cluster.delete_topic("t").unwrap();
+            cluster.create_topic("t", 1).unwrap();
+        } else {
+            cluster.truncate_topic("t").unwrap();
+        }
+        cluster.fill("t", 3, 1).unwrap();
+        assert_eq!(offsets(&consumer, 3).await, [0, 1, 2]);
+        closed(&consumer).await;
+        cluster.stop().await;
+    }
 }
