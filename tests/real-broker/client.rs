@@ -50,7 +50,7 @@ impl From<io::Error> for Failure {
 
 /// Asks one broker one thing, on a connection of its own.
 pub(crate) async fn ask<R: Request>(broker: &str, request: &R) -> Result<R::Reply, Failure> {
-    let mut client = Client::connect(broker).await?;
+    let mut client = Box::pin(Client::connect(broker)).await?;
     client.send(request).await?;
     let body = client.receive(ANSWER).await?;
     R::Reply::parse(&body).map_err(Failure::Reply)

@@ -9,6 +9,9 @@ use cursus_wire::binary::{CodecError, error};
 use cursus_wire::compression::Compression;
 use cursus_wire::frame;
 
+/// The request id, which Wire v1 lacks, and the command line.
+type Request = (Option<u64>, String);
+
 pub(super) struct Reply {
     /// The request id. Wire v1 has none: a reply answers the oldest open request.
     pub(super) id: Option<u64>,
@@ -25,8 +28,8 @@ pub(super) struct Decoder {
 }
 
 impl Decoder {
-    /// The id and command line of the next complete request.
-    pub(super) fn next_request(&mut self) -> Result<Option<(Option<u64>, String)>, Box<dyn Error>> {
+    /// The next complete request.
+    pub(super) fn next_request(&mut self) -> Result<Option<Request>, Box<dyn Error>> {
         self.is_v2 |= self.written.starts_with(&binary::MAGIC);
         if !self.is_v2 {
             let Some(body) = frame::take(&mut self.written)? else { return Ok(None) };
