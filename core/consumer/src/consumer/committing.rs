@@ -180,7 +180,7 @@ impl Consumer {
         self.0.shared.delivery.nack_record(record).map(|rewound| self.refetch(rewound))
     }
 
-    /// Delivers a whole batch again. Otherwise like [`nack`](Self::nack).
+    /// Like [`nack`](Self::nack) for each record, so a whole batch is delivered again.
     ///
     /// # Errors
     /// As for [`nack`](Self::nack).

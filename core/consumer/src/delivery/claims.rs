@@ -52,7 +52,9 @@ impl Delivery {
                     format!("{partition} can't be committed at {offset}: it was read only up to {}", owned.position);
                 return Err(Error::new(ErrorKind::InvalidArgument, message));
             }
-            if let Some(offset) = self.capped(owned, *offset, u64::MAX) {
+            // If nothing is unacknowledged, the offset may also cover records that a seek has skipped.
+            let limit = owned.acks.oldest().map_or(u64::MAX, |_| self.commit_limit(owned));
+            if let Some(offset) = capped(owned, *offset, limit) {
                 claims.insert(partition.clone(), (owned.fence, offset));
             }
         }
@@ -66,7 +68,9 @@ impl Delivery {
         let mut claims = Claims::new();
         for slice in slices {
             let owned = &inner.partitions[&slice.partition];
-            if let Some(offset) = self.capped(owned, slice.next_offset(), owned.void_from(slice)) {
+            if let Some(offset) =
+                capped(owned, slice.next_offset(), self.commit_limit(owned).min(owned.void_from(slice)))
+            {
                 let (_, highest) = claims.entry(slice.partition.clone()).or_insert((slice.fence, offset));
                 *highest = offset.max(*highest);
             }
@@ -74,11 +78,9 @@ impl Delivery {
         Ok(claims)
     }
 
-    /// Lowers an offset to `limit`, and in `ack` mode to the acknowledged prefix. Returns `None` if that leaves nothing new.
-    fn capped(&self, owned: &Kept, offset: u64, limit: u64) -> Option<u64> {
-        let is_blocked = self.commit_mode == CommitMode::Ack && owned.acks.oldest().is_some();
-        let limit = if is_blocked { limit.min(owned.acks.first_open()) } else { limit };
-        if offset <= limit { Some(offset) } else { (limit >= owned.claimed && limit > 0).then_some(limit) }
+    /// In `ack` mode, no commit passes the first unacknowledged record.
+    fn commit_limit(&self, owned: &Kept) -> u64 {
+        if self.commit_mode == CommitMode::Ack { owned.acks.first_open() } else { u64::MAX }
     }
 
     /// All that poll has returned, or where records are acknowledged or handled, all that is without a gap, as claims. An error
@@ -200,6 +202,11 @@ impl Delivery {
     pub(crate) fn is_current(&self, partition: &TopicPartition, fence: Fence) -> bool {
         self.lock().partitions.get(partition).is_some_and(|owned| owned.fence == fence)
     }
+}
+
+/// Lowers an offset to `limit`. Returns `None` if that leaves nothing to commit.
+fn capped(owned: &Kept, offset: u64, limit: u64) -> Option<u64> {
+    if offset <= limit { Some(offset) } else { (limit >= owned.claimed && limit > 0).then_some(limit) }
 }
 
 impl Inner {

@@ -65,19 +65,23 @@ impl BatchHistory {
 /// The loops over a consumer in `ack` mode, of which several may run at once.
 #[derive(Default)]
 pub(super) struct AckLoops {
-    /// The last record or batch of each running loop, by iterator id.
+    /// The current record or batch of each running loop, by iterator id. Empty while the loop waits for the next one.
     running: BTreeMap<u64, Vec<Slice>>,
-    /// The same for loops that have ended since the last loop or poll began.
+    /// The current items of loops that have ended, until they are requeued.
     ended: Vec<Slice>,
+    /// A loop may have abandoned earlier records too, which are no longer in memory.
+    needs_rewind: bool,
 }
 
 impl AckLoops {
     pub(super) fn delivered(&mut self, iterator: u64, slices: &[Slice]) {
-        slices.clone_into(self.running.entry(iterator).or_default());
+        if let Some(current) = self.running.get_mut(&iterator) {
+            slices.clone_into(current);
+        }
     }
 
-    pub(super) fn end(&mut self, iterator: u64) {
-        self.ended.extend(self.running.remove(&iterator).into_iter().flatten());
+    fn is_any_waiting(&self) -> bool {
+        self.running.values().any(Vec::is_empty)
     }
 }
 
@@ -97,9 +101,19 @@ impl Delivery {
         })
     }
 
-    /// Rewinds each partition of a batch to its first record in the batch.
+    /// Rewinds to each of these records, which may be a selection from several batches, and to those after it.
     pub(crate) fn nack_batch(&self, batch: &Batch) -> Result<Rewound> {
-        self.nack(|_| batch.slices().iter().map(Span::of).collect())
+        self.nack(|inner| {
+            let mut spans = BTreeMap::new();
+            for own in batch.slices().iter().map(Span::of) {
+                let key = |span: &Span| (span.fence, span.placed, span.offsets.start);
+                if !spans.contains_key(&key(&own)) {
+                    let later: Vec<_> = inner.batches.after(&own).into_iter().flatten().collect();
+                    spans.extend(later.into_iter().chain([own]).map(|span| (key(&span), span)));
+                }
+            }
+            spans.into_values().collect()
+        })
     }
 
     fn nack(&self, spans: impl FnOnce(&Inner) -> Vec<Span>) -> Result<Rewound> {
@@ -116,18 +130,27 @@ impl Delivery {
     /// before each step of an iterator.
     #[inline]
     pub(crate) fn restart_after_loop(&self, iterator: Option<&Iterating>) -> Rewound {
-        if self.commit_mode != CommitMode::Ack || iterator.is_some_and(Iterating::has_begun) {
+        if self.commit_mode != CommitMode::Ack {
             return Rewound::new();
         }
         let mut inner = self.lock();
-        let ended = std::mem::take(&mut inner.ack_loops.ended);
-        if ended.is_empty() || inner.usable().is_err() || inner.takers.handlers {
+        if let Some(iterator) = iterator {
+            if inner.proofs.register(iterator) {
+                // A failed stream pipeline cannot end its loop while that waits for a record.
+                inner.ack_loops.needs_rewind |= inner.ack_loops.is_any_waiting();
+                inner.ack_loops.running.insert(iterator.id(), Vec::new());
+            }
+            inner.ack_loops.delivered(iterator.id(), &[]);
+        }
+        if !inner.ack_loops.needs_rewind || !inner.requeue_ended() {
             return Rewound::new();
         }
-        ended.iter().rev().for_each(|slice| inner.requeue_unacknowledged(slice));
-        // Earlier records are no longer in memory. While another loop runs, they may still be in progress there.
-        let earlier =
-            if inner.ack_loops.running.is_empty() { inner.unacknowledged_spans().collect() } else { Vec::new() };
+        // A rewind would also redeliver the records that other loops are processing, so it waits until there are none.
+        if !inner.ack_loops.running.values().all(Vec::is_empty) {
+            return Rewound::new();
+        }
+        inner.ack_loops.needs_rewind = false;
+        let earlier = inner.unacknowledged_spans().collect();
         let rewound = self.rewind_spans(&mut inner, earlier);
         drop(inner);
         self.announce();
@@ -153,6 +176,25 @@ impl Delivery {
 }
 
 impl Inner {
+    /// Ends a loop. Returns true if its current item was requeued for another loop, which must be woken. Otherwise the
+    /// application can still acknowledge the item before its next loop or poll.
+    pub(super) fn end_ack_loop(&mut self, iterator: u64) -> bool {
+        let Some(current) = self.ack_loops.running.remove(&iterator) else { return false };
+        self.ack_loops.ended.extend(current);
+        self.ack_loops.needs_rewind = true;
+        self.ack_loops.is_any_waiting() && self.requeue_ended()
+    }
+
+    /// Returns false if loops and polls can no longer receive records.
+    fn requeue_ended(&mut self) -> bool {
+        let ended = std::mem::take(&mut self.ack_loops.ended);
+        let is_open = self.usable().is_ok() && !self.takers.handlers;
+        if is_open {
+            ended.iter().rev().for_each(|slice| self.requeue_unacknowledged(slice));
+        }
+        is_open
+    }
+
     /// Like a seek backwards, except that the records before `offset` still count as delivered.
     fn rewind_to(&mut self, partition: &TopicPartition, offset: u64) {
         let Some(begun) = self.partitions.get(partition).map(|state| state.begun) else { return };

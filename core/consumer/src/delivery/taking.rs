@@ -42,11 +42,7 @@ pub(super) struct Proofs {
 pub struct Iterating(AtomicU64);
 
 impl Iterating {
-    pub(super) fn has_begun(&self) -> bool {
-        self.id() != 0
-    }
-
-    fn id(&self) -> u64 {
+    pub(super) fn id(&self) -> u64 {
         self.0.load(Ordering::Relaxed)
     }
 }
@@ -68,6 +64,16 @@ impl Proofs {
     pub(super) fn forget(&mut self) {
         self.outstanding.clear();
         self.handed.clear();
+    }
+
+    /// Gives an iterator its id. Returns false if it already has one.
+    pub(super) fn register(&mut self, iterator: &Iterating) -> bool {
+        let is_new = iterator.id() == 0;
+        if is_new {
+            self.iterations += 1;
+            iterator.0.store(self.iterations, Ordering::Relaxed);
+        }
+        is_new
     }
 
     /// Limits the records that the next poll or step marks as processed to those before `offset`.
@@ -335,13 +341,7 @@ impl Delivery {
     fn note_step(&self, inner: &mut Inner, iteration: &Iterating, slices: &[Slice]) {
         match self.commit_mode {
             CommitMode::Auto => inner.proofs.handed.extend_from_slice(slices),
-            CommitMode::Ack => {
-                if !iteration.has_begun() {
-                    inner.proofs.iterations += 1;
-                    iteration.0.store(inner.proofs.iterations, Ordering::Relaxed);
-                }
-                inner.ack_loops.delivered(iteration.id(), slices);
-            }
+            CommitMode::Ack => inner.ack_loops.delivered(iteration.id(), slices),
             CommitMode::Manual | CommitMode::Mixed => {}
         }
     }
@@ -349,9 +349,12 @@ impl Delivery {
     /// An iteration is left. What it had not finished is what comes next, also for those who ask where reading stands, or commit all.
     pub(crate) fn leave(&self, iteration: &Iterating) {
         let mut inner = self.lock();
-        inner.ack_loops.end(iteration.id());
         if inner.proofs.iterating == iteration.id() {
             inner.proofs.iterating = 0;
+        }
+        if inner.end_ack_loop(iteration.id()) {
+            drop(inner);
+            self.announce();
         }
     }
 
@@ -453,13 +456,10 @@ impl Inner {
     /// An iteration asks for more: what it had before is processed. One that begins takes over; false where another one has
     /// taken over from this.
     fn go_on_with(&mut self, iteration: &Iterating) -> bool {
-        let number = iteration.id();
-        if number == 0 {
+        if self.proofs.register(iteration) {
             self.take_back_unfinished();
-            self.proofs.iterations += 1;
-            self.proofs.iterating = self.proofs.iterations;
-            iteration.0.store(self.proofs.iterating, Ordering::Relaxed);
-        } else if number != self.proofs.iterating {
+            self.proofs.iterating = iteration.id();
+        } else if iteration.id() != self.proofs.iterating {
             return false;
         }
         let mut handed = std::mem::take(&mut self.proofs.handed);

@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use cursus_consumer::{Batch, Commit, Consumer, ErrorKind, Record, driver};
 use cursus_embedded::Cluster;
+use futures_util::FutureExt;
 
 use crate::common::*;
 use crate::front_example::consume;
@@ -100,6 +101,39 @@ async fn in_ack_mode_no_form_of_commit_passes_an_unacknowledged_record() {
         }
         assert_eq!(committed_at_close(cluster, &consumer).await, acknowledged as u64);
     }
+}
+
+#[tokio::test]
+async fn in_ack_mode_a_seek_back_does_not_unlock_the_old_batch() {
+    let (cluster, consumer) = buffered("ack").await;
+    let batch = poll(&consumer).await;
+    consumer.ack_batch(&batch.select(0..3)).unwrap();
+    consumer.seek(batch.get(3).unwrap().partition(), 3).unwrap();
+    consumer.commit(&batch, None).await.unwrap();
+    assert_eq!(committed_at_close(cluster, &consumer).await, 3);
+}
+
+#[tokio::test]
+async fn nack_of_a_list_equals_nack_of_its_records() {
+    let (cluster, consumer) = buffered("auto").await;
+    consumer.nack_batch(&poll(&consumer).await.select([14, 4])).unwrap();
+    consumer.commit(Commit::All, None).await.unwrap();
+    assert_eq!(committed_at_close(cluster, &consumer).await, 4);
+}
+
+#[tokio::test]
+async fn in_ack_mode_a_new_loop_takes_over_from_one_that_read_ahead_and_still_waits() {
+    let (cluster, consumer) = buffered("ack").await;
+    let (mut old, mut new) = (consumer.records(), consumer.records());
+    while old.next().now_or_never().is_some() {}
+    assert!(new.next().now_or_never().is_none());
+    // Like a destroyed stream, the old loop takes one more record before it ends.
+    soon("a record", old.next()).await.unwrap();
+    drop(old);
+    for _ in 0..30 {
+        consumer.ack(&soon("a record", new.next()).await.unwrap().unwrap()).unwrap();
+    }
+    assert_eq!(committed_at_close(cluster, &consumer).await, 30);
 }
 
 #[tokio::test]
