@@ -49,7 +49,7 @@ def look(brokers: str, topic: str, read: dict[int, int]) -> bool:
     """Read all partitions from their beginnings, without a group: no other reader notices."""
     say(f"Reading topic [bold]{topic}[/bold] without a group: nothing is committed. Ctrl-C ends it.")
     with Consumer(brokers=brokers, topic=topic, consumer_id="demo") as consumer:
-        consumer.assign(partitions(consumer))
+        consumer.assign(consumer.partitions_for(topic, timeout=PATIENCE))
         consumer.start(timeout=PATIENCE)
         follow(consumer, read)
         lag = consumer.lag(timeout=PATIENCE)
@@ -57,14 +57,6 @@ def look(brokers: str, topic: str, read: dict[int, int]) -> bool:
     rows = [[partition, read.get(partition, 0), position, ahead] for partition, position, ahead in places]
     table(f"topic {topic}", ["partition", "records read", "position", "still ahead"], rows)
     return True
-
-
-def partitions(consumer: Consumer) -> list[int]:
-    """All that the topic has: an answer leaves out those that don't exist, so that asking for too many finds them."""
-    asked = 64
-    while len(begins := consumer.begin_offsets(range(asked), timeout=PATIENCE)) == asked:
-        asked *= 2
-    return [tp.partition for tp in begins]
 
 
 def take_part(brokers: str, topic: str, group: str, read: dict[int, int]) -> bool:

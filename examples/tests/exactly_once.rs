@@ -311,6 +311,8 @@ async fn two_that_share_the_partitions_and_are_killed_in_turn_write_each_result_
     }
     wait_for(&cluster, "everything to be processed", all_is_processed).await;
     assert!(!elder.0.has_ended());
+    // A killed program may have left a transaction open, which hides all later results until it times out.
+    cluster.advance(Duration::from_secs(120));
     assert_exactly_once(&cluster).await;
 }
 

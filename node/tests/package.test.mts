@@ -69,8 +69,8 @@ void test('it is installed, imported, required and compiled strictly', async (t)
       for (const name of ['cursus-consumer', 'cursus-consumer/testing']) {
         const [one, other] = [await import(name), require(name)]
         const names = Object.keys(other).sort()
-        // What a compiler leaves in the one kind shows in the other.
-        const imported = Object.keys(one).filter((it) => it !== '__esModule')
+        // The compiler and newer versions of Node add these two names.
+        const imported = Object.keys(one).filter((it) => it !== '__esModule' && it !== 'module.exports')
         console.log(names.length > 3 && imported.join() === names.join(), names.every((it) => one[it] === other[it]))
       }`,
   }

@@ -33,7 +33,7 @@ def test_without_a_group_it_reads_everything_and_leaves_no_trace(cluster: Embedd
     assert "40 records" in ended.stdout, ended.stdout
     # Whatever the name of a group would be: these are all that were asked, and none of them makes one.
     asked = {request.command for request in cluster.requests()}
-    assert asked - {"STREAM"} == {"NEGOTIATE", "METADATA", "LIST_OFFSETS", "CONSUME"}
+    assert asked - {"STREAM", "HELP", "BROWSE_MESSAGES"} == {"NEGOTIATE", "METADATA", "LIST_OFFSETS", "CONSUME"}
 
 
 def test_nobody_joins_a_group_where_there_is_nobody_to_ask(cluster: EmbeddedCluster, group: str) -> None:

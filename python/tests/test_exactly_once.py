@@ -208,6 +208,8 @@ def test_two_that_are_killed_in_turn_write_each_result_once(processing: Embedded
         elder = younger
     processing.wait_for(lambda: all_is_processed(processing), timeout=PATIENCE)
     assert elder[0].poll() is None
+    # A killed program may have left a transaction open, which hides all later results until it times out.
+    processing.advance(120_000)
     assert_exactly_once(processing)
 
 

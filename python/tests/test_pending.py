@@ -157,7 +157,7 @@ def test_what_can_not_be_acknowledged_says_why(
     record = take(consumer, 1)[0]
     with pytest.raises(InvalidArgumentError, match="read by another consumer"):
         automatic.ack(record)
-    for wrong in (None, 1, consumer.poll(timeout=0)):
+    for wrong in (None, 1, [1]):
         with pytest.raises(TypeError):
             consumer.ack(wrong)  # type: ignore[arg-type]
     with make_consumer(enable_auto_commit=False) as other:
