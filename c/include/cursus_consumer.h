@@ -35,73 +35,64 @@ typedef enum {
 typedef enum {
   /** Nothing: the code of an error that is NULL. */
   CURSUS_OK = 0,
-  /** A setting's name or value is wrong. The message lists the right ones. */
+  /** A setting's name or value is invalid. The message lists the accepted ones. */
   CURSUS_ERR_INVALID_SETTING = 1,
   /**
-   * An argument of a call is wrong: a negative timeout, a batch of another consumer, an offset
-   * beyond the position.
+   * An argument is invalid, such as a negative timeout, another consumer's batch or an offset past
+   * the position.
    */
   CURSUS_ERR_INVALID_ARGUMENT = 2,
-  /** The call isn't possible in the consumer's present state. */
+  /** The call is not allowed in the consumer's current state. */
   CURSUS_ERR_INVALID_STATE = 3,
   /** The consumer is closed, or was closed while the call waited. */
   CURSUS_ERR_CLOSED = 4,
-  /**
-   * The partitions of what was asked are no longer this consumer's, or are being handed out anew.
-   * Poll again.
-   */
+  /** The partitions were revoked, or a rebalance is in progress. Poll again. */
   CURSUS_ERR_REBALANCING = 5,
   /**
-   * The time given to a call was over before it was done. A commit was not sent; a start goes on
-   * trying.
+   * The call timed out. A timed-out commit was not sent; a timed-out start continues in the
+   * background.
    */
   CURSUS_ERR_TIMED_OUT = 6,
   /**
-   * A commit was sent and not confirmed, or an earlier one of the same offsets: all or part of it
-   * may count.
+   * This commit, or an earlier one of the same offsets, was sent but not confirmed. Any part may
+   * have been applied.
    */
   CURSUS_ERR_COMMIT_OUTCOME_UNKNOWN = 7,
-  /** A commit is below what is committed. Nothing was changed, here or there. */
+  /** An offset is below the committed offset. The commit was rejected. */
   CURSUS_ERR_OFFSET_REGRESSION = 8,
   /** No broker could be reached. */
   CURSUS_ERR_UNREACHABLE = 9,
-  /** Every reachable broker says that there is no such topic. */
+  /** Every reachable broker reports that the topic does not exist. */
   CURSUS_ERR_UNKNOWN_TOPIC = 10,
-  /**
-   * The group reads another topic, or can't read what was subscribed to: with today's brokers, more
-   * than one.
-   */
+  /** The group belongs to another topic, or cannot serve a subscription to several topics. */
   CURSUS_ERR_GROUP_TOPIC_MISMATCH = 11,
-  /** The broker asks for credentials, or refuses these. */
+  /** The broker requires credentials, or rejected the configured ones. */
   CURSUS_ERR_AUTHENTICATION = 12,
-  /** These credentials may not do this. */
+  /** The principal lacks permission for the operation. */
   CURSUS_ERR_AUTHORIZATION = 13,
-  /** A record is too large for any reply: at the protocol's frame limit it can't be read at all. */
+  /** A record exceeds the protocol's frame limit and cannot be fetched. */
   CURSUS_ERR_RECORD_TOO_LARGE = 14,
-  /** The broker answered with an error that has no kind of its own here. */
+  /** The broker returned an error that has no more specific kind. */
   CURSUS_ERR_BROKER = 15,
-  /**
-   * The broker answered a question of the application with something that the protocol doesn't
-   * allow.
-   */
+  /** The broker's response to a query violates the protocol. */
   CURSUS_ERR_PROTOCOL = 16,
-  /** This object was made before a fork and belongs to the parent process. */
+  /** The object was created before a fork and belongs to the parent process. */
   CURSUS_ERR_FORKED = 17,
-  /** A defect of this library. Please report it. */
+  /** A bug in this library. Please report it. */
   CURSUS_ERR_INTERNAL = 18,
   /**
-   * Nobody polled for `max_poll_interval_ms`, so the member left its group. Raised once; poll again
-   * to join anew.
+   * The application did not poll within `max_poll_interval_ms`, so the consumer left its group.
+   * Raised once; poll again to rejoin.
    */
   CURSUS_ERR_MAX_POLL_INTERVAL = 19,
   /**
-   * With `auto_offset_reset=error`: nothing is committed for a partition, or its next record is no
-   * longer kept.
+   * With `auto_offset_reset=error`: a partition has no committed offset, or retention has deleted
+   * its next record.
    */
   CURSUS_ERR_OFFSET_GAP = 20,
   /**
-   * No secure connection can be made: a certificate, here or at the broker, has expired, is for
-   * another name or isn't trusted. The message says which.
+   * The TLS handshake failed: a client or broker certificate is expired, untrusted or issued for
+   * another name. The message gives the cause.
    */
   CURSUS_ERR_TLS = 21,
   /**
@@ -309,8 +300,8 @@ cursus_error_t *cursus_settings_set(cursus_settings_t *settings,
 void cursus_settings_free(cursus_settings_t *settings);
 
 /**
- * Where to find the cluster first: `host:port` of one or more brokers. The others are learned from
- * them.
+ * The bootstrap brokers, as one or more `host:port` addresses. The consumer discovers the rest of
+ * the cluster.
  *
  * Several with commas between. It must be given.
  */
@@ -318,18 +309,15 @@ void cursus_settings_set_brokers(cursus_settings_t *settings,
                                  const char *value);
 
 /**
- * The topic to read. Without one a member of a group reads nothing until it subscribes to a topic.
- * Who has no group needs one, and reads no other.
+ * The topic to read. Required without `group_id`; a group member may call `subscribe` instead.
  *
  * Not given by default.
  */
-void cursus_settings_set_topic(cursus_settings_t *settings,
-                               const char *value);
+void cursus_settings_set_topic(cursus_settings_t *settings, const char *value);
 
 /**
- * The consumer group: its members share the partitions. A group reads one topic, unless it is a
- * `subscription` group (see `group_protocol`). Without one the consumer reads what it assigns to
- * itself, and commits nothing.
+ * The consumer group, whose members share the partitions. A classic group reads one topic. Without
+ * a group, the consumer reads the partitions passed to `assign` and cannot commit.
  *
  * Not given by default.
  */
@@ -337,10 +325,9 @@ void cursus_settings_set_group_id(cursus_settings_t *settings,
                                   const char *value);
 
 /**
- * What the group of each topic is called, where a consumer reads several: `{group}.{topic}`, with
- * `group_id` and the topic's name in those places. A group reads one topic, so each topic needs one
- * of its own, which begins where it has committed itself. Where it is set, it is so for a single
- * topic too.
+ * The name of each topic's group when reading several topics, such as `{group}.{topic}`. The
+ * placeholders stand for `group_id` and the topic. Each group has its own offsets. The template
+ * also applies to a single topic.
  *
  * Not given by default.
  */
@@ -348,12 +335,11 @@ void cursus_settings_set_group_template(cursus_settings_t *settings,
                                         const char *value);
 
 /**
- * How the group shares out partitions. `classic` is the protocol that all brokers have: a group
- * reads one topic, and each change takes all partitions away and gives them anew. With
- * `subscription` a group reads all topics that its members subscribe to, and a change takes away
- * only what another member gets; brokers have to offer `subscription_groups_v1`. `auto` is
- * `subscription` where they do, `subscribe` was called before the consumer began, and there is no
- * `group_template`, unless there is such a group already that is `classic`.
+ * The rebalance protocol. `classic`: one topic per group, and each rebalance revokes all
+ * partitions. `subscription`: several topics, and only moved partitions are revoked; it needs
+ * `subscription_groups_v1`, which only the embedded cluster has. `auto` selects `subscription` if
+ * the brokers offer it, `subscribe` was called before starting, `group_template` is unset and the
+ * group is not already classic.
  *
  * One of auto, classic, subscription. By default auto.
  */
@@ -361,7 +347,7 @@ void cursus_settings_set_group_protocol(cursus_settings_t *settings,
                                         const char *value);
 
 /**
- * The base of this member's id. A random suffix is always added, since the broker's own four digits
+ * The prefix of the member id. The consumer appends a random suffix, because the broker's suffix
  * can collide.
  *
  * By default consumer.
@@ -370,10 +356,9 @@ void cursus_settings_set_consumer_id(cursus_settings_t *settings,
                                      const char *value);
 
 /**
- * How to read: `polling` asks for records, which brokers answer fastest where there are many.
- * `streaming` has them sent, on a connection per partition, which is soonest and costs least where
- * there are few. `auto` asks until it has caught up, and has the rest sent. What is promised is the
- * same.
+ * The fetch mode. `polling` sends fetch requests, which is fastest on a backlog. `streaming` has
+ * the broker push records on one connection per partition, for the lowest latency. `auto` polls
+ * until it has caught up, then streams. Delivery guarantees are the same.
  *
  * One of auto, polling, streaming. By default auto.
  */
@@ -381,10 +366,9 @@ void cursus_settings_set_mode(cursus_settings_t *settings,
                               const char *value);
 
 /**
- * Where to start on a partition for which the group has committed nothing, or whose next record is
- * no longer kept: `earliest` is the earliest record kept, `latest` what is written from now on
- * (committed at once, so that nothing written later is missed), and `error` closes the consumer
- * with an error (an empty log excepted, where there is nothing to miss).
+ * Where to start if a partition has no committed offset, or retention has deleted its next record.
+ * `earliest`: the oldest retained record. `latest`: the end of the log, which is committed
+ * immediately. `error`: close the consumer with an error, unless the log is empty.
  *
  * One of earliest, latest, error. By default earliest.
  */
@@ -392,8 +376,8 @@ void cursus_settings_set_auto_offset_reset(cursus_settings_t *settings,
                                            const char *value);
 
 /**
- * What to see: `read_committed` hides open and aborted transactions, `read_uncommitted` shows the
- * raw log.
+ * The isolation level. `read_committed` hides open and aborted transactions; `read_uncommitted`
+ * returns the raw log.
  *
  * One of read_committed, read_uncommitted. By default read_committed.
  */
@@ -410,8 +394,8 @@ void cursus_settings_set_enable_auto_commit(cursus_settings_t *settings,
                                             bool value);
 
 /**
- * How often to commit automatically, in milliseconds. For 30 seconds after a rebalance up to 50
- * times as often, since what is not committed when the next one comes is done twice.
+ * The interval between automatic commits, in milliseconds. For 30 seconds after a rebalance,
+ * commits are up to 50 times as frequent, to limit duplicates if another rebalance follows.
  *
  * From 10 to 3600000. By default 5000.
  */
@@ -419,8 +403,8 @@ void cursus_settings_set_auto_commit_interval_ms(cursus_settings_t *settings,
                                                  uint64_t value);
 
 /**
- * How often to tell the coordinator that this member is alive, in milliseconds. For 30 seconds
- * after a rebalance up to 6 times as often, since that is how it hears of the next one.
+ * The interval between heartbeats, in milliseconds. For 30 seconds after a rebalance, heartbeats
+ * are up to 6 times as frequent, to detect the next rebalance sooner.
  *
  * From 10 to 300000. By default 3000.
  */
@@ -428,8 +412,9 @@ void cursus_settings_set_heartbeat_interval_ms(cursus_settings_t *settings,
                                                uint64_t value);
 
 /**
- * After how long without a heartbeat the broker expires a member, in milliseconds. The broker owns
- * the real value; this one only checks that heartbeats come at least three times as often.
+ * The session timeout configured on the brokers, in milliseconds. It must be at least three
+ * heartbeat intervals. The consumer uses it to detect silent connections; it does not change when a
+ * broker expires a member.
  *
  * From 100 to 3600000. By default 10000.
  */
@@ -437,9 +422,9 @@ void cursus_settings_set_expected_session_timeout_ms(cursus_settings_t *settings
                                                      uint64_t value);
 
 /**
- * The longest time between two polls, in milliseconds. Where it passes, the member leaves its
- * group, so that others read what it doesn't; the next poll raises an error once and joins again. A
- * poll that waits may wait for ever.
+ * The maximum time between polls, in milliseconds, excluding time spent waiting in a poll. If it is
+ * exceeded, the consumer leaves the group; the next poll raises an error once and rejoins. A record
+ * that stays unacknowledged for this long causes a warning.
  *
  * From 100 to 604800000. By default 300000.
  */
@@ -447,15 +432,15 @@ void cursus_settings_set_max_poll_interval_ms(cursus_settings_t *settings,
                                               uint64_t value);
 
 /**
- * The most records that one poll returns.
+ * The maximum number of records that one poll returns.
  *
  * From 1 to 1000000. By default 500.
  */
 void cursus_settings_set_max_poll_records(cursus_settings_t *settings, uint64_t value);
 
 /**
- * The most records in one fetch. Batches of large records shrink automatically. Wire v2 caps the
- * value at 8,192.
+ * The maximum number of records per fetch. Fetches of large records shrink automatically. Wire v2
+ * caps the value at 8,192.
  *
  * From 1 to 100000. By default 8192.
  */
@@ -463,25 +448,22 @@ void cursus_settings_set_fetch_batch_size(cursus_settings_t *settings,
                                           uint64_t value);
 
 /**
- * How long a read of an empty partition may wait for a record before it asks again, in
- * milliseconds.
+ * The maximum time that a fetch waits for new records (long poll), in milliseconds.
  *
  * From 0 to 30000. By default 500.
  */
-void cursus_settings_set_fetch_wait_ms(cursus_settings_t *settings,
-                                       uint64_t value);
+void cursus_settings_set_fetch_wait_ms(cursus_settings_t *settings, uint64_t value);
 
 /**
- * The most bytes fetched and not yet returned by poll, over all partitions. One frame may always
- * exceed it.
+ * The size of the prefetch buffer for all partitions, in bytes. Fetching stops while it is full
+ * (backpressure). One frame may exceed it.
  *
  * From 1 to 1099511627776. By default 67108864.
  */
-void cursus_settings_set_max_buffered_bytes(cursus_settings_t *settings,
-                                            uint64_t value);
+void cursus_settings_set_max_buffered_bytes(cursus_settings_t *settings, uint64_t value);
 
 /**
- * The most connections for reading to one broker. Partitions beyond it share connections.
+ * The maximum number of fetch connections per broker. Additional partitions share them.
  *
  * From 1 to 256. By default 4.
  */
@@ -489,8 +471,8 @@ void cursus_settings_set_max_connections_per_broker(cursus_settings_t *settings,
                                                     uint64_t value);
 
 /**
- * The most streams from one broker, each on a connection of its own. Partitions beyond it are read
- * by requests. A broker takes 1,000 connections from all its clients together.
+ * The maximum number of streams per broker, each with its own connection. Additional partitions use
+ * fetch requests. By default, a broker accepts 1,000 connections in total.
  *
  * From 1 to 1000. By default 32.
  */
@@ -498,38 +480,36 @@ void cursus_settings_set_max_streams_per_broker(cursus_settings_t *settings,
                                                 uint64_t value);
 
 /**
- * How long to wait for a connection, in milliseconds.
+ * The timeout for opening a connection, in milliseconds.
  *
  * From 10 to 600000. By default 5000.
  */
 void cursus_settings_set_connect_timeout_ms(cursus_settings_t *settings, uint64_t value);
 
 /**
- * How long to wait for the answer to a request, in milliseconds.
+ * The timeout for a response, in milliseconds, counted from the last byte received.
  *
  * From 10 to 600000. By default 10000.
  */
 void cursus_settings_set_request_timeout_ms(cursus_settings_t *settings, uint64_t value);
 
 /**
- * The first pause before something that failed is tried again, in milliseconds. It doubles, with
- * jitter.
+ * The delay before the first retry, in milliseconds. It doubles with each failure, with jitter.
  *
  * From 1 to 60000. By default 50.
  */
-void cursus_settings_set_retry_backoff_ms(cursus_settings_t *settings,
-                                          uint64_t value);
+void cursus_settings_set_retry_backoff_ms(cursus_settings_t *settings, uint64_t value);
 
 /**
- * The longest pause between two tries, in milliseconds.
+ * The maximum delay between retries, in milliseconds.
  *
  * From 1 to 600000. By default 2000.
  */
 void cursus_settings_set_retry_backoff_max_ms(cursus_settings_t *settings, uint64_t value);
 
 /**
- * How often to look for leaders that changed, logs that end before the position, and partitions
- * that nobody reads, in milliseconds.
+ * The interval between checks for leader changes, truncated logs and unassigned partitions, in
+ * milliseconds.
  *
  * From 100 to 3600000. By default 10000.
  */
@@ -537,7 +517,7 @@ void cursus_settings_set_metadata_refresh_ms(cursus_settings_t *settings,
                                              uint64_t value);
 
 /**
- * For how long every reachable broker must deny the topic before it counts as missing, in
+ * How long every reachable broker must report a topic as unknown before it counts as missing, in
  * milliseconds.
  *
  * From 0 to 3600000. By default 5000.
@@ -546,17 +526,15 @@ void cursus_settings_set_topic_missing_timeout_ms(cursus_settings_t *settings,
                                                   uint64_t value);
 
 /**
- * Whether to talk to brokers over TLS. Each has to prove that it is the host it was asked for, by a
- * certificate of an authority that this system trusts.
+ * Whether to connect with TLS. The consumer verifies each broker's certificate and host name.
  *
  * By default false.
  */
-void cursus_settings_set_tls(cursus_settings_t *settings,
-                             bool value);
+void cursus_settings_set_tls(cursus_settings_t *settings, bool value);
 
 /**
- * A file in PEM with the authorities to trust instead of the system's, or with the certificate of a
- * broker that signed its own. It is read again for each connection, as are the two below.
+ * A PEM file with the CA or self-signed certificates to trust instead of the system's. Each new
+ * connection rereads it, and also the client certificate and key.
  *
  * Not given by default.
  */
@@ -564,49 +542,43 @@ void cursus_settings_set_tls_ca_file(cursus_settings_t *settings,
                                      const char *value);
 
 /**
- * A file in PEM with a certificate of ours, where brokers ask for one. `tls_key_file` belongs to
- * it.
+ * A PEM file with the client certificate for mutual TLS. Requires `tls_key_file`.
  *
  * Not given by default.
  */
-void cursus_settings_set_tls_cert_file(cursus_settings_t *settings,
-                                       const char *value);
+void cursus_settings_set_tls_cert_file(cursus_settings_t *settings, const char *value);
 
 /**
- * A file in PEM with the private key of that certificate, without a password.
+ * A PEM file with the unencrypted private key of the client certificate.
  *
  * Not given by default.
  */
 void cursus_settings_set_tls_key_file(cursus_settings_t *settings, const char *value);
 
 /**
- * The name that the brokers' certificates are for, where that isn't the host by which they are
- * reached.
+ * The host name to verify in the brokers' certificates, if it differs from their address.
  *
  * Not given by default.
  */
-void cursus_settings_set_tls_server_name(cursus_settings_t *settings,
-                                         const char *value);
+void cursus_settings_set_tls_server_name(cursus_settings_t *settings, const char *value);
 
 /**
- * The oldest version of TLS to accept.
+ * The minimum TLS version.
  *
  * One of 1.2, 1.3. By default 1.2.
  */
 void cursus_settings_set_tls_min_version(cursus_settings_t *settings, const char *value);
 
 /**
- * Who this is to the brokers, where they ask. A token belongs to it: `auth_token` or
- * `auth_token_file`.
+ * The user name for authentication. Requires `auth_token` or `auth_token_file`.
  *
  * Not given by default.
  */
-void cursus_settings_set_principal(cursus_settings_t *settings,
-                                   const char *value);
+void cursus_settings_set_principal(cursus_settings_t *settings, const char *value);
 
 /**
- * The token that proves it. It is sent at the beginning of each connection; `set_auth_token`
- * changes it for those to come.
+ * The authentication token, sent when a connection opens. `set_auth_token` replaces it for new
+ * connections.
  *
  * Not given by default.
  */
@@ -614,15 +586,15 @@ void cursus_settings_set_auth_token(cursus_settings_t *settings,
                                     const char *value);
 
 /**
- * A file with the token, and nothing else. It is read again for each connection.
+ * A file that contains only the authentication token. Each new connection rereads it.
  *
  * Not given by default.
  */
 void cursus_settings_set_auth_token_file(cursus_settings_t *settings, const char *value);
 
 /**
- * Whether the token may be sent to other machines without `tls`, where everybody on the way can
- * read it.
+ * Whether to allow sending the token to remote hosts without `tls`, which exposes it to
+ * eavesdroppers.
  *
  * By default false.
  */
@@ -630,8 +602,8 @@ void cursus_settings_set_send_token_unencrypted(cursus_settings_t *settings,
                                                 bool value);
 
 /**
- * Features of the protocol without which this consumer shouldn't run. Where the brokers lack one,
- * it closes with an error.
+ * Protocol features that the brokers must support. If one is missing, the consumer closes with an
+ * error.
  *
  * Several with commas between. Not given by default.
  */
@@ -669,7 +641,7 @@ void cursus_settings_set_commit_mode(cursus_settings_t *settings,
                                      const char *value);
 
 /**
- * The most bytes that one poll returns, counted as encoded by the broker. A larger record is
+ * The maximum number of bytes that one poll returns, as encoded by the broker. A larger record is
  * returned alone.
  *
  * From 1 to 1099511627776. By default 4194304.
@@ -1514,37 +1486,36 @@ bool cursus_partition_stats_item(const cursus_partition_stats_t *stats,
 /** Free statistics. NULL is allowed. */
 void cursus_stats_free(cursus_stats_t *stats);
 
-/** Where the consumer is in its life. */
+/** The lifecycle state. */
 cursus_state_t cursus_stats_state(const cursus_stats_t *stats);
 
 /**
- * This member's id, once the group has given one. Absent, as the next two of the group, where there
- * are several groups.
+ * The member id, once joined; absent if the consumer is in several groups.
  *
  * NULL where it is absent. Valid until the statistics are freed.
  */
 const char *cursus_stats_member(const cursus_stats_t *stats);
 
 /**
- * The group's generation, once joined.
+ * The group's generation, once joined; absent if the consumer is in several groups.
  *
  * False where it is absent, and then `value` is left as it is.
  */
 bool cursus_stats_generation(const cursus_stats_t *stats, uint64_t *value);
 
-/** The local assignment generation: grows with every assignment that is installed. */
+/** A local counter that increases with every assignment. */
 uint64_t cursus_stats_local_generation(const cursus_stats_t *stats);
 
 /**
- * The coordinator's address, once found.
+ * The coordinator's address, once discovered; absent if the consumer is in several groups.
  *
  * NULL where it is absent. Valid until the statistics are freed.
  */
 const char *cursus_stats_coordinator(const cursus_stats_t *stats);
 
 /**
- * For how long the coordinator has been out of reach, in seconds; absent while it answers, if only
- * to refuse.
+ * How long the coordinator has been unreachable, in seconds; absent while it responds, even with
+ * errors.
  *
  * False where it is absent, and then `value` is left as it is.
  */
@@ -1552,41 +1523,38 @@ bool cursus_stats_coordinator_unreachable_seconds(const cursus_stats_t *stats,
                                                   double *value);
 
 /**
- * Partition by partition, those that are owned.
+ * The statistics of each assigned partition.
  *
  * Number `i` of them, from 0; NULL behind the last one. Valid until the statistics are freed.
  */
 const cursus_partition_stats_t *cursus_stats_partition(const cursus_stats_t *stats, size_t i);
 
-/** How often the assignment was replaced; the first one doesn't count. */
+/** The number of rebalances, excluding the first assignment. */
 uint64_t cursus_stats_rebalances(const cursus_stats_t *stats);
 
-/** How often a connection was lost or given up. */
+/** The number of connections that were lost or abandoned. */
 uint64_t cursus_stats_reconnects(const cursus_stats_t *stats);
 
 /**
- * How many responses had a wrong checksum or length, or could not be decoded. Each closed its
- * connection.
+ * The number of responses with a wrong checksum, length or encoding. Each closed its connection.
  */
 uint64_t cursus_stats_corrupt_frames(const cursus_stats_t *stats);
 
-/** How many records poll has returned. */
+/** The number of records that poll has returned. */
 uint64_t cursus_stats_records(const cursus_stats_t *stats);
 
-/** How many records came in again below the position and were dropped. */
+/** The number of fetched records that were discarded because they were below the position. */
 uint64_t cursus_stats_dropped_records(const cursus_stats_t *stats);
 
-/**
- * How many offsets were skipped between records: control records, aborted transactions, compaction.
- */
+/** The number of offsets skipped because of control records, aborted transactions or compaction. */
 uint64_t cursus_stats_skipped_offsets(const cursus_stats_t *stats);
 
-/** How many commits the broker has taken. */
+/** The number of commits that the broker accepted. */
 uint64_t cursus_stats_commits(const cursus_stats_t *stats);
 
 /**
- * How many commits counted as carried out because the group was further already: an assignment may
- * begin before the last commit of the member before is seen.
+ * The number of commits treated as successful because the group's offset was already higher. This
+ * happens if the previous owner's last commit becomes visible after the assignment starts.
  */
 uint64_t cursus_stats_overtaken_commits(const cursus_stats_t *stats);
 
@@ -1597,21 +1565,21 @@ uint64_t cursus_stats_buffered_bytes(const cursus_stats_t *stats);
 uint64_t cursus_stats_held_bytes(const cursus_stats_t *stats);
 
 /**
- * What is failing now, or failed last.
+ * The current or most recent error.
  *
  * NULL where it is absent. Valid until the statistics are freed.
  */
 const char *cursus_stats_last_error(const cursus_stats_t *stats);
 
 /**
- * For how long it has been failing, in seconds; absent once it works again.
+ * How long the current failure has lasted, in seconds; absent after recovery.
  *
  * False where it is absent, and then `value` is left as it is.
  */
 bool cursus_stats_failing_seconds(const cursus_stats_t *stats, double *value);
 
 /**
- * What close gave up, at its deadline or because a rebalance came first.
+ * The work that close abandoned because of its timeout or a rebalance.
  *
  * Number `i` of them, from 0; NULL behind the last one. Valid until the statistics are freed.
  */
@@ -1636,13 +1604,11 @@ bool cursus_stats_oldest_unacknowledged_seconds(const cursus_stats_t *stats,
 /** The next offset that poll will return. */
 uint64_t cursus_partition_stats_position(const cursus_partition_stats_t *stats);
 
-/**
- * The next offset that is asked of the broker: what lies between the position and this is buffered.
- */
+/** The next offset to fetch. Records between the position and this offset are buffered. */
 uint64_t cursus_partition_stats_fetched(const cursus_partition_stats_t *stats);
 
 /**
- * The committed offset, as far as this consumer knows; absent where nothing is committed.
+ * The last known committed offset; absent if there is none.
  *
  * False where it is absent, and then `value` is left as it is.
  */
@@ -1652,7 +1618,7 @@ bool cursus_partition_stats_committed(const cursus_partition_stats_t *stats, uin
 uint64_t cursus_partition_stats_buffered_bytes(const cursus_partition_stats_t *stats);
 
 /**
- * The broker it is read from; absent while the leader is unknown.
+ * The address of the partition's leader; absent while it is unknown.
  *
  * NULL where it is absent. Valid until the statistics are freed.
  */

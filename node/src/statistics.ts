@@ -11,13 +11,13 @@ import type { TopicPartition } from './partition.js'
 export interface PartitionStatistics {
   /** The next offset that poll will return. */
   readonly position: bigint
-  /** The next offset that is asked of the broker: what lies between the position and this is buffered. */
+  /** The next offset to fetch. Records between the position and this offset are buffered. */
   readonly fetched: bigint
-  /** The committed offset, as far as this consumer knows; absent where nothing is committed. */
+  /** The last known committed offset; absent if there is none. */
   readonly committed: bigint | undefined
   /** Bytes fetched and not yet returned by poll. */
   readonly bufferedBytes: number
-  /** The broker it is read from; absent while the leader is unknown. */
+  /** The address of the partition's leader; absent while it is unknown. */
   readonly leader: string | undefined
   /**
    * The oldest offset that is delivered but not acknowledged, at which commits stop; absent if there is none or `ack` is not
@@ -28,48 +28,48 @@ export interface PartitionStatistics {
 
 /** What a consumer is doing, at one moment. */
 export interface Statistics {
-  /** Where the consumer is in its life. */
+  /** The lifecycle state. */
   readonly state: State
-  /** This member's id, once the group has given one. Absent, as the next two of the group, where there are several groups. */
+  /** The member id, once joined; absent if the consumer is in several groups. */
   readonly member: string | undefined
-  /** The group's generation, once joined. */
+  /** The group's generation, once joined; absent if the consumer is in several groups. */
   readonly generation: number | undefined
-  /** The local assignment generation: grows with every assignment that is installed. */
+  /** A local counter that increases with every assignment. */
   readonly localGeneration: number
-  /** The coordinator's address, once found. */
+  /** The coordinator's address, once discovered; absent if the consumer is in several groups. */
   readonly coordinator: string | undefined
-  /** For how long the coordinator has been out of reach, in seconds; absent while it answers, if only to refuse. */
+  /** How long the coordinator has been unreachable, in seconds; absent while it responds, even with errors. */
   readonly coordinatorUnreachableSeconds: number | undefined
-  /** Partition by partition, those that are owned. */
+  /** The statistics of each assigned partition. */
   readonly partitions: ReadonlyMap<TopicPartition, PartitionStatistics>
-  /** How often the assignment was replaced; the first one doesn't count. */
+  /** The number of rebalances, excluding the first assignment. */
   readonly rebalances: number
-  /** How often a connection was lost or given up. */
+  /** The number of connections that were lost or abandoned. */
   readonly reconnects: number
-  /** How many responses had a wrong checksum or length, or could not be decoded. Each closed its connection. */
+  /** The number of responses with a wrong checksum, length or encoding. Each closed its connection. */
   readonly corruptFrames: number
-  /** How many records poll has returned. */
+  /** The number of records that poll has returned. */
   readonly records: number
-  /** How many records came in again below the position and were dropped. */
+  /** The number of fetched records that were discarded because they were below the position. */
   readonly droppedRecords: number
-  /** How many offsets were skipped between records: control records, aborted transactions, compaction. */
+  /** The number of offsets skipped because of control records, aborted transactions or compaction. */
   readonly skippedOffsets: number
-  /** How many commits the broker has taken. */
+  /** The number of commits that the broker accepted. */
   readonly commits: number
   /**
-   * How many commits counted as carried out because the group was further already: an assignment may begin before the last commit
-   * of the member before is seen.
+   * The number of commits treated as successful because the group's offset was already higher. This happens if the previous
+   * owner's last commit becomes visible after the assignment starts.
    */
   readonly overtakenCommits: number
   /** Bytes fetched and not yet returned by poll. */
   readonly bufferedBytes: number
   /** Bytes of frames that the application still holds through batches and records. */
   readonly heldBytes: number
-  /** What is failing now, or failed last. */
+  /** The current or most recent error. */
   readonly lastError: string | undefined
-  /** For how long it has been failing, in seconds; absent once it works again. */
+  /** How long the current failure has lasted, in seconds; absent after recovery. */
   readonly failingSeconds: number | undefined
-  /** What close gave up, at its deadline or because a rebalance came first. */
+  /** The work that close abandoned because of its timeout or a rebalance. */
   readonly givenUp: readonly string[]
   /** The wire protocol version that the brokers speak, 1 or 2; absent until a handshake has succeeded. */
   readonly wireVersion: number | undefined

@@ -9,48 +9,45 @@ class OptionalSettings(TypedDict, total=False):
     """What of `ConsumerSettings` may be left out."""
 
     topic: str | None
-    """The topic to read. Without one a member of a group reads nothing until it subscribes to a topic. Who has no group
-    needs one, and reads no other.
+    """The topic to read. Required without `group_id`; a group member may call `subscribe` instead.
     Not given by default.
     """
     group_id: str | None
-    """The consumer group: its members share the partitions. A group reads one topic, unless it is a `subscription`
-    group (see `group_protocol`). Without one the consumer reads what it assigns to itself, and commits nothing.
+    """The consumer group, whose members share the partitions. A classic group reads one topic. Without a group, the
+    consumer reads the partitions passed to `assign` and cannot commit.
     Not given by default.
     """
     group_template: str | None
-    """What the group of each topic is called, where a consumer reads several: `{group}.{topic}`, with `group_id` and
-    the topic's name in those places. A group reads one topic, so each topic needs one of its own, which begins where it
-    has committed itself. Where it is set, it is so for a single topic too.
+    """The name of each topic's group when reading several topics, such as `{group}.{topic}`. The placeholders stand for
+    `group_id` and the topic. Each group has its own offsets. The template also applies to a single topic.
     Not given by default.
     """
     group_protocol: Literal["auto", "classic", "subscription"] | None
-    """How the group shares out partitions. `classic` is the protocol that all brokers have: a group reads one topic,
-    and each change takes all partitions away and gives them anew. With `subscription` a group reads all topics that its
-    members subscribe to, and a change takes away only what another member gets; brokers have to offer
-    `subscription_groups_v1`. `auto` is `subscription` where they do, `subscribe` was called before the consumer began,
-    and there is no `group_template`, unless there is such a group already that is `classic`.
+    """The rebalance protocol. `classic`: one topic per group, and each rebalance revokes all partitions.
+    `subscription`: several topics, and only moved partitions are revoked; it needs `subscription_groups_v1`, which only
+    the embedded cluster has. `auto` selects `subscription` if the brokers offer it, `subscribe` was called before
+    starting, `group_template` is unset and the group is not already classic.
     `auto` by default.
     """
     consumer_id: str | None
-    """The base of this member's id. A random suffix is always added, since the broker's own four digits can collide.
+    """The prefix of the member id. The consumer appends a random suffix, because the broker's suffix can collide.
     `consumer` by default.
     """
     mode: Literal["auto", "polling", "streaming"] | None
-    """How to read: `polling` asks for records, which brokers answer fastest where there are many. `streaming` has them
-    sent, on a connection per partition, which is soonest and costs least where there are few. `auto` asks until it has
-    caught up, and has the rest sent. What is promised is the same.
+    """The fetch mode. `polling` sends fetch requests, which is fastest on a backlog. `streaming` has the broker push
+    records on one connection per partition, for the lowest latency. `auto` polls until it has caught up, then streams.
+    Delivery guarantees are the same.
     `auto` by default.
     """
     auto_offset_reset: Literal["earliest", "latest", "error"] | None
-    """Where to start on a partition for which the group has committed nothing, or whose next record is no longer kept:
-    `earliest` is the earliest record kept, `latest` what is written from now on (committed at once, so that nothing
-    written later is missed), and `error` closes the consumer with an error (an empty log excepted, where there is
-    nothing to miss).
+    """Where to start if a partition has no committed offset, or retention has deleted its next record. `earliest`: the
+    oldest retained record. `latest`: the end of the log, which is committed immediately. `error`: close the consumer
+    with an error, unless the log is empty.
     `earliest` by default.
     """
     read_isolation: Literal["read_committed", "read_uncommitted"] | None
-    """What to see: `read_committed` hides open and aborted transactions, `read_uncommitted` shows the raw log.
+    """The isolation level. `read_committed` hides open and aborted transactions; `read_uncommitted` returns the raw
+    log.
     `read_committed` by default.
     """
     enable_auto_commit: bool | None
@@ -59,107 +56,100 @@ class OptionalSettings(TypedDict, total=False):
     True by default.
     """
     auto_commit_interval_ms: int | None
-    """How often to commit automatically, in milliseconds. For 30 seconds after a rebalance up to 50 times as often,
-    since what is not committed when the next one comes is done twice.
+    """The interval between automatic commits, in milliseconds. For 30 seconds after a rebalance, commits are up to 50
+    times as frequent, to limit duplicates if another rebalance follows.
     5000 by default; from 10 to 3600000.
     """
     heartbeat_interval_ms: int | None
-    """How often to tell the coordinator that this member is alive, in milliseconds. For 30 seconds after a rebalance up
-    to 6 times as often, since that is how it hears of the next one.
+    """The interval between heartbeats, in milliseconds. For 30 seconds after a rebalance, heartbeats are up to 6 times
+    as frequent, to detect the next rebalance sooner.
     3000 by default; from 10 to 300000.
     """
     expected_session_timeout_ms: int | None
-    """After how long without a heartbeat the broker expires a member, in milliseconds. The broker owns the real value;
-    this one only checks that heartbeats come at least three times as often.
+    """The session timeout configured on the brokers, in milliseconds. It must be at least three heartbeat intervals.
+    The consumer uses it to detect silent connections; it does not change when a broker expires a member.
     10000 by default; from 100 to 3600000.
     """
     max_poll_interval_ms: int | None
-    """The longest time between two polls, in milliseconds. Where it passes, the member leaves its group, so that others
-    read what it doesn't; the next poll raises an error once and joins again. A poll that waits may wait for ever.
+    """The maximum time between polls, in milliseconds, excluding time spent waiting in a poll. If it is exceeded, the
+    consumer leaves the group; the next poll raises an error once and rejoins. A record that stays unacknowledged for
+    this long causes a warning.
     300000 by default; from 100 to 604800000.
     """
     max_poll_records: int | None
-    """The most records that one poll returns. 500 by default; from 1 to 1000000."""
+    """The maximum number of records that one poll returns. 500 by default; from 1 to 1000000."""
     fetch_batch_size: int | None
-    """The most records in one fetch. Batches of large records shrink automatically. Wire v2 caps the value at 8,192.
+    """The maximum number of records per fetch. Fetches of large records shrink automatically. Wire v2 caps the value at
+    8,192.
     8192 by default; from 1 to 100000.
     """
     fetch_wait_ms: int | None
-    """How long a read of an empty partition may wait for a record before it asks again, in milliseconds.
+    """The maximum time that a fetch waits for new records (long poll), in milliseconds.
     500 by default; from 0 to 30000.
     """
     max_buffered_bytes: int | None
-    """The most bytes fetched and not yet returned by poll, over all partitions. One frame may always exceed it.
+    """The size of the prefetch buffer for all partitions, in bytes. Fetching stops while it is full (backpressure). One
+    frame may exceed it.
     67108864 by default; from 1 to 1099511627776.
     """
     max_connections_per_broker: int | None
-    """The most connections for reading to one broker. Partitions beyond it share connections.
+    """The maximum number of fetch connections per broker. Additional partitions share them.
     4 by default; from 1 to 256.
     """
     max_streams_per_broker: int | None
-    """The most streams from one broker, each on a connection of its own. Partitions beyond it are read by requests. A
-    broker takes 1,000 connections from all its clients together.
+    """The maximum number of streams per broker, each with its own connection. Additional partitions use fetch requests.
+    By default, a broker accepts 1,000 connections in total.
     32 by default; from 1 to 1000.
     """
     connect_timeout_ms: int | None
-    """How long to wait for a connection, in milliseconds. 5000 by default; from 10 to 600000."""
+    """The timeout for opening a connection, in milliseconds. 5000 by default; from 10 to 600000."""
     request_timeout_ms: int | None
-    """How long to wait for the answer to a request, in milliseconds. 10000 by default; from 10 to 600000."""
+    """The timeout for a response, in milliseconds, counted from the last byte received.
+    10000 by default; from 10 to 600000.
+    """
     retry_backoff_ms: int | None
-    """The first pause before something that failed is tried again, in milliseconds. It doubles, with jitter.
+    """The delay before the first retry, in milliseconds. It doubles with each failure, with jitter.
     50 by default; from 1 to 60000.
     """
     retry_backoff_max_ms: int | None
-    """The longest pause between two tries, in milliseconds. 2000 by default; from 1 to 600000."""
+    """The maximum delay between retries, in milliseconds. 2000 by default; from 1 to 600000."""
     metadata_refresh_ms: int | None
-    """How often to look for leaders that changed, logs that end before the position, and partitions that nobody reads,
-    in milliseconds.
+    """The interval between checks for leader changes, truncated logs and unassigned partitions, in milliseconds.
     10000 by default; from 100 to 3600000.
     """
     topic_missing_timeout_ms: int | None
-    """For how long every reachable broker must deny the topic before it counts as missing, in milliseconds.
+    """How long every reachable broker must report a topic as unknown before it counts as missing, in milliseconds.
     5000 by default; from 0 to 3600000.
     """
     tls: bool | None
-    """Whether to talk to brokers over TLS. Each has to prove that it is the host it was asked for, by a certificate of
-    an authority that this system trusts.
-    False by default.
-    """
+    """Whether to connect with TLS. The consumer verifies each broker's certificate and host name. False by default."""
     tls_ca_file: str | PathLike[str] | None
-    """A file in PEM with the authorities to trust instead of the system's, or with the certificate of a broker that
-    signed its own. It is read again for each connection, as are the two below.
+    """A PEM file with the CA or self-signed certificates to trust instead of the system's. Each new connection rereads
+    it, and also the client certificate and key.
     Not given by default.
     """
     tls_cert_file: str | PathLike[str] | None
-    """A file in PEM with a certificate of ours, where brokers ask for one. `tls_key_file` belongs to it.
-    Not given by default.
-    """
+    """A PEM file with the client certificate for mutual TLS. Requires `tls_key_file`. Not given by default."""
     tls_key_file: str | PathLike[str] | None
-    """A file in PEM with the private key of that certificate, without a password. Not given by default."""
+    """A PEM file with the unencrypted private key of the client certificate. Not given by default."""
     tls_server_name: str | None
-    """The name that the brokers' certificates are for, where that isn't the host by which they are reached.
-    Not given by default.
-    """
+    """The host name to verify in the brokers' certificates, if it differs from their address. Not given by default."""
     tls_min_version: Literal["1.2", "1.3"] | None
-    """The oldest version of TLS to accept. `1.2` by default."""
+    """The minimum TLS version. `1.2` by default."""
     principal: str | None
-    """Who this is to the brokers, where they ask. A token belongs to it: `auth_token` or `auth_token_file`.
-    Not given by default.
-    """
+    """The user name for authentication. Requires `auth_token` or `auth_token_file`. Not given by default."""
     auth_token: str | None
-    """The token that proves it. It is sent at the beginning of each connection; `set_auth_token` changes it for those
-    to come.
+    """The authentication token, sent when a connection opens. `set_auth_token` replaces it for new connections.
     Not given by default.
     """
     auth_token_file: str | PathLike[str] | None
-    """A file with the token, and nothing else. It is read again for each connection. Not given by default."""
+    """A file that contains only the authentication token. Each new connection rereads it. Not given by default."""
     send_token_unencrypted: bool | None
-    """Whether the token may be sent to other machines without `tls`, where everybody on the way can read it.
+    """Whether to allow sending the token to remote hosts without `tls`, which exposes it to eavesdroppers.
     False by default.
     """
     required_features: Sequence[str] | str | None
-    """Features of the protocol without which this consumer shouldn't run. Where the brokers lack one, it closes with an
-    error.
+    """Protocol features that the brokers must support. If one is missing, the consumer closes with an error.
     Not given by default.
     """
     compression: Literal["none", "gzip", "snappy", "lz4"] | None
@@ -180,7 +170,7 @@ class OptionalSettings(TypedDict, total=False):
     Not given by default.
     """
     max_poll_bytes: int | None
-    """The most bytes that one poll returns, counted as encoded by the broker. A larger record is returned alone.
+    """The maximum number of bytes that one poll returns, as encoded by the broker. A larger record is returned alone.
     4194304 by default; from 1 to 1099511627776.
     """
 
@@ -189,4 +179,4 @@ class ConsumerSettings(OptionalSettings):
     """The keyword arguments of `Consumer`, for those who put them together first."""
 
     brokers: Sequence[str] | str
-    """Where to find the cluster first: `host:port` of one or more brokers. The others are learned from them."""
+    """The bootstrap brokers, as one or more `host:port` addresses. The consumer discovers the rest of the cluster."""

@@ -14,13 +14,13 @@ class PartitionStatistics(JsonForm):
     position: int
     """The next offset that poll will return."""
     fetched: int
-    """The next offset that is asked of the broker: what lies between the position and this is buffered."""
+    """The next offset to fetch. Records between the position and this offset are buffered."""
     committed: int | None
-    """The committed offset, as far as this consumer knows; absent where nothing is committed."""
+    """The last known committed offset; absent if there is none."""
     buffered_bytes: int
     """Bytes fetched and not yet returned by poll."""
     leader: str | None
-    """The broker it is read from; absent while the leader is unknown."""
+    """The address of the partition's leader; absent while it is unknown."""
     unacknowledged_offset: int | None
     """The oldest offset that is delivered but not acknowledged, at which commits stop; absent if there is none or `ack`
     is not used.
@@ -32,49 +32,47 @@ class Statistics(JsonForm):
     """What a consumer is doing, at one moment."""
 
     state: State
-    """Where the consumer is in its life."""
+    """The lifecycle state."""
     member: str | None
-    """This member's id, once the group has given one. Absent, as the next two of the group, where there are several
-    groups.
-    """
+    """The member id, once joined; absent if the consumer is in several groups."""
     generation: int | None
-    """The group's generation, once joined."""
+    """The group's generation, once joined; absent if the consumer is in several groups."""
     local_generation: int
-    """The local assignment generation: grows with every assignment that is installed."""
+    """A local counter that increases with every assignment."""
     coordinator: str | None
-    """The coordinator's address, once found."""
+    """The coordinator's address, once discovered; absent if the consumer is in several groups."""
     coordinator_unreachable_seconds: float | None
-    """For how long the coordinator has been out of reach, in seconds; absent while it answers, if only to refuse."""
+    """How long the coordinator has been unreachable, in seconds; absent while it responds, even with errors."""
     partitions: dict[TopicPartition, PartitionStatistics]
-    """Partition by partition, those that are owned."""
+    """The statistics of each assigned partition."""
     rebalances: int
-    """How often the assignment was replaced; the first one doesn't count."""
+    """The number of rebalances, excluding the first assignment."""
     reconnects: int
-    """How often a connection was lost or given up."""
+    """The number of connections that were lost or abandoned."""
     corrupt_frames: int
-    """How many responses had a wrong checksum or length, or could not be decoded. Each closed its connection."""
+    """The number of responses with a wrong checksum, length or encoding. Each closed its connection."""
     records: int
-    """How many records poll has returned."""
+    """The number of records that poll has returned."""
     dropped_records: int
-    """How many records came in again below the position and were dropped."""
+    """The number of fetched records that were discarded because they were below the position."""
     skipped_offsets: int
-    """How many offsets were skipped between records: control records, aborted transactions, compaction."""
+    """The number of offsets skipped because of control records, aborted transactions or compaction."""
     commits: int
-    """How many commits the broker has taken."""
+    """The number of commits that the broker accepted."""
     overtaken_commits: int
-    """How many commits counted as carried out because the group was further already: an assignment may begin before the
-    last commit of the member before is seen.
+    """The number of commits treated as successful because the group's offset was already higher. This happens if the
+    previous owner's last commit becomes visible after the assignment starts.
     """
     buffered_bytes: int
     """Bytes fetched and not yet returned by poll."""
     held_bytes: int
     """Bytes of frames that the application still holds through batches and records."""
     last_error: str | None
-    """What is failing now, or failed last."""
+    """The current or most recent error."""
     failing_seconds: float | None
-    """For how long it has been failing, in seconds; absent once it works again."""
+    """How long the current failure has lasted, in seconds; absent after recovery."""
     given_up: list[str]
-    """What close gave up, at its deadline or because a rebalance came first."""
+    """The work that close abandoned because of its timeout or a rebalance."""
     wire_version: int | None
     """The wire protocol version that the brokers speak, 1 or 2; absent until a handshake has succeeded."""
     oldest_unacknowledged_seconds: float | None

@@ -8,50 +8,55 @@ use cursus_consumer::ErrorKind;
 pub enum cursus_code_t {
     /// Nothing: the code of an error that is NULL.
     CURSUS_OK = 0,
-    /// A setting's name or value is wrong. The message lists the right ones.
+    /// A setting's name or value is invalid. The message lists the accepted ones.
     CURSUS_ERR_INVALID_SETTING = 1,
-    /// An argument of a call is wrong: a negative timeout, a batch of another consumer, an offset beyond the position.
+    /// An argument is invalid, such as a negative timeout, another consumer's batch or an offset past the
+    /// position.
     CURSUS_ERR_INVALID_ARGUMENT = 2,
-    /// The call isn't possible in the consumer's present state.
+    /// The call is not allowed in the consumer's current state.
     CURSUS_ERR_INVALID_STATE = 3,
     /// The consumer is closed, or was closed while the call waited.
     CURSUS_ERR_CLOSED = 4,
-    /// The partitions of what was asked are no longer this consumer's, or are being handed out anew. Poll again.
+    /// The partitions were revoked, or a rebalance is in progress. Poll again.
     CURSUS_ERR_REBALANCING = 5,
-    /// The time given to a call was over before it was done. A commit was not sent; a start goes on trying.
+    /// The call timed out. A timed-out commit was not sent; a timed-out start continues in the background.
     CURSUS_ERR_TIMED_OUT = 6,
-    /// A commit was sent and not confirmed, or an earlier one of the same offsets: all or part of it may count.
+    /// This commit, or an earlier one of the same offsets, was sent but not confirmed. Any part may have been
+    /// applied.
     CURSUS_ERR_COMMIT_OUTCOME_UNKNOWN = 7,
-    /// A commit is below what is committed. Nothing was changed, here or there.
+    /// An offset is below the committed offset. The commit was rejected.
     CURSUS_ERR_OFFSET_REGRESSION = 8,
     /// No broker could be reached.
     CURSUS_ERR_UNREACHABLE = 9,
-    /// Every reachable broker says that there is no such topic.
+    /// Every reachable broker reports that the topic does not exist.
     CURSUS_ERR_UNKNOWN_TOPIC = 10,
-    /// The group reads another topic, or can't read what was subscribed to: with today's brokers, more than one.
+    /// The group belongs to another topic, or cannot serve a subscription to several topics.
     CURSUS_ERR_GROUP_TOPIC_MISMATCH = 11,
-    /// The broker asks for credentials, or refuses these.
+    /// The broker requires credentials, or rejected the configured ones.
     CURSUS_ERR_AUTHENTICATION = 12,
-    /// These credentials may not do this.
+    /// The principal lacks permission for the operation.
     CURSUS_ERR_AUTHORIZATION = 13,
-    /// A record is too large for any reply: at the protocol's frame limit it can't be read at all.
+    /// A record exceeds the protocol's frame limit and cannot be fetched.
     CURSUS_ERR_RECORD_TOO_LARGE = 14,
-    /// The broker answered with an error that has no kind of its own here.
+    /// The broker returned an error that has no more specific kind.
     CURSUS_ERR_BROKER = 15,
-    /// The broker answered a question of the application with something that the protocol doesn't allow.
+    /// The broker's response to a query violates the protocol.
     CURSUS_ERR_PROTOCOL = 16,
-    /// This object was made before a fork and belongs to the parent process.
+    /// The object was created before a fork and belongs to the parent process.
     CURSUS_ERR_FORKED = 17,
-    /// A defect of this library. Please report it.
+    /// A bug in this library. Please report it.
     CURSUS_ERR_INTERNAL = 18,
-    /// Nobody polled for `max_poll_interval_ms`, so the member left its group. Raised once; poll again to join anew.
+    /// The application did not poll within `max_poll_interval_ms`, so the consumer left its group. Raised once;
+    /// poll again to rejoin.
     CURSUS_ERR_MAX_POLL_INTERVAL = 19,
-    /// With `auto_offset_reset=error`: nothing is committed for a partition, or its next record is no longer kept.
+    /// With `auto_offset_reset=error`: a partition has no committed offset, or retention has deleted its next
+    /// record.
     CURSUS_ERR_OFFSET_GAP = 20,
-    /// No secure connection can be made: a certificate, here or at the broker, has expired, is for another name or isn't trusted. The message
-    /// says which.
+    /// The TLS handshake failed: a client or broker certificate is expired, untrusted or issued for another name.
+    /// The message gives the cause.
     CURSUS_ERR_TLS = 21,
-    /// The brokers lack a feature that the settings require, or use a record version, group protocol or limit that this client does not support.
+    /// The brokers lack a feature that the settings require, or use a record version, group protocol or limit that
+    /// this client does not support.
     CURSUS_ERR_UNSUPPORTED = 22,
 }
 

@@ -4,7 +4,8 @@ use cursus_c_pointers::Text;
 
 use crate::settings::cursus_settings_t;
 
-/// Where to find the cluster first: `host:port` of one or more brokers. The others are learned from them.
+/// The bootstrap brokers, as one or more `host:port` addresses. The consumer discovers the rest of the
+/// cluster.
 ///
 /// Several with commas between. It must be given.
 #[unsafe(no_mangle)]
@@ -12,8 +13,7 @@ pub extern "C" fn cursus_settings_set_brokers(settings: Option<&cursus_settings_
     cursus_settings_t::keep(settings, "brokers", value);
 }
 
-/// The topic to read. Without one a member of a group reads nothing until it subscribes to a topic. Who has no group needs one, and
-/// reads no other.
+/// The topic to read. Required without `group_id`; a group member may call `subscribe` instead.
 ///
 /// Not given by default.
 #[unsafe(no_mangle)]
@@ -21,8 +21,8 @@ pub extern "C" fn cursus_settings_set_topic(settings: Option<&cursus_settings_t>
     cursus_settings_t::keep(settings, "topic", value);
 }
 
-/// The consumer group: its members share the partitions. A group reads one topic, unless it is a `subscription` group (see
-/// `group_protocol`). Without one the consumer reads what it assigns to itself, and commits nothing.
+/// The consumer group, whose members share the partitions. A classic group reads one topic. Without a group,
+/// the consumer reads the partitions passed to `assign` and cannot commit.
 ///
 /// Not given by default.
 #[unsafe(no_mangle)]
@@ -30,9 +30,9 @@ pub extern "C" fn cursus_settings_set_group_id(settings: Option<&cursus_settings
     cursus_settings_t::keep(settings, "group_id", value);
 }
 
-/// What the group of each topic is called, where a consumer reads several: `{group}.{topic}`, with `group_id` and the topic's name
-/// in those places. A group reads one topic, so each topic needs one of its own, which begins where it has committed itself. Where it
-/// is set, it is so for a single topic too.
+/// The name of each topic's group when reading several topics, such as `{group}.{topic}`. The placeholders
+/// stand for `group_id` and the topic. Each group has its own offsets. The template also applies to a single
+/// topic.
 ///
 /// Not given by default.
 #[unsafe(no_mangle)]
@@ -40,11 +40,10 @@ pub extern "C" fn cursus_settings_set_group_template(settings: Option<&cursus_se
     cursus_settings_t::keep(settings, "group_template", value);
 }
 
-/// How the group shares out partitions. `classic` is the protocol that all brokers have: a group reads one topic, and each change
-/// takes all partitions away and gives them anew. With `subscription` a group reads all topics that its members subscribe to, and a
-/// change takes away only what another member gets; brokers have to offer `subscription_groups_v1`. `auto` is `subscription` where they
-/// do, `subscribe` was called before the consumer began, and there is no `group_template`, unless there is such a group already
-/// that is `classic`.
+/// The rebalance protocol. `classic`: one topic per group, and each rebalance revokes all partitions.
+/// `subscription`: several topics, and only moved partitions are revoked; it needs `subscription_groups_v1`,
+/// which only the embedded cluster has. `auto` selects `subscription` if the brokers offer it, `subscribe` was
+/// called before starting, `group_template` is unset and the group is not already classic.
 ///
 /// One of auto, classic, subscription. By default auto.
 #[unsafe(no_mangle)]
@@ -52,7 +51,7 @@ pub extern "C" fn cursus_settings_set_group_protocol(settings: Option<&cursus_se
     cursus_settings_t::keep(settings, "group_protocol", value);
 }
 
-/// The base of this member's id. A random suffix is always added, since the broker's own four digits can collide.
+/// The prefix of the member id. The consumer appends a random suffix, because the broker's suffix can collide.
 ///
 /// By default consumer.
 #[unsafe(no_mangle)]
@@ -60,9 +59,9 @@ pub extern "C" fn cursus_settings_set_consumer_id(settings: Option<&cursus_setti
     cursus_settings_t::keep(settings, "consumer_id", value);
 }
 
-/// How to read: `polling` asks for records, which brokers answer fastest where there are many. `streaming` has them sent, on a
-/// connection per partition, which is soonest and costs least where there are few. `auto` asks until it has caught up, and has
-/// the rest sent. What is promised is the same.
+/// The fetch mode. `polling` sends fetch requests, which is fastest on a backlog. `streaming` has the broker
+/// push records on one connection per partition, for the lowest latency. `auto` polls until it has caught up,
+/// then streams. Delivery guarantees are the same.
 ///
 /// One of auto, polling, streaming. By default auto.
 #[unsafe(no_mangle)]
@@ -70,10 +69,9 @@ pub extern "C" fn cursus_settings_set_mode(settings: Option<&cursus_settings_t>,
     cursus_settings_t::keep(settings, "mode", value);
 }
 
-/// Where to start on a partition for which the group has committed nothing, or whose next record is no longer kept:
-/// `earliest` is the earliest record kept, `latest` what is written from now on (committed at once, so that nothing
-/// written later is missed), and `error` closes the consumer with an error (an empty log excepted, where there is
-/// nothing to miss).
+/// Where to start if a partition has no committed offset, or retention has deleted its next record.
+/// `earliest`: the oldest retained record. `latest`: the end of the log, which is committed immediately.
+/// `error`: close the consumer with an error, unless the log is empty.
 ///
 /// One of earliest, latest, error. By default earliest.
 #[unsafe(no_mangle)]
@@ -81,7 +79,8 @@ pub extern "C" fn cursus_settings_set_auto_offset_reset(settings: Option<&cursus
     cursus_settings_t::keep(settings, "auto_offset_reset", value);
 }
 
-/// What to see: `read_committed` hides open and aborted transactions, `read_uncommitted` shows the raw log.
+/// The isolation level. `read_committed` hides open and aborted transactions; `read_uncommitted` returns the
+/// raw log.
 ///
 /// One of read_committed, read_uncommitted. By default read_committed.
 #[unsafe(no_mangle)]
@@ -89,8 +88,8 @@ pub extern "C" fn cursus_settings_set_read_isolation(settings: Option<&cursus_se
     cursus_settings_t::keep(settings, "read_isolation", value);
 }
 
-/// Whether each poll marks the previous records as processed, to be committed periodically and at close. Prefer `commit_mode`,
-/// which sets this too.
+/// Whether each poll marks the previous records as processed, to be committed periodically and at close.
+/// Prefer `commit_mode`, which sets this too.
 ///
 /// By default true.
 #[unsafe(no_mangle)]
@@ -98,8 +97,8 @@ pub extern "C" fn cursus_settings_set_enable_auto_commit(settings: Option<&cursu
     cursus_settings_t::keep(settings, "enable_auto_commit", value);
 }
 
-/// How often to commit automatically, in milliseconds. For 30 seconds after a rebalance up to 50 times as often, since what is not
-/// committed when the next one comes is done twice.
+/// The interval between automatic commits, in milliseconds. For 30 seconds after a rebalance, commits are up
+/// to 50 times as frequent, to limit duplicates if another rebalance follows.
 ///
 /// From 10 to 3600000. By default 5000.
 #[unsafe(no_mangle)]
@@ -107,8 +106,8 @@ pub extern "C" fn cursus_settings_set_auto_commit_interval_ms(settings: Option<&
     cursus_settings_t::keep(settings, "auto_commit_interval_ms", value);
 }
 
-/// How often to tell the coordinator that this member is alive, in milliseconds. For 30 seconds after a rebalance up to 6 times as
-/// often, since that is how it hears of the next one.
+/// The interval between heartbeats, in milliseconds. For 30 seconds after a rebalance, heartbeats are up to 6
+/// times as frequent, to detect the next rebalance sooner.
 ///
 /// From 10 to 300000. By default 3000.
 #[unsafe(no_mangle)]
@@ -116,8 +115,9 @@ pub extern "C" fn cursus_settings_set_heartbeat_interval_ms(settings: Option<&cu
     cursus_settings_t::keep(settings, "heartbeat_interval_ms", value);
 }
 
-/// After how long without a heartbeat the broker expires a member, in milliseconds. The broker owns the real value;
-/// this one only checks that heartbeats come at least three times as often.
+/// The session timeout configured on the brokers, in milliseconds. It must be at least three heartbeat
+/// intervals. The consumer uses it to detect silent connections; it does not change when a broker expires a
+/// member.
 ///
 /// From 100 to 3600000. By default 10000.
 #[unsafe(no_mangle)]
@@ -125,8 +125,9 @@ pub extern "C" fn cursus_settings_set_expected_session_timeout_ms(settings: Opti
     cursus_settings_t::keep(settings, "expected_session_timeout_ms", value);
 }
 
-/// The longest time between two polls, in milliseconds. Where it passes, the member leaves its group, so that others read
-/// what it doesn't; the next poll raises an error once and joins again. A poll that waits may wait for ever.
+/// The maximum time between polls, in milliseconds, excluding time spent waiting in a poll. If it is exceeded,
+/// the consumer leaves the group; the next poll raises an error once and rejoins. A record that stays
+/// unacknowledged for this long causes a warning.
 ///
 /// From 100 to 604800000. By default 300000.
 #[unsafe(no_mangle)]
@@ -134,7 +135,7 @@ pub extern "C" fn cursus_settings_set_max_poll_interval_ms(settings: Option<&cur
     cursus_settings_t::keep(settings, "max_poll_interval_ms", value);
 }
 
-/// The most records that one poll returns.
+/// The maximum number of records that one poll returns.
 ///
 /// From 1 to 1000000. By default 500.
 #[unsafe(no_mangle)]
@@ -142,7 +143,8 @@ pub extern "C" fn cursus_settings_set_max_poll_records(settings: Option<&cursus_
     cursus_settings_t::keep(settings, "max_poll_records", value);
 }
 
-/// The most records in one fetch. Batches of large records shrink automatically. Wire v2 caps the value at 8,192.
+/// The maximum number of records per fetch. Fetches of large records shrink automatically. Wire v2 caps the
+/// value at 8,192.
 ///
 /// From 1 to 100000. By default 8192.
 #[unsafe(no_mangle)]
@@ -150,7 +152,7 @@ pub extern "C" fn cursus_settings_set_fetch_batch_size(settings: Option<&cursus_
     cursus_settings_t::keep(settings, "fetch_batch_size", value);
 }
 
-/// How long a read of an empty partition may wait for a record before it asks again, in milliseconds.
+/// The maximum time that a fetch waits for new records (long poll), in milliseconds.
 ///
 /// From 0 to 30000. By default 500.
 #[unsafe(no_mangle)]
@@ -158,7 +160,8 @@ pub extern "C" fn cursus_settings_set_fetch_wait_ms(settings: Option<&cursus_set
     cursus_settings_t::keep(settings, "fetch_wait_ms", value);
 }
 
-/// The most bytes fetched and not yet returned by poll, over all partitions. One frame may always exceed it.
+/// The size of the prefetch buffer for all partitions, in bytes. Fetching stops while it is full
+/// (backpressure). One frame may exceed it.
 ///
 /// From 1 to 1099511627776. By default 67108864.
 #[unsafe(no_mangle)]
@@ -166,7 +169,7 @@ pub extern "C" fn cursus_settings_set_max_buffered_bytes(settings: Option<&cursu
     cursus_settings_t::keep(settings, "max_buffered_bytes", value);
 }
 
-/// The most connections for reading to one broker. Partitions beyond it share connections.
+/// The maximum number of fetch connections per broker. Additional partitions share them.
 ///
 /// From 1 to 256. By default 4.
 #[unsafe(no_mangle)]
@@ -174,8 +177,8 @@ pub extern "C" fn cursus_settings_set_max_connections_per_broker(settings: Optio
     cursus_settings_t::keep(settings, "max_connections_per_broker", value);
 }
 
-/// The most streams from one broker, each on a connection of its own. Partitions beyond it are read by requests. A broker takes 1,000 connections
-/// from all its clients together.
+/// The maximum number of streams per broker, each with its own connection. Additional partitions use fetch
+/// requests. By default, a broker accepts 1,000 connections in total.
 ///
 /// From 1 to 1000. By default 32.
 #[unsafe(no_mangle)]
@@ -183,7 +186,7 @@ pub extern "C" fn cursus_settings_set_max_streams_per_broker(settings: Option<&c
     cursus_settings_t::keep(settings, "max_streams_per_broker", value);
 }
 
-/// How long to wait for a connection, in milliseconds.
+/// The timeout for opening a connection, in milliseconds.
 ///
 /// From 10 to 600000. By default 5000.
 #[unsafe(no_mangle)]
@@ -191,7 +194,7 @@ pub extern "C" fn cursus_settings_set_connect_timeout_ms(settings: Option<&cursu
     cursus_settings_t::keep(settings, "connect_timeout_ms", value);
 }
 
-/// How long to wait for the answer to a request, in milliseconds.
+/// The timeout for a response, in milliseconds, counted from the last byte received.
 ///
 /// From 10 to 600000. By default 10000.
 #[unsafe(no_mangle)]
@@ -199,7 +202,7 @@ pub extern "C" fn cursus_settings_set_request_timeout_ms(settings: Option<&cursu
     cursus_settings_t::keep(settings, "request_timeout_ms", value);
 }
 
-/// The first pause before something that failed is tried again, in milliseconds. It doubles, with jitter.
+/// The delay before the first retry, in milliseconds. It doubles with each failure, with jitter.
 ///
 /// From 1 to 60000. By default 50.
 #[unsafe(no_mangle)]
@@ -207,7 +210,7 @@ pub extern "C" fn cursus_settings_set_retry_backoff_ms(settings: Option<&cursus_
     cursus_settings_t::keep(settings, "retry_backoff_ms", value);
 }
 
-/// The longest pause between two tries, in milliseconds.
+/// The maximum delay between retries, in milliseconds.
 ///
 /// From 1 to 600000. By default 2000.
 #[unsafe(no_mangle)]
@@ -215,8 +218,7 @@ pub extern "C" fn cursus_settings_set_retry_backoff_max_ms(settings: Option<&cur
     cursus_settings_t::keep(settings, "retry_backoff_max_ms", value);
 }
 
-/// How often to look for leaders that changed, logs that end before the position, and partitions that nobody reads, in
-/// milliseconds.
+/// The interval between checks for leader changes, truncated logs and unassigned partitions, in milliseconds.
 ///
 /// From 100 to 3600000. By default 10000.
 #[unsafe(no_mangle)]
@@ -224,7 +226,8 @@ pub extern "C" fn cursus_settings_set_metadata_refresh_ms(settings: Option<&curs
     cursus_settings_t::keep(settings, "metadata_refresh_ms", value);
 }
 
-/// For how long every reachable broker must deny the topic before it counts as missing, in milliseconds.
+/// How long every reachable broker must report a topic as unknown before it counts as missing, in
+/// milliseconds.
 ///
 /// From 0 to 3600000. By default 5000.
 #[unsafe(no_mangle)]
@@ -232,8 +235,7 @@ pub extern "C" fn cursus_settings_set_topic_missing_timeout_ms(settings: Option<
     cursus_settings_t::keep(settings, "topic_missing_timeout_ms", value);
 }
 
-/// Whether to talk to brokers over TLS. Each has to prove that it is the host it was asked for, by a certificate of an authority that
-/// this system trusts.
+/// Whether to connect with TLS. The consumer verifies each broker's certificate and host name.
 ///
 /// By default false.
 #[unsafe(no_mangle)]
@@ -241,8 +243,8 @@ pub extern "C" fn cursus_settings_set_tls(settings: Option<&cursus_settings_t>, 
     cursus_settings_t::keep(settings, "tls", value);
 }
 
-/// A file in PEM with the authorities to trust instead of the system's, or with the certificate of a broker that signed its own. It is
-/// read again for each connection, as are the two below.
+/// A PEM file with the CA or self-signed certificates to trust instead of the system's. Each new connection
+/// rereads it, and also the client certificate and key.
 ///
 /// Not given by default.
 #[unsafe(no_mangle)]
@@ -250,7 +252,7 @@ pub extern "C" fn cursus_settings_set_tls_ca_file(settings: Option<&cursus_setti
     cursus_settings_t::keep(settings, "tls_ca_file", value);
 }
 
-/// A file in PEM with a certificate of ours, where brokers ask for one. `tls_key_file` belongs to it.
+/// A PEM file with the client certificate for mutual TLS. Requires `tls_key_file`.
 ///
 /// Not given by default.
 #[unsafe(no_mangle)]
@@ -258,7 +260,7 @@ pub extern "C" fn cursus_settings_set_tls_cert_file(settings: Option<&cursus_set
     cursus_settings_t::keep(settings, "tls_cert_file", value);
 }
 
-/// A file in PEM with the private key of that certificate, without a password.
+/// A PEM file with the unencrypted private key of the client certificate.
 ///
 /// Not given by default.
 #[unsafe(no_mangle)]
@@ -266,7 +268,7 @@ pub extern "C" fn cursus_settings_set_tls_key_file(settings: Option<&cursus_sett
     cursus_settings_t::keep(settings, "tls_key_file", value);
 }
 
-/// The name that the brokers' certificates are for, where that isn't the host by which they are reached.
+/// The host name to verify in the brokers' certificates, if it differs from their address.
 ///
 /// Not given by default.
 #[unsafe(no_mangle)]
@@ -274,7 +276,7 @@ pub extern "C" fn cursus_settings_set_tls_server_name(settings: Option<&cursus_s
     cursus_settings_t::keep(settings, "tls_server_name", value);
 }
 
-/// The oldest version of TLS to accept.
+/// The minimum TLS version.
 ///
 /// One of 1.2, 1.3. By default 1.2.
 #[unsafe(no_mangle)]
@@ -282,7 +284,7 @@ pub extern "C" fn cursus_settings_set_tls_min_version(settings: Option<&cursus_s
     cursus_settings_t::keep(settings, "tls_min_version", value);
 }
 
-/// Who this is to the brokers, where they ask. A token belongs to it: `auth_token` or `auth_token_file`.
+/// The user name for authentication. Requires `auth_token` or `auth_token_file`.
 ///
 /// Not given by default.
 #[unsafe(no_mangle)]
@@ -290,7 +292,7 @@ pub extern "C" fn cursus_settings_set_principal(settings: Option<&cursus_setting
     cursus_settings_t::keep(settings, "principal", value);
 }
 
-/// The token that proves it. It is sent at the beginning of each connection; `set_auth_token` changes it for those to come.
+/// The authentication token, sent when a connection opens. `set_auth_token` replaces it for new connections.
 ///
 /// Not given by default.
 #[unsafe(no_mangle)]
@@ -298,7 +300,7 @@ pub extern "C" fn cursus_settings_set_auth_token(settings: Option<&cursus_settin
     cursus_settings_t::keep(settings, "auth_token", value);
 }
 
-/// A file with the token, and nothing else. It is read again for each connection.
+/// A file that contains only the authentication token. Each new connection rereads it.
 ///
 /// Not given by default.
 #[unsafe(no_mangle)]
@@ -306,7 +308,7 @@ pub extern "C" fn cursus_settings_set_auth_token_file(settings: Option<&cursus_s
     cursus_settings_t::keep(settings, "auth_token_file", value);
 }
 
-/// Whether the token may be sent to other machines without `tls`, where everybody on the way can read it.
+/// Whether to allow sending the token to remote hosts without `tls`, which exposes it to eavesdroppers.
 ///
 /// By default false.
 #[unsafe(no_mangle)]
@@ -314,7 +316,7 @@ pub extern "C" fn cursus_settings_set_send_token_unencrypted(settings: Option<&c
     cursus_settings_t::keep(settings, "send_token_unencrypted", value);
 }
 
-/// Features of the protocol without which this consumer shouldn't run. Where the brokers lack one, it closes with an error.
+/// Protocol features that the brokers must support. If one is missing, the consumer closes with an error.
 ///
 /// Several with commas between. Not given by default.
 #[unsafe(no_mangle)]
@@ -322,8 +324,8 @@ pub extern "C" fn cursus_settings_set_required_features(settings: Option<&cursus
     cursus_settings_t::keep(settings, "required_features", value);
 }
 
-/// The compression of network traffic. With Wire v2 any choice works, and applies to requests and responses. With Wire v1 it must
-/// equal the brokers' `compression_type`, and applies to requests only.
+/// The compression of network traffic. With Wire v2 any choice works, and applies to requests and responses.
+/// With Wire v1 it must equal the brokers' `compression_type`, and applies to requests only.
 ///
 /// One of none, gzip, snappy, lz4. By default none.
 #[unsafe(no_mangle)]
@@ -331,8 +333,8 @@ pub extern "C" fn cursus_settings_set_compression(settings: Option<&cursus_setti
     cursus_settings_t::keep(settings, "compression", value);
 }
 
-/// The wire protocol version: `2` for current brokers, `1` for older ones. `auto` detects it with at most one extra connection, and
-/// detects it again if the cluster is replaced.
+/// The wire protocol version: `2` for current brokers, `1` for older ones. `auto` detects it with at most one
+/// extra connection, and detects it again if the cluster is replaced.
 ///
 /// One of auto, 1, 2. By default auto.
 #[unsafe(no_mangle)]
@@ -340,9 +342,10 @@ pub extern "C" fn cursus_settings_set_wire_version(settings: Option<&cursus_sett
     cursus_settings_t::keep(settings, "wire_version", value);
 }
 
-/// How records become committed. `auto`: each poll or loop step marks the previous records as processed. `manual`: only `commit`
-/// commits. `ack`: only records passed to `ack` are ever committed, periodically, at close and by `commit`. If unset,
-/// `enable_auto_commit` decides, and without auto-commit the first `ack` limits `commit()` to acknowledged records.
+/// How records become committed. `auto`: each poll or loop step marks the previous records as processed.
+/// `manual`: only `commit` commits. `ack`: only records passed to `ack` are ever committed, periodically, at
+/// close and by `commit`. If unset, `enable_auto_commit` decides, and without auto-commit the first `ack`
+/// limits `commit()` to acknowledged records.
 ///
 /// One of auto, manual, ack. Not given by default.
 #[unsafe(no_mangle)]
@@ -350,7 +353,8 @@ pub extern "C" fn cursus_settings_set_commit_mode(settings: Option<&cursus_setti
     cursus_settings_t::keep(settings, "commit_mode", value);
 }
 
-/// The most bytes that one poll returns, counted as encoded by the broker. A larger record is returned alone.
+/// The maximum number of bytes that one poll returns, as encoded by the broker. A larger record is returned
+/// alone.
 ///
 /// From 1 to 1099511627776. By default 4194304.
 #[unsafe(no_mangle)]

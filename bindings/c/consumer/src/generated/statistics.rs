@@ -5,13 +5,13 @@ use cursus_c_pointers::{Out, Text};
 use crate::consumer::cursus_state_t;
 use crate::statistics::{cursus_partition_stats_t, cursus_stats_t};
 
-/// Where the consumer is in its life.
+/// The lifecycle state.
 #[unsafe(no_mangle)]
 pub extern "C" fn cursus_stats_state(stats: Option<&cursus_stats_t>) -> cursus_state_t {
     stats.map_or(cursus_state_t::CURSUS_STATE_CLOSED, cursus_stats_t::state)
 }
 
-/// This member's id, once the group has given one. Absent, as the next two of the group, where there are several groups.
+/// The member id, once joined; absent if the consumer is in several groups.
 ///
 /// NULL where it is absent. Valid until the statistics are freed.
 #[unsafe(no_mangle)]
@@ -19,7 +19,7 @@ pub extern "C" fn cursus_stats_member(stats: Option<&cursus_stats_t>) -> Text<'_
     stats.map_or(Text::NULL, |stats| stats.text("member"))
 }
 
-/// The group's generation, once joined.
+/// The group's generation, once joined; absent if the consumer is in several groups.
 ///
 /// False where it is absent, and then `value` is left as it is.
 #[unsafe(no_mangle)]
@@ -27,13 +27,13 @@ pub extern "C" fn cursus_stats_generation(stats: Option<&cursus_stats_t>, value:
     value.put_some(stats.and_then(|stats| stats.integer("generation")))
 }
 
-/// The local assignment generation: grows with every assignment that is installed.
+/// A local counter that increases with every assignment.
 #[unsafe(no_mangle)]
 pub extern "C" fn cursus_stats_local_generation(stats: Option<&cursus_stats_t>) -> u64 {
     stats.map_or(0, |stats| stats.integer("local_generation").unwrap_or_default())
 }
 
-/// The coordinator's address, once found.
+/// The coordinator's address, once discovered; absent if the consumer is in several groups.
 ///
 /// NULL where it is absent. Valid until the statistics are freed.
 #[unsafe(no_mangle)]
@@ -41,7 +41,7 @@ pub extern "C" fn cursus_stats_coordinator(stats: Option<&cursus_stats_t>) -> Te
     stats.map_or(Text::NULL, |stats| stats.text("coordinator"))
 }
 
-/// For how long the coordinator has been out of reach, in seconds; absent while it answers, if only to refuse.
+/// How long the coordinator has been unreachable, in seconds; absent while it responds, even with errors.
 ///
 /// False where it is absent, and then `value` is left as it is.
 #[unsafe(no_mangle)]
@@ -52,7 +52,7 @@ pub extern "C" fn cursus_stats_coordinator_unreachable_seconds(
     value.put_some(stats.and_then(|stats| stats.number("coordinator_unreachable_seconds")))
 }
 
-/// Partition by partition, those that are owned.
+/// The statistics of each assigned partition.
 ///
 /// Number `i` of them, from 0; NULL behind the last one. Valid until the statistics are freed.
 #[unsafe(no_mangle)]
@@ -63,50 +63,50 @@ pub extern "C" fn cursus_stats_partition(
     stats?.partition(i)
 }
 
-/// How often the assignment was replaced; the first one doesn't count.
+/// The number of rebalances, excluding the first assignment.
 #[unsafe(no_mangle)]
 pub extern "C" fn cursus_stats_rebalances(stats: Option<&cursus_stats_t>) -> u64 {
     stats.map_or(0, |stats| stats.integer("rebalances").unwrap_or_default())
 }
 
-/// How often a connection was lost or given up.
+/// The number of connections that were lost or abandoned.
 #[unsafe(no_mangle)]
 pub extern "C" fn cursus_stats_reconnects(stats: Option<&cursus_stats_t>) -> u64 {
     stats.map_or(0, |stats| stats.integer("reconnects").unwrap_or_default())
 }
 
-/// How many responses had a wrong checksum or length, or could not be decoded. Each closed its connection.
+/// The number of responses with a wrong checksum, length or encoding. Each closed its connection.
 #[unsafe(no_mangle)]
 pub extern "C" fn cursus_stats_corrupt_frames(stats: Option<&cursus_stats_t>) -> u64 {
     stats.map_or(0, |stats| stats.integer("corrupt_frames").unwrap_or_default())
 }
 
-/// How many records poll has returned.
+/// The number of records that poll has returned.
 #[unsafe(no_mangle)]
 pub extern "C" fn cursus_stats_records(stats: Option<&cursus_stats_t>) -> u64 {
     stats.map_or(0, |stats| stats.integer("records").unwrap_or_default())
 }
 
-/// How many records came in again below the position and were dropped.
+/// The number of fetched records that were discarded because they were below the position.
 #[unsafe(no_mangle)]
 pub extern "C" fn cursus_stats_dropped_records(stats: Option<&cursus_stats_t>) -> u64 {
     stats.map_or(0, |stats| stats.integer("dropped_records").unwrap_or_default())
 }
 
-/// How many offsets were skipped between records: control records, aborted transactions, compaction.
+/// The number of offsets skipped because of control records, aborted transactions or compaction.
 #[unsafe(no_mangle)]
 pub extern "C" fn cursus_stats_skipped_offsets(stats: Option<&cursus_stats_t>) -> u64 {
     stats.map_or(0, |stats| stats.integer("skipped_offsets").unwrap_or_default())
 }
 
-/// How many commits the broker has taken.
+/// The number of commits that the broker accepted.
 #[unsafe(no_mangle)]
 pub extern "C" fn cursus_stats_commits(stats: Option<&cursus_stats_t>) -> u64 {
     stats.map_or(0, |stats| stats.integer("commits").unwrap_or_default())
 }
 
-/// How many commits counted as carried out because the group was further already: an assignment may begin before the last
-/// commit of the member before is seen.
+/// The number of commits treated as successful because the group's offset was already higher. This happens if
+/// the previous owner's last commit becomes visible after the assignment starts.
 #[unsafe(no_mangle)]
 pub extern "C" fn cursus_stats_overtaken_commits(stats: Option<&cursus_stats_t>) -> u64 {
     stats.map_or(0, |stats| stats.integer("overtaken_commits").unwrap_or_default())
@@ -124,7 +124,7 @@ pub extern "C" fn cursus_stats_held_bytes(stats: Option<&cursus_stats_t>) -> u64
     stats.map_or(0, |stats| stats.integer("held_bytes").unwrap_or_default())
 }
 
-/// What is failing now, or failed last.
+/// The current or most recent error.
 ///
 /// NULL where it is absent. Valid until the statistics are freed.
 #[unsafe(no_mangle)]
@@ -132,7 +132,7 @@ pub extern "C" fn cursus_stats_last_error(stats: Option<&cursus_stats_t>) -> Tex
     stats.map_or(Text::NULL, |stats| stats.text("last_error"))
 }
 
-/// For how long it has been failing, in seconds; absent once it works again.
+/// How long the current failure has lasted, in seconds; absent after recovery.
 ///
 /// False where it is absent, and then `value` is left as it is.
 #[unsafe(no_mangle)]
@@ -140,7 +140,7 @@ pub extern "C" fn cursus_stats_failing_seconds(stats: Option<&cursus_stats_t>, v
     value.put_some(stats.and_then(|stats| stats.number("failing_seconds")))
 }
 
-/// What close gave up, at its deadline or because a rebalance came first.
+/// The work that close abandoned because of its timeout or a rebalance.
 ///
 /// Number `i` of them, from 0; NULL behind the last one. Valid until the statistics are freed.
 #[unsafe(no_mangle)]
@@ -156,7 +156,8 @@ pub extern "C" fn cursus_stats_wire_version(stats: Option<&cursus_stats_t>, valu
     value.put_some(stats.and_then(|stats| stats.integer("wire_version")))
 }
 
-/// The age of the oldest record that is delivered but not acknowledged, in seconds; absent if there is none or `ack` is not used.
+/// The age of the oldest record that is delivered but not acknowledged, in seconds; absent if there is none or
+/// `ack` is not used.
 ///
 /// False where it is absent, and then `value` is left as it is.
 #[unsafe(no_mangle)]
@@ -173,13 +174,13 @@ pub extern "C" fn cursus_partition_stats_position(stats: Option<&cursus_partitio
     stats.map_or(0, |stats| stats.integer("position").unwrap_or_default())
 }
 
-/// The next offset that is asked of the broker: what lies between the position and this is buffered.
+/// The next offset to fetch. Records between the position and this offset are buffered.
 #[unsafe(no_mangle)]
 pub extern "C" fn cursus_partition_stats_fetched(stats: Option<&cursus_partition_stats_t>) -> u64 {
     stats.map_or(0, |stats| stats.integer("fetched").unwrap_or_default())
 }
 
-/// The committed offset, as far as this consumer knows; absent where nothing is committed.
+/// The last known committed offset; absent if there is none.
 ///
 /// False where it is absent, and then `value` is left as it is.
 #[unsafe(no_mangle)]
@@ -196,7 +197,7 @@ pub extern "C" fn cursus_partition_stats_buffered_bytes(stats: Option<&cursus_pa
     stats.map_or(0, |stats| stats.integer("buffered_bytes").unwrap_or_default())
 }
 
-/// The broker it is read from; absent while the leader is unknown.
+/// The address of the partition's leader; absent while it is unknown.
 ///
 /// NULL where it is absent. Valid until the statistics are freed.
 #[unsafe(no_mangle)]
@@ -204,7 +205,8 @@ pub extern "C" fn cursus_partition_stats_leader(stats: Option<&cursus_partition_
     stats.map_or(Text::NULL, |stats| stats.text("leader"))
 }
 
-/// The oldest offset that is delivered but not acknowledged, at which commits stop; absent if there is none or `ack` is not used.
+/// The oldest offset that is delivered but not acknowledged, at which commits stop; absent if there is none or
+/// `ack` is not used.
 ///
 /// False where it is absent, and then `value` is left as it is.
 #[unsafe(no_mangle)]
