@@ -25,7 +25,9 @@ def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.ArgumentDefaultsHelpFormatter)
     parser.add_argument("--partitions", type=int, nargs="+", default=[1, 128])
     parser.add_argument("--modes", nargs="+", default=["auto", "polling", "streaming"])
-    parser.add_argument("--backlogs", nargs="+", default=["2048x1048576", "10000x175000", "2000000x100"], help="RECORDSxBYTES")
+    parser.add_argument(
+        "--backlogs", nargs="+", default=["2048x1048576", "10000x175000", "2000000x100"], help="RECORDSxBYTES"
+    )
     parser.add_argument("--idle", type=int, default=2000, help="milliseconds in which the reader takes nothing")
     add_wire_version(parser)
     arguments = parser.parse_args()

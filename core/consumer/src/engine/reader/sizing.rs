@@ -135,6 +135,17 @@ impl Sizing {
         self.next / 8 > records
     }
 
+    /// Whether a stream's first frame is so far above the target size that the stream should be reopened for fewer records
+    /// without reading it. Streams that start together would otherwise all keep the batch size that they guessed.
+    pub(super) fn rejects_first_frame(&mut self, bytes: u64) -> bool {
+        let is_oversized = !self.known && self.next > 1 && bytes > 2 * GOOD_REPLY;
+        if is_oversized {
+            (self.record_bytes, self.known) = (bytes / u64::from(self.next), true);
+            self.aim(self.next);
+        }
+        is_oversized
+    }
+
     fn least_good(&self) -> u64 {
         SMALL_REPLY.min(self.most_good)
     }

@@ -50,6 +50,9 @@ impl Reader {
             } else {
                 at.idle.store(0, Ordering::Relaxed);
             }
+            if self.sizing.rejects_first_frame(head.memory() as u64) {
+                return End::Moved;
+            }
             // What is on its way stays in the socket until there is room: the broker feels it and waits.
             let room = self.delivery.reserve(&self.partition, self.fence, self.turn, head.memory() as u64).await;
             let Ok(room) = room else { return End::Stale };

@@ -38,13 +38,13 @@ async fn a_rejected_fetch_is_fatal_and_names_the_setting() {
 }
 
 #[tokio::test]
-async fn a_response_above_16_mib_is_read() {
+async fn a_fetch_reads_a_response_above_16_mib_and_a_stream_reopens_for_smaller_ones() {
     let cluster = start(options(), 1, 0).await;
     cluster.fill("t", 3, 7 << 20).unwrap();
-    for mode in ["polling", "streaming"] {
+    for (mode, mebibytes) in [("polling", 21), ("streaming", 7)] {
         let consumer = consumer_with(&cluster, &[("mode", mode.into())]);
         let batch = soon("records", consumer.poll(None)).await.unwrap();
-        assert!(batch.len() == 1 && batch.bytes() > 21 << 20, "{batch:?}");
+        assert_eq!((batch.get(0).unwrap().offset(), batch.bytes() >> 20), (0, mebibytes));
         closed(&consumer).await;
     }
     cluster.stop().await;
