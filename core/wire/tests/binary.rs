@@ -31,7 +31,14 @@ fn entry(offset: u64, bits: u32, value: &[u8]) -> Entry<'_> {
 }
 
 fn sample_batch() -> Bytes {
-    batch::encode(RecordVersion::V3, "t", 1, "1", false, &[entry(3, 0, b""), entry(4, u32::MAX, b"value")])
+    batch::encode(
+        RecordVersion::V3,
+        "t",
+        1,
+        "1",
+        false,
+        &[entry(3, 0, b""), entry(4, 0, b"same fields"), entry(5, u32::MAX, b"value"), entry(6, u32::MAX, b"")],
+    )
 }
 
 proptest! {
@@ -180,5 +187,19 @@ fn a_small_lz4_frame_that_declares_large_blocks_needs_little_memory() {
         };
         let memory = allocation_counter::measure(|| assert_eq!(header.decode(sent).unwrap(), vec![7; size]));
         assert!(memory.bytes_max < most, "{} bytes for {size}", memory.bytes_max);
+    }
+}
+
+#[test]
+fn every_record_must_repeat_the_topic_and_partition_of_its_batch() {
+    for topic in [1, 14, 15, 60].map(|length| "t".repeat(length)) {
+        let valid = batch::encode(RecordVersion::V3, &topic, 1, "1", false, &[entry(0, 0, b""), entry(1, 0, b"")]);
+        // The last record ends with its offset and its empty value.
+        let end = valid.len() - 8 - 4;
+        for position in end - 4 - topic.len()..end {
+            let mut bytes = valid.to_vec();
+            bytes[position] ^= 1;
+            assert!(RecordBatch::parse(bytes.into()).unwrap_err().problem.contains("another topic"));
+        }
     }
 }

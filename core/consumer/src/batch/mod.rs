@@ -104,7 +104,7 @@ impl Batch {
 
     /// All records, borrowed; nothing is copied or counted.
     pub fn iter(&self) -> impl Iterator<Item = RecordView<'_>> {
-        self.slices.iter().flat_map(|slice| slice.records.clone().map(|i| RecordView::new(slice, i)))
+        Views { slices: &self.slices, index: self.slices.first().map_or(0, |slice| slice.records.start) }
     }
 
     /// The same records, each partition's by itself.
@@ -154,6 +154,29 @@ impl Batch {
     pub(crate) fn filtered(&self, keep: impl Fn(&TopicPartition, Fence) -> bool) -> Self {
         let slices = self.slices.iter().filter(|slice| keep(&slice.partition, slice.fence)).cloned();
         Self::new(self.consumer, self.member.clone(), slices.collect())
+    }
+}
+
+/// Iterates over a batch. Unlike `flat_map` it inlines into the caller's loop, which then decodes only the fields it uses.
+struct Views<'a> {
+    slices: &'a [Slice],
+    /// The next record of the first slice.
+    index: usize,
+}
+
+impl<'a> Iterator for Views<'a> {
+    type Item = RecordView<'a>;
+
+    #[inline(always)]
+    fn next(&mut self) -> Option<RecordView<'a>> {
+        loop {
+            let (slice, rest) = self.slices.split_first()?;
+            if self.index < slice.records.end {
+                self.index += 1;
+                return Some(RecordView::new(slice, self.index - 1));
+            }
+            (self.slices, self.index) = (rest, rest.first()?.records.start);
+        }
     }
 }
 

@@ -86,7 +86,7 @@ fn index(frame: &Bytes, is_fetched: bool, location: &mut CorruptBatch) -> Result
 
     let mut index = Vec::with_capacity(count);
     let (mut next_offset, mut largest) = (0, 0);
-    for _ in 0..count {
+    while index.len() < count {
         let start = position(&reader);
         location.at = start;
         let mut fields = Reader(reader.str()?);
@@ -109,11 +109,60 @@ fn index(frame: &Bytes, is_fetched: bool, location: &mut CorruptBatch) -> Result
         }
         largest = largest.max(position(&reader) - start);
         index.push((start + prefix) as u32);
+        if is_fetched {
+            let run = Run { prefix: &frame[start + 4..start + prefix], bits, frame_length: frame.len() };
+            (reader.0, next_offset, largest) = run.index(reader.0, next_offset, largest, &mut index, count);
+        }
     }
     location.at = position(&reader);
     reader.finish()?;
     let (layout, partition, idempotent) = (WireVersion::V2, partition.unsigned_abs(), flags == 1);
     Ok(RecordBatch { frame: frame.clone(), layout, topic, acks, partition, idempotent, index, largest })
+}
+
+/// Records with the same version, presence bits, topic and partition as one that has been validated. Usually that is the rest
+/// of the batch.
+struct Run<'a> {
+    prefix: &'a [u8],
+    bits: u64,
+    frame_length: usize,
+}
+
+impl Run<'_> {
+    /// Indexes records until one differs or is invalid, which the caller then diagnoses. Returns the updated arguments.
+    #[inline(never)]
+    fn index<'a>(
+        &self,
+        mut rest: &'a [u8],
+        mut next_offset: u64,
+        mut largest: usize,
+        index: &mut Vec<u32>,
+        count: usize,
+    ) -> (&'a [u8], u64, usize) {
+        while index.len() < count
+            && let Some((offset, after)) = self.skip(rest)
+            && (next_offset..u64::MAX).contains(&offset)
+        {
+            index.push((self.frame_length - rest.len() + 4 + self.prefix.len()) as u32);
+            (largest, next_offset, rest) = (largest.max(rest.len() - after.len()), offset + 1, after);
+        }
+        (rest, next_offset, largest)
+    }
+
+    #[inline(always)]
+    fn skip<'a>(&self, bytes: &'a [u8]) -> Option<(u64, &'a [u8])> {
+        let mut reader = Reader(bytes);
+        let mut fields = Reader(reader.str().ok()?);
+        let prefix = fields.bytes(self.prefix.len()).ok()?;
+        // Two overlapping comparisons cover a short topic name without a call to memcmp.
+        let ends_match = prefix.first_chunk::<16>()? == self.prefix.first_chunk::<16>()?
+            && prefix.last_chunk::<16>()? == self.prefix.last_chunk::<16>()?;
+        if !ends_match || prefix.len() > 32 && prefix != self.prefix {
+            return None;
+        }
+        let offset = record::skip(self.bits, &mut fields).ok()?;
+        fields.0.is_empty().then_some((offset, reader.0))
+    }
 }
 
 fn check_transaction_fields(details: &RecordDetails<'_>) -> Result<(), CodecError> {
