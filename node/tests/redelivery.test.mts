@@ -40,11 +40,12 @@ void test('ack mode commits only acknowledged records, and warns about a forgott
   const cluster = await startCluster(t, { wireVersion: 2, records: 10 })
   const consumer = consume(cluster, { commitMode: 'ack', maxPollIntervalMs: 2000 })
   const warned = once(process, 'warning') as Promise<[NodeJS.ErrnoException]>
-  const batch = await consumer.poll()
+  const batch: Record[] = []
+  while (batch.length < 10) batch.push(...(await consumer.poll()))
   const polling = assert.rejects(consumer.poll(), { code: 'ERR_CLOSED' })
   await consumer.commit()
   assert.ok(!(await consumer.committed(0)))
-  for (const several of [batch.slice(0, 3), [...batch.slice(3, 6)], new Set(batch.slice(7)), []]) consumer.ack(several)
+  for (const several of [batch.slice(0, 3), batch.slice(3, 6), new Set(batch.slice(7)), []]) consumer.ack(several)
   await consumer.commit([...batch])
   assert.equal(await consumer.committed(0), 6n)
   assert.equal(consumer.stats().partitions.get(new TopicPartition('t', 0))!.unacknowledgedOffset, 6n)
