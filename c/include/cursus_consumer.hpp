@@ -141,11 +141,11 @@ public:
   /** Says that record `i` of a batch is processed. */
   void ack(const batch &of, std::size_t i) { check(cursus_consumer_ack(get(), of.get(), i)); }
   /** Marks every record of a batch as processed. */
-  void ack(const batch &all) { check(cursus_consumer_ack_batch(get(), all.get())); }
+  void ack_batch(const batch &all) { check(cursus_consumer_ack_batch(get(), all.get())); }
   /** Redelivers the failed record `i` and all later records of its batch, in every partition. */
   void nack(const batch &of, std::size_t i) { check(cursus_consumer_nack(get(), of.get(), i)); }
   /** Redelivers a whole batch. */
-  void nack(const batch &all) { check(cursus_consumer_nack_batch(get(), all.get())); }
+  void nack_batch(const batch &all) { check(cursus_consumer_nack_batch(get(), all.get())); }
   /** The records that may still be committed. */
   batch owned(const batch &of) const {
     return batch::made([&](auto out) { return cursus_consumer_owned(get(), of.get(), out); });

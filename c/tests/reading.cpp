@@ -101,7 +101,7 @@ TEST(an_iteration_may_wait_for_a_while_and_its_record_can_be_acknowledged) {
   {
     auto records = consumer.records();
     for (const auto &record : records) {
-      consumer.ack(records.last(), 0);
+      (consumer.*&cursus::consumer::ack)(records.last(), 0);  // An overload of ack would break this.
       if (record.offset() == 2) break;
     }
     const cursus::batch last = records.last();
@@ -149,10 +149,10 @@ TEST(nack_redelivers_and_ack_mode_commits_only_acknowledged_records) {
   cluster.fill(10);
   const char *unset = nullptr;
   cursus::consumer consumer(cluster.settings().set("commit_mode", " ACK\n").set("tls", unset));
-  consumer.nack(polled(consumer));
+  consumer.nack_batch(polled(consumer));
   const cursus::batch batch = polled(consumer);
   EQUAL(batch[0].offset(), 0u);
-  consumer.ack(batch.slice(0, 3));
+  consumer.ack_batch(batch.slice(0, 3));
   consumer.nack(batch, 3);
   // Leaving a loop without an ack redelivers the record too.
   for (int round = 0; round < 2; round++) EQUAL(consumer.records().begin()->offset(), 3u);
