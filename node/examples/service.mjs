@@ -28,8 +28,8 @@ try {
       }
     } catch (error) {
       if (stop.signal.aborted) break
-      // These partitions were handed out anew, or taken away since nobody polled for five minutes. Whoever has them now reads from their
-      // last commit: drop what you still hold of `error.stale`, and poll again.
+      // A rebalance or a poll timeout revoked these partitions. Their next owner starts at the last commit, so drop any records
+      // that you still hold from `error.stale`, and poll again.
       if (!(error instanceof RebalancingError || error instanceof MaxPollIntervalError)) throw error
     }
   }

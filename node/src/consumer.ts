@@ -293,7 +293,7 @@ export class Consumer extends EventEmitter<ConsumerEvents> implements AsyncItera
   /**
    * Redeliver a failed record and all later records of its batch, in every partition. Never waits.
    *
-   * Stop processing the batch afterwards. Given a batch or an array, each partition restarts at its first record in it. This works in every
+   * Stop processing the batch afterwards. Given a batch or an array, this does the same for each of its records. It works in every
    * commit mode. It has no effect on a revoked partition, and cannot undo a commit.
    */
   nack(records: Record | Iterable<Record>): void {

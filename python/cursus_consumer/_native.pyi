@@ -312,7 +312,7 @@ class BaseConsumer(Generic[_K, _V]):
     def nack(self, record: Record[_K, _V] | Collection[Record[_K, _V]]) -> None:
         """Redeliver a failed record and all later records of its batch, in every partition. Never waits.
 
-        Stop processing the batch afterwards. Given a batch or a list, each partition restarts at its first record in
+        Stop processing the batch afterwards. Given a batch or a list, this does the same for each of the records in
         it. This works in every commit mode. It has no effect on a revoked partition, and cannot undo a commit.
         """
 

@@ -167,7 +167,7 @@ impl Place {
         }
     }
 
-    /// Deletes the topic and makes it anew, empty. Committed offsets survive only on Wire v1.
+    /// Deletes and recreates the topic. Committed offsets survive only on Wire v1.
     pub(crate) async fn remake(&self, partitions: u32) {
         if mode() != "polling" {
             tokio::time::sleep(UNREAD).await;

@@ -23,7 +23,7 @@ const LEVELS: [(&str, Level); 4] =
 pub struct Line {
     /// How grave it is: `error`, `warn`, `info` or `debug`.
     pub level: &'static str,
-    /// What it is about: `cursus_consumer::brokers`, `group`, `reading`, `outage` or `stalled`, also in later versions.
+    /// The log target: `cursus_consumer::brokers`, `group`, `reading`, `outage` or `stalled`. These names are stable.
     pub target: &'static str,
     /// What has happened, and whose it is.
     pub text: String,

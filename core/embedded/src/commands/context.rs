@@ -85,7 +85,7 @@ impl From<Said> for Answer {
 /// What the broker remembers of a connection.
 #[derive(Debug, Default)]
 pub(crate) struct Session {
-    /// Where CONSUME goes on, by topic and partition, and on Wire v2 also by group, member and generation.
+    /// The cursors of CONSUME, by topic and partition, and on Wire v2 also by group, member and generation.
     pub(super) cursors: BTreeMap<String, u64>,
     /// Whether errors carry class and retryable.
     pub(crate) structured: bool,

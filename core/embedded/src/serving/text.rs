@@ -39,7 +39,7 @@ pub(super) async fn serve(connection: &Connection, mut reader: Reader) -> io::Re
             body = next_frame(&connection.shared.clock, &mut reader, &mut buffer, idle) => body?,
         };
         let Some(body) = body else { return Ok(()) };
-        // What isn't compressed as it should be ends the connection.
+        // A request with the wrong compression closes the connection.
         let body = match connection.shared.read(|state| state.access.compression) {
             Compression::None => body,
             compression => compression.decompress(&body)?.into(),
