@@ -39,6 +39,9 @@ const SMALL_REPLY: u64 = 64 << 10;
 /// How many records are asked for while nothing is known of the topic.
 const FIRST_RECORDS: u32 = 8;
 
+/// The same for all partitions of an assignment together.
+const FIRST_RECORDS_IN_TOTAL: usize = 128;
+
 /// How large a record is taken for while nothing is known of the topic.
 const UNKNOWN_RECORD: u64 = 64 << 10;
 
@@ -65,6 +68,14 @@ impl Sizing {
             sizing.aim(most);
         }
         sizing
+    }
+
+    /// Lowers the first guess if many partitions start together, since they all fetch before any of them has seen a record.
+    pub(crate) fn among(mut self, partitions: usize) -> Self {
+        if !self.known {
+            self.next = self.next.min((FIRST_RECORDS_IN_TOTAL / partitions.max(1)).max(1) as u32);
+        }
+        self
     }
 
     /// Applies the limits of the protocol in use.
@@ -269,5 +280,13 @@ mod tests {
         late.topic = topic;
         late.heed_topic();
         assert_eq!(late.records(), 8192, "it was waiting for room meanwhile");
+    }
+
+    #[test]
+    fn many_partitions_share_the_first_fetch_unless_the_record_size_is_known() {
+        let first =
+            |partitions, size| Sizing::new(100, 64 << 20, Arc::new(AtomicU64::new(size))).among(partitions).records();
+        assert_eq!([1, 16, 64, 128, 1_000].map(|partitions| first(partitions, 0)), [8, 8, 2, 1, 1]);
+        assert_eq!(first(1_000, 150), 100);
     }
 }

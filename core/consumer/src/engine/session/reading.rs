@@ -120,7 +120,7 @@ impl Session {
         let (most, buffer) = (settings.fetch_batch_size(), settings.max_buffered_bytes());
         let mut owned = self.common.shared.delivery.partitions_of(&self.topic);
         owned.retain(|partition, owned| self.readings.fence(partition) != Some(owned.fence) && !owned.revoking);
-        let late = self.readings.late.take();
+        let (late, count) = (self.readings.late.take(), owned.len());
         for (partition, owned) in &owned {
             let place = if late.contains(&partition.partition) { Place::Unknown } else { Place::Known };
             let reading = Reading {
@@ -128,7 +128,7 @@ impl Session {
                 task: None,
                 run: 0,
                 old: Vec::new(),
-                sizing: Sizing::new(most, buffer, Arc::clone(&self.readings.record_bytes)),
+                sizing: Sizing::new(most, buffer, Arc::clone(&self.readings.record_bytes)).among(count),
                 leader: None,
                 streams: false,
                 idle: Arc::default(),
