@@ -2,7 +2,7 @@
 
 import assert from 'node:assert/strict'
 import { once } from 'node:events'
-import { Readable } from 'node:stream'
+import { Readable, Writable } from 'node:stream'
 import { pipeline } from 'node:stream/promises'
 import { test } from 'node:test'
 
@@ -82,3 +82,19 @@ for (const [name, loop] of Object.entries<(consumer: Consumer) => Promise<void>>
     assert.equal(await consumer.committed(0), 30n)
   })
 }
+
+void test('in ack mode a new loop receives the records that a failed pipeline read ahead', async (t) => {
+  const cluster = await startCluster(t, { wireVersion: 2, records: 30 })
+  const consumer = consume(cluster, { commitMode: 'ack' })
+  const sink = new Writable({ objectMode: true, highWaterMark: 100, write: () => {} })
+  const failed = assert.rejects(pipeline(consumer, sink), /the database is down/)
+  await cluster.waitFor(() => sink.writableLength === 30)
+  sink.destroy(new Error('the database is down'))
+  const processed = new Set<string>()
+  for await (const record of consumer) {
+    consumer.ack(record)
+    if (processed.add(String(record)).size === 30) break
+  }
+  await failed
+  assert.equal(consumer.stats().oldestUnacknowledgedSeconds, undefined)
+})

@@ -56,7 +56,7 @@ impl<'a> From<&'a BTreeMap<TopicPartition, u64>> for Commit<'a> {
 impl Consumer {
     /// Commits, and waits until the group's coordinator has taken it. `None` waits for ever.
     ///
-    /// What is committed is the next offset to read. All partitions of one call are committed or none, up to 1,024 of one
+    /// The committed offset is the next offset to read. All partitions of one call are committed or none, up to 1,024 of one
     /// topic. A commit stops before a record that was passed to [`nack`](Self::nack), and with `commit_mode=ack` before the first
     /// unacknowledged one.
     ///
@@ -177,7 +177,7 @@ impl Consumer {
     /// [`ErrorKind::Closed`].
     pub fn nack(&self, record: &Record) -> Result<()> {
         self.check_own(record.consumer)?;
-        self.0.shared.delivery.nack_record(record).map(|rewound| self.refetch(rewound))
+        self.0.shared.delivery.nack(&[record.to_slice()]).map(|rewound| self.refetch(rewound))
     }
 
     /// Like [`nack`](Self::nack) for each record, so a whole batch is delivered again.
@@ -186,7 +186,7 @@ impl Consumer {
     /// As for [`nack`](Self::nack).
     pub fn nack_batch(&self, batch: &Batch) -> Result<()> {
         self.check_own_batch(batch)?;
-        self.0.shared.delivery.nack_batch(batch).map(|rewound| self.refetch(rewound))
+        self.0.shared.delivery.nack(batch.slices()).map(|rewound| self.refetch(rewound))
     }
 
     /// The records of a batch that may still be committed: those of partitions whose assignment goes on.

@@ -57,6 +57,15 @@ impl Acks {
         self.times.of(self.done).filter(|_| self.done < self.delivered).map(|time| (self.done, time))
     }
 
+    pub(super) fn is_delivered(&self, offset: u64) -> bool {
+        offset < self.delivered
+    }
+
+    /// The number of records that are delivered but not acknowledged.
+    pub(super) fn open_count(&self) -> u64 {
+        self.delivered.saturating_sub(self.done + self.ahead.iter().map(|(start, end)| end - start).sum::<u64>())
+    }
+
     /// Whether this offset is acknowledged.
     pub(super) fn contains(&self, offset: u64) -> bool {
         offset < self.done || self.ahead.range(..=offset).next_back().is_some_and(|(_, end)| offset < *end)

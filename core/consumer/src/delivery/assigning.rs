@@ -131,7 +131,7 @@ impl Delivery {
                 dropped: false,
                 acks: Acks::at(start.position),
                 handling: 0,
-                nacked: None,
+                nacked: Vec::new(),
                 reported_stall: None,
                 begun: start.position,
                 claimed: start.committed.unwrap_or(0),

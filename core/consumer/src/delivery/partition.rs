@@ -55,21 +55,25 @@ pub(super) struct Kept {
     pub(super) claimed: u64,
     /// The same when it was last moved: a commit up to there says nothing of what was returned since.
     pub(super) passed: u64,
-    /// The value of `placed` after the last `nack`, and the offset that it rewound to.
-    pub(super) nacked: Option<(u64, u64)>,
+    /// The value of `placed` after each recent `nack`, and the offset that it rewound to. Both increase.
+    pub(super) nacked: Vec<(u64, u64)>,
     /// The unacknowledged offset that the last warning named.
     pub(super) reported_stall: Option<u64>,
 }
 
 impl Kept {
     pub(super) fn note_nack(&mut self, offset: u64) {
-        self.nacked = Some((self.placed, offset));
+        const REMEMBERED: usize = 256;
+        self.nacked.retain(|(_, earlier)| *earlier < offset);
+        self.nacked.drain(..self.nacked.len().saturating_sub(REMEMBERED));
+        self.nacked.push((self.owned.placed, offset));
     }
 
     /// The offset from which a later `nack` has made the records of this slice void. They are delivered again, and only the
     /// new copies can be acknowledged or committed.
     pub(super) fn void_from(&self, slice: &Slice) -> u64 {
-        self.nacked.filter(|(placed, _)| slice.placed < *placed).map_or(u64::MAX, |(_, offset)| offset)
+        let later = self.nacked.partition_point(|(placed, _)| *placed <= slice.placed);
+        self.nacked.get(later).map_or(u64::MAX, |(_, offset)| *offset)
     }
 
     /// Everything below is committed, by this consumer or by others.

@@ -1,11 +1,11 @@
 //! Delivers records again: after a `nack`, and in `ack` mode after the application has left a loop early.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::ops::Range;
 
 use super::taking::handled_by_handlers;
-use super::{Delivery, Inner, Iterating};
-use crate::batch::{Batch, Fence, Record, Slice};
+use super::{Delivery, Inner, Iterating, Kept};
+use crate::batch::{Fence, Slice};
 use crate::error::Result;
 use crate::settings::CommitMode;
 use crate::types::TopicPartition;
@@ -26,6 +26,15 @@ struct Span {
 }
 
 impl Span {
+    fn rest_of(state: &Kept, start: u64) -> Self {
+        Self { fence: state.fence, placed: state.placed, offsets: start..state.fetched, starts_batch: false }
+    }
+
+    fn unprocessed(state: &Kept) -> Option<Self> {
+        let start = state.processed.max(state.committed.filter(|_| !state.sought)).unwrap_or(0).max(state.begun);
+        (start < state.position).then(|| Self::rest_of(state, start))
+    }
+
     fn of(slice: &Slice) -> Self {
         Self {
             fence: slice.fence,
@@ -86,43 +95,27 @@ impl AckLoops {
 }
 
 impl Delivery {
-    /// Rewinds to a record and to every record after it in its batch.
-    pub(crate) fn nack_record(&self, record: &Record) -> Result<Rewound> {
-        let own = Span { offsets: record.offset()..record.offset() + 1, ..Span::of(&record.slice) };
-        self.nack(|inner| {
-            let mut spans: Vec<_> = match inner.batches.after(&own) {
-                Some(later) => later.collect(),
-                // The batch may have been forgotten, so any unprocessed record may belong to it.
-                None if inner.batches.is_incomplete => inner.unprocessed_spans().collect(),
-                None => Vec::new(),
-            };
-            spans.push(own);
-            spans
-        })
-    }
-
-    /// Rewinds to each of these records, which may be a selection from several batches, and to those after it.
-    pub(crate) fn nack_batch(&self, batch: &Batch) -> Result<Rewound> {
-        self.nack(|inner| {
-            let mut spans = BTreeMap::new();
-            for own in batch.slices().iter().map(Span::of) {
-                let key = |span: &Span| (span.fence, span.placed, span.offsets.start);
-                if !spans.contains_key(&key(&own)) {
-                    let later: Vec<_> = inner.batches.after(&own).into_iter().flatten().collect();
-                    spans.extend(later.into_iter().chain([own]).map(|span| (key(&span), span)));
-                }
-            }
-            spans.into_values().collect()
-        })
-    }
-
-    fn nack(&self, spans: impl FnOnce(&Inner) -> Vec<Span>) -> Result<Rewound> {
+    /// Rewinds to each of these records and to every record after it in its batch.
+    pub(crate) fn nack(&self, slices: &[Slice]) -> Result<Rewound> {
         let mut inner = self.lock();
         inner.usable()?;
         if inner.takers.handlers {
             return Err(handled_by_handlers());
         }
-        let spans = spans(&inner);
+        let (mut spans, mut is_unknown) = (BTreeMap::new(), false);
+        let key = |span: &Span| (span.fence, span.placed, span.offsets.start);
+        for own in slices.iter().map(Span::of) {
+            if !spans.contains_key(&key(&own)) {
+                let later = inner.batches.after(&own);
+                is_unknown |= later.is_none();
+                spans.extend(later.into_iter().flatten().chain([own.clone()]).map(|span| (key(&span), span)));
+            }
+        }
+        let mut spans: Vec<_> = spans.into_values().collect();
+        if is_unknown && inner.batches.is_incomplete {
+            // The batch may have been forgotten, so any unprocessed record may belong to it.
+            spans.extend(inner.partitions.values().filter_map(Span::unprocessed));
+        }
         Ok(self.rewind_spans(&mut inner, spans))
     }
 
@@ -145,12 +138,8 @@ impl Delivery {
         if !inner.ack_loops.needs_rewind || !inner.requeue_ended() {
             return Rewound::new();
         }
-        // A rewind would also redeliver the records that other loops are processing, so it waits until there are none.
-        if !inner.ack_loops.running.values().all(Vec::is_empty) {
-            return Rewound::new();
-        }
         inner.ack_loops.needs_rewind = false;
-        let earlier = inner.unacknowledged_spans().collect();
+        let earlier = inner.abandoned_spans();
         let rewound = self.rewind_spans(&mut inner, earlier);
         drop(inner);
         self.announce();
@@ -217,19 +206,27 @@ impl Inner {
         }
     }
 
-    /// Per partition, the delivered records from the first unacknowledged one on, unless a seek has skipped that one.
-    fn unacknowledged_spans(&self) -> impl Iterator<Item = Span> {
-        self.spans_from(|state| state.acks.oldest().map(|(offset, _)| offset).filter(|offset| *offset >= state.begun))
-    }
-
-    fn unprocessed_spans(&self) -> impl Iterator<Item = Span> {
-        self.spans_from(|state| state.processed.max(state.committed.filter(|_| !state.sought)).max(Some(state.begun)))
-    }
-
-    fn spans_from(&self, start: fn(&super::Kept) -> Option<u64>) -> impl Iterator<Item = Span> {
-        self.partitions.values().filter_map(move |state| {
-            let offsets = start(state).filter(|start| *start < state.position)?..state.position;
-            Some(Span { fence: state.fence, placed: state.placed, offsets, starts_batch: false })
-        })
+    /// Finds the partitions with an unacknowledged record that is neither queued nor the current item of a running loop. Each
+    /// span starts at the first unacknowledged record, unless a seek has skipped that one.
+    fn abandoned_spans(&self) -> Vec<Span> {
+        let abandoned = |state: &Kept| {
+            let (oldest, _) = state.acks.oldest().filter(|(oldest, _)| *oldest >= state.begun)?;
+            let current = self
+                .ack_loops
+                .running
+                .values()
+                .flatten()
+                .filter(|slice| (slice.fence, slice.placed) == (state.fence, state.placed));
+            let offsets = current.chain(&state.queue).flat_map(|slice| {
+                slice
+                    .records
+                    .clone()
+                    .map(|i| slice.frame.batch.offset(i))
+                    .take_while(|offset| state.acks.is_delivered(*offset))
+            });
+            let accounted_for: BTreeSet<_> = offsets.filter(|offset| !state.acks.contains(*offset)).collect();
+            (state.acks.open_count() > accounted_for.len() as u64).then(|| Span::rest_of(state, oldest))
+        };
+        self.partitions.values().filter_map(abandoned).collect()
     }
 }

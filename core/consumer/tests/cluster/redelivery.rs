@@ -137,6 +137,36 @@ async fn in_ack_mode_a_new_loop_takes_over_from_one_that_read_ahead_and_still_wa
 }
 
 #[tokio::test]
+async fn a_second_nack_keeps_the_copies_of_the_first_void() {
+    let (cluster, consumer) = buffered("ack").await;
+    let first = consumer.poll_at_most(10, None).await.unwrap();
+    let failed = first.get(2).unwrap();
+    consumer.nack(&failed).unwrap();
+    fetched(&cluster, &consumer).await;
+    consumer.nack(&poll(&consumer).await.by_partition()[failed.partition()].get(5).unwrap()).unwrap();
+    consumer.ack_batch(&first).unwrap();
+    assert_eq!(committed_at_close(cluster, &consumer).await, 2);
+}
+
+#[tokio::test]
+async fn in_ack_mode_records_abandoned_after_a_requeued_one_are_redelivered() {
+    let (cluster, consumer) = buffered("ack").await;
+    let (mut first, mut second) = (consumer.records(), consumer.records());
+    first.next().await.unwrap();
+    for _ in 0..9 {
+        second.next().await.unwrap();
+    }
+    drop(first);
+    consumer.ack_batch(&poll(&consumer).await).unwrap();
+    drop(second);
+    while cluster.committed("g", "t").values().sum::<u64>() < 30 {
+        consumer.ack_batch(&poll(&consumer).await).unwrap();
+        consumer.commit(Commit::All, None).await.unwrap();
+    }
+    assert_eq!(committed_at_close(cluster, &consumer).await, 30);
+}
+
+#[tokio::test]
 async fn manual_mode_rejects_ack_and_commits_a_list() {
     let (cluster, consumer) = buffered("manual").await;
     let batch = poll(&consumer).await;
