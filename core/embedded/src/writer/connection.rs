@@ -50,9 +50,9 @@ impl Address {
 
 /// Why one attempt failed.
 pub(super) enum Failure {
-    /// Nobody received it.
+    /// The request did not reach a broker.
     Unsent(String),
-    /// It was sent, and there was no answer that can be read.
+    /// The request was sent, but no valid response arrived.
     Lost(String),
     /// It was sent, and the connection closed or broke before a reply.
     Closed(String),
