@@ -8,7 +8,7 @@
 #include <string.h>
 #include <time.h>
 
-#include "../include/cursus_consumer.h"
+#include "../../include/cursus_consumer.h"
 
 /* A function of the library. As POSIX has it: C knows no way from a pointer to data to one to a function. */
 #define FIND(name)                                         \

@@ -26,7 +26,7 @@ type Make = fn(&Path) -> String;
 
 const FILES: [(&str, Make); 20] = [
     ("bindings/c/consumer/src/generated/details.rs", |_| details::c()),
-    ("c/include/cursus/details.hpp", |_| details::cpp()),
+    ("include/cursus/details.hpp", |_| details::cpp()),
     ("node/src/details.ts", |_| details::node()),
     ("python/cursus_consumer/_details.py", |_| details::python()),
     ("bindings/c/embedded/src/commands.rs", |_| cluster::c()),
@@ -44,8 +44,8 @@ const FILES: [(&str, Make); 20] = [
     ("python/cursus_consumer/_statistics.py", |_| python::statistics()),
     (stub::FILE, stub::documented),
     // From the files above, among others.
-    ("c/include/cursus_consumer.h", header::consumer),
-    ("c/include/cursus_embedded.h", header::embedded),
+    ("include/cursus_consumer.h", header::consumer),
+    ("include/cursus_embedded.h", header::embedded),
 ];
 
 fn main() -> io::Result<()> {
