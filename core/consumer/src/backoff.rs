@@ -3,7 +3,7 @@ use std::time::Duration;
 
 use cursus_net::Randomness;
 
-/// Pauses that double up to a limit, each between half and whole, so that many clients don't come back at once.
+/// Capped exponential backoff. Jitter scales each delay to 50-100%, so that clients do not retry in lockstep.
 pub(crate) struct Backoff {
     first: Duration,
     longest: Duration,
@@ -33,7 +33,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn pauses_grow_to_the_limit_and_start_short_after_a_success() {
+    fn delay_doubles_up_to_the_limit_and_resets() {
         let random = Arc::new(cursus_net::SplitMix::seeded(1));
         let mut backoff = Backoff::new(Duration::from_millis(50), Duration::from_secs(2), random);
         for attempt in 0..40 {

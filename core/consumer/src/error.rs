@@ -1,4 +1,4 @@
-//! Every error there is: one table, from which the bindings' classes, codes and constants come.
+//! The error type and the error table, from which the bindings' classes and codes are generated.
 
 use std::fmt;
 use std::sync::Arc;
@@ -16,13 +16,13 @@ impl From<InvalidName> for Error {
     }
 }
 
-/// A row of the table of errors.
+/// The definition of one error kind.
 #[derive(Debug, Clone, Copy)]
 #[non_exhaustive]
 pub struct ErrorRow {
-    /// What it is in Rust.
+    /// The Rust variant.
     pub kind: ErrorKind,
-    /// Its stable number. Numbers are never used again.
+    /// The stable numeric code. Codes are never reused.
     pub number: u32,
     /// Its stable name: `ERR_REBALANCING`.
     pub name: &'static str,
@@ -30,15 +30,15 @@ pub struct ErrorRow {
     pub class: &'static str,
     /// Whether the same call may work later.
     pub retryable: bool,
-    /// Whether the consumer is closed by it.
+    /// Whether the error closes the consumer.
     pub fatal: bool,
-    /// When it is raised.
+    /// A description of when the error occurs.
     pub doc: &'static str,
 }
 
 macro_rules! errors {
     ($($(#[doc = $doc:literal])+ $number:literal $kind:ident $name:literal $class:literal retryable=$retryable:literal fatal=$fatal:literal;)*) => {
-        /// What went wrong.
+        /// The category of an [`Error`].
         #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
         #[non_exhaustive]
         pub enum ErrorKind { $($(#[doc = $doc])+ $kind,)* }
@@ -116,9 +116,7 @@ impl ErrorKind {
     }
 }
 
-/// An error: what kind, about what, and what to do.
-///
-/// Cheap to clone: a fatal error is raised by poll and stays readable afterwards.
+/// An error with a kind, a message and, if a broker caused it, the broker's response. It is cheap to clone.
 #[derive(Clone)]
 pub struct Error(Arc<Inner>);
 
@@ -131,18 +129,18 @@ struct Inner {
 }
 
 impl Error {
-    /// An error of a kind with its message.
+    /// Creates an error.
     pub fn new(kind: ErrorKind, message: impl Into<String>) -> Self {
         Self(Arc::new(Inner { kind, message: message.into(), broker: None, stale: Vec::new(), owned: Vec::new() }))
     }
 
-    /// An error that a broker's answer caused.
+    /// Creates an error caused by a broker's error response.
     pub(crate) fn from_broker(kind: ErrorKind, message: impl Into<String>, broker: BrokerError) -> Self {
         let message = message.into();
         Self(Arc::new(Inner { kind, message, broker: Some(broker), stale: Vec::new(), owned: Vec::new() }))
     }
 
-    /// A rebalancing error over the partitions whose fence ended, and those still owned.
+    /// Creates a rebalancing error that lists the revoked partitions and those still assigned.
     pub(crate) fn rebalancing(
         message: impl Into<String>,
         stale: Vec<TopicPartition>,
@@ -151,13 +149,13 @@ impl Error {
         Self(Arc::new(Inner { kind: ErrorKind::Rebalancing, message: message.into(), broker: None, stale, owned }))
     }
 
-    /// Nobody polled for too long, and the membership ended with that.
+    /// Creates the error for an exceeded `max_poll_interval_ms`.
     pub(crate) fn overdue(message: impl Into<String>, stale: Vec<TopicPartition>) -> Self {
         let message = message.into();
         Self(Arc::new(Inner { kind: ErrorKind::MaxPollInterval, message, broker: None, stale, owned: Vec::new() }))
     }
 
-    /// The same, as a broker's at this address.
+    /// Returns a copy whose message is prefixed with a broker's address.
     pub(crate) fn at(&self, address: &impl fmt::Display) -> Self {
         let Inner { kind, message, broker, stale, owned } = &*self.0;
         let message = format!("{address}: {message}");
@@ -174,7 +172,7 @@ impl Error {
         Self::new(ErrorKind::Closed, "the consumer is closed: make a new one")
     }
 
-    /// What went wrong.
+    /// Returns the error's category.
     pub fn kind(&self) -> ErrorKind {
         self.0.kind
     }
@@ -189,23 +187,24 @@ impl Error {
         self.kind().row().retryable
     }
 
-    /// Whether the consumer is closed by it.
+    /// Whether this error closes the consumer.
     pub fn is_fatal(&self) -> bool {
         self.kind().row().fatal
     }
 
-    /// The broker's own error, where one caused this: code, class, fields.
+    /// Returns the broker's error response, if one caused this error.
     pub fn broker(&self) -> Option<&BrokerError> {
         self.0.broker.as_ref()
     }
 
-    /// With [`ErrorKind::Rebalancing`] and [`ErrorKind::MaxPollInterval`]: the partitions of what was asked that are no longer
-    /// this consumer's.
+    /// For [`ErrorKind::Rebalancing`] and [`ErrorKind::MaxPollInterval`], returns the affected partitions that were
+    /// revoked.
     pub fn stale(&self) -> &[TopicPartition] {
         &self.0.stale
     }
 
-    /// With [`ErrorKind::Rebalancing`] from a commit: those that still are, and may be committed.
+    /// For [`ErrorKind::Rebalancing`] from a commit, returns the partitions that are still assigned and can be
+    /// committed.
     pub fn still_owned(&self) -> &[TopicPartition] {
         &self.0.owned
     }
@@ -246,8 +245,8 @@ mod tests {
     }
 
     #[test]
-    fn the_numbers_of_old_stay_what_they_were() {
-        // Programs store them. A new error is added at the end; nothing here ever changes.
+    fn released_error_codes_are_stable() {
+        // Applications store these codes. Append new errors, and never change an existing entry.
         let known = [
             (1, "ERR_INVALID_SETTING"),
             (2, "ERR_INVALID_ARGUMENT"),

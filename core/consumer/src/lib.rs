@@ -43,11 +43,11 @@ pub use shared::Environment;
 pub use statistics::{PartitionStatistics, Statistics};
 pub use types::{GroupDescription, GroupMember, Iteration, PartitionDescription, Rebalance, State, TopicPartition};
 
-/// The seams to the world, for an [`Environment`] of one's own.
+/// The network and randomness interfaces, for building a custom [`Environment`].
 pub use cursus_net as net;
 pub use cursus_wire::{BrokerError, ErrorClass, GroupMetadata, InvalidName, RecordDetails, Topic};
 
-/// The README's sample compiles.
+/// Compiles the README's example as a doctest.
 #[cfg(doctest)]
 #[doc = include_str!("../../../README.md")]
 struct Readme;

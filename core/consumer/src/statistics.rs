@@ -1,60 +1,60 @@
-//! Every statistic there is: one table, from which the struct and the bindings' objects come.
+//! The statistics tables, from which the structs and the bindings' types are generated.
 
 use std::collections::BTreeMap;
 
 use crate::types::{State, TopicPartition};
 
-/// What a statistic's value is.
+/// The type of a statistic's value.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Kind {
     /// Text.
     Text,
-    /// A whole number.
+    /// An integer.
     Integer,
-    /// An offset: a whole number that a language may need more than its ordinary numbers for.
+    /// An offset. It needs all 64 bits, so JavaScript uses a `bigint`.
     Offset,
-    /// A number.
+    /// A floating-point number.
     Number,
-    /// Where the consumer is in its life.
+    /// A lifecycle state.
     State,
-    /// A list of texts.
+    /// A list of strings.
     Texts,
-    /// Partition by partition.
+    /// A map of per-partition statistics.
     Partitions,
 }
 
-/// A row of the table of statistics.
+/// The definition of one statistic.
 #[derive(Debug, Clone, Copy)]
 #[non_exhaustive]
 pub struct Statistic {
-    /// Its name; a unit is part of it (`_seconds`, `_bytes`).
+    /// The name, including any unit (`_seconds`, `_bytes`).
     pub name: &'static str,
-    /// What its value is.
+    /// The type of the value.
     pub kind: Kind,
     /// Whether it may be absent.
     pub optional: bool,
-    /// What it says.
+    /// The description.
     pub doc: &'static str,
 }
 
-/// A statistic's value, for those who walk the table instead of naming fields.
+/// A statistic's value, for code that iterates over all statistics.
 #[derive(Debug, Clone, Copy, PartialEq)]
 #[non_exhaustive]
 pub enum Measure<'a> {
-    /// Nothing, at the moment.
+    /// The statistic currently has no value.
     Absent,
     /// Text.
     Text(&'a str),
-    /// A whole number.
+    /// An integer.
     Integer(u64),
-    /// A number.
+    /// A floating-point number.
     Number(f64),
-    /// Where the consumer is in its life.
+    /// A lifecycle state.
     State(State),
-    /// A list of texts.
+    /// A list of strings.
     Texts(&'a [String]),
-    /// Partition by partition.
+    /// A map of per-partition statistics.
     Partitions(&'a BTreeMap<TopicPartition, PartitionStatistics>),
 }
 

@@ -4,7 +4,7 @@ use std::ops::RangeInclusive;
 
 use cursus_wire::Topic;
 
-/// A partition of a topic: what everything is keyed by.
+/// Identifies one partition of a topic.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct TopicPartition {
     /// The topic.
@@ -19,7 +19,7 @@ impl TopicPartition {
         Self { topic, partition }
     }
 
-    /// Where a topic's partitions stand among others, in order.
+    /// The key range that covers all partitions of `topic` in an ordered map.
     pub(crate) fn all_of(topic: &Topic) -> RangeInclusive<Self> {
         Self::new(topic.clone(), 0)..=Self::new(topic.clone(), u32::MAX)
     }
@@ -31,54 +31,54 @@ impl fmt::Display for TopicPartition {
     }
 }
 
-/// What happened to an assignment, in the order in which it did.
+/// A change of the consumer's assignment.
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Rebalance {
-    /// These are no longer this consumer's. What was read of them can't be committed any more; only where the application has dropped
-    /// their topic, and in a subscription group, it can be until this is told.
+    /// These partitions were revoked. After an unsubscribe, or in a subscription group, their records can be committed
+    /// until this event has been handled. Otherwise they can no longer be committed.
     Revoked(Vec<TopicPartition>),
-    /// These are this consumer's from now on; perhaps none.
+    /// These partitions were assigned. The list may be empty.
     Assigned(Vec<TopicPartition>),
 }
 
-/// What one step of an iteration gives.
+/// The result of a non-blocking iterator step.
 #[derive(Debug)]
 pub enum Iteration<T> {
-    /// The next one.
+    /// The next record or batch.
     Item(T),
-    /// Nothing yet: wait with [`Driver::changed`](crate::driver::Driver::changed) and ask again.
+    /// Nothing is buffered. Wait for [`Driver::changed`](crate::driver::Driver::changed) and try again.
     Wait,
     /// The consumer is closed.
     End,
 }
 
-/// Partitions as a message names them.
+/// Formats a list of partitions for a message.
 pub(crate) fn listed<'a>(partitions: impl IntoIterator<Item = &'a TopicPartition>) -> String {
     let all: Vec<String> = partitions.into_iter().map(ToString::to_string).collect();
     if all.is_empty() { "none".to_owned() } else { all.join(", ") }
 }
 
-/// Where a consumer is in its life: `new -> running <-> rebalancing -> closing -> closed`.
+/// The consumer's lifecycle state: `new -> running <-> rebalancing -> closing -> closed`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub enum State {
-    /// Made, and not started: nothing was sent yet.
+    /// The consumer has not been started.
     New,
-    /// It has an assignment, an empty one included.
+    /// The consumer has an assignment, which may be empty.
     Running,
-    /// It joins, or its assignment is being replaced.
+    /// The consumer is joining its group or waiting for a new assignment.
     Rebalancing,
-    /// Close was called: commits are flushed and the group is left.
+    /// The consumer is flushing commits and leaving its group.
     Closing,
-    /// Nothing of it runs any more.
+    /// The consumer has stopped.
     Closed,
 }
 
 impl State {
-    /// All states, in the order of a life.
+    /// All states, in lifecycle order.
     pub const ALL: [Self; 5] = [Self::New, Self::Running, Self::Rebalancing, Self::Closing, Self::Closed];
 
-    /// Its name in every language: `running`.
+    /// Returns the lowercase name that all bindings use, such as `running`.
     pub fn name(self) -> &'static str {
         match self {
             Self::New => "new",
@@ -96,14 +96,14 @@ impl fmt::Display for State {
     }
 }
 
-/// Where a partition's log begins, and ends for a reader.
+/// A partition's start and end offsets at the consumer's isolation level.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct LogBounds {
     pub(crate) begin: u64,
     pub(crate) end: u64,
 }
 
-/// A group, as its coordinator and the leaders of its topic describe it.
+/// The result of [`Consumer::describe_group`](crate::Consumer::describe_group).
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct GroupDescription {
@@ -117,7 +117,7 @@ pub struct GroupDescription {
     pub generation: u64,
     /// Its members.
     pub members: Vec<GroupMember>,
-    /// Every partition of the topic, those that nobody reads included.
+    /// Every partition of the topic, including unassigned ones.
     pub partitions: BTreeMap<TopicPartition, PartitionDescription>,
 }
 
@@ -125,22 +125,22 @@ pub struct GroupDescription {
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct GroupMember {
-    /// Its id, as the broker gave it.
+    /// The member id that the broker issued.
     pub member: String,
-    /// What it reads; nothing where there are more members than partitions.
+    /// The assigned partitions. It may be empty if there are more members than partitions.
     pub partitions: Vec<TopicPartition>,
 }
 
-/// How far a group is in a partition.
+/// A group's progress in one partition.
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct PartitionDescription {
-    /// The member that reads it; nothing where nobody does.
+    /// The member that the partition is assigned to, if any.
     pub member: Option<String>,
-    /// The committed offset; nothing where none is, and the broker doesn't tell that from 0.
+    /// The committed offset, if any. Wire v1 reports a committed offset of 0 as `None`.
     pub committed: Option<u64>,
-    /// How many offsets are behind the committed one. Where that is beyond the end of the log, as after a topic was made anew, it is
-    /// how far the log has to grow to get there: an alert on lag notices that too. Nothing where the partition's leader doesn't know the
+    /// The distance between the committed offset and the end of the log. It is also positive if the committed offset is
+    /// past the end, as after a topic was recreated, so that lag alerts fire. `None` if the leader does not know the
     /// partition.
     pub lag: Option<u64>,
 }

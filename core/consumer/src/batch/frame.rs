@@ -1,4 +1,4 @@
-//! A frame as it came from a broker, and the neighbouring records of it that are handed out together.
+//! Fetched frames, and slices of consecutive records within them.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -10,12 +10,12 @@ use cursus_wire::RecordBatch;
 
 use crate::types::TopicPartition;
 
-/// A partition's fence: a number that only grows, renewed whenever the partition is handed out. Work carries the fence it
-/// was born under, and is refused once that has ended.
+/// A partition's assignment epoch, which increases each time the partition is assigned. Fetches and commits carry the
+/// epoch they started in, and are rejected once it has ended.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub(crate) struct Fence(pub(crate) u64);
 
-/// A decoded frame, and the count of bytes that the application holds.
+/// An indexed frame. Once delivered, it counts towards the `held_bytes` statistic.
 pub(crate) struct Frame {
     pub(crate) batch: RecordBatch,
     held: Arc<AtomicU64>,
@@ -27,8 +27,8 @@ impl Frame {
         Self { batch, held, counted: AtomicU64::new(0) }
     }
 
-    /// A copy of some of its records: counted where this one is.
-    pub(super) fn beside(&self, batch: RecordBatch) -> Self {
+    /// Wraps a copy of some of this frame's records, sharing the `held_bytes` counter.
+    pub(super) fn with_batch(&self, batch: RecordBatch) -> Self {
         Self::new(batch, Arc::clone(&self.held))
     }
 
@@ -36,8 +36,8 @@ impl Frame {
         self.batch.frame().len() as u64
     }
 
-    /// The frame passes into the application's hands; it counts as held until its last record is gone.
-    pub(super) fn hand_out(&self) {
+    /// Adds the frame to `held_bytes` on its first delivery. Dropping the frame subtracts it again.
+    pub(super) fn mark_delivered(&self) {
         if self.counted.swap(self.bytes(), Ordering::Relaxed) == 0 {
             self.held.fetch_add(self.bytes(), Ordering::Relaxed);
         }
@@ -50,12 +50,12 @@ impl Drop for Frame {
     }
 }
 
-/// Neighbouring records of one frame.
+/// Consecutive records of one frame.
 #[derive(Clone)]
 pub(crate) struct Slice {
     pub(crate) partition: TopicPartition,
     pub(crate) fence: Fence,
-    /// How often the partition had been moved when this was fetched: given back after another move, it is void.
+    /// The partition's seek epoch at fetch time. A slice cannot be requeued after a later seek.
     pub(crate) placed: u64,
     pub(crate) frame: Arc<Frame>,
     pub(crate) records: Range<usize>,
@@ -68,7 +68,7 @@ impl fmt::Debug for Slice {
 }
 
 impl Slice {
-    /// Per partition, the oldest fence of these slices and the offset after their last record.
+    /// Returns, per partition, the oldest assignment epoch of these slices and the offset after their last record.
     pub(crate) fn claims(slices: &[Self]) -> BTreeMap<TopicPartition, (Fence, u64)> {
         let mut claims = BTreeMap::new();
         for slice in slices {
@@ -78,8 +78,8 @@ impl Slice {
         claims
     }
 
-    /// Its frame without the other records, in memory of its own.
-    pub(super) fn by_itself(&self) -> RecordBatch {
+    /// Copies only these records into a new buffer.
+    pub(super) fn copy_records(&self) -> RecordBatch {
         RecordBatch::parse(self.frame.batch.copy_range(self.records.clone())).expect("a part of a valid batch is valid")
     }
 
@@ -87,17 +87,17 @@ impl Slice {
         self.frame.batch.offset(self.records.start)
     }
 
-    /// The offset after the last record: what a commit of this slice commits.
+    /// The offset to commit for this slice: its last offset plus one.
     pub(crate) fn next_offset(&self) -> u64 {
         self.frame.batch.offset(self.records.end - 1) + 1
     }
 
-    /// Whether the other one is of the same frame, handed out under the same assignment and after the same move.
+    /// Whether both slices have the same frame, assignment epoch and seek epoch.
     pub(crate) fn is_beside(&self, other: &Self) -> bool {
         Arc::ptr_eq(&self.frame, &other.frame) && (self.fence, self.placed) == (other.fence, other.placed)
     }
 
-    /// Whether the other one is the same records, or a copy of them.
+    /// Whether `other` covers the same records in the same epochs, possibly as a copy.
     pub(crate) fn is_same(&self, other: &Self) -> bool {
         let place = |slice: &Self| (slice.fence, slice.placed, slice.first_offset(), slice.next_offset());
         self.partition == other.partition && place(self) == place(other)

@@ -1,4 +1,4 @@
-//! What poll returns: records that still lie in the frames they came in.
+//! Batches and records, which refer to fetched frames without copying them.
 
 mod frame;
 mod packed;
@@ -21,18 +21,18 @@ pub use part::{FramePart, Origin, RecordLayout};
 pub(crate) use record::check_offset;
 pub use record::{Record, RecordRef, RecordView};
 
-/// Who reads nothing: the records that an application makes by itself are of this consumer.
+/// The consumer id of records that the application constructs. No real consumer has this id.
 pub(crate) const BY_HAND: u64 = 0;
 
-/// Records that one poll returned: an immutable sequence, in order per partition, and perhaps empty.
+/// The records returned by one poll: immutable, ordered within each partition, and possibly empty.
 ///
-/// It stays valid after a rebalance and after the consumer is gone; what ends is the right to commit it.
+/// A batch stays readable after its partitions are revoked or the consumer is closed, but can no longer be committed.
 #[derive(Clone, Default)]
 pub struct Batch {
     pub(crate) consumer: u64,
     member: Option<Arc<GroupMetadata>>,
     slices: Vec<Slice>,
-    /// Where each slice begins, as an index of the batch.
+    /// The batch index of each slice's first record.
     starts: Vec<usize>,
     len: usize,
 }
@@ -42,19 +42,19 @@ impl Batch {
         let mut starts = Vec::with_capacity(slices.len());
         let mut len = 0;
         for slice in &slices {
-            slice.frame.hand_out();
+            slice.frame.mark_delivered();
             starts.push(len);
             len += slice.records.len();
         }
         Self { consumer, member, slices, starts, len }
     }
 
-    /// How many records there are.
+    /// Returns the number of records.
     pub fn len(&self) -> usize {
         self.len
     }
 
-    /// Whether the poll's time was over before a record came.
+    /// Returns true if there are no records, as after a poll that timed out.
     pub fn is_empty(&self) -> bool {
         self.len == 0
     }
@@ -79,35 +79,37 @@ impl Batch {
         self.locate(i).map(|(slice, index)| RecordView::new(slice, index))
     }
 
-    /// The records at these indices, in this order. One beyond the end is left out.
+    /// Returns the records at these indices, in the given order. Indices out of range are ignored.
     #[must_use]
     pub fn select(&self, indices: impl IntoIterator<Item = usize>) -> Self {
-        let slices = joined(indices.into_iter().filter_map(|i| self.locate(i)));
+        let slices = merge_slices(indices.into_iter().filter_map(|i| self.locate(i)));
         Self::new(self.consumer, self.member.clone(), slices)
     }
 
-    /// A batch of these records, in this order: of those that one consumer read, or of some made by hand. What it commits is
-    /// what they allow, and where a partition's records were read under several assignments, what the oldest allows.
+    /// Builds a batch from records, in the given order. If a partition's records span several assignments, a commit is
+    /// validated against the oldest one.
     ///
-    /// Errors: [`ErrorKind::InvalidArgument`] for records of several consumers.
+    /// # Errors
+    ///
+    /// [`ErrorKind::InvalidArgument`] if the records come from different consumers.
     pub fn from_records<'a>(records: impl IntoIterator<Item = &'a Record>) -> Result<Self> {
         let records: Vec<_> = records.into_iter().collect();
         let Some(first) = records.first() else { return Ok(Self::default()) };
         if records.iter().any(|record| record.consumer != first.consumer) {
-            return Err(wrong(
+            return Err(invalid_argument(
                 "records of several consumers can't be one batch: only the one that read them can commit them",
             ));
         }
-        let slices = joined(records.iter().map(|record| (&record.slice, record.index)));
+        let slices = merge_slices(records.iter().map(|record| (&record.slice, record.index)));
         Ok(Self::new(first.consumer, None, slices))
     }
 
-    /// All records, borrowed; nothing is copied or counted.
+    /// Iterates over the records without copying or reference counting.
     pub fn iter(&self) -> impl Iterator<Item = RecordView<'_>> {
         Views { slices: &self.slices, index: self.slices.first().map_or(0, |slice| slice.records.start) }
     }
 
-    /// The same records, each partition's by itself.
+    /// Splits the batch by partition.
     pub fn by_partition(&self) -> BTreeMap<TopicPartition, Self> {
         let mut all = BTreeMap::<_, Vec<Slice>>::new();
         for slice in &self.slices {
@@ -117,27 +119,30 @@ impl Batch {
         all.into_iter().map(|(partition, slices)| (partition, batch(slices))).collect()
     }
 
-    /// How many bytes of memory it keeps: those of the frames in which its records lie, whole, each once. Other batches and
-    /// records may keep the same ones.
+    /// Returns the total size of the frames that this batch keeps alive. Other batches and records may share those
+    /// frames.
     pub fn bytes(&self) -> u64 {
         let frames: BTreeMap<_, _> =
             self.slices.iter().map(|slice| (Arc::as_ptr(&slice.frame), slice.frame.bytes())).collect();
         frames.into_values().sum()
     }
 
-    /// The partitions that have records here.
+    /// Returns the partitions that have records in this batch.
     pub fn partitions(&self) -> Vec<TopicPartition> {
         self.next_offsets().into_keys().collect()
     }
 
-    /// Partition by partition, the offset after the furthest record: what [`Consumer::commit`](crate::Consumer::commit) commits.
+    /// Returns the offsets that [`Consumer::commit`](crate::Consumer::commit) would commit: each partition's highest
+    /// offset plus one.
     pub fn next_offsets(&self) -> BTreeMap<TopicPartition, u64> {
         self.claims().into_iter().map(|(partition, (_, next))| (partition, next)).collect()
     }
 
-    /// Who read these records: the group, its generation and the member, as a transaction that commits their offsets has to
-    /// name them. The broker refuses it once a rebalance has come, as it refuses a commit. Nothing for an empty batch, for one that
-    /// was read without a group, and for one that was put together: ask the batch that poll returned.
+    /// Returns the group, member id and generation that these records were read under, for committing their offsets in
+    /// a transaction. The broker rejects such a commit after a rebalance.
+    ///
+    /// Returns `None` if the batch is empty, was read without a group or comes from
+    /// [`from_records`](Self::from_records).
     pub fn group_metadata(&self) -> Option<&GroupMetadata> {
         self.member.as_deref()
     }
@@ -146,7 +151,7 @@ impl Batch {
         &self.slices
     }
 
-    /// Partition by partition, the fence the records were born under, the oldest where there are several, and the next offset.
+    /// Returns, per partition, the oldest assignment epoch and the offset to commit.
     pub(crate) fn claims(&self) -> BTreeMap<TopicPartition, (Fence, u64)> {
         Slice::claims(&self.slices)
     }
@@ -180,8 +185,8 @@ impl<'a> Iterator for Views<'a> {
     }
 }
 
-/// Records as slices, neighbours of one frame together.
-fn joined<'a>(records: impl IntoIterator<Item = (&'a Slice, usize)>) -> Vec<Slice> {
+/// Merges consecutive records of the same frame into slices.
+fn merge_slices<'a>(records: impl IntoIterator<Item = (&'a Slice, usize)>) -> Vec<Slice> {
     let mut slices: Vec<Slice> = Vec::new();
     for (slice, index) in records {
         match slices.last_mut() {
@@ -192,7 +197,7 @@ fn joined<'a>(records: impl IntoIterator<Item = (&'a Slice, usize)>) -> Vec<Slic
     slices
 }
 
-fn wrong(message: impl Into<String>) -> Error {
+fn invalid_argument(message: impl Into<String>) -> Error {
     Error::new(ErrorKind::InvalidArgument, message)
 }
 

@@ -5,21 +5,21 @@ use super::frame::{Fence, Slice};
 use super::{BY_HAND, Batch, Record, RecordView};
 use crate::types::TopicPartition;
 
-/// Neighbouring records of one frame, which were handed out together, for a language that looks into the memory by itself.
+/// Consecutive records of one frame, for bindings that read frame memory directly.
 ///
-/// It owns the frame's memory with all others that refer to it: while it lives, [`memory`](Self::memory) stays where it is and as
-/// it is, on whatever thread, also when the consumer is gone. Two parts of one frame have the same memory.
+/// A part shares ownership of its frame. [`memory`](Self::memory) neither moves nor changes while the part exists, on
+/// any thread and even after the consumer is dropped. Parts of the same frame return the same memory.
 #[derive(Clone)]
 pub struct FramePart {
     consumer: u64,
     slice: Slice,
 }
 
-/// By whom and under which assignment records were read: all that a commit of them is judged by, beside their place. It is for languages
-/// that copy records and let go of the frame; [`Record::of`] makes one of it again.
+/// Identifies the consumer and the assignment that records were read under. A binding that copies records and releases
+/// their frame keeps this, and passes it to [`Record::of`] to commit them.
 ///
-/// As numbers it can be kept anywhere, also in another process. Numbers that came from nowhere else are refused, as is another
-/// consumer's record.
+/// It converts to and from three integers, which can be stored anywhere. A commit with an unknown origin is rejected
+/// like one of another consumer's records.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Origin {
     pub(super) consumer: u64,
@@ -28,7 +28,7 @@ pub struct Origin {
 }
 
 impl Origin {
-    /// That of records which an application makes by itself.
+    /// The origin of records that the application constructs.
     pub const BY_HAND: Self = Self { consumer: BY_HAND, fence: Fence(0), placed: 0 };
 }
 
@@ -44,22 +44,22 @@ impl From<Origin> for [u64; 3] {
     }
 }
 
-/// Where a record lies in its frame's memory.
+/// The location of a record's fields in [`FramePart::memory`].
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct RecordLayout {
-    /// Its position in the partition.
+    /// The record's offset in its partition.
     pub offset: u64,
-    /// The bytes of its key.
+    /// The byte range of the key.
     pub key: Range<usize>,
-    /// The bytes of its value.
+    /// The byte range of the value.
     pub value: Range<usize>,
     /// Whether it is a transaction's control record.
     pub is_control: bool,
 }
 
 impl Batch {
-    /// The same records frame by frame.
+    /// Splits the batch by frame.
     pub(crate) fn parts(&self) -> impl ExactSizeIterator<Item = FramePart> {
         self.slices.iter().map(|slice| FramePart { consumer: self.consumer, slice: slice.clone() })
     }
@@ -73,52 +73,53 @@ impl From<&Record> for FramePart {
 }
 
 impl FramePart {
-    /// A record and all that lies behind it in its frame. Who copies these at once has the next records already, and learns
-    /// from [`find`](Self::find) which they are. None of them counts as given out before it is.
+    /// Returns `record` and all later records of its frame, so that a binding can copy them in one step and locate each
+    /// with [`find`](Self::find). This does not mark the later records as delivered.
     pub fn from_on(record: &Record) -> Self {
         let slice = Slice { records: record.index..record.slice.frame.batch.len(), ..record.slice.clone() };
         Self { consumer: record.consumer, slice }
     }
 
-    /// Which of these a record is, if it is one, read under the same assignment and after the same move.
+    /// Returns the index of `record` in this part. Returns `None` if it is outside the part, or if a rebalance or seek
+    /// separates the two.
     pub fn find(&self, record: &Record) -> Option<usize> {
         let found = self.slice.is_beside(&record.slice) && self.slice.records.contains(&record.index);
         found.then(|| record.index - self.slice.records.start)
     }
 
-    /// What a commit of these is judged by.
+    /// Returns the origin, which is needed to commit copies of these records.
     pub fn origin(&self) -> Origin {
         Origin { consumer: self.consumer, fence: self.slice.fence, placed: self.slice.placed }
     }
 
-    /// The first record's offset, where it is of this partition, under this fence and since it was last moved.
+    /// Returns the first offset if the partition, assignment epoch and seek epoch all match.
     pub(crate) fn first_under(&self, partition: &TopicPartition, fence: Fence, placed: u64) -> Option<u64> {
         let this = (&self.slice.partition, self.slice.fence, self.slice.placed);
         (this == (partition, fence, placed)).then(|| self.slice.first_offset())
     }
 
-    /// Where the records were read from.
+    /// Returns the records' partition.
     pub fn partition(&self) -> &TopicPartition {
         &self.slice.partition
     }
 
-    /// How many records there are; one at least.
+    /// Returns the number of records, which is at least 1.
     #[allow(clippy::len_without_is_empty)]
     pub fn len(&self) -> usize {
         self.slice.records.len()
     }
 
-    /// The frame's memory. Records that nobody has been given yet may lie there too: it is to be read only.
+    /// Returns the whole frame. It may contain undelivered records, so bindings must expose it as read-only.
     pub fn memory(&self) -> &[u8] {
         self.slice.frame.batch.frame()
     }
 
-    /// All of them, borrowed.
+    /// Iterates over the records without copying them.
     pub fn records(&self) -> impl ExactSizeIterator<Item = RecordView<'_>> {
         self.slice.records.clone().map(|i| RecordView::new(&self.slice, i))
     }
 
-    /// Where record `i` of these lies. Panics where there is none, as a slice does.
+    /// Returns the location of record `i`. Panics if `i` is out of range.
     pub fn layout(&self, i: usize) -> RecordLayout {
         assert!(i < self.len(), "record {i} of {}", self.len());
         let record = RecordView::new(&self.slice, self.slice.records.start + i);
@@ -141,7 +142,7 @@ impl FramePart {
         self.slice.frame.batch.layout() as u8
     }
 
-    /// Where in the memory these bytes of it are.
+    /// Converts a subslice of the frame to its byte range.
     fn position(&self, bytes: &[u8]) -> Range<usize> {
         let begin = bytes.as_ptr().addr() - self.memory().as_ptr().addr();
         begin..begin + bytes.len()

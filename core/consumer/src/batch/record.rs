@@ -1,4 +1,4 @@
-//! A record, by itself or borrowed from its batch.
+//! Owned and borrowed records.
 
 use std::fmt;
 use std::sync::Arc;
@@ -7,7 +7,7 @@ use cursus_wire::batch::{CorruptBatch, Head, Payload};
 use cursus_wire::{RecordBatch, RecordDetails, WireVersion};
 
 use super::frame::{Frame, Slice};
-use super::{Origin, wrong};
+use super::{Origin, invalid_argument};
 use crate::error::Result;
 use crate::types::TopicPartition;
 
@@ -28,22 +28,22 @@ impl<'a> RecordView<'a> {
         Self { slice, index, record: slice.frame.batch.payload(index) }
     }
 
-    /// Where it was read from.
+    /// Returns the record's topic and partition.
     pub fn partition(&self) -> &'a TopicPartition {
         &self.slice.partition
     }
 
-    /// Its position in the partition.
+    /// Returns the record's offset.
     pub fn offset(&self) -> u64 {
         self.record.offset
     }
 
-    /// Its key; empty where there is none, which the protocol doesn't tell apart.
+    /// Returns the key. The protocol does not distinguish a missing key from an empty one.
     pub fn key(&self) -> &'a [u8] {
         self.record.key
     }
 
-    /// Its value.
+    /// Returns the value.
     pub fn value(&self) -> &'a [u8] {
         self.record.value
     }
@@ -66,7 +66,7 @@ impl fmt::Debug for RecordView<'_> {
     }
 }
 
-/// A record by itself. It keeps its whole frame alive; [`Record::detach`] copies it out.
+/// An owned record. It keeps its whole frame alive; use [`Record::detach`] to keep only this record.
 #[derive(Clone)]
 pub struct Record {
     pub(crate) consumer: u64,
@@ -75,25 +75,29 @@ pub struct Record {
 }
 
 impl Record {
-    /// A record by hand, for the tests of an application's own code. To commit one is refused as that of another consumer's is.
+    /// Constructs a record for testing application code. It cannot be committed.
     ///
-    /// Errors: [`ErrorKind::InvalidArgument`](crate::ErrorKind::InvalidArgument) for a key over 65,535 bytes, a value over
-    /// 16 MiB, a partition of 2^31 or more and the offset 2^64 - 1, which no log has.
+    /// # Errors
+    ///
+    /// [`ErrorKind::InvalidArgument`](crate::ErrorKind::InvalidArgument) for a key over 65,535 bytes, a value over 16
+    /// MiB, a partition of 2^31 or more, or the offset 2^64 - 1.
     pub fn new(partition: TopicPartition, offset: u64, key: &[u8], value: &[u8]) -> Result<Self> {
         Self::of(Origin::BY_HAND, partition, offset, key, value)
     }
 
-    /// A record that a language has copied, made anew: committed and acknowledged like the one that was read, also where key and value
-    /// are left out.
+    /// Rebuilds a record that a binding has copied. It can be committed and acknowledged like the original, even with
+    /// an empty key and value.
     ///
-    /// Errors: as for [`new`](Self::new).
+    /// # Errors
+    ///
+    /// As for [`new`](Self::new).
     pub fn of(origin: Origin, partition: TopicPartition, offset: u64, key: &[u8], value: &[u8]) -> Result<Self> {
         check_offset(offset)?;
         check_partition(&partition)?;
         let record = cursus_wire::Record { offset, key, value, ..Default::default() };
-        let frame = cursus_wire::batch::fits(&record).then(|| alone(&partition, &record)).and_then(Result::ok);
+        let frame = cursus_wire::batch::fits(&record).then(|| single(&partition, &record)).and_then(Result::ok);
         let Some(frame) = frame else {
-            return Err(wrong(format!(
+            return Err(invalid_argument(format!(
                 "a record with a key of {} bytes and a value of {} doesn't fit the protocol: a key has up to 65,535 bytes, \
                  and a whole frame up to {}",
                 key.len(),
@@ -114,8 +118,9 @@ impl Record {
         let topic = partition.topic.as_str();
         let head =
             Head { topic, partition: partition.partition, acks: "1", idempotent: false, sequences: (0, 0), count: 1 };
-        let layout = WireVersion::try_from(u64::from(wire_version)).map_err(wrong)?;
-        let batch = RecordBatch::from_encoded(layout, &head, encoded).map_err(|error| wrong(error.to_string()))?;
+        let layout = WireVersion::try_from(u64::from(wire_version)).map_err(invalid_argument)?;
+        let batch =
+            RecordBatch::from_encoded(layout, &head, encoded).map_err(|error| invalid_argument(error.to_string()))?;
         Ok(Self::only_record(origin, partition, batch))
     }
 
@@ -126,7 +131,7 @@ impl Record {
     }
 
     pub(crate) fn first_of(consumer: u64, slice: Slice) -> Self {
-        slice.frame.hand_out();
+        slice.frame.mark_delivered();
         let index = slice.records.start;
         Self { consumer, slice, index }
     }
@@ -136,27 +141,27 @@ impl Record {
         Slice { records: self.index..self.index + 1, ..self.slice.clone() }
     }
 
-    /// The same, borrowed: where several fields are asked for, they are looked up once.
+    /// Returns a borrowed view, which is faster for reading several fields.
     pub fn view(&self) -> RecordView<'_> {
         RecordView::new(&self.slice, self.index)
     }
 
-    /// Where it was read from.
+    /// Returns the record's topic and partition.
     pub fn partition(&self) -> &TopicPartition {
         &self.slice.partition
     }
 
-    /// Its position in the partition.
+    /// Returns the record's offset.
     pub fn offset(&self) -> u64 {
         self.slice.frame.batch.offset(self.index)
     }
 
-    /// Its key; empty where there is none, which the protocol doesn't tell apart.
+    /// Returns the key. The protocol does not distinguish a missing key from an empty one.
     pub fn key(&self) -> &[u8] {
         self.view().key()
     }
 
-    /// Its value.
+    /// Returns the value.
     pub fn value(&self) -> &[u8] {
         self.view().value()
     }
@@ -174,9 +179,9 @@ impl Record {
     /// A copy that no longer keeps the frame alive. It can be committed as before.
     #[must_use]
     pub fn detach(&self) -> Self {
-        let alone = self.to_slice();
-        let frame = Arc::new(alone.frame.beside(alone.by_itself()));
-        Self::first_of(self.consumer, Slice { frame, records: 0..1, ..alone })
+        let single = self.to_slice();
+        let frame = Arc::new(single.frame.with_batch(single.copy_records()));
+        Self::first_of(self.consumer, Slice { frame, records: 0..1, ..single })
     }
 }
 
@@ -186,19 +191,20 @@ impl fmt::Debug for Record {
     }
 }
 
-/// A frame of one record; an error where it is too large for one.
-fn alone(partition: &TopicPartition, record: &cursus_wire::Record<'_>) -> Result<RecordBatch, CorruptBatch> {
+/// Encodes a frame with one record. Fails if the record exceeds the frame limit.
+fn single(partition: &TopicPartition, record: &cursus_wire::Record<'_>) -> Result<RecordBatch, CorruptBatch> {
     let frame = cursus_wire::batch::encode(partition.topic.as_str(), partition.partition, "1", false, &[*record]);
     RecordBatch::parse(frame)
 }
 
 fn check_partition(partition: &TopicPartition) -> Result<()> {
-    let too_large = |_| wrong(format!("partition={} is not accepted: it is below 2**31", partition.partition));
+    let too_large =
+        |_| invalid_argument(format!("partition={} is not accepted: it must be below 2**31", partition.partition));
     i32::try_from(partition.partition).map(drop).map_err(too_large)
 }
 
-/// What is committed is the offset after a record's, so that the last number is none.
+/// Rejects `u64::MAX`, because the offset to commit for it would overflow.
 pub(crate) fn check_offset(offset: u64) -> Result<()> {
-    let none = || wrong(format!("offset={offset} is not accepted: it is below 2**64 - 1"));
-    if offset == u64::MAX { Err(none()) } else { Ok(()) }
+    let invalid = || invalid_argument(format!("offset={offset} is not accepted: it must be below 2**64 - 1"));
+    if offset == u64::MAX { Err(invalid()) } else { Ok(()) }
 }

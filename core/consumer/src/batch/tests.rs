@@ -6,7 +6,7 @@ use cursus_wire::RecordBatch;
 use super::*;
 use cursus_wire::Topic;
 
-/// A frame of records with these offsets, each with a value of its offset's digits.
+/// Builds a frame with these offsets. Each record's value is its offset in decimal.
 pub(crate) fn frame(topic: &str, partition: u32, offsets: impl IntoIterator<Item = u64>) -> RecordBatch {
     let values: Vec<(u64, String)> = offsets.into_iter().map(|offset| (offset, offset.to_string())).collect();
     let records: Vec<_> = values
@@ -50,7 +50,7 @@ fn a_selection_has_the_chosen_records_in_the_chosen_order_and_commits_the_furthe
 }
 
 #[test]
-fn held_bytes_are_those_of_frames_somebody_still_refers_to() {
+fn held_bytes_counts_frames_that_are_still_referenced() {
     let held = Arc::new(AtomicU64::new(0));
     let batch = batch(&held);
     let all = held.load(Ordering::Relaxed);
@@ -83,7 +83,7 @@ fn a_view_a_record_and_the_parts_of_a_batch_are_the_same_records() {
     assert_eq!(lengths, [(0, 3), (1, 2), (0, 1)]);
     let cut: Vec<_> =
         batch.select(1..3).parts().flat_map(|part| (0..part.len()).map(move |i| part.layout(i).offset)).collect();
-    assert_eq!(cut, [11, 12], "they count from the part's first record, wherever in the frame that stands");
+    assert_eq!(cut, [11, 12], "indices are relative to the part, not the frame");
     let place = parts[0].layout(2);
     assert_eq!((place.offset, &parts[0].memory()[place.value]), (12, &b"12"[..]));
     drop(batch);
@@ -91,7 +91,7 @@ fn a_view_a_record_and_the_parts_of_a_batch_are_the_same_records() {
 }
 
 #[test]
-fn a_record_that_was_copied_and_made_anew_is_committed_as_the_one_that_was_read() {
+fn rebuilt_record_commits_like_the_original() {
     let batch = batch(&Arc::default());
     let read = batch.get(1).unwrap();
     let origin = FramePart::from(&read).origin();
@@ -106,7 +106,7 @@ fn a_record_that_was_copied_and_made_anew_is_committed_as_the_one_that_was_read(
 }
 
 #[test]
-fn who_copies_a_frame_from_a_record_on_finds_the_next_ones_there() {
+fn frame_part_finds_later_records_of_its_frame() {
     let batch = batch(&Arc::default());
     let part = FramePart::from_on(&batch.get(1).unwrap());
     assert_eq!((part.len(), part.layout(0).offset, part.layout(1).offset), (2, 11, 12));
@@ -118,7 +118,7 @@ fn who_copies_a_frame_from_a_record_on_finds_the_next_ones_there() {
 }
 
 #[test]
-fn each_partition_s_records_by_themselves_keep_their_order_and_who_read_them() {
+fn by_partition_keeps_order_and_consumer_id() {
     let batch = batch(&Arc::default());
     let parts: Vec<_> = batch.by_partition().into_iter().collect();
     let offsets: Vec<Vec<u64>> = parts.iter().map(|(_, part)| part.iter().map(|r| r.offset()).collect()).collect();
@@ -127,7 +127,7 @@ fn each_partition_s_records_by_themselves_keep_their_order_and_who_read_them() {
 }
 
 #[test]
-fn a_batch_s_bytes_are_those_of_its_frames_each_once() {
+fn batch_bytes_counts_each_frame_once() {
     let held = Arc::new(AtomicU64::new(0));
     let batch = batch(&held);
     assert_eq!(batch.bytes(), held.load(Ordering::Relaxed));
@@ -136,7 +136,7 @@ fn a_batch_s_bytes_are_those_of_its_frames_each_once() {
 }
 
 #[test]
-fn a_batch_of_records_is_as_good_as_the_oldest_and_of_one_consumer() {
+fn from_records_uses_oldest_epoch_and_rejects_mixed_consumers() {
     let whole = batch(&Arc::default());
     let records: Vec<_> = (0..6).map(|i| whole.get(i).unwrap()).collect();
     let again = Batch::from_records(&records).unwrap();
@@ -152,14 +152,14 @@ fn a_batch_of_records_is_as_good_as_the_oldest_and_of_one_consumer() {
 }
 
 #[test]
-fn a_record_made_by_hand_is_nobody_s_and_a_wrong_one_is_an_error() {
+fn constructed_record_has_no_consumer_and_is_validated() {
     let at = |partition| TopicPartition::new(Topic::new("t").unwrap(), partition);
     let record = Record::new(at(3), 7, b"k", b"v").unwrap();
     assert_eq!((record.partition(), record.offset(), record.key(), record.value()), (&at(3), 7, &b"k"[..], &b"v"[..]));
     assert_eq!((record.consumer, record.is_control()), (BY_HAND, false));
     let long = vec![0; 70_000];
     for (wrong, said) in [
-        (Record::new(at(1 << 31), 0, b"", b""), "partition=2147483648 is not accepted: it is below 2**31"),
+        (Record::new(at(1 << 31), 0, b"", b""), "partition=2147483648 is not accepted: it must be below 2**31"),
         (Record::new(at(0), u64::MAX, b"", b""), "offset=18446744073709551615 is not accepted"),
         (Record::new(at(0), 0, &long, b""), "a key of 70000 bytes"),
         (Record::new(at(0), 0, b"", &vec![0; cursus_wire::MAX_BODY + 1]), "doesn't fit the protocol"),
@@ -171,7 +171,7 @@ fn a_record_made_by_hand_is_nobody_s_and_a_wrong_one_is_an_error() {
 }
 
 #[test]
-fn the_largest_record_that_there_can_be_is_copied_and_packed_too() {
+fn largest_record_can_be_detached_and_packed() {
     let at = TopicPartition::new(Topic::new("t").unwrap(), 0);
     let head = Record::new(at.clone(), 7, b"", b"").unwrap().slice.frame.bytes() as usize;
     let value = vec![1; cursus_wire::MAX_BODY - head];
@@ -183,7 +183,7 @@ fn the_largest_record_that_there_can_be_is_copied_and_packed_too() {
 }
 
 #[test]
-fn a_packed_record_comes_back_as_it_was_and_with_what_it_was_read_under() {
+fn packed_record_round_trips_with_its_epochs() {
     let held = Arc::default();
     let whole = batch(&held);
     for record in [whole.get(1).unwrap(), whole.get(1).unwrap().detach(), whole.get(5).unwrap()] {
@@ -212,7 +212,7 @@ fn a_packed_record_comes_back_as_it_was_and_with_what_it_was_read_under() {
 }
 
 #[test]
-fn a_packed_batch_comes_back_as_it_was_and_with_who_read_it() {
+fn packed_batch_round_trips_with_its_group_metadata() {
     let mut whole = batch(&Arc::default());
     let text = str::to_owned;
     whole.member =

@@ -1,8 +1,9 @@
-//! A consumer step by step, for other languages: whoever can't await, or awaits on an event loop of its own. Nothing here borrows from
-//! the consumer, so that a promise, an event loop or a callback can hold it between two steps.
+//! The non-blocking interface for language bindings, which cannot await or have their own event loop. No type here
+//! borrows from the consumer, so a promise or a callback can hold it between calls.
 //!
-//! A wait goes: look, prepare to wait ([`Driver::changed`]), look once more, wait. A [`WakeUp`] looks for itself as it is armed: look, arm, wait.
-//! In Rust, use [`Consumer`]'s own methods, which do so; but for hearing of each [rebalance](Driver::next_rebalance).
+//! To wait without missing a notification, call [`Driver::changed`], check for records, then await the future. A
+//! [`WakeUp`] repeats the check when it is armed. Rust applications should use the methods of [`Consumer`], and need
+//! this module only for [rebalance events](Driver::next_rebalance).
 
 use std::fmt;
 use std::time::Duration;
@@ -14,163 +15,188 @@ use crate::error::{Error, ErrorKind, Result};
 use crate::types::Iteration;
 
 pub use crate::batch::{FramePart, Origin, RecordLayout};
-pub use crate::delivery::{Changed, Iterating, Telling, WakeUp};
+pub use crate::delivery::{Changed, Iterating, Iterating as IteratorState, Telling, Telling as RebalanceEvent, WakeUp};
+pub use WaitGuard as Attending;
 pub use cursus_wire::batch::SMALLEST_RECORD;
 
-/// A batch's records frame by frame, for a language that looks into the memory by itself.
+/// Splits a batch by frame, for bindings that read frame memory directly.
 pub fn parts(batch: &Batch) -> impl ExactSizeIterator<Item = FramePart> {
     batch.parts()
 }
 
-/// A record as bytes, to be sent to another process: with the fence that it was read under.
+/// Serializes a record, including its assignment epoch, for transfer to another process.
 pub fn pack(record: &Record) -> Vec<u8> {
     record.pack()
 }
 
-/// The record that [`pack`] made bytes of, in this process or another. It commits under the fence it was read under, in the
-/// process of the consumer that read it, or is refused as that one would be.
+/// Deserializes the output of [`pack`] in any process. The consumer that read the original record can commit the copy,
+/// under the same conditions as the original.
 ///
-/// Errors: [`ErrorKind::InvalidArgument`] for anything else.
+/// # Errors
+///
+/// [`ErrorKind::InvalidArgument`] if the bytes are not one intact packed record.
 pub fn unpack(packed: &[u8]) -> Result<Record> {
     Record::unpack(packed)
 }
 
-/// A batch as bytes, as [`pack`] does it for a record.
+/// Serializes a batch, like [`pack`].
 pub fn pack_batch(batch: &Batch) -> Vec<u8> {
     batch.pack()
 }
 
-/// The batch that [`pack_batch`] made bytes of: see [`unpack`].
+/// Deserializes the output of [`pack_batch`], like [`unpack`].
+///
+/// # Errors
+///
+/// [`ErrorKind::InvalidArgument`] if the bytes are not an intact packed batch.
 pub fn unpack_batch(packed: &[u8]) -> Result<Batch> {
     Batch::unpack(packed)
 }
 
-/// A consumer's steps. It is a handle, as [`Consumer`] is.
+/// A handle to a consumer with non-blocking methods. Clones refer to the same consumer.
 #[derive(Clone, Debug)]
 pub struct Driver(Consumer);
 
 impl Consumer {
-    /// The same consumer step by step.
+    /// Returns the non-blocking interface of this consumer.
     pub fn driver(&self) -> Driver {
         Driver(self.clone())
     }
 }
 
 impl Driver {
-    /// The consumer.
+    /// Returns the underlying consumer.
     pub fn consumer(&self) -> &Consumer {
         &self.0
     }
 
-    /// Begins a poll; [`Poll::take`] never waits. It returns `max_records` at most, and never more than the setting
-    /// `max_poll_records`. While it is open the consumer is attended.
+    /// Starts a poll for at most `max_records` records, capped at `max_poll_records`. The `max_poll_interval_ms` timer
+    /// is suspended until the [`Poll`] is dropped.
     ///
-    /// Errors: [`ErrorKind::InvalidArgument`] for a `max_records` of 0; those of [`Consumer::poll`].
+    /// # Errors
+    ///
+    /// [`ErrorKind::InvalidArgument`] if `max_records` is 0, and the errors of [`Consumer::poll`].
     pub fn begin_poll(&self, max_records: Option<usize>) -> Result<Poll> {
         if max_records == Some(0) {
             let spelling = self.0.settings().spelling();
             let (name, most) = (spelling.spell("max_records"), spelling.spell("max_poll_records"));
-            let message = format!("{name}=0 is not accepted: it is 1 or more, or left out for as many as {most} says");
+            let message = format!("{name}=0 is not accepted: it must be 1 or more, or omitted to use {most}");
             return Err(Error::new(ErrorKind::InvalidArgument, message));
         }
         let max = self.0.max_poll_records();
         let max = max_records.map_or(max, |wanted| wanted.min(max));
-        self.0.begin()?;
+        self.0.start_nowait()?;
         self.restart_after_loop(None);
         let polling = self.0.0.shared.delivery.begin_poll()?;
         Ok(Poll { consumer: self.0.clone(), max, _polling: polling })
     }
 
-    /// A future that ends at the next change of what a poll could find. Made before looking, it misses nothing.
+    /// Returns a future that completes when the result of a poll may have changed. Create it before checking for
+    /// records, so that no change is missed.
     pub fn changed(&self) -> Changed {
         self.0.0.shared.delivery.changed()
     }
 
-    /// A wake-up that calls this function: for an event loop that can't await. See [`WakeUp`].
+    /// Creates a [`WakeUp`] that invokes `call`, for event loops that cannot await a future.
     pub fn wake_up(&self, call: impl Fn() + Send + Sync + 'static) -> WakeUp {
         self.0.0.shared.delivery.wake_up(call)
     }
 
-    /// Somebody waits for records step by step: while this lives, `max_poll_interval_ms` doesn't run.
-    pub fn attend(&self) -> Attending {
-        Attending(self.0.0.shared.delivery.attend())
+    /// Suspends the `max_poll_interval_ms` timer until the guard is dropped. Hold it while you wait for records.
+    pub fn begin_wait(&self) -> WaitGuard {
+        WaitGuard(self.0.0.shared.delivery.attend())
     }
 
-    /// From now on every change of the assignment is kept for [`next_rebalance`](Self::next_rebalance), and no record is
-    /// delivered before all of them were taken. For those who call somebody back.
+    /// Starts queueing assignment changes for [`next_rebalance`](Self::next_rebalance), to implement rebalance
+    /// callbacks. No record is delivered while an event is pending.
     pub fn listen(&self) {
         self.0.0.shared.delivery.listen();
     }
 
-    /// The next change of the assignment since [`listen`](Self::listen), in order and one at a time. What was revoked can be
-    /// committed until that is told where the application has dropped the topic, or in a subscription group, and not any more
-    /// elsewhere. A new assignment may be in place already; it is told once a poll has raised that the one before has ended, or an
-    /// iteration has stepped over it.
-    pub fn next_rebalance(&self) -> Option<Telling> {
+    /// Returns the next assignment change since [`listen`](Self::listen), in order and one at a time.
+    ///
+    /// After an unsubscribe, or in a subscription group, revoked partitions can be committed until their event is done.
+    /// Otherwise they are already lost. A new assignment is reported only after a poll has returned the rebalancing
+    /// error for the previous one, or an iterator has moved past it.
+    pub fn next_rebalance(&self) -> Option<RebalanceEvent> {
         self.0.0.shared.delivery.next_rebalance()
     }
 
-    /// The next record of an iteration, if there is one by now. Asking for it says that the one before is processed; a rebalance
-    /// is a boundary and not an error.
-    pub fn try_next_record(&self, iteration: &Iterating) -> Result<Iteration<Record>> {
+    /// Returns an iterator's next record if one is buffered. With auto-commit, this marks the previous record as
+    /// processed.
+    ///
+    /// # Errors
+    ///
+    /// As for [`Records::next`](crate::Records::next).
+    pub fn try_next_record(&self, iteration: &IteratorState) -> Result<Iteration<Record>> {
         self.restart_after_loop(Some(iteration));
-        let found = self.0.rejoining(self.0.0.shared.delivery.next_record(iteration));
-        // Where there is a record the consumer has begun, and most steps find one.
+        let found = self.0.rejoin_if_expired(self.0.0.shared.delivery.next_record(iteration));
+        // A buffered record implies that the consumer has started, so the hot path skips this check.
         if !matches!(found, Ok(Iteration::Item(_))) {
             self.begin_iteration()?;
         }
         found
     }
 
-    /// The next batch of an iteration, if there is one by now. Otherwise as [`try_next_record`](Self::try_next_record).
-    pub fn try_next_batch(&self, iteration: &Iterating) -> Result<Iteration<Batch>> {
+    /// Like [`try_next_record`](Self::try_next_record), but returns a batch.
+    ///
+    /// # Errors
+    ///
+    /// As for [`Records::next`](crate::Records::next).
+    pub fn try_next_batch(&self, iteration: &IteratorState) -> Result<Iteration<Batch>> {
         self.begin_iteration()?;
         self.restart_after_loop(Some(iteration));
-        self.0.rejoining(self.0.0.shared.delivery.next_batch(iteration, self.0.max_poll_records()))
+        self.0.rejoin_if_expired(self.0.0.shared.delivery.next_batch(iteration, self.0.max_poll_records()))
     }
 
-    /// An iteration asks for more, which says that what it gave last is processed, and takes nothing yet: somebody is told something first.
-    pub fn go_on(&self, iteration: &Iterating) {
+    /// Marks an iterator's last item as processed without dequeuing another. Call it before running a rebalance
+    /// callback.
+    pub fn advance(&self, iteration: &IteratorState) {
         self.0.0.shared.delivery.go_on(iteration);
     }
 
-    /// An iteration is left, as its language tells: the value goes that the loop held. What it had not finished is what comes next, also
-    /// for [`position`](Consumer::position), [`lag`](Consumer::lag) and a commit of all.
-    pub fn leave(&self, iteration: &Iterating) {
+    /// Reports that the application has left its loop. Unfinished records are delivered again;
+    /// [`position`](Consumer::position), [`lag`](Consumer::lag) and [`Commit::All`](crate::Commit::All) treat them as
+    /// unread.
+    pub fn end_iteration(&self, iteration: &IteratorState) {
         self.0.0.shared.delivery.leave(iteration);
     }
 
-    fn restart_after_loop(&self, iteration: Option<&Iterating>) {
+    fn restart_after_loop(&self, iteration: Option<&IteratorState>) {
         self.0.refetch(self.0.0.shared.delivery.restart_after_loop(iteration));
     }
 
-    /// Iterating over a closed consumer ends; over one that failed it raises.
+    /// Starts the consumer. A closed consumer ends the iteration normally, while a failed one returns its error.
     fn begin_iteration(&self) -> Result<()> {
-        match self.0.begin() {
+        match self.0.start_nowait() {
             Err(error) if error.kind() != ErrorKind::Closed => Err(error),
             _ => Ok(()),
         }
     }
 
-    /// Gives back a batch that was just taken and reaches nobody, because the language was interrupted: it comes again. What is
-    /// given back already, isn't this consumer's or has been moved since is left out.
-    pub fn give_back(&self, batch: &Batch) {
+    /// Returns a batch to the buffer because an interrupt kept it from the application. Ignores records that are
+    /// already requeued, belong to another consumer or were read before a seek.
+    pub fn requeue(&self, batch: &Batch) {
         self.0.0.shared.delivery.give_back(batch);
     }
 
-    /// The same for a record.
-    pub fn give_back_record(&self, record: &Record) {
-        self.give_back(&Batch::new(record.consumer, None, vec![record.to_slice()]));
+    /// Like [`requeue`](Self::requeue), for one record.
+    pub fn requeue_record(&self, record: &Record) {
+        self.requeue(&Batch::new(record.consumer, None, vec![record.to_slice()]));
     }
 
-    /// [`Consumer::begin_commit`] of all that was returned, while the language still has these `in_hand`: an interrupt may commit, and then
-    /// keep them from the application.
-    pub fn begin_commit_without(
+    /// Commits all returned records except `undelivered`, which the binding still holds. A signal handler may commit
+    /// and then raise an exception, in which case those records never reach the application.
+    ///
+    /// # Errors
+    ///
+    /// As for [`Consumer::commit_async`].
+    pub fn commit_async_except(
         &self,
-        in_hand: &[FramePart],
+        undelivered: &[FramePart],
         timeout: Option<Duration>,
     ) -> Result<impl Future<Output = Result<()>> + Send + 'static + use<>> {
-        self.0.begin_commit_without(in_hand, timeout)
+        self.0.commit_async_except(undelivered, timeout)
     }
 }
 
@@ -182,9 +208,13 @@ pub struct Poll {
 }
 
 impl Poll {
-    /// Takes what is ready; nothing where there is nothing yet.
-    pub fn take(&self) -> Result<Option<Batch>> {
-        self.consumer.rejoining(self.consumer.0.shared.delivery.take(self.max))
+    /// Dequeues the buffered records without waiting. Returns `None` if there are none.
+    ///
+    /// # Errors
+    ///
+    /// As for [`Consumer::poll`].
+    pub fn try_next(&self) -> Result<Option<Batch>> {
+        self.consumer.rejoin_if_expired(self.consumer.0.shared.delivery.take(self.max))
     }
 }
 
@@ -194,11 +224,11 @@ impl fmt::Debug for Poll {
     }
 }
 
-/// Somebody who waits for records: see [`Driver::attend`].
-pub struct Attending(#[allow(dead_code)] Polling);
+/// Suspends the `max_poll_interval_ms` timer until it is dropped. See [`Driver::begin_wait`].
+pub struct WaitGuard(#[allow(dead_code)] Polling);
 
-impl fmt::Debug for Attending {
+impl fmt::Debug for WaitGuard {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("Attending")
+        f.write_str("WaitGuard")
     }
 }

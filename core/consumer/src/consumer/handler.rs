@@ -1,4 +1,4 @@
-//! Handlers: a layer over poll and acknowledgements that gives each partition a worker of its own.
+//! Record handlers: one worker per partition, built on poll and acknowledgements.
 
 use std::fmt;
 use std::panic::resume_unwind;
@@ -7,26 +7,26 @@ use std::sync::Arc;
 use tokio::runtime::Handle;
 
 use super::Consumer;
-use super::workers::{News, Worker, Workers};
+use super::workers::{Worker, WorkerEvent, Workers};
 use crate::batch::Record;
 use crate::delivery::Proof;
 use crate::engine::Message;
 use crate::error::{Error, ErrorKind, Result};
 use crate::types::TopicPartition;
 
-/// Why [`Consumer::run`] ended while the consumer wasn't closed.
+/// The error returned by [`Consumer::run`].
 #[derive(Debug)]
 pub enum RunError<E> {
-    /// A handler failed. Its partition stands at this record, which comes again, unless a seek has gone elsewhere meanwhile.
+    /// A handler failed. The record is delivered again, unless the application seeks in its partition.
     Handler {
-        /// Where the record is from.
+        /// The record's partition.
         partition: TopicPartition,
         /// The record's offset.
         offset: u64,
-        /// What the handler returned.
+        /// The error that the handler returned.
         error: E,
     },
-    /// The consumer can't go on.
+    /// The consumer failed or could not run handlers.
     Consumer(Error),
 }
 
@@ -51,31 +51,48 @@ impl<E: std::error::Error + 'static> std::error::Error for RunError<E> {
 }
 
 impl Consumer {
-    /// Calls `handler` with every record until the consumer is closed, with its last commits made and its group left. Records of
-    /// one partition come one after the other, in order, each after the handler has returned for the one before; partitions don't
-    /// wait for each other. A record counts as processed once its handler has returned `Ok`, and is committed every
-    /// `auto_commit_interval_ms`, sooner after a rebalance, and at close, whatever `enable_auto_commit` says.
+    /// Calls `handler` for every record. Returns once the consumer has been closed through a clone.
     ///
-    /// A rebalance ends the handlers of what was taken away at their next `await`, and waits for that, before the first
-    /// record of what is new is handled; close ends all. What a handler had not finished comes again, here or elsewhere. A topic that
-    /// the application drops, and what a subscription group takes back, is given up once the handler has finished its record. Where
-    /// handlers are at work and none returns for `max_poll_interval_ms`, the membership ends as if nobody polled.
+    /// Records of one partition are handled one at a time and in order; partitions run concurrently. A record is
+    /// processed when its handler returns `Ok`. Processed records are committed every `auto_commit_interval_ms`, sooner
+    /// after a rebalance, and at close, regardless of `enable_auto_commit`. Those commits also cover records returned
+    /// by earlier polls, so finish processing them first.
     ///
-    /// What polls returned before counts as processed once a handler has finished a record behind it, whatever
-    /// `enable_auto_commit` says: run handlers when you are through with it.
+    /// A rebalance cancels the handlers of revoked partitions at their next `await`, and waits for them before it
+    /// starts on the new assignment. Close cancels all handlers and waits for them until its timeout. Unfinished
+    /// records are redelivered. After an unsubscribe, or in a subscription group, a handler may finish its current
+    /// record first. If handlers are running and none returns for `max_poll_interval_ms`, the consumer leaves the
+    /// group.
     ///
-    /// Only handlers take records meanwhile: polls, iterators and a second run are refused. Dropping the future ends the
-    /// handlers, and what they had not finished is the next to be read. A seek leaves behind what waits for a handler, and what a
-    /// handler is at, should it fail; a commit of all commits what handlers have finished. Close it from elsewhere, by a clone; close
-    /// waits for the handlers to end, within its time.
+    /// While handlers run, polls, iterators and a second `run` are rejected. A seek discards the partition's queued
+    /// records, and its current record if the handler fails. [`Commit::All`](crate::Commit::All) commits the processed
+    /// records.
     ///
-    /// Errors: [`RunError::Handler`] with what a handler returned: the other handlers have finished the record that they were
-    /// at, nothing further was handled, and another `run` or `poll` goes on with the failed record, or where a seek went meanwhile. [`RunError::Consumer`]
-    /// with the fatal error, or with [`ErrorKind::InvalidState`] without a group, beside another run or a poll, and outside of a tokio
-    /// runtime. A panic of a handler goes on in the caller.
+    /// Workers are spawned on the current runtime. If the engine shares that runtime, a handler that blocks its thread
+    /// can delay heartbeats. Use another runtime or [`run_on`](Self::run_on) for such handlers.
     ///
-    /// The workers are tasks of the runtime that this is awaited on. Where that is the engine's, a handler that blocks its thread blocks
-    /// heartbeats with it: await this on another runtime, or say where workers run with [`run_on`](Self::run_on).
+    /// # Errors
+    ///
+    /// - [`RunError::Handler`] if a handler fails. The other handlers finish their current records first. The next
+    ///   `run` or `poll` resumes at the failed record.
+    /// - [`RunError::Consumer`] with the consumer's fatal error, or with [`ErrorKind::InvalidState`] without a group,
+    ///   during another run or poll, or outside a tokio runtime.
+    ///
+    /// # Panics
+    ///
+    /// A handler's panic propagates to the caller.
+    ///
+    /// # Cancel safety
+    ///
+    /// Dropping the future cancels the handlers. Their unfinished records are delivered again.
+    ///
+    /// # Examples
+    ///
+    /// ```no_run
+    /// # async fn example(consumer: cursus_consumer::Consumer) -> Result<(), Box<dyn std::error::Error>> {
+    /// consumer.run(|record| async move { std::str::from_utf8(record.value()).map(|text| println!("{text}")) }).await?;
+    /// # Ok(()) }
+    /// ```
     pub async fn run<H, F, E>(&self, handler: H) -> Result<(), RunError<E>>
     where
         H: Fn(Record) -> F + Send + Sync + 'static,
@@ -83,16 +100,19 @@ impl Consumer {
         E: Send + 'static,
     {
         let runtime = Handle::try_current().map_err(|_| {
-            let message = "handlers run on the tokio runtime that this is awaited on, and there is none: run_on takes any other place";
+            let message = "run needs a tokio runtime: await it inside one, or use run_on with another executor";
             RunError::Consumer(Error::new(ErrorKind::InvalidState, message))
         })?;
         self.run_on(move |worker| drop(runtime.spawn(worker)), handler).await
     }
 
-    /// The same as [`run`](Self::run), with workers wherever the application wants them. `spawn` is called with a worker for each
-    /// partition of each assignment, and has it run to its end: on a runtime, on a thread of its own, on an event loop. It mustn't wait for that.
+    /// Like [`run`](Self::run), on an executor of your choice. `spawn` receives one worker per partition and
+    /// assignment. It must schedule the worker to run to completion, and return without waiting for it.
     ///
-    /// Errors: those of `run`; [`RunError::Consumer`] with [`ErrorKind::InvalidState`] where a worker is dropped before its end.
+    /// # Errors
+    ///
+    /// As for `run`, and [`RunError::Consumer`] with [`ErrorKind::InvalidState`] if a worker is dropped before it
+    /// completes.
     pub async fn run_on<S, H, F, E>(&self, spawn: S, handler: H) -> Result<(), RunError<E>>
     where
         S: Fn(Worker) + Send,
@@ -101,19 +121,19 @@ impl Consumer {
         E: Send + 'static,
     {
         self.check_group("a handler").map_err(RunError::Consumer)?;
-        self.begin().map_err(RunError::Consumer)?;
-        // Dropped after the workers, wherever this future ends: what they left is gone back to.
-        let handling = Handling::begin(self).map_err(RunError::Consumer)?;
+        self.start_nowait().map_err(RunError::Consumer)?;
+        // Declared first so that it is dropped after the workers, and rewinds to the records they left unfinished.
+        let handling = HandlerModeGuard::begin(self).map_err(RunError::Consumer)?;
         let mut workers = Workers::new(Arc::clone(self.shared()), spawn, handler);
         loop {
-            match self.turn(&mut workers).await {
+            match self.dispatch_or_wait(&mut workers).await {
                 Ok(None) => {}
                 Ok(Some(failed)) => {
                     workers.finish(self).await;
                     return Err(failed);
                 }
                 Err(error) if matches!(error.kind(), ErrorKind::Rebalancing | ErrorKind::MaxPollInterval) => {
-                    workers.dismiss(error.stale()).await;
+                    workers.cancel_partitions(error.stale()).await;
                 }
                 Err(error) => {
                     workers.cancel().await;
@@ -124,19 +144,19 @@ impl Consumer {
                 }
             }
         }
-        // Close waits for handlers too: they have to be over first.
+        // Close waits for the handlers, so end them before waiting for close.
         drop((workers, handling));
         self.until_closed().await;
         Ok(())
     }
 
-    /// Goes back to the first records that were not handled.
-    fn go_back(&self) {
+    /// Rewinds each partition to its first unhandled record.
+    fn rewind(&self) {
         self.refetch(self.shared().delivery.rewind());
     }
 
-    /// One turn: hands out what is ready, or waits for something to happen.
-    async fn turn<S, H, F, E>(&self, workers: &mut Workers<S, H, E>) -> Result<Option<RunError<E>>>
+    /// Dispatches buffered records to the workers, or waits for the next event.
+    async fn dispatch_or_wait<S, H, F, E>(&self, workers: &mut Workers<S, H, E>) -> Result<Option<RunError<E>>>
     where
         S: Fn(Worker),
         H: Fn(Record) -> F + Send + Sync + 'static,
@@ -144,11 +164,11 @@ impl Consumer {
         E: Send + 'static,
     {
         let delivery = &self.shared().delivery;
-        let _attending = delivery.attend();
+        let _wait_guard = delivery.attend();
         let changed = delivery.changed();
-        if let Some(batch) = self.rejoining(delivery.take(self.max_poll_records()))? {
+        if let Some(batch) = self.rejoin_if_expired(delivery.take(self.max_poll_records()))? {
             for slice in batch.slices() {
-                if workers.hand(batch.consumer, slice) {
+                if workers.dispatch(batch.consumer, slice) {
                     delivery.throttle(&slice.partition, slice.fence);
                 }
             }
@@ -157,18 +177,18 @@ impl Consumer {
         tokio::select! {
             biased;
             () = changed => {}
-            Some(news) = workers.news.recv() => match news {
-                News::Handled(partition, fence) => {
+            Some(event) = workers.events.recv() => match event {
+                WorkerEvent::Handled(partition, fence) => {
                     if workers.handled(&partition, fence) && delivery.unthrottle(&partition, fence) {
                         self.send(Message::Moved { partition, fence })?;
                     }
                 }
-                News::Failed { partition, offset, error } => {
+                WorkerEvent::Failed { partition, offset, error } => {
                     return Ok(Some(RunError::Handler { partition, offset, error }));
                 }
-                News::Panicked(panic) => resume_unwind(panic),
-                News::Dropped => {
-                    let message = "a partition's worker was dropped before its end: what runs it has gone";
+                WorkerEvent::Panicked(panic) => resume_unwind(panic),
+                WorkerEvent::Dropped => {
+                    let message = "a partition's worker was dropped before its end: its executor may have shut down";
                     return Err(Error::new(ErrorKind::InvalidState, message));
                 }
             },
@@ -177,21 +197,20 @@ impl Consumer {
     }
 }
 
-/// Handlers take this consumer's records while this lives. Afterwards its positions are at the first records that were not
-/// handled.
-struct Handling<'a>(&'a Consumer, Proof);
+/// Reserves the consumer for handlers. Dropping it rewinds each partition to its first unhandled record.
+struct HandlerModeGuard<'a>(&'a Consumer, Proof);
 
-impl<'a> Handling<'a> {
+impl<'a> HandlerModeGuard<'a> {
     fn begin(consumer: &'a Consumer) -> Result<Self> {
         let handling = Self(consumer, consumer.shared().delivery.begin_handling()?);
-        consumer.go_back();
+        consumer.rewind();
         Ok(handling)
     }
 }
 
-impl Drop for Handling<'_> {
+impl Drop for HandlerModeGuard<'_> {
     fn drop(&mut self) {
-        self.0.go_back();
+        self.0.rewind();
         self.0.shared().delivery.end_handling(self.1);
     }
 }

@@ -1,6 +1,5 @@
-//! The handle that applications hold: its life, and what moves it. Taking records is in `polling`, saying what is processed
-//! in `committing`, which topics there are in `subscribing`, questions are in `asking`, and handlers, a layer over the others,
-//! in `handler`; `driver` has the same step by step, for other languages.
+//! The public [`Consumer`] handle. This file has its lifecycle, manual assignment and flow control; the submodules add
+//! the other methods.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -19,49 +18,51 @@ use crate::settings::Settings;
 use crate::shared::{Environment, Shared};
 use crate::types::{State, TopicPartition, listed};
 
-mod asking;
-mod committing;
+mod aliases;
+mod commit;
 pub mod driver;
 mod handler;
-mod polling;
+mod poll;
+mod query;
 mod seek;
-mod subscribing;
+mod subscription;
 mod workers;
 
-pub use committing::Commit;
+pub use commit::Commit;
 pub use handler::RunError;
-pub use polling::{Batches, Records};
+pub use poll::{Batches, Records};
 pub use workers::Worker;
 
-/// How long [`Consumer::close`] may take where no time is given.
+/// The default timeout of [`Consumer::close`].
 const CLOSE_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// A consumer: a member of a group that reads a topic's partitions.
+/// Reads records from Cursus topics, as a group member or with manually assigned partitions.
 ///
-/// This is a handle: a clone is the same consumer. All methods may be called from any thread and any number of tasks.
-/// Dropping the last one without [`close`](Self::close) flushes nothing and waits for nothing; it sends one LEAVE at most.
+/// Clones refer to the same consumer, and all methods can be called from any thread or task. Call
+/// [`close`](Self::close) when you are done: dropping the last clone commits nothing, and makes at most one attempt to
+/// leave the group. See the [crate documentation](crate) for an example.
 #[derive(Clone)]
 pub struct Consumer(Arc<Handle>);
 
 struct Handle {
     shared: Arc<Shared>,
     messages: mpsc::UnboundedSender<Message>,
-    /// The engine's end of the messages, until it starts.
+    /// The engine's message receiver, held here until the engine is spawned.
     idle: Mutex<Option<mpsc::UnboundedReceiver<Message>>>,
-    /// Whether it was said what to read.
-    is_told: AtomicBool,
+    /// Whether the settings, `subscribe` or `assign` have selected something to read.
+    has_source: AtomicBool,
 }
 
 impl Consumer {
-    /// A consumer that hasn't started: nothing is sent before [`start`](Self::start) or the first poll.
+    /// Creates a consumer without connecting. It joins its group on [`start`](Self::start) or the first poll.
     pub fn new(settings: Settings, environment: Environment) -> Self {
         let (messages, idle) = mpsc::unbounded_channel();
-        let is_told = AtomicBool::new(settings.topic().is_some() && settings.group_id().is_some());
+        let has_source = AtomicBool::new(settings.topic().is_some() && settings.group_id().is_some());
         Self(Arc::new(Handle {
             shared: Arc::new(Shared::new(settings, environment)),
             messages,
             idle: Mutex::new(Some(idle)),
-            is_told,
+            has_source,
         }))
     }
 
@@ -69,42 +70,46 @@ impl Consumer {
         &self.0.shared
     }
 
-    /// Where the consumer is in its life.
+    /// Returns the lifecycle state.
     pub fn state(&self) -> State {
         self.0.shared.delivery.state()
     }
 
-    /// The error that closed the consumer, where one did.
+    /// Returns the error that closed the consumer, if any.
     pub fn fatal_error(&self) -> Option<Error> {
         self.0.shared.delivery.fatal()
     }
 
-    /// The settings it was made with.
+    /// Returns the consumer's settings.
     pub fn settings(&self) -> &Settings {
         &self.0.shared.settings
     }
 
-    /// From the next connection on this token proves who the consumer is. Connections that there are go on with the one before. Where brokers
-    /// refuse a token that was good, the consumer tries for 30 seconds before it closes with [`ErrorKind::Authentication`], so that
-    /// there is time to exchange it on both sides.
+    /// Replaces the authentication token for new connections. Open connections are not affected.
     ///
-    /// Errors: [`ErrorKind::InvalidState`] for a consumer without `principal`, and for one whose token comes from a file, which is read again
-    /// anyway; [`ErrorKind::InvalidArgument`] for what can't be a token.
+    /// If the brokers reject a previously valid token, the consumer retries for 30 seconds before it closes with
+    /// [`ErrorKind::Authentication`]. This leaves time to rotate the token on both sides.
+    ///
+    /// # Errors
+    ///
+    /// [`ErrorKind::InvalidState`] if `principal` is unset or the token comes from `auth_token_file`;
+    /// [`ErrorKind::InvalidArgument`] if the token is malformed.
     pub fn set_auth_token(&self, token: &str) -> Result<()> {
         let Some(credentials) = &self.0.shared.credentials else {
-            let message = format!("a token is nobody's without {}", self.settings().spelled("principal"));
+            let message = format!("cannot set a token without {}", self.settings().spelled("principal"));
             return Err(Error::new(ErrorKind::InvalidState, message));
         };
         credentials.set_token(token)
     }
 
-    /// Begins to join, and does not wait. Any number of calls is one.
+    /// Starts the consumer without waiting for an assignment. Repeated calls have no further effect.
     ///
-    /// Errors: [`ErrorKind::InvalidState`] for a consumer without a group to which nothing was [assigned](Self::assign), and for
-    /// one with a group that has no topic and hasn't [subscribed](Self::subscribe) to any;
-    /// [`ErrorKind::Closed`]; the fatal error.
-    pub fn begin(&self) -> Result<()> {
-        if !self.0.is_told.load(Ordering::Relaxed) {
+    /// # Errors
+    ///
+    /// [`ErrorKind::InvalidState`] if there is nothing to read until you call [`assign`](Self::assign) or
+    /// [`subscribe`](Self::subscribe); [`ErrorKind::Closed`]; the consumer's fatal error.
+    pub fn start_nowait(&self) -> Result<()> {
+        if !self.0.has_source.load(Ordering::Relaxed) {
             let settings = self.settings();
             let message = match settings.group_id() {
                 Some(_) => format!("subscribe to a topic first, or set {}", settings.spelled("topic")),
@@ -112,7 +117,7 @@ impl Consumer {
             };
             return Err(Error::new(ErrorKind::InvalidState, format!("there is nothing to read: {message}")));
         }
-        self.wake();
+        self.spawn_engine();
         match self.state() {
             State::New => {
                 self.0.shared.begin();
@@ -123,15 +128,15 @@ impl Consumer {
         }
     }
 
-    /// Lets the engine run, so that it can be asked. It doesn't join by that.
-    fn wake(&self) {
+    /// Spawns the engine on the first call, so that it can serve queries. This does not join the group.
+    fn spawn_engine(&self) {
         let idle = self.0.idle.lock().unwrap_or_else(PoisonError::into_inner).take();
         if let Some(messages) = idle {
             let engine = Engine::new(Arc::clone(&self.0.shared), messages);
-            let end = EngineEnd(Arc::clone(&self.0.shared));
+            let end = EngineExitGuard(Arc::clone(&self.0.shared));
             let settings = self.settings();
             let (topic, group) = (settings.topic(), settings.group_id());
-            // Whatever is told of it says whose it is, however grave it has to be to be heard. Where nobody listens this is nothing.
+            // The span has error level so that events carry the topic and group at every log level.
             let span = tracing::error_span!("consumer", topic = topic.map(display), group);
             let running = async move {
                 let _end = end;
@@ -141,16 +146,20 @@ impl Consumer {
         }
     }
 
-    /// Reads these partitions, without a group: nobody shares them, nothing is committed, and this consumer is the only one
-    /// who decides. Each begins at its offset, or where `auto_offset_reset` says. Doesn't wait. A later call replaces what
-    /// was read before, which no poll tells of; an empty one reads nothing.
+    /// Assigns partitions manually, for a consumer without a group. Each partition starts at the given offset, or
+    /// according to `auto_offset_reset`. Returns without waiting.
     ///
-    /// Errors: [`ErrorKind::InvalidState`] for a consumer that has a group; [`ErrorKind::InvalidArgument`] for a partition
-    /// of another topic. A partition that the topic doesn't have is waited for, and the statistics say so.
+    /// Each call replaces the previous assignment, and polls do not report that as a rebalance. If a partition does not
+    /// exist, the consumer waits for it and reports that in its statistics.
+    ///
+    /// # Errors
+    ///
+    /// [`ErrorKind::InvalidState`] if the consumer has a group; [`ErrorKind::InvalidArgument`] for a partition of
+    /// another topic.
     pub fn assign(&self, partitions: impl IntoIterator<Item = (TopicPartition, Option<u64>)>) -> Result<()> {
         if let Some(group) = self.0.shared.settings.group_id() {
             let message = format!(
-                "partitions can't be assigned: group {group:?} hands them out. Leave out {} to choose them",
+                "cannot assign partitions manually in group {group:?}: leave out {}",
                 self.0.shared.settings.spelled("group_id")
             );
             return Err(Error::new(ErrorKind::InvalidState, message));
@@ -158,29 +167,36 @@ impl Consumer {
         let partitions: BTreeMap<_, _> = partitions.into_iter().collect();
         self.check_topic(partitions.keys())?;
         partitions.values().flatten().try_for_each(|offset| check_offset(*offset))?;
-        self.0.is_told.store(true, Ordering::Relaxed);
-        self.begin()?;
-        // What is being read ends here, not when the engine gets to it.
+        self.0.has_source.store(true, Ordering::Relaxed);
+        self.start_nowait()?;
+        // Stop delivering the previous assignment now, before the engine handles the message.
         self.0.shared.settings.topic().into_iter().for_each(|topic| self.0.shared.delivery.end_fences_quietly(topic));
         self.send(Message::Assign(partitions))
     }
 
-    /// Joins the group and waits for the first assignment, an empty one included. `None` waits for ever. In a subscription group others
-    /// may first have to give up what this member gets, which they do once they have polled again.
+    /// Joins the group and waits for the first assignment, which may be empty. A timeout of `None` waits indefinitely.
+    /// In a subscription group, other members may first have to release partitions, which they do on their next poll.
     ///
-    /// Errors: [`ErrorKind::Unreachable`] where no broker, or no coordinator, could be reached in the time, and
-    /// [`ErrorKind::TimedOut`] where they answered and it wasn't enough; the consumer goes on trying. The fatal error where the consumer can't ever join.
+    /// # Errors
+    ///
+    /// When the timeout expires, [`ErrorKind::Unreachable`] if no broker or coordinator was reached and
+    /// [`ErrorKind::TimedOut`] otherwise; the consumer keeps trying in both cases. The fatal error if it can never
+    /// join.
+    ///
+    /// # Cancel safety
+    ///
+    /// If the future is dropped, the consumer continues to join in the background.
     pub async fn start(&self, timeout: Option<Duration>) -> Result<()> {
         let deadline = deadline(timeout);
-        self.begin()?;
+        self.start_nowait()?;
         loop {
             let changed = self.0.shared.delivery.changed();
             if let Some(error) = self.0.shared.delivery.fatal() {
                 return Err(error);
             }
             if let Some(error) = self.0.shared.delivery.take_raised() {
-                // The member had left, because nobody polled; now somebody is back.
-                return self.rejoining(Err(error));
+                // The member left the group after a poll timeout. The application is active again, so rejoin.
+                return self.rejoin_if_expired(Err(error));
             }
             match self.state() {
                 State::Running => return Ok(()),
@@ -205,16 +221,16 @@ impl Consumer {
                 let kind = if trouble.unreachable { ErrorKind::Unreachable } else { ErrorKind::TimedOut };
                 Error::new(kind, format!("{waited} from {brokers}: {}. Still trying", trouble.why))
             }
-            // Only a subscription group has a member wait for others.
+            // Only in a subscription group does a member wait for other members.
             None if !facts.members.is_empty() && !self.0.shared.reads_one() => {
-                let message = format!("{waited}: others may still have what this member gets, until they poll again");
+                let message = format!("{waited}: other members may not release their partitions until they poll again");
                 Error::new(ErrorKind::TimedOut, message)
             }
             None => Error::new(ErrorKind::TimedOut, format!("{waited} from {brokers}. Still trying")),
         }
     }
 
-    /// What to raise where nothing can be done any more.
+    /// Returns the error for calls on a closed or failed consumer.
     fn ended(&self) -> Error {
         self.0.shared.delivery.ended()
     }
@@ -240,7 +256,8 @@ impl Consumer {
         }
         let topics = self.subscription();
         let which = if topics.len() == 1 { "the topic" } else { "the topics" };
-        let message = format!("{} is not of {which} that this consumer reads, {}", listed(others), topics.join(", "));
+        let message =
+            format!("{} does not belong to {which} that this consumer reads, {}", listed(others), topics.join(", "));
         Err(Error::new(ErrorKind::InvalidArgument, message))
     }
 
@@ -253,12 +270,16 @@ impl Consumer {
         Err(Error::new(ErrorKind::InvalidState, message))
     }
 
-    /// Moves a partition: the next record that poll returns of it is the first one at or behind this offset. What was
-    /// fetched and not yet returned is dropped; ownership and fences stay as they are. Below the committed offset, nothing is
-    /// committed automatically until that is passed. A rebalance forgets it.
+    /// Sets a partition's position. The next record returned is the first with this offset or a higher one.
     ///
-    /// Errors: [`ErrorKind::InvalidState`] where the partition isn't assigned; [`ErrorKind::Rebalancing`] where a rebalance
-    /// has just taken it; [`ErrorKind::Closed`].
+    /// Buffered records of the partition are discarded. Records that were already returned can still be committed.
+    /// After a seek below the committed offset, automatic commits resume once that offset is passed. A rebalance resets
+    /// the position.
+    ///
+    /// # Errors
+    ///
+    /// [`ErrorKind::InvalidState`] if the partition is not assigned; [`ErrorKind::Rebalancing`] if it was just revoked;
+    /// [`ErrorKind::Closed`].
     pub fn seek(&self, partition: &TopicPartition, offset: u64) -> Result<()> {
         self.check_topic([partition])?;
         check_offset(offset)?;
@@ -266,19 +287,22 @@ impl Consumer {
         self.send(Message::Moved { partition: partition.clone(), fence })
     }
 
-    /// Returns nothing of these partitions until they are [resumed](Self::resume), and asks for nothing new. The membership
-    /// goes on; so must polling, which returns what the others have. What was fetched already is kept as long as nothing
-    /// else needs the room. A rebalance forgets it. All of them or none.
+    /// Stops fetching and delivering these partitions until [`resume`](Self::resume) or a rebalance. Keep polling to
+    /// stay in the group. Buffered records are kept unless other partitions need the memory.
     ///
-    /// Errors: as for [`seek`](Self::seek).
+    /// # Errors
+    ///
+    /// As for [`seek`](Self::seek). After an error, no partition has changed.
     pub fn pause(&self, partitions: &[TopicPartition]) -> Result<()> {
         self.check_topic(partitions)?;
         self.0.shared.delivery.pause(partitions)
     }
 
-    /// Ends a [pause](Self::pause). What isn't paused stays as it is. All of them or none.
+    /// Resumes [paused](Self::pause) partitions. It has no effect on the others.
     ///
-    /// Errors: as for [`seek`](Self::seek).
+    /// # Errors
+    ///
+    /// As for [`seek`](Self::seek). After an error, no partition has changed.
     pub fn resume(&self, partitions: &[TopicPartition]) -> Result<()> {
         self.check_topic(partitions)?;
         for (partition, fence) in self.0.shared.delivery.resume(partitions)? {
@@ -287,17 +311,21 @@ impl Consumer {
         Ok(())
     }
 
-    /// Closes: commits what is waiting and what is proven processed, leaves the group, ends everything. `None` is 10 seconds.
-    /// Returns once the consumer is closed, also to those who call it meanwhile; what could not be done in the time is in
-    /// the statistics.
+    /// Sends pending commits, commits processed records, leaves the group and stops the engine. A timeout of `None`
+    /// means 10 seconds. Concurrent calls all wait until the consumer is closed. The statistic `given_up` lists any
+    /// work that was abandoned at the timeout.
+    ///
+    /// # Cancel safety
+    ///
+    /// Closing starts when the future is first polled, and continues if the future is dropped.
     pub async fn close(&self, timeout: Option<Duration>) {
-        /// A time that no clock will see.
-        const FOR_EVER: Duration = Duration::from_secs(3_000_000_000);
-        let timeout = timeout.unwrap_or(CLOSE_TIMEOUT).min(FOR_EVER);
+        /// About 95 years. The cap keeps the deadline from overflowing.
+        const MAX_TIMEOUT: Duration = Duration::from_secs(3_000_000_000);
+        let timeout = timeout.unwrap_or(CLOSE_TIMEOUT).min(MAX_TIMEOUT);
         let deadline = Instant::now() + timeout;
         self.begin_close(deadline);
         self.until_closed().await;
-        // Handlers end at their next await. One that never comes to it isn't waited for longer than close may take.
+        // Handlers are cancelled at their next await. The deadline bounds the wait for one that never yields.
         while self.0.shared.delivery.is_handling() {
             let changed = self.0.shared.delivery.changed();
             if !self.0.shared.delivery.is_handling() || timeout_at(deadline, changed).await.is_err() {
@@ -306,7 +334,7 @@ impl Consumer {
         }
     }
 
-    /// Ends once the consumer is closed, which whoever closes it sees to.
+    /// Waits until the consumer is closed, without initiating the close.
     async fn until_closed(&self) {
         loop {
             let changed = self.0.shared.delivery.changed();
@@ -322,7 +350,7 @@ impl Consumer {
         if never_started {
             self.0.shared.delivery.enter(State::Closed);
         } else {
-            // Polls end now, not when the engine gets to it.
+            // End waiting polls now, before the engine handles the message.
             self.0.shared.delivery.enter(State::Closing);
             if self.0.messages.send(Message::Close { deadline }).is_err() {
                 self.0.shared.delivery.enter(State::Closed);
@@ -331,13 +359,13 @@ impl Consumer {
     }
 }
 
-/// Whatever ends the engine, nobody waits for it afterwards: not where its runtime was shut down, nor where it panicked.
-struct EngineEnd(Arc<Shared>);
+/// Fails the consumer if the engine panics or its runtime shuts down, so that no call waits forever.
+struct EngineExitGuard(Arc<Shared>);
 
-impl Drop for EngineEnd {
+impl Drop for EngineExitGuard {
     fn drop(&mut self) {
         if self.0.delivery.state() != State::Closed {
-            let message = "the engine ended without being closed: its runtime was shut down, or it has a defect";
+            let message = "the engine ended without being closed: its runtime was shut down, or it panicked";
             self.0.delivery.fail(Error::new(ErrorKind::Internal, message));
             self.0.delivery.enter(State::Closed);
         }
@@ -356,11 +384,11 @@ impl std::fmt::Debug for Consumer {
 }
 
 fn deadline(timeout: Option<Duration>) -> Option<Instant> {
-    // A time that no clock will see is for ever.
+    // A timeout that overflows the clock means no deadline.
     timeout.and_then(|timeout| Instant::now().checked_add(timeout))
 }
 
-/// Waits for a change; false where the time was over first.
+/// Waits for `changed`. Returns false if the deadline passes first.
 async fn wait(changed: impl Future<Output = ()>, deadline: Option<Instant>) -> bool {
     match deadline {
         Some(deadline) => timeout_at(deadline, changed).await.is_ok(),

@@ -1,4 +1,4 @@
-//! The workers of handlers: one for each partition, on whatever runs them.
+//! The tasks that call record handlers, one per partition.
 
 use std::any::Any;
 use std::collections::BTreeMap;
@@ -16,10 +16,10 @@ use crate::batch::{Fence, Record, Slice};
 use crate::shared::Shared;
 use crate::types::{State, TopicPartition};
 
-/// A partition's worker, as [`Consumer::run_on`] has it run.
+/// The task that handles one partition. [`Consumer::run_on`] passes it to the application's executor.
 pub type Worker = Pin<Box<dyn Future<Output = ()> + Send>>;
 
-pub(super) enum News<E> {
+pub(super) enum WorkerEvent<E> {
     Handled(TopicPartition, Fence),
     Failed {
         partition: TopicPartition,
@@ -27,7 +27,7 @@ pub(super) enum News<E> {
         error: E,
     },
     Panicked(Box<dyn Any + Send>),
-    /// It was dropped before its end, by whoever should have run it.
+    /// The executor dropped the worker before it completed.
     Dropped,
 }
 
@@ -35,26 +35,26 @@ pub(super) struct Workers<S, H, E> {
     shared: Arc<Shared>,
     spawn: S,
     handler: Arc<H>,
-    by_partition: BTreeMap<TopicPartition, Share>,
+    by_partition: BTreeMap<TopicPartition, WorkerHandle>,
     tasks: TaskTracker,
-    /// Workers finish the record that they are at, and go.
+    /// Stops all workers after their current record.
     stop: CancellationToken,
-    /// Workers end at their next await.
+    /// Cancels all workers at their next await.
     cancel: CancellationToken,
-    tell: mpsc::UnboundedSender<News<E>>,
-    pub(super) news: mpsc::UnboundedReceiver<News<E>>,
+    event_sender: mpsc::UnboundedSender<WorkerEvent<E>>,
+    pub(super) events: mpsc::UnboundedReceiver<WorkerEvent<E>>,
 }
 
-/// What a partition's worker has to do.
-struct Share {
+/// The dispatcher's handle to one partition's worker.
+struct WorkerHandle {
     fence: Fence,
     records: mpsc::UnboundedSender<(u64, Slice)>,
-    /// How many records were handed over and are not handled.
-    open: usize,
+    /// The number of records dispatched but not yet handled.
+    pending: usize,
     paused: bool,
-    /// The worker ends at its next await.
+    /// Cancels this worker at its next await.
     cancel: CancellationToken,
-    /// Over once it has.
+    /// Tracks the worker's completion.
     task: TaskTracker,
 }
 
@@ -66,7 +66,7 @@ where
     E: Send + 'static,
 {
     pub(super) fn new(shared: Arc<Shared>, spawn: S, handler: H) -> Self {
-        let (tell, news) = mpsc::unbounded_channel();
+        let (event_sender, events) = mpsc::unbounded_channel();
         let (tasks, stop, cancel) = (TaskTracker::new(), CancellationToken::new(), CancellationToken::new());
         tasks.close();
         Self {
@@ -77,76 +77,76 @@ where
             tasks,
             stop,
             cancel,
-            tell,
-            news,
+            event_sender,
+            events,
         }
     }
 
-    /// Gives records to their partition's worker. True where it has more than enough now.
-    pub(super) fn hand(&mut self, consumer: u64, slice: &Slice) -> bool {
-        let fresh = |share: &Share| share.fence == slice.fence;
+    /// Queues records for their partition's worker. Returns true if the partition must now be throttled.
+    pub(super) fn dispatch(&mut self, consumer: u64, slice: &Slice) -> bool {
+        let fresh = |worker: &WorkerHandle| worker.fence == slice.fence;
         if !self.by_partition.get(&slice.partition).is_some_and(fresh) {
-            let share = self.hire(slice.fence);
-            self.by_partition.insert(slice.partition.clone(), share);
+            let worker = self.spawn_worker(slice.fence);
+            self.by_partition.insert(slice.partition.clone(), worker);
         }
-        let Some(share) = self.by_partition.get_mut(&slice.partition) else { return false };
-        share.open += slice.records.len();
-        // A worker that is gone has said why.
-        let _ = share.records.send((consumer, slice.clone()));
-        let enough = !share.paused && share.open >= self.shared.settings.max_poll_records() as usize;
-        share.paused |= enough;
-        enough
+        let Some(worker) = self.by_partition.get_mut(&slice.partition) else { return false };
+        worker.pending += slice.records.len();
+        // If the worker has exited, it has already reported the reason.
+        let _ = worker.records.send((consumer, slice.clone()));
+        let throttle = !worker.paused && worker.pending >= self.shared.settings.max_poll_records() as usize;
+        worker.paused |= throttle;
+        throttle
     }
 
-    fn hire(&mut self, fence: Fence) -> Share {
+    fn spawn_worker(&mut self, fence: Fence) -> WorkerHandle {
         let (records, incoming) = mpsc::unbounded_channel();
         let (shared, handler) = (Arc::clone(&self.shared), Arc::clone(&self.handler));
-        let work = work(shared, handler, incoming, self.stop.clone(), self.tell.clone());
+        let work = work(shared, handler, incoming, self.stop.clone(), self.event_sender.clone());
         let (cancel, task) = (self.cancel.child_token(), TaskTracker::new());
         task.close();
         let cancelled = cancel.clone().cancelled_owned();
-        let mut ending = Ending(Some(self.tell.clone()));
+        let mut reporter = DropReporter(Some(self.event_sender.clone()));
         let worker = async move {
             let ended = tokio::select! {
                 biased;
                 () = cancelled => Ok(()),
                 ended = AssertUnwindSafe(work).catch_unwind() => ended,
             };
-            let tell = ending.0.take();
-            if let (Err(panic), Some(tell)) = (ended, tell) {
-                let _ = tell.send(News::Panicked(panic));
+            let event_sender = reporter.0.take();
+            if let (Err(panic), Some(event_sender)) = (ended, event_sender) {
+                let _ = event_sender.send(WorkerEvent::Panicked(panic));
             }
         };
         (self.spawn)(Box::pin(self.tasks.track_future(task.track_future(worker))));
-        Share { fence, records, open: 0, paused: false, cancel, task }
+        WorkerHandle { fence, records, pending: 0, paused: false, cancel, task }
     }
 
-    /// A record is handled. True where its worker can do with more again.
+    /// Counts a handled record. Returns true if the partition no longer needs to be throttled.
     pub(super) fn handled(&mut self, partition: &TopicPartition, fence: Fence) -> bool {
-        let Some(share) = self.by_partition.get_mut(partition).filter(|share| share.fence == fence) else {
+        let Some(worker) = self.by_partition.get_mut(partition).filter(|worker| worker.fence == fence) else {
             return false;
         };
-        share.open -= 1;
-        let wants = share.paused && share.open < self.shared.settings.max_poll_records().div_ceil(2) as usize;
-        share.paused &= !wants;
-        wants
+        worker.pending -= 1;
+        let unthrottle = worker.paused && worker.pending < self.shared.settings.max_poll_records().div_ceil(2) as usize;
+        worker.paused &= !unthrottle;
+        unthrottle
     }
 
-    /// Lets every worker finish the record that it is at, unless close comes in between, or its partition is taken away.
+    /// Lets each worker finish its current record, unless the consumer closes or the partition is revoked first.
     pub(super) async fn finish(&mut self, consumer: &Consumer) {
         self.stop.cancel();
-        // Who waits for more gets none.
-        self.by_partition.values_mut().for_each(|share| share.records = mpsc::unbounded_channel().0);
+        // Close the channels so that idle workers exit.
+        self.by_partition.values_mut().for_each(|worker| worker.records = mpsc::unbounded_channel().0);
         while !self.tasks.is_empty() {
             let changed = self.shared.delivery.changed();
             if matches!(consumer.state(), State::Closing | State::Closed) {
                 break;
             }
-            let ended = |(partition, share): (&TopicPartition, &Share)| {
-                (!self.shared.delivery.is_current(partition, share.fence)).then(|| partition.clone())
+            let ended = |(partition, worker): (&TopicPartition, &WorkerHandle)| {
+                (!self.shared.delivery.is_current(partition, worker.fence)).then(|| partition.clone())
             };
             let ended: Vec<_> = self.by_partition.iter().filter_map(ended).collect();
-            self.dismiss(&ended).await;
+            self.cancel_partitions(&ended).await;
             tokio::select! {
                 biased;
                 () = self.tasks.wait() => {}
@@ -156,22 +156,22 @@ where
         self.cancel().await;
     }
 
-    /// Ends the workers of these partitions at their next await, and waits until they have. The others go on.
-    pub(super) async fn dismiss(&mut self, partitions: &[TopicPartition]) {
-        let dismissed: Vec<_> = partitions.iter().filter_map(|partition| self.by_partition.remove(partition)).collect();
-        dismissed.iter().for_each(|share| share.cancel.cancel());
-        for share in dismissed {
-            share.task.wait().await;
+    /// Cancels the workers of these partitions and waits for them to exit.
+    pub(super) async fn cancel_partitions(&mut self, partitions: &[TopicPartition]) {
+        let cancelled: Vec<_> = partitions.iter().filter_map(|partition| self.by_partition.remove(partition)).collect();
+        cancelled.iter().for_each(|worker| worker.cancel.cancel());
+        for worker in cancelled {
+            worker.task.wait().await;
         }
     }
 
-    /// Ends all workers at their next await, and waits until they have. A panic of a handler goes on here.
+    /// Cancels all workers and waits for them to exit. Propagates any handler panic.
     pub(super) async fn cancel(&mut self) {
         self.by_partition.clear();
         std::mem::take(&mut self.cancel).cancel();
         self.tasks.wait().await;
-        while let Ok(news) = self.news.try_recv() {
-            if let News::Panicked(panic) = news {
+        while let Ok(event) = self.events.try_recv() {
+            if let WorkerEvent::Panicked(panic) = event {
                 resume_unwind(panic);
             }
         }
@@ -184,24 +184,24 @@ impl<S, H, E> Drop for Workers<S, H, E> {
     }
 }
 
-/// Tells of a worker's end where it doesn't come to that itself.
-struct Ending<E>(Option<mpsc::UnboundedSender<News<E>>>);
+/// Reports a worker that is dropped before it completes.
+struct DropReporter<E>(Option<mpsc::UnboundedSender<WorkerEvent<E>>>);
 
-impl<E> Drop for Ending<E> {
+impl<E> Drop for DropReporter<E> {
     fn drop(&mut self) {
-        if let Some(tell) = self.0.take() {
-            let _ = tell.send(News::Dropped);
+        if let Some(event_sender) = self.0.take() {
+            let _ = event_sender.send(WorkerEvent::Dropped);
         }
     }
 }
 
-/// Handles the records of one partition under one fence.
+/// Handles one partition's records for the duration of one assignment.
 async fn work<H, F, E>(
     shared: Arc<Shared>,
     handler: Arc<H>,
     mut incoming: mpsc::UnboundedReceiver<(u64, Slice)>,
     stop: CancellationToken,
-    tell: mpsc::UnboundedSender<News<E>>,
+    event_sender: mpsc::UnboundedSender<WorkerEvent<E>>,
 ) where
     H: Fn(Record) -> F,
     F: Future<Output = Result<(), E>>,
@@ -213,41 +213,41 @@ async fn work<H, F, E>(
             if stop.is_cancelled() {
                 return;
             }
-            let Some(handling) = AtWork::begin(&shared, &slice) else {
-                // A seek has left it behind.
-                let _ = tell.send(News::Handled(partition, slice.fence));
+            let Some(handling) = HandlerCall::begin(&shared, &slice) else {
+                // A seek has made this record obsolete.
+                let _ = event_sender.send(WorkerEvent::Handled(partition, slice.fence));
                 continue;
             };
             if let Err(error) = handler(record.clone()).await {
-                let _ = tell.send(News::Failed { partition, offset, error });
+                let _ = event_sender.send(WorkerEvent::Failed { partition, offset, error });
                 return;
             }
-            let goes_on = shared.delivery.finish(&record);
-            // Only now: what is taken away waits for this, and then for the commit.
+            let still_assigned = shared.delivery.finish(&record);
+            // Drop the guard only after storing the offset: a revocation waits for the guard and then commits.
             drop(handling);
-            if !goes_on {
-                // Its assignment has ended; the next take says so to the others.
+            if !still_assigned {
+                // The partition was revoked. The dispatcher learns that on its next dequeue.
                 return;
             }
-            let _ = tell.send(News::Handled(partition, slice.fence));
+            let _ = event_sender.send(WorkerEvent::Handled(partition, slice.fence));
         }
     }
 }
 
-/// A handler at work.
-struct AtWork<'a> {
+/// Marks a handler call as in progress until it is dropped.
+struct HandlerCall<'a> {
     shared: &'a Shared,
     slice: &'a Slice,
 }
 
-impl<'a> AtWork<'a> {
-    /// Nothing where there is nothing to do.
+impl<'a> HandlerCall<'a> {
+    /// Returns `None` if the records are obsolete and must be skipped.
     fn begin(shared: &'a Shared, slice: &'a Slice) -> Option<Self> {
         shared.delivery.handle(slice).then(|| Self { shared, slice })
     }
 }
 
-impl Drop for AtWork<'_> {
+impl Drop for HandlerCall<'_> {
     fn drop(&mut self) {
         self.shared.delivery.handled(&self.slice.partition, self.slice.fence);
     }

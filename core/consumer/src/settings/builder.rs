@@ -1,32 +1,34 @@
-//! Putting settings together, each checked as it is given.
+//! Builds and validates settings.
 
 use super::spelling::nearest;
-use super::value::{Place, cut};
-use super::{Given, SETTINGS, Setting, Settings, Spelling, Value};
+use super::value::{Context, cut};
+use super::{SETTINGS, Setting, Settings, Spelling, Value, Values};
 use crate::error::{Error, ErrorKind, Result};
 
-/// Settings on their way. [`set`](Self::set) checks a name and its value at once, and [`build`](Self::build) what only all
-/// of them can show. What is set twice has the value that it was given last.
+/// A builder for [`Settings`]. [`set`](Self::set) validates each value immediately, and [`build`](Self::build)
+/// validates the combination. If a setting is set twice, the last value wins.
 #[derive(Debug, Clone, Default)]
 pub struct SettingsBuilder {
-    pub(super) given: Given,
+    pub(super) given: Values,
     spelling: Spelling,
-    /// What was wrong first, where it was given by a setting's own method.
+    /// The first error from a named setter, deferred until `build`.
     pub(super) wrong: Option<Error>,
 }
 
 impl SettingsBuilder {
-    /// From here on names are given, and named by messages, as this language spells them.
+    /// Selects the naming convention for later calls to [`set`](Self::set) and for error messages.
     #[must_use]
     pub fn spelled(mut self, spelling: Spelling) -> Self {
         self.spelling = spelling;
         self
     }
 
-    /// Sets a value by its setting's name.
+    /// Sets a setting by name.
     ///
-    /// Errors: [`ErrorKind::InvalidSetting`] for a name that isn't in the [table](SETTINGS), which is told with what was
-    /// meant, and for a value that the setting doesn't take, which is told with what it takes. Nothing is changed then.
+    /// # Errors
+    ///
+    /// [`ErrorKind::InvalidSetting`] if the name is not in [`SETTINGS`] or the value is invalid. The message lists the
+    /// valid choices, and the builder is unchanged.
     pub fn set(&mut self, name: &str, value: impl Into<Value>) -> Result<&mut Self> {
         let spell = |row: &'static Setting| self.spelling.spell(row.name);
         let Some(row) = SETTINGS.iter().find(|row| spell(row) == name) else {
@@ -36,14 +38,15 @@ impl SettingsBuilder {
             let message = format!("there is no setting {name:?}: {near}The settings are {all}");
             return Err(Error::new(ErrorKind::InvalidSetting, message));
         };
-        self.given.set(Place { row, spelling: self.spelling }, value.into())?;
+        self.given.set(Context { row, spelling: self.spelling }, value.into())?;
         Ok(self)
     }
 
-    /// The settings.
+    /// Applies the defaults and returns the validated settings.
     ///
-    /// Errors: [`ErrorKind::InvalidSetting`] for what is wrong already, for what must be given and isn't, and for values
-    /// that contradict each other.
+    /// # Errors
+    ///
+    /// [`ErrorKind::InvalidSetting`] if a value is invalid, a required setting is missing or two settings conflict.
     pub fn build(mut self) -> Result<Settings> {
         if let Some(wrong) = self.wrong {
             return Err(wrong);
@@ -53,7 +56,7 @@ impl SettingsBuilder {
             |row: &Setting| format!("{} ({})", self.spelling.spell(row.name), row.doc.trim().trim_end_matches('.'));
         let missing: Vec<_> = missing.map(named).collect();
         if !missing.is_empty() {
-            let message = format!("what must be given is missing: {}", missing.join("; "));
+            let message = format!("required settings are missing: {}", missing.join("; "));
             return Err(Error::new(ErrorKind::InvalidSetting, message));
         }
         if let Some(Some(mode)) = &self.given.commit_mode {

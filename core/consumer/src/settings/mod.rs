@@ -1,5 +1,5 @@
-//! Every setting there is: one table, from which the struct, the checks, the bindings' keyword arguments and the
-//! reference page come. Each value is checked as it is given, so that settings that were made are valid.
+//! The settings table. The [`Settings`] struct, its validation, the bindings' options and the reference page are
+//! generated from it.
 
 use std::borrow::Cow;
 use std::collections::BTreeSet;
@@ -23,23 +23,23 @@ pub use builder::SettingsBuilder;
 pub use spelling::Spelling;
 pub use value::Value;
 pub(crate) use value::cut;
-use value::{Brokers, Features, Field, FilePath, GroupTemplate, Place};
+use value::{Brokers, Context, Features, Field, FilePath, GroupTemplate};
 
-/// What a setting's value is.
+/// The type of a setting's value.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Kind {
     /// Text.
     Text,
-    /// One of a few words.
+    /// One of a fixed set of strings.
     Choice(&'static [&'static str]),
-    /// A list of texts; as one text, with commas between.
+    /// A list of strings, or one comma-separated string.
     List,
-    /// A whole number in a range, both ends included.
+    /// An integer in an inclusive range.
     Integer {
         /// The smallest value allowed.
         min: u64,
-        /// The largest.
+        /// The largest value allowed.
         max: u64,
     },
     /// `true` or `false`.
@@ -48,25 +48,25 @@ pub enum Kind {
     Path,
 }
 
-/// A row of the table of settings.
+/// The definition of one setting.
 #[derive(Debug, Clone, Copy)]
 #[non_exhaustive]
 pub struct Setting {
-    /// Its name; a unit is part of it (`_ms`, `_bytes`).
+    /// The name, including any unit (`_ms`, `_bytes`).
     pub name: &'static str,
-    /// What its value is.
+    /// The type of the value.
     pub kind: Kind,
-    /// The default as text; nothing where a value must be given. An empty one is no value at all.
+    /// The default as text. `None` means that the setting is required, and an empty string that it is unset by default.
     pub default: Option<&'static str>,
-    /// Whether its value must never be shown.
+    /// Whether the value must be redacted in all output.
     pub secret: bool,
-    /// What it does.
+    /// The description.
     pub doc: &'static str,
 }
 
 macro_rules! settings {
     ($($(#[doc = $doc:literal])+ $name:ident: $type:ty => $given:ty = $kind:expr, $default:expr;)*) => {
-        /// The table of settings, in the order of the reference.
+        /// All settings, in the order of the reference page.
         pub const SETTINGS: &[Setting] = &[$(Setting {
             name: stringify!($name),
             kind: $kind,
@@ -75,7 +75,7 @@ macro_rules! settings {
             doc: concat!($($doc, "\n"),+),
         },)*];
 
-        /// A consumer's settings. They are valid: a [builder](Settings::builder) has checked them.
+        /// A consumer's validated settings. Create them with [`Settings::builder`].
         #[derive(Debug, Clone, PartialEq)]
         pub struct Settings {
             spelling: Spelling,
@@ -88,28 +88,27 @@ macro_rules! settings {
             })*
         }
 
-        /// By its own method a setting is checked at once too, and what was wrong first is told by
-        /// [`build`](SettingsBuilder::build).
+        /// One setter per setting. [`build`](SettingsBuilder::build) reports the first invalid value.
         impl SettingsBuilder {
             $($(#[doc = $doc])+ #[must_use] pub fn $name(mut self, value: impl Into<Value>) -> Self {
-                let place = Place { row: row(stringify!($name)), spelling: Spelling::Snake };
-                let set = self.given.set(place, value.into());
+                let context = Context { row: row(stringify!($name)), spelling: Spelling::Snake };
+                let set = self.given.set(context, value.into());
                 self.wrong = self.wrong.or(set.err());
                 self
             })*
         }
 
         #[derive(Debug, Clone, Default)]
-        struct Given {
+        struct Values {
             $($name: Option<$type>,)*
         }
 
-        impl Given {
-            fn set(&mut self, place: Place, value: Value) -> Result<()> {
-                let value = Some(place.row.normalize(value)).filter(|value| *value != Value::Unset);
-                match place.row.name {
-                    $(stringify!($name) => self.$name = value.map(|value| <$type as Field>::from_value(place, value)).transpose()?,)*
-                    other => unreachable!("{other} has its row and no field"),
+        impl Values {
+            fn set(&mut self, context: Context, value: Value) -> Result<()> {
+                let value = Some(context.row.normalize(value)).filter(|value| *value != Value::Unset);
+                match context.row.name {
+                    $(stringify!($name) => self.$name = value.map(|value| <$type as Field>::from_value(context, value)).transpose()?,)*
+                    other => unreachable!("setting {other} has no field"),
                 }
                 Ok(())
             }
@@ -121,11 +120,11 @@ macro_rules! settings {
                 }
             }
 
-            /// With the defaults.
+            /// Fills in the defaults.
             fn complete(self, spelling: Spelling) -> Result<Settings> {
                 $(let $name = match self.$name {
                     Some(given) => given,
-                    None => <$type as Field>::from_default(Place { row: row(stringify!($name)), spelling })?,
+                    None => <$type as Field>::from_default(Context { row: row(stringify!($name)), spelling })?,
                 };)*
                 Ok(Settings { spelling, $($name,)* })
             }
@@ -252,7 +251,7 @@ settings! {
     max_poll_bytes: u64 => u64 = Kind::Integer { min: 1, max: 1 << 40 }, Some("4194304");
 }
 
-/// How a group shares out partitions, as far as the settings say.
+/// The group protocol that the settings select.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum GroupProtocol {
     Auto,
@@ -270,7 +269,7 @@ pub(crate) enum CommitMode {
     Mixed,
 }
 
-/// Where to start where nothing says it.
+/// The `auto_offset_reset` policy.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Reset {
     Earliest,
@@ -279,14 +278,24 @@ pub(crate) enum Reset {
 }
 
 impl Settings {
-    /// Settings to put together.
+    /// Returns an empty builder.
+    ///
+    /// # Examples
+    ///
+    /// ```
+    /// let builder = cursus_consumer::Settings::builder().brokers("127.0.0.1:9000").topic("orders");
+    /// assert_eq!(builder.group_id("billing").build()?.max_poll_records(), 500);
+    /// # Ok::<(), cursus_consumer::Error>(())
+    /// ```
     pub fn builder() -> SettingsBuilder {
         SettingsBuilder::default()
     }
 
-    /// Settings from names and values, each name once.
+    /// Builds settings from name-value pairs.
     ///
-    /// Errors: those of [`SettingsBuilder`], and for a name that is given twice.
+    /// # Errors
+    ///
+    /// [`ErrorKind::InvalidSetting`] for a duplicate name, and the errors of [`SettingsBuilder`].
     pub fn from_values<N: AsRef<str>>(values: impl IntoIterator<Item = (N, Value)>) -> Result<Self> {
         let mut builder = Self::builder();
         let mut names = BTreeSet::new();
@@ -300,7 +309,7 @@ impl Settings {
         builder.build()
     }
 
-    /// Checks what no single value can show.
+    /// Checks the rules that involve several settings.
     fn check(&self) -> Result<()> {
         let contradiction = |message: String| Err(Error::new(ErrorKind::InvalidSetting, message));
         let shown = |name: &'static str, value: u64| format!("{}={value}", self.spelled(name));
@@ -320,7 +329,7 @@ impl Settings {
         }
         if self.group_template.is_some() && self.group_id.is_none() {
             let (template, group) = (self.spelled("group_template"), self.spelled("group_id"));
-            return contradiction(format!("{template} is given without {group}: it names groups after it"));
+            return contradiction(format!("{template} is given without {group}: set both"));
         }
         if self.group_protocol == "subscription" && (self.group_id.is_none() || self.group_template.is_some()) {
             let protocol = format!("{}=subscription", self.spelled("group_protocol"));
@@ -334,14 +343,14 @@ impl Settings {
         }
         if self.topic.is_none() && self.group_id.is_none() {
             let (topic, group) = (self.spelled("topic"), self.spelled("group_id"));
-            return contradiction(format!("{topic} is missing: only with {group} can it be subscribed to later"));
+            return contradiction(format!("{topic} is missing: set it, or set {group} and subscribe later"));
         }
         if let Some(Err(error)) = self.topic.as_ref().map(|topic| self.group_of(topic)) {
             return contradiction(error.to_string());
         }
         if self.fetch_wait_ms >= self.request_timeout_ms {
             return contradiction(format!(
-                "{} is not below {}: a read that waits would count as not answered",
+                "{} is not below {}: an idle fetch would time out",
                 shown("fetch_wait_ms", self.fetch_wait_ms),
                 shown("request_timeout_ms", self.request_timeout_ms)
             ));
@@ -356,7 +365,7 @@ impl Settings {
         self.check_access()
     }
 
-    /// Checks what is needed to be let in, the files too.
+    /// Checks the TLS and authentication settings, including the files that they name.
     fn check_access(&self) -> Result<()> {
         let contradiction = |message: String| Err(Error::new(ErrorKind::InvalidSetting, message));
         let given = [
@@ -367,7 +376,7 @@ impl Settings {
         ];
         if let Some((name, _)) = given.into_iter().find(|(_, given)| *given && !self.tls) {
             let (name, tls) = (self.spelled(name), self.spelled("tls"));
-            return contradiction(format!("{name} is given without {tls}=true, and without that nothing is encrypted"));
+            return contradiction(format!("{name} is given without {tls}=true: connections would not be encrypted"));
         }
         if self.tls_cert_file.is_some() != self.tls_key_file.is_some() {
             let (cert, key) = (self.spelled("tls_cert_file"), self.spelled("tls_key_file"));
@@ -385,55 +394,53 @@ impl Settings {
         Credentials::new(self).map_or(Ok(()), |credentials| credentials.check())
     }
 
-    /// What to say instead of sending the token where everybody can read it.
+    /// Returns the error for a token that would be sent to a remote broker in plain text.
     pub(crate) fn exposed_token(&self, kind: ErrorKind, broker: &impl fmt::Display) -> Error {
         let (tls, anyway) = (self.spelled("tls"), self.spelled("send_token_unencrypted"));
         let message = format!(
-            "the token isn't sent to {broker} without encryption, where everybody on the way can read it: set {tls}, or {anyway} where nobody else \
-             is on the way"
+            "the token isn't sent to {broker} without encryption: set {tls}, or {anyway} if the network is trusted"
         );
         Error::new(kind, message)
     }
 
-    /// The principal, as the protocol has it.
+    /// `principal` as a wire type.
     pub(crate) fn login(&self) -> Option<&Principal> {
         self.principal.as_ref()
     }
 
-    /// The features that are required, as the protocol has them.
+    /// `required_features` as wire types.
     pub(crate) fn required(&self) -> &[Text] {
         self.required_features.as_ref().map_or(&[], Features::names)
     }
 
-    /// How requests are compressed, as the protocol has it.
+    /// `compression` as a wire type.
     pub(crate) fn compressed_as(&self) -> Compression {
         Compression::from_name(&self.compression).unwrap_or_default()
     }
 
-    /// How the application's language spells names.
+    /// The naming convention of the application's language.
     pub(crate) fn spelling(&self) -> Spelling {
         self.spelling
     }
 
-    /// The group that reads a topic, as the protocol has it. Nothing where there is no group.
-    ///
-    /// Errors: [`ErrorKind::InvalidArgument`] where the template makes no name of this topic that a group can have.
+    /// Returns the group that reads `topic`, if the consumer has a group. Fails if `group_template` expands to an
+    /// invalid name.
     pub(crate) fn group_of(&self, topic: &Topic) -> Result<Option<Group>> {
         let Some(group) = &self.group_id else { return Ok(None) };
         let Some(template) = &self.group_template else { return Ok(Some(group.clone())) };
         template.group(group, topic).map(Some).map_err(|problem| {
             let name = self.spelled("group_template");
-            let message = format!("topic {topic} can't be read: {name} makes no group of it, {problem}");
+            let message = format!("cannot read topic {topic}: {name} gives an invalid group name: {problem}");
             Error::new(ErrorKind::InvalidArgument, message)
         })
     }
 
-    /// The group, as the protocol has it.
+    /// `group_id` as a wire type.
     pub(crate) fn group(&self) -> Option<&Group> {
         self.group_id.as_ref()
     }
 
-    /// Where there is a group for each topic, or none at all, there is nothing to decide.
+    /// Returns the group protocol. `auto` means classic if there is a group template or no group.
     pub(crate) fn protocol(&self) -> GroupProtocol {
         match self.group_protocol.as_str() {
             "subscription" => GroupProtocol::Subscription,
@@ -442,12 +449,12 @@ impl Settings {
         }
     }
 
-    /// A setting's name as the application's language spells it, for a message.
+    /// Formats a setting's name in the application's naming convention, for messages.
     pub(crate) fn spelled(&self, name: &'static str) -> Cow<'static, str> {
         self.spelling.spell(name)
     }
 
-    /// The isolation, as the protocol has it.
+    /// `read_isolation` as a wire type.
     pub(crate) fn isolation(&self) -> Isolation {
         if self.read_isolation == "read_uncommitted" { Isolation::ReadUncommitted } else { Isolation::ReadCommitted }
     }
@@ -469,12 +476,12 @@ impl Settings {
         }
     }
 
-    /// Whether partitions are streamed, if only once they have been read to their ends.
+    /// Whether the fetch mode uses streams, either always or after catching up.
     pub(crate) fn is_streaming(&self) -> bool {
         self.mode != "polling"
     }
 
-    /// Whether a backlog is asked for first.
+    /// Whether a backlog is drained with fetch requests before streaming starts.
     pub(crate) fn is_catching_up(&self) -> bool {
         self.mode == "auto"
     }
@@ -487,7 +494,8 @@ impl Settings {
         self.brokers.addresses.clone()
     }
 
-    /// How soon a member should be answered: within a third of a session, so that there is time for another. A second at least.
+    /// The heartbeat timeout: a third of the session timeout, which leaves time to retry. It is at least one second,
+    /// unless the request timeout is shorter.
     pub(crate) fn heartbeat_patience(&self) -> Duration {
         let third = Duration::from_millis(self.expected_session_timeout_ms / 3);
         third.max(Duration::from_secs(1)).min(self.request_timeout())

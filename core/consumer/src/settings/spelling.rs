@@ -1,10 +1,10 @@
-//! Names of settings as languages spell them, and the one that was meant.
+//! Naming conventions for settings, and suggestions for misspelled names.
 
 use std::borrow::Cow;
 
 use super::SETTINGS;
 
-/// How a language spells a setting's name. Messages spell it alike.
+/// The naming convention for settings in a language's API and error messages.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 #[non_exhaustive]
 pub enum Spelling {
@@ -16,7 +16,7 @@ pub enum Spelling {
 }
 
 impl Spelling {
-    /// A name of the table, as this language spells it.
+    /// Converts a snake_case name to this convention.
     pub fn spell(self, name: &str) -> Cow<'_, str> {
         match self {
             Self::Snake => Cow::Borrowed(name),
@@ -34,37 +34,23 @@ impl Spelling {
     }
 }
 
-/// What other brokers' clients call a setting, where that is far from what it is called here.
-const ELSEWHERE: [(&str, &str); 1] = [("bootstrapservers", "brokers")];
+/// Kafka setting names that are too different from ours to be matched by similarity.
+const KAFKA_NAMES: [(&str, &str); 1] = [("bootstrapservers", "brokers")];
 
-/// The setting whose name is a slip away from what was typed, or more than that.
+/// Suggests a setting for an unknown name: its Kafka equivalent, a name that contains it, or a similar name.
 pub(super) fn nearest(typed: &str) -> Option<&'static str> {
-    fn distance(a: &str, b: &str) -> usize {
-        let b: Vec<char> = b.chars().collect();
-        let mut row: Vec<usize> = (0..=b.len()).collect();
-        for (i, x) in a.chars().enumerate() {
-            let mut diagonal = row[0];
-            row[0] = i + 1;
-            for (j, y) in b.iter().enumerate() {
-                let next = (diagonal + usize::from(x != *y)).min(row[j] + 1).min(row[j + 1] + 1);
-                diagonal = row[j + 1];
-                row[j + 1] = next;
-            }
-        }
-        row[b.len()]
-    }
-    // What is typed can be of any length; beyond the longest name nothing is near.
+    // No setting has such a long name, so skip the edit distance computation.
     if typed.len() > 64 {
         return None;
     }
     let typed = typed.to_lowercase().replace(['-', '.', '_'], "");
     let names = || SETTINGS.iter().map(|row| (row.name.replace('_', ""), row.name));
-    let elsewhere = ELSEWHERE.iter().find(|(name, _)| *name == typed).map(|(_, name)| *name);
+    let kafka_name = KAFKA_NAMES.iter().find(|(name, _)| *name == typed).map(|(_, name)| *name);
     let longer =
         || names().filter(|(name, _)| typed.len() >= 4 && name.contains(&typed)).min_by_key(|(name, _)| name.len());
-    let slip = || {
-        let nearest = names().map(|(name, row)| (distance(&typed, &name), row)).min();
+    let similar = || {
+        let nearest = names().map(|(name, row)| (strsim::levenshtein(&typed, &name), row)).min();
         nearest.filter(|(d, _)| *d <= 3 && 2 * d <= typed.len())
     };
-    elsewhere.or_else(|| longer().map(|(_, name)| name)).or_else(|| slip().map(|(_, name)| name))
+    kafka_name.or_else(|| longer().map(|(_, name)| name)).or_else(|| similar().map(|(_, name)| name))
 }

@@ -1,4 +1,4 @@
-//! What settings take, and what they say to what they don't.
+//! Tests of setting validation and its error messages.
 
 use super::*;
 
@@ -33,7 +33,7 @@ fn every_default_in_the_table_is_accepted_by_its_own_row() {
 }
 
 #[test]
-fn both_ends_of_every_range_are_accepted_or_contradict_another_setting_and_beyond_is_refused() {
+fn integer_ranges_are_inclusive_and_enforced() {
     for row in SETTINGS {
         let Kind::Integer { min, max } = row.kind else { continue };
         for value in [min, max] {
@@ -49,7 +49,7 @@ fn both_ends_of_every_range_are_accepted_or_contradict_another_setting_and_beyon
 }
 
 #[test]
-fn a_slip_is_named_with_what_was_meant() {
+fn misspelled_name_gets_a_suggestion() {
     let message = refused(&[("grup_id", "x".into())]);
     assert!(message.contains("\"grup_id\"") && message.contains("did you mean group_id?"), "{message}");
     for (typed, meant) in [
@@ -66,13 +66,13 @@ fn a_slip_is_named_with_what_was_meant() {
 }
 
 #[test]
-fn wrong_values_are_named_with_the_right_ones() {
+fn invalid_value_error_lists_the_accepted_values() {
     for (name, value, must) in [
         ("auto_offset_reset", Value::from("newest"), "one of earliest"),
         ("read_isolation", "dirty".into(), "one of read_committed, read_uncommitted"),
         ("enable_auto_commit", "maybe".into(), "true or false"),
         ("enable_auto_commit", 2u64.into(), "true or false"),
-        ("group_id", true.into(), "it is text"),
+        ("group_id", true.into(), "it must be text"),
         ("request_timeout_ms", "5s".into(), "milliseconds, without a unit"),
         ("max_buffered_bytes", "64 MB".into(), "bytes, without a unit"),
         ("max_poll_records", "1,000".into(), "separator is ambiguous"),
@@ -84,7 +84,7 @@ fn wrong_values_are_named_with_the_right_ones() {
         ("group_id", "a b".into(), "' ' at byte 1"),
         ("topic", "a=b".into(), "'=' at byte 1"),
         ("topic", "a*".into(), "pattern"),
-        ("group_template", "{group}.{topic}.{foo}".into(), "\"{foo}\" is neither"),
+        ("group_template", "{group}.{topic}.{foo}".into(), "\"{foo}\" is not a placeholder"),
         ("brokers", "localhost".into(), "not host:port"),
         ("brokers", Value::List(vec![]), "missing"),
         ("max_poll_records", "many".into(), "whole number"),
@@ -107,18 +107,18 @@ fn a_password_in_front_of_a_host_is_refused_and_not_repeated() {
 }
 
 #[test]
-fn what_must_be_given_is_asked_for() {
+fn missing_required_settings_are_reported() {
     let error = Settings::from_values([("group_id", Value::from("g"))]).unwrap_err();
     assert!(error.to_string().contains("brokers ("), "{error}");
     assert!(!error.to_string().contains("topic ("), "{error}");
 }
 
 #[test]
-fn only_who_has_a_group_may_name_its_topics_later() {
+fn topic_is_optional_only_with_a_group() {
     let later = Settings::from_values([("brokers", Value::from("h:1")), ("group_id", "g".into())]).unwrap();
     assert_eq!(later.topic(), None);
     let error = Settings::from_values([("brokers", Value::from("h:1"))]).unwrap_err();
-    assert_eq!(error.to_string(), "topic is missing: only with group_id can it be subscribed to later");
+    assert_eq!(error.to_string(), "topic is missing: set it, or set group_id and subscribe later");
 }
 
 #[test]
@@ -162,22 +162,22 @@ fn commit_mode_implies_enable_auto_commit_and_may_not_contradict_it() {
     }
 }
 
-/// What is wrong, and what is said of it, however it is given. Python's tests have the same.
+/// Invalid values and their error messages. The Python tests use the same table.
 const WRONG: [(&str, &str, &str); 6] = [
     ("topic", "a b", "topic is not accepted: "),
-    ("topic", "a*", "topic=\"a*\" is not accepted: it is a pattern, and a group can't join one: name the topic"),
+    ("topic", "a*", "topic=\"a*\" is not accepted: it is a pattern: use a topic name without wildcards"),
     (
         "heartbeat_interval_ms",
         "0",
-        "heartbeat_interval_ms=\"0\" is not accepted: it is a whole number from 10 to 300000",
+        "heartbeat_interval_ms=\"0\" is not accepted: it must be a whole number from 10 to 300000",
     ),
     ("brokers", "nowhere", "brokers has \"nowhere\", which is not host:port: the port is missing"),
-    ("mode", "push", "mode=\"push\" is not accepted: it is one of auto, polling, streaming"),
+    ("mode", "push", "mode=\"push\" is not accepted: it must be one of auto, polling, streaming"),
     ("group_id", "a b", "group_id is not accepted: "),
 ];
 
 #[test]
-fn what_is_wrong_is_told_alike_by_the_builder_by_set_and_by_names_and_values() {
+fn setters_set_and_from_values_report_the_same_errors() {
     for (name, value, expected) in WRONG {
         let mut set = Settings::builder();
         let by_set = set.set(name, value).map(drop).unwrap_err().to_string();
@@ -197,7 +197,7 @@ fn what_is_wrong_is_told_alike_by_the_builder_by_set_and_by_names_and_values() {
 }
 
 #[test]
-fn what_was_refused_changes_nothing_and_what_is_set_again_counts() {
+fn rejected_value_changes_nothing_and_last_value_wins() {
     let mut builder = Settings::builder().brokers(vec!["h:1", "[::1]:2"]);
     builder.set("topic", "t").unwrap().set("topic", "u").unwrap();
     builder.set("topic", "a b").unwrap_err();
@@ -208,7 +208,7 @@ fn what_was_refused_changes_nothing_and_what_is_set_again_counts() {
 }
 
 #[test]
-fn a_language_gives_and_reads_names_as_it_spells_them() {
+fn camel_case_applies_to_names_and_messages() {
     let camel = || Settings::builder().spelled(Spelling::Camel);
     let mut builder = camel();
     builder.set("brokers", "h:1").unwrap().set("topic", "t").unwrap().set("groupId", "g").unwrap();
@@ -229,22 +229,25 @@ fn a_language_gives_and_reads_names_as_it_spells_them() {
 
 #[cfg(unix)]
 #[test]
-fn what_is_no_file_is_refused_unread_and_no_secret_is_repeated() {
+fn special_files_are_rejected_and_errors_omit_secrets() {
     let refused = |more: &[(&str, &str)]| {
         refused(&more.iter().map(|(name, value)| (*name, Value::from(*value))).collect::<Vec<_>>())
     };
-    // Reading these would never end.
+    // Reading /dev/zero would never finish, so it must be rejected by its file type.
     for (name, value) in [("tls_ca_file", "/dev/zero"), ("tls_ca_file", "/"), ("tls_key_file", "/dev/zero")] {
         let both = [("tls", "true"), ("tls_cert_file", "/dev/zero"), (name, value)];
         let given = if name == "tls_key_file" { &both[..] } else { &[both[0], both[2]] };
         assert!(refused(given).ends_with("can't be used: it is no file"), "{}", refused(given));
     }
-    let told = refused(&[("principal", "alice"), ("auth_token_file", "/hunter2/+x/Q=")]);
-    assert!(told.starts_with("auth_token_file in \"/\" can't be used: ") && !told.contains("hunter2"), "{told}");
-    let told = refused(&[("tls", "true"), ("tls_key_file", "-----BEGIN PRIVATE KEY-----\nhunter2")]);
-    assert_eq!(told, "tls_key_file is the path of a file, and was given what such a file holds");
-    let told = refused(&[("brokers", "a:9000?token=hunter2")]);
-    assert!(told.starts_with("brokers has an entry with '?', which is not host:port"), "{told}");
-    let told = refused(&[("tls", "true"), ("tls_server_name", "localhost:9000")]);
-    assert!(told.ends_with("give a host alone, without a port"), "{told}");
+    let message = refused(&[("principal", "alice"), ("auth_token_file", "/hunter2/+x/Q=")]);
+    assert!(
+        message.starts_with("auth_token_file in \"/\" can't be used: ") && !message.contains("hunter2"),
+        "{message}"
+    );
+    let message = refused(&[("tls", "true"), ("tls_key_file", "-----BEGIN PRIVATE KEY-----\nhunter2")]);
+    assert_eq!(message, "tls_key_file must be the path of a file, not its contents");
+    let message = refused(&[("brokers", "a:9000?token=hunter2")]);
+    assert!(message.starts_with("brokers has an entry with '?', which is not host:port"), "{message}");
+    let message = refused(&[("tls", "true"), ("tls_server_name", "localhost:9000")]);
+    assert!(message.ends_with("give a host alone, without a port"), "{message}");
 }

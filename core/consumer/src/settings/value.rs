@@ -1,4 +1,4 @@
-//! Values on their way into settings: what a row takes, and what it says to what it doesn't.
+//! Converts untyped values to the types of the settings' fields, and reports invalid ones.
 
 use std::fmt;
 
@@ -11,32 +11,32 @@ use super::{Kind, Setting, Spelling};
 use crate::brokers::Address;
 use crate::error::{Error, ErrorKind, Result};
 
-/// A value on its way into a setting, as a binding got it from its language. It may be a secret, so it shows itself nowhere.
+/// An unvalidated value for a setting. It may be a secret, so `Debug` prints only its type.
 #[derive(Clone, PartialEq)]
 #[non_exhaustive]
 pub enum Value {
     /// Text.
     Text(String),
-    /// A list of texts.
+    /// A list of strings.
     List(Vec<String>),
-    /// A whole number.
+    /// An integer.
     Integer(i128),
-    /// A truth value.
+    /// A boolean.
     Boolean(bool),
-    /// Something else, described for the error's message.
+    /// A value of an unsupported type, described for the error message.
     Other(String),
     /// No value, such as Python's `None` or an empty variable. The setting takes its default.
     Unset,
 }
 
 impl Value {
-    /// As a message shows it.
+    /// Formats the value for an error message.
     fn shown(&self) -> String {
         match self {
             Self::Text(text) => format!("{text:?}"),
             Self::List(list) => format!("{list:?}"),
             Self::Integer(number) => number.to_string(),
-            Self::Boolean(truth) => truth.to_string(),
+            Self::Boolean(flag) => flag.to_string(),
             Self::Other(other) => other.clone(),
             Self::Unset => "<unset>".to_owned(),
         }
@@ -49,7 +49,7 @@ impl fmt::Debug for Value {
             Self::Text(_) => "a text",
             Self::List(_) => "a list",
             Self::Integer(_) => "a whole number",
-            Self::Boolean(_) => "a truth value",
+            Self::Boolean(_) => "a boolean",
             Self::Other(_) => "a value of another kind",
             Self::Unset => "no value",
         })
@@ -81,8 +81,8 @@ impl<T: Into<Value>> From<Option<T>> for Value {
 }
 
 impl From<bool> for Value {
-    fn from(truth: bool) -> Self {
-        Self::Boolean(truth)
+    fn from(flag: bool) -> Self {
+        Self::Boolean(flag)
     }
 }
 
@@ -98,7 +98,7 @@ impl From<Vec<String>> for Value {
     }
 }
 
-/// The start of a text, short enough for a message.
+/// Truncates text to a length that suits an error message.
 pub(crate) fn cut(text: &str) -> String {
     const LONGEST: usize = 200;
     match text.char_indices().nth(LONGEST) {
@@ -107,97 +107,97 @@ pub(crate) fn cut(text: &str) -> String {
     }
 }
 
-/// Where a value is to go, for the messages about it.
+/// The setting being parsed, and the naming convention for its error messages.
 #[derive(Clone, Copy)]
-pub(super) struct Place {
+pub(super) struct Context {
     pub(super) row: &'static Setting,
     pub(super) spelling: Spelling,
 }
 
-impl Place {
-    fn refuse<T>(self, value: &Value, accepted: impl fmt::Display) -> Result<T> {
+impl Context {
+    fn reject<T>(self, value: &Value, accepted: impl fmt::Display) -> Result<T> {
         let shown = if self.row.secret { "<secret>".to_owned() } else { cut(&value.shown()) };
         let name = self.spelling.spell(self.row.name);
         let hint = if let Value::Text(text) = value { hint(self.row, text) } else { "" };
         Err(Error::new(ErrorKind::InvalidSetting, format!("{name}={shown} is not accepted: {accepted}{hint}")))
     }
 
-    /// The text of a value, which has some.
+    /// Requires a string value.
     fn text(self, value: Value) -> Result<String> {
         match value {
             Value::Text(text) => Ok(text),
-            other => self.refuse(&other, "it is text"),
+            other => self.reject(&other, "it must be text"),
         }
     }
 
-    /// The texts of a value that has several.
+    /// Requires a list value.
     fn list(self, value: Value) -> Result<Vec<String>> {
         match value {
             Value::List(list) => Ok(list),
             // Text is left only if it is a malformed array. It is not shown, because it may contain credentials.
-            Value::Text(_) => self.refuse(&Value::Other("[…]".to_owned()), "it is not a JSON array of strings: put each entry in double quotes, or separate the entries with commas"),
-            other => self.refuse(&other, "it is a list of texts, or one text with commas between"),
+            Value::Text(_) => self.reject(&Value::Other("[…]".to_owned()), "it is not a JSON array of strings: put each entry in double quotes, or separate the entries with commas"),
+            other => self.reject(&other, "it must be a list of strings or a comma-separated string"),
         }
     }
 
-    /// The same checked as the protocol has it.
+    /// Requires a string that `check` accepts as a protocol name.
     fn name<T>(self, value: Value, check: impl FnOnce(&str) -> Result<T, InvalidName>) -> Result<T> {
         let text = self.text(value)?;
         check(&text).map_err(|problem| {
-            // It shows the value where that may be shown, and where in it the trouble is.
+            // `problem` already includes the position of the error, and the value unless it is secret.
             let message = format!("{} is not accepted: {problem}", self.spelling.spell(self.row.name));
             Error::new(ErrorKind::InvalidSetting, message)
         })
     }
 }
 
-/// How a field takes a value of its kind, and gives it.
+/// A field type of `Settings`: how it is parsed, and the type that its getter returns.
 pub(super) trait Field: Sized {
-    type Given<'a>
+    type Borrowed<'a>
     where
         Self: 'a;
     const SECRET: bool = false;
 
-    fn from_value(place: Place, value: Value) -> Result<Self>;
+    fn from_value(context: Context, value: Value) -> Result<Self>;
 
-    /// What has no default was asked for already.
-    fn from_default(place: Place) -> Result<Self> {
-        Self::from_value(place, place.row.normalize(place.row.default.into()))
+    /// Parses the default. The builder has already checked that required settings are present.
+    fn from_default(context: Context) -> Result<Self> {
+        Self::from_value(context, context.row.normalize(context.row.default.into()))
     }
 
-    fn given(&self) -> Self::Given<'_>;
+    fn given(&self) -> Self::Borrowed<'_>;
 }
 
-/// Where no value is a value too.
+/// An optional setting, unset by default.
 impl<T: Field> Field for Option<T> {
-    type Given<'a>
-        = Option<T::Given<'a>>
+    type Borrowed<'a>
+        = Option<T::Borrowed<'a>>
     where
         T: 'a;
     const SECRET: bool = T::SECRET;
 
-    fn from_value(place: Place, value: Value) -> Result<Self> {
-        T::from_value(place, value).map(Some)
+    fn from_value(context: Context, value: Value) -> Result<Self> {
+        T::from_value(context, value).map(Some)
     }
 
-    fn from_default(_: Place) -> Result<Self> {
+    fn from_default(_: Context) -> Result<Self> {
         Ok(None)
     }
 
-    fn given(&self) -> Self::Given<'_> {
+    fn given(&self) -> Self::Borrowed<'_> {
         self.as_ref().map(T::given)
     }
 }
 
-/// One of a few words.
+/// Free text, or one of the setting's choices.
 impl Field for String {
-    type Given<'a> = &'a str;
+    type Borrowed<'a> = &'a str;
 
-    fn from_value(place: Place, value: Value) -> Result<Self> {
-        let Kind::Choice(choices) = place.row.kind else { return place.text(value) };
+    fn from_value(context: Context, value: Value) -> Result<Self> {
+        let Kind::Choice(choices) = context.row.kind else { return context.text(value) };
         match value {
             Value::Text(text) if choices.contains(&text.as_str()) => Ok(text),
-            other => place.refuse(&other, format_args!("it is one of {}", choices.join(", "))),
+            other => context.reject(&other, format_args!("it must be one of {}", choices.join(", "))),
         }
     }
 
@@ -207,13 +207,13 @@ impl Field for String {
 }
 
 impl Field for Topic {
-    type Given<'a> = &'a Topic;
+    type Borrowed<'a> = &'a Topic;
 
-    fn from_value(place: Place, value: Value) -> Result<Self> {
-        let topic = place.name(value, |text| Topic::new(text))?;
+    fn from_value(context: Context, value: Value) -> Result<Self> {
+        let topic = context.name(value, |text| Topic::new(text))?;
         if topic.is_pattern() {
             let value = Value::Text(topic.as_str().to_owned());
-            return place.refuse(&value, "it is a pattern, and a group can't join one: name the topic");
+            return context.reject(&value, "it is a pattern: use a topic name without wildcards");
         }
         Ok(topic)
     }
@@ -224,10 +224,10 @@ impl Field for Topic {
 }
 
 impl Field for Group {
-    type Given<'a> = &'a str;
+    type Borrowed<'a> = &'a str;
 
-    fn from_value(place: Place, value: Value) -> Result<Self> {
-        place.name(value, |text| Group::new(text))
+    fn from_value(context: Context, value: Value) -> Result<Self> {
+        context.name(value, |text| Group::new(text))
     }
 
     fn given(&self) -> &str {
@@ -235,19 +235,19 @@ impl Field for Group {
     }
 }
 
-/// How the groups of several topics are called.
+/// The template for per-topic group names.
 #[derive(Debug, Clone, PartialEq)]
 pub(super) struct GroupTemplate(String);
 
 impl GroupTemplate {
     pub(super) fn group(&self, group: &Group, topic: &Topic) -> std::result::Result<Group, InvalidName> {
-        // In one go: what a name holds is no place for another.
+        // Expand in one pass, so that braces in a substituted name are not treated as placeholders.
         let mut name = String::new();
         let mut rest = self.0.as_str();
-        while let Some((before, behind)) = rest.split_once('{') {
-            let (place, after) = behind.split_once('}').unwrap_or((behind, ""));
+        while let Some((before, tail)) = rest.split_once('{') {
+            let (placeholder, after) = tail.split_once('}').unwrap_or((tail, ""));
             name.push_str(before);
-            name.push_str(if place == "topic" { topic.as_str() } else { group.as_str() });
+            name.push_str(if placeholder == "topic" { topic.as_str() } else { group.as_str() });
             rest = after;
         }
         name.push_str(rest);
@@ -256,21 +256,23 @@ impl GroupTemplate {
 }
 
 impl Field for GroupTemplate {
-    type Given<'a> = &'a str;
+    type Borrowed<'a> = &'a str;
 
-    fn from_value(place: Place, value: Value) -> Result<Self> {
-        let template = place.text(value)?;
+    fn from_value(context: Context, value: Value) -> Result<Self> {
+        let template = context.text(value)?;
         let (plain, topics) = (template.replace("{group}", ""), template.matches("{topic}").count());
         let rest = plain.replace("{topic}", "");
         let problem = match rest.find(['{', '}']) {
-            Some(at) => Some(format!("{:?} is neither", &rest[at..=rest[at..].find('}').map_or(at, |end| at + end)])),
+            Some(at) => {
+                Some(format!("{:?} is not a placeholder", &rest[at..=rest[at..].find('}').map_or(at, |end| at + end)]))
+            }
             None if rest.is_empty() => None,
             None => Group::new(&rest).err().map(|problem| problem.to_string()),
         };
         if topics == 0 || problem.is_some() {
-            let accepted = "it is the name of a group with {topic} in it, and {group} if you like: \"{group}.{topic}\"";
+            let accepted = "it must be a group name with {topic} in it, and optionally {group}: \"{group}.{topic}\"";
             let problem = problem.map(|problem| format!(". Here {problem}")).unwrap_or_default();
-            return place.refuse(&Value::Text(template), format_args!("{accepted}{problem}"));
+            return context.reject(&Value::Text(template), format_args!("{accepted}{problem}"));
         }
         Ok(Self(template))
     }
@@ -281,13 +283,13 @@ impl Field for GroupTemplate {
 }
 
 impl Field for Member {
-    type Given<'a> = &'a str;
+    type Borrowed<'a> = &'a str;
 
-    fn from_value(place: Place, value: Value) -> Result<Self> {
-        let member = place.name(value, |text| Member::new(text))?;
+    fn from_value(context: Context, value: Value) -> Result<Self> {
+        let member = context.name(value, |text| Member::new(text))?;
         if member.as_str().len() > 200 {
             let value = Value::Text(member.as_str().to_owned());
-            return place.refuse(&value, "it is longer than 200 bytes, which leaves no room for its suffixes");
+            return context.reject(&value, "it is longer than 200 bytes, which leaves no room for its suffixes");
         }
         Ok(member)
     }
@@ -298,12 +300,12 @@ impl Field for Member {
 }
 
 impl Field for Secret {
-    type Given<'a> = &'a Secret;
+    type Borrowed<'a> = &'a Secret;
     const SECRET: bool = true;
 
-    fn from_value(place: Place, value: Value) -> Result<Self> {
-        let text = Zeroizing::new(place.text(value)?);
-        let wrong = |problem| format!("{} is not accepted: {problem}", place.spelling.spell(place.row.name));
+    fn from_value(context: Context, value: Value) -> Result<Self> {
+        let text = Zeroizing::new(context.text(value)?);
+        let wrong = |problem| format!("{} is not accepted: {problem}", context.spelling.spell(context.row.name));
         Self::new("the token", &*text).map_err(|problem| Error::new(ErrorKind::InvalidSetting, wrong(problem)))
     }
 
@@ -313,10 +315,10 @@ impl Field for Secret {
 }
 
 impl Field for Principal {
-    type Given<'a> = &'a str;
+    type Borrowed<'a> = &'a str;
 
-    fn from_value(place: Place, value: Value) -> Result<Self> {
-        place.name(value, |text| Self::new(text))
+    fn from_value(context: Context, value: Value) -> Result<Self> {
+        context.name(value, |text| Self::new(text))
     }
 
     fn given(&self) -> &str {
@@ -324,22 +326,22 @@ impl Field for Principal {
     }
 }
 
-/// Where a file is, wherever the process will be when it is read again.
+/// An absolute path, so that rereading the file does not depend on the working directory.
 #[derive(Debug, Clone, PartialEq)]
 pub(super) struct FilePath(String);
 
 impl Field for FilePath {
-    type Given<'a> = &'a str;
+    type Borrowed<'a> = &'a str;
 
-    fn from_value(place: Place, value: Value) -> Result<Self> {
-        let text = place.text(value)?;
+    fn from_value(context: Context, value: Value) -> Result<Self> {
+        let text = context.text(value)?;
         if text.contains("-----BEGIN") {
-            let name = place.spelling.spell(place.row.name);
-            let message = format!("{name} is the path of a file, and was given what such a file holds");
+            let name = context.spelling.spell(context.row.name);
+            let message = format!("{name} must be the path of a file, not its contents");
             return Err(Error::new(ErrorKind::InvalidSetting, message));
         }
         let absolute = std::path::absolute(&text).ok().and_then(|path| path.into_os_string().into_string().ok());
-        absolute.map(Self).map_or_else(|| place.refuse(&Value::Text(text), "it is the path of a file"), Ok)
+        absolute.map(Self).map_or_else(|| context.reject(&Value::Text(text), "it must be the path of a file"), Ok)
     }
 
     fn given(&self) -> &str {
@@ -361,15 +363,15 @@ impl Features {
 }
 
 impl Field for Features {
-    type Given<'a> = &'a [String];
+    type Borrowed<'a> = &'a [String];
 
-    fn from_value(place: Place, value: Value) -> Result<Self> {
-        let written = place.list(value)?;
+    fn from_value(context: Context, value: Value) -> Result<Self> {
+        let written = context.list(value)?;
         let is_plain = |c: char| c.is_ascii_lowercase() || c.is_ascii_digit() || c == '_';
         let names = written.iter().map(|name| name.chars().all(is_plain).then(|| Text::new(name).ok())?).collect();
         match names {
             Some(names) => Ok(Self { written, names }),
-            None => place.refuse(&Value::List(written), "a feature is called like subscription_groups_v1"),
+            None => context.reject(&Value::List(written), "expected feature names such as subscription_groups_v1"),
         }
     }
 
@@ -378,7 +380,7 @@ impl Field for Features {
     }
 }
 
-/// Brokers' addresses, and how they were written.
+/// The bootstrap addresses, both as configured and parsed.
 #[derive(Debug, Clone, PartialEq)]
 pub(super) struct Brokers {
     written: Vec<String>,
@@ -386,23 +388,23 @@ pub(super) struct Brokers {
 }
 
 impl Field for Brokers {
-    type Given<'a> = &'a [String];
+    type Borrowed<'a> = &'a [String];
 
-    fn from_value(place: Place, value: Value) -> Result<Self> {
-        let written = place.list(value)?;
+    fn from_value(context: Context, value: Value) -> Result<Self> {
+        let written = context.list(value)?;
         let mut addresses = Vec::with_capacity(written.len());
         for broker in &written {
             match broker.parse() {
                 Ok(address) => addresses.push(address),
                 Err(problem) => {
-                    let name = place.spelling.spell(place.row.name);
-                    // Whoever writes more than a host and a port has perhaps written a secret.
+                    let name = context.spelling.spell(context.row.name);
+                    // An entry with user information or a query string may contain a secret, so do not print it.
                     let shown = if let Some(c) = broker.chars().find(|c| matches!(c, '@' | '?' | '=')) {
                         format!("an entry with {c:?}")
                     } else {
                         format!("{:?}", cut(broker))
                     };
-                    let hint = hint(place.row, broker);
+                    let hint = hint(context.row, broker);
                     let message = format!("{name} has {shown}, which is not host:port: {problem}{hint}");
                     return Err(Error::new(ErrorKind::InvalidSetting, message));
                 }
@@ -417,17 +419,17 @@ impl Field for Brokers {
 }
 
 impl Field for u64 {
-    type Given<'a> = Self;
+    type Borrowed<'a> = Self;
 
-    fn from_value(place: Place, value: Value) -> Result<Self> {
-        let Kind::Integer { min, max } = place.row.kind else { unreachable!("an integer field has an integer row") };
+    fn from_value(context: Context, value: Value) -> Result<Self> {
+        let Kind::Integer { min, max } = context.row.kind else { unreachable!("an integer field has an integer row") };
         let number = match &value {
             Value::Integer(number) => Some(*number),
             _ => None,
         };
         match number.and_then(|number| Self::try_from(number).ok()) {
             Some(number) if (min..=max).contains(&number) => Ok(number),
-            _ => place.refuse(&value, format_args!("it is a whole number from {min} to {max}")),
+            _ => context.reject(&value, format_args!("it must be a whole number from {min} to {max}")),
         }
     }
 
@@ -437,12 +439,12 @@ impl Field for u64 {
 }
 
 impl Field for bool {
-    type Given<'a> = Self;
+    type Borrowed<'a> = Self;
 
-    fn from_value(place: Place, value: Value) -> Result<Self> {
+    fn from_value(context: Context, value: Value) -> Result<Self> {
         match &value {
-            Value::Boolean(truth) => Ok(*truth),
-            _ => place.refuse(&value, "it is true or false (or yes/no, on/off, 1/0)"),
+            Value::Boolean(flag) => Ok(*flag),
+            _ => context.reject(&value, "it must be true or false (or yes/no, on/off, 1/0)"),
         }
     }
 
@@ -456,7 +458,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_secret_is_shown_by_nothing() {
+    fn secrets_are_redacted_in_debug_output_and_errors() {
         const ROW: Setting = Setting {
             name: "token",
             kind: Kind::Text,
@@ -464,13 +466,13 @@ mod tests {
             secret: <Option<Secret> as Field>::SECRET,
             doc: "",
         };
-        let place = Place { row: &ROW, spelling: Spelling::Snake };
-        let taken = <Option<Secret> as Field>::from_value(place, "hunter2".into()).unwrap();
+        let context = Context { row: &ROW, spelling: Spelling::Snake };
+        let taken = <Option<Secret> as Field>::from_value(context, "hunter2".into()).unwrap();
         assert_eq!(format!("{taken:?}"), "Some(<secret>)");
         assert_eq!(taken.given().map(Secret::expose), Some("hunter2"));
         for wrong in [Value::from("hunter 2"), "".into(), vec!["hunter2"].into(), Value::Other("hunter2".into())] {
             let shown = format!("{wrong:?}");
-            let error = <Option<Secret> as Field>::from_value(place, wrong).unwrap_err().to_string();
+            let error = <Option<Secret> as Field>::from_value(context, wrong).unwrap_err().to_string();
             assert!(error.starts_with("token") && error.contains(" is not accepted: "), "{error}");
             assert!(!error.contains("hunter") && !shown.contains("hunter"), "{error} {shown}");
         }

@@ -127,7 +127,7 @@ async fn who_begins_is_told_that_others_still_have_its_part() {
         while !second
             .start(Some(Duration::from_millis(10)))
             .await
-            .is_err_and(|error| error.to_string().contains("others may still have"))
+            .is_err_and(|error| error.to_string().contains("other members may not release"))
         {
             tokio::task::yield_now().await;
         }

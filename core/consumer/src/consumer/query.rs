@@ -1,4 +1,4 @@
-//! Asking: what this consumer knows itself, and what brokers have to be asked for.
+//! Queries: the consumer's local state, and offset and group lookups on the brokers.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -16,28 +16,30 @@ use crate::statistics::{PartitionStatistics, Statistics};
 use crate::types::{GroupDescription, LogBounds, State, TopicPartition};
 
 impl Consumer {
-    /// The partitions that are this consumer's now.
+    /// Returns the partitions currently assigned to this consumer.
     pub fn assignment(&self) -> Vec<TopicPartition> {
         self.0.shared.delivery.assignment().into_keys().collect()
     }
 
-    /// The partitions that are paused.
+    /// Returns the paused partitions.
     pub fn paused(&self) -> Vec<TopicPartition> {
         self.0.shared.delivery.paused()
     }
 
-    /// Who this consumer is in its group now, for a transaction that commits offsets on its behalf. Where a batch is at hand,
-    /// [its own](crate::Batch::group_metadata) is safer: it is of the assignment that the records were read under, whatever has
-    /// happened since.
+    /// Returns the group, member id and generation, for a transaction that commits offsets for this consumer. Prefer
+    /// [`Batch::group_metadata`](crate::Batch::group_metadata), which identifies the assignment that the records were
+    /// read under, even after a rebalance.
     ///
-    /// Errors: [`ErrorKind::Rebalancing`] during a rebalance; [`ErrorKind::InvalidState`] before the first assignment,
-    /// without a group, and with several topics, each of which has one; [`ErrorKind::Closed`].
+    /// # Errors
+    ///
+    /// [`ErrorKind::Rebalancing`] during a rebalance; [`ErrorKind::InvalidState`] before the first assignment, without
+    /// a group or with several topics; [`ErrorKind::Closed`].
     pub fn group_metadata(&self) -> Result<GroupMetadata> {
         self.check_group("group metadata")?;
         let topics = self.subscription();
         if topics.len() > 1 {
             let message = format!(
-                "there is one for each topic that this consumer reads, {}: ask a batch of one of them",
+                "group metadata is per topic, and this consumer reads {}: get it from a batch instead",
                 topics.join(", ")
             );
             return Err(Error::new(ErrorKind::InvalidState, message));
@@ -47,34 +49,39 @@ impl Consumer {
         }
         Err(match self.state() {
             State::Closing | State::Closed => self.ended(),
-            State::Rebalancing if self.0.shared.delivery.local_generation() > 0 => Error::rebalancing(
-                "a rebalance is under way: there is no generation to name. Poll to go on",
-                vec![],
-                vec![],
-            ),
-            _ => Error::new(ErrorKind::InvalidState, "there is no assignment yet: start, or poll, first"),
+            State::Rebalancing if self.0.shared.delivery.local_generation() > 0 => {
+                Error::rebalancing("group metadata is unavailable during a rebalance: poll again", vec![], vec![])
+            }
+            _ => Error::new(ErrorKind::InvalidState, "there is no assignment yet: call start or poll first"),
         })
     }
 
-    /// The next offset that poll will return of a partition; nothing where it isn't assigned.
+    /// Returns the next offset that poll will return from a partition, or `None` if the partition is not assigned.
     pub fn position(&self, partition: &TopicPartition) -> Option<u64> {
         self.0.shared.delivery.partition(partition).filter(|owned| !owned.revoking).map(|owned| owned.position)
     }
 
-    /// The offset that the group has committed for a partition, asked of the coordinator; `None` if there is none.
-    /// With Wire v1, a committed offset of 0 is `None` too.
+    /// Fetches the group's committed offset for a partition from the coordinator. Returns `None` if there is none. With
+    /// Wire v1, a committed offset of 0 is `None` too.
+    ///
+    /// # Errors
+    ///
+    /// [`ErrorKind::InvalidState`] without a group; [`ErrorKind::InvalidArgument`] if the consumer does not read the
+    /// topic; [`ErrorKind::TimedOut`]; [`ErrorKind::Closed`].
     pub async fn committed(&self, partition: &TopicPartition, timeout: Option<Duration>) -> Result<Option<u64>> {
         self.check_group("a committed offset")?;
         self.check_topic([partition])?;
         let ask = |answer| Question::Committed { partition: partition.clone(), answer };
-        self.find_out(ask, timeout, &format!("the coordinator did not say what is committed for {partition}")).await
+        self.query(ask, timeout, &format!("the coordinator did not return the offset of {partition}")).await
     }
 
-    /// The first offset that is kept of each partition, asked of its leader. A partition that doesn't exist is left out.
-    /// `None` waits for ever.
+    /// Fetches the earliest retained offset of each partition from its leader. Partitions that do not exist are
+    /// omitted. A timeout of `None` waits indefinitely.
     ///
-    /// Errors: [`ErrorKind::InvalidArgument`] for one of another topic; [`ErrorKind::TimedOut`]; [`ErrorKind::Broker`] where
-    /// the topic doesn't exist; [`ErrorKind::Closed`].
+    /// # Errors
+    ///
+    /// [`ErrorKind::InvalidArgument`] if the consumer does not read the topic; [`ErrorKind::Broker`] if the topic does
+    /// not exist; [`ErrorKind::TimedOut`]; [`ErrorKind::Closed`].
     pub async fn begin_offsets(
         &self,
         partitions: &[TopicPartition],
@@ -83,8 +90,12 @@ impl Consumer {
         self.bounds(partitions, timeout, |bounds| bounds.begin).await
     }
 
-    /// One past the last offset of each partition that a reader of this isolation can come to, asked of its leader. Where that
-    /// is a control record, no position ever equals it. Otherwise as [`begin_offsets`](Self::begin_offsets).
+    /// Fetches the end offset of each partition from its leader: the last offset visible at this isolation level, plus
+    /// one. If the log ends with a control record, the position never reaches the end offset.
+    ///
+    /// # Errors
+    ///
+    /// As for [`begin_offsets`](Self::begin_offsets).
     pub async fn end_offsets(
         &self,
         partitions: &[TopicPartition],
@@ -99,7 +110,7 @@ impl Consumer {
     /// [`ErrorKind::Broker`] if the topic does not exist; [`ErrorKind::TimedOut`]; [`ErrorKind::Closed`].
     pub async fn partitions_for(&self, topic: &Topic, timeout: Option<Duration>) -> Result<Vec<TopicPartition>> {
         let ask = |answer| Question::Partitions { topic: topic.clone(), answer };
-        self.find_out(ask, timeout, &format!("no broker listed the partitions of {topic}")).await
+        self.query(ask, timeout, &format!("no broker listed the partitions of {topic}")).await
     }
 
     pub(super) async fn bounds(
@@ -111,61 +122,65 @@ impl Consumer {
         self.check_topic(partitions)?;
         let partitions = partitions.iter().cloned().collect();
         let ask = |answer| Question::Bounds { partitions, answer };
-        let found = self.find_out(ask, timeout, "the leaders did not say where their logs begin and end").await?;
+        let found = self.query(ask, timeout, "the leaders did not return their start and end offsets").await?;
         Ok(found.into_iter().map(|(partition, bounds)| (partition, bound(bounds))).collect())
     }
 
-    /// How many offsets each partition that is assigned has ahead of its position: 0 where there is nothing left to read,
-    /// even if the log ends with a control record, which no committed reader ever comes to. Where the position is beyond the end of
-    /// the log, as after a topic was made anew, it is how far the log has to grow before anything is read, and never 0. `None`
-    /// waits for ever.
+    /// Returns the number of offsets between the position and the end of the log, for each assigned partition. A
+    /// timeout of `None` waits indefinitely.
     ///
-    /// Errors: [`ErrorKind::TimedOut`]; [`ErrorKind::Closed`].
+    /// The lag is 0 if nothing is left to read, even if the log ends with a control record. If the position is past the
+    /// end of the log, for example after the topic was recreated, the lag is the distance between the two.
+    ///
+    /// # Errors
+    ///
+    /// [`ErrorKind::TimedOut`]; [`ErrorKind::Closed`].
     pub async fn lag(&self, timeout: Option<Duration>) -> Result<BTreeMap<TopicPartition, u64>> {
         let owned = self.0.shared.delivery.assignment();
         let position = |owned: Owned| Position { offset: owned.position, more: owned.buffered > 0 };
         let positions = owned.into_iter().map(|(partition, owned)| (partition, position(owned))).collect();
         let ask = |answer| Question::Lag { positions, answer };
-        self.find_out(ask, timeout, "the leaders did not say how far their logs reach").await
+        self.query(ask, timeout, "the leaders did not return their end offsets").await
     }
 
-    /// The group's members, their partitions and how far it is, asked of the coordinator and the leaders. `None` waits for
-    /// ever.
+    /// Fetches the group's members, assignments, committed offsets and lag. A timeout of `None` waits indefinitely.
     ///
-    /// Errors: [`ErrorKind::InvalidState`] without a group; [`ErrorKind::TimedOut`]; [`ErrorKind::Closed`].
+    /// # Errors
+    ///
+    /// [`ErrorKind::InvalidState`] without a group; [`ErrorKind::TimedOut`]; [`ErrorKind::Closed`].
     pub async fn describe_group(&self, timeout: Option<Duration>) -> Result<GroupDescription> {
         self.check_group("a group description")?;
         let ask = |answer| Question::Group { answer };
-        self.find_out(ask, timeout, "the coordinator did not describe the group").await
+        self.query(ask, timeout, "the coordinator did not describe the group").await
     }
 
-    fn not_answered(&self, late: &str) -> Error {
+    fn query_timeout(&self, timeout_message: &str) -> Error {
         let why =
             self.0.shared.health.facts().troubles.get(&Part::Question).map(|trouble| format!(": {}", trouble.why));
-        Error::new(ErrorKind::TimedOut, format!("{late} in time{}", why.unwrap_or_default()))
+        Error::new(ErrorKind::TimedOut, format!("{timeout_message} in time{}", why.unwrap_or_default()))
     }
 
-    /// Has the engine ask, and waits.
-    async fn find_out<T>(
+    /// Sends a query to the engine and waits for the result.
+    async fn query<T>(
         &self,
         ask: impl FnOnce(Answer<T>) -> Question,
         timeout: Option<Duration>,
-        late: &str,
+        timeout_message: &str,
     ) -> Result<T> {
         if matches!(self.state(), State::Closing | State::Closed) {
             return Err(self.ended());
         }
-        self.wake();
-        let (answer, answered) = oneshot::channel();
+        self.spawn_engine();
+        let (answer, receiver) = oneshot::channel();
         self.send(Message::Ask(ask(answer)))?;
         let answer = match deadline(timeout) {
-            Some(deadline) => timeout_at(deadline, answered).await.map_err(|_| self.not_answered(late))?,
-            None => answered.await,
+            Some(deadline) => timeout_at(deadline, receiver).await.map_err(|_| self.query_timeout(timeout_message))?,
+            None => receiver.await,
         };
         answer.unwrap_or_else(|_| Err(self.ended()))
     }
 
-    /// What the consumer is doing right now.
+    /// Returns a snapshot of the consumer's statistics.
     pub fn statistics(&self) -> Statistics {
         let delivery = &self.0.shared.delivery;
         let (counts, facts) = (delivery.counts(), self.0.shared.health.facts().clone());
@@ -189,14 +204,14 @@ impl Consumer {
         let away = facts.troubles.iter().filter(|(part, _)| matches!(part, Part::Coordinator(_)));
         let unreachable = away.filter_map(|(_, trouble)| trouble.away_since).map(age).reduce(f64::max);
         let failing = facts.troubles.values().map(|trouble| age(trouble.since)).reduce(f64::max);
-        // With several groups there is no one to name.
-        let member = alone(&facts.members);
+        // A consumer in several groups has no single member id.
+        let member = only_value(&facts.members);
         Statistics {
             state: self.state(),
             member: member.map(|(member, _)| member.clone()),
             generation: member.map(|(_, generation)| *generation),
             local_generation: delivery.local_generation(),
-            coordinator: alone(&facts.coordinators).cloned(),
+            coordinator: only_value(&facts.coordinators).cloned(),
             coordinator_unreachable_seconds: unreachable,
             partitions: delivery.assignment().into_iter().map(partition).collect(),
             rebalances: facts.rebalances,
@@ -218,7 +233,7 @@ impl Consumer {
     }
 }
 
-/// What there is one of.
-fn alone<T>(all: &BTreeMap<Group, T>) -> Option<&T> {
+/// Returns the map's value if it has exactly one.
+fn only_value<T>(all: &BTreeMap<Group, T>) -> Option<&T> {
     all.values().next().filter(|_| all.len() == 1)
 }

@@ -1,4 +1,4 @@
-//! Saying what is processed: commits, of batches, records and offsets, and acknowledgements of single records.
+//! Offset commits, acknowledgements and negative acknowledgements.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -12,18 +12,19 @@ use crate::engine::Message;
 use crate::error::{Error, ErrorKind, Result};
 use crate::types::{State, TopicPartition};
 
-/// What to commit.
+/// Selects the offsets to commit.
 #[derive(Debug, Clone, Copy, Default)]
 #[non_exhaustive]
 pub enum Commit<'a> {
-    /// All that poll has returned; once records are acknowledged one by one, what is acknowledged without a gap.
+    /// All records that poll has returned. If acknowledgements are used, only those before the first unacknowledged
+    /// one.
     #[default]
     All,
-    /// A batch, whole.
+    /// All records of a batch.
     Batch(&'a Batch),
-    /// Everything up to a record, itself included.
+    /// All records of a partition up to and including this one.
     Record(&'a Record),
-    /// The next offset to read, partition by partition. Not beyond what poll returned.
+    /// The next offset to read in each partition. It must not exceed the partition's position.
     Offsets(&'a BTreeMap<TopicPartition, u64>),
     /// In each partition, everything up to and including the last of these records.
     Records(&'a [Record]),
@@ -54,68 +55,91 @@ impl<'a> From<&'a BTreeMap<TopicPartition, u64>> for Commit<'a> {
 }
 
 impl Consumer {
-    /// Commits, and waits until the group's coordinator has taken it. `None` waits for ever.
+    /// Commits offsets and waits for the coordinator to confirm them. A timeout of `None` waits indefinitely.
     ///
-    /// The committed offset is the next offset to read. All partitions of one call are committed or none, up to 1,024 of one
-    /// topic. A commit stops before a record that was passed to [`nack`](Self::nack), and with `commit_mode=ack` before the first
+    /// The committed offset is the next offset to read. A commit is atomic for up to 1,024 partitions of one topic. It
+    /// stops before a record that was passed to [`nack`](Self::nack), and with `commit_mode=ack` before the first
     /// unacknowledged one.
     ///
-    /// Errors: [`ErrorKind::Rebalancing`] where a partition's assignment has ended since it was read: nothing was sent;
-    /// [`ErrorKind::OffsetRegression`]; [`ErrorKind::InvalidArgument`] for a batch of another consumer or an offset beyond the
-    /// position; [`ErrorKind::TimedOut`] where it couldn't be sent in time and was withdrawn;
-    /// [`ErrorKind::CommitOutcomeUnknown`] where it was sent and not confirmed in time; [`ErrorKind::Closed`].
+    /// # Errors
+    ///
+    /// - [`ErrorKind::Rebalancing`] if a partition was revoked after its records were read. Nothing is sent.
+    /// - [`ErrorKind::OffsetRegression`] if an offset is below the committed offset.
+    /// - [`ErrorKind::InvalidArgument`] for another consumer's records, or an offset past the position.
+    /// - [`ErrorKind::TimedOut`] if the commit could not be sent in time. It is not sent later.
+    /// - [`ErrorKind::CommitOutcomeUnknown`] if it was sent but not confirmed in time.
+    /// - [`ErrorKind::InvalidState`] without a group, and [`ErrorKind::Closed`] after close.
+    ///
+    /// # Cancel safety
+    ///
+    /// The commit is queued when the future is first polled. Dropping the future after that does not cancel it.
+    ///
+    /// # Examples
+    ///
+    /// ```no_run
+    /// # async fn example(consumer: cursus_consumer::Consumer) -> cursus_consumer::Result<()> {
+    /// let batch = consumer.poll(None).await?;
+    /// batch.iter().for_each(|record| println!("{record:?}"));
+    /// consumer.commit(&batch, None).await?;
+    /// # Ok(()) }
+    /// ```
     pub async fn commit<'a>(&self, what: impl Into<Commit<'a>>, timeout: Option<Duration>) -> Result<()> {
-        self.begin_commit(what.into(), timeout)?.await
+        self.commit_async(what.into(), timeout)?.await
     }
 
-    /// Checks and hands over a commit, and gives the future of its outcome. It is carried out even if that is dropped.
-    pub fn begin_commit(
+    /// Validates and queues a commit, and returns a future for its result. Dropping the future does not cancel the
+    /// commit.
+    ///
+    /// # Errors
+    ///
+    /// As for [`commit`](Self::commit). Validation errors are returned immediately, and the others by the future.
+    pub fn commit_async(
         &self,
         what: Commit<'_>,
         timeout: Option<Duration>,
     ) -> Result<impl Future<Output = Result<()>> + Send + 'static + use<>> {
         let all = matches!(what, Commit::All);
-        self.hand_over(self.claims(what)?, all, timeout)
+        self.queue_commit(self.claims(what)?, all, timeout)
     }
 
-    /// A commit of all but what hasn't reached the application.
-    pub(super) fn begin_commit_without(
+    /// Commits all returned records except `undelivered`, which have not reached the application yet.
+    pub(super) fn commit_async_except(
         &self,
-        in_hand: &[FramePart],
+        undelivered: &[FramePart],
         timeout: Option<Duration>,
     ) -> Result<impl Future<Output = Result<()>> + Send + 'static + use<>> {
-        self.check_committing()?;
-        self.hand_over(self.0.shared.delivery.claim_all(in_hand)?, true, timeout)
+        self.check_can_commit()?;
+        self.queue_commit(self.0.shared.delivery.claim_all(undelivered)?, true, timeout)
     }
 
-    fn hand_over(
+    fn queue_commit(
         &self,
         claims: BTreeMap<TopicPartition, (Fence, u64)>,
         all: bool,
         timeout: Option<Duration>,
     ) -> Result<impl Future<Output = Result<()>> + Send + 'static + use<>> {
-        let (answer, answered) = oneshot::channel();
-        let answered = if claims.is_empty() {
+        let (answer, receiver) = oneshot::channel();
+        let receiver = if claims.is_empty() {
             let _ = answer.send(Ok(()));
-            answered
+            receiver
         } else {
             self.0.shared.delivery.check_claims(&claims)?;
             let message = Message::Commit { claims, all, deadline: deadline(timeout), answer };
             self.send(message)?;
-            answered
+            receiver
         };
         let shared = Arc::clone(self.shared());
-        Ok(async move { answered.await.unwrap_or_else(|_| Err(shared.delivery.ended())) })
+        Ok(async move { receiver.await.unwrap_or_else(|_| Err(shared.delivery.ended())) })
     }
 
-    fn check_committing(&self) -> Result<()> {
+    fn check_can_commit(&self) -> Result<()> {
         self.check_group("a commit")?;
         if matches!(self.state(), State::Closing | State::Closed) { Err(self.ended()) } else { Ok(()) }
     }
 
     fn claims(&self, what: Commit<'_>) -> Result<BTreeMap<TopicPartition, (Fence, u64)>> {
         let delivery = &self.0.shared.delivery;
-        self.check_committing()?;
+        self.check_can_commit()?;
         match what {
             Commit::All => delivery.claim_all(&[]),
             Commit::Offsets(offsets) => delivery.claim_offsets(offsets),
@@ -137,19 +161,21 @@ impl Consumer {
         }
         let message = match consumer {
             BY_HAND => {
-                "these records were made by hand: only what a consumer has read can be committed, by that consumer"
+                "these records were constructed by the application: a consumer can commit only records that it read"
             }
             _ => "these records were read by another consumer: only the one that read them can commit them",
         };
         Err(Error::new(ErrorKind::InvalidArgument, message))
     }
 
-    /// Says that a record is processed, whatever the order. What is acknowledged without a gap is committed every
-    /// `auto_commit_interval_ms` and at close, so that several workers can share a batch.
+    /// Marks a record as processed. Records may be acknowledged in any order, so several workers can share a batch. The
+    /// consumer commits up to the first unacknowledged record every `auto_commit_interval_ms` and at close.
     ///
-    /// Errors: [`ErrorKind::Rebalancing`] where the partition's assignment has ended since the record was read;
-    /// [`ErrorKind::InvalidState`] under auto-commit and without a group; [`ErrorKind::InvalidArgument`] for a record of
-    /// another consumer; [`ErrorKind::Closed`].
+    /// # Errors
+    ///
+    /// [`ErrorKind::Rebalancing`] if the partition was revoked after the record was read; [`ErrorKind::InvalidState`]
+    /// with auto-commit or without a group; [`ErrorKind::InvalidArgument`] for another consumer's record;
+    /// [`ErrorKind::Closed`].
     pub fn ack(&self, record: &Record) -> Result<()> {
         self.check_group("an acknowledgement")?;
         self.check_own(record.consumer)?;
@@ -189,7 +215,7 @@ impl Consumer {
         self.0.shared.delivery.nack(batch.slices()).map(|rewound| self.refetch(rewound))
     }
 
-    /// The records of a batch that may still be committed: those of partitions whose assignment goes on.
+    /// Returns the records of a batch that can still be committed, because their partitions have not been revoked.
     pub fn owned(&self, batch: &Batch) -> Batch {
         batch.filtered(|partition, fence| {
             batch.consumer == self.0.shared.delivery.identity && self.0.shared.delivery.is_current(partition, fence)

@@ -1,0 +1,181 @@
+//! Polling, and iterators over records and batches.
+
+use std::time::Duration;
+
+use super::driver::{Driver, IteratorState};
+use super::{Consumer, deadline, wait};
+use crate::batch::{Batch, Record};
+use crate::engine::Message;
+use crate::error::{ErrorKind, Result};
+use crate::types::Iteration;
+
+impl Consumer {
+    /// Waits for records from the assigned partitions, and returns up to `max_poll_records` and `max_poll_bytes` of
+    /// them. Returns an empty batch if the timeout expires. A timeout of `None` waits indefinitely, and zero returns
+    /// immediately.
+    ///
+    /// With auto-commit, each poll marks the records of the previous poll as processed.
+    ///
+    /// # Errors
+    ///
+    /// - [`ErrorKind::Rebalancing`] once after each rebalance that revoked partitions. Poll again.
+    /// - [`ErrorKind::MaxPollInterval`] once after `max_poll_interval_ms` passed without a poll. Poll again.
+    /// - [`ErrorKind::InvalidState`] for concurrent polls with auto-commit, or if there is nothing to read.
+    /// - [`ErrorKind::Closed`], or the fatal error that closed the consumer.
+    ///
+    /// # Cancel safety
+    ///
+    /// Dropping the future loses no records, so it is safe to use in `tokio::select!`.
+    ///
+    /// # Examples
+    ///
+    /// ```no_run
+    /// # async fn example(consumer: cursus_consumer::Consumer) -> cursus_consumer::Result<()> {
+    /// loop {
+    ///     match consumer.poll(None).await {
+    ///         Ok(batch) => batch.iter().for_each(|record| println!("{record:?}")),
+    ///         Err(error) if error.is_retryable() => continue,
+    ///         Err(error) => return Err(error),
+    ///     }
+    /// }
+    /// # }
+    /// ```
+    pub async fn poll(&self, timeout: Option<Duration>) -> Result<Batch> {
+        self.wait_for_records(None, timeout).await
+    }
+
+    /// Like [`poll`](Self::poll), but returns at most `max_records` records. `max_poll_records` still applies.
+    ///
+    /// # Errors
+    ///
+    /// As for [`poll`](Self::poll), and [`ErrorKind::InvalidArgument`] if `max_records` is 0.
+    pub async fn poll_at_most(&self, max_records: usize, timeout: Option<Duration>) -> Result<Batch> {
+        self.wait_for_records(Some(max_records), timeout).await
+    }
+
+    async fn wait_for_records(&self, max_records: Option<usize>, timeout: Option<Duration>) -> Result<Batch> {
+        let deadline = deadline(timeout);
+        let driver = self.driver();
+        let poll = driver.begin_poll(max_records)?;
+        // Fast path: a busy consumer usually has records buffered.
+        if let Some(batch) = poll.try_next()? {
+            return Ok(batch);
+        }
+        loop {
+            let changed = driver.changed();
+            if let Some(batch) = poll.try_next()? {
+                return Ok(batch);
+            }
+            if !wait(changed, deadline).await {
+                return Ok(Batch::default());
+            }
+        }
+    }
+
+    /// Returns an iterator over records. It continues across rebalances without an error.
+    ///
+    /// With auto-commit, requesting a record marks the previous one as processed. If the iterator is dropped, its last
+    /// record is delivered again unless it was committed. Only one iterator can be active in that mode, and one that
+    /// has been superseded fails with [`ErrorKind::InvalidState`].
+    ///
+    /// With `commit_mode=ack`, the next poll or iteration begins with the records that a dropped iterator left
+    /// unacknowledged. With manual commits nothing is redelivered unless you call [`nack`](Self::nack).
+    ///
+    /// # Examples
+    ///
+    /// ```no_run
+    /// # async fn example(consumer: cursus_consumer::Consumer) -> cursus_consumer::Result<()> {
+    /// let mut records = consumer.records();
+    /// while let Some(record) = records.next().await? {
+    ///     println!("{} at offset {}", record.partition(), record.offset());
+    /// }
+    /// # Ok(()) }
+    /// ```
+    pub fn records(&self) -> Records {
+        Records { consumer: self.clone(), iteration: IteratorState::default() }
+    }
+
+    /// Like [`records`](Self::records), but yields batches of at most `max_poll_records` records.
+    pub fn batches(&self) -> Batches {
+        Batches { consumer: self.clone(), iteration: IteratorState::default() }
+    }
+
+    /// Passes a result through, and rejoins the group if the result reports an exceeded poll interval.
+    pub(super) fn rejoin_if_expired<T>(&self, found: Result<T>) -> Result<T> {
+        if let Err(error) = &found
+            && error.kind() == ErrorKind::MaxPollInterval
+        {
+            self.send(Message::Rejoin)?;
+        }
+        found
+    }
+
+    pub(super) fn max_poll_records(&self) -> usize {
+        self.0.shared.settings.max_poll_records() as usize
+    }
+}
+
+/// An asynchronous iterator over records. See [`Consumer::records`].
+#[derive(Debug)]
+pub struct Records {
+    consumer: Consumer,
+    iteration: IteratorState,
+}
+
+impl Drop for Records {
+    fn drop(&mut self) {
+        self.consumer.0.shared.delivery.leave(&self.iteration);
+    }
+}
+
+impl Records {
+    /// Waits for the next record. Returns `None` once the consumer has finished closing.
+    ///
+    /// # Errors
+    ///
+    /// As for [`Consumer::poll`], except that a rebalance and a normal close are not errors.
+    ///
+    /// # Cancel safety
+    ///
+    /// Dropping the future loses no records.
+    pub async fn next(&mut self) -> Result<Option<Record>> {
+        next(&self.consumer, |driver| driver.try_next_record(&self.iteration)).await
+    }
+}
+
+/// An asynchronous iterator over batches. See [`Consumer::batches`].
+#[derive(Debug)]
+pub struct Batches {
+    consumer: Consumer,
+    iteration: IteratorState,
+}
+
+impl Drop for Batches {
+    fn drop(&mut self) {
+        self.consumer.0.shared.delivery.leave(&self.iteration);
+    }
+}
+
+impl Batches {
+    /// Waits for the next batch. Like [`Records::next`], it is cancel safe and returns `None` after close.
+    ///
+    /// # Errors
+    ///
+    /// As for [`Records::next`].
+    pub async fn next(&mut self) -> Result<Option<Batch>> {
+        next(&self.consumer, |driver| driver.try_next_batch(&self.iteration)).await
+    }
+}
+
+async fn next<T>(consumer: &Consumer, step: impl Fn(&Driver) -> Result<Iteration<T>>) -> Result<Option<T>> {
+    let driver = consumer.driver();
+    let _wait_guard = driver.begin_wait();
+    loop {
+        let changed = driver.changed();
+        match step(&driver)? {
+            Iteration::Item(item) => return Ok(Some(item)),
+            Iteration::Wait => changed.await,
+            Iteration::End => return Ok(None),
+        }
+    }
+}

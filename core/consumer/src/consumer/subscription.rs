@@ -1,0 +1,92 @@
+//! Topic and pattern subscriptions.
+
+use std::collections::BTreeSet;
+use std::sync::atomic::Ordering;
+
+use cursus_assignment::{InvalidPattern, Pattern};
+use cursus_wire::{InvalidName, Topic};
+
+use super::Consumer;
+use crate::engine::Message;
+use crate::error::{Error, ErrorKind, Result};
+use crate::settings::{Settings, cut};
+use crate::types::State;
+
+impl Consumer {
+    /// Replaces the subscription with these topics. It can be called at any time.
+    ///
+    /// After it returns, no record of a removed topic is delivered, and the remaining topics continue uninterrupted.
+    /// Records of a removed topic can be committed until the rebalance listener has handled the revocation, for at most
+    /// 10 seconds. Those marked as processed are committed automatically.
+    ///
+    /// If a topic does not exist, the consumer waits for it and reports that in its statistics. If it is the only topic
+    /// that the group can read, the consumer closes with [`ErrorKind::UnknownTopic`].
+    ///
+    /// Without subscription groups, which no released broker offers, a group reads one topic: the one in the settings,
+    /// or else the first one subscribed to. Set `group_template` to read several topics with one group each. Otherwise
+    /// the first poll fails with [`ErrorKind::GroupTopicMismatch`].
+    ///
+    /// # Errors
+    ///
+    /// [`ErrorKind::InvalidState`] without a group, or if `group_template` is unset and already known to be required;
+    /// [`ErrorKind::InvalidArgument`] for an invalid topic name; [`ErrorKind::Closed`].
+    pub fn subscribe<T: AsRef<str>>(&self, topics: impl IntoIterator<Item = T>) -> Result<()> {
+        let settings = self.check_can_subscribe()?;
+        let invalid = |problem: InvalidName| Error::new(ErrorKind::InvalidArgument, problem.to_string());
+        let topics = topics.into_iter().map(|topic| Topic::new(topic).map_err(invalid));
+        let topics: BTreeSet<Topic> = topics.collect::<Result<_>>()?;
+        if let Some(pattern) = topics.iter().find(|topic| topic.is_pattern()) {
+            let other = settings.spelled("subscribe_pattern");
+            let message = format!("topic {:?} contains a wildcard: use {other} for patterns", pattern.as_str());
+            return Err(Error::new(ErrorKind::InvalidArgument, message));
+        }
+        self.0.shared.check_topics(topics.first().filter(|_| topics.len() == 1))?;
+        topics.iter().try_for_each(|topic| settings.group_of(topic).map(drop))?;
+        self.0.shared.delivery.subscribe(&topics);
+        self.subscribed()
+    }
+
+    /// Replaces the subscription with all topics whose whole name matches `pattern`. Otherwise like
+    /// [`subscribe`](Self::subscribe).
+    ///
+    /// The pattern uses the syntax of the [`regex`](https://docs.rs/regex) crate, which has no look-around or
+    /// backreferences. It never matches names that start with `__`; subscribe to those by name. New topics are
+    /// discovered every `metadata_refresh_ms`. A deleted topic is removed once every reachable broker has reported it
+    /// as unknown for `topic_missing_timeout_ms`.
+    ///
+    /// # Errors
+    ///
+    /// [`ErrorKind::InvalidArgument`] for an invalid pattern; otherwise as for `subscribe`.
+    pub fn subscribe_pattern(&self, pattern: &str) -> Result<()> {
+        self.check_can_subscribe()?;
+        let invalid = |error: InvalidPattern| {
+            let error = InvalidPattern { pattern: cut(&error.pattern), ..error };
+            Error::new(ErrorKind::InvalidArgument, error.to_string())
+        };
+        let pattern = Pattern::new(pattern).map_err(invalid)?;
+        self.0.shared.check_topics(None)?;
+        self.0.shared.delivery.subscribe_pattern(pattern);
+        self.subscribed()
+    }
+
+    /// Returns the names of the subscribed topics. With a pattern, these are the current matches.
+    pub fn subscription(&self) -> Vec<String> {
+        self.topics().iter().map(ToString::to_string).collect()
+    }
+
+    /// Like [`subscription`](Self::subscription), but returns [`Topic`] values.
+    pub fn topics(&self) -> Vec<Topic> {
+        self.0.shared.delivery.subscription().into_iter().collect()
+    }
+
+    fn subscribed(&self) -> Result<()> {
+        self.0.has_source.store(true, Ordering::Relaxed);
+        self.0.shared.set_subscribed();
+        self.send(Message::Subscribed)
+    }
+
+    fn check_can_subscribe(&self) -> Result<&Settings> {
+        self.check_group("subscribing to topics")?;
+        if matches!(self.state(), State::Closing | State::Closed) { Err(self.ended()) } else { Ok(self.settings()) }
+    }
+}
