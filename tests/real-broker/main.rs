@@ -1,11 +1,51 @@
-//! The engine against a real broker, which the environment names; `docs/internals/real-broker.md` says how. Where it names none, every
-//! test is ignored, and says why.
+//! Tests of the engine against a real broker; see `docs/internals/real-broker.md`. Without a broker, they are reported as ignored.
 
-include!("shared.rs");
+use std::process::ExitCode;
 
+mod broker;
+mod client;
+mod cluster;
+mod consumers;
+mod harness;
+mod place;
+
+mod access;
+mod closing;
+mod committing;
+mod controlling;
+mod failures;
+mod handling;
+mod leading;
+mod reading;
+mod rebalancing;
+mod restarting;
+mod starting;
+mod streams;
+mod subscribing;
 mod transactions;
+mod watching;
 mod writing;
 
 fn main() -> ExitCode {
-    with(vec![transactions::tests(), writing::tests()])
+    let shared = [
+        access::tests(),
+        closing::tests(),
+        committing::tests(),
+        controlling::tests(),
+        failures::tests(),
+        handling::tests(),
+        leading::tests(),
+        reading::tests(),
+        rebalancing::tests(),
+        restarting::tests(),
+        starting::tests(),
+        subscribing::tests(),
+        watching::tests(),
+    ];
+    let mode_specific = match place::mode() {
+        "polling" => vec![transactions::tests(), writing::tests()],
+        "streaming" => vec![streams::tests()],
+        _ => vec![],
+    };
+    harness::run(shared.into_iter().chain(mode_specific))
 }

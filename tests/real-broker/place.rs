@@ -35,12 +35,13 @@ const UNREAD: Duration = Duration::from_secs(13);
 /// Topics of a running cluster that are no longer used, and since when.
 static LEFT: Mutex<Vec<(Instant, Topic)>> = Mutex::new(Vec::new());
 
-/// How the consumers of this run read: `streaming.rs` and `auto.rs` have the same cases as `main.rs`.
+/// The fetch mode under test, from `CURSUS_TEST_MODE`. `make test` runs all three.
 pub(crate) fn mode() -> &'static str {
-    match module_path!().split("::").next() {
-        Some("streaming") => "streaming",
-        Some("auto") => "auto",
-        _ => "polling",
+    match std::env::var("CURSUS_TEST_MODE").as_deref() {
+        Ok("polling") | Err(_) => "polling",
+        Ok("streaming") => "streaming",
+        Ok("auto") => "auto",
+        Ok(other) => panic!("CURSUS_TEST_MODE is {other:?}: use polling, streaming or auto"),
     }
 }
 

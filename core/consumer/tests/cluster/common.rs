@@ -168,12 +168,13 @@ pub async fn overtaken(cluster: &Cluster, consumer: &Consumer) {
     until("the reset policy to go on behind what was deleted", consumer, moved).await;
 }
 
-/// How this run of the tests reads: those of `streaming.rs` and `auto.rs` are the same, in other modes.
+/// The fetch mode under test, from `CURSUS_TEST_MODE`. `make test` runs all three.
 pub fn mode() -> &'static str {
-    match module_path!().split("::").next() {
-        Some("cluster") => "polling",
-        Some(mode) => mode,
-        None => unreachable!("a module has a path"),
+    match std::env::var("CURSUS_TEST_MODE").as_deref() {
+        Ok("polling") | Err(_) => "polling",
+        Ok("streaming") => "streaming",
+        Ok("auto") => "auto",
+        Ok(other) => panic!("CURSUS_TEST_MODE is {other:?}: use polling, streaming or auto"),
     }
 }
 

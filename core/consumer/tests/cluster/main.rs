@@ -1,4 +1,5 @@
-//! What the engine does on an embedded cluster, polled. `streaming` has most of these tests once more.
+//! Tests of the engine against an embedded cluster. `CURSUS_TEST_MODE` selects the fetch mode; `make/test.mk` lists the modules that run
+//! only in the default mode, polling.
 
 mod common;
 
@@ -24,6 +25,7 @@ mod recovery;
 mod redelivery;
 mod saved_files;
 mod starting;
+mod streams;
 mod subscribing;
 mod subscription_groups;
 mod transactions;
