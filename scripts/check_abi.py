@@ -1,8 +1,7 @@
 #!/usr/bin/env python3
-"""Check that programs linked against the C library go on working, by what its header had when c/abi.txt was written.
+"""Check the C header against the declarations recorded in c/abi.txt, and against the library's exports.
 
-Every declaration of then has to be there as it was, and the library has to export what the header declares. `--accept`
-writes c/abi.txt anew: docs/abi.md says when that is right.
+`--accept` records additions; see docs/abi.md.
 """
 
 import re
@@ -13,11 +12,12 @@ from pathlib import Path
 
 ROOT = Path(__file__).resolve().parent.parent
 RECORD = ROOT / "c/abi.txt"
-LIBRARY = ROOT / "target/c/lib/libcursus_consumer.so"
+IS_MACOS = sys.platform == "darwin"
+LIBRARY = ROOT / f"target/c/lib/libcursus_consumer.{'dylib' if IS_MACOS else 'so'}"
 
 
 def declarations(header: str) -> Iterator[str]:
-    """Give what a header declares, a line each: a value of an enum by itself, since others may come behind it."""
+    """List a header's declarations. Each enum value is listed separately, because enums may grow."""
     plain = re.sub(r"/\*.*?\*/|//[^\n]*", "", header, flags=re.DOTALL)
     yield from (" ".join(line.split()) for line in plain.splitlines() if re.match(r"#define CURSUS_(?!VERSION)", line))
     plain = re.sub(r'^#.*$|^extern "C" \{$|^\}\s*$', "", plain, flags=re.MULTILINE)
@@ -31,25 +31,26 @@ def declarations(header: str) -> Iterator[str]:
 
 def exported() -> set[str]:
     """Return the functions that the built library exports."""
-    table = subprocess.run(["nm", "-D", "--defined-only", LIBRARY], check=True, capture_output=True, text=True).stdout
-    return {line.split()[-1] for line in table.splitlines()}
+    options = ["-gU"] if IS_MACOS else ["-D", "--defined-only"]
+    table = subprocess.check_output(["nm", *options, LIBRARY], text=True)
+    return {line.split()[-1].removeprefix("_") for line in table.splitlines()}
 
 
 def main() -> int:
-    """Print every difference that matters; 1 if there is any."""
-    now = sorted(set(declarations((ROOT / "c/include/cursus_consumer.h").read_text())))
+    """Print every difference, and return 1 if there is any."""
+    now = sorted(set(declarations((ROOT / "include/cursus_consumer.h").read_text())))
     if sys.argv[1:] == ["--accept"]:
         RECORD.write_text("\n".join(now) + "\n")
         return 0
     then = RECORD.read_text().splitlines()
     functions = {found[1] for line in now if (found := re.search(r"(cursus_\w+)\(", line)) and "typedef" not in line}
-    problems = [f"was promised, and is gone or changed: {line}" for line in then if line not in now]
-    problems += [f"is new, and not in c/abi.txt yet: {line}" for line in now if line not in then]
-    problems += [f"is declared or exported, and not both: {name}" for name in sorted(functions ^ exported())]
+    problems = [f"removed or changed: {line}" for line in then if line not in now]
+    problems += [f"not yet recorded in c/abi.txt: {line}" for line in now if line not in then]
+    problems += [f"declared but not exported, or the reverse: {name}" for name in sorted(functions ^ exported())]
     for problem in problems:
         print(problem, file=sys.stderr)
     if problems:
-        print("docs/abi.md says what may change; scripts/check_abi.py --accept records it", file=sys.stderr)
+        print("see docs/abi.md; record additions with scripts/check_abi.py --accept", file=sys.stderr)
     return int(bool(problems))
 
 

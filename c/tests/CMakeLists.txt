@@ -29,7 +29,7 @@ endif()
 # Every function that the headers have, for the test that calls all of them.
 set(functions "")
 foreach(header cursus_consumer cursus_embedded)
-  file(STRINGS ${PROJECT_SOURCE_DIR}/../include/${header}.h lines REGEX "^[a-z].*[ *]cursus_[a-z_]+\\(")
+  file(STRINGS ${PROJECT_SOURCE_DIR}/../../include/${header}.h lines REGEX "^[a-z].*[ *]cursus_[a-z_]+\\(")
   foreach(line ${lines})
     string(REGEX REPLACE "^.*[ *](cursus_[a-z_]+)\\(.*$" "FUNCTION(\\1)\n" line "${line}")
     string(APPEND functions "${line}")

@@ -29,7 +29,7 @@ run() {
     local name=$1
     shift
     printf '\n%s\n' "$name"
-    ctest --test-dir "target/sanitize/$name" --output-on-failure --parallel 3 --exclude-regex "examples${EXCEPT:-}" "$@"
+    ctest --test-dir "target/sanitize/$name" --output-on-failure --parallel 3 --exclude-regex "examples|^static${EXCEPT:-}" "$@"
 }
 
 # instrumented NAME SHORT: both libraries and the standard library built for a sanitizer, whose runtime is Rust's.
@@ -37,7 +37,7 @@ instrumented() {
     local name=$1 short=$2 folder=$root/target/sanitize/$1-library
     RUSTFLAGS="-Zsanitizer=$name" CARGO_TARGET_DIR=$folder cargo "+$toolchain" build --quiet -Zbuild-std --target $target \
         --locked -p cursus-consumer-c -p cursus-embedded-c
-    cmake -S c -B "$folder/cmake" -DCURSUS_BUILT="$folder/$target/debug" -DSTRIP= -DCMAKE_INSTALL_PREFIX="$folder/installed" >/dev/null
+    cmake -S c -B "$folder/cmake" -DCURSUS_BUILT="$folder/$target/debug" -DSTRIP= -DCURSUS_STATIC=OFF -DCMAKE_INSTALL_PREFIX="$folder/installed" >/dev/null
     cmake --install "$folder/cmake" >/dev/null
     build "$name" "$folder/installed" -DSANITIZER="$name" \
         -DSANITIZER_RUNTIME="$(rustc "+$toolchain" --print sysroot)/lib/rustlib/$target/lib/librustc-nightly_rt.$short.a"

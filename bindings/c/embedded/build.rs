@@ -1,4 +1,4 @@
-//! Gives the library the name that a program looks for when it starts: with the whole version, since nothing is promised between two.
+//! Sets the library's soname, which contains the full version.
 
 use std::env;
 
@@ -7,8 +7,7 @@ fn main() {
     match env::var("CARGO_CFG_TARGET_OS").as_deref() {
         Ok("linux" | "freebsd" | "netbsd" | "openbsd" | "dragonfly") => {
             println!("cargo::rustc-cdylib-link-arg=-Wl,-soname,libcursus_embedded.so.{version}");
-            // The runtime's threads stay for as long as the process lives, and so does their code: a plug-in that is unloaded leaves it there.
-            // glibc sees to that by itself, while a thread has something to destroy at its end; others don't.
+            // The runtime's threads live as long as the process, so dlclose must not unmap their code.
             println!("cargo::rustc-cdylib-link-arg=-Wl,-z,nodelete");
         }
         Ok("macos") => {

@@ -1,6 +1,10 @@
 # The examples as a user builds them, who has nothing but what is installed: by CMake, and by the command that stands at the head of each, in every
 # standard that it is for, with the shared library and the static one. Then each is run.
 set(examples ${PROJECT_SOURCE_DIR}/../examples)
+set(programs poll service)
+if(CMAKE_SYSTEM_NAME STREQUAL Linux)
+  list(APPEND programs epoll)
+endif()
 set(built ${CMAKE_CURRENT_BINARY_DIR})
 set(strict "-Wall -Wextra -Wpedantic -Werror")
 # The libraries are where no system looks for them.
@@ -13,12 +17,12 @@ add_test(NAME examples.cmake COMMAND ${CMAKE_CTEST_COMMAND} --build-and-test ${e
 
 set(shared "$(${PKG_CONFIG} --cflags --libs cursus-consumer)")
 # The archive itself, in the place of the name that finds the shared library first.
-set(static "$(${PKG_CONFIG} --cflags --libs --static cursus-consumer | sed 's|-lcursus_consumer|-l:libcursus_consumer.a|')")
+set(static "$(${PKG_CONFIG} --cflags --libs --static cursus-consumer | sed 's|-lcursus_consumer|${folder}/libcursus_consumer.a|')")
 foreach(kind shared static)
   add_test(NAME examples.${kind} COMMAND sh -ec "mkdir -p ${built}/${kind} && cd ${built}/${kind}
     for standard in c99 c11 c17; do
       ${CMAKE_C_COMPILER} -std=$standard ${strict} ${examples}/poll.c ${${kind}} -o poll
-      ${CMAKE_C_COMPILER} -std=$standard ${strict} ${examples}/epoll.c ${${kind}} -o epoll
+      [ $(uname) != Linux ] || ${CMAKE_C_COMPILER} -std=$standard ${strict} ${examples}/epoll.c ${${kind}} -o epoll
     done
     for standard in c++20 c++17; do
       ${CMAKE_CXX_COMPILER} -std=$standard ${strict} ${examples}/service.cpp ${${kind}} -o service
@@ -28,7 +32,8 @@ endforeach()
 
 add_executable(example_faults faults.cpp)
 # epoll only counts records, so none of them can fail.
-foreach(test poll.rebalance epoll.rebalance service.rebalance poll.failure service.failure)
+list(TRANSFORM programs APPEND .rebalance OUTPUT_VARIABLE rebalances)
+foreach(test ${rebalances} poll.failure service.failure)
   string(REPLACE "." ";" arguments ${test})
   add_test(NAME examples.${test} COMMAND example_faults ${built}/cmake/${arguments})
   set_tests_properties(examples.${test} PROPERTIES FIXTURES_REQUIRED cmake TIMEOUT 120 ENVIRONMENT LD_LIBRARY_PATH=${folder})
@@ -37,9 +42,13 @@ endforeach()
 add_executable(run_example example.cpp)
 foreach(kind cmake shared static)
   set_tests_properties(examples.${kind} PROPERTIES FIXTURES_SETUP ${kind} TIMEOUT 300)
-  foreach(example poll epoll service)
+  foreach(example ${programs})
     add_test(NAME examples.${kind}.${example} COMMAND run_example ${built}/${kind}/${example})
     set_tests_properties(examples.${kind}.${example} PROPERTIES FIXTURES_REQUIRED ${kind} TIMEOUT 120
       ENVIRONMENT LD_LIBRARY_PATH=${folder})
   endforeach()
 endforeach()
+
+if(NOT APPLE AND NOT SANITIZER)
+  include(static.cmake)
+endif()

@@ -1,0 +1,31 @@
+# Names shared by the installer (c/CMakeLists.txt) and the source build (the top-level CMakeLists.txt).
+
+file(STRINGS ${CMAKE_CURRENT_LIST_DIR}/../../Cargo.toml version REGEX "^version = " LIMIT_COUNT 1)
+string(REGEX REPLACE "^version = \"(.*)\"$" "\\1" version "${version}")
+
+option(CURSUS_MACH_O "The libraries are built for macOS" ${APPLE})
+
+# The versions in the sonames, which each crate's build.rs sets. See docs/abi.md.
+set(cursus_consumer_abi 0.1)
+set(cursus_embedded_abi ${version})
+
+foreach(library cursus_consumer cursus_embedded)
+  if(CURSUS_MACH_O)
+    set(${library}_built lib${library}_c.dylib)
+    set(${library}_file lib${library}.${version}.dylib)
+    set(${library}_soname lib${library}.${${library}_abi}.dylib)
+    set(${library}_link lib${library}.dylib)
+  else()
+    set(${library}_built lib${library}_c.so)
+    set(${library}_file lib${library}.so.${version})
+    set(${library}_soname lib${library}.so.${${library}_abi})
+    set(${library}_link lib${library}.so)
+  endif()
+endforeach()
+
+# From `rustc --print native-static-libs`, without the unwinder: the C compiler adds libgcc_s, or libgcc_eh with -static.
+if(CURSUS_MACH_O)
+  set(static_needs "-framework Security" "-framework CoreFoundation" -liconv)
+else()
+  set(static_needs -lutil -lrt -lpthread -lm -ldl)
+endif()
