@@ -1,17 +1,39 @@
 #!/usr/bin/env python3
-"""Check that everything which carries a version carries the workspace's, and that the licence's copies are equal."""
+"""Check that all packages have the workspace's version, and that duplicated manifests and licences agree."""
 
 import json
 import subprocess
 import sys
+from collections.abc import Iterator
 from importlib.metadata import version
 from pathlib import Path
+
+if sys.version_info >= (3, 11):
+    import tomllib
+else:
+    import tomli as tomllib
 
 ROOT = Path(__file__).resolve().parent.parent
 
 
+def root_manifest_differences() -> Iterator[str]:
+    """Compare the root manifests, which serve installs from git, with those of the packages."""
+    root, package = (tomllib.loads((ROOT / folder / "pyproject.toml").read_text()) for folder in (".", "python"))
+    package["project"]["readme"] = "python/README.md"
+    for key in ("build-system", "project"):
+        if root[key] != package[key]:
+            yield f"[{key}] differs between pyproject.toml and python/pyproject.toml"
+
+    root = json.loads((ROOT / "package.json").read_text().replace("node/", ""))
+    package = json.loads((ROOT / "node/package.json").read_text())
+    package["devDependencies"] = {name: package["devDependencies"].get(name) for name in root["devDependencies"]}
+    for key in (root.keys() | package.keys()) - {"napi", "scripts"}:
+        if root.get(key) != package.get(key):
+            yield f"{key} differs between package.json and node/package.json"
+
+
 def main() -> int:
-    """Print every mismatch; 1 if there is any."""
+    """Print every mismatch, and return 1 if there is any."""
     command = ["cargo", "metadata", "--no-deps", "--locked", "--format-version=1"]
     metadata = json.loads(subprocess.run(command, cwd=ROOT, check=True, capture_output=True).stdout)
     versions = {package["name"]: package["version"] for package in metadata["packages"]}
@@ -21,10 +43,11 @@ def main() -> int:
 
     problems = [f"{name} is at {found}, not {wanted}" for name, found in versions.items() if found != wanted]
     problems += [
-        f"{manifest.relative_to(ROOT)} doesn't take the workspace's version"
+        f"{manifest.relative_to(ROOT)} does not inherit the workspace's version"
         for manifest in (Path(package["manifest_path"]) for package in metadata["packages"])
         if "version.workspace = true" not in manifest.read_text()
     ]
+    problems += root_manifest_differences()
     licence = (ROOT / "LICENSE").read_bytes()
     problems += [
         f"{copy} differs" for copy in ("python/LICENSE", "node/LICENSE") if (ROOT / copy).read_bytes() != licence
