@@ -1,0 +1,121 @@
+#!/usr/bin/env python3
+"""Build the release artifacts in target/dist: wheels, the sdist, npm tarballs, C archives and their checksums."""
+
+import argparse
+import hashlib
+import json
+import shutil
+import subprocess
+import tarfile
+import tempfile
+from pathlib import Path
+
+from cross import BIN, GLIBC, Toolchain
+
+ROOT = Path(__file__).resolve().parent.parent
+BUILD = ROOT / "target/cross"
+MANIFEST = json.loads((ROOT / "node/package.json").read_text())
+TARGETS = [target for target in MANIFEST["napi"]["targets"] if "windows" not in target]
+# Free-threaded Python 3.14 has no stable ABI, so it needs a wheel of its own.
+FREE_THREADED = "python3.14t"
+
+
+def run(*command: str | Path, cwd: Path = ROOT, env: dict[str, str] | None = None) -> None:
+    """Run a command, and exit if it fails."""
+    if code := subprocess.run(command, cwd=cwd, env=env, check=False).returncode:
+        raise SystemExit(f"exit code {code}: {' '.join(map(str, command))}")
+
+
+def cargo_options(target: str) -> list[str]:
+    """Return the options that cargo and maturin share."""
+    return ["--release", "--locked", f"--target={target}", f"--target-dir={BUILD}"]
+
+
+def build_wheels(target: str, tools: Toolchain, output: Path) -> None:
+    """Build the abi3 and free-threaded wheels. Maturin verifies their platform tag."""
+    tag = "musllinux_1_2" if target.endswith("musl") else f"manylinux_{GLIBC.replace('.', '_')}"
+    options = [*cargo_options(target), *([f"--compatibility={tag}"] if "linux" in target else [])]
+    for interpreter in ([], ["--interpreter", FREE_THREADED]):
+        run(BIN / "maturin", "build", *options, *interpreter, "--out", output, env=tools.environment)
+
+
+def build_addon(target: str, tools: Toolchain, folder: Path) -> None:
+    """Build the Node addon into `folder`."""
+    built = BUILD / target / "release"
+    types = built / "napi-types"
+    types.mkdir(parents=True, exist_ok=True)
+    strip = "--config=profile.release.package.cursus-consumer-node.strip=true"
+    environment = tools.environment | {"NAPI_TYPE_DEF_TMP_FOLDER": str(types)}
+    run("cargo", "build", *cargo_options(target), strip, "-p", "cursus-consumer-node", env=environment)
+    library = built / f"libcursus_consumer_node.{'so' if 'linux' in target else 'dylib'}"
+    run("node", "node/scripts/package-addon.mjs", library, types, target, folder)
+
+
+def build_c_archive(target: str, tools: Toolchain, output: Path) -> None:
+    """Archive the files that `make install` installs."""
+    packages = ["-p", "cursus-consumer-c", "-p", "cursus-embedded-c"]
+    run("cargo", "build", *cargo_options(target), *packages, env=tools.environment)
+    with tempfile.TemporaryDirectory() as folder:
+        prefix = Path(folder, f"cursus-consumer-c-{MANIFEST['version']}-{target}")
+        variables = {
+            "CMAKE_AR": tools.ar,
+            "CMAKE_INSTALL_PREFIX": prefix,
+            "CMAKE_LINKER": tools.ld,
+            "CMAKE_OBJCOPY": tools.objcopy,
+            "CURSUS_BUILT": BUILD / target / "release",
+            "CURSUS_MACH_O": "apple" in target,
+            "STRIP": tools.strip,
+        }
+        run("cmake", "-S", "c", "-B", folder, *(f"-D{name}={value}" for name, value in variables.items()))
+        run("cmake", "--install", folder, env=tools.environment)
+        shutil.copy(ROOT / "LICENSE", prefix)
+        with tarfile.open(output / f"{prefix.name}.tar.gz", "w:gz", compresslevel=6) as archive:
+            archive.add(prefix, prefix.name)
+
+
+def pack_npm(addons: Path, output: Path) -> None:
+    """Pack one self-contained tarball per platform, and one with every platform's addon."""
+    run("npm", "run", "build", cwd=ROOT / "node")
+    name = f"{MANIFEST['name']}-{MANIFEST['version']}"
+    tarballs = {f"{name}-{addon.name.split('.')[1]}": [addon] for addon in addons.iterdir()}
+    for tarball, included in (tarballs | {name: list(addons.iterdir())}).items():
+        with tempfile.TemporaryDirectory() as folder:
+            ignore = shutil.ignore_patterns("node_modules", "*.node")
+            shutil.copytree(ROOT / "node", folder, ignore=ignore, dirs_exist_ok=True)
+            for addon in included:
+                shutil.copy(addon, folder)
+            run("npm", "pack", "--silent", cwd=Path(folder))
+            shutil.move(Path(folder, f"{name}.tgz"), output / f"{tarball}.tgz")
+
+
+def main() -> None:
+    """Replace the output folder's contents."""
+    parser = argparse.ArgumentParser(description=__doc__)
+    parser.add_argument("targets", nargs="*", default=TARGETS, help="Rust target triples; all by default")
+    parser.add_argument("--wheels-only", action="store_true", help="build only wheels, in target/wheel")
+    arguments = parser.parse_args()
+    if unknown := set(arguments.targets) - set(TARGETS):
+        parser.error(f"unsupported target {', '.join(unknown)}: choose from {', '.join(TARGETS)}")
+
+    output, addons = ROOT / ("target/wheel" if arguments.wheels_only else "target/dist"), BUILD / "addons"
+    for folder in (output, addons):
+        shutil.rmtree(folder, ignore_errors=True)
+        folder.mkdir(parents=True)
+    for number, target in enumerate(arguments.targets, 1):
+        print(f"[{number}/{len(arguments.targets)}] {target}", flush=True)
+        tools = Toolchain(target, BUILD / "tools" / target)
+        build_wheels(target, tools, output)
+        if not arguments.wheels_only:
+            build_addon(target, tools, addons)
+            build_c_archive(target, tools, output)
+    if not arguments.wheels_only:
+        pack_npm(addons, output)
+        run(BIN / "maturin", "sdist", "--out", output)
+
+    sums = "".join(f"{hashlib.sha256(it.read_bytes()).hexdigest()}  {it.name}\n" for it in sorted(output.iterdir()))
+    (output / "SHA256SUMS").write_text(sums)
+    print(f"\nIn {output}:\n{sums}")
+
+
+if __name__ == "__main__":
+    main()

@@ -1,0 +1,17 @@
+import shutil
+from pathlib import Path
+
+import pytest
+
+pytest.register_assert_rewrite("application")
+
+
+@pytest.fixture(autouse=True)
+def application_folder(tmp_path, monkeypatch):
+    """Run each test outside the checkout, in a folder that has only the applications' sources."""
+    here = Path(__file__).parent
+    for source in [*here.glob("consume.*"), here / "CMakeLists.txt"]:
+        shutil.copy(source, tmp_path)
+    monkeypatch.chdir(tmp_path)
+    yield
+    shutil.rmtree(tmp_path)
