@@ -4,7 +4,7 @@ DOCS_VENV := target/docs-venv
 DOCS_NODE := docs/site/node_modules
 SITE := target/site
 
-.PHONY: docs docs-check docs-pages docs-python docs-node docs-c docs-rust
+.PHONY: reference docs docs-check docs-pages docs-python docs-node docs-c docs-rust
 
 docs: docs-c docs-python docs-node docs-rust ## Build the manual and the API references in target/site; needs Doxygen
 	@echo "To browse it: $(PYTHON) -m http.server --bind 127.0.0.1 --directory $(SITE)"
@@ -19,10 +19,13 @@ docs-pages: $(DOCS_VENV)/.ready $(DOCS_NODE)/.ready
 	cp $(DOCS_NODE)/@mermaid-js/tiny/dist/mermaid.tiny.js $(SITE)/assets/mermaid.js
 	mkdir -p $(SITE)/api
 
+reference: dev-python $(VENV)/.lint ## Build the Python API reference in target/reference
+	@$(BIN)/python -W ignore scripts/reference.py target/reference && echo target/reference/index.html
+
 docs-python: docs-pages reference
 	cp -R target/reference $(SITE)/api/python
 
-docs-node: docs-pages node
+docs-node: docs-pages dev-node
 	$(DOCS_NODE)/.bin/typedoc --tsconfig node/src/tsconfig.json --name cursus-consumer --readme none --disableSources \
 		--excludeExternals --out $(SITE)/api/node node/src/index.ts node/src/testing.ts
 
@@ -35,7 +38,7 @@ docs-rust: docs-pages
 
 $(DOCS_VENV)/.ready: docs/site/requirements.txt
 	$(PYTHON) -m venv --clear $(DOCS_VENV)
-	$(DOCS_VENV)/bin/pip install --quiet --disable-pip-version-check -r $<
+	nice $(DOCS_VENV)/bin/pip install --no-compile --quiet --disable-pip-version-check -r $<
 	@touch $@
 
 $(DOCS_NODE)/.ready: docs/site/package-lock.json

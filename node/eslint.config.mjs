@@ -2,7 +2,7 @@ import { defineConfig } from 'eslint/config'
 import tseslint from 'typescript-eslint'
 
 export default defineConfig(
-  { ignores: ['dist/', 'build/', 'examples/', 'tests/jest/', 'native.*', '*.mjs', '*.d.mts'] },
+  { ignores: ['dist/', 'build/', 'examples/', 'scripts/', 'tests/jest/', 'native.*', '*.mjs', '*.d.mts'] },
   tseslint.configs.strictTypeChecked,
   tseslint.configs.stylisticTypeChecked,
   {

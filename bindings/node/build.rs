@@ -1,4 +1,4 @@
-//! Tells the linker what an addon leaves to Node.
+//! Sets the linker options of a Node addon.
 
 fn main() {
     napi_build::setup();

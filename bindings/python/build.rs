@@ -1,10 +1,6 @@
-//! Refuses interpreters for which there is no build, before minutes are spent on one.
+//! Lets plain `cargo build` link the extension on macOS, where Python's symbols must be declared as resolved at load time.
 
 fn main() {
-    if pyo3_build_config::get().is_free_threaded() {
-        println!(
-            "cargo::error=cursus-consumer isn't tested with free-threaded Python, which runs without a global interpreter lock, \
-             and has no build for it yet. Install it into an ordinary Python"
-        );
-    }
+    pyo3_build_config::add_extension_module_link_args();
+    println!("cargo::rerun-if-changed=build.rs");
 }

@@ -1,0 +1,70 @@
+# Benchmarks, and the test suites that are too slow for CI.
+
+.PHONY: bench instructions deep simulate explore pythons faults sanitize fuzz soak mutants
+
+target/c/bench-poll: bench/poll.c c
+	@$(call CC_WITH_CURSUS,$<,$@)
+
+# WHAT=wire needs only the Rust binaries and the standard library.
+WIRE_ONLY = $(filter wire,$(WHAT))
+
+bench: $(if $(WIRE_ONLY),,python node target/c/bench-poll $(VENV)/.test) ## Measure and chart throughput in each language; or WHAT=latency, start, memory, scaling, wire
+	cargo build --release --locked -p cursus-bench -p cursus-embedded
+	@$(if $(WIRE_ONLY),,$(PIP) -r bench/requirements.txt)
+	$(if $(WIRE_ONLY),$(PYTHON),$(BIN)/python) bench/$(or $(WHAT),throughput).py $(or $(ARGS),$(if $(WHAT),,--chart docs/throughput.svg))
+
+instructions: target/c/bench-poll $(VENV)/pyvenv.cfg ## Count CPU instructions per record in C and Rust; needs valgrind
+	cargo build --release --locked -p cursus-bench -p cursus-embedded
+	$(BIN)/python bench/instructions.py
+
+deep: ## Run all of the long test suites; takes most of a day
+	$(MAKE) simulate SEEDS=$(or $(SEEDS),90000) ARGS=--keep-going
+	$(MAKE) simulate SEEDS=$(or $(SEEDS),10000) ARGS="--keep-going --subscription"
+	$(MAKE) explore
+	$(MAKE) test-node test-c RELEASE=1
+	$(MAKE) pythons
+	$(MAKE) check-install
+	$(MAKE) faults
+	$(MAKE) sanitize
+	$(MAKE) instructions
+	$(MAKE) fuzz
+	$(MAKE) soak
+	$(MAKE) mutants
+
+simulate: ## Run fault schedules on a simulated network and clock; SEEDS=10000, or SEED=n to trace one; ARGS=--help
+	cargo run --release --locked -p cursus-simulation -- $(if $(SEED),--seed $(SEED),--seeds $(or $(SEEDS),10000)) $(ARGS)
+
+explore: ## Check the state machines under every event order; takes minutes and 3 GB
+	cargo test --release --locked -p cursus-consumer -p cursus-assignment --lib -- --ignored --nocapture exploration interleavings
+
+pythons: dev wheel ## Test the portable wheels under every supported Python on this machine
+	@$(BIN)/python scripts/pythons.py target/wheel
+
+faults: ## Inject known bugs into a copy of the engine and check that tests catch them; FAULTS='name ...'
+	@$(PYTHON) scripts/faults.py $(FAULTS)
+
+sanitize: c $(VENV)/.test ## Run the C tests under sanitizers and valgrind, and with clang; installs those tools
+	c/tests/sanitize.sh
+
+# The corpus starts from recorded broker traffic and is kept in target/fuzz. Failing inputs go to tests/fuzzing/found, which the tests replay.
+fuzz: target/tools/bin/cargo-fuzz ## Fuzz the parsers and the C API; SECONDS=60 each, FUZZ='replies requests settings c'; needs nightly Rust
+	mkdir -p tests/fuzzing/found && cargo run --quiet --locked -p cursus-fuzzing --bin seeds target/fuzz/seeds
+	export CARGO_PROFILE_RELEASE_LTO=off PATH="$(CURDIR)/target/tools/bin:$$PATH" && \
+	for target in $(or $(FUZZ),replies requests settings c); do \
+		mkdir -p target/fuzz/$$target && cargo +nightly fuzz run --fuzz-dir tests/fuzzing --features libfuzzer --target-dir target/fuzz/build \
+			$$target target/fuzz/$$target target/fuzz/seeds tests/fuzzing/found -- \
+			-max_total_time=$(or $(SECONDS),60) -timeout=20 -print_final_stats=1 -artifact_prefix=tests/fuzzing/found/ || exit 1; \
+	done
+
+soak: ## Run three consumers with a fault every 20 s, checking for lost records and leaks; MINUTES=60 ARGS='--seed 1'
+	cargo run --release --locked -p cursus-soak -- --minutes $(or $(MINUTES),60) $(ARGS)
+
+# Unit tests run first, then slower tests on the survivors. A mutant may loop and exhaust memory, hence the limits. Exit codes 2 and 3
+# mean that mutants survived. Select a subset with -F: --shard would select different mutants in the second pass.
+MUTANTS := ulimit -v 12000000; PATH="$(CURDIR)/target/tools/bin:$$PATH" cargo mutants --output target/mutants
+
+mutants: target/tools/bin/cargo-mutants ## Run mutation tests on group, offset and delivery code; takes hours; ARGS='-F pattern'
+	@rm -rf target/mutants && mkdir -p target/mutants
+	$(MUTANTS) --timeout 20 $(ARGS) -- --lib -- --skip in_every_order || [ $$? -eq 2 -o $$? -eq 3 ]
+	export RUST_TEST_THREADS=24 CURSUS_TEST_MODE=streaming && \
+	$(MUTANTS) --iterate --timeout 120 $(ARGS) -- --lib --test cluster -- $(SINGLE_MODE:%=--skip %::)

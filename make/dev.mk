@@ -1,0 +1,46 @@
+# The development build, shared by the demo, the tests and the linters. It writes to the same places as release.mk.
+#
+# Cargo chooses the dependencies' features from the selected packages, and recompiles when they change. These targets therefore select
+# the whole workspace and package its libraries themselves: maturin and `napi build` can select only one package.
+
+.PHONY: dev dev-libraries dev-python dev-node dev-c generate
+
+WHEEL := $(VENV)/wheel
+SHARED := $(if $(filter Darwin,$(shell uname -s)),dylib,so)
+WORKSPACE := --workspace --locked
+PYO3 := PYO3_BUILD_EXTENSION_MODULE=1 PYO3_PYTHON='$(CURDIR)/$(BIN)/python'
+
+# Compiles the C program $(1) to $(2) against the library in target/c.
+CC_WITH_CURSUS = $(CC) -O2 -Wall -Wextra -Itarget/c/include $(1) -Ltarget/c/lib -lcursus_consumer -Wl,-rpath,'$(CURDIR)/target/c/lib' -o $(2)
+
+dev: dev-python dev-node target/c/demo-worker ## Build all packages without optimisation, into .venv, node/ and target/c
+
+target/c/demo-worker: demo/worker.c dev-c
+	@$(call CC_WITH_CURSUS,$<,$@)
+
+ifdef RELEASE
+dev-python: python
+dev-node: node
+dev-c: c
+else
+dev-libraries: $(VENV)/pyvenv.cfg
+	@mkdir -p target/debug/napi-types
+	$(PYO3) NAPI_TYPE_DEF_TMP_FOLDER='$(CURDIR)/target/debug/napi-types' cargo build $(WORKSPACE) --lib
+
+dev-python: dev-libraries $(VENV)/.build
+	@echo "Installing the Python package into $(VENV)"
+	@$(BIN)/python scripts/install_dev_wheel.py target/debug/lib_native.$(SHARED)
+
+dev-node: dev-libraries $(NODE_TOOLS)
+	@echo "Building the Node package in node/"
+	@node node/scripts/package-addon.mjs target/debug/libcursus_consumer_node.$(SHARED) target/debug/napi-types
+	@cd node && npm run --silent build
+
+dev-c: dev-libraries
+	@echo "Installing the C libraries into target/c"
+	@$(call INSTALL_C_LOCALLY,target/debug)
+endif
+
+generate: ## Regenerate package types, C headers and reference pages from the engine's tables
+	cargo build $(WORKSPACE) --bin cursus-generate
+	target/debug/cursus-generate

@@ -1,0 +1,53 @@
+# Fully optimised packages: local builds, installation and release artifacts.
+
+.PHONY: python node c install wheel dist check-install sbom
+
+# `napi build` always passes --target to cargo. The Python and C builds do the same, so that the engine is compiled only once.
+HOST = $(shell rustc --print host-tuple)
+
+python: $(VENV)/.build ## Build the optimised Python package and install it into .venv
+	@rm -rf $(WHEEL)
+	$(BIN)/maturin build --locked --release --target $(HOST) --interpreter $(BIN)/python --out $(WHEEL)
+	@$(PIP) --force-reinstall --no-deps $(WHEEL)/*.whl
+
+node: $(NODE_TOOLS) ## Build the optimised Node package in node/
+	cd node && npm run --silent addon && npm run --silent build
+
+BUILD_C = cargo build --release --locked --target $(HOST) -p cursus-consumer-c -p cursus-embedded-c && \
+	ln -f target/$(HOST)/release/libcursus_*_c.* target/release
+
+# Installs the libraries in folder $(1) under prefix $(2), with LIBDIR $(3) and DESTDIR $(4).
+INSTALL_C = folder=$$(mktemp -d) && trap 'rm -rf "$$folder"' EXIT && \
+	{ cmake -S c -B "$$folder" -DCURSUS_BUILT='$(CURDIR)/$(1)' -DCMAKE_INSTALL_PREFIX='$(2)' $(if $(3),-DCMAKE_INSTALL_LIBDIR='$(3)') && \
+		DESTDIR='$(4)' cmake --install "$$folder"; } >"$$folder/log" || { cat "$$folder/log"; exit 1; }
+INSTALL_C_LOCALLY = $(call INSTALL_C,$(1),$(CURDIR)/target/c,,)
+
+c: ## Build the optimised C libraries and install them into target/c
+	$(BUILD_C)
+	@$(call INSTALL_C_LOCALLY,target/release)
+
+# Builds only if the libraries are missing, because under sudo there may be no Rust.
+install: target/release/libcursus_consumer_c.a ## Install the output of `make c`; PREFIX=/usr/local LIBDIR=lib DESTDIR=
+	@$(call INSTALL_C,target/release,$(or $(PREFIX),/usr/local),$(LIBDIR),$(DESTDIR))
+
+target/release/libcursus_consumer_c.a:
+	$(BUILD_C)
+
+wheel: $(VENV)/.dist ## Build portable wheels for this architecture in target/wheel; LIBC=musl for Alpine
+	$(BIN)/python scripts/dist.py --wheels-only $(if $(filter musl,$(LIBC)),$(subst -gnu,-musl,$(HOST)),$(HOST))
+
+dist: $(VENV)/.dist $(NODE_TOOLS) ## Build all release artifacts and their checksums in target/dist; TARGETS='triple ...'
+	$(BIN)/python scripts/dist.py $(TARGETS)
+
+check-install: dev-python dist $(VENV)/.test ## Install every package outside the checkout, from git and from target/dist, and run a consumer
+	$(BIN)/python -m pytest -v -rs tests/install $(ARGS)
+
+# The tool writes a file beside every manifest. Wheels contain their own SBOM.
+sbom: target/tools/bin/cargo-cyclonedx ## Write a CycloneDX SBOM for each package to target/sbom
+	@mkdir -p target/sbom
+	@target/tools/bin/cargo-cyclonedx cyclonedx --quiet --format json --override-filename shipped-sbom
+	@for package in python node c/consumer c/embedded; do \
+		mv bindings/$$package/shipped-sbom.json target/sbom/$$(echo $$package | tr / -).json || exit 1; \
+	done
+	@git clean --quiet --force -- '*shipped-sbom.json'
+	@ls target/sbom/*.json

@@ -1,0 +1,43 @@
+# Installs pinned tools on first use, and again when their list changes.
+
+PIP := $(BIN)/pip install --quiet --disable-pip-version-check --no-compile
+NPM_FLAGS := --loglevel=error --no-audit --no-fund
+
+# Recreate the environment if PYTHON is set and names a different interpreter.
+INTERPRETER = $(shell $(1) -c 'import sys; print(sys.base_prefix, sys.version)')
+ifneq ($(and $(filter-out file,$(origin PYTHON)),$(wildcard $(BIN)/python)),)
+ifneq ($(call INTERPRETER,$(PYTHON)),$(call INTERPRETER,$(BIN)/python))
+.PHONY: $(VENV)/pyvenv.cfg
+endif
+endif
+
+$(VENV)/pyvenv.cfg:
+	$(PYTHON) -m venv --clear $(VENV)
+
+$(addprefix $(VENV)/.,build demo test lint dist): $(VENV)/.%: python/requirements/%.txt $(VENV)/pyvenv.cfg
+	$(PIP) -r $<
+	@touch $@
+
+# The lists share dependencies, so pip must install them one at a time.
+$(VENV)/.demo $(VENV)/.dist: | $(VENV)/.build
+$(VENV)/.test: | $(VENV)/.demo
+$(VENV)/.lint: | $(VENV)/.test
+
+# The root manifest has only the build tools. Its prepare script would start a release build.
+node_modules/.ready: package-lock.json
+	npm ci $(NPM_FLAGS) --ignore-scripts
+	@touch $@
+
+node/node_modules/.ready: node/package-lock.json
+	cd node && npm ci $(NPM_FLAGS)
+	@touch $@
+
+NODE_TOOLS := $(if $(filter test% lint% docs%,$(MAKECMDGOALS)),node/)node_modules/.ready
+
+target/node/%/node_modules/node/bin/node:
+	mkdir -p target/node/$* && cd target/node/$* && echo '{"private": true}' >package.json && npm install $(NPM_FLAGS) node@$*
+
+CARGO_TOOLS := cargo-cyclonedx@0.5.10 cargo-deny@0.22.2 cargo-fuzz@0.13.2 cargo-mutants@27.1.0
+
+target/tools/bin/%:
+	cargo install --locked --root target/tools $(filter $*@%,$(CARGO_TOOLS))
