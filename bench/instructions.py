@@ -1,10 +1,8 @@
 #!/usr/bin/env python3
-"""Count instructions, and fail where there are too many.
+"""Count instructions with callgrind, and fail if an overhead exceeds its limit.
 
-A record may cost 2 % more in C than in Rust, and a heartbeat 5 % more where assignments are held against subscriptions.
-
-Time is noisy, and this isn't: valgrind's callgrind counts what the processor is told, in all threads of the program
-that reads. The cluster is a process of its own.
+A record may cost 2 % more in C than in Rust, and validating assignments may add 5 % to a heartbeat. The count covers
+all threads of the consumer's process, but not the cluster.
 """
 
 import argparse
@@ -14,7 +12,7 @@ import sys
 
 from measuring import HERE, TOPIC, add_wire_version, built, cluster
 
-# So many that starting counts for little, which takes more in C, where a library is linked first.
+# Enough to make start-up negligible, including dynamic linking in C.
 RECORDS = 2_000_000
 PROGRAMS = {
     "batches": (["engine"], "batches"),
@@ -33,7 +31,7 @@ def instructions(command: list[str], options: list[str]) -> int:
 
 
 def heartbeats(program: str) -> float:
-    """Print what heartbeats cost that change nothing, and return how much of that is the check."""
+    """Print the cost of steady-state heartbeats, and return the share that validation adds."""
     only = ["--toggle-collect=*Group*heartbeat*"]
     checked, unchecked = (instructions([program, which], only) for which in ("with", "without"))
     print(f"{'instructions of heartbeats':<26}{'checked':>14}{'unchecked':>14}{'the check adds':>16}")
@@ -42,7 +40,7 @@ def heartbeats(program: str) -> float:
 
 
 def main() -> int:
-    """Print what both cost; 1 where C adds too much."""
+    """Print the counts, and return 1 if a limit is exceeded."""
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.ArgumentDefaultsHelpFormatter)
     add_wire_version(parser)
     arguments = parser.parse_args()

@@ -1,8 +1,8 @@
 #!/usr/bin/env python3
-"""Measure how long records take from being sent to being polled, and what a consumer costs that has little to do.
+"""Measure publish-to-poll latency, and the CPU use of a lightly loaded or idle consumer.
 
-Each program reads a thousand records a second for some seconds, and then has nothing to read in 64 partitions. Programs
-of yours are given `--seconds` and print what `cursus-bench latency` prints: CURSUS_BENCH_PEERS="name=command".
+Each program reads 1,000 records per second, then idles on 64 partitions. To compare your own program, set
+CURSUS_BENCH_PEERS="name=command". It receives `--seconds` and must print the same JSON as `cursus-bench latency`.
 """
 
 import argparse
@@ -21,7 +21,7 @@ def main() -> None:
     """Measure in rounds, and print the medians."""
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.ArgumentDefaultsHelpFormatter)
     parser.add_argument(
-        "--on", metavar="HOST:PORT", help="brokers that are there, instead of a cluster that is started"
+        "--on", metavar="HOST:PORT", help="use these brokers instead of an embedded cluster"
     )
     parser.add_argument("--seconds", type=int, default=5)
     parser.add_argument("--rounds", type=int, default=5)
@@ -37,7 +37,7 @@ def main() -> None:
                 busy, idle = f"--topic=busy-{uuid4()}", f"--topic=idle-{uuid4()}"
                 publish(built(), [brokers, idle, "--partitions=64", "--records=64"])
                 publish(built(), [brokers, busy, "--partitions=6", "--records=6"])
-                # Longer than the reader takes to begin and to measure.
+                # Keep publishing until the reader has started and finished measuring.
                 more = f"--records={RATE * (arguments.seconds + 15)}"
                 write = [bench, "publish", brokers, busy, "--partitions=6", more, f"--rate={RATE}"]
                 with subprocess.Popen(write) as writer:

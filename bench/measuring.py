@@ -1,4 +1,4 @@
-"""What every measurement needs: a cluster in a process of its own, and programs that read and print what that took."""
+"""Shared benchmark helpers: run a cluster in its own process, and collect the results of consumer programs."""
 
 import argparse
 import json
@@ -18,17 +18,17 @@ COMPRESSIONS = ("gzip", "snappy", "lz4")
 
 @dataclass
 class Program:
-    """Something that reads the topic, and what it took so far."""
+    """A consumer program and its results so far."""
 
     name: str
     command: list[str]
     in_group: bool = True
     elsewhere: list[str] | None = None
-    """What it is given instead, where it reads from a cluster of its own."""
+    """Replacement options, if the program reads from a different cluster."""
     rates: list[float] = field(default_factory=list)
     costs: list[float] = field(default_factory=list)
     delays: list[float] = field(default_factory=list)
-    """How late the event loop was, in milliseconds, 99 times in 100."""
+    """The 99th percentile of event-loop delay, in milliseconds."""
 
     def measure(self, options: list[str]) -> None:
         """Read the topic once, in a group of its own."""
@@ -41,7 +41,7 @@ class Program:
 
 
 def told(command: list[str]) -> dict[str, float]:
-    """Run a program, and return what it prints last."""
+    """Run a program, and return the result on its last line."""
     done = subprocess.run(command, stdout=subprocess.PIPE, check=False, text=True)
     if done.returncode != 0:
         raise SystemExit(f"{' '.join(command)}: ended with {done.returncode}")
@@ -50,12 +50,12 @@ def told(command: list[str]) -> dict[str, float]:
 
 
 def publish(binaries: Path, options: list[str]) -> None:
-    """Make a topic where there is none, and write records to it."""
+    """Create a topic if necessary, and write records to it."""
     subprocess.run([str(binaries / "cursus-bench"), "publish", *options], check=True)
 
 
 def peers() -> dict[str, list[str]]:
-    """Find programs of yours to measure beside: CURSUS_BENCH_PEERS="Go client=./read --fast;other=./other"."""
+    """List other programs to compare: CURSUS_BENCH_PEERS="Go client=./read --fast;other=./other"."""
     given = filter(None, os.environ.get("CURSUS_BENCH_PEERS", "").split(";"))
     return {name: command.split() for name, _, command in (peer.partition("=") for peer in given)}
 
@@ -69,7 +69,7 @@ def add_wire_version(parser: argparse.ArgumentParser) -> None:
 def cluster(
     binaries: Path, brokers: int, partitions: int, produced: list[tuple[int, int]], wire_version: int
 ) -> Iterator[str]:
-    """Run a cluster that holds so many records of such a size, one kind behind the other, and give its brokers."""
+    """Run a cluster filled with each (count, size) of records in turn, and yield its brokers."""
     command = [str(binaries / "cursus-embedded"), f"--brokers={brokers}", f"--topic={TOPIC}:{partitions}"]
     command += [f"--produce={TOPIC}:{records}:{size}" for records, size in produced]
     with process([*command, f"--wire-version={wire_version}"]) as ready:
@@ -78,7 +78,7 @@ def cluster(
 
 @contextmanager
 def process(command: list[str]) -> Iterator[dict[str, list[str]]]:
-    """Run a cluster, whatever its kind, until this is left. It prints its brokers once it is there."""
+    """Run a command that prints its brokers when ready, until the context exits."""
     with subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True) as running:
         try:
             assert running.stdout is not None
@@ -104,5 +104,5 @@ def ratios(program: Program, other: Program) -> str:
 
 
 def spread(ratios: list[float]) -> str:
-    """Write a median, and the least and the greatest behind it."""
+    """Format a median, followed by the minimum and the maximum."""
     return f"{median(ratios):>8.3g} {f'({min(ratios):.2g} to {max(ratios):.2g})' if len(ratios) > 1 else '':<17}"

@@ -13,7 +13,7 @@ LIMIT = 64 << 20
 
 
 def peak(partitions: int, records: int, size: int, mode: str, idle: int, wire_version: int) -> float:
-    """Read a topic once, and tell the most memory that the reader has had."""
+    """Read a topic once, and return the reader's peak memory."""
     with cluster(built(), 3, partitions, [(records, size)], wire_version) as brokers:
         command = [str(built() / "cursus-bench"), "engine", f"--brokers={brokers}", f"--topic={TOPIC}"]
         command += ["--group=memory", f"--records={records}", f"--idle={idle}", f"--set=mode={mode}"]
@@ -28,7 +28,7 @@ def main() -> None:
     parser.add_argument(
         "--backlogs", nargs="+", default=["2048x1048576", "10000x175000", "2000000x100"], help="RECORDSxBYTES"
     )
-    parser.add_argument("--idle", type=int, default=2000, help="milliseconds in which the reader takes nothing")
+    parser.add_argument("--idle", type=int, default=2000, help="milliseconds without polling")
     add_wire_version(parser)
     arguments = parser.parse_args()
     print(f"{'':<52}{'peak':>10}{'of max_buffered_bytes':>22}")

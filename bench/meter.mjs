@@ -1,4 +1,4 @@
-// What the programs in JavaScript are given, and what they print: as the other languages' do.
+// Arguments and JSON output of the JavaScript benchmarks, which match those of the other languages.
 
 import { monitorEventLoopDelay } from 'node:perf_hooks'
 import { parseArgs } from 'node:util'
@@ -12,7 +12,7 @@ export function options() {
   return { ...values, program: positionals[0] }
 }
 
-/** Begins to measure so many records; what it returns ends that, and prints it. */
+/** Starts a measurement, and returns a function that ends and prints it. */
 export function measure(records) {
   const delay = monitorEventLoopDelay({ resolution: 1 })
   delay.enable()

@@ -1,4 +1,4 @@
-/* Reads a topic once from C and prints what it took, as the Rust programs do. */
+/* Reads a topic once from C, and prints the same measurements as the Rust programs. */
 
 #include <inttypes.h>
 #include <stdio.h>
@@ -9,7 +9,7 @@
 
 #include <cursus_consumer.h>
 
-/* A poll that finds nothing for so long means that something is broken, in milliseconds. */
+/* An empty poll of this many milliseconds fails the benchmark. */
 #define PATIENCE 10000
 
 /* The value of `--name=value`. */
@@ -62,7 +62,7 @@ int main(int count, char **arguments) {
   check(cursus_consumer_new(settings, &consumer));
   cursus_settings_free(settings);
 
-  /* It begins with the first records in hand: joining and connecting are start-up. */
+  /* Start after the first batch, to exclude connecting and joining. */
   cursus_batch_t *first = poll(consumer);
   uint64_t records = strtoull(option(arguments, "--records"), NULL, 10) - cursus_batch_count(first);
   cursus_batch_free(first);

@@ -1,9 +1,9 @@
-// Read a topic once from Node and print what it took, as the other programs do. `node/` has to be built: `make bench` does.
+// Reads a topic once from Node and prints the measurements. Needs `make node`.
 
 import { Consumer } from '../node/index.mjs'
 import { measure, options } from './meter.mjs'
 
-// A poll that finds nothing for so long means that something is broken.
+// An empty poll of this length fails the benchmark.
 const PATIENCE = 10_000
 
 /** Take the next batch. */
@@ -14,7 +14,7 @@ async function poll(consumer) {
 }
 
 const programs = {
-  /** Poll, and look at nothing but how many records there are. */
+  /** Poll, and only count the records. */
   async batches(consumer, records) {
     while (records > 0) records -= (await poll(consumer)).length
   },
@@ -34,7 +34,7 @@ const programs = {
       records -= batch.length
     }
   },
-  /** Leave the polling to the consumer, and take every record's value. */
+  /** Iterate over the consumer, and read every value. */
   async iterate(consumer, records) {
     for await (const record of consumer) {
       record.value

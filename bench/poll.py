@@ -1,4 +1,4 @@
-"""Read a topic once from Python and print what it took, as the Rust programs do."""
+"""Read a topic once from Python, and print the same measurements as the Rust programs."""
 
 import argparse
 import asyncio
@@ -10,19 +10,19 @@ from typing import Any
 
 from cursus_consumer import AsyncConsumer, Batch, Consumer
 
-# A poll that finds nothing for so long means that something is broken.
+# An empty poll of this length fails the benchmark.
 PATIENCE = 10.0
 
 
 class Meter:
-    """A measurement in progress. It begins with the first records in hand, which therefore don't count."""
+    """A measurement in progress. It starts after the first batch, which is not counted."""
 
     def __init__(self) -> None:
         self.usage = resource.getrusage(resource.RUSAGE_SELF)
         self.begun = time.perf_counter()
 
     def stop(self, records: int) -> dict[str, float]:
-        """Tell what it took since."""
+        """Return the resources used since the start."""
         seconds = time.perf_counter() - self.begun
         before, now = self.usage, resource.getrusage(resource.RUSAGE_SELF)
         return {
@@ -45,7 +45,7 @@ def poll(consumer: Consumer) -> Batch:
 
 
 def batches(consumer: Consumer, records: int) -> None:
-    """Poll, and look at nothing but how many records there are."""
+    """Poll, and only count the records."""
     while records > 0:
         records -= len(poll(consumer))
 
@@ -74,7 +74,7 @@ def one_by_one(consumer: Consumer, records: int) -> None:
 
 
 def iterate(consumer: Consumer, records: int) -> None:
-    """Leave the polling to the consumer, and take every record's value."""
+    """Iterate over the consumer, and read every value."""
     for record in consumer:
         _ = record.value
         records -= 1
@@ -92,7 +92,7 @@ async def polls(consumer: AsyncConsumer, records: int) -> None:
 
 
 async def loop(consumer: AsyncConsumer, records: int) -> None:
-    """Leave the polling to the consumer, on an event loop."""
+    """Iterate over the consumer on an event loop."""
     async for record in consumer:
         _ = record.value
         records -= 1
@@ -104,7 +104,7 @@ ASYNC: dict[str, Callable[[AsyncConsumer, int], Awaitable[None]]] = {"async-reco
 
 
 async def delays(found: list[float]) -> None:
-    """Note by how many milliseconds the event loop is late."""
+    """Record the event loop's delay in milliseconds."""
     while True:
         begun = time.perf_counter()
         await asyncio.sleep(0.001)
@@ -112,7 +112,7 @@ async def delays(found: list[float]) -> None:
 
 
 async def measure(program: Callable[[AsyncConsumer, int], Awaitable[None]], records: int, settings: Any) -> Any:
-    """Measure a program on an event loop, and how late others are there."""
+    """Measure an asyncio program and the event loop's delay."""
     async with AsyncConsumer(**settings) as consumer:
         left = records - len(await consumer.poll(timeout=PATIENCE))
         found: list[float] = []

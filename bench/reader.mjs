@@ -1,6 +1,6 @@
-// A reader in plain JavaScript, to measure the Node package beside: one socket per partition, the next request on its way while a reply
-// is taken apart, and of each record an object with its offset, key and value. It knows no groups, no failures and no limits.
-// Unlike the package it does not verify Wire v2 checksums, because Node has no native CRC-32C.
+// A plain JavaScript baseline for the Node package: one socket per partition, pipelined requests and one object per record. It
+// has no groups, error recovery or memory limits. Unlike the package it does not verify Wire v2 checksums, because Node has no
+// native CRC-32C.
 
 import { once } from 'node:events'
 import { connect } from 'node:net'
@@ -73,7 +73,7 @@ for (const [partition, leader] of leaders.entries()) {
         stop()
         process.exit()
       }
-      // It begins with the first records in hand, which therefore don't count.
+      // Start after the first batch, which is not counted.
       stop ??= measure(left)
     }
   })()

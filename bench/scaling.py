@@ -1,7 +1,7 @@
 #!/usr/bin/env python3
-"""Measure how cost grows: with a topic's partitions, with the size of records, with the members in one process.
+"""Measure how cost scales with partitions, record size and members per process.
 
-What a record costs is beside the bare loop, which reads the same frames in the same minute.
+Costs are relative to the bare loop, which reads the same frames in the same run.
 """
 
 import argparse
@@ -16,7 +16,7 @@ PARTITIONS = (1, 6, 64, 250, 1_000)
 # How many records there are of each size.
 SIZES = {16: 4_000_000, 100: 4_000_000, 1_000: 1_000_000, 10_000: 100_000, 100_000: 10_000}
 SPREAD = (1, 6, 64)
-# Of the largest records no more come at once: a Wire v1 reply has 16 MiB at most.
+# Bytes per fetch, well below the 16 MiB limit of a Wire v1 response.
 FRAME = 8_000_000
 MEMBERS = (1, 5, 10, 25, 50)
 
@@ -40,7 +40,7 @@ def beside_bare(partitions: int, records: int, size: int, rounds: int, wire_vers
 
 
 def members(count: int, rounds: int, wire_version: int) -> dict[str, float]:
-    """Return what so many members of one group take in one process."""
+    """Measure several members of one group in one process."""
     command = [str(built() / "cursus-bench"), "members", f"--members={count}"]
     with cluster(built(), 3, max(MEMBERS), [(max(MEMBERS), 100)], wire_version) as brokers:
         options = [f"--brokers={brokers}", f"--topic={TOPIC}"]
@@ -75,7 +75,7 @@ def main() -> None:
     """Print each curve, and draw them."""
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.ArgumentDefaultsHelpFormatter)
     parser.add_argument("--rounds", type=int, default=5)
-    parser.add_argument("--chart", type=Path, help="where to draw what came out")
+    parser.add_argument("--chart", type=Path, help="write a chart to this file")
     add_wire_version(parser)
     arguments = parser.parse_args()
     rounds = arguments.rounds

@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""Measure what it takes to begin: to load the package, to have a first record; and how large what is installed is."""
+"""Measure import time, time to the first record, and installed size."""
 
 import argparse
 import importlib.util
@@ -39,13 +39,13 @@ def took(command: list[str], rounds: int) -> float:
 
 
 def size(path: Path) -> float:
-    """Return how large a file is, or all that is in a folder, in MB."""
+    """Return the size of a file or folder in MB."""
     files = [path] if path.is_file() else path.rglob("*")
     return sum(file.stat().st_size for file in files if file.is_file()) / 1e6
 
 
 def main() -> None:
-    """Print what each takes."""
+    """Print the measurements."""
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.ArgumentDefaultsHelpFormatter)
     parser.add_argument("--rounds", type=int, default=9)
     add_wire_version(parser)
@@ -65,7 +65,7 @@ def main() -> None:
     for name, command in loads.items():
         language = "Node" if command[0] == "node" else "Python"
         print(f"  {name:<20}{took(command, rounds) - bare[language]:>8.0f}   ({language} itself: {bare[language]:.0f})")
-    print("from the program's start to its end, with a first record read from a group of its own, in ms")
+    print("process lifetime when joining a new group and reading one batch, in ms")
     with cluster(built(), 3, 6, [(600, 100)], arguments.wire_version) as brokers:
         for language, program in READ.items():
             command = [*(python if language == "Python" else node)]

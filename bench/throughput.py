@@ -1,9 +1,8 @@
 #!/usr/bin/env python3
-"""Measure the engine, C, Python and Node beside a bare loop that reads the same frames, and print a table.
+"""Measure the throughput of the engine, C, Python and Node against a bare socket loop, and print a table.
 
-The cluster is a process of its own. Each program reads the whole topic once per round, in a process of its own too; a
-round runs them one after the other, so that whatever else the machine does hits all of them alike. What is printed are
-medians over the rounds; a ratio is the median of the rounds' ratios to the bare loop of the same round.
+The cluster and each program run in separate processes. Each round runs every program once, so that background load
+affects them alike. Figures are medians over the rounds. A ratio is the median of the per-round ratios to the bare loop.
 """
 
 import argparse
@@ -30,7 +29,7 @@ from measuring import (
     ratios,
 )
 
-# What is measured beside the bare loop, by its name in the table.
+# The programs, by their name in the table.
 ENGINE = {"engine, batches": ["engine"], "engine, every key and value": ["engine", "--touch"]}
 C = {"C, batches": "batches", "C, every key and value": "values"}
 PYTHON = {
@@ -50,7 +49,7 @@ NODE = {
     "Node, record by record": "records",
     "Node, for await record": "iterate",
 }
-# Kafka's clients, on the cluster that their library brings: as many records as that keeps of 100 bytes each.
+# Kafka clients read 100-byte records from librdkafka's mock cluster, up to its retention limit.
 RDKAFKA = HERE / "rdkafka"
 RDKAFKA_RECORDS = 100_000
 CONFLUENT, NODE_RDKAFKA = "confluent-kafka-python", "node-rdkafka"
@@ -69,7 +68,7 @@ BESIDE = [
 
 
 def programs(binaries: Path, wire_version: int) -> list[Program]:
-    """What is measured, the bare loop first."""
+    """List the programs, starting with the bare loop."""
     rust = str(binaries / "cursus-bench")
     found = [
         Program("bare loop", [rust, "bare"], in_group=False),
@@ -98,7 +97,7 @@ def programs(binaries: Path, wire_version: int) -> list[Program]:
 
 @contextmanager
 def rdkafka(size: int) -> Iterator[list[Program]]:
-    """Run librdkafka's own mock cluster, and give the programs that read from it, as far as they are installed."""
+    """Run librdkafka's mock cluster, and yield the Kafka clients that are installed."""
     clients = {
         CONFLUENT: [sys.executable, str(RDKAFKA / "consume.py")],
         NODE_RDKAFKA: ["node", str(RDKAFKA / "poll.cjs")],
@@ -118,7 +117,7 @@ def rdkafka(size: int) -> Iterator[list[Program]]:
 
 @contextmanager
 def filled(arguments: argparse.Namespace, binaries: Path) -> Iterator[list[str]]:
-    """Give programs a topic to read: of a cluster of its own, or written to the brokers that were named."""
+    """Provide a filled topic, on an embedded cluster or on the given brokers."""
     rest = [f"--records={arguments.records}", f"--batch={arguments.batch}"]
     if arguments.on is None:
         produced = [(arguments.records, arguments.size)]
@@ -162,18 +161,18 @@ def table(measured: list[Program], others: list[Program]) -> str:
             lines.append(f"{f'{program.name} / {name}':<65} {ratios(program, other)}")
     delays = ", ".join(f"{program.name} {median(program.delays):.1f}" for program in measured if program.delays)
     if delays:
-        lines.append(f"\nthe event loop's delay, 99 times in 100 below, in ms: {delays}")
+        lines.append(f"\nevent-loop delay, p99 in ms: {delays}")
     return "\n".join(lines)
 
 
 def draw(measured: list[Program], title: str, path: Path) -> None:
-    """Draw what the table says of each program, beside the bare loop."""
+    """Chart each program's results relative to the bare loop."""
     if importlib.util.find_spec("matplotlib") is None:
         print("\nmatplotlib isn't installed: nothing is drawn (pip install -r bench/requirements.txt)")
         return
     import matplotlib.pyplot as plt
 
-    # The same figures make the same file.
+    # Make the SVG reproducible.
     plt.rcParams.update({"svg.hashsalt": "cursus", "font.size": 8})
     bare, names = measured[0], [program.name for program in measured]
     figure, both = plt.subplots(1, 2, figsize=(9, 0.28 * len(names) + 0.9), sharey=True, layout="constrained")
@@ -193,16 +192,16 @@ def draw(measured: list[Program], title: str, path: Path) -> None:
 def parsed() -> argparse.Namespace:
     """Read the command line."""
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.ArgumentDefaultsHelpFormatter)
-    parser.add_argument("--records", type=int, default=4_000_000, help="how many, over all partitions")
+    parser.add_argument("--records", type=int, default=4_000_000, help="number of records in all partitions")
     parser.add_argument("--size", type=int, default=100, help="bytes of a record's value")
     parser.add_argument("--partitions", type=int, default=6)
-    parser.add_argument("--brokers", type=int, default=3, help="how many the cluster has that is started")
-    parser.add_argument("--on", metavar="HOST:PORT", help="brokers that are there instead: a topic is written to them")
-    parser.add_argument("--batch", type=int, default=8192, help="the most records per frame")
+    parser.add_argument("--brokers", type=int, default=3, help="brokers in the embedded cluster")
+    parser.add_argument("--on", metavar="HOST:PORT", help="write a topic to these brokers and read from them")
+    parser.add_argument("--batch", type=int, default=8192, help="maximum records per frame")
     parser.add_argument("--rounds", type=int, default=5)
     parser.add_argument("--quick", action="store_true", help="a quarter of the records, two rounds")
-    parser.add_argument("--only", default="", help="measure those alone whose names have this in them")
-    parser.add_argument("--chart", type=Path, help="where to draw what came out")
+    parser.add_argument("--only", default="", help="run only programs whose name contains this text")
+    parser.add_argument("--chart", type=Path, help="write a chart to this file")
     parser.add_argument(
         "--beside",
         type=Path,
@@ -230,14 +229,14 @@ def main() -> None:
         if arguments.on is None:
             measured += stack.enter_context(rdkafka(arguments.size))
         measured = [measured[0], *(program for program in measured[1:] if arguments.only in program.name)]
-        # The first reading of memory just written is slower, and nobody's fault.
+        # The first read of freshly written memory is slower.
         Program("warm-up", measured[0].command, in_group=False).measure(options)
         for number in range(arguments.rounds):
             if sys.stderr.isatty():
                 print(f"\rround {number + 1} of {arguments.rounds}", end="\r", file=sys.stderr, flush=True)
             for program in measured:
                 pair = [program, *(other for other in others if other.name == program.name)]
-                # Whoever comes second finds the machine as the first has left it.
+                # Alternate the order, because the first run affects the second.
                 for each in pair if number % 2 == 0 else reversed(pair):
                     each.measure(options)
     print(table(measured, others))

@@ -8,11 +8,11 @@ export default defineConfig(
   {
     languageOptions: { parserOptions: { project: ['src/tsconfig.json', 'tests/tsconfig.json'] } },
     rules: {
-      // Numbers and bigints are at home in messages.
+      // Messages include numbers and bigints.
       '@typescript-eslint/restrict-template-expressions': ['error', { allowNumber: true, allowBoolean: true }],
-      // An index that was checked, and what the addon promises.
+      // Used for checked indexes and for values that the addon guarantees.
       '@typescript-eslint/no-non-null-assertion': 'off',
-      // What JavaScript gives is checked, whatever its type should be.
+      // JavaScript callers can pass any type, so arguments are checked at run time.
       '@typescript-eslint/no-unnecessary-condition': 'off',
       '@typescript-eslint/no-empty-function': 'off',
       // The addon can't be imported in another way.
@@ -31,7 +31,7 @@ export default defineConfig(
     },
   },
   {
-    // What cases are made of is checked by their schema, not by a type.
+    // The cases are validated by their JSON schema, not by types.
     files: ['tests/cases/**', 'tests/cases.test.mts'],
     rules: {
       '@typescript-eslint/no-explicit-any': 'off',

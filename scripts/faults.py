@@ -1,10 +1,9 @@
 #!/usr/bin/env python3
-"""Put deliberate faults into a copy of the engine, one at a time, and see that the test named with each one fails.
+"""Inject known bugs into a copy of the engine, one at a time, and check that a test catches each.
 
-A fault is a patch in `tests/faults`. Before the diff it says what a user would suffer, and in a line that begins with
-"Test:" the command of the one test that has to notice. That test has to pass without the fault, and to fail with it by
-an assertion or a panic of its own: a fault that doesn't apply or doesn't build, and a test that hangs or dies, prove
-nothing.
+A fault is a patch in `tests/faults`. Its header describes the symptom, and its "Test:" line has the command of one
+test. That test must pass without the patch and panic with it. A patch that does not apply or compile, and a test that
+hangs or crashes, do not count.
 """
 
 import os
@@ -19,11 +18,11 @@ from pathlib import Path
 
 ROOT = Path(__file__).resolve().parent.parent
 FAULTS = ROOT / "tests/faults"
-# What is harmed is a copy. It is kept, with what was built of it, so that the next run compiles little.
+# The copy and its build directory are kept, so that later runs are incremental.
 TREE = ROOT / "target/faults/tree"
 BUILD = ROOT / "target/faults/build"
 
-# How long a test may take, in seconds. Each of them gives up by itself long before.
+# Seconds per test. The tests' own timeouts are much shorter.
 PATIENCE = 600
 
 REFRESH = """\
@@ -34,7 +33,7 @@ Where nothing but the test is at fault, mend that, or name another."""
 
 @dataclass
 class Fault:
-    """One patch: what it does, who has to notice, and what came of it."""
+    """A patch, its test and the result."""
 
     name: str
     test: list[str]
@@ -49,7 +48,7 @@ class Fault:
 
     @property
     def test_name(self) -> str:
-        """The test by itself."""
+        """The test's name."""
         return self.test[-1]
 
 
@@ -59,14 +58,14 @@ def read(name: str) -> Fault:
     line = re.search(r"^Test: (cargo test .+ -- --exact \S+)$", head, re.MULTILINE)
     if not line or head.startswith("Test:"):
         sys.exit(
-            f"tests/faults/{name}.patch doesn't begin with what a user would suffer and a line "
+            f"tests/faults/{name}.patch must begin with the symptom and a line"
             '"Test: cargo test -p CRATE --lib|--test FILE -- --exact NAME"'
         )
     return Fault(name, shlex.split(line[1]))
 
 
 def copy_tree() -> None:
-    """Make the copy equal to the working tree. What is equal already isn't touched, so that cargo builds little."""
+    """Synchronise the copy with the working tree. Unchanged files keep their timestamps."""
     listed = subprocess.run(
         ["git", "ls-files", "-z", "--cached", "--others", "--exclude-standard"],
         cwd=ROOT,
@@ -87,8 +86,8 @@ def copy_tree() -> None:
 
 
 def apply(fault: Fault, *more: str) -> str:
-    """Apply a patch to the copy. Returns what git has against it."""
-    # The copy lies inside of a repository that it is no part of.
+    """Apply a patch to the copy. Return git's error, if any."""
+    # Stop git from finding the enclosing repository.
     environment = os.environ | {"GIT_CEILING_DIRECTORIES": str(TREE.parent)}
     command = ["git", "apply", *more, str(fault.patch)]
     done = subprocess.run(command, cwd=TREE, env=environment, capture_output=True, text=True, check=False)
@@ -97,7 +96,7 @@ def apply(fault: Fault, *more: str) -> str:
 
 
 def cargo(command: list[str], patience: float | None = None) -> tuple[int | None, str]:
-    """Run cargo in the copy. Returns its exit code, or nothing where it had to be stopped, and what it said."""
+    """Run cargo in the copy. Return its exit code (None after a timeout) and its output."""
     environment = os.environ | {
         "CARGO_TARGET_DIR": str(BUILD),
         "CARGO_TERM_COLOR": "never",
@@ -118,14 +117,14 @@ def cargo(command: list[str], patience: float | None = None) -> tuple[int | None
     except subprocess.TimeoutExpired:
         return None, ""
     finally:
-        # Also what cargo started, and also when this was interrupted.
+        # Kill cargo's children too, also after an interrupt.
         if process.poll() is None:
             os.killpg(process.pid, signal.SIGKILL)
             process.communicate()
 
 
 def build(test: list[str]) -> str:
-    """Build a test. Returns the first errors where that fails."""
+    """Build a test. Return the first errors, if any."""
     at = test.index("--")
     code, said = cargo([*test[:at], "--locked", "--quiet", "--no-run"])
     errors = [line for line in said.splitlines() if line.startswith("error")]
@@ -133,7 +132,7 @@ def build(test: list[str]) -> str:
 
 
 def run(test: list[str]) -> tuple[str, str]:
-    """Run a test that is built. Returns "passed", "failed" or what else happened, and its own words where it failed."""
+    """Run a built test. Return its outcome and, if it failed, its panic message."""
     at = test.index("--")
     code, said = cargo([*test[:at], "--locked", "--quiet", *test[at:]], PATIENCE)
     if code is None:
@@ -151,19 +150,19 @@ def run(test: list[str]) -> tuple[str, str]:
 
 
 def words(said: str, name: str) -> str:
-    """Find what the test's own panic says first."""
+    """Extract the start of the test's panic message."""
     panics = re.findall(r"^thread '(.*?)'.* panicked at .*:\n((?:.+\n){1,3})", said, re.MULTILINE)
     panics = [(thread, message.replace(f"{TREE}/", "")) for thread, message in panics]
     own = [message for thread, message in panics if thread == name] or [message for _, message in panics]
     lines = [line.strip() for line in own[0].splitlines()] if own else ["(no message)"]
     if lines[0].startswith("assertion `left"):
-        # It says nothing without the values.
+        # Include the compared values.
         return ", ".join(lines)
     return " ".join(lines[: 2 if lines[0].endswith(":") else 1])
 
 
 def try_out(fault: Fault) -> None:
-    """Put a fault in, see what its test says, take it out again."""
+    """Apply a fault, run its test and revert the fault."""
     if refused := apply(fault):
         fault.problems.append(f"the patch doesn't apply any more: {refused}")
         return
@@ -179,8 +178,8 @@ def try_out(fault: Fault) -> None:
 
 
 def main(names: list[str]) -> int:
-    """Try the faults that are named, or all; 1 if one wasn't caught."""
-    # So that what runs is ended, however this is stopped.
+    """Check the named faults, or all. Return 1 if any is not caught."""
+    # Exit through the `finally` blocks, which kill the running test.
     signal.signal(signal.SIGTERM, lambda *_: sys.exit(1))
     known = sorted(path.stem for path in FAULTS.glob("*.patch"))
     if unknown := sorted(set(names) - set(known)):
@@ -190,7 +189,7 @@ def main(names: list[str]) -> int:
     faults = [read(name) for name in names or known]
     copy_tree()
 
-    # A test that fails anyhow would catch everything.
+    # A test that already fails would appear to catch every fault.
     for test in sorted({tuple(fault.test) for fault in faults}):
         print(f"unharmed: {test[-1]}", flush=True)
         problem = build(list(test)) or run(list(test))[0]

@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""Write the reference of the Python package as pages, from its docstrings and types."""
+"""Generate the Python API reference from docstrings and types."""
 
 import sys
 from pathlib import Path
@@ -10,10 +10,10 @@ import pdoc
 
 def main(folder: str) -> None:
     """Write to a folder."""
-    # It is loaded when it is first asked for; before that the pages would say no more than its name.
+    # The class is imported lazily, and pdoc would otherwise show only its name.
     getattr(cursus_consumer, "AsyncConsumer")  # noqa: B009
     pdoc.render.configure(show_source=False, search=True)
-    # `errors` is among the first one's names.
+    # The package itself exports `errors`.
     pdoc.pdoc("cursus_consumer", "cursus_consumer.testing", output_directory=Path(folder))
 
 

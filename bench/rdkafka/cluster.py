@@ -1,4 +1,4 @@
-"""librdkafka's own mock cluster, with as many records as it keeps. It says where it is, and runs until it is killed."""
+"""Run librdkafka's mock cluster, filled to its retention limit. Print its address and wait until killed."""
 
 import json
 import signal

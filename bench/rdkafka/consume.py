@@ -1,4 +1,4 @@
-"""Read a topic once with confluent-kafka-python and print what it took, as ../poll.py does with the package here."""
+"""The equivalent of ../poll.py for confluent-kafka-python."""
 
 import json
 import sys
@@ -28,7 +28,7 @@ def main() -> None:
         for record in consumer.consume(1000, 10.0):
             record.value()
             left -= 1
-        # It begins with the first records in hand, which therefore don't count.
+        # Start after the first batch, which is not counted.
         if meter is None and left < arguments.records:
             meter, first = Meter(), left
     assert meter is not None

@@ -1,4 +1,4 @@
-// Read a topic once with node-rdkafka and print what it took, as ../poll.mjs does with the package here.
+// The equivalent of ../poll.mjs for node-rdkafka.
 
 const { KafkaConsumer } = require('node-rdkafka')
 
@@ -20,7 +20,7 @@ async function main() {
       record.value
       left -= 1
     }
-    // It begins with the first records in hand, which therefore don't count.
+    // Start after the first batch, which is not counted.
     if (left < Number(records)) stop ??= measure(left)
   }
   stop()

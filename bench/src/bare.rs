@@ -13,7 +13,7 @@ use crate::connection::Connection;
 use crate::meter::{Measured, Meter};
 use crate::{Result, Source};
 
-/// How much is read at once at most. It stays in the processor's cache, which is why a larger one isn't faster.
+/// The read buffer's size. It fits the CPU cache, so a larger one is not faster.
 const READ: usize = 256 << 10;
 
 pub(crate) fn run(source: &Source, depth: u32) -> Result<Measured> {
@@ -58,7 +58,7 @@ impl Fetcher {
             partition,
             offset: 0,
             member: Member::new("bare")?,
-            // Nobody commits under this name, so that reading begins at the offset.
+            // This group never commits, so reading starts at the requested offset.
             group: Some(Group::new("bare")?),
             generation: None,
             isolation: None,

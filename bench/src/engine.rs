@@ -1,4 +1,4 @@
-//! The engine, as a Rust program uses it: poll, and go on to the next batch.
+//! Measures the engine through its Rust API.
 
 use std::hint::black_box;
 use std::time::Duration;
@@ -9,7 +9,7 @@ use tokio::runtime::Builder;
 use crate::meter::{Measured, Meter};
 use crate::{Result, Source};
 
-/// A poll that finds nothing for so long means that something is broken.
+/// An empty poll of this length fails the benchmark.
 const PATIENCE: Duration = Duration::from_secs(10);
 
 /// The settings of a consumer that only reads.

@@ -1,9 +1,9 @@
-//! What it costs a coordinator to hold assignments against subscriptions: 1,000 members of a group, 1,000 topics of 10 partitions.
+//! Measures the coordinator's cost of validating assignments against subscriptions, with 1,000 members and 1,000 topics of 10
+//! partitions.
 //!
-//! Without arguments it times heartbeats with the check and without it, in turn. With `with` or `without` it carries out only those,
-//! for who counts instructions (`make instructions`).
+//! By default it times heartbeats with and without validation. The argument `with` or `without` runs one variant, for `make
+//! instructions`.
 #![forbid(unsafe_code)]
-// What a program says, it prints.
 #![allow(clippy::print_stdout)]
 
 use std::collections::BTreeSet;
@@ -17,7 +17,7 @@ const TOPICS: u64 = 1000;
 const PARTITIONS: u32 = 10;
 const ROUNDS: usize = 31;
 
-/// A group whose members have all that they shall have.
+/// A group whose members have reached their target assignments.
 struct Settled {
     group: Group,
     subscription: Subscription,
@@ -45,7 +45,7 @@ impl Settled {
         settled
     }
 
-    /// One heartbeat of each member, and how long the group took for all. What a member owns is what it was told last.
+    /// Times one heartbeat from each member, which reports its last assignment as owned.
     fn round(&mut self, subscription: &Subscription) -> Duration {
         self.sequence += 1;
         let heartbeat = |member: &String| {
@@ -83,7 +83,7 @@ fn compare() {
     );
 }
 
-/// Members drop one topic each. Shared out evenly, each has a partition of so many topics.
+/// Times heartbeats that unsubscribe from one topic.
 fn shrink() {
     for (members, topics) in [(1000, 10), (100, 100), (10, 1000)] {
         let mut costs = Vec::new();

@@ -1,4 +1,4 @@
-//! How long records take, and what waiting for them costs.
+//! Measures publish-to-poll latency and idle CPU use.
 
 use std::time::Duration;
 
@@ -11,7 +11,7 @@ use crate::Result;
 use crate::meter::Meter;
 use crate::publish::now;
 
-/// How long it has to settle: the group, connections and pauses that grow.
+/// Warm-up time for the group, connections and backoffs.
 const BEFORE: Duration = Duration::from_secs(3);
 
 pub(crate) fn run(settings: Settings, time: Duration) -> Result<Value> {

@@ -1,7 +1,6 @@
-//! The measuring programs of `make bench`: each reads a topic once, from its start to its end, and prints one JSON line
-//! with what that took. `throughput.py` and the others start them, in turn, beside a cluster in a process of its own.
+//! The Rust programs of `make bench`. Each prints its measurements as one line of JSON. The Python scripts start them and the
+//! cluster.
 #![forbid(unsafe_code)]
-// What a program says, it prints.
 #![allow(clippy::print_stdout)]
 
 mod bare;
@@ -17,10 +16,9 @@ use std::time::Duration;
 use clap::{Args, Parser, Subcommand};
 use cursus_wire::Topic;
 
-/// Whatever goes wrong ends the program with its message.
 type Result<T> = std::result::Result<T, Box<dyn std::error::Error>>;
 
-/// Reads a topic once and prints what it took.
+/// Runs one benchmark and prints its measurements as JSON.
 #[derive(Debug, Parser)]
 #[command(name = "cursus-bench", version)]
 struct Arguments {
@@ -34,7 +32,7 @@ enum Program {
     Bare {
         #[command(flatten)]
         source: Source,
-        /// How many requests are on their way on each connection.
+        /// Requests in flight per connection.
         #[arg(long, default_value_t = 2)]
         depth: u32,
     },
@@ -51,14 +49,14 @@ enum Program {
         /// A setting of the consumer, as `max_poll_records=8192`; may be repeated.
         #[arg(long = "set", value_name = "NAME=VALUE")]
         settings: Vec<String>,
-        /// Threads for the engine, beside the one that polls. 0: it runs on the thread that polls.
+        /// Worker threads for the engine. With 0, it runs on the polling thread.
         #[arg(long, default_value_t = 1)]
         threads: usize,
-        /// How long to leave the second batch where it is, in milliseconds, so that what is fetched ahead fills the buffer.
+        /// Milliseconds to wait before the second poll, so that prefetching fills the buffer.
         #[arg(long, default_value_t = 0)]
         idle: u64,
     },
-    /// How long records take from being sent to being polled, and what a consumer costs that has little to do.
+    /// Measures publish-to-poll latency and idle CPU use.
     Latency {
         #[command(flatten)]
         source: Source,
@@ -72,14 +70,14 @@ enum Program {
         #[arg(long, default_value_t = 10)]
         seconds: u64,
     },
-    /// So many members of one group in this process: what it takes to start them, to have them there, and to close them all at once.
+    /// Measures starting, idling and closing many members of one group in this process.
     Members {
         #[command(flatten)]
         source: Source,
         /// The consumer group; each run needs one of its own.
         #[arg(long)]
         group: String,
-        /// How many.
+        /// The number of members.
         #[arg(long)]
         members: usize,
     },
@@ -93,16 +91,16 @@ enum Program {
         /// How many bytes a value has.
         #[arg(long, default_value_t = 100)]
         size: usize,
-        /// How many records to send in a second; without it, as many as the broker takes.
+        /// Records per second; unlimited by default.
         #[arg(long)]
         rate: Option<u64>,
     },
 }
 
-/// What is read.
+/// The topic to read.
 #[derive(Debug, Args)]
 struct Source {
-    /// The brokers to ask first.
+    /// The bootstrap brokers.
     #[arg(long, value_delimiter = ',', required = true)]
     brokers: Vec<String>,
     /// The topic.
@@ -111,7 +109,7 @@ struct Source {
     /// How many records it has.
     #[arg(long, default_value_t = 0)]
     records: u64,
-    /// The most records per frame.
+    /// Maximum records per frame.
     #[arg(long, default_value_t = 8192)]
     batch: u32,
 }

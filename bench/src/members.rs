@@ -11,14 +11,14 @@ use tokio::time::sleep;
 use crate::Result;
 use crate::meter::Meter;
 
-/// For how long they are looked at while nothing happens.
+/// How long idle CPU use is measured.
 const IDLE: Duration = Duration::from_secs(5);
 
 pub(crate) fn run(settings: &Settings, count: usize) -> Result<Value> {
     Builder::new_multi_thread().worker_threads(1).enable_all().build()?.block_on(async {
         let begun = Instant::now();
         let members: Vec<_> = (0..count).map(|_| Consumer::new(settings.clone(), Environment::current())).collect();
-        // Each polls, as an application does: whoever joins moves all others on.
+        // Every member must keep polling, because each join rebalances the group.
         let polling = join_all(members.iter().map(|member| async move {
             while member.state() != State::Closed {
                 let _ = member.poll(None).await;

@@ -1,4 +1,4 @@
-//! What a run takes: time on the wall, and what the operating system says that this process has used.
+//! Measures wall-clock time and the process's resource usage.
 
 use std::time::Instant;
 
@@ -8,7 +8,7 @@ use serde::Serialize;
 
 use crate::Result;
 
-/// What one run took. `bench/poll.py` prints the same.
+/// The result of one run. `bench/poll.py` prints the same fields.
 #[derive(Debug, Serialize)]
 pub(crate) struct Measured {
     records: u64,
@@ -16,11 +16,10 @@ pub(crate) struct Measured {
     /// CPU time of all threads of this process, in user mode and in the kernel.
     user_seconds: f64,
     system_seconds: f64,
-    /// Pages that the kernel had to provide.
     page_faults: i64,
-    /// How often a thread waited.
+    /// Voluntary context switches.
     waits: i64,
-    /// The most memory that this process has had at once, from its start on.
+    /// Peak resident memory since the process started.
     peak_bytes: i64,
 }
 
@@ -38,8 +37,7 @@ impl Measured {
     }
 }
 
-/// A measurement in progress. It begins with the first records in hand, which therefore don't count: joining a group,
-/// connecting and the first allocations are a matter of start-up.
+/// A measurement in progress. It starts after the first batch, to exclude connecting, joining and initial allocations.
 pub(crate) struct Meter {
     begun: Instant,
     usage: Usage,

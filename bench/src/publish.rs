@@ -1,4 +1,4 @@
-//! Writes a topic, at once or at so many records a second: for brokers that have no records of their own. A value begins with when it was sent.
+//! Fills a topic, optionally at a fixed rate. Each value starts with its send time.
 
 use std::io::{Write as _, copy, sink};
 use std::thread::{sleep, spawn};
@@ -11,7 +11,7 @@ use cursus_wire::{Record, Reply as _, Topic};
 use crate::Result;
 use crate::connection::Connection;
 
-/// How many go into one request at most.
+/// Maximum records per request.
 const AT_ONCE: u64 = 1_000;
 
 /// Microseconds since 1970.
@@ -31,7 +31,7 @@ pub(crate) fn run(
     bootstrap.call(Create { topic: topic.clone(), partitions: Some(partitions) })?;
     let mut leaders = bootstrap.connect_to_leaders(topic)?;
     if rate.is_some() {
-        // Nobody waits for the answers: the next record is due.
+        // Do not wait for acknowledgements, which would delay the next record.
         for leader in &leaders {
             let mut answers = leader.socket.try_clone()?;
             spawn(move || copy(&mut answers, &mut sink()));
@@ -57,7 +57,7 @@ pub(crate) fn run(
         sent += count;
         turn = (turn + 1) % partitions;
     }
-    // What is on its way arrives.
+    // Let in-flight requests arrive.
     sleep(rate.map_or(Duration::ZERO, |_| Duration::from_secs(1)));
     Ok(())
 }

@@ -1,4 +1,4 @@
-# The C and C++ tests, built against what `make c` has installed, as a user's program is. `make test` runs them.
+# The C and C++ tests, built against the installation in target/c. `make test-c` runs them.
 cmake_minimum_required(VERSION 3.19)
 project(cursus_tests LANGUAGES C CXX)
 
@@ -16,7 +16,7 @@ add_compile_options(-Wall -Wextra -Wpedantic -Werror)
 link_libraries(cursus::consumer cursus::embedded Threads::Threads)
 enable_testing()
 
-# For `make sanitize`: the library is built with the same sanitizer, by Rust, whose runtime has to be the one.
+# For `make sanitize`. The library is instrumented too, so the tests must link Rust's sanitizer runtime.
 set(SANITIZER "" CACHE STRING "address or thread")
 set(SANITIZER_RUNTIME "" CACHE FILEPATH "The runtime that comes with Rust")
 if(SANITIZER)
@@ -38,12 +38,12 @@ endforeach()
 file(CONFIGURE OUTPUT functions.inc CONTENT "${functions}" @ONLY)
 include_directories(${CMAKE_CURRENT_BINARY_DIR})
 
-# Each test is a process of its own.
+# Each test runs in its own process.
 set(sources access.cpp embedded.cpp events.cpp life.cpp processes.cpp reading.cpp versions.cpp wrong.cpp)
 add_executable(tests main.cpp ${sources})
 add_library(layout OBJECT layout.c)
 
-# A plug-in's host, which isn't linked against the library that it loads and unloads.
+# A plugin host, which loads the library with dlopen instead of linking it.
 add_executable(unload unload.c)
 set_property(TARGET unload PROPERTY LINK_LIBRARIES ${CMAKE_DL_LIBS} ${RUNTIME_NEEDS})
 get_target_property(library cursus::consumer IMPORTED_LOCATION)
@@ -58,7 +58,7 @@ foreach(source ${sources})
   endforeach()
 endforeach()
 
-# The headers in every standard that they are for, strictly.
+# Compile the headers in every supported standard.
 set(headers "#include <cursus_consumer.h>\n#include <cursus_embedded.h>\n")
 file(CONFIGURE OUTPUT headers.c CONTENT "${headers}int main(void) { return 0; }\n")
 foreach(standard 99 11 17)

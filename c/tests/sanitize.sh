@@ -1,7 +1,6 @@
 #!/usr/bin/env bash
-# The C tests where mistakes with memory and threads show: under AddressSanitizer with LeakSanitizer and under ThreadSanitizer, with the
-# libraries and Rust's own standard library built for them; under UndefinedBehaviorSanitizer; under valgrind; and compiled by clang.
-# `make sanitize` calls it, once `make c` has built what is installed in target/c.
+# Runs the C tests under ASan, TSan, UBSan and valgrind, and compiled by clang. For ASan and TSan it also instruments the
+# libraries and Rust's standard library. `make sanitize` calls it after `make c`.
 set -euo pipefail
 cd "$(dirname "$0")/../.."
 root=$PWD
@@ -15,7 +14,7 @@ done
 rustup toolchain list | grep -q "^$toolchain" || rustup toolchain install "$toolchain" --profile minimal
 rustup component add rust-src --toolchain "$toolchain"
 
-# build NAME PREFIX OPTION...: the tests, against what is installed there.
+# build NAME PREFIX OPTION...: builds the tests against the installation in PREFIX.
 build() {
     local name=$1 prefix=$2
     shift 2
@@ -24,7 +23,7 @@ build() {
     cmake --build "target/sanitize/$name" --parallel 2
 }
 
-# run NAME OPTION...: all of them but the examples, which have no part in this.
+# run NAME OPTION...: runs the tests, except those of the examples and of static linking.
 run() {
     local name=$1
     shift
@@ -32,7 +31,7 @@ run() {
     ctest --test-dir "target/sanitize/$name" --output-on-failure --parallel 3 --exclude-regex "examples|^static${EXCEPT:-}" "$@"
 }
 
-# instrumented NAME SHORT: both libraries and the standard library built for a sanitizer, whose runtime is Rust's.
+# instrumented NAME SHORT: builds the libraries, the standard library and the tests for a sanitizer.
 instrumented() {
     local name=$1 short=$2 folder=$root/target/sanitize/$1-library
     RUSTFLAGS="-Zsanitizer=$name" CARGO_TARGET_DIR=$folder cargo "+$toolchain" build --quiet -Zbuild-std --target $target \
@@ -43,7 +42,7 @@ instrumented() {
         -DSANITIZER_RUNTIME="$(rustc "+$toolchain" --print sysroot)/lib/rustlib/$target/lib/librustc-nightly_rt.$short.a"
 }
 
-# A fork leaves behind what belonged to its parent's threads, and ThreadSanitizer can't follow one that has threads of its own.
+# A forked child leaks the memory of its parent's threads, and TSan does not support starting threads after a fork.
 forks="in_a_fork|in_the_middle|outlives_main"
 
 instrumented address asan
@@ -59,9 +58,8 @@ run undefined
 build clang "$root/target/c" -DCMAKE_C_COMPILER=clang -DCMAKE_CXX_COMPILER=clang++
 run clang
 
-# The runtime's threads are there until the end, and what they hold with them: that is no leak. Nor is what the wrong cases hold, which end in
-# the middle.
+# Only definite leaks count, because the runtime's threads live until exit. The wrong cases exit midway, so they are excluded.
 build valgrind "$root/target/c" \
     "-DCMAKE_CROSSCOMPILING_EMULATOR=valgrind;--quiet;--error-exitcode=9;--leak-check=full;--errors-for-leak-kinds=definite;--show-leak-kinds=definite;--suppressions=$root/c/tests/valgrind.supp"
-# One case has half a second between two polls, which is too little for a program that runs so slowly.
+# One case allows half a second between polls, which is too short under valgrind.
 EXCEPT="|$forks|wrong|a-poll-may-wait-longer" run valgrind

@@ -1,4 +1,4 @@
-//! Brokers with TLS, authentication, access lists and each compression: read and committed, and what a wrong setup is told.
+//! TLS, authentication, access lists and compression, and the errors for wrong settings.
 
 use std::fs;
 use std::time::Duration;
@@ -10,7 +10,7 @@ use crate::client::Client;
 use crate::consumers::{PATIENCE, Seen, closed, read, soon, until};
 use crate::place::Place;
 
-/// What the broker asks for from now on, beside a compression.
+/// Broker configuration that requires TLS and authentication.
 const STRICT: &[&str] = &[
     "use_tls: true",
     "enable_sasl: true",
@@ -20,8 +20,7 @@ const STRICT: &[&str] = &[
     "  - {principal: carol, token: hunter4, permissions: [topic.read]}",
 ];
 
-/// A broker with records in a topic that only alice and carol may read, restarted so that it asks for all that it can ask for; and the folder
-/// with its certificate.
+/// Starts a secured broker with a topic that only alice and carol may read. Also returns the certificate's folder.
 async fn strict(compression: &str) -> (Place, TempDir) {
     let mut place = Place::own(&[]).await;
     place.create(2).await;
@@ -74,7 +73,7 @@ async fn a_broker_with_all_that_it_can_ask_for_is_read_and_committed() {
     }
 }
 
-// What a user would see is worth a look.
+// Print the message for manual review.
 #[allow(clippy::print_stdout)]
 async fn each_wrong_setup_is_told_what_is_wrong() {
     let (place, folder) = strict("none").await;
@@ -111,7 +110,7 @@ if place.is_v2() && what.contains("compression") { continue; }
         assert!(error.kind() == kind && error.message().contains(what), "{error:?}");
         soon("close", consumer.close(None)).await;
     }
-    // A broker that says nothing may just be starting.
+    // A broker that does not respond may still be starting.
     let what = "it may expect tls, or another compression";
     let consumer = place.consumer(&without(&["tls", "tls_ca_file"]));
     consumer.begin().unwrap();

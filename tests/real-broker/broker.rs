@@ -1,4 +1,4 @@
-//! A broker that stands alone, started and ended by the test it belongs to.
+//! A standalone broker process, owned by one test.
 
 use std::fs::{self, File};
 use std::net::{Ipv4Addr, TcpListener};
@@ -11,7 +11,7 @@ use crate::client::answers;
 use crate::consumers::soon;
 use crate::place::unique;
 
-/// What the broker is told. Acknowledged is flushed: a broker that is killed has everything that was published.
+/// Acknowledged records are flushed, so they survive a kill.
 const CONFIGURATION: &str = "enable_exporter: false\ndisk_flush_interval_ms: 50\nlinger_ms: 5\n";
 
 /// A running broker. Dropping it kills it and removes its directory.
@@ -27,7 +27,7 @@ impl Broker {
     /// Starts a broker on free ports, with a directory and a configuration file of its own, and waits until it answers.
     pub(crate) async fn start(binary: &str, lines: &[&str], variables: &[(&'static str, &str)]) -> Self {
         let variables: Vec<_> = variables.iter().map(|(name, value)| (*name, (*value).to_owned())).collect();
-        // Somebody else may take a port between our look and the broker's: then another pair is tried.
+        // Retry, because another process may take a port before the broker binds it.
         for _ in 0..10 {
             let directory = std::env::temp_dir().join(unique("cursus-real-broker"));
             fs::create_dir(&directory).expect("a directory");
@@ -42,20 +42,20 @@ impl Broker {
                 return broker;
             }
         }
-        panic!("the broker {binary} ended ten times right after its start: its last words are above");
+        panic!("the broker {binary} failed to start ten times: see its log above");
     }
 
     pub(crate) fn address(&self) -> String {
         format!("127.0.0.1:{}", self.port)
     }
 
-    /// Ends it at once, as a loss of power would end its process.
+    /// Sends SIGKILL.
     pub(crate) fn kill(&mut self) {
         let _ = self.child.kill();
         let _ = self.child.wait();
     }
 
-    /// Ends it as a system that shuts down would, and waits until it has ended.
+    /// Sends SIGTERM and waits for the exit.
     pub(crate) async fn terminate(&mut self) {
         self.signal("-TERM");
         soon("the broker to end by itself", async {
@@ -73,7 +73,7 @@ impl Broker {
         assert!(self.wait_answer().await, "the broker ended right after it was started again");
     }
 
-    /// Starts it again with more lines in its configuration. Who asks for it as before may get no answer: nobody waits for one here.
+    /// Restarts with extra configuration. Does not wait for readiness, because a plaintext probe may no longer work.
     pub(crate) fn reconfigure(&mut self, lines: &[&str]) {
         self.kill();
         let path = self.directory.join("broker.yaml");
@@ -82,12 +82,12 @@ impl Broker {
         self.child = spawn(&self.binary, &self.directory, &self.variables);
     }
 
-    /// Stops it in the middle of whatever it does; its connections stay open.
+    /// Sends SIGSTOP. Connections stay open.
     pub(crate) fn pause(&self) {
         self.signal("-STOP");
     }
 
-    /// Lets it go on.
+    /// Sends SIGCONT.
     pub(crate) fn resume(&self) {
         self.signal("-CONT");
     }
@@ -97,7 +97,7 @@ impl Broker {
         assert!(status.expect("the kill command").success(), "kill {signal} failed");
     }
 
-    /// Waits until it answers; false where it has ended instead.
+    /// Waits until the broker responds. Returns false if it exits.
     async fn wait_answer(&mut self) -> bool {
         soon("the broker to answer", async {
             loop {
@@ -120,7 +120,7 @@ impl Broker {
         let log = String::from_utf8_lossy(&log);
         let lines: Vec<_> = log.lines().collect();
         let tail = lines[lines.len().saturating_sub(40)..].join("\n");
-        eprintln!("the broker on port {} ({status}) said last:\n{tail}", self.port);
+        eprintln!("log of the broker on port {} ({status}):\n{tail}", self.port);
     }
 }
 
@@ -140,7 +140,7 @@ fn spawn(binary: &str, directory: &Path, variables: &[(&'static str, String)]) -
     let mut command = Command::new(&binary);
     command.args(["--config", "broker.yaml"]).current_dir(directory).stdin(Stdio::null());
     command.stdout(log.try_clone().expect("a log file")).stderr(log);
-    // The broker would prefer these to its configuration.
+    // These would override the configuration file.
     for variable in ["BROKER_PORT", "HEALTH_CHECK_PORT", "LOG_DIR", "CONFIG_PATH"] {
         command.env_remove(variable);
     }
@@ -148,10 +148,9 @@ fn spawn(binary: &str, directory: &Path, variables: &[(&'static str, String)]) -
     command.spawn().unwrap_or_else(|error| panic!("{}: {error}", binary.display()))
 }
 
-/// A port that is free on every address: a broker has no bind address, and listens on all of them.
+/// Finds a port that is free on every address, because a broker listens on all of them.
 ///
-/// Below the ports that the system gives to outgoing connections: there, while the broker is down, whoever tries to connect
-/// to it can end up connected to himself.
+/// It is below the ephemeral range, where a client could connect to itself while the broker is down.
 fn free_port() -> u16 {
     static NEXT: AtomicU16 = AtomicU16::new(0);
     const FIRST: u16 = 20_000;

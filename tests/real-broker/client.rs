@@ -1,4 +1,4 @@
-//! A client that asks one thing at a time, and publishes. It detects the wire version.
+//! A minimal client for sequential requests and publishing. It detects the wire version.
 
 use std::collections::BTreeMap;
 use std::sync::Mutex;
@@ -17,7 +17,7 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 use tokio::time::timeout;
 
-/// How long a broker may take to answer a question. Another one may know the answer, too.
+/// The request timeout. It is short, because another broker can be tried.
 const ANSWER: Duration = Duration::from_secs(5);
 
 /// How long it may take to acknowledge what is written. Large writes wait for disks.
@@ -26,7 +26,7 @@ const WRITTEN: Duration = Duration::from_secs(60);
 /// How many records go into one batch, and how many bytes: below what the broker takes at once.
 const BATCH: (usize, usize) = (1000, 12 << 20);
 
-/// Why there was no answer that can be used.
+/// Why a request failed.
 #[derive(Debug)]
 pub(crate) enum Failure {
     Io(io::Error),
@@ -48,7 +48,7 @@ impl From<io::Error> for Failure {
     }
 }
 
-/// Asks one broker one thing, on a connection of its own.
+/// Sends one request on a new connection.
 pub(crate) async fn ask<R: Request>(broker: &str, request: &R) -> Result<R::Reply, Failure> {
     let mut client = Box::pin(Client::connect(broker)).await?;
     client.send(request).await?;
@@ -67,8 +67,7 @@ pub(crate) async fn answers(broker: &str) -> bool {
     timeout(Duration::from_secs(2), is_ready).await.unwrap_or(false)
 }
 
-/// Deletes a topic, as well as that can be done at the end of a test: outside the test's runtime, and by any broker that will.
-/// Wire v2 brokers refuse while a member is left.
+/// Tries to delete a topic through any broker, outside the test's runtime. Wire v2 brokers refuse while a member is left.
 pub(crate) fn delete(brokers: &[String], topic: &Topic) {
     let request = Delete { topic: topic.clone() };
     let deleting = async {
@@ -175,7 +174,7 @@ impl Client {
         self.binary_frame(CommandId::PUBLISH, &binary::batch::encode(RecordVersion::V2, topic, partition, "1", false, &entries))
     }
 
-    /// Sends a command as it is written here, and gives its reply, which must be no error.
+    /// Sends a raw command and returns the response. Panics on an error.
     pub(crate) async fn tell(&mut self, command: &str) -> String {
         let frame = match self.version {
             WireVersion::V1 => frame::encode_text(command).unwrap(),

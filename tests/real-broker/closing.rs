@@ -1,4 +1,4 @@
-//! Close leaves the group at once, and so does a consumer that nobody holds any more.
+//! Closing or dropping a consumer leaves the group immediately.
 
 use crate::consumers::{Seen, closed, read, soon, started};
 use crate::place::Place;
@@ -14,7 +14,7 @@ async fn close_leaves_the_group() {
     closed(&consumer).await;
     assert!(place.wait_members(0).await.is_empty());
     let status = place.group_status().await;
-    // By a LEAVE: expiring takes the broker ten seconds.
+    // The member must have left, because expiry takes ten seconds.
     assert_eq!((status.state.as_str(), status.generation), ("Dead", generation + 1));
 }
 
@@ -25,7 +25,7 @@ async fn close_while_another_member_joins_leaves_only_the_other() {
     let (first, second) = (place.consumer(&slow), place.consumer(&slow));
     started(&first).await;
     started(&second).await;
-    // The first doesn't know yet that the generation is another one.
+    // The first member has not seen the new generation yet.
     closed(&first).await;
     let members: Vec<String> = place.wait_members(1).await.into_keys().collect();
     assert_eq!(members, [second.statistics().member.unwrap()]);

@@ -1,4 +1,4 @@
-//! A running cluster and the command that harms it.
+//! Fault injection into a running cluster, through its control command.
 
 use std::process::{Command, Stdio};
 use std::time::Duration;
@@ -10,7 +10,7 @@ use crate::client::answers;
 use crate::consumers::soon;
 use crate::place::{Place, unique};
 
-/// A running cluster. What was harmed is repaired when this is dropped.
+/// A running cluster. Dropping it restores killed and paused brokers.
 pub(crate) struct Cluster {
     brokers: Vec<String>,
     control: String,
@@ -22,8 +22,8 @@ impl Cluster {
         Self { brokers, control, down: std::sync::Mutex::default() }
     }
 
-    /// Waits until what a test before this one broke is whole again: every broker answers, and a topic made now is led by all
-    /// of them and keeps its leaders for longer than it takes to miss a broker.
+    /// Waits for recovery from earlier tests: every broker responds, and leads part of a new topic for longer than failure
+    /// detection takes.
     pub(crate) async fn settled(&self, place: &Place) {
         for broker in &self.brokers {
             soon("every broker to answer", async {
@@ -69,7 +69,7 @@ impl Cluster {
         assert!(self.run(verb, number), "{} {verb} {number} failed", self.control);
     }
 
-    /// Starts what was killed and resumes what was paused, and waits until it answers.
+    /// Restarts or resumes a broker, and waits until it responds.
     pub(crate) async fn heal(&self, broker: &str) {
         self.repair(Some(self.number(broker)));
         soon("the broker to be back", async {
@@ -94,7 +94,7 @@ impl Cluster {
 
     fn run(&self, verb: &str, number: usize) -> bool {
         let command = format!("{} {verb} {number}", self.control);
-        // Nothing of ours is inherited: a broker that the command starts would hold it open.
+        // A broker started by the command would keep inherited pipes open.
         let (input, output, error) = (Stdio::null(), Stdio::null(), Stdio::null());
         let status = Command::new("sh").args(["-c", &command]).stdin(input).stdout(output).stderr(error).status();
         status.is_ok_and(|status| status.success())

@@ -1,4 +1,4 @@
-//! Commits: seen by others, resumed from, refused where they are stale or a step back.
+//! Commit visibility, resuming, fencing and offset regression.
 
 use std::collections::BTreeMap;
 
@@ -48,7 +48,7 @@ async fn a_new_consumer_goes_on_where_the_last_one_committed() {
         soon("the commit", first.commit(&batch, Some(PATIENCE))).await.unwrap();
         committed.extend(batch.next_offsets().into_iter().map(|(partition, next)| (partition.partition, next)));
     }
-    // Read and not committed: it comes again.
+    // Uncommitted records are redelivered.
     poll(&first, &mut seen).await;
     closed(&first).await;
     let second = place.consumer(&[]);
@@ -69,7 +69,7 @@ async fn automatic_commits_come_by_themselves_and_at_close() {
     let consumer = place.consumer(&auto);
     let mut seen = Seen::default();
     read(&consumer, &mut seen, 200).await;
-    // This poll proves what came before it.
+    // This poll marks the earlier records as processed.
     poll(&consumer, &mut seen).await;
     place.wait_committed(&BTreeMap::from([(0, 100), (1, 100)])).await;
     closed(&consumer).await;
@@ -118,7 +118,7 @@ async fn a_commit_that_the_group_has_outrun_is_refused_by_the_broker_and_is_a_re
     let place = Place::any().await;
     place.create(2).await;
     place.fill(2, 0..50, 50).await;
-    // No heartbeat finds out first. The broker waits ten seconds for one, this test is done before.
+    // Prevent heartbeats from discovering the rebalance. The test ends within the ten-second session.
     let slow = [("heartbeat_interval_ms", 60_000u64.into()), ("expected_session_timeout_ms", 600_000u64.into())];
     let first = place.consumer(&slow);
     let mut seen = Seen::default();
@@ -145,10 +145,10 @@ async fn a_step_back_is_refused_and_one_that_others_made_of_a_commit_counts() {
         batches.retain(|batch| !batch.is_empty());
     }
     soon("the commit", consumer.commit(&batches[1], Some(PATIENCE))).await.unwrap();
-    let error = consumer.commit(&batches[0], Some(PATIENCE)).await.expect_err("a step back");
+    let error = consumer.commit(&batches[0], Some(PATIENCE)).await.expect_err("an offset regression");
     assert_eq!(error.kind(), ErrorKind::OffsetRegression);
-    assert!(error.broker().is_none(), "it was known here: {error}");
-    // Somebody else commits in this member's name, which it can't know.
+    assert!(error.broker().is_none(), "expected a client-side error: {error}");
+    // Commit under this member's id without its knowledge.
     let statistics = consumer.statistics();
     let behind_our_back = CommitOffset {
         topic: place.topic.clone(),
@@ -162,7 +162,7 @@ async fn a_step_back_is_refused_and_one_that_others_made_of_a_commit_counts() {
     soon("the commit", consumer.commit(&batches[2], Some(PATIENCE))).await.expect("the group is there");
     assert_eq!(consumer.statistics().overtaken_commits, 1);
     place.wait_committed(&BTreeMap::from([(0, 90)])).await;
-    // Reading goes on from there, and so do commits.
+    // Fetching and committing continue from that offset.
     let so_far = seen.distinct();
     read(&consumer, &mut seen, so_far + 10).await;
     soon("the commit", consumer.commit(Commit::All, Some(PATIENCE))).await.unwrap();
@@ -195,7 +195,7 @@ async fn a_transaction_takes_a_batchs_offsets_with_it_and_a_rebalance_keeps_them
     assert!(matches!(error.meaning(), Some(Meaning::GenerationMismatch { .. })), "{error}");
     soon("the abort", writer.abort()).await.unwrap();
     assert_eq!(place.all_committed(2).await, expected);
-    // The consumer knows nothing of those commits, and goes on from what the group has.
+    // The consumer has not seen those commits, and resumes at the group's offsets.
     assert_eq!(told(&first).await, 2);
     let [mut one, mut two] = [Seen::default(), Seen::default()];
     let left = |owner: &Consumer| owner.assignment().iter().map(|tp| 20 - expected[&tp.partition]).sum();

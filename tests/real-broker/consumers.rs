@@ -1,4 +1,4 @@
-//! What the cases have in common: waiting with an end, and keeping count of what was read.
+//! Test helpers: bounded waits, and tracking of received records.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
@@ -8,10 +8,10 @@ use tokio::time::timeout;
 
 use crate::place::Place;
 
-/// How long a test waits for what should happen. Machines are slow and disks are noisy; only failures take this long.
+/// The timeout of every wait. It is generous, because only failing tests reach it.
 pub(crate) const PATIENCE: Duration = Duration::from_secs(90);
 
-/// Waits for something that should happen soon, and says what it was where it doesn't.
+/// Awaits a future, and panics with `what` on a timeout.
 pub(crate) async fn soon<T>(what: &str, future: impl Future<Output = T>) -> T {
     match timeout(PATIENCE, future).await {
         Ok(value) => value,
@@ -19,7 +19,7 @@ pub(crate) async fn soon<T>(what: &str, future: impl Future<Output = T>) -> T {
     }
 }
 
-/// Waits until a consumer's own picture fulfils a condition.
+/// Waits until the consumer satisfies a condition.
 pub(crate) async fn until(what: &str, consumer: &Consumer, condition: impl Fn(&Consumer) -> bool) {
     let waiting = async {
         while !condition(consumer) {
@@ -44,7 +44,7 @@ pub(crate) async fn closed(consumer: &Consumer) {
     assert_eq!(consumer.statistics().given_up, Vec::<String>::new());
 }
 
-/// Waits until a consumer has told that its fences ended, then until it runs again.
+/// Waits for a rebalancing error, and then for the new assignment.
 pub(crate) async fn told(consumer: &Consumer) -> usize {
     let stale = soon("the rebalancing error", async {
         loop {
@@ -59,7 +59,7 @@ pub(crate) async fn told(consumer: &Consumer) -> usize {
     stale
 }
 
-/// What was read: per partition, the offsets in the order in which they came.
+/// The offsets received per partition, in arrival order.
 #[derive(Default, Debug)]
 pub(crate) struct Seen {
     offsets: BTreeMap<u32, Vec<u64>>,
@@ -70,7 +70,7 @@ pub(crate) struct Seen {
 }
 
 impl Seen {
-    /// Takes a batch. Each value says where it was written to: that must be where it was read from.
+    /// Adds a batch, and checks each record against the position encoded in its value.
     pub(crate) fn add(&mut self, batch: &Batch) {
         let before = self.distinct();
         for record in batch.iter() {
@@ -81,7 +81,7 @@ impl Seen {
         }
     }
 
-    /// Takes a record, as a handler gets it.
+    /// Adds a single record.
     pub(crate) fn add_record(&mut self, record: &Record) {
         let before = self.distinct();
         self.note(record.view());
@@ -104,12 +104,12 @@ impl Seen {
         self.last = Some(Instant::now());
     }
 
-    /// For how long nothing new has come.
+    /// The time since the last new record.
     pub(crate) fn silent(&self) -> Duration {
         self.last.map_or(Duration::ZERO, |last| last.elapsed())
     }
 
-    /// The longest time without a new record since this was asked last.
+    /// The longest gap between new records since the last call.
     pub(crate) fn longest_silence(&mut self) -> Duration {
         self.last = None;
         std::mem::take(&mut self.silence)
@@ -147,7 +147,7 @@ impl Seen {
         );
     }
 
-    /// Nothing is missing, whoever of these read it.
+    /// Asserts that the consumers together received every record.
     pub(crate) fn assert_nothing_lost(all: &[&Self], ends: &BTreeMap<u32, u64>) {
         for (partition, end) in ends {
             let offsets: BTreeSet<u64> = all.iter().flat_map(|seen| seen.of(*partition)).collect();
@@ -184,7 +184,7 @@ pub(crate) async fn poll(consumer: &Consumer, seen: &mut Seen) -> Batch {
     }
 }
 
-/// Polls until so many distinct records were seen.
+/// Polls until `count` distinct records have arrived.
 pub(crate) async fn read(consumer: &Consumer, seen: &mut Seen, count: u64) {
     let reading = async {
         while seen.distinct() < count {
@@ -196,8 +196,7 @@ pub(crate) async fn read(consumer: &Consumer, seen: &mut Seen, count: u64) {
     }
 }
 
-/// Reads to the end of every partition and commits it, and waits until the group has it. Also what was read before may have
-/// to be read again for that, after a rebalance.
+/// Reads and commits to the end of every partition. After a rebalance, this may read records again.
 pub(crate) async fn read_and_commit_all(place: &Place, consumer: &Consumer, seen: &mut Seen) {
     let ends = place.ends().await;
     let positions = || consumer.statistics().partitions.into_iter().map(|(tp, owned)| (tp.partition, owned.position));
@@ -207,7 +206,7 @@ pub(crate) async fn read_and_commit_all(place: &Place, consumer: &Consumer, seen
                 poll(consumer, seen).await;
             }
             match consumer.commit(Commit::All, Some(PATIENCE)).await {
-                // Until a poll has told of it, every commit of all is refused for the same rebalance.
+                // `Commit::All` keeps failing until a poll has reported the rebalance.
                 Err(error) if error.kind() == ErrorKind::Rebalancing => drop(poll(consumer, seen).await),
                 other => return other.unwrap(),
             }

@@ -1,4 +1,4 @@
-//! What an application does to a consumer beside polling and committing: seek, pause, acknowledge, ask, assign, be away.
+//! Seek, pause, acknowledgement, queries, manual assignment and poll timeouts.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -28,7 +28,7 @@ async fn a_seek_goes_below_and_above_what_is_committed() {
         again.assert_exactly(1, 0..0);
         poll(&consumer, &mut again).await;
     }
-    // What was read below it was not committed; what comes behind it is.
+    // Records below the committed offset are not committed again, but later ones are.
     place.fill(2, 100..110, 50).await;
     read(&consumer, &mut seen, 220).await;
     poll(&consumer, &mut seen).await;
@@ -113,7 +113,7 @@ async fn acknowledged_records_are_committed_up_to_the_first_that_is_missing() {
     for index in [9, 8, 7, 6, 5, 3] {
         consumer.ack(&records[index]).unwrap();
     }
-    // Close flushes what is acknowledged.
+    // Closing commits the acknowledged records.
     closed(&consumer).await;
     place.wait_committed(&BTreeMap::from([(0, 10)])).await;
 }
@@ -162,7 +162,7 @@ async fn without_a_group_what_is_assigned_is_read_from_where_it_is_told() {
     let place = Place::any().await;
     place.create(3).await;
     place.fill(3, 0..100, 50).await;
-    // What a group has committed is nothing to it.
+    // Manual assignment ignores committed offsets.
     place.commit_by_hand(0, 50).await;
     let consumer = place.alone(&[]);
     consumer.assign([(place.tp(0), Some(90)), (place.tp(2), None)]).unwrap();
@@ -177,7 +177,7 @@ async fn without_a_group_what_is_assigned_is_read_from_where_it_is_told() {
     other.assert_exactly(1, 0..100);
     assert_eq!(consumer.commit(Commit::All, None).await.unwrap_err().kind(), ErrorKind::InvalidState);
     closed(&consumer).await;
-    // A join by hand that a cluster answered late may have left one of its own.
+    // The helper's retried join may have left a stale member.
     let members = place.group_status().await.members;
     assert!(members.iter().all(|member| member.member_id.starts_with("by-hand")), "{members:?}");
 }

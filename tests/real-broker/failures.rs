@@ -1,5 +1,5 @@
-//! Brokers of a cluster die, come back and stop for a while. Nothing is published meanwhile: whether the broker survives
-//! that isn't the question here.
+//! Brokers of a cluster are killed, restarted and paused. Records are published beforehand, because only the consumer is under
+//! test.
 
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
@@ -12,19 +12,19 @@ use crate::place::{Place, mode, unique};
 
 const PARTITIONS: u32 = 6;
 
-/// A topic with so many records in each of its partitions, of which not all are led by the group's coordinator.
+/// Fills a topic that has at least one leader other than the group's coordinator.
 async fn filled(each: u64) -> Place {
     let mut place = Place::harmed().await;
     place.create(PARTITIONS).await;
     place.fill(PARTITIONS, 0..each, 200).await;
-    // A coordinator that leads every partition would be no help: another group has another.
+    // Try other group names until the coordinator does not lead every partition.
     while a_mere_leader(&place).await.is_none() {
         place.group = unique("group").parse().unwrap();
     }
     place
 }
 
-/// A consumer that fetches little ahead, so that what fails fails in the middle of reading.
+/// A consumer with little prefetch, so that faults interrupt its fetching.
 fn slow_consumer(place: &Place) -> Arc<Consumer> {
     let settings = [
         ("max_poll_records", 50u64.into()),
@@ -35,19 +35,19 @@ fn slow_consumer(place: &Place) -> Arc<Consumer> {
     place.consumer(&settings)
 }
 
-/// Reads like an application that works: a pause after each batch, and a commit that isn't waited for.
+/// Simulates an application: a pause and an asynchronous commit after each batch.
 async fn work(consumer: &Consumer, seen: &mut Seen, pause: Duration, mut on: impl FnMut(&Seen) -> bool) {
     while on(seen) {
         let batch = poll(consumer, seen).await;
         if !batch.is_empty() {
             sleep(pause).await;
-            // Carried out even though nobody waits for it; a refusal says only that it comes again.
+            // The commit proceeds without being awaited. A failure only causes redelivery.
             drop(consumer.begin_commit((&batch).into(), Some(PATIENCE)));
         }
     }
 }
 
-/// Everything is read and committed, nothing is lost, and all is well again.
+/// Checks that all records are read and committed, and that the consumer is healthy.
 async fn finished(place: &Place, consumer: &Consumer, seen: &mut Seen) {
     read_and_commit_all(place, consumer, seen).await;
     Seen::assert_nothing_lost(&[seen], &place.ends().await);
@@ -83,7 +83,7 @@ async fn leader_after_failover(place: &Place) -> String {
     a_mere_leader(place).await.unwrap_or(place.leader(0).await)
 }
 
-/// How long it takes from now on until the cluster names other leaders than this broker.
+/// Measures the time until the dead broker leads no partition.
 async fn failover(place: &Place, dead: &str) -> Duration {
     let before = Instant::now();
     soon("other leaders", async {
@@ -126,7 +126,7 @@ async fn a_coordinator_is_killed_for_a_minute_and_a_leader_for_good_while_a_slow
 let is_unreachable = consumer.statistics().coordinator_unreachable_seconds.is_some_and(|seconds| seconds > 50.0);
 assert_eq!(is_unreachable, !place.is_v2());
     let committed = consumer.statistics().commits;
-    // A commit of that time waits, and is carried out when the coordinator is back.
+    // This commit stays pending until the coordinator returns.
     let commit = consumer.begin_commit(Commit::All, Some(PATIENCE)).unwrap();
     place.cluster().heal(&coordinator).await;
     let back = Instant::now();
@@ -167,7 +167,7 @@ async fn handlers_outlive_a_coordinator_killed_for_a_minute_and_then_a_leader() 
     let running = tokio::spawn(async move { handling.run(handle).await });
     let count = || seen.lock().unwrap().distinct();
     let until_handled = async |goal: u64| {
-        // Six partitions at 11 ms a record: slower than anything here is waited for.
+        // Six partitions at 11 ms per record need more than the usual timeout.
         let end = Instant::now() + 4 * PATIENCE;
         while count() < goal {
             assert!(
@@ -238,7 +238,7 @@ async fn a_coordinator_is_paused_and_resumed() {
 }
 
 async fn all_brokers_but_one_are_restarted_one_after_the_other() {
-    // A broker that comes back isn't taken into the replicas again, so that the last one must stay.
+    // A restarted broker does not rejoin the replica set, so one broker must stay up.
     let place = filled(4000).await;
     let consumer = slow_consumer(&place);
     let mut seen = Seen::default();
@@ -260,7 +260,7 @@ async fn a_new_member_joins_once_the_coordinator_is_back() {
     place.cluster().kill(&coordinator);
     let consumer = place.consumer(&[]);
 if place.is_v2() { consumer.start(Some(PATIENCE)).await.expect("the coordinator fails over"); } else {
-    assert!(consumer.start(Some(Duration::from_secs(2))).await.is_err(), "nobody replaces a coordinator"); }
+    assert!(consumer.start(Some(Duration::from_secs(2))).await.is_err(), "Wire v1 has no coordinator failover"); }
     place.cluster().heal(&coordinator).await;
     let mut seen = Seen::default();
     finished(&place, &consumer, &mut seen).await;

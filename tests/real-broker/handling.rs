@@ -1,4 +1,4 @@
-//! Handlers: each partition has a worker of its own, and what it has finished is committed.
+//! Per-partition handlers and their commits.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
@@ -12,7 +12,7 @@ use crate::place::Place;
 
 type SharedSeen = Arc<Mutex<Seen>>;
 
-/// Runs a handler that notes what it gets, until the consumer is closed.
+/// Runs a handler that tracks its records, until the consumer is closed.
 fn run(consumer: &Arc<Consumer>, seen: &SharedSeen) -> tokio::task::JoinHandle<Result<(), RunError<String>>> {
     let (consumer, seen) = (Arc::clone(consumer), Arc::clone(seen));
     tokio::spawn(async move {

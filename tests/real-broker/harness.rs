@@ -1,5 +1,4 @@
-//! Runs this crate's tests. The usual harness can't say of a test that is under way that it has nowhere to run, and would
-//! count it as passed.
+//! The test harness. Unlike the default one, it can report a running test as ignored if no suitable broker is available.
 
 use std::any::Any;
 use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
@@ -11,7 +10,7 @@ use tokio::runtime::Builder;
 
 use crate::place::{BINARY, BROKERS, variable};
 
-/// Makes the want of a broker a failure, for those who count on these tests.
+/// Makes a missing broker a failure.
 const REQUIRED: &str = "REQUIRE_BROKER";
 
 /// The usual harness's command line, which takes any number of filters.
@@ -20,20 +19,20 @@ const REQUIRED: &str = "REQUIRE_BROKER";
 struct CommandLine {
     #[command(flatten)]
     usual: Arguments,
-    /// Run what fits one of these, too
+    /// Additional test name filters
     more: Vec<String>,
 }
 
-/// What a test unwinds with that has nowhere to run.
+/// The unwind payload of an ignored test.
 struct Nowhere(String);
 
 /// Ends the test that calls it, which is then reported as ignored.
 pub(crate) fn ignore(why: impl Into<String>) -> ! {
-    // Not a panic, of which a message would be printed.
+    // Unlike a panic, this prints no message.
     resume_unwind(Box::new(Nowhere(why.into())))
 }
 
-/// Lists the tests of a file, by what the runtime of each has. One that is missing there is dead code, of which the compiler warns.
+/// Lists a file's tests by runtime type. An omitted test causes a dead-code warning.
 macro_rules! tests {
     ($(one thread: $($one:ident),*;)? $(two threads: $($two:ident),*;)?) => {
         pub(crate) fn tests() -> Vec<libtest_mimic::Trial> {
@@ -60,17 +59,17 @@ pub(crate) fn trial<F: Future<Output = ()> + 'static>(
     })
 }
 
-/// What becomes of a test that didn't come to its end.
+/// Converts an unwind into a test result.
 fn ended(how: Box<dyn Any + Send>) -> Result<Completion, Failed> {
     let Nowhere(why) = *how.downcast().unwrap_or_else(|panic| resume_unwind(panic));
-    // Where there is a broker, some tests still want more than one, or one that they may harm.
+    // Even with a broker, tests that need a cluster or fault injection may be ignored.
     if variable(REQUIRED).is_some_and(|value| value != "0") && variable(BINARY).or(variable(BROKERS)).is_none() {
         return Err(format!("{REQUIRED} is set, and {why}").into());
     }
     Ok(Completion::ignored_with(why))
 }
 
-/// Runs what the command line asks for.
+/// Runs the tests that the command line selects.
 pub(crate) fn run(all: impl IntoIterator<Item = Vec<Trial>>) -> ExitCode {
     let CommandLine { mut usual, more } = CommandLine::parse();
     let mut tests: Vec<Trial> = all.into_iter().flatten().collect();

@@ -1,4 +1,4 @@
-//! Leaders are replaced while nothing fails: a broker that leads no more goes on answering, and has to be left.
+//! Leader changes without failures. The former leader still responds, so the consumer must notice the change itself.
 
 use std::time::Duration;
 
@@ -8,7 +8,7 @@ use crate::client::{Client, ask};
 use crate::consumers::{Seen, closed, poll, read, soon, until};
 use crate::place::Place;
 
-/// Has the broker after its leader lead a partition, and says which one that is. Brokers are known by `host-port`.
+/// Moves a partition's leadership to the next broker, and returns that broker. Broker ids are `host-port`.
 async fn replace_leader(place: &Place, partition: u32) -> String {
     let old = place.leader(partition).await;
     let number = place.brokers.iter().position(|broker| *broker == old).expect("one of CURSUS_BROKERS");
@@ -17,7 +17,7 @@ async fn replace_leader(place: &Place, partition: u32) -> String {
     let id = new.replace(':', "-");
     let done = client.tell(&format!("ELECT_LEADER topic={} partition={partition} broker={id}", place.topic)).await;
     assert!(done.contains("changed=true"), "{done}");
-    // By all of them: one that has not heard yet refuses the new leader's records.
+    // Wait for every broker, because one with stale metadata rejects the new leader's records.
     let question = Metadata { topic: place.topic.clone() };
     soon("the new leader to be named", async {
         for broker in &place.brokers {

@@ -1,4 +1,4 @@
-//! Where a test runs: a broker that it starts for itself, or a cluster that is running already.
+//! The test fixture: a dedicated broker or a running cluster, with a unique topic and group.
 
 use std::collections::BTreeMap;
 use std::fs::File;
@@ -24,12 +24,11 @@ use crate::harness::ignore;
 pub(crate) const BINARY: &str = "CURSUS_BROKER_BIN";
 /// Addresses of a running cluster.
 pub(crate) const BROKERS: &str = "CURSUS_BROKERS";
-/// What kills, starts, pauses and resumes one of them.
+/// The command that kills, starts, pauses and resumes a broker.
 pub(crate) const CONTROL: &str = "CURSUS_BROKER_CTL";
 
-/// For how long a topic that was streamed is left alone before it is deleted. A broker goes on reading for a stream whose client
-/// has gone until it has written to it twice, a sign of life every five seconds if nothing else, and crashes where the topic is
-/// deleted meanwhile.
+/// The delay before deleting a streamed topic. A broker notices a closed stream only after two keep-alives, five seconds apart,
+/// and crashes if the topic is deleted before that.
 const UNREAD: Duration = Duration::from_secs(13);
 
 /// Topics of a running cluster that are no longer used, and since when.
@@ -45,25 +44,25 @@ pub(crate) fn mode() -> &'static str {
     }
 }
 
-/// A place with brokers, and a topic and a group of this test's own.
+/// Brokers, and a topic and a group for one test.
 pub(crate) struct Place {
-    /// Where to find the brokers first.
+    /// The bootstrap brokers.
     pub(crate) brokers: Vec<String>,
-    /// The broker, where this test has one of its own.
+    /// The dedicated broker, if any.
     pub(crate) broker: Option<Broker>,
-    /// How to harm the cluster, where this test may.
+    /// Set if this test may inject faults.
     pub(crate) cluster: Option<Cluster>,
     wire_version: WireVersion,
     pub(crate) topic: Topic,
     pub(crate) group: Group,
-    /// What is left in a running cluster when this test ends, to be deleted.
+    /// Topics to delete from a running cluster after the test.
     made: Mutex<Vec<Topic>>,
-    /// Tests that harm the cluster have it to themselves.
+    /// The cluster lock, which is exclusive for tests that inject faults.
     _turn: Option<File>,
 }
 
 impl Place {
-    /// A broker of this test's own, or the running cluster. Like those below it ends a test that has none, as ignored.
+    /// A dedicated broker or the running cluster. Every constructor marks the test as ignored if its brokers are unavailable.
     pub(crate) async fn any() -> Self {
         if let Some(brokers) = variable(BROKERS) {
             return Self::running(&brokers, false).await;
@@ -79,7 +78,7 @@ impl Place {
         Self::own_with(lines, &[]).await
     }
 
-    /// The same with variables of its environment, for what a configuration file can't say.
+    /// Like `own`, with environment variables for options that the configuration file lacks.
     pub(crate) async fn own_with(lines: &[&str], variables: &[(&'static str, &str)]) -> Self {
         match variable(BINARY) {
             Some(binary) => Self::started(&binary, lines, variables).await,
@@ -87,7 +86,7 @@ impl Place {
         }
     }
 
-    /// The running cluster, where it has several brokers.
+    /// The running cluster, if it has several brokers.
     pub(crate) async fn several() -> Self {
         match variable(BROKERS).filter(|brokers| brokers.contains(',')) {
             Some(brokers) => Self::running(&brokers, false).await,
@@ -95,7 +94,7 @@ impl Place {
         }
     }
 
-    /// The running cluster, to be harmed.
+    /// The running cluster, with fault injection.
     pub(crate) async fn harmed() -> Self {
         let (Some(brokers), Some(control)) = (variable(BROKERS), variable(CONTROL)) else {
             ignore(format!("{BROKERS} and {CONTROL} are not both set"));
@@ -139,7 +138,7 @@ impl Place {
     }
 
     pub(crate) fn cluster(&self) -> &Cluster {
-        self.cluster.as_ref().expect("this test may harm the cluster")
+        self.cluster.as_ref().expect("this test may inject faults")
     }
 
     /// Makes the topic, and waits until every broker knows it.
@@ -208,7 +207,7 @@ impl Place {
         self.ask(&Metadata { topic: self.topic.clone() }).await.leaders
     }
 
-    /// A broker that stands alone calls itself what nobody else need call it.
+    /// Replaces a standalone broker's advertised address, which may be unreachable.
     fn reachable(&self, advertised: &str) -> String {
         if self.brokers.len() == 1 { self.brokers[0].clone() } else { advertised.to_owned() }
     }
@@ -227,7 +226,7 @@ impl Place {
         .await
     }
 
-    /// What the group has committed, as FETCH_OFFSET tells it: 0 where nothing is.
+    /// The result of FETCH_OFFSET, which is 0 if nothing is committed.
     pub(crate) async fn committed(&self, partition: u32) -> u64 {
         let request = FetchOffset {
             topic: self.topic.clone(),
@@ -239,7 +238,7 @@ impl Place {
         self.ask_coordinator(&request).await.offset
     }
 
-    /// What the group has committed, by partition.
+    /// The committed offsets by partition.
     pub(crate) async fn all_committed(&self, partitions: u32) -> BTreeMap<u32, u64> {
         let mut all = BTreeMap::new();
         for partition in 0..partitions {
@@ -248,7 +247,7 @@ impl Place {
         all
     }
 
-    /// Waits until the group has committed this: in a cluster an answer may be a moment older than the commit.
+    /// Waits for these committed offsets, which become visible with a delay in a cluster.
     pub(crate) async fn wait_committed(&self, expected: &BTreeMap<u32, u64>) {
         let partitions = expected.keys().max().map_or(0, |last| last + 1);
         let mut seen = BTreeMap::new();
@@ -265,7 +264,7 @@ impl Place {
         assert!(done.is_ok(), "expected {expected:?} to be committed, FETCH_OFFSET says {seen:?}");
     }
 
-    /// Commits in the name of a member that joins for that, alone, and leaves again.
+    /// Commits an offset through a temporary member.
     pub(crate) async fn commit_by_hand(&self, partition: u32, offset: u64) {
         let (topic, group) = (self.topic.clone(), self.group.clone());
         let member = Member::new("by-hand").unwrap();
@@ -284,12 +283,12 @@ impl Place {
         self.ask_coordinator(&LeaveGroup { topic, group, member, generation }).await;
     }
 
-    /// The group as GROUP_STATUS tells it.
+    /// The result of GROUP_STATUS.
     pub(crate) async fn group_status(&self) -> reply::GroupStatus {
         self.ask_coordinator(&GroupStatus { group: self.group.clone() }).await
     }
 
-    /// Waits until the group has so many members, and gives the partitions of each.
+    /// Waits for `count` members, and returns their partitions.
     pub(crate) async fn wait_members(&self, count: usize) -> BTreeMap<String, Vec<u32>> {
         soon(&format!("{count} members"), async {
             loop {
@@ -303,7 +302,7 @@ impl Place {
         .await
     }
 
-    /// The next offsets of the topic's partitions, as their leaders tell them.
+    /// The end offsets, from each partition's leader.
     pub(crate) async fn ends(&self) -> BTreeMap<u32, u64> {
         soon("LIST_OFFSETS", async {
             loop {
@@ -316,7 +315,7 @@ impl Place {
         .await
     }
 
-    /// The first offset that a partition keeps, as its leader tells it.
+    /// A partition's earliest offset, from its leader.
     pub(crate) async fn earliest(&self, partition: u32) -> u64 {
         let request = ListOffsets { topic: self.topic.clone(), partition: Some(partition) };
         self.ask(&request).await.partitions[0].earliest
@@ -331,14 +330,14 @@ impl Place {
         Ok(ends)
     }
 
-    /// Writes to a partition, by its leader. Nothing may fail meanwhile.
+    /// Publishes to a partition's leader, without retries.
     pub(crate) async fn publish(&self, partition: u32, records: &[(Vec<u8>, Vec<u8>)]) {
         let leader = self.leader(partition).await;
         let mut client = soon("a connection", Client::connect(&leader)).await.expect("the leader is there");
         client.publish(&self.topic, partition, records).await;
     }
 
-    /// Writes records to every partition, whose values begin with `<partition>:<offset>:` as long as nobody else writes.
+    /// Writes to every partition. Values start with `<partition>:<offset>:`, assuming no other producer.
     pub(crate) async fn fill(&self, partitions: u32, offsets: std::ops::Range<u64>, size: usize) {
         join_all((0..partitions).map(|partition| {
             let record = move |offset: u64| {
@@ -380,8 +379,8 @@ impl Place {
 }
 
 impl Drop for Place {
-    /// Takes topics out of a running cluster, its own or older ones: partitions without a leader cost it work for ever. Those of
-    /// the last tests stay where they were streamed.
+    /// Deletes unused topics from a running cluster, where leaderless partitions cause permanent load. Recently streamed topics
+    /// are left for a later test.
     fn drop(&mut self) {
         let cluster = self.cluster.take();
         if self.broker.is_none() {
@@ -399,24 +398,24 @@ impl Drop for Place {
     }
 }
 
-/// A pause before a question is asked again that should have worked.
+/// Backs off before a retry.
 pub(crate) async fn again(_error: Failure) {
     tokio::time::sleep(Duration::from_millis(100)).await;
 }
 
-/// What the environment says, if it says anything.
+/// An environment variable, if it is set and not empty.
 pub(crate) fn variable(name: &str) -> Option<String> {
     std::env::var(name).ok().filter(|value| !value.trim().is_empty())
 }
 
-/// A name that nothing else has, also not in a cluster that has seen other runs.
+/// A name that is unique across tests and runs.
 pub(crate) fn unique(what: &str) -> String {
     static LAST: AtomicU64 = AtomicU64::new(0);
     let now = SystemTime::now().duration_since(UNIX_EPOCH).expect("a clock after 1970").as_nanos();
     format!("{what}-{now:x}-{}-{}", std::process::id(), LAST.fetch_add(1, Ordering::Relaxed))
 }
 
-/// Waits for this test's turn on the cluster: alone, or beside others that do no harm.
+/// Takes the cluster lock, exclusive or shared.
 fn take_turn(alone: bool) -> File {
     let path = std::env::temp_dir().join("cursus-real-broker-tests.lock");
     let file = File::options().create(true).truncate(false).write(true).open(&path).expect("a file to lock");

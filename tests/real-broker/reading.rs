@@ -73,7 +73,7 @@ async fn keys_and_values_are_bytes() {
 async fn replies_over_the_frame_limit_skip_no_record() {
     let place = Place::any().await;
     place.create(1).await;
-    // What is asked for first would be far over 16 MiB, and so are two of the large ones.
+    // The first fetch would exceed 16 MiB, as would any two of the large records.
     place.fill(1, 0..60, 400_000).await;
     place.fill(1, 60..64, 9 << 20).await;
     place.fill(1, 64..70, 10).await;
@@ -143,7 +143,7 @@ async fn more_partitions_than_connections_share_them() {
     let consumer = place.consumer(&[("max_connections_per_broker", 2u64.into())]);
     let mut seen = Seen::default();
     read(&consumer, &mut seen, 2400).await;
-    // Also what comes after all were found empty.
+    // Also read records that arrive after every partition was empty.
     place.fill(24, 100..110, 50).await;
     read(&consumer, &mut seen, 2640).await;
     seen.assert_each_once_in_order(&place.ends().await);

@@ -1,4 +1,4 @@
-//! Members come and go: both read, nothing is lost, and the group's own picture agrees.
+//! Members join and leave without losing records.
 
 use std::time::Duration;
 
@@ -10,7 +10,7 @@ use crate::client::ask;
 use crate::consumers::{PATIENCE, Seen, closed, poll, read, started, told, until};
 use crate::place::Place;
 
-/// Reads and commits batch by batch for as long as `on` says, going through rebalances.
+/// Reads and commits batches through rebalances, while `on` returns true.
 async fn work(consumer: &Consumer, seen: &mut Seen, on: impl Fn(&Seen) -> bool) {
     while on(seen) {
         let batch = poll(consumer, seen).await;
@@ -31,7 +31,7 @@ async fn a_second_member_joins_and_both_read_and_nothing_is_lost() {
     work(&first, &mut one, |seen| seen.distinct() < 1500).await;
     assert_eq!(first.assignment().len(), 6);
     let total = std::sync::Mutex::new((one.distinct(), 0));
-    // Duplicates at the boundary count twice here: a little more than everything is read, or it ends by being quiet.
+    // Duplicates count twice here, so the loop ends slightly past the total or when records stop arriving.
     let more = |seen: &Seen, which: fn(&mut (u64, u64)) -> &mut u64| {
         let mut total = total.lock().unwrap();
         *which(&mut total) = seen.distinct();
@@ -44,7 +44,7 @@ async fn a_second_member_joins_and_both_read_and_nothing_is_lost() {
     assert_eq!((one.rebalances(), first.statistics().rebalances), (1, 1));
     assert_eq!((first.assignment().len(), second.assignment().len()), (3, 3));
     Seen::assert_nothing_lost(&[&one, &two], &place.ends().await);
-    // What was read and not committed when the group moved on comes again: one batch, as each was committed at once.
+    // Each batch was committed immediately, so the rebalance redelivers at most one.
     let again = one.distinct() + one.duplicates() + two.distinct() + two.duplicates() - 6000;
     assert!(two.distinct() > 0 && again <= 50, "{again} records were read twice");
     let members = place.wait_members(2).await;
@@ -53,11 +53,11 @@ async fn a_second_member_joins_and_both_read_and_nothing_is_lost() {
         assert_eq!(members[&consumer.statistics().member.unwrap()], mine);
     }
     place.wait_committed(&place.ends().await).await;
-    // What is written now goes to both.
+    // Both members receive new records.
     place.fill(6, 1000..1100, 50).await;
     let before = (one.distinct(), two.distinct());
     tokio::join!(read(&first, &mut one, before.0 + 300), read(&second, &mut two, before.1 + 300));
-    // The one that stays gets everything when the other closes.
+    // The remaining member takes over all partitions.
     closed(&second).await;
     assert_eq!(told(&first).await, 3);
     until("everything to be its own", &first, |first| first.assignment().len() == 6).await;
@@ -101,8 +101,8 @@ async fn a_member_that_died_expires_and_its_partitions_are_read_by_the_one_that_
         generation: None,
     };
     ask(&place.coordinator(&place.group).await, &ghost).await.unwrap();
-    until("the ghost to have its half", &consumer, |consumer| consumer.assignment().len() == 2).await;
-    // Sessions end after ten seconds, and are looked at every five.
+    until("the stale member to own half of the partitions", &consumer, |consumer| consumer.assignment().len() == 2).await;
+    // Sessions last ten seconds, and expiry is checked every five.
     let mut seen = Seen::default();
     read(&consumer, &mut seen, 400).await;
     assert_eq!(consumer.assignment().len(), 4);

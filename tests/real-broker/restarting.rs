@@ -1,4 +1,4 @@
-//! A broker that stands alone is killed, paused or impatient: the consumer recovers by itself, and nothing is lost.
+//! Recovery when a standalone broker restarts, pauses or closes idle connections.
 
 use std::time::{Duration, Instant};
 
@@ -8,7 +8,7 @@ use tokio::time::sleep;
 use crate::consumers::{Seen, closed, poll, read, read_and_commit_all, soon, started, until};
 use crate::place::Place;
 
-/// A broker ends three times and comes back: killed, or asked to end, which it does without a word to its clients.
+/// Restarts the broker three times, with SIGKILL or SIGTERM. Neither notifies its clients.
 async fn ended(killed: bool) {
     let mut place = Place::own(&[]).await;
     place.create(6).await;
@@ -50,7 +50,7 @@ async fn a_broker_that_comes_up_later_is_found() {
     place.broker().kill();
     let consumer = place.consumer(&[]);
     let error = soon("start's own time", consumer.start(Some(Duration::from_millis(500)))).await;
-    assert_eq!(error.expect_err("nobody is there").kind(), ErrorKind::Unreachable);
+    assert_eq!(error.expect_err("the broker is down").kind(), ErrorKind::Unreachable);
     place.broker().restart().await;
     let mut seen = Seen::default();
     read(&consumer, &mut seen, 10).await;
@@ -81,7 +81,7 @@ async fn close_ends_by_its_deadline_while_the_broker_is_away_or_paused() {
     }
 }
 
-/// Pauses the broker while a consumer reads, for as long as it is told.
+/// Pauses the broker while a consumer reads.
 async fn paused(pause: Duration) {
     let mut place = Place::own(&[]).await;
     place.create(3).await;
@@ -114,7 +114,7 @@ async fn a_broker_paused_for_longer_than_a_session_loses_nothing() {
 }
 
 async fn connections_that_the_broker_closes_for_idleness_are_made_anew() {
-    // Sixty seconds is what a broker does by itself; here heartbeats and reads are rarer than its patience.
+    // Make the idle timeout shorter than the interval between heartbeats and fetches.
     let place = Place::own(&["client_idle_timeout_ms: 1000"]).await;
     place.create(2).await;
     place.fill(2, 0..10, 10).await;
@@ -136,7 +136,7 @@ async fn connections_that_the_broker_closes_for_idleness_are_made_anew() {
 }
 
 async fn nothing_to_do_for_longer_than_a_broker_keeps_idle_connections_is_survived() {
-    // Here the broker's own patience, which is a minute.
+    // Use the broker's default idle timeout of one minute.
     let place = Place::own(&[]).await;
     place.create(2).await;
     place.fill(2, 0..10, 10).await;

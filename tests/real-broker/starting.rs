@@ -1,4 +1,4 @@
-//! Where reading begins: the reset policies, where nothing is committed and where records are gone.
+//! Offset reset policies, without a committed offset and after retention.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -34,7 +34,7 @@ async fn what_is_written_while_nobody_reads_is_not_lost_with_latest() {
         let latest = [(RESET, "latest".into())];
         let first = place.consumer(&latest);
         started(&first).await;
-        // It reads nothing and commits nothing of its own. Then nobody is there for a while.
+        // The first member closes without reading, which leaves the group empty.
         closed(&first).await;
         place.fill(1, before..before + 25, 50).await;
         let second = place.consumer(&latest);
@@ -74,7 +74,7 @@ async fn with_error_a_group_that_has_committed_nothing_is_told_so_and_left() {
     place.wait_members(0).await;
 }
 
-/// A topic whose first records are gone, of which a group has committed only some.
+/// A topic whose retention has passed the group's committed offset.
 async fn outrun() -> Place {
     let lines = ["log_retention_check_interval_ms: 200"];
     let place = Place::own_with(&lines, &[("LOG_SEGMENT_BYTES", "20000")]).await;
@@ -113,7 +113,7 @@ async fn what_retention_took_before_it_was_read_is_passed_over_with_earliest() {
     closed(&consumer).await;
 }
 
-/// Where a consumer's reading is, once it reads; begins it, too.
+/// Starts the consumer, and returns its position once it has one.
 fn started_at(consumer: &cursus_consumer::Consumer, place: &Place) -> Option<u64> {
     consumer.begin().unwrap();
     consumer.statistics().partitions.get(&place.tp(0)).map(|partition| partition.fetched)

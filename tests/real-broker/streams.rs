@@ -1,4 +1,4 @@
-//! What only a stream has: signs of life, and a name that another reader takes over.
+//! Stream keep-alives, and takeover by another reader of the same group.
 
 use std::time::{Duration, Instant};
 

@@ -12,11 +12,11 @@ fn subscriber(place: &Place, more: &[(&'static str, Value)]) -> std::sync::Arc<C
     place.consumer(&[&template, more].concat())
 }
 
-/// Reads until so many records were seen, of whatever topics.
+/// Reads `count` records from any topics.
 async fn read(consumer: &Consumer, seen: &mut BTreeSet<(TopicPartition, u64)>, count: usize) {
     soon(&format!("{count} records"), async {
         while seen.len() < count {
-            let batch = consumer.poll(None).await.expect("nobody else is in these groups");
+            let batch = consumer.poll(None).await.expect("these groups have no other members");
             for record in batch.iter() {
                 assert!(seen.insert((record.partition().clone(), record.offset())), "a record came twice");
             }
@@ -25,7 +25,7 @@ async fn read(consumer: &Consumer, seen: &mut BTreeSet<(TopicPartition, u64)>, c
     .await;
 }
 
-/// Makes another topic with records `0..10` in each of two partitions, and makes it the place's.
+/// Switches the fixture to a new topic with ten records in each of two partitions.
 async fn another(place: &mut Place, name: &str) -> Topic {
     place.topic = unique(name).parse().unwrap();
     place.create(2).await;

@@ -1,4 +1,4 @@
-//! The transactional writer: what a real broker makes of its transactions.
+//! The transactional writer against a real broker.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -15,7 +15,7 @@ fn writer(place: &Place, id: &str) -> TransactionalWriter {
     TransactionalWriter::new(&place.brokers, id).unwrap().with_timeout(PATIENCE)
 }
 
-/// Joins the place's group by hand, which nothing keeps alive: its session is enough for a test.
+/// Joins the group without heartbeats. One session is long enough for a test.
 async fn joined(place: &Place) -> GroupMetadata {
     let (topic, group) = (place.topic.clone(), place.group.clone());
     let request =
@@ -28,7 +28,7 @@ async fn joined(place: &Place) -> GroupMetadata {
 /// A record as it is seen: offset, value and whether it is a marker.
 type Shown = (u64, String, bool);
 
-/// Asserts what a partition shows. In a cluster a leader learns a moment later than the writer that all is committed.
+/// Asserts a partition's visible records. In a cluster, a commit reaches the leader with a delay.
 async fn assert_shown(place: &Place, partition: u32, isolation: Isolation, expected: &[Shown]) {
     let request = Consume {
         topic: place.topic.clone(),
@@ -124,7 +124,7 @@ async fn between_transactions_an_older_writer_is_fenced_too() {
     soon("the commit", old.commit()).await.unwrap();
     soon("a transaction", new.begin()).await.unwrap();
     assert_eq!(soon("a refusal", old.begin()).await, Err(WriterError::Fenced { transactional_id: id }));
-    // Whom the older one has not harmed.
+    // The newer writer is unaffected.
     soon("a record", new.publish(place.topic.as_str(), "", "new", None)).await.unwrap();
     soon("the commit", new.commit()).await.unwrap();
 }
@@ -167,7 +167,7 @@ async fn a_commit_waits_for_its_coordinator_to_come_back() {
     let place = Place::harmed().await;
     place.create(6).await;
     let leaders = place.leaders().await;
-    // Nothing is published where a leader is away, and after some kills one broker may lead all partitions.
+    // Find a partition that the coordinator does not lead. After several kills, one broker may lead all of them.
     let (id, coordinator, partition) = loop {
         let id = unique("transactional");
         let found = place.ask(&FindTransactionCoordinator { transactional_id: id.parse().unwrap() }).await;

@@ -1,4 +1,4 @@
-//! What would wait in silence for ever is spoken up about.
+//! Conditions that would stall a consumer silently are reported as its last error.
 
 use cursus_consumer::{Commit, Consumer};
 
@@ -7,7 +7,7 @@ use crate::place::Place;
 
 const REFRESH: (&str, u64) = ("metadata_refresh_ms", 300);
 
-/// Polls until the consumer's last error says something.
+/// Waits until the consumer's last error contains all of `words`.
 async fn says(consumer: &Consumer, words: &[&str]) {
     until(&format!("it to say {words:?}"), consumer, |consumer| {
         consumer.statistics().last_error.is_some_and(|error| words.iter().all(|word| error.contains(word)))
@@ -39,7 +39,7 @@ async fn a_topic_made_anew_is_spoken_up_about_and_read_again_after_a_seek() {
     let before = place.consumer(&[]);
     read(&before, &mut Seen::default(), 50).await;
     soon("the commit", before.commit(Commit::All, Some(PATIENCE))).await.unwrap();
-    // Nobody reads while it is deleted: a broker that is reading just then can crash over it.
+    // Close first, because deleting a topic during a read can crash the broker.
     closed(&before).await;
     place.remake(1).await;
     place.fill(1, 0..10, 50).await;
@@ -68,13 +68,13 @@ async fn partitions_that_a_group_does_not_share_out_are_spoken_up_about() {
     read(&consumer, &mut seen, 20).await;
     place.create(4).await;
     says(&consumer, &["has 4 partitions", "shares out the 2"]).await;
-    // What it has goes on.
+    // The assigned partitions are still read.
     place.fill(2, 10..20, 50).await;
     read(&consumer, &mut seen, 40).await;
     seen.assert_exactly(0, 0..20);
     seen.assert_exactly(1, 0..20);
     closed(&consumer).await;
-    // A group that is made now gets all of them.
+    // A new group gets all partitions.
     let other = place.consumer(&[("group_id", format!("{}-other", place.group).into())]);
     started(&other).await;
     assert_eq!(other.assignment().len(), 4);

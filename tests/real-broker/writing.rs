@@ -1,4 +1,4 @@
-//! Where a real broker puts what is written without a partition.
+//! The broker's partitioning of records by key.
 
 use std::collections::BTreeMap;
 

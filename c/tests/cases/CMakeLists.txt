@@ -1,4 +1,4 @@
-# Each case is a test in each of its modes, and so is each wrong one, in which the runner has to find the fault.
+# One test per case and fetch mode, and one per deliberately wrong case, which the runner must reject.
 set(folder ${PROJECT_SOURCE_DIR}/../../tests/cases)
 
 find_package(Threads REQUIRED)
@@ -13,7 +13,7 @@ file(GLOB wrong CONFIGURE_DEPENDS ${folder}/wrong/*)
 if(NOT data OR NOT wrong)
   message(FATAL_ERROR "There are no cases in ${folder}")
 endif()
-# A case may be given another mode.
+# Editing a case may change its modes.
 set_property(DIRECTORY APPEND PROPERTY CMAKE_CONFIGURE_DEPENDS ${data})
 
 set(tests "")

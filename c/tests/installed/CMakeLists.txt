@@ -1,5 +1,4 @@
-# The examples as a user builds them, who has nothing but what is installed: by CMake, and by the command that stands at the head of each, in every
-# standard that it is for, with the shared library and the static one. Then each is run.
+# Builds the examples against the installation, with CMake and with pkg-config, in every supported standard, and runs them.
 set(examples ${PROJECT_SOURCE_DIR}/../examples)
 set(programs poll service)
 if(CMAKE_SYSTEM_NAME STREQUAL Linux)
@@ -7,7 +6,7 @@ if(CMAKE_SYSTEM_NAME STREQUAL Linux)
 endif()
 set(built ${CMAKE_CURRENT_BINARY_DIR})
 set(strict "-Wall -Wextra -Wpedantic -Werror")
-# The libraries are where no system looks for them.
+# The libraries are not on the loader's default path.
 get_target_property(library cursus::consumer IMPORTED_LOCATION)
 get_filename_component(folder ${library} DIRECTORY)
 
@@ -16,7 +15,7 @@ add_test(NAME examples.cmake COMMAND ${CMAKE_CTEST_COMMAND} --build-and-test ${e
   --build-options -DCMAKE_PREFIX_PATH=${CMAKE_PREFIX_PATH} -DCMAKE_C_FLAGS=${strict} -DCMAKE_CXX_FLAGS=${strict})
 
 set(shared "$(${PKG_CONFIG} --cflags --libs cursus-consumer)")
-# The archive itself, in the place of the name that finds the shared library first.
+# Name the archive, because -l prefers the shared library.
 set(static "$(${PKG_CONFIG} --cflags --libs --static cursus-consumer | sed 's|-lcursus_consumer|${folder}/libcursus_consumer.a|')")
 foreach(kind shared static)
   add_test(NAME examples.${kind} COMMAND sh -ec "mkdir -p ${built}/${kind} && cd ${built}/${kind}

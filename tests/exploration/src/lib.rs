@@ -1,7 +1,7 @@
-//! Every order of events in a small world: what must hold is checked in each state that can be reached, and told with the
-//! shortest way there where it doesn't.
+//! A small model checker. It checks properties in every reachable state, and reports the shortest path to a violation.
 //!
-//! A state machine's tests describe the [`World`] around it, name its [`properties!`](crate::properties), and [`explore`] it.
+//! A state machine's tests model its environment as a [`World`], declare [`properties!`](crate::properties), and call
+//! [`explore`].
 
 mod properties;
 mod search;
@@ -12,43 +12,43 @@ use std::hash::Hash;
 pub use properties::{Ledger, Property};
 pub use search::{Explored, explore};
 
-/// Everything that matters at one moment. Worlds that hash alike are taken for the same.
+/// One state of the model. States with equal hashes are treated as equal.
 pub trait World: Clone + Debug + Hash {
-    /// One thing that can happen.
+    /// An event.
     type Step: Copy + Debug;
-    /// What must hold.
+    /// The properties to check.
     type Property: Property;
 
-    /// From every world, kind steps lead home. The search itself checks that.
+    /// The property that fault-free steps can reach a stable state from every state. The search checks it.
     const FINDS_HOME: Self::Property;
-    /// Kind steps that aren't endless come to an end, whatever their order. The search checks it where it has a name.
+    /// The property that fault-free, non-periodic steps terminate in any order. The search checks it if it is set.
     const NO_CIRCLES: Option<Self::Property> = None;
 
-    /// What can happen now.
+    /// The enabled steps.
     fn steps(&self) -> Vec<Self::Step>;
 
     /// The world after a step.
     fn after(&self, step: Self::Step, ledger: &mut Ledger<Self::Property>) -> Self;
 
-    /// Checks what must hold at every moment.
+    /// Checks the state's invariants.
     fn check(&self, ledger: &mut Ledger<Self::Property>);
 
-    /// Whether it is where it should come to once nothing goes wrong any more.
+    /// Whether this is a stable state, which the model should reach once faults stop.
     fn is_home(&self) -> bool;
 
-    /// Whether a step belongs to a world in which nothing goes wrong.
+    /// Whether a step is fault-free.
     fn is_kind(&self, step: Self::Step) -> bool;
 
-    /// Whether a step may go on for ever, as heartbeats do. The others must come to an end when nothing goes wrong.
+    /// Whether a step is periodic, like a heartbeat, and so need not terminate.
     fn is_endless(_: Self::Step) -> bool {
         false
     }
 
-    /// A step, for people.
+    /// Describes a step in a counterexample.
     fn describe(&self, step: Self::Step) -> String {
         format!("{step:?}")
     }
 
-    /// A world in a line, for people.
+    /// Describes the state in one line.
     fn summary(&self) -> String;
 }

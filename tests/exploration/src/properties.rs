@@ -1,20 +1,20 @@
-//! What must hold, and how often it was asked.
+//! Properties, and counts of their checks.
 
 use std::fmt::Debug;
 
-/// Names of what must hold, made by [`properties!`](crate::properties).
+/// A named property, declared with [`properties!`](crate::properties).
 pub trait Property: Copy + Debug + PartialEq + 'static {
-    /// All of them.
+    /// All properties.
     const ALL: &'static [Self];
 
-    /// What it says.
+    /// The description.
     fn says(self) -> &'static str;
 
-    /// Its place among all.
+    /// The index in `ALL`.
     fn index(self) -> usize;
 }
 
-/// Makes an enum `Property`: each name with what it says.
+/// Declares an enum `Property` from names and descriptions.
 #[macro_export]
 macro_rules! properties {
     ($(#[doc = $says:literal] $name:ident,)*) => {
@@ -39,11 +39,11 @@ macro_rules! properties {
     };
 }
 
-/// How often each property was asked and held, and the first that didn't.
+/// Counts successful checks per property, and keeps the first violation.
 #[derive(Debug)]
 pub struct Ledger<P> {
     held: Vec<u64>,
-    /// The first that was found broken.
+    /// The first violated property.
     pub broken: Option<P>,
 }
 
@@ -54,7 +54,7 @@ impl<P: Property> Default for Ledger<P> {
 }
 
 impl<P: Property> Ledger<P> {
-    /// Nothing was asked yet.
+    /// An empty ledger.
     pub fn new() -> Self {
         Self::default()
     }
@@ -68,12 +68,12 @@ impl<P: Property> Ledger<P> {
         }
     }
 
-    /// How often it was asked and held.
+    /// The number of successful checks of a property.
     pub fn held(&self, property: P) -> u64 {
         self.held[property.index()]
     }
 
-    /// Adds what was counted elsewhere.
+    /// Adds another ledger's counts.
     pub fn add(&mut self, other: &Self) {
         for (held, more) in self.held.iter_mut().zip(&other.held) {
             *held += more;

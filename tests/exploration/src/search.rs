@@ -1,41 +1,40 @@
-//! The search: every world that can be reached, nearest first, so that the path to a fault is the shortest one.
+//! Breadth-first search, which makes counterexamples as short as possible.
 //!
-//! Worlds are told apart by a hash of 64 bits and forgotten once their steps are taken; what is kept is who came from whom by
-//! which step, and between which worlds the steps lead in which nothing goes wrong. On that graph "it finds home" is asked
-//! backwards from home, which is exact where worlds go round in circles, as they do with heartbeats and pauses.
+//! Expanded states are kept only as a 64-bit hash, a parent link and their fault-free edges. Convergence is checked backwards
+//! from the stable states, which is exact even with the cycles that heartbeats and backoffs create.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::hash::{DefaultHasher, Hasher};
 
 use crate::{Ledger, Property, World};
 
-/// What was found.
+/// Statistics of a completed search.
 #[derive(Debug)]
 pub struct Explored<P> {
-    /// How many worlds there are.
+    /// The number of states.
     pub states: usize,
-    /// How many steps lead from one to another.
+    /// The number of transitions.
     pub transitions: u64,
-    /// How many steps the farthest is away.
+    /// The distance of the farthest state.
     pub depth: usize,
-    /// How often each property was asked.
+    /// How often each property was checked.
     pub ledger: Ledger<P>,
 }
 
 struct Search<W: World> {
     first: W,
-    /// By which step of which world each was found. The first was by none.
+    /// Each state's parent and the step from it; `None` for the initial state.
     found: Vec<Option<(u32, W::Step)>>,
-    /// From where to where nothing goes wrong, and whether it is more than a heartbeat.
+    /// Fault-free edges: source, destination, and whether the step is non-periodic.
     kind: Vec<(u32, u32, bool)>,
     home: Vec<u32>,
 }
 
-/// Explores all of a world.
+/// Explores every state reachable from `first`.
 ///
 /// # Errors
 ///
-/// The shortest way to where a property is broken, or that there are more than so many states.
+/// Returns the shortest path to a violation, or a message if the number of states exceeds the limit.
 pub fn explore<W: World>(first: W, most_states: usize) -> Result<Explored<W::Property>, String> {
     let mut search = Search { first: first.clone(), found: vec![None], kind: Vec::new(), home: Vec::new() };
     let mut ledger = Ledger::new();
@@ -58,7 +57,7 @@ pub fn explore<W: World>(first: W, most_states: usize) -> Result<Explored<W::Pro
                 return Err(search.tell(broken, at, Some(step)));
             }
             let next_at = *seen.entry(fingerprint(&next)).or_insert_with(|| {
-                let next_at = u32::try_from(search.found.len()).expect("fewer worlds than that");
+                let next_at = u32::try_from(search.found.len()).expect("the state count fits in u32");
                 search.found.push(Some((at, step)));
                 open.push_back((next_at, distance + 1, next));
                 next_at
@@ -70,7 +69,7 @@ pub fn explore<W: World>(first: W, most_states: usize) -> Result<Explored<W::Pro
         if search.found.len() > most_states {
             let tail = search.path(at);
             return Err(format!(
-                "more than {most_states} worlds: either it is too large, or it grows for ever as in\n{tail}"
+                "more than {most_states} states: the model is too large, or grows without bound as in\n{tail}"
             ));
         }
     }
@@ -90,7 +89,7 @@ fn fingerprint(world: &impl World) -> u64 {
 }
 
 impl<W: World> Search<W> {
-    /// From every world kind steps lead home.
+    /// Checks that fault-free steps can reach a stable state from every state.
     fn check_home(&self, ledger: &mut Ledger<W::Property>) -> Result<(), String> {
         let backwards = Edges::new(self.found.len(), self.kind.iter().map(|(from, to, _)| (*to, *from)));
         let mut reached = vec![false; self.found.len()];
@@ -109,8 +108,8 @@ impl<W: World> Search<W> {
         Ok(())
     }
 
-    /// Kind steps, without the heartbeats that go on for ever, come to an end whatever their order: what is left when worlds
-    /// that nothing leads to are taken away again and again is a circle, or behind one.
+    /// Checks that fault-free, non-periodic steps have no cycle. A state that a topological sort leaves over is in or after a
+    /// cycle.
     fn check_circles(&self, property: W::Property, ledger: &mut Ledger<W::Property>) -> Result<(), String> {
         let progress = || self.kind.iter().filter(|(_, _, progress)| *progress);
         let onwards = Edges::new(self.found.len(), progress().map(|(from, to, _)| (*from, *to)));
@@ -166,7 +165,7 @@ impl<W: World> Search<W> {
     }
 }
 
-/// Edges of a graph in the order of where they begin.
+/// A graph's edges, sorted by source.
 struct Edges {
     begins: Vec<u32>,
     ends: Vec<u32>,

@@ -1,10 +1,10 @@
-//! What a C program hands over.
+//! Fuzzes the string arguments of the C API.
 #![allow(unsafe_code)]
 
 use std::ffi::{CStr, CString, c_char, c_void};
 use std::ptr::{null, null_mut};
 
-// So that it is linked.
+// Links the library.
 use cursus_c_as_rust as _;
 
 #[repr(C)]
@@ -34,9 +34,9 @@ unsafe extern "C" {
     fn cursus_log(level: *const c_char, callback: Opaque, user_data: Opaque) -> Opaque;
 }
 
-/// Looks at an error, and frees it.
+/// Reads and frees an error.
 fn told(error: Opaque) {
-    // SAFETY: an error, or NULL, that nobody else has.
+    // SAFETY: `error` is NULL or exclusively owned.
     unsafe {
         if !error.is_null() {
             assert!(!CStr::from_ptr(cursus_error_message(error)).is_empty());
@@ -45,7 +45,7 @@ fn told(error: Opaque) {
     }
 }
 
-/// Texts in any bytes, a NUL behind each, as names, values, topics, patterns and levels. Nothing is connected to: no poll asks for it.
+/// Passes arbitrary C strings as names, values, topics, patterns and log levels. It never polls, so it opens no connection.
 pub fn c(bytes: &[u8]) {
     let texts: Vec<_> = bytes.split(|byte| *byte == 0).map(|text| CString::new(text).expect("no NUL")).collect();
     let at: Vec<_> = texts.iter().map(|text| text.as_ptr()).chain([null()]).collect();
@@ -59,8 +59,8 @@ pub fn c(bytes: &[u8]) {
         .iter()
         .map(|(offset, topic)| Partition { topic: *topic, partition: *offset as u32, offset: *offset })
         .collect();
-    // SAFETY: what goes in is a text that ends, a list with its length, NULL where that is allowed, or what the library gave and has not
-    // freed.
+    // SAFETY: every argument is a terminated string, an array with its length, a permitted NULL, or a live object from the
+    // library.
     unsafe {
         let (settings, mut consumer) = (cursus_settings_new(), null_mut());
         for pair in at.chunks_exact(2).filter(|pair| pair[1].is_null() || !names_files(pair[0])) {
@@ -88,11 +88,12 @@ pub fn c(bytes: &[u8]) {
     }
 }
 
-/// These are somebody else's, and slow.
+/// Whether a setting reads files, which is slow and outside the fuzzer's input.
 ///
 /// # Safety
-/// A text that ends.
+///
+/// `name` must be NUL-terminated.
 unsafe fn names_files(name: *const c_char) -> bool {
-    // SAFETY: as it is here.
+    // SAFETY: guaranteed by the caller.
     unsafe { CStr::from_ptr(name) }.to_bytes().starts_with(b"tls")
 }

@@ -1,5 +1,5 @@
-//! What is fuzzed: each function takes any bytes, and panics where something is wrong. `fuzz_targets/` hands them to libFuzzer, `tests/`
-//! what was recorded and found.
+//! Fuzz targets: each accepts arbitrary bytes and panics on a bug. `fuzz_targets/` connects them to libFuzzer, and `tests/`
+//! replays saved inputs.
 
 mod binary;
 mod c;
@@ -14,9 +14,9 @@ pub use replies::replies;
 pub use requests::requests;
 pub use settings::settings;
 
-/// Something that takes any bytes.
+/// A fuzz target.
 pub type Target = fn(&[u8]);
 
-/// All of them by their names, which are those of the files in `fuzz_targets` too.
+/// All targets, named like their files in `fuzz_targets`.
 pub const TARGETS: [(&str, Target); 4] =
     [("replies", replies), ("requests", requests), ("settings", settings), ("c", c)];

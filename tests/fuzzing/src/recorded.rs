@@ -1,4 +1,4 @@
-//! What to begin with: what was recorded from real brokers, and what applications give.
+//! The seed corpus: recorded broker traffic and typical application input.
 
 use cursus_consumer::driver::pack;
 use cursus_consumer::settings::SETTINGS;
@@ -20,7 +20,7 @@ fn hex(text: &str) -> Vec<u8> {
     (0..text.len() / 2).map(|i| u8::from_str_radix(&text[2 * i..2 * i + 2], 16).expect("hex")).collect()
 }
 
-/// Every setting with its default, as lines and as C's texts, and a record for another process.
+/// The default settings, as lines and as C strings, and a packed record.
 fn given() -> [Vec<u8>; 3] {
     let settings = SETTINGS.iter().filter(|setting| !setting.name.contains("token"));
     let lines: Vec<_> =
@@ -30,7 +30,7 @@ fn given() -> [Vec<u8>; 3] {
     [lines.join("\n").into_bytes(), lines.join("\0").replace('=', "\0").into_bytes(), pack(&record)]
 }
 
-/// Every request and reply in `tests/golden`, as bytes, and what applications give.
+/// Every request and response in `tests/golden`, and typical application input.
 pub fn recorded() -> Vec<Vec<u8>> {
     let files = [
         include_str!("../../golden/standalone.jsonl"),

@@ -1,10 +1,10 @@
-//! What a broker says, or who pretends to be one.
+//! Fuzzes response parsing.
 
 use bytes::Bytes;
 use cursus_wire::reply::*;
 use cursus_wire::{BrokerError, RecordBatch, Reply, TextReply};
 
-/// A reply's body: taken for every reply there is, for records and for an error.
+/// Parses the bytes as every response type, as a record batch and as an error.
 pub fn replies(bytes: &[u8]) {
     let body = Bytes::copy_from_slice(bytes);
     macro_rules! each {
@@ -14,7 +14,7 @@ pub fn replies(bytes: &[u8]) {
         Negotiated ProtocolInfo Deleted Topics Groups Offsets Coordinator Heartbeat Left Offset GroupStatus Published StreamClose
         TransactionStatus
     }
-    // These tell more than is kept of them.
+    // These parsers drop fields, so they do not round-trip.
     let _ = (Authenticated::parse(&body), Created::parse(&body), Metadata::parse(&body), Assignment::parse(&body));
     let _ = (BatchCommitted::parse(&body), Done::parse(&body), Subscribed::parse(&body), Brokers::parse(&body));
     let _ = (StreamFrame::parse(&body), Capabilities::parse(&body), BrowsePage::parse(&body));
@@ -27,7 +27,7 @@ pub fn replies(bytes: &[u8]) {
     std::str::from_utf8(bytes).map(error).unwrap_or_default();
 }
 
-/// What was understood is understood alike once it is written again, which the embedded cluster does. It has no names that are quoted.
+/// Checks that a parsed response round-trips. Quoted names are excluded, because the embedded cluster never writes them.
 fn text<T: TextReply + PartialEq + std::fmt::Debug>(body: &Bytes) {
     let is_quoted = !body.starts_with(b"{") && body.contains(&b'"');
     if let (Ok(reply), false) = (T::parse(body), is_quoted) {
@@ -36,7 +36,7 @@ fn text<T: TextReply + PartialEq + std::fmt::Debug>(body: &Bytes) {
     }
 }
 
-/// What is shown of an error means the same, unless something had to be escaped.
+/// Checks that a formatted error parses to the same error, unless it needed escaping.
 fn error(text: &str) {
     if let Some(Ok(error)) = BrokerError::parse(text) {
         let _ = (error.regression(), error.is_undecided());

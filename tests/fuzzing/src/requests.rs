@@ -1,4 +1,4 @@
-//! What a broker is asked: what applications name becomes no other argument, nor another command, and what the embedded broker reads can't harm it.
+//! Fuzzes requests: names cannot inject arguments or commands, and no input crashes the embedded broker's parser.
 
 use bytes::BytesMut;
 use cursus_wire::command::{Auth, CommitOffset, Escaped, Subscribe};
@@ -6,7 +6,7 @@ use cursus_wire::compression::Compression;
 use cursus_wire::name::Secret;
 use cursus_wire::{Command, Group, MAX_BODY, Member, Principal, Request, Topic, frame};
 
-/// Names, a command, frames in pieces, and a body that says that it is compressed.
+/// Treats the bytes as names, a command, fragmented frames and a compressed body.
 pub fn requests(bytes: &[u8]) {
     crate::binary::request(bytes);
     names(&String::from_utf8_lossy(bytes));
@@ -42,7 +42,7 @@ fn names(text: &str) {
     }
 }
 
-/// A broker reads one command, and in it what was meant.
+/// Checks that a request decodes to exactly the same command.
 fn same(request: impl Request) {
     let frame = request.frame().expect("names are short");
     let (_, text) = frame::open_envelope(&frame[frame::HEADER..]).expect("a command");
@@ -53,7 +53,7 @@ fn same(request: impl Request) {
 
 fn frames(bytes: &[u8], size: usize) {
     let whole = taken(std::iter::once(bytes));
-    assert_eq!(taken(bytes.chunks(size)), whole, "it matters how they arrive");
+    assert_eq!(taken(bytes.chunks(size)), whole, "decoding depends on the chunk size");
     for body in whole {
         let _ = frame::open_envelope(&body);
     }

@@ -1,4 +1,4 @@
-//! What was recorded from brokers, what fuzzing found, and each of these cut short and altered: all targets take them.
+//! Runs every fuzz target on the seeds and saved findings, and on truncated and mutated copies.
 
 use std::path::Path;
 use std::{fs, panic};
@@ -8,7 +8,7 @@ use cursus_fuzzing::{TARGETS, recorded};
 #[test]
 fn nothing_that_was_recorded_or_found_harms_a_target() {
     let mut inputs: Vec<_> = recorded().into_iter().map(|bytes| (String::from("recorded"), bytes)).collect();
-    // There is no such folder while nothing is known to have broken anything.
+    // The folder exists only if there are findings.
     for file in fs::read_dir(Path::new(env!("CARGO_MANIFEST_DIR")).join("found")).into_iter().flatten() {
         let path = file.unwrap().path();
         inputs.push((path.display().to_string(), fs::read(path).unwrap()));

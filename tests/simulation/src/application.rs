@@ -1,5 +1,4 @@
-//! The applications around the members: they take records, work on them for a while, and say that they are processed, each
-//! in its way.
+//! Simulated applications, one per [`Style`] of receiving and committing records.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -23,7 +22,7 @@ pub(crate) struct Application {
     pub(crate) cluster: Cluster,
     pub(crate) oracle: Arc<Oracle>,
     pub(crate) draw: Draw,
-    /// No more harm is done: whatever is processed is committed.
+    /// Set when fault injection ends. From then on, every processed record is committed.
     pub(crate) settling: Arc<AtomicBool>,
 }
 
@@ -44,7 +43,7 @@ impl Application {
         self.dawdle(self.plan.work_ms).await;
     }
 
-    /// Takes up to this much time; next to none in peace, which is long enough for a consumer, not for any application.
+    /// Simulates processing time. It is minimal during recovery, whose deadline does not allow for slow applications.
     async fn dawdle(&self, ms: u64) {
         let ms = if self.settling.load(Ordering::Relaxed) { ms.min(5) } else { ms };
         if ms > 0 {
@@ -58,7 +57,7 @@ impl Application {
         }
     }
 
-    /// What goes on by itself; anything else closed the consumer, or shouldn't have happened. Whether it goes on.
+    /// Returns whether the application can continue after an error. An unexpected error is a violation.
     fn goes_on(&self, error: &Error) -> bool {
         match error.kind() {
             ErrorKind::Rebalancing => true,
@@ -78,12 +77,12 @@ impl Application {
         }
     }
 
-    /// A poll; nothing once the consumer is closed.
+    /// Polls once. Returns `None` if the consumer is closed.
     async fn poll(&self, last: &Batch) -> Option<Batch> {
         loop {
             self.oracle.observe(self.host);
             let time = Duration::from_millis(self.draw.pick(&[0, 10, 300, 2_000]));
-            // Some polls are given up by those who wait for them, which loses nothing.
+            // Cancel some polls, which must not lose records.
             let patience = if self.draw.one_in(5) { Duration::from_millis(self.draw.below(50)) } else { Duration::MAX };
             let poll = timeout(patience, self.consumer.poll(Some(time)));
             let polled = self.oracle.within("polls end by their timeout", self.host, time.min(patience), poll).await?;
@@ -92,7 +91,7 @@ impl Application {
                 Ok(batch) => {
                     self.oracle.delivered(self.host, &self.consumer, &self.cluster, &batch);
                     if batch.is_empty() && time.is_zero() {
-                        // A poll that doesn't wait is no way to wait.
+                        // Avoid a busy loop of zero-timeout polls.
                         sleep(Duration::from_millis(10)).await;
                     }
                     return Some(batch);
@@ -108,12 +107,12 @@ impl Application {
         }
     }
 
-    /// What was read before a rebalance can't be committed after it.
+    /// Checks that a batch from before a rebalance cannot be committed.
     fn refused(&self, last: &Batch, error: &Error) {
-        self.oracle.check("what was read before a rebalance can't be committed after it");
+        self.oracle.check("batches from before a rebalance cannot be committed");
         let owned = self.consumer.owned(last);
         if last.is_empty() || !owned.is_empty() {
-            // Only a subscription group takes single partitions.
+            // Only subscription groups revoke individual partitions.
             if error.kind() == ErrorKind::Rebalancing && !owned.is_empty() && !self.oracle.is_of_subscription_group() {
                 self.oracle.fail(format_args!("host {} was told {error}, and owns {owned:?} still", self.host));
             }
@@ -138,12 +137,12 @@ impl Application {
         }
     }
 
-    /// Commits a batch in one of the ways there are.
+    /// Commits a batch through a randomly chosen API.
     async fn commit(&self, batch: &Batch) {
         match self.draw.below(10) {
             0 => {}
             1 => {
-                // The application goes on, and hears of it later.
+                // Commit asynchronously.
                 let begun = self.oracle.begins_commit(self.host, Commit::Batch(batch));
                 let outcome = self.consumer.begin_commit(Commit::Batch(batch), Some(Duration::from_secs(3)));
                 let (host, oracle, cluster) = (self.host, Arc::clone(&self.oracle), self.cluster.clone());
@@ -155,7 +154,7 @@ impl Application {
                     oracle.ended_commit(host, &cluster, &begun, &result);
                 });
             }
-            // What a seek has gone away from meanwhile isn't part of all.
+            // `Commit::All` excludes records from before a seek.
             2 => self.attempt(Commit::All).await,
             3 => {
                 let record = self.draw.below(batch.len() as u64) as usize;
@@ -269,12 +268,12 @@ impl Application {
                 let this = this.clone();
                 async move { this.handle_one(&record).await }
             };
-            // Some runs are given up by those who wait for them.
+            // Cancel some runs.
             let patience =
                 if self.draw.one_in(4) { Duration::from_millis(self.draw.below(10_000)) } else { Duration::MAX };
             match timeout(patience, self.consumer.run(handler)).await {
                 Ok(Ok(())) => return,
-                // The next run goes on with the record that failed, or that was being handled.
+                // The next run resumes at the failed or interrupted record.
                 Ok(Err(RunError::Handler { .. })) | Err(_) => self.oracle.runs_anew(self.host),
                 Ok(Err(RunError::Consumer(error))) => {
                     if !self.goes_on(&error) {
@@ -289,7 +288,7 @@ impl Application {
         let partition = record.partition().partition;
         self.took(record);
         self.oracle.handling(self.host, partition);
-        // Handlers that are ended by a rebalance are dropped.
+        // A rebalance cancels a handler by dropping it.
         let _handled = Handled(self, partition);
         self.work().await;
         if self.draw.one_in(200) {

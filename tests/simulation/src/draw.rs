@@ -1,4 +1,4 @@
-//! What is drawn from a seed.
+//! Seeded random numbers.
 
 use std::sync::Arc;
 
@@ -13,7 +13,7 @@ impl Draw {
         Self(Arc::new(SplitMix::seeded(seed)))
     }
 
-    /// A sequence of its own, that begins where this one is: what others draw doesn't move it.
+    /// Derives an independent sequence, unaffected by later draws from this one.
     pub(crate) fn fork(&self) -> Self {
         Self::seeded(self.0.next_u64())
     }

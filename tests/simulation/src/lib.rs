@@ -1,9 +1,8 @@
-//! Engine and embedded cluster under a simulated network and clock: a seed stands for a schedule of work and harm, an oracle
-//! that sees the brokers' state looks at everything that happens, and the same seed does the same again, to the byte.
+//! Deterministic simulation of the engine and the embedded cluster. A seed determines a schedule of work and faults, and an
+//! oracle checks every event against the brokers' state.
 //!
-//! Clock and scheduler are tokio's own: one thread, whose paused clock jumps to the next thing that is due. Network and
-//! randomness come in by the core's seams. What nobody seeds, the order in which `select!` looks, is fixed in the core.
-//! Libraries that step a clock by fixed ticks would spend ten thousand times as long on the quiet between faults.
+//! It uses tokio's single-threaded scheduler and paused clock, which jumps to the next timer. A fixed-tick clock would spend most
+//! of its time between faults. Network and randomness are injected, and the core's `select!` calls have a fixed order.
 
 mod application;
 mod draw;

@@ -1,5 +1,5 @@
-//! `simulate`: runs seeds, reports what was done and looked at, and replays or shrinks the one that failed.
-#![allow(clippy::print_stdout, clippy::print_stderr)] // It is a program, and this is what it has to say.
+//! `simulate`: runs seeds and reports coverage, or replays and shrinks a failing one.
+#![allow(clippy::print_stdout, clippy::print_stderr)]
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
@@ -15,16 +15,16 @@ use cursus_wire::WireVersion;
 /// Runs the engine and the embedded cluster on a simulated network and clock.
 #[derive(Parser)]
 struct Arguments {
-    /// How many seeds.
+    /// The number of seeds.
     #[arg(long, default_value_t = 1_000, value_parser = clap::value_parser!(u64).range(1..))]
     seeds: u64,
-    /// The first one.
+    /// The first seed.
     #[arg(long, default_value_t = 0)]
     from: u64,
-    /// Only this one: its plan, and on the standard error output everything that happens.
+    /// Run one seed. Prints its plan, and its trace on standard error.
     #[arg(long, conflicts_with = "plan")]
     seed: Option<u64>,
-    /// Only the plan in this file, likewise.
+    /// Run and trace the plan in this file.
     #[arg(long)]
     plan: Option<PathBuf>,
     /// With a subscription group instead of a classic one.
@@ -36,10 +36,10 @@ struct Arguments {
     /// Finds the smallest schedule of this seed or plan that still fails.
     #[arg(long)]
     shrink: bool,
-    /// Goes on after a violation.
+    /// Continue after a violation.
     #[arg(long)]
     keep_going: bool,
-    /// How many seeds run at a time, each on a thread of its own. All cores where it isn't given.
+    /// The number of threads; one per core by default.
     #[arg(long, value_parser = clap::value_parser!(u16).range(1..))]
     jobs: Option<u16>,
 }
@@ -97,7 +97,7 @@ fn main() -> ExitCode {
             let plan = serde_json::from_str(&text).map_err(|error| error.to_string());
             match plan.and_then(|plan: Plan| plan.check().map(|()| plan)) {
                 Ok(plan) => Some(plan),
-                Err(error) => return refuse(&format!("{} is no plan: {error}", path.display())),
+                Err(error) => return refuse(&format!("{} is not a valid plan: {error}", path.display())),
             }
         }
         (None, Some(seed)) => Some(arguments.drawn(seed)),
@@ -105,7 +105,7 @@ fn main() -> ExitCode {
     };
     match one {
         Some(plan) => replay(plan, arguments.shrink),
-        None if arguments.shrink => refuse("--shrink needs one that fails: --seed N or --plan FILE"),
+        None if arguments.shrink => refuse("--shrink needs a failing --seed N or --plan FILE"),
         None => many(&arguments),
     }
 }
@@ -115,7 +115,7 @@ fn refuse(why: &str) -> ExitCode {
     ExitCode::from(2)
 }
 
-/// Runs one plan, and tells all of it. On the standard output is nothing but the plan, to be kept.
+/// Runs and traces one plan. Standard output has only the plan, so that it can be saved.
 fn replay(mut plan: Plan, smaller: bool) -> ExitCode {
     if smaller {
         if run(&plan, false).violation.is_none() {
@@ -162,13 +162,13 @@ fn many(arguments: &Arguments) -> ExitCode {
                     if outcome.violation.is_some() && !arguments.keep_going {
                         stop.store(true, Ordering::Relaxed);
                     }
-                    let mut totals = totals.lock().expect("nobody panics while it is held");
+                    let mut totals = totals.lock().expect("the lock is not poisoned");
                     totals.add(&plan, outcome);
                 }
             });
         }
     });
-    let totals = totals.into_inner().expect("nobody panicked while it was held");
+    let totals = totals.into_inner().expect("the lock is not poisoned");
     report(&totals, arguments, began.elapsed())
 }
 
@@ -179,7 +179,7 @@ fn report(totals: &Totals, arguments: &Arguments, took: Duration) -> ExitCode {
     totals.checks.iter().for_each(|(check, count)| println!("  {count:>9} {check}"));
     let (silence, seed) = totals.longest_silence;
     println!(
-        "longest time for which records waited that could have been processed: {:.1} s, seed {seed}",
+        "longest stall: {:.1} s, seed {seed}",
         silence.as_secs_f64()
     );
     let (from, seeds) = (arguments.from, arguments.seeds);

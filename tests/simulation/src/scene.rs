@@ -1,5 +1,4 @@
-//! A cluster and consumers on a simulated network and clock, for tests that are written out: hours go by in no time, and a machine that is
-//! busy changes nothing.
+//! Scripted tests on the simulated network and clock. They are fast, and independent of machine load.
 
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::{Duration, UNIX_EPOCH};
@@ -12,10 +11,10 @@ use tokio::time::timeout;
 use crate::draw::Draw;
 use crate::network::SimulatedNetwork;
 
-/// How long anything may take on the simulated clock before the scene counts as stuck.
+/// The limit on a scene's simulated time.
 const STUCK: Duration = Duration::from_secs(3_600);
 
-/// What a test has at hand.
+/// A simulated cluster and its network.
 pub struct Scene {
     /// Three brokers with default settings, unless the test wanted others.
     pub cluster: Cluster,
@@ -39,7 +38,7 @@ pub fn play<T>(options: Options, scene: impl AsyncFnOnce(&Scene) -> T) -> T {
         };
         let cluster = Cluster::start(options).await.expect("a cluster on a simulated network");
         let set = Scene { cluster, network, draw, hosts: AtomicUsize::new(0) };
-        timeout(STUCK, scene(&set)).await.expect("the scene came to no end in an hour")
+        timeout(STUCK, scene(&set)).await.expect("the scene did not finish in a simulated hour")
     })
 }
 
@@ -56,12 +55,12 @@ impl Scene {
         Consumer::new(settings, environment)
     }
 
-    /// From now on so many bytes a second come through to each consumer, over all of its connections.
+    /// Limits the bandwidth to each consumer, over all its connections.
     pub fn narrow(&self, bytes_per_second: u64) {
         self.network.narrow(bytes_per_second);
     }
 
-    /// All connections become half-open, as where a router restarts: nobody closes them, and nothing comes through. New ones work.
+    /// Makes all connections half-open, as a router restart would. New ones work.
     pub fn forget_connections(&self) {
         self.network.forget();
     }
@@ -71,7 +70,7 @@ impl Scene {
         self.network.open_at_all()
     }
 
-    /// How many bytes consumers have taken out of their sockets.
+    /// Total bytes that consumers have read.
     pub fn taken(&self) -> u64 {
         self.network.taken()
     }

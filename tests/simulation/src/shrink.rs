@@ -3,8 +3,8 @@
 use crate::plan::Plan;
 use crate::world::run;
 
-/// Leaves out what a violation doesn't need: steps, in ever smaller runs of them, and then members. What is left fails in the
-/// same words, whatever the numbers in them. A plan that doesn't fail stays as it is.
+/// Removes steps, in ever smaller chunks, and then members, as long as the violation's message stays the same apart from numbers.
+/// A passing plan is returned unchanged.
 pub fn shrink(plan: &Plan) -> Plan {
     let words = |plan: &Plan| {
         let violation = run(plan, false).violation?;
@@ -31,7 +31,7 @@ pub fn shrink(plan: &Plan) -> Plan {
         }
         length = (length / 2).max(1);
     }
-    // The last ones only: the others go by their index.
+    // Remove only the last member, because steps refer to members by index.
     while least.members.len() > 1 {
         let mut less = least.clone();
         less.members.pop();

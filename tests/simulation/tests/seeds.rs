@@ -24,7 +24,7 @@ fn the_replay_command_has_every_flag() {
 
 #[test]
 fn nor_does_one_in_a_subscription_group() {
-    // Others, so that each tells something that the ones above don't.
+    // Different seeds from the test above, for more coverage.
     check(1000..1080, |seed| Plan::drawn(seed).in_subscription_group());
 }
 
@@ -56,7 +56,7 @@ fn a_seed_does_the_same_again() {
     for seed in 0..20 {
         let plan = on_alternating_versions(seed);
         let (once, again) = (run(&plan, true), run(&plan, true));
-        assert_eq!(once.fingerprint, again.fingerprint, "seed {seed} went two ways");
+        assert_eq!(once.fingerprint, again.fingerprint, "seed {seed} is not deterministic");
         assert!(once.delivered > 0 || once.done.is_empty(), "seed {seed} delivered nothing");
     }
 }
@@ -91,7 +91,7 @@ fn a_plan_that_names_what_is_not_there_is_refused() {
     }
 }
 
-/// Schedules that once broke the contract, as small as they could be made; each is named for what it broke.
+/// Replays minimised schedules that once found a bug.
 #[test]
 fn what_was_found_once_stays_mended() {
     let found = std::path::Path::new(env!("CARGO_MANIFEST_DIR")).join("found");

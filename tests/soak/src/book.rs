@@ -1,4 +1,4 @@
-//! The book: what was written, what was processed, by whom and in which order.
+//! The ledger of produced and processed records.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -8,15 +8,15 @@ use std::time::Duration;
 use crate::lines::Run;
 use crate::ranges::Ranges;
 
-/// A record that came where it can't: out of order, where one was left out that nobody had processed, or under an assignment that had ended.
+/// A record that arrived out of order, after an unprocessed gap, or under an ended assignment.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Disorder {
     member: u64,
     partition: u32,
     assignment: u64,
-    /// What the member had reached, and under which assignment.
+    /// The member's previous assignment and position.
     before: (u64, u64),
-    /// What it processed then.
+    /// The offset that it processed next.
     then: u64,
 }
 
@@ -31,7 +31,7 @@ impl fmt::Display for Disorder {
     }
 }
 
-/// The longest time in which nothing new of a partition was processed.
+/// A partition's longest stall.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub(crate) struct Silence {
     pub(crate) lasted: Duration,
@@ -47,11 +47,11 @@ struct Partition {
     silence: Silence,
 }
 
-/// What was written and what was processed.
+/// Tracks produced and processed records.
 #[derive(Debug)]
 pub(crate) struct Book {
     partitions: Vec<Partition>,
-    /// By member and partition: the assignment, and what is next under it.
+    /// The assignment and next expected offset, by member and partition.
     reading: BTreeMap<(u64, u32), (u64, u64)>,
     duplicates: BTreeMap<&'static str, u64>,
 }
@@ -69,7 +69,7 @@ impl Book {
         }
     }
 
-    /// A member has processed records. What was processed before counts as a duplicate of this cause.
+    /// Records processed offsets, and attributes duplicates to `cause`.
     pub(crate) fn processed(
         &mut self,
         member: u64,
@@ -80,8 +80,7 @@ impl Book {
     ) -> Result<(), Disorder> {
         let Some(found) = self.partitions.get_mut(run.partition as usize) else { return Ok(()) };
         let before = self.reading.insert((member, run.partition), (assignment, run.to));
-        // Nothing is left out of these logs, so that what is next is exactly next. But who learns that the group is further than the
-        // assignment began goes on from there.
+        // These logs have no gaps. A member may only skip ahead over records that were already processed.
         let follows = |next| run.from == next || (run.from > next && found.processed.has(next..run.from));
         let disorder = before.filter(|(old, next)| assignment < *old || (assignment == *old && !follows(*next)));
         let new = found.processed.add(run.from..run.to);
@@ -108,14 +107,14 @@ impl Book {
         &self.duplicates
     }
 
-    /// What was written and not processed, by partition.
+    /// Unprocessed offsets by partition.
     pub(crate) fn missing(&self) -> BTreeMap<u32, Vec<Range<u64>>> {
         let missing =
             (0..).zip(&self.partitions).map(|(number, found)| (number, found.processed.missing(found.produced)));
         missing.filter(|(_, missing)| !missing.is_empty()).collect()
     }
 
-    /// What was processed and never written, by partition: the offset behind it.
+    /// The processed end offset of each partition where it exceeds the log's end.
     pub(crate) fn invented(&self) -> BTreeMap<u32, u64> {
         let ends = (0..).zip(&self.partitions).map(|(number, found)| (number, found.processed.end(), found.produced));
         ends.filter(|(_, end, produced)| end > produced).map(|(number, end, _)| (number, end)).collect()
@@ -126,12 +125,12 @@ impl Book {
         (0..).zip(self.partitions.iter().map(|partition| partition.produced)).collect()
     }
 
-    /// The longest silence of each partition, one that lasts still included.
+    /// Each partition's longest stall, including a current one.
     pub(crate) fn silences(&self, now: Duration) -> Vec<Silence> {
         self.partitions.iter().map(|partition| partition.silence(now)).collect()
     }
 
-    /// For how long nothing new of a partition was processed though there is some.
+    /// The current stall of each partition that has unprocessed records.
     pub(crate) fn silent_for(&self, now: Duration) -> BTreeMap<u32, Duration> {
         let waiting = (0..).zip(&self.partitions).filter(|(_, found)| found.is_behind());
         waiting.map(|(number, found)| (number, now.saturating_sub(found.last_new))).collect()
@@ -213,7 +212,7 @@ mod tests {
         book.processed(1, 6, run(0, 9), second(1), "none").unwrap();
         book.processed(2, 7, run(3, 5), second(1), "none").unwrap();
         book.processed(2, 7, run(9, 10), second(1), "none").unwrap();
-        book.processed(2, 7, run(12, 13), second(1), "none").expect_err("nobody has processed 10 and 11");
+        book.processed(2, 7, run(12, 13), second(1), "none").expect_err("10 and 11 are unprocessed");
     }
 
     #[test]
@@ -237,7 +236,7 @@ mod tests {
         assert_eq!(book.silent_for(second(30)), BTreeMap::from([(0, second(20))]));
         assert_eq!(book.silences(second(30)), [Silence { lasted: second(20), until: second(30) }]);
         book.processed(2, 2, run(4, 10), second(31), "none").unwrap();
-        assert!(book.silent_for(second(90)).is_empty(), "where everything is processed nothing is awaited");
+        assert!(book.silent_for(second(90)).is_empty(), "a caught-up partition is not stalled");
         assert_eq!(book.silences(second(90)), [Silence { lasted: second(21), until: second(31) }]);
     }
 }

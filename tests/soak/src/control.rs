@@ -9,7 +9,7 @@ use tokio::net::TcpStream;
 
 use crate::{GROUP, Result, TOPIC};
 
-/// A connection to the control port. What is asked on it is done one after the other.
+/// A connection to the control port, which runs commands in order.
 pub(crate) struct Control(BufReader<TcpStream>);
 
 impl Control {
@@ -17,7 +17,7 @@ impl Control {
         Ok(Self(BufReader::new(TcpStream::connect(address).await?)))
     }
 
-    /// Asks, and gives the answer. What the cluster refuses is an error.
+    /// Sends a command and returns its result.
     pub(crate) async fn ask<T: DeserializeOwned>(&mut self, request: Value) -> Result<T> {
         let mut line = request.to_string();
         line.push('\n');
@@ -33,12 +33,12 @@ impl Control {
         }
     }
 
-    /// What nothing is answered to.
+    /// Sends a command that has no result.
     pub(crate) async fn tell(&mut self, request: Value) -> Result<()> {
         self.ask::<Value>(request).await.map(drop)
     }
 
-    /// What the group has committed, by partition.
+    /// The committed offsets by partition.
     pub(crate) async fn committed(&mut self) -> Result<BTreeMap<u32, u64>> {
         self.ask(json!({ "do": "committed", "group": GROUP, "topic": TOPIC })).await
     }

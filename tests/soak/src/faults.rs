@@ -1,4 +1,4 @@
-//! What goes wrong, and in which order: drawn from a seed.
+//! The seeded schedule of faults.
 
 use std::fmt;
 
@@ -7,10 +7,9 @@ use serde_json::{Value, json};
 
 use crate::{BROKERS, GROUP, PARTITIONS, TOPIC};
 
-/// A kind of fault, by the name that the book counts it under.
+/// The name of a kind of fault.
 pub(crate) type Kind = &'static str;
 
-/// Every kind there is.
 pub(crate) const KINDS: [Kind; 16] = [
     "kill_broker",
     "stop_broker",
@@ -30,7 +29,7 @@ pub(crate) const KINDS: [Kind; 16] = [
     "suspend_member",
 ];
 
-/// Answers that pass, as real brokers give them.
+/// Retryable errors that real brokers return.
 const ERRORS: [(&str, &str); 14] = [
     ("CONSUME", "leader_not_found"),
     ("STREAM", "leader_not_found"),
@@ -62,21 +61,21 @@ const COMMANDS: [&str; 10] = [
     "STREAM",
 ];
 
-/// Why a broker ends a stream. The last one nobody has heard of.
+/// Reasons for closing a stream. The last is deliberately unknown to the client.
 const REASONS: [&str; 5] = ["timeout", "stopped", "removed", "error", "whim"];
 
-/// What is done to whom.
+/// A fault's action.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum Act {
-    /// Something that the control port does, and what undoes it after so many seconds.
+    /// A control command, and optionally a delay in seconds and the command that undoes it.
     Cluster { does: Value, undone: Option<(u64, Value)> },
     /// One of the members expires: the n-th, modulo how many there are.
     ExpireMember(u64),
     /// SIGKILL, and another one starts.
     KillMember,
-    /// It is asked to close, and another one starts.
+    /// Closes a member gracefully and starts another.
     ReplaceMember,
-    /// SIGSTOP, and SIGCONT after so many seconds.
+    /// SIGSTOP, then SIGCONT after `seconds`.
     SuspendMember { slot: u64, seconds: u64 },
 }
 
@@ -114,7 +113,7 @@ pub(crate) struct Order {
 }
 
 impl Order {
-    /// Of these kinds, of all where none is named; one comes every so many seconds.
+    /// Schedules the kinds in `only`, or all if it is empty, at intervals of `every` seconds.
     pub(crate) fn new(seed: u64, only: &[String], every: f64) -> Self {
         let kinds = KINDS.into_iter().filter(|kind| only.is_empty() || only.iter().any(|name| name == kind)).collect();
         // Below the time between two faults, so that two brokers are never away at once.
@@ -167,7 +166,7 @@ impl Order {
                 json!({ "command": command, "times": times })
             }
             "close_streams" => json!({ "reason": REASONS[self.random.below(REASONS.len() as u64) as usize] }),
-            // Those that take a broker away.
+            // Faults that make a broker unavailable.
             _ => json!({ "broker": broker }),
         };
         let back = match kind {
@@ -186,7 +185,7 @@ impl Order {
     }
 }
 
-/// The request, of one broker where there is one.
+/// Restricts a request to `broker`, unless that is null.
 fn of_some(broker: Value, mut request: Value) -> Value {
     if !broker.is_null() {
         request["broker"] = broker;

@@ -1,11 +1,11 @@
-//! Whether a figure stays flat: what it was once everything had settled, beside what it is at the end.
+//! Detects resource growth by comparing a metric after warm-up with its value at the end.
 
 use std::fmt;
 
-/// A figure over time: seconds since the start, and the value.
+/// Samples of a metric: seconds since the start, and the value.
 pub(crate) type Series = Vec<(f64, u64)>;
 
-/// What the values of a window were.
+/// Summary statistics of a time window.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Window {
     pub(crate) least: u64,
@@ -14,7 +14,7 @@ pub(crate) struct Window {
 }
 
 impl Window {
-    /// The values between two times; nothing where there are none.
+    /// Summarises the samples between two times, if there are any.
     fn of(series: &[(f64, u64)], from: f64, to: f64) -> Option<Self> {
         let within = series.iter().filter(|(at, _)| (from..=to).contains(at));
         let mut values: Vec<u64> = within.map(|(_, value)| *value).collect();
@@ -29,12 +29,12 @@ impl fmt::Display for Window {
     }
 }
 
-/// How much a figure may grow.
+/// The allowed growth of a metric.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Bound {
-    /// In percent of what it was.
+    /// Relative growth.
     pub(crate) percent: u64,
-    /// And this much more.
+    /// Additional absolute growth.
     pub(crate) plus: u64,
 }
 
@@ -47,7 +47,7 @@ impl fmt::Display for Bound {
     }
 }
 
-/// The second fifth of the time beside the last. The first fifth is for what is opened, cached and grown once.
+/// Compares the second fifth of the run with the last. The first fifth is warm-up.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Growth {
     pub(crate) early: Window,
@@ -55,7 +55,7 @@ pub(crate) struct Growth {
 }
 
 impl Growth {
-    /// Of a series that lasted so many seconds; nothing where a window has no value.
+    /// Returns `None` if either window has no samples.
     pub(crate) fn of(series: &[(f64, u64)], seconds: f64) -> Option<Self> {
         let fifth = seconds / 5.0;
         let early = Window::of(series, fifth, 2.0 * fifth)?;
@@ -63,7 +63,7 @@ impl Growth {
         Some(Self { early, late })
     }
 
-    /// The medians decide: a fault is short and moves a maximum, and what isn't given back moves everything.
+    /// Compares medians, because a fault raises only the maximum, whereas a leak raises every sample.
     pub(crate) fn is_within(&self, bound: Bound) -> bool {
         self.late.median <= self.early.median + self.early.median * bound.percent / 100 + bound.plus
     }

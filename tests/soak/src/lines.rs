@@ -1,4 +1,4 @@
-//! What a member tells the orchestrator: lines of JSON on its standard output.
+//! Messages from a member to the orchestrator, as JSON lines on standard output.
 
 use std::collections::BTreeMap;
 use std::io::Write as _;
@@ -9,36 +9,36 @@ use serde::{Deserialize, Serialize};
 #[derive(Debug, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub(crate) enum Line {
-    /// Records are processed. This is said before they are committed, so that what is committed was told.
+    /// Sent before the commit, so that every committed record has been reported.
     Processed {
-        /// A number that grows with each assignment of the partition: all that has the same was read under one.
+        /// Increases with each assignment of the partition.
         assignment: u64,
-        /// What was processed, in this order.
+        /// The processed offsets, in order.
         runs: Vec<Run>,
     },
-    /// How the member is.
+    /// Periodic metrics.
     Figures(Box<Figures>),
-    /// It couldn't go on, and ends.
+    /// The member exits with an error.
     Failed { why: String },
-    /// It has closed its consumer as it was asked to, and ends.
+    /// The member has closed on request.
     Closed { given_up: Vec<String> },
 }
 
-/// Neighbouring records of one partition.
+/// Consecutive records of one partition.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Run {
     pub(crate) partition: u32,
     /// The first offset.
     pub(crate) from: u64,
-    /// The offset behind the last.
+    /// The last offset plus one.
     pub(crate) to: u64,
 }
 
-/// What a member uses, and what its consumer says of itself.
+/// A member's resource usage and consumer statistics.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
 pub(crate) struct Figures {
     pub(crate) rss_kib: u64,
-    /// What was allocated and not freed when least was, since the figures before: what is buffered for a moment doesn't count.
+    /// The minimum heap size since the last report, which excludes temporary buffers.
     pub(crate) heap_kib: u64,
     pub(crate) sockets: u64,
     pub(crate) threads: u64,
@@ -59,16 +59,16 @@ pub(crate) struct Figures {
     pub(crate) failing_seconds: Option<f64>,
     /// By partition: position, fetched, committed and leader.
     pub(crate) partitions: BTreeMap<u32, (u64, u64, Option<u64>, Option<String>)>,
-    /// What calls have raised and the member went on after, by the error's name.
+    /// Counts of recoverable errors, by name.
     pub(crate) raised: BTreeMap<String, u64>,
 }
 
-/// Says it. Written at once and whole: what was said before a SIGKILL arrives.
+/// Writes and flushes a whole line, so that it survives a SIGKILL.
 pub(crate) fn say(line: &Line) {
     let Ok(mut text) = serde_json::to_vec(line) else { return };
     text.push(b'\n');
     let mut out = std::io::stdout().lock();
-    // Where nobody listens any more, the standard input has closed too.
+    // If the orchestrator is gone, standard input closes too and ends this process.
     let _ = out.write_all(&text).and_then(|()| out.flush());
 }
 

@@ -1,10 +1,8 @@
-//! The soak: a group of three members, each a process of its own, reads from three brokers in another one while a fault
-//! comes every 20 seconds. One program in three roles: who orchestrates, starts the other two. `make soak` runs it, and
-//! `docs/internals/test-suites.md` says what it shows. It reads `/proc`, so it is for Linux.
+//! The soak test: three member processes read from a three-broker cluster, with a fault every 20 seconds. The orchestrator starts
+//! this same program in the other roles. It reads `/proc`, so it needs Linux. See `docs/internals/test-suites.md`.
 #![forbid(unsafe_code)]
-// What a program says, it prints.
 #![allow(clippy::print_stdout, clippy::print_stderr)]
-// A list of one range is what is meant.
+// Lists of one range are intended.
 #![allow(clippy::single_range_in_vec_init)]
 
 mod book;
@@ -29,7 +27,6 @@ use clap::{Parser, Subcommand};
 use cursus_embedded::WireVersion;
 use tokio::sync::oneshot;
 
-/// Whatever goes wrong ends the program with its message.
 type Result<T> = std::result::Result<T, Box<dyn std::error::Error + Send + Sync>>;
 
 /// The topic that is read, and the group that reads it.
@@ -38,16 +35,16 @@ const GROUP: &str = "soak";
 const PARTITIONS: u32 = 6;
 const BROKERS: usize = 3;
 
-/// What a record's value begins with.
+/// The prefix of a record's value.
 fn mark(partition: u32, offset: u64) -> String {
     format!("{partition}/{offset}.")
 }
 
-/// Counts what is allocated, to the byte. Resident memory is too coarse to find a slow leak by: the allocator keeps some of it.
+/// Counts allocated bytes. Resident memory is too coarse to reveal a slow leak.
 #[global_allocator]
 static HEAP: Cap<System> = Cap::new(System, usize::MAX);
 
-/// Runs a consumer group under faults and keeps the book. Ends with 0 where nothing was lost, disordered or growing.
+/// Runs a consumer group under faults. Fails on lost or reordered records and on resource growth.
 #[derive(Debug, Parser)]
 #[command(name = "soak", version)]
 struct Arguments {
@@ -78,13 +75,13 @@ fn main() -> ExitCode {
     })
 }
 
-/// Ends with the orchestrator, however that ends: its end closes the standard input, which is what the returned future waits
-/// for; and the system kills this process, also one that is stopped and couldn't read.
+/// Returns a future that completes when standard input closes. Also has the kernel kill this process when its parent exits, which
+/// works even while it is suspended.
 fn end_with_parent() -> Result<impl Future<Output = ()>> {
     #[cfg(target_os = "linux")]
     nix::sys::prctl::set_pdeathsig(nix::sys::signal::Signal::SIGKILL)?;
     let (closed, input_closed) = oneshot::channel::<()>();
-    // A thread of its own: a read of the standard input can't be interrupted, and a runtime would wait for it at its end.
+    // Reading standard input cannot be cancelled, and would block the runtime's shutdown.
     std::thread::spawn(move || {
         let _ = std::io::stdin().read_to_end(&mut Vec::new());
         drop(closed);

@@ -1,4 +1,4 @@
-//! A member of the group: a program as an application would be, that tells what it processes.
+//! A member process: an application that reports the records it processes.
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -14,17 +14,17 @@ use tokio::time::{MissedTickBehavior, interval};
 use crate::lines::{Figures, Line, Run, say};
 use crate::{GROUP, HEAP, Result, TOPIC, end_with_parent, mark};
 
-/// How often a member tells how it is.
+/// The interval between metric reports.
 const FIGURES_EVERY: Duration = Duration::from_secs(10);
 
-/// How often a member looks how much it has allocated, and tells the least: an idle moment is among so many.
+/// The heap sampling interval, short enough to catch an idle moment.
 const HEAP_EVERY: Duration = Duration::from_millis(100);
 
 /// How long a poll and a commit may take.
 const POLL: Duration = Duration::from_secs(1);
 const COMMIT: Duration = Duration::from_secs(10);
 
-/// How a member says what it has processed.
+/// How a member receives and commits records.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
 pub(crate) enum Style {
     /// Polls, and commits each batch.
@@ -36,7 +36,7 @@ pub(crate) enum Style {
 }
 
 impl Style {
-    /// One of each is a group.
+    /// The group has one member of each style.
     pub(crate) const ALL: [Self; 3] = [Self::Commit, Self::Auto, Self::Run];
 
     pub(crate) fn name(self) -> &'static str {
@@ -50,18 +50,18 @@ impl Style {
 
 #[derive(Debug, Args)]
 pub(crate) struct Member {
-    /// The brokers to ask first.
+    /// The bootstrap brokers.
     #[arg(long)]
     brokers: String,
-    /// How it says what it has processed.
+    /// How to receive and commit records.
     #[arg(long)]
     style: Style,
-    /// How it reads.
+    /// The fetch mode.
     #[arg(long)]
     mode: String,
 }
 
-/// What calls have raised, by the error's name.
+/// Error counts by name.
 type Raised = Arc<Mutex<BTreeMap<String, u64>>>;
 
 pub(crate) fn run(member: &Member) -> Result<ExitCode> {
@@ -120,7 +120,7 @@ async fn commit_each(consumer: &Consumer, raised: &Raised) -> Result<()> {
     }
 }
 
-/// The next poll says that the batch is processed.
+/// Polls with auto-commit, where each poll marks the previous batch as processed.
 async fn poll_on(consumer: &Consumer, raised: &Raised) -> Result<()> {
     loop {
         match consumer.poll(Some(POLL)).await {
@@ -131,7 +131,7 @@ async fn poll_on(consumer: &Consumer, raised: &Raised) -> Result<()> {
     }
 }
 
-/// Whether the member goes on after an error, or was closed. All else is the end of it.
+/// Returns true for a recoverable error and false after close. Other errors are fatal.
 fn goes_on(error: &Error, raised: &Raised) -> Result<bool> {
     match error.kind() {
         ErrorKind::Closed => Ok(false),
@@ -139,7 +139,7 @@ fn goes_on(error: &Error, raised: &Raised) -> Result<bool> {
         | ErrorKind::MaxPollInterval
         | ErrorKind::TimedOut
         | ErrorKind::CommitOutcomeUnknown
-        // FETCH_OFFSET may not know yet of what the member before has just committed, whose last records then come again.
+        // FETCH_OFFSET may lag the previous owner's commit, which redelivers its last records.
         | ErrorKind::OffsetRegression
         | ErrorKind::Unreachable => {
             let mut raised = raised.lock().unwrap_or_else(PoisonError::into_inner);
@@ -150,7 +150,7 @@ fn goes_on(error: &Error, raised: &Raised) -> Result<bool> {
     }
 }
 
-/// Tells what is in the batch, as runs of neighbours. The generation is what an assignment's records have in common.
+/// Reports a batch as ranges of offsets. The generation identifies the assignment.
 fn process(batch: &Batch) -> Result<()> {
     let Some(group) = batch.group_metadata() else { return Ok(()) };
     let mut runs: Vec<Run> = Vec::new();
@@ -168,11 +168,11 @@ fn process(batch: &Batch) -> Result<()> {
 
 async fn handle(consumer: &Consumer) -> Result<()> {
     let handler = |record: Record| async move {
-        // Where a rebalance ends the handler.
+        // Give a rebalance a chance to cancel the handler.
         tokio::task::yield_now().await;
         let (partition, offset) = (record.partition().partition, record.offset());
         check(partition, offset, record.value())?;
-        // A partition's worker is a task, and each assignment has new ones. Tasks are numbered as they come.
+        // Each assignment spawns new worker tasks, and task ids increase.
         let assignment = tokio::task::id().to_string().parse().unwrap_or_default();
         say(&Line::Processed { assignment, runs: vec![Run { partition, from: offset, to: offset + 1 }] });
         Ok(())

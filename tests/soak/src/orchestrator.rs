@@ -1,4 +1,4 @@
-//! The orchestrator: starts the processes, brings the faults, and keeps the book.
+//! The orchestrator: starts the processes, injects faults and checks the results.
 
 use std::collections::BTreeMap;
 use std::process::ExitCode;
@@ -21,40 +21,38 @@ use crate::processes::{Brokers, Event, Member};
 use crate::table::Place;
 use crate::{GROUP, PARTITIONS, Result, TOPIC, producer, table};
 
-/// How long the group may need for what is left once the faults are over.
+/// The time allowed for catching up after the last fault.
 const DRAIN: Duration = Duration::from_secs(120);
 
-/// How long the members may need to end once they are asked to.
+/// The time allowed for members to close.
 const FAREWELL: Duration = Duration::from_secs(20);
 
-/// After what silence of a partition it is told what the members are waiting for, and which one is a failure.
+/// Stall durations that trigger a diagnostic and a failure.
 const LONG_SILENCE: Duration = Duration::from_secs(30);
 const WORST_SILENCE: Duration = Duration::from_secs(90);
 
 /// How many records below the committed offset are kept, so that a day's run needs no more memory than an hour's.
 const KEPT: u64 = 20_000;
 
-/// What kind of soak it is.
+/// The options of a run.
 #[derive(Debug, Args)]
 pub(crate) struct Plan {
-    /// How long records are written and faults brought.
+    /// The duration of the run.
     #[arg(long, default_value_t = 60.0, value_parser = positive)]
     minutes: f64,
     /// The wire protocol of the brokers: 1 or 2.
     #[arg(long, default_value_t = WireVersion::V1, value_name = "VERSION")]
     wire_version: WireVersion,
-    /// What the faults are drawn from. Also decides who reads by streams and whose process is killed; one from the clock
-    /// without it.
+    /// Determines the faults, fetch modes and killed member. Taken from the clock by default.
     #[arg(long)]
     seed: Option<u64>,
     /// How many records are written per second.
     #[arg(long, default_value_t = 500, value_name = "COUNT", value_parser = clap::value_parser!(u64).range(1..=100_000))]
     rate: u64,
-    /// How often there is a fault.
+    /// Seconds between faults.
     #[arg(long, default_value_t = 20.0, value_name = "SECONDS", value_parser = positive)]
     fault_every: f64,
-    /// Only these kinds of fault, with commas between. Without those that kill, replace and suspend members all three live
-    /// through the whole time.
+    /// Inject only these comma-separated kinds of fault.
     #[arg(long, value_name = "KINDS", value_delimiter = ',', value_parser = faults::KINDS)]
     only: Vec<String>,
 }
@@ -64,7 +62,7 @@ fn positive(text: &str) -> std::result::Result<f64, String> {
     number.ok_or_else(|| format!("{text:?} is not a number from 0.01 to 100000"))
 }
 
-/// What is done about a fault once its time is over.
+/// The action that ends a fault.
 enum Undo {
     Tell(Value),
     Continue(u64),
@@ -77,9 +75,9 @@ struct Soak {
     events: mpsc::Sender<Event>,
     members: BTreeMap<u64, Member>,
     started: u64,
-    /// The place whose member is killed and replaced. The others live through it all, so that what they leak adds up.
+    /// The slot whose member is killed and replaced. The others keep running, so that leaks accumulate.
     victim: usize,
-    /// Which of the places read by streams, as they come.
+    /// Determines which slots use streaming.
     streaming: u64,
     places: Vec<Place>,
     book: Book,
@@ -87,11 +85,11 @@ struct Soak {
     latest: Kind,
     undo: Vec<(Instant, Undo)>,
     failures: Vec<String>,
-    /// Whether the silence that lasts was told.
+    /// Whether the current stall has been reported.
     told_silence: bool,
 }
 
-/// How the time was over.
+/// How the run ended.
 #[derive(Debug, PartialEq, Eq)]
 enum End {
     Time,
@@ -99,7 +97,7 @@ enum End {
 }
 
 pub(crate) fn run(plan: &Plan) -> Result<ExitCode> {
-    // One thread: the system ends the others when the thread that started them has ended.
+    // Use one thread, because the kernel kills the children when the thread that spawned them exits.
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
     runtime.block_on(soak(plan))
 }
@@ -151,7 +149,7 @@ async fn soak(plan: &Plan) -> Result<ExitCode> {
         soak.drain(&producing, &mut happening).await?;
         soak.part(&mut happening).await;
     }
-    // Dropping what is left of the processes kills them.
+    // Dropping the remaining processes kills them.
     Ok(soak.judge(end, lasted))
 }
 
@@ -184,7 +182,7 @@ impl Soak {
         Ok(())
     }
 
-    /// The member that has a place now.
+    /// The current member in a slot.
     fn at(&mut self, slot: usize) -> Option<(u64, &mut Member)> {
         let found = self.members.iter_mut().find(|(_, member)| member.slot == slot && !member.may_end);
         found.map(|(number, member)| (*number, member))
@@ -260,7 +258,7 @@ impl Soak {
         Ok(())
     }
 
-    /// Undoes what is due by then.
+    /// Ends the faults that expire by `due`.
     async fn undo_until(&mut self, due: Instant) -> Result<()> {
         let (undone, left) = std::mem::take(&mut self.undo).into_iter().partition(|(at, _)| *at <= due);
         self.undo = left;
@@ -318,7 +316,7 @@ impl Soak {
         Ok(())
     }
 
-    /// The line of a minute, and what is thrown away.
+    /// Prints the periodic progress line and truncates old records.
     async fn report(&mut self) -> Result<()> {
         let committed = self.control.committed().await?;
         for (partition, offset) in &committed {
@@ -343,7 +341,7 @@ impl Soak {
         Ok(())
     }
 
-    /// Tells what the members wait for where a partition is silent for long.
+    /// Prints the members' state if a partition stalls.
     fn look_for_silence(&mut self) {
         let silent = self.book.silent_for(self.now()).into_iter().filter(|(_, lasts)| *lasts > LONG_SILENCE);
         let silent: Vec<String> = silent.map(|(partition, lasts)| format!("{partition} for {lasts:.0?}")).collect();
@@ -364,7 +362,7 @@ impl Soak {
         self.tell("the faults are over");
         let deadline = Instant::now() + DRAIN;
         loop {
-            // In this order: what was written before the producer ended is in the ends.
+            // Check the producer first, so that the end offsets include its last records.
             let is_over = producing.is_finished();
             let committed = self.control.committed().await?;
             let ends: BTreeMap<u32, u64> = self.control.ask(json!({ "do": "end_offsets", "topic": TOPIC })).await?;
@@ -383,7 +381,7 @@ impl Soak {
                 }
                 return Ok(());
             }
-            // What is committed is looked at again after what happens meanwhile.
+            // Handle events before checking the committed offsets again.
             let next = Instant::now() + Duration::from_millis(200);
             loop {
                 tokio::select! {
@@ -394,7 +392,7 @@ impl Soak {
         }
     }
 
-    /// Has the members close, and then the brokers.
+    /// Stops the members, and then the brokers.
     async fn part(&mut self, happening: &mut mpsc::Receiver<Event>) {
         self.members.values_mut().for_each(Member::close);
         let ended = timeout(FAREWELL, async {
@@ -419,7 +417,7 @@ impl Soak {
         drop(self.brokers.child.stdin.take());
         match timeout(FAREWELL, self.brokers.child.wait()).await {
             Ok(Ok(status)) if status.success() => {}
-            other => self.fail(format!("the brokers' process didn't end well: {other:?}")),
+            other => self.fail(format!("the brokers' process failed: {other:?}")),
         }
     }
 
@@ -434,13 +432,13 @@ impl Soak {
         }
         for (partition, silence) in self.book.silences(lasted).into_iter().enumerate() {
             if silence.lasted > WORST_SILENCE {
-                self.fail(format!("partition {partition} was silent for {:.0?}", silence.lasted));
+                self.fail(format!("partition {partition} stalled for {:.0?}", silence.lasted));
             }
         }
         let grown = table::print(&self.book, &self.faults, &self.places, lasted);
         if end == End::Interrupted {
             println!(
-                "interrupted: what was on its way is counted as lost, and nothing is judged but what was found before"
+                "interrupted: in-flight records are counted as lost, and only earlier failures are reported"
             );
         } else {
             self.failures.extend(grown);
@@ -452,7 +450,7 @@ impl Soak {
             (false, _) => ExitCode::FAILURE,
             (true, End::Interrupted) => ExitCode::from(130),
             (true, End::Time) => {
-                println!("passed: nothing lost, all in order, nothing grows");
+                println!("passed: no loss, reordering or resource growth");
                 ExitCode::SUCCESS
             }
         }

@@ -1,4 +1,4 @@
-//! The processes that the orchestrator starts, and what they tell it.
+//! The orchestrator's child processes and their events.
 
 use std::process::Stdio;
 
@@ -14,21 +14,21 @@ use crate::Result;
 use crate::lines::{Figures, Line};
 use crate::member::Style;
 
-/// What happens in the other processes.
+/// An event from the producer or a member.
 #[derive(Debug)]
 pub(crate) enum Event {
     /// A partition's log has grown up to here.
     Produced(u32, u64),
-    /// A member says something.
+    /// A message from a member.
     Said(u64, Line),
-    /// A member's process has ended, and all that it said was told before.
+    /// A member's process has exited. This follows all its messages.
     Ended(u64, String),
-    /// The soak itself can't go on.
+    /// The test itself has failed.
     Broken(String),
 }
 
 fn start(arguments: &[&str]) -> Result<Child> {
-    // A group of its own: Ctrl-C is for the orchestrator, which ends the others. They also end where it does not.
+    // Use a separate process group, so that only the orchestrator receives Ctrl-C.
     let mut command = Command::new(std::env::current_exe()?);
     command.args(arguments).stdin(Stdio::piped()).stdout(Stdio::piped()).process_group(0).kill_on_drop(true);
     Ok(command.spawn()?)
@@ -37,7 +37,7 @@ fn start(arguments: &[&str]) -> Result<Child> {
 /// The cluster's process.
 pub(crate) struct Brokers {
     pub(crate) child: Child,
-    /// Where the brokers listen, with commas between.
+    /// Comma-separated broker addresses.
     pub(crate) addresses: String,
     pub(crate) control: String,
 }
@@ -60,7 +60,7 @@ impl Brokers {
 
 /// A member's process.
 pub(crate) struct Member {
-    /// One of the group's three places. Who is replaced leaves it to the next.
+    /// One of the group's three slots. A replacement inherits it.
     pub(crate) slot: usize,
     pub(crate) style: Style,
     pub(crate) mode: &'static str,
@@ -89,19 +89,19 @@ impl Member {
         Ok(Self { slot, style, mode, pid, stdin, may_end: false, figures: None })
     }
 
-    /// As if its machine had lost power.
+    /// Sends SIGKILL.
     pub(crate) fn kill(&mut self) -> Result<()> {
         self.may_end = true;
         Ok(kill(self.pid, Signal::SIGKILL)?)
     }
 
-    /// Asks it to close its consumer and end. One that is suspended hears of it later.
+    /// Requests a graceful exit. A suspended member reacts after it resumes.
     pub(crate) fn close(&mut self) {
         self.may_end = true;
         self.stdin = None;
     }
 
-    /// Stops it as a long pause of a machine does.
+    /// Sends SIGSTOP.
     pub(crate) fn suspend(&self) -> Result<()> {
         Ok(kill(self.pid, Signal::SIGSTOP)?)
     }
@@ -111,11 +111,11 @@ impl Member {
     }
 }
 
-/// Passes on what a member says until it has ended.
+/// Forwards a member's messages until it exits.
 async fn listen(mut child: Child, number: u64, events: mpsc::Sender<Event>) {
     if let Some(out) = child.stdout.take() {
         let (mut out, mut line) = (BufReader::new(out), Vec::new());
-        // What a SIGKILL has cut off has no end of a line, and wasn't said.
+        // Ignore a line that SIGKILL truncated.
         while out.read_until(b'\n', &mut line).await.is_ok() && line.ends_with(b"\n") {
             let event = match serde_json::from_slice(&line) {
                 Ok(said) => Event::Said(number, said),

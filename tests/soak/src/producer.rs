@@ -1,4 +1,4 @@
-//! Who writes: numbered records at a steady rate, over all partitions in turn.
+//! The producer: numbered records at a steady rate, round-robin over the partitions.
 
 use std::time::Duration;
 
@@ -16,7 +16,7 @@ const TICK: Duration = Duration::from_millis(100);
 /// The size of a value, in bytes.
 const SIZE: usize = 100;
 
-/// Writes until told to stop. What was written is told before the next is.
+/// Writes until stopped, reporting each write before the next.
 pub(crate) async fn run(
     mut control: Control,
     per_second: u64,
@@ -35,7 +35,7 @@ async fn write(
     mut stop: watch::Receiver<bool>,
 ) -> Result<()> {
     let mut ticks = interval(TICK);
-    // What was missed is made up for.
+    // Catch up after a delay.
     ticks.set_missed_tick_behavior(MissedTickBehavior::Burst);
     let mut ends = [0; PARTITIONS as usize];
     let (mut ticked, mut written) = (0, 0);

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::ops::Range;
 
-/// A set of offsets: ranges that don't touch each other, by where they begin.
+/// A set of offsets, as disjoint, non-adjacent ranges keyed by their start.
 #[derive(Debug, Default, Clone, PartialEq, Eq)]
 pub(crate) struct Ranges(BTreeMap<u64, u64>);
 
@@ -15,7 +15,7 @@ impl Ranges {
         }
         let (mut start, mut end) = (added.start, added.end);
         let mut known = 0;
-        // All that overlap or touch are taken out, the last first, and put back as one.
+        // Merge all overlapping and adjacent ranges.
         while let Some((&from, &to)) = self.0.range(..=end).next_back().filter(|(_, to)| **to >= start) {
             known += to.min(added.end).saturating_sub(from.max(added.start));
             start = start.min(from);
@@ -31,7 +31,7 @@ impl Ranges {
         self.0.range(..=range.start).next_back().is_some_and(|(_, to)| *to >= range.end)
     }
 
-    /// What is missing below `end`.
+    /// The gaps below `end`.
     pub(crate) fn missing(&self, end: u64) -> Vec<Range<u64>> {
         let mut missing = Vec::new();
         let mut next = 0;
@@ -47,7 +47,7 @@ impl Ranges {
         missing
     }
 
-    /// The offset behind the last.
+    /// The last offset plus one.
     pub(crate) fn end(&self) -> u64 {
         self.0.last_key_value().map_or(0, |(_, to)| *to)
     }

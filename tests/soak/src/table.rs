@@ -1,4 +1,4 @@
-//! What is printed at the end: one table, and what is wrong.
+//! The final report.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -7,7 +7,7 @@ use crate::book::Book;
 use crate::faults::KINDS;
 use crate::flatness::{Bound, Growth, Series};
 
-/// What each member's process is measured by, and how much of it may grow between the second fifth and the last.
+/// The metrics of each member process, and their allowed growth.
 pub(crate) const MEASURES: [(&str, Bound); 5] = [
     ("memory KiB", Bound { percent: 10, plus: 2048 }),
     ("heap KiB", Bound { percent: 10, plus: 256 }),
@@ -16,7 +16,7 @@ pub(crate) const MEASURES: [(&str, Bound); 5] = [
     ("threads", Bound { percent: 0, plus: 2 }),
 ];
 
-/// One of the group's places over the whole time.
+/// The history of one member slot.
 #[derive(Debug, Default)]
 pub(crate) struct Place {
     /// The style and the mode of its members.
@@ -27,7 +27,7 @@ pub(crate) struct Place {
     pub(crate) series: [Series; MEASURES.len()],
 }
 
-/// Prints the table, and gives what has grown too much, or isn't known.
+/// Prints the table, and returns the metrics that grew too much or lack samples.
 pub(crate) fn print(book: &Book, faults: &BTreeMap<&str, u64>, places: &[Place], lasted: Duration) -> Vec<String> {
     let missing: u64 = book.missing().values().flatten().map(|range| range.end - range.start).sum();
     let duplicates: u64 = book.duplicates().values().sum();
@@ -47,7 +47,7 @@ pub(crate) fn print(book: &Book, faults: &BTreeMap<&str, u64>, places: &[Place],
         println!("partition {partition}   longest silence {seconds:.1} s, until {until:.0} s");
     }
     println!();
-    println!("least/median/most in the second fifth and in the last; the median may grow by the bound");
+    println!("min/median/max in the second and last fifth of the run; the median may grow by the bound");
     println!(
         "{:<18} {:>9}  {:<12} {:>20} {:>20}  {:<12}",
         "member", "processes", "", "second fifth", "last fifth", "bound"

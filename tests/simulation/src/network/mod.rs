@@ -1,8 +1,6 @@
-//! The simulated network: connections between members and brokers with delays drawn from the seed, that are held up, cut
-//! or silenced on command.
+//! The simulated network: connections with seeded delays, which can be blocked, reset or left half-open.
 //!
-//! Bytes of a connection arrive in order or not at all, as with TCP. While a way is *blocked* nothing of it arrives and
-//! nothing is lost: what was written comes once the way is open again, as by retransmission.
+//! As with TCP, bytes arrive in order or not at all. A blocked direction delivers its bytes once it is unblocked.
 
 mod socket;
 
@@ -28,7 +26,7 @@ pub(crate) enum Way {
     ToMember,
 }
 
-/// What is seen of the bytes, at the moment in which a member's process writes or reads them.
+/// Observes bytes at the moment a member writes or reads them.
 pub(crate) trait Tap: Send + Sync {
     fn written(&self, host: usize, connection: u64, bytes: &[u8]);
     fn read(&self, host: usize, connection: u64, bytes: &[u8]);
@@ -40,7 +38,7 @@ pub(crate) trait Tap: Send + Sync {
 struct Pipe {
     queue: VecDeque<(Instant, Bytes)>,
     queued: usize,
-    /// The writer is done; the reader learns of it then.
+    /// When the reader sees the end of the stream.
     ended: Option<Instant>,
     /// The reader is gone.
     deaf: bool,
@@ -60,7 +58,7 @@ struct Connection {
     to_broker: Pipe,
     to_member: Pipe,
     reset: bool,
-    /// Something on the way has forgotten it: it stays open, and nothing comes through any more.
+    /// Half-open: neither end is closed, but no data arrives.
     forgotten: bool,
     /// How many of its two ends are left.
     ends: u32,
@@ -84,11 +82,11 @@ pub(crate) struct Wires {
     dead: BTreeSet<usize>,
     /// Added to every delay.
     slower: Duration,
-    /// How many bytes a second come through to each member, over all of its connections, and until when its pipe is full.
+    /// The bandwidth to each member over all its connections, in bytes per second.
     narrow: Option<u64>,
     full_until: BTreeMap<usize, Instant>,
     tap: Option<Arc<dyn Tap>>,
-    /// How many bytes members have taken out of their sockets.
+    /// Total bytes that members have read.
     taken: u64,
 }
 
@@ -98,7 +96,7 @@ impl Wires {
         self.slower + Duration::from_micros(self.draw.below(most))
     }
 
-    /// When so many bytes for a member have come through, if they can set out at this time.
+    /// Returns the arrival time of `bytes` sent to a member at `from`, given the bandwidth limit.
     fn through(&mut self, host: usize, from: Instant, bytes: usize) -> Instant {
         let Some(rate) = self.narrow else { return from };
         let until = self.full_until.entry(host).or_insert(from);
@@ -118,7 +116,7 @@ impl Wires {
 #[derive(Clone)]
 pub(crate) struct SimulatedNetwork {
     wires: Arc<Mutex<Wires>>,
-    /// A way was opened, or a host died.
+    /// Notified when a direction is unblocked or a host dies.
     changed: Arc<Notify>,
 }
 
@@ -183,12 +181,12 @@ impl SimulatedNetwork {
         self.lock().slower = by;
     }
 
-    /// From now on only so many bytes a second come through to each member.
+    /// Limits the bandwidth to each member.
     pub(crate) fn narrow(&self, bytes_per_second: u64) {
         self.lock().narrow = Some(bytes_per_second);
     }
 
-    /// Resets the connections that are chosen: what is on its way is lost, both ends get an error.
+    /// Resets the chosen connections. In-flight data is lost, and both ends get an error.
     pub(crate) fn reset(&self, mut chosen: impl FnMut(usize, u16) -> bool) {
         let mut wires = self.lock();
         for connection in wires.connections.values_mut().filter(|found| chosen(found.host, found.port)) {
@@ -198,12 +196,12 @@ impl SimulatedNetwork {
         }
     }
 
-    /// Whatever is between members and brokers forgets the connections that there are. New ones work.
+    /// Makes all current connections half-open. New ones work.
     pub(crate) fn forget(&self) {
         self.lock().connections.values_mut().for_each(|connection| connection.forgotten = true);
     }
 
-    /// The process of a member is gone: its connections are reset, and whatever is left of it here reaches nobody.
+    /// Simulates a member's crash: resets its connections and isolates its remaining tasks.
     pub(crate) fn kill(&self, host: usize) {
         self.lock().dead.insert(host);
         self.reset(|other, _| other == host);
@@ -212,16 +210,16 @@ impl SimulatedNetwork {
 
     /// How many connections a member's process has.
     pub(crate) fn open(&self, host: usize) -> usize {
-        // One end is the broker's, which may learn late that the other is gone.
+        // Count the member's end, because the broker may notice a close later.
         self.lock().connections.values().filter(|found| found.host == host && !found.to_member.deaf).count()
     }
 
-    /// How many bytes members have taken out of their sockets.
+    /// Total bytes that members have read.
     pub(crate) fn taken(&self) -> u64 {
         self.lock().taken
     }
 
-    /// How many connections there are at all.
+    /// The number of connections of all hosts.
     pub(crate) fn open_at_all(&self) -> usize {
         self.lock().connections.len()
     }
@@ -234,7 +232,7 @@ struct Host {
 
 impl Network for Host {
     fn resolve<'a>(&'a self, host: &'a str, port: u16) -> BoxFuture<'a, io::Result<Vec<SocketAddr>>> {
-        // A broker that stands alone calls itself localhost.
+        // A standalone broker advertises localhost.
         let host = if host == "localhost" { "127.0.0.1" } else { host };
         Box::pin(async move { Ok(vec![SocketAddr::new(host.parse().map_err(io::Error::other)?, port)]) })
     }

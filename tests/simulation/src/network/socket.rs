@@ -10,7 +10,7 @@ use tokio::time::{Instant, Sleep, sleep_until};
 
 use super::{SimulatedNetwork, Way, Wires};
 
-/// How many bytes are on their way before a writer waits.
+/// Bytes in flight before a writer blocks.
 const ROOM: usize = 64 << 10;
 
 pub(super) struct SimulatedSocket {
@@ -36,7 +36,7 @@ impl SimulatedSocket {
         Self { network: network.clone(), id, way, arrival: None, yielded: false }
     }
 
-    /// What can be read now, or when something can.
+    /// Reads the available bytes, or returns when the next ones arrive.
     fn take(
         &self,
         wires: &mut Wires,
@@ -89,7 +89,7 @@ impl AsyncRead for SimulatedSocket {
         let this = &mut *self;
         let network = this.network.clone();
         let mut wires = network.lock();
-        // Others get their turn first now and then, which puts tasks into other orders.
+        // Yield at random, to vary the order of tasks.
         if !std::mem::replace(&mut this.yielded, true) && wires.draw.one_in(8) {
             context.waker().wake_by_ref();
             return Poll::Pending;

@@ -1,4 +1,4 @@
-//! What applications are told of their commits, held against what went over the wire and what the cluster has.
+//! Checks reported commit outcomes against the requests on the wire and the cluster's offsets.
 
 use std::collections::BTreeMap;
 
@@ -10,24 +10,24 @@ use tokio::time::Instant;
 use super::{Facts, GROUP, Next, Oracle, TOPIC, Watched};
 use crate::plan::Style;
 
-/// A request with commits, as a member sent it.
+/// A commit request that a member sent.
 pub(super) struct Sent {
     pub(super) offsets: Vec<(u32, u64)>,
-    /// Whether the coordinator took it, once the member has read that.
+    /// Whether the coordinator accepted it, once the member has read the response.
     pub(super) taken: Option<bool>,
 }
 
 /// A commit that an application has begun.
 pub(crate) struct Begun {
     offsets: BTreeMap<u32, u64>,
-    /// How many requests with commits its member had sent before.
+    /// The number of commit requests that the member had sent earlier.
     before: usize,
-    /// How often a partition of its member had begun by then.
+    /// The number of partition assignments that the member had started by then.
     assigned: usize,
 }
 
 impl Sent {
-    /// An answer that was damaged says nothing, and one by which the brokers didn't agree not enough.
+    /// Records the response. A corrupt response or a replication failure leaves the outcome unknown.
     pub(super) fn answered(&mut self, answer: &[u8], is_v2: bool) {
         let text = std::str::from_utf8(answer).unwrap_or_default();
         self.taken = match BrokerError::parse(text) {
@@ -46,7 +46,7 @@ fn is_failed_append(error: &BrokerError) -> bool {
 }
 
 impl Oracle {
-    /// An application is about to commit this.
+    /// Records the start of an application's commit.
     pub(crate) fn begins_commit(&self, host: usize, what: Commit<'_>) -> Begun {
         let mut facts = self.facts();
         let mut watched = facts.members.get_mut(&host);
@@ -61,7 +61,7 @@ impl Oracle {
         };
         if let Some(watched) = &mut watched {
             if matches!(what, Commit::All) {
-                // Also of what is being taken away, which may still be committed.
+                // This includes partitions being revoked, which may still be committed.
                 watched.withdrawn.clear();
             }
             for (partition, offset) in &offsets {
@@ -73,7 +73,7 @@ impl Oracle {
         Begun { offsets, before, assigned }
     }
 
-    /// It was told what came of that.
+    /// Checks the outcome that the application received.
     pub(crate) fn ended_commit(&self, host: usize, cluster: &Cluster, begun: &Begun, result: &Result<()>) {
         let committed = cluster.committed(GROUP, TOPIC);
         self.look(|facts| {
@@ -90,8 +90,7 @@ impl Oracle {
 }
 
 impl Watched {
-    /// What a commit of all means: what its application has been given, or beside handlers what they have finished. What a seek has gone
-    /// away from isn't part of it.
+    /// The offsets of `Commit::All`: records delivered, or finished by handlers, since the last seek.
     fn all(&self) -> BTreeMap<u32, u64> {
         let held = self.next.iter().filter(|(partition, _)| self.given.contains_key(partition));
         let last = |next: &Next| if self.style == Style::Handlers { next.finished } else { next.last };
@@ -115,7 +114,7 @@ impl Watched {
 
 impl Facts {
     fn acknowledged(&mut self, host: usize, begun: &Begun, committed: &BTreeMap<u32, u64>) {
-        self.check("what commit says is committed is committed");
+        self.check("successful commits are stored");
         for (partition, offset) in &begun.offsets {
             if committed.get(partition).copied().unwrap_or(0) < *offset {
                 let at = format!("{partition}:{offset}");
@@ -124,10 +123,10 @@ impl Facts {
         }
     }
 
-    /// Only one kind of error leaves open what became of a commit. By all others it was not carried out: each request that it was part
-    /// of was refused.
+    /// Checks a failed commit. Unless the error reports an unknown outcome, every request that contained the commit must have
+    /// been rejected.
     fn refused(&mut self, host: usize, begun: &Begun, kind: ErrorKind) {
-        self.check("what commit says is refused was not carried out");
+        self.check("rejected commits are not stored");
         let is_foreseen = match kind {
             ErrorKind::Rebalancing
             | ErrorKind::TimedOut
@@ -140,8 +139,8 @@ impl Facts {
             _ => false,
         };
         let Some(watched) = self.members.get(&host) else { return };
-        // Of several that wait the highest offsets go out, and what was committed before is left out. A step back is refused at once,
-        // and what the broker refuses for good with its answer, whatever of another commit is on its way.
+        // Queued commits are merged to their highest offsets, without those already committed. Regressions and fatal errors are
+        // reported regardless of other commits in flight.
         let is_alone = matches!(kind, ErrorKind::OffsetRegression | ErrorKind::InvalidArgument | ErrorKind::Broker);
         let holds = |sent: &Sent, at: u32, least: u64| {
             sent.offsets
@@ -152,18 +151,18 @@ impl Facts {
             watched.sent[..begun.before].iter().any(|sent| sent.taken == Some(true) && holds(sent, at, offset))
         };
         let rest: Vec<_> = begun.offsets.iter().filter(|(at, offset)| !was_committed(**at, **offset)).collect();
-        // Once a partition has begun anew, the same offsets are another commit's.
+        // After a partition is reassigned, the same offsets belong to a different commit.
         let anew = watched.begun[begun.assigned..].iter().filter(|(at, _)| begun.offsets.contains_key(at));
         let end = anew.map(|(_, sent)| *sent).min().unwrap_or(watched.sent.len());
         let claims = |sent: &Sent| rest.iter().any(|(at, offset)| holds(sent, **at, **offset));
-        // Where this one was sent, so may have been an earlier one of the same, and may count without having been answered.
+        // An earlier request with the same offsets may have been applied without a response.
         let since = |at: u32| watched.begun[..begun.assigned].iter().rev().find(|(other, _)| *other == at);
         let first = if watched.sent[begun.before..end].iter().any(claims) {
             rest.iter().map(|(at, _)| since(**at).map_or(0, |(_, sent)| *sent)).max().unwrap_or(begun.before)
         } else {
             begun.before
         };
-        // Who hears that the group is further knows that what wasn't answered doesn't count any more.
+        // A regression error supersedes any unanswered request.
         let is_further = kind == ErrorKind::OffsetRegression;
         let may_count = |sent: &&Sent| {
             claims(sent) && if is_further { sent.taken == Some(true) } else { sent.taken != Some(false) }
@@ -173,9 +172,9 @@ impl Facts {
             let (offsets, what) = (
                 &begun.offsets,
                 match open {
-                    Some(Some(_)) => "the coordinator took it",
-                    Some(None) => "it is on its way",
-                    None => "nothing was to fail so",
+                    Some(Some(_)) => "the coordinator accepted it",
+                    Some(None) => "it is still in flight",
+                    None => "no such failure was injected",
                 },
             );
             self.fail(format_args!("host {host} was told {kind:?} of its commit of {offsets:?}, and {what}"));

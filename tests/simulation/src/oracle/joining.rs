@@ -1,5 +1,4 @@
-//! Who joins the group, and whether there was a reason. Who joins anew while it is a member still leaves a ghost behind, which holds
-//! partitions that nobody reads until it expires.
+//! Checks that members join only when necessary. A redundant join leaves a stale member, whose partitions stall until it expires.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -11,7 +10,7 @@ use cursus_wire::{BrokerError, Meaning, TextReply};
 use super::{Facts, Oracle};
 
 impl Oracle {
-    /// Who the members that live say they are. One that is in no group is named by its host.
+    /// The ids of the live members. One without an id is named after its host.
     pub(crate) fn identities(&self) -> BTreeSet<String> {
         let facts = self.facts();
         let living = facts.members.iter().filter_map(|(host, watched)| Some((host, watched.consumer.upgrade()?)));
@@ -22,7 +21,7 @@ impl Oracle {
         living.map(called).collect()
     }
 
-    /// An application was told that its member left, which it did as far as the coordinator was within reach.
+    /// Records a poll timeout. The member has left, if its coordinator was reachable.
     pub(crate) fn expelled(&self, host: usize) {
         self.facts().gone(host);
     }
@@ -34,28 +33,28 @@ impl Oracle {
 }
 
 impl Facts {
-    /// A member asks to be a new one.
+    /// Checks a request to join as a new member.
     pub(super) fn joins_afresh(&mut self, host: usize) {
-        self.check("nobody joins anew who is a member still");
+        self.check("a current member does not join again");
         if let Some(member) = self.members.get(&host).and_then(|watched| watched.member.clone()) {
             self.fail(format_args!("host {host} joins anew, and is {member}"));
         }
         if self.wires.joining(host).next().is_some() {
-            self.fail(format_args!("host {host} joins anew, and is joining on another connection"));
+            self.fail(format_args!("host {host} joins while its join on another connection is in flight"));
         }
     }
 
-    /// A member reads the answer to that.
+    /// Records a join response.
     pub(super) fn joined(&mut self, host: usize, answer: &[u8]) {
         let Some(Ok(joined)) = std::str::from_utf8(answer).ok().map(Assignment::from_text) else { return };
-        // Its id has four digits of the broker's, which may be those of one before.
+        // The broker's four-digit suffix may repeat an earlier member's id.
         self.wires.begin(joined.member.as_str());
         if let Some(watched) = self.members.get_mut(&host) {
             watched.member = Some(joined.member.to_string());
         }
     }
 
-    /// A member reads any answer. That there is no group is only ever said by a broker that has just come back, and no reason.
+    /// Checks whether a response ends the membership. An unknown group does not: only a recovering broker reports that.
     pub(super) fn is_told(&mut self, host: usize, answer: &[u8]) {
         let Some(Ok(error)) = std::str::from_utf8(answer).ok().and_then(BrokerError::parse) else { return };
         if error.meaning() == Meaning::MemberNotFound {
@@ -63,7 +62,7 @@ impl Facts {
         }
     }
 
-    /// A member isn't one any more, or does what it can for that.
+    /// Records that a member was removed or has tried to leave.
     pub(super) fn gone(&mut self, host: usize) {
         if let Some(watched) = self.members.get_mut(&host) {
             watched.member = None;

@@ -1,4 +1,4 @@
-//! A partition as the oracle knows it: which records there are, and what has become of them.
+//! The oracle's model of a partition: its records and their processing state.
 
 use std::fmt;
 
@@ -8,29 +8,28 @@ use tokio::time::Instant;
 enum Fate {
     Open,
     Processed,
-    /// Nobody need process it: an application went past it, or it is gone.
+    /// Need not be processed, because of a seek or retention.
     Excused,
-    /// Nobody sees it.
+    /// Invisible to consumers.
     Hidden,
 }
 
-/// See the module.
 #[derive(Debug, Default)]
 pub(super) struct Log {
     records: Vec<Fate>,
     earliest: u64,
-    /// What was the earliest record since when, and where the log ended then.
+    /// The log's start and end offsets at each truncation.
     forgotten: Vec<(u64, u64)>,
     /// Below this everything is processed, excused or hidden.
     prefix: u64,
     committed: u64,
-    /// All that was ever committed, and when.
+    /// The history of committed offsets.
     commits: Vec<(Instant, u64)>,
-    /// Where the farthest seek went.
+    /// The highest seek target.
     sought: u64,
 }
 
-/// What a copy of it needs.
+/// The data needed to recreate the partition.
 pub(crate) struct Written {
     pub(crate) visible: Vec<bool>,
     pub(crate) earliest: u64,
@@ -73,7 +72,7 @@ impl Log {
         self.advance();
     }
 
-    /// An application goes on elsewhere. What it was at and finishes later proves nothing there, and need not be committed.
+    /// Records a seek. Records in progress at that moment need not be committed.
     pub(super) fn leave_behind(&mut self, from: u64, to: u64) {
         if to >= from {
             self.sought = self.sought.max(to);
@@ -90,21 +89,19 @@ impl Log {
         self.records.get(offset as usize).is_some_and(|record| *record != Fate::Hidden)
     }
 
-    /// Whether a reader whose next offset is `next` may get this record: nothing visible lies between, or it was gone when the
-    /// record was read. More may be gone by now.
+    /// Whether `offset` may follow position `next`: the records between are invisible, or had been truncated when it was fetched.
     pub(super) fn follows(&self, next: u64, offset: u64) -> bool {
         let first = |from: u64| (from..self.end()).find(|offset| self.is_visible(*offset));
         first(next) == Some(offset)
             || self.forgotten.iter().any(|(earliest, _)| *earliest > next && first(*earliest) == Some(offset))
     }
 
-    /// Whether a reader that starts at the latest record where its own is gone may have gone on from here.
+    /// Whether an offset reset to `latest` explains the jump from `next` to `offset`.
     fn skips(&self, next: u64, offset: u64) -> bool {
         self.forgotten.iter().any(|(earliest, end)| next < *earliest && offset >= *end)
     }
 
-    /// A reader that was at `next` gets this record, and starts at the latest one where its own is gone. Whether it did: nobody need
-    /// process or commit what it went past.
+    /// Returns whether the jump was a reset to `latest`, and if so excuses the skipped records.
     pub(super) fn skip(&mut self, next: u64, offset: u64) -> bool {
         let skips = self.skips(next, offset);
         if skips {
@@ -114,8 +111,7 @@ impl Log {
         skips
     }
 
-    /// Whether this is the first record for a reader that asked the group where to begin, at some time after `since`: an answer is what
-    /// was committed by then or later.
+    /// Whether `offset` is a valid first record for a member that fetched the committed offset after `since`.
     pub(super) fn begins(&self, since: Instant, offset: u64) -> bool {
         let later = self.commits.partition_point(|(at, _)| *at < since);
         let before = later.checked_sub(1).map_or(0, |last| self.commits[last].1);
@@ -123,8 +119,8 @@ impl Log {
             || self.commits[later..].iter().any(|(_, committed)| self.follows(*committed, offset))
     }
 
-    /// Whether this may be committed, as it is sent; the first commit of a group that starts at the latest record excuses
-    /// what was before, and so does one where what was committed is gone.
+    /// Checks an offset as it is sent. With `latest`, the first commit excuses earlier records, as does a commit after
+    /// truncation.
     pub(super) fn may_commit(&mut self, offset: u64, latest: bool) -> Result<(), String> {
         if latest && (self.committed == 0 || self.skips(self.committed, offset)) {
             self.excuse(0, offset);
@@ -153,7 +149,7 @@ impl Log {
 
     pub(super) fn is_settled(&self) -> bool {
         let open = |record: &Fate| matches!(record, Fate::Open | Fate::Processed);
-        // What was processed before it was gone can't be read again, and so not be committed.
+        // Truncated records cannot be redelivered, so they may stay uncommitted.
         let from = self.committed.max(self.earliest).max(self.sought);
         self.is_processed() && !self.records.iter().skip(from as usize).any(open)
     }

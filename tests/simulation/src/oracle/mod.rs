@@ -1,5 +1,4 @@
-//! The oracle: it knows every record that was written, who processed which, and what the brokers have committed, and looks
-//! at everything that happens. What contradicts the contract ends the run.
+//! The oracle tracks every record written, processed and committed, and checks each event. The first violation ends the run.
 
 mod commits;
 mod decoder;
@@ -29,57 +28,56 @@ use wire::Wires;
 pub(crate) const GROUP: &str = "g";
 pub(crate) const TOPIC: &str = "t";
 
-/// How long a member may go on missing a topic that is back. The stream of one that was made anew at once is silent, and nothing tells
-/// that from one with nothing to read until the member looks.
+/// How long a member may take to notice a recreated topic. Its old stream looks idle until the next metadata refresh.
 pub(crate) const DISBELIEF: Duration = Duration::from_secs(30);
 
-/// A topic that is gone for no longer ends nobody.
+/// Consumers must survive a topic's absence of up to this long.
 const BRIEF: Duration = Duration::from_secs(2);
 
-/// How often what was looked at, by the name of the invariant.
+/// How often each invariant was checked.
 pub type Checks = BTreeMap<&'static str, u64>;
 
-/// A member's process, as it is watched.
+/// The oracle's state for one member process.
 struct Watched {
     consumer: Weak<Consumer>,
     style: Style,
     state: State,
-    /// What may be buffered.
+    /// The buffer limit in bytes.
     bound: u64,
     /// The longest frame that came in: one may always exceed the bound.
     longest_frame: u64,
-    /// Since when it has partitions, or asks for them: where they begin it asks later.
+    /// When each partition was assigned or requested. Its start offset is fetched later.
     given: BTreeMap<u32, Instant>,
-    /// What comes next by partition, where something was delivered since it was given, or the partition was moved.
+    /// The expected position of each partition that has had a delivery or a seek in this assignment.
     next: BTreeMap<u32, Next>,
     /// Since when there is no assignment.
     unassigned: Option<Instant>,
     handling: BTreeSet<u32>,
-    /// It has processed something since it was looked at last.
+    /// Whether it has processed a record since the last stall check.
     worked: bool,
-    /// Who it is in the group, as far as it has been told.
+    /// The member id that it last received.
     member: Option<String>,
-    /// It was told that its topic is gone.
+    /// Whether it received an unknown-topic error.
     misses_topic: bool,
-    /// Its requests with commits.
+    /// Its commit requests.
     sent: Vec<Sent>,
-    /// How many commits wait for their outcome that hold this offset of a partition.
+    /// The number of pending commits per partition and offset.
     awaited: BTreeMap<(u32, u64), usize>,
-    /// What nobody waits for any more, and was told as withdrawn.
+    /// Offsets of commits that were reported as withdrawn.
     withdrawn: BTreeMap<u32, u64>,
-    /// Partitions that were begun to be delivered under a new assignment, each with how many such requests there were by then.
+    /// The first delivery of each partition assignment, with the number of commit requests sent by then.
     begun: Vec<(u32, usize)>,
 }
 
-/// Where a member is in a partition.
+/// A member's position in a partition.
 #[derive(Clone, Copy)]
 struct Next {
     offset: u64,
-    /// What was delivered last since it was moved.
+    /// The last offset delivered since the last seek.
     last: Option<u64>,
-    /// The last of these that is processed.
+    /// The last of those offsets that was processed.
     finished: Option<u64>,
-    /// Its handlers have ended, and that may have been in the middle of the last one.
+    /// Whether the handlers were restarted, which may redeliver the last record.
     anew: bool,
 }
 
@@ -89,15 +87,15 @@ struct Facts {
     lag: Duration,
     latest: bool,
     subscription: bool,
-    /// Whether commits are told to fail.
+    /// Whether commit errors are injected.
     commits_fail: bool,
     logs: Vec<Log>,
     members: BTreeMap<usize, Watched>,
     wires: Wires,
     quiet: Quiet,
-    /// Until when members may be told that there is no such topic.
+    /// Unknown-topic errors are acceptable until this time.
     topic_missed: Instant,
-    /// Until when who has heard of a deleted topic may not have heard that it is there again.
+    /// Until this time, members may not know that the topic was recreated.
     topic_doubted: Instant,
     /// How many requests to join or resume were sent.
     joins: u64,
@@ -107,7 +105,6 @@ struct Facts {
     delivered: u64,
 }
 
-/// See the module.
 pub(crate) struct Oracle {
     facts: Mutex<Facts>,
     violated: Notify,
@@ -117,7 +114,7 @@ impl Oracle {
     pub(crate) fn new(plan: &Plan, traced: bool) -> Arc<Self> {
         let facts = Facts {
             began: Instant::now(),
-            // A broker that stands alone has nobody who could be behind.
+            // A standalone broker has no replication lag.
             lag: Duration::from_millis(if plan.brokers > 1 { plan.commit_lag_ms } else { 0 }),
             latest: plan.reset == "latest",
             subscription: plan.subscription,
@@ -148,13 +145,13 @@ impl Oracle {
         self.facts().note(what);
     }
 
-    /// Something that must not be.
+    /// Reports a violation.
     pub(crate) fn fail(&self, what: fmt::Arguments<'_>) {
         self.facts().fail(what);
         self.violated.notify_waiters();
     }
 
-    /// Passes on what a look at the facts found wrong.
+    /// Runs a check, and signals any violation that it finds.
     fn look(&self, look: impl FnOnce(&mut Facts)) {
         let mut facts = self.facts();
         look(&mut facts);
@@ -164,7 +161,7 @@ impl Oracle {
         }
     }
 
-    /// Ends with the first violation.
+    /// Waits for the first violation.
     pub(crate) async fn violation(&self) -> String {
         loop {
             let violated = self.violated.notified();
@@ -209,11 +206,11 @@ impl Oracle {
         self.facts().logs.push(Log::default());
     }
 
-    /// The topic is gone for so long.
+    /// Records that the topic will be absent for `time`.
     pub(crate) fn topic_deleted(&self, time: Duration) {
         let (now, mut facts) = (Instant::now(), self.facts());
         let until = now + time + DISBELIEF;
-        // A denial is believed once it has lasted. Who heard nothing between two of them takes them for one.
+        // The error becomes fatal once it persists. A member may see two short absences as one long one.
         if time > BRIEF || now < facts.topic_doubted {
             facts.topic_missed = until;
         }
@@ -226,17 +223,17 @@ impl Oracle {
         Instant::now() < self.facts().topic_missed
     }
 
-    /// An application was told that its topic is gone.
+    /// Records an unknown-topic error.
     pub(crate) fn misses_topic(&self, host: usize) {
         if let Some(watched) = self.facts().members.get_mut(&host) {
             watched.misses_topic = true;
         }
     }
 
-    /// An application has ended, and nobody has closed its consumer.
+    /// Checks an application that ended without a call to `close`.
     pub(crate) fn ended(&self, host: usize) {
         self.look(|facts| {
-            facts.check("only a topic that is gone ends its readers");
+            facts.check("only a deleted topic ends a consumer");
             if facts.members.get(&host).is_some_and(|watched| !watched.misses_topic) {
                 facts.fail(format_args!("host {host} ended by itself"));
             }
@@ -278,17 +275,17 @@ impl Oracle {
         self.facts().members.insert(host, watched);
     }
 
-    /// A process that is gone is looked at no longer.
+    /// Stops tracking a process that has ended.
     pub(crate) fn forget(&self, host: usize) {
         self.facts().members.remove(&host);
     }
 
-    /// Looks at a member from outside.
+    /// Checks a member's state and statistics.
     pub(crate) fn observe(&self, host: usize) {
         self.look(|facts| facts.observe(host));
     }
 
-    /// A poll or a step of an iteration has just returned this; nothing was awaited since.
+    /// Checks a delivered batch. Call it before the next await.
     pub(crate) fn delivered(&self, host: usize, consumer: &Consumer, cluster: &Cluster, batch: &Batch) {
         self.look(|facts| {
             facts.observe(host);
@@ -310,7 +307,7 @@ impl Oracle {
         });
     }
 
-    /// The same of a single record; a handler's may have been taken some time ago.
+    /// Checks a delivered record. A handler's record may have been dequeued earlier.
     pub(crate) fn delivered_record(&self, host: usize, consumer: &Consumer, cluster: &Cluster, record: &Record) {
         let (partition, offset, value) = (record.partition().partition, record.offset(), record.value());
         self.look(|facts| {
@@ -338,14 +335,14 @@ impl Oracle {
         });
     }
 
-    /// Handlers ended with what they were at, and go on with what is processed.
+    /// Records that the handlers restart after the last processed record.
     pub(crate) fn runs_anew(&self, host: usize) {
         if let Some(watched) = self.facts().members.get_mut(&host) {
             watched.next.values_mut().for_each(|next| next.anew = true);
         }
     }
 
-    /// A handler begins: no other is at this partition's records.
+    /// Checks that no other handler is running for this partition.
     pub(crate) fn handling(&self, host: usize, partition: u32) {
         self.look(|facts| {
             facts.check("a partition's records are handled one at a time");
@@ -373,7 +370,7 @@ impl Oracle {
         }
     }
 
-    /// An application goes on elsewhere: what lies between nobody need process.
+    /// Records a seek, and excuses the skipped records.
     pub(crate) fn sought(&self, host: usize, partition: u32, from: u64, to: u64) {
         let mut facts = self.facts();
         let facts = &mut *facts;
@@ -381,7 +378,7 @@ impl Oracle {
         let log = &mut facts.logs[partition as usize];
         if let Some(watched) = facts.members.get_mut(&host) {
             if watched.style == Style::Handlers {
-                // What waits for a handler is behind the position, and isn't handled any more; nor is what it is at, if it fails.
+                // The seek also discards records queued for a handler, and the current record if its handler fails.
                 from = watched.next.get(&partition).map_or(from, |next| from.min(next.offset.saturating_sub(1)));
             }
             if watched.style != Style::Acks {
@@ -392,13 +389,13 @@ impl Oracle {
         log.excuse(from, to);
     }
 
-    /// Looks at what the brokers have committed.
+    /// Checks the brokers' committed offsets.
     pub(crate) fn brokers_changed(&self, cluster: &Cluster) {
         let committed = cluster.committed(GROUP, TOPIC);
         self.look(|facts| facts.committed(&committed));
     }
 
-    /// Awaits what has to end by its limit, whatever comes of it. Where it doesn't, that is a violation, and nothing comes of it.
+    /// Awaits a call. If it exceeds its timeout, reports a violation and returns `None`.
     pub(crate) async fn within<T>(
         &self,
         what: &'static str,
@@ -407,7 +404,7 @@ impl Oracle {
         call: impl Future<Output = T>,
     ) -> Option<T> {
         self.check(what);
-        // Delays of the network are counted in milliseconds; what isn't over by then never may be.
+        // Allow for the millisecond granularity of timers.
         let ended = timeout(limit + Duration::from_millis(20), call).await;
         if ended.is_err() {
             self.fail(format_args!("host {host}: {what}, and one didn't within {limit:?}"));
@@ -415,7 +412,7 @@ impl Oracle {
         ended.ok()
     }
 
-    /// Waits for a task, in which nothing may panic.
+    /// Joins a task. A panic is a violation.
     pub(crate) async fn join(&self, what: fmt::Arguments<'_>, task: JoinHandle<()>) {
         if task.await.is_err_and(|error| error.is_panic()) {
             self.fail(format_args!("{what} panicked"));
@@ -435,7 +432,7 @@ impl Oracle {
         self.facts().logs.iter().all(Log::is_settled)
     }
 
-    /// What is missing for that.
+    /// Describes the partitions that are not fully processed and committed.
     pub(crate) fn missing(&self) -> String {
         let facts = self.facts();
         let logs = facts.logs.iter().enumerate().filter(|(_, log)| !log.is_settled());
@@ -444,7 +441,7 @@ impl Oracle {
 }
 
 impl Watched {
-    /// It gets this partition: what was expected of it before counts no longer.
+    /// Resets the expectations for a newly assigned partition.
     fn give(&mut self, partition: u32) {
         self.given.insert(partition, Instant::now());
         self.next.remove(&partition);
@@ -477,8 +474,8 @@ impl Facts {
         watched.unassigned = if assigned { None } else { Some(watched.unassigned.unwrap_or_else(Instant::now)) };
         let statistics = consumer.statistics();
         let most = watched.bound + watched.longest_frame;
-        self.check("states follow each other as the lifecycle says");
-        self.check("what is buffered stays within its bound");
+        self.check("state transitions are valid");
+        self.check("the buffer stays within its limit");
         if statistics.buffered_bytes > most {
             let buffered = statistics.buffered_bytes;
             self.fail(format_args!("host {host} has buffered {buffered} bytes, which is over {most}"));
@@ -498,8 +495,8 @@ impl Facts {
         }
     }
 
-    /// No partition is held by two members of a subscription group, as its coordinator has it. So where each that it knows reads what it
-    /// holds, no two of them read the same.
+    /// Checks that the coordinator lists the member as the partition's owner. Ownership is exclusive, so this rules out
+    /// concurrent readers.
     fn held(
         &mut self,
         host: usize,
@@ -514,7 +511,7 @@ impl Facts {
             return;
         };
         let Some(member) = group.members.get(&metadata.member) else { return };
-        self.check("no two members that live read one partition");
+        self.check("each partition has one live reader");
         let mut holds =
             [&member.assigned, &member.pending_revocation].into_iter().filter_map(|held| held.get(TOPIC)).flatten();
         for (partition, offset) in records {
@@ -544,7 +541,7 @@ impl Facts {
         if next.is_none() {
             watched.begun.push((partition, watched.sent.len()));
         }
-        // A member that learns that the group is further goes on from there, too.
+        // A member may also skip ahead to the group's committed offset.
         let begins = log.begins(since, offset);
         let is_right = next.map_or(begins, |next| {
             log.follows(next.offset, offset)
@@ -562,8 +559,8 @@ impl Facts {
     }
 
     fn committed(&mut self, committed: &BTreeMap<u32, u64>) {
-        self.check("what is committed never falls");
-        self.check("what is committed was processed");
+        self.check("committed offsets never decrease");
+        self.check("committed records were processed");
         for (partition, offset) in committed {
             let Some(log) = self.logs.get_mut(*partition as usize) else { continue };
             if let Err(why) = log.commit(*offset, self.latest) {

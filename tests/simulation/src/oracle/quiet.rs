@@ -1,4 +1,4 @@
-//! How long a partition's records wait though somebody could process them.
+//! Liveness: detects partitions that stall although a member could process them.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -9,24 +9,24 @@ use tokio::time::Instant;
 use super::{Facts, Oracle};
 use crate::plan::{Plan, What};
 
-/// How long that may be.
+/// The longest acceptable stall.
 const SILENCE: Duration = Duration::from_secs(20);
 
-/// How much longer for each request that is told to fail: members pause before they ask again, and who asks when isn't known.
+/// Extra time per injected error, for the retry backoff.
 const PAUSE: Duration = Duration::from_secs(3);
 
 pub(super) struct Quiet {
-    /// Until when harm is done.
+    /// When the current faults end.
     harmed: Instant,
-    /// When a partition had nothing to process last, or its member was at work.
+    /// When each partition was last caught up, or its owner last made progress.
     moved: BTreeMap<usize, Instant>,
     longest: Duration,
     most: Duration,
-    /// How long members that are gone keep what they had.
+    /// How long a dead member keeps its partitions.
     session_timeout: Duration,
-    /// When the group had such a member last.
+    /// When the group last had a dead member.
     haunted: Option<Instant>,
-    /// Since when the group has no coordinator, without whom nobody expires.
+    /// When the group lost its coordinator. Members do not expire without one.
     uncoordinated: Option<Instant>,
 }
 
@@ -52,18 +52,18 @@ impl Quiet {
 }
 
 impl Oracle {
-    /// Harm is done, and lasts until then.
+    /// Records a fault that lasts until the given time.
     pub(crate) fn harmed(&self, until: Instant) {
         let mut facts = self.facts();
         facts.quiet.harmed = facts.quiet.harmed.max(until);
     }
 
-    /// The longest time for which records waited though somebody could have processed them.
+    /// The longest stall so far.
     pub(crate) fn longest_silence(&self) -> Duration {
         self.facts().quiet.longest
     }
 
-    /// Looks whether members work that can. To be called every second.
+    /// Checks for stalls. Call it every second.
     pub(crate) fn listen(&self, is_coordinated: bool, is_haunted: bool) {
         self.look(|facts| {
             if is_haunted {
@@ -76,11 +76,11 @@ impl Oracle {
 
 impl Facts {
     fn listen(&mut self, is_coordinated: bool) {
-        self.check("members that can work do");
+        self.check("healthy members make progress");
         let (now, mut works) = (Instant::now(), false);
         self.quiet.uncoordinated = (!is_coordinated).then(|| self.quiet.uncoordinated.unwrap_or(now));
-        // Who went meanwhile keeps what it had until a session after the coordinator's return, and who has nothing gets nothing.
-        // A member of a subscription group has an empty assignment while it waits to join.
+        // Dead members keep their partitions until one session after the coordinator returns, so unassigned members must wait. A
+        // member of a subscription group has an empty assignment while it waits to join.
         let waits = self
             .members
             .values()
@@ -90,7 +90,7 @@ impl Facts {
         }
         for watched in self.members.values_mut() {
             works |= matches!(watched.state, State::New | State::Running | State::Rebalancing);
-            // Whoever is at one partition has no time for its others.
+            // A member that is busy with one partition may delay its others.
             if std::mem::take(&mut watched.worked)
                 && let Some(consumer) = watched.consumer.upgrade()
             {
@@ -108,8 +108,8 @@ impl Facts {
             self.quiet.longest = self.quiet.longest.max(silence);
             let is_kept = self.quiet.haunted.is_some_and(|last| last >= since);
             if silence > self.quiet.most + if is_kept { self.quiet.session_timeout } else { Duration::ZERO } {
-                let why = format!("partition {partition} {log}, and nothing has moved there for {silence:?}");
-                return self.fail(format_args!("{why}, while nothing was in the way"));
+                let why = format!("partition {partition} {log}, and has stalled for {silence:?}");
+                return self.fail(format_args!("{why}, with no fault active"));
             }
         }
     }

@@ -1,5 +1,4 @@
-//! What goes over the wire, as the oracle reads it: commits at the moment in which they are sent, and the answers by which
-//! a member learns that its assignment is over.
+//! Checks network traffic: commits as they are sent, and the responses that end a member's assignment.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
@@ -15,20 +14,20 @@ use super::{Facts, Oracle, Watched};
 use crate::network::Tap;
 use crate::plan::Style;
 
-/// A request, as far as its answer tells a member something.
+/// An in-flight request, with the context needed to interpret its response.
 #[derive(Default)]
 struct Asked {
     /// The Wire v2 request id.
     id: Option<u64>,
-    /// Whose assignment it says is over, or not.
+    /// The member and generation that the response confirms or fences.
     whose: Option<(String, u64)>,
-    /// That request, and when it was sent.
+    /// The request's text and send time.
     question: Option<(String, Instant)>,
-    /// Which of the member's commits it takes or refuses.
+    /// The index of the member's commit request.
     commit: Option<usize>,
-    /// That request, where it makes a new member.
+    /// The request's text, if it joins as a new member.
     joins: Option<String>,
-    /// Which member of a subscription group it tells what it has.
+    /// The subscription-group member whose assignment the response contains.
     subscribes: Option<String>,
 }
 
@@ -37,7 +36,7 @@ struct Wire {
     host: usize,
     decoder: Decoder,
     asked: VecDeque<Asked>,
-    /// It carries a stream: what comes answers nothing.
+    /// Whether the connection carries a stream, whose frames are not responses.
     streams: bool,
     /// A reply was corrupt, so the client ignores the rest of the connection.
     is_corrupt: bool,
@@ -46,20 +45,20 @@ struct Wire {
 #[derive(Default)]
 pub(super) struct Wires {
     wires: BTreeMap<u64, Wire>,
-    /// When a member was told first that the group is past this generation.
+    /// When each member first learned that a generation had ended.
     news: BTreeMap<(String, u64), Instant>,
     /// When a request was last answered without an error.
     taken: BTreeMap<String, Instant>,
 }
 
 impl Wires {
-    /// Whether a member has been told, before this moment, that an assignment is over.
+    /// Whether the member learned before this instant that the generation has ended.
     pub(super) fn has_heard(&self, member: &str, generation: u64) -> bool {
         let later = (member.to_owned(), generation)..=(member.to_owned(), u64::MAX);
         self.news.range(later).any(|(_, at)| *at < Instant::now())
     }
 
-    /// A member begins: what was heard of one that was called so isn't about it.
+    /// Discards the history of an earlier member with the same id.
     pub(super) fn begin(&mut self, member: &str) {
         self.news.retain(|(other, _), _| other != member);
     }
@@ -70,7 +69,7 @@ impl Wires {
             self.taken.extend(question.map(|(question, _)| (question, Instant::now())));
             return;
         };
-        // Of two connections that ask the same the first answer counts, as long as the other doesn't name a later generation.
+        // For a hedged request the first response counts, unless the other reports a later generation.
         let was_taken =
             question.is_some_and(|(question, since)| self.taken.get(&question).is_some_and(|at| *at >= since));
         let over = match error.meaning() {
@@ -117,7 +116,7 @@ impl Tap for Oracle {
             let position = wire.asked.iter().position(|asked| asked.id == id).filter(|_| !wire.streams);
             let mut asked = position.and_then(|position| wire.asked.remove(position)).unwrap_or_default();
             wire.is_corrupt = asked.question.is_some() && std::str::from_utf8(&body).is_err();
-            // Whoever has asked again, since nothing came, waits for that answer: it follows on the same connection.
+            // If the member repeated the request on this connection, it waits for the later response.
             asked.whose.take_if(|whose| wire.asked.iter().any(|again| again.whose.as_ref() == Some(whose)));
             answers.push((asked, body, size));
         }
@@ -149,7 +148,7 @@ impl Tap for Oracle {
 }
 
 impl Wires {
-    /// The requests that make a member one, and whose answers it waits for.
+    /// A host's in-flight join requests.
     pub(super) fn joining(&self, host: usize) -> impl Iterator<Item = &str> {
         let asked = self.wires.values().filter(move |wire| wire.host == host).flat_map(|wire| &wire.asked);
         asked.filter_map(|asked| asked.joins.as_deref())
@@ -157,7 +156,7 @@ impl Wires {
 }
 
 impl Facts {
-    /// A request as it is sent.
+    /// Checks a request as it is sent.
     fn request(&mut self, host: usize, text: &str) -> Asked {
         let Ok(command) = Command::parse(text) else { return Asked::default() };
         let (mut commits, mut starts, mut joins, mut subscribes) = (Vec::new(), false, None, None);
@@ -183,11 +182,11 @@ impl Facts {
             }
             Command::Subscribe(request) => {
                 joins = (request.epoch == 0).then(|| text.to_owned());
-                // Its heartbeats have numbers: the same one on another connection is one that is believed once.
+                // Heartbeats are numbered, so a hedged copy takes effect only once.
                 if joins.is_some() && !self.wires.joining(host).any(|other| other == text) {
                     self.joins += 1;
                     self.joins_afresh(host);
-                    // It has nothing, and is given all anew.
+                    // A joining member owns no partitions.
                     self.members.entry(host).and_modify(|watched| watched.given.clear());
                 }
                 subscribes = Some(request.member.to_string());
@@ -207,7 +206,8 @@ impl Facts {
         let whose = whose.map(|(member, generation)| (member.to_string(), generation));
         let mut commit = None;
         if let Some((member, generation)) = whose.as_ref().filter(|_| !commits.is_empty()) {
-            // Where two start at the latest record, one of them may not know yet that it is no member any more. What is taken is looked at.
+            // With `latest`, a member may send its start offset before it learns that it was fenced. Only accepted offsets are
+            // checked.
             let proven = if starts { &[][..] } else { &commits };
             self.commit_sent(host, member, *generation, &commits, proven);
             commit = self.members.get_mut(&host).map(|watched| {
@@ -219,7 +219,7 @@ impl Facts {
         Asked { id: None, whose, question, commit, joins, subscribes }
     }
 
-    /// A member asks what it is assigned, and only then what is committed there. Where it has an assignment, that goes on.
+    /// Records an assignment request, which precedes the offset fetch. An existing assignment stays valid.
     fn asks_for_assignment(&mut self, host: usize) {
         let Some(watched) = self.members.get_mut(&host) else { return };
         if watched.consumer.upgrade().is_some_and(|consumer| consumer.group_metadata().is_err()) {
@@ -227,7 +227,7 @@ impl Facts {
         }
     }
 
-    /// A member of a subscription group is told what it has. Where it reads on in what is new there it asks only then.
+    /// Records a subscription-group assignment. The member fetches the offsets of new partitions afterwards.
     fn told_assignment(&mut self, host: usize, joined: Option<String>, answer: &str) {
         let (Some(watched), Ok(told)) = (self.members.get_mut(&host), Subscribed::from_text(answer)) else { return };
         if joined.is_some() {
@@ -251,20 +251,20 @@ impl Facts {
         proven: &[(u32, u64)],
     ) {
         self.check("no commit is sent under an assignment that has ended");
-        self.check("no commit is sent for what nobody processed");
+        self.check("no commit is sent for unprocessed records");
         if self.wires.has_heard(member, generation) {
             self.fail(format_args!(
                 "host {host} commits {commits:?} as {member} at {generation}, which it knows is over"
             ));
         }
-        // A subscription group moves members on without ending what they have.
+        // A subscription group advances the epoch without ending the assignment.
         let is_fixed = !self.subscription;
         let newer = self.members.get(&host).and_then(|watched| watched.consumer.upgrade()?.group_metadata().ok());
         if let Some(newer) = newer.filter(|newer| is_fixed && newer.member == member && newer.generation > generation) {
             self.fail(format_args!("host {host} commits {commits:?} as {member} at {generation}, and is {newer:?}"));
         }
-        // The engine's own two commits are under an assignment that isn't installed yet: what was proven before it, and a
-        // start at the latest record. Where neither can be, the assignment must be in place.
+        // The engine commits before installing an assignment in two cases: offsets stored earlier, and a start at `latest`.
+        // Otherwise the assignment must be installed.
         let watched = self.members.get(&host).filter(|watched| watched.style == Style::Commit && !self.latest);
         if let Some(consumer) = watched.and_then(|watched| watched.consumer.upgrade())
             && matches!(consumer.state(), State::Running | State::Rebalancing)
@@ -274,9 +274,9 @@ impl Facts {
                 self.fail(format_args!("host {host} commits {commits:?} as {member} at {generation}, and is {now:?}"));
             }
         }
-        self.check("what was told as withdrawn isn't sent");
+        self.check("withdrawn commits are not sent");
         for (partition, offset) in proven {
-            // Where the engine commits by itself that is another commit.
+            // An auto-commit may send the same offset.
             let is_told =
                 |watched: &Watched| watched.style == Style::Commit && watched.withdrawn.get(partition) == Some(offset);
             if self.members.get(&host).is_some_and(is_told) {
@@ -284,7 +284,7 @@ impl Facts {
             }
             let latest = self.latest;
             let Some(log) = self.logs.get_mut(*partition as usize) else { continue };
-            // So may a member whose position is gone, as after a seek to what there is no more.
+            // A reset to `latest` also follows a seek to a truncated offset.
             let position = self.members.get(&host).and_then(|watched| watched.next.get(partition));
             if let Some(position) = position.filter(|_| latest) {
                 log.skip(position.offset, *offset);

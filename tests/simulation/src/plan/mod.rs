@@ -1,5 +1,4 @@
-//! What happens in a run: how the cluster and the members are set up, and what is done to them when. Drawn from a seed, or
-//! read from a file in which a found schedule was kept.
+//! The plan of a run: the cluster, the members and a schedule of steps. It is generated from a seed or read from a file.
 
 mod seeds;
 mod wire_v2;
@@ -10,42 +9,42 @@ use cursus_consumer::{Settings, Value};
 use cursus_wire::WireVersion;
 use serde::{Deserialize, Serialize};
 
-/// A run, whole: with the same plan everything happens again.
+/// A complete, reproducible description of a run.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub struct Plan {
-    /// What delays, members' work and jitter are drawn from.
+    /// The seed for delays, processing times and jitter.
     pub seed: u64,
     /// The wire protocol of the brokers.
     #[serde(default = "wire_v1")]
     pub wire_version: WireVersion,
-    /// Brokers; one stands alone, more are a cluster.
+    /// The number of brokers; 1 is a standalone broker.
     pub brokers: usize,
     /// Partitions of the topic.
     pub partitions: u32,
     /// How long a commit may stay unseen in a cluster.
     pub commit_lag_ms: u64,
-    /// How long a partition of a broker that went away has no leader.
+    /// How long a failed broker's partitions have no leader.
     pub leader_election_ms: u64,
-    /// How late, in a cluster, members hear of a new generation, and brokers of records and partitions that others have.
+    /// The propagation delay of generations, records and partitions within a cluster.
     #[serde(default)]
     pub news_lag_ms: u64,
-    /// How long a broker that was restarted denies the topic and the group.
+    /// How long a restarted broker reports the topic and the group as missing.
     #[serde(default)]
     pub recovery_ms: u64,
     /// How long a member may be silent before it expires. 0 is the default, 10 s.
     #[serde(default)]
     pub session_timeout_ms: u64,
-    /// Where members start that find nothing committed: `earliest` or `latest`.
+    /// The offset reset policy: `earliest` or `latest`.
     pub reset: String,
     /// Whether the group is a subscription group, which takes partitions away one by one.
     #[serde(default)]
     pub subscription: bool,
-    /// Whether the group is left alone for a minute in the end, in which nothing may happen.
+    /// Whether the run ends with an idle minute, in which membership must not change.
     #[serde(default)]
     pub rests: bool,
     /// The members; all start at the beginning.
     pub members: Vec<MemberPlan>,
-    /// What is done when, in order.
+    /// The schedule, in time order.
     pub steps: Vec<Step>,
 }
 
@@ -63,7 +62,7 @@ impl Plan {
         format!("make simulate SEED={} ARGS='{}'", self.seed, flags.join(" "))
     }
 
-    /// Whether a plan from a file can be run: what it names is there. An error says what isn't.
+    /// Validates a plan that was read from a file.
     pub fn check(&self) -> Result<(), String> {
         if self.brokers == 0 || self.partitions == 0 || self.members.is_empty() {
             return Err("it needs a broker, a partition and a member".to_owned());
@@ -114,19 +113,19 @@ impl Plan {
 /// A member and the application around it.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub struct MemberPlan {
-    /// How the application takes records and says that they are processed.
+    /// How the application receives and commits records.
     pub style: Style,
     /// Settings by name.
     pub settings: Vec<(String, String)>,
-    /// The longest that a record or batch is worked on.
+    /// The maximum processing time per record or batch.
     pub work_ms: u64,
 }
 
-/// How an application takes records and says that they are processed.
+/// How an application receives and commits records.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Style {
-    /// Polls, and commits in each of the ways there are.
+    /// Polls, and uses every form of manual commit.
     Commit,
     /// Polls under auto-commit.
     Auto,
@@ -140,21 +139,21 @@ pub enum Style {
     Acks,
 }
 
-/// Something that is done.
+/// A scheduled action.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub struct Step {
     /// When, in milliseconds since the beginning.
     pub at_ms: u64,
-    /// What.
+    /// The action.
     pub what: What,
 }
 
-/// What is done. Members and brokers go by their index; what can't be done at that moment is passed over.
+/// An action. Members and brokers are identified by index. An action that is impossible at its time is skipped.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
-#[allow(missing_docs)] // The names say it.
+#[allow(missing_docs)]
 pub enum What {
-    /// Records of so many bytes, or as short as they can be.
+    /// Appends records of the given size, or of the minimum size.
     Produce {
         partition: u32,
         count: u64,
@@ -163,7 +162,7 @@ pub enum What {
     },
     /// The topic gets one more partition.
     Grow,
-    /// The topic is deleted, and comes back from a copy: with the same records at the same offsets.
+    /// Deletes the topic, and later recreates it with the same records and offsets.
     Delete {
         ms: u64,
     },
@@ -184,7 +183,7 @@ pub enum What {
         member: usize,
         timeout_ms: u64,
     },
-    /// All members at once.
+    /// Closes all members at once.
     CloseAll {
         timeout_ms: u64,
     },
@@ -306,13 +305,13 @@ pub enum What {
 }
 
 impl What {
-    /// The kind by its name in a kept plan.
+    /// The action's name in a saved plan.
     pub fn kind(&self) -> String {
         let text = format!("{self:?}");
         text.split([' ', '{']).next().unwrap_or_default().to_owned()
     }
 
-    /// The member that it is about.
+    /// The affected member.
     pub fn member(&self) -> Option<usize> {
         match self {
             Self::Start { member }
@@ -329,7 +328,7 @@ impl What {
         }
     }
 
-    /// Whether it is done to the topic.
+    /// Whether the action requires the topic to exist.
     pub(crate) fn needs_topic(&self) -> bool {
         matches!(
             self,
@@ -343,7 +342,7 @@ impl What {
         )
     }
 
-    /// Whether it is work rather than harm.
+    /// Whether the action is normal work rather than a fault.
     pub fn is_work(&self) -> bool {
         matches!(
             self,
@@ -376,5 +375,5 @@ const COMMANDS: [&str; 14] = [
     "GROUP_STATUS",
 ];
 
-/// Those of a subscription group.
+/// The commands of subscription groups.
 const SUBSCRIPTION_COMMANDS: [&str; 2] = ["SUBSCRIBE", "UNSUBSCRIBE"];

@@ -1,4 +1,4 @@
-//! The plan that a seed stands for.
+//! Generates a plan from a seed.
 
 use cursus_wire::WireVersion;
 
@@ -18,11 +18,11 @@ const ERRORS: [&str; 10] = [
     "an_error_that_nobody_has_heard_of reason=none",
 ];
 
-/// For how long harm is done.
+/// The duration of fault injection.
 const HARM_MS: u64 = 60_000;
 
 impl Plan {
-    /// The plan that a seed stands for.
+    /// Generates the plan for a seed.
     pub fn drawn(seed: u64) -> Self {
         let draw = Draw::seeded(seed);
         let brokers = if draw.one_in(5) { 1 } else { draw.between(2, 3) as usize };
@@ -50,12 +50,12 @@ impl Plan {
         plan
     }
 
-    /// The same in a subscription group: what befalls a command of the other protocol befalls that which has its place.
+    /// Converts the plan to a subscription group, redirecting faults to the equivalent commands.
     #[must_use]
     pub fn in_subscription_group(mut self) -> Self {
         self.subscription = true;
         for step in &mut self.steps {
-            // There a topic that is made anew is another, whose records are read from the beginning.
+            // A subscription group treats a recreated topic as a new one, and reads it from the start.
             if let What::Delete { .. } = step.what {
                 step.what = What::Grow;
             }
@@ -106,7 +106,7 @@ fn member(draw: &Draw) -> MemberPlan {
 fn steps(plan: &Plan, draw: &Draw) -> Vec<Step> {
     let mut steps = Vec::new();
     let mut at = |at_ms, what| steps.push(Step { at_ms, what });
-    // A part is there from the start, the rest comes while things happen.
+    // Some records exist at the start, and the rest arrive during the faults.
     for partition in 0..plan.partitions {
         at(0, What::Produce { partition, count: draw.below(60), size: 0 });
     }
@@ -129,7 +129,7 @@ fn steps(plan: &Plan, draw: &Draw) -> Vec<Step> {
         };
         at(draw.below(HARM_MS), what);
     }
-    // Some runs are calm, some are not; and some kinds of harm only show where little else happens.
+    // Vary the number of faults, because some bugs appear only in quiet runs.
     let most = draw.pick(&[3, 10, 30]);
     let kinds: Vec<u64> = (0..draw.between(1, KINDS)).map(|_| draw.below(KINDS)).collect();
     for _ in 0..draw.between(1, most) {
@@ -139,7 +139,7 @@ fn steps(plan: &Plan, draw: &Draw) -> Vec<Step> {
     steps
 }
 
-/// How many kinds of harm [`harm`] tells apart.
+/// The number of fault kinds.
 const KINDS: u64 = 31;
 
 fn harm(plan: &Plan, draw: &Draw, kind: u64) -> What {
@@ -148,7 +148,7 @@ fn harm(plan: &Plan, draw: &Draw, kind: u64) -> What {
     let partition = draw.below(plan.partitions.into()) as u32;
     let command = || draw.pick(&COMMANDS).to_owned();
     let times = draw.pick(&[1, 1, 2, 5]);
-    // As long as nobody notices, long enough for timeouts, and longer than a session.
+    // Durations range from unnoticeable, through request timeouts, to longer than a session.
     let ms = draw.pick(&[50, 1_500, 6_000, 25_000]);
     match kind {
         0 | 1 => What::Start { member },
@@ -172,8 +172,8 @@ fn harm(plan: &Plan, draw: &Draw, kind: u64) -> What {
         }
         18 | 19 => What::Fail { command: command(), times, error: draw.pick(&ERRORS).to_owned() },
         20 => What::LoseReply { command: command(), times },
-        // Not of others: replies have no numbers, so that the next request is answered by what answered the one before. A
-        // repeated FETCH_OFFSET is another partition's offset, and no client can tell.
+        // Only fetch responses are duplicated. Wire v1 has no request ids, so no client could detect a duplicated FETCH_OFFSET
+        // response.
         21 => What::RepeatReply { command: draw.pick(&["CONSUME", "STREAM"]).to_owned(), times },
         22 => What::Corrupt { command: command(), times },
         23 => What::Hold { command: command(), ms },

@@ -1,4 +1,4 @@
-//! One run: a cluster, members and what is done to them (`steps`), then peace, in which everything must come right.
+//! One run: start a cluster and members, apply the plan's steps, then check that the group recovers.
 
 mod steps;
 
@@ -19,27 +19,27 @@ use crate::network::{SimulatedNetwork, Way};
 use crate::oracle::{Checks, DISBELIEF, GROUP, Oracle, TOPIC};
 use crate::plan::{Plan, What};
 
-/// How long everything may take to come right in peace: sessions, back-offs and requests that nobody answered run out first.
+/// The time allowed for recovery, which includes session expiry, backoffs and request timeouts.
 const PEACE: Duration = Duration::from_secs(180);
 
-/// What came of a run.
+/// The result of a run.
 #[derive(Debug)]
 pub struct Outcome {
-    /// What contradicted the contract, if anything did.
+    /// The first violation, if any.
     pub violation: Option<String>,
-    /// How often what was done, by kind.
+    /// The number of actions of each kind.
     pub done: BTreeMap<String, u64>,
-    /// How often what was looked at.
+    /// How often each invariant was checked.
     pub checks: Checks,
     /// How many records were delivered.
     pub delivered: u64,
-    /// The longest time for which records waited though somebody could have processed them.
+    /// The longest stall of a partition that a member could have processed.
     pub longest_silence: Duration,
     /// How long it took on the simulated clock.
     pub simulated: Duration,
     /// A hash of the trace; meaningful only for a traced run.
     pub fingerprint: u64,
-    /// What happened, line by line, where that was asked for.
+    /// The event log, if tracing was enabled.
     pub trace: Vec<String>,
 }
 
@@ -74,12 +74,12 @@ pub fn run(plan: &Plan, traced: bool) -> Outcome {
     })
 }
 
-/// A member that lives.
+/// A running member.
 struct Member {
     host: usize,
     consumer: Arc<Consumer>,
     tasks: Vec<JoinHandle<()>>,
-    /// A close is on its way.
+    /// The close in progress.
     closing: Option<JoinHandle<()>>,
     paused: Vec<(Instant, TopicPartition)>,
 }
@@ -93,11 +93,11 @@ struct World<'a> {
     members: BTreeMap<usize, Member>,
     next_host: usize,
     settling: Arc<AtomicBool>,
-    /// What ends the harm that lasts for a while.
+    /// The scheduled ends of temporary faults.
     ends: VecDeque<(Instant, End)>,
-    /// Questions and restarts that are on their way.
+    /// Queries and restarts in progress.
     errands: Vec<JoinHandle<()>>,
-    /// Looks on at everything, and ends with the run.
+    /// The oracle's background tasks.
     watchers: Vec<JoinHandle<()>>,
     done: BTreeMap<String, u64>,
 }
@@ -110,11 +110,11 @@ enum End {
     Undelay(usize),
     Release(Hold),
     Resume(usize, TopicPartition),
-    /// The topic comes back with so many partitions.
+    /// Recreates the topic with this many partitions.
     Restore(u32),
 }
 
-/// Who is in the group, of whichever kind it is.
+/// The group's members, under either group protocol.
 fn members_of(cluster: &Cluster) -> Vec<String> {
     let classic = cluster.group(GROUP).into_iter().flat_map(|group| group.members.into_keys());
     let subscribed = cluster.subscription_group(GROUP).into_iter().flat_map(|group| group.members.into_keys());
@@ -127,7 +127,7 @@ fn topic_partition(partition: u32) -> TopicPartition {
 
 impl<'a> World<'a> {
     async fn new(plan: &'a Plan, traced: bool) -> Self {
-        // Apart from each other, so that a shorter plan leaves as much as possible as it was.
+        // Use independent random sequences, so that shrinking a plan changes as little as possible.
         let draw = Draw::seeded(plan.seed ^ 0x5eed);
         let network = SimulatedNetwork::new(draw.fork());
         let options = Options {
@@ -192,7 +192,7 @@ impl<'a> World<'a> {
         }
     }
 
-    /// Work and harm, as planned.
+    /// Applies the plan's steps.
     async fn live(&mut self) {
         let began = Instant::now();
         let plan = self.plan;
@@ -213,7 +213,7 @@ impl<'a> World<'a> {
         }
     }
 
-    /// Everybody comes back, and everything is processed and committed in the end.
+    /// Restarts all brokers and members, and waits until every record is processed and committed.
     async fn settle(&mut self) {
         self.oracle.note(format_args!("PEACE"));
         self.oracle.harmed(Instant::now());
@@ -221,7 +221,7 @@ impl<'a> World<'a> {
         self.end_what_is_due(Instant::now() + Duration::from_secs(3_600)).await;
         self.network.unblock_all();
         for errand in std::mem::take(&mut self.errands) {
-            self.oracle.join(format_args!("a question or a restart"), errand).await;
+            self.oracle.join(format_args!("a query or a restart"), errand).await;
         }
         if self.oracle.may_miss_topic() {
             sleep(DISBELIEF).await;
@@ -244,7 +244,7 @@ impl<'a> World<'a> {
         }
         let (cluster, oracle) = (self.cluster.clone(), Arc::clone(&self.oracle));
         let settled = timeout(PEACE, cluster.wait_for("everything to be committed", |_| oracle.is_settled())).await;
-        self.oracle.check("in peace every record is processed and committed");
+        self.oracle.check("after recovery every record is processed and committed");
         if settled.is_err() {
             let members: Vec<_> = self
                 .members
@@ -252,14 +252,14 @@ impl<'a> World<'a> {
                 .map(|member| format!("host {}: {:?}", member.host, member.consumer.statistics()))
                 .collect();
             self.oracle.fail(format_args!(
-                "still open after {PEACE:?} of peace: {}; {:?}; {members:#?}",
+                "not recovered after {PEACE:?}: {}; {:?}; {members:#?}",
                 self.oracle.missing(),
                 self.cluster
             ));
         }
     }
 
-    /// Whether no harm is left over: what is told to fail may be asked for only now, and a frozen connection stays silent.
+    /// Whether no fault remains. An injected error may still await its request, and a frozen connection stays frozen.
     fn is_peaceful(&self) -> bool {
         !self.plan.steps.iter().any(|step| {
             matches!(
@@ -273,29 +273,29 @@ impl<'a> World<'a> {
         })
     }
 
-    /// A group that nobody comes to and nobody leaves is left alone by its members, and has no others.
+    /// Checks that an idle group has stable membership and no stale members.
     async fn rest(&mut self) {
         if !self.plan.rests || !self.is_peaceful() {
             return;
         }
         self.oracle.note(format_args!("REST"));
-        // Whoever is gone expires first.
+        // Let dead members expire.
         sleep(self.plan.session_timeout() + Duration::from_secs(15)).await;
         let (members, joins) = (members_of(&self.cluster), self.oracle.joins());
-        self.oracle.check("nobody is in the group but members that live");
+        self.oracle.check("the group has only live members");
         let living = self.oracle.identities();
         if !members.iter().eq(&living) {
-            self.oracle.fail(format_args!("in the group are {members:?}, and there are {living:?}"));
+            self.oracle.fail(format_args!("the group has {members:?}, but the live members are {living:?}"));
         }
         sleep(Duration::from_secs(60)).await;
-        self.oracle.check("nobody joins a group anew for nothing");
+        self.oracle.check("members do not rejoin without a reason");
         let (after, more) = (members_of(&self.cluster), self.oracle.joins() - joins);
         if more > 0 || after != members {
-            self.oracle.fail(format_args!("in a minute of peace {more} joined, and {members:?} became {after:?}"));
+            self.oracle.fail(format_args!("{more} joins in an idle minute changed {members:?} to {after:?}"));
         }
     }
 
-    /// Everybody leaves, and nothing is left.
+    /// Closes all members and checks for leaks.
     async fn end(&mut self) {
         self.oracle.note(format_args!("END"));
         let peaceful = self.is_peaceful();
@@ -313,7 +313,7 @@ impl<'a> World<'a> {
             self.buried(member).await;
         }
         let cluster = self.cluster.clone();
-        // Those who were killed expire.
+        // Killed members expire.
         let left = cluster.wait_for("an empty group", |cluster| members_of(cluster).is_empty());
         if timeout(self.plan.session_timeout() + Duration::from_secs(20), left).await.is_err() {
             self.oracle.fail(format_args!("members are left: {:?}", self.cluster));
@@ -371,7 +371,7 @@ impl<'a> World<'a> {
         self.members.insert(member, Member { host, consumer, tasks, closing: None, paused: Vec::new() });
     }
 
-    /// Closes a consumer, and looks at what is left of it.
+    /// Closes a consumer, and checks its deadline and connections.
     fn close(&self, member: &Member, time: Duration, in_peace: bool) -> JoinHandle<()> {
         let (host, consumer) = (member.host, Arc::clone(&member.consumer));
         let (oracle, network) = (Arc::clone(&self.oracle), self.network.clone());
@@ -385,10 +385,10 @@ impl<'a> World<'a> {
                 oracle.fail(format_args!("host {host} is {} after close", consumer.state()));
             }
             let mut given_up = consumer.statistics().given_up;
-            // Others may close, or join, at any time: what a rebalance was faster than is theirs to commit.
+            // Another member may cause a rebalance at any time. The next owner then commits these records.
             given_up.retain(|what| !what.ends_with("a rebalance came first"));
             if in_peace && !given_up.is_empty() {
-                oracle.fail(format_args!("host {host} gave up in peace: {given_up:?}"));
+                oracle.fail(format_args!("host {host} abandoned work with no fault active: {given_up:?}"));
             }
             sleep(Duration::from_millis(1)).await;
             oracle.check("no connection outlives close");
@@ -409,7 +409,7 @@ impl<'a> World<'a> {
         self.oracle.forget(host);
     }
 
-    /// Those who have closed by now can be started again. An application ends by itself only where its topic was gone.
+    /// Collects closed members, so that they can be restarted. Only a deleted topic may end an application by itself.
     async fn bury(&mut self) {
         let is_ended = |member: &Member| member.closing.is_none() && member.tasks[0].is_finished();
         let ended: Vec<usize> = self.members.iter().filter(|(_, it)| is_ended(it)).map(|(i, _)| *i).collect();
@@ -457,7 +457,7 @@ impl<'a> World<'a> {
         }
     }
 
-    /// The topic comes back as it was: what nobody saw there is a marker now.
+    /// Recreates the topic, with markers in place of invisible records.
     fn restore(&self, partitions: u32) {
         self.cluster.create_topic(TOPIC, partitions).expect("no topic of that name");
         for (partition, log) in (0..).zip(self.oracle.logs()) {
@@ -482,7 +482,7 @@ impl<'a> World<'a> {
 
     fn lasts(&mut self, ms: u64, end: End) {
         let until = Instant::now() + Duration::from_millis(ms);
-        // Where most brokers live, they do without the others.
+        // A majority of brokers keeps working without the others.
         if !matches!(end, End::Restart(_) | End::Resume(..)) {
             self.oracle.harmed(until);
         }

@@ -1,4 +1,4 @@
-//! Each kind of step: what a plan says is done here, to the cluster, to the network, or to a member.
+//! Applies a plan's steps to the cluster, the network and the members.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -30,7 +30,7 @@ impl World<'_> {
         done
     }
 
-    /// Writes records that say where they are.
+    /// Writes records whose values contain their partition and offset.
     fn produce(&self, partition: u32, count: u64, size: usize) -> bool {
         let from = self.oracle.end(partition);
         self.oracle.written(partition, count, true);
@@ -42,7 +42,7 @@ impl World<'_> {
         self.cluster.produce(TOPIC, partition, records).is_ok()
     }
 
-    /// Does it; whether it could be done.
+    /// Applies an action, and returns whether it was possible.
     pub(super) async fn carry_out(&mut self, what: &What) -> bool {
         self.bury().await;
         if what.needs_topic() && self.cluster.end_offsets(TOPIC).is_empty() {
@@ -55,7 +55,7 @@ impl World<'_> {
             What::Grow => {
                 let before = cluster.end_offsets(TOPIC).len() as u32;
                 let done = cluster.create_topic(TOPIC, before + 1).is_ok();
-                // A classic group never hears of it.
+                // A classic group never assigns added partitions.
                 if done && self.plan.subscription {
                     self.oracle.grown();
                     self.produce(before, 20, 0);
@@ -151,9 +151,9 @@ impl World<'_> {
                             consumer.describe_group(Some(time)),
                         )
                     };
-                    oracle.within("questions end by their timeout", host, time, questions).await;
+                    oracle.within("queries end by their timeout", host, time, questions).await;
                     if handlers {
-                        // Beside them it means what they have finished, at any moment.
+                        // While handlers run, `Commit::All` covers the records that they have finished.
                         let begun = oracle.begins_commit(host, Commit::All);
                         let commit = consumer.commit(Commit::All, Some(time));
                         let Some(result) = oracle.within("commits end by their timeout", host, time, commit).await

@@ -1,4 +1,4 @@
-//! Positions beyond the end of a log, where a topic was made anew and its group has committed what it read of the old one.
+//! Positions beyond the end of a log, after a topic is recreated and its group keeps the old offsets.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -12,7 +12,7 @@ fn partition() -> TopicPartition {
     TopicPartition::new(Topic::new("t").unwrap(), 0)
 }
 
-/// Polls for so many seconds, and gives the offsets of what came.
+/// Polls for `seconds`, and returns the offsets received.
 async fn poll(consumer: &Consumer, seconds: u32) -> Vec<u64> {
     let mut offsets = Vec::new();
     for _ in 0..seconds {
@@ -28,7 +28,7 @@ fn trouble(consumer: &Consumer) -> Option<String> {
     statistics.failing_seconds.and(statistics.last_error)
 }
 
-/// A consumer that has read and committed 100 records of a topic that then is made anew, with 10.
+/// Reads and commits 100 records, then recreates the topic with 10.
 async fn made_anew(scene: &Scene, mode: &str, isolation: &str, reset: &str) -> Consumer {
     scene.cluster.create_topic("t", 1).unwrap();
     let settings = [("mode", mode.into()), ("read_isolation", isolation.into()), ("auto_offset_reset", reset.into())];
@@ -60,7 +60,7 @@ fn a_raw_reader_goes_on_where_its_policy_says_and_is_told_that_it_cannot_commit(
                 assert_eq!(consumer.lag(None).await.unwrap(), BTreeMap::from([(partition(), 0)]), "{case}");
                 let group = consumer.describe_group(None).await.unwrap();
                 assert_eq!(group.partitions[&partition()].lag, Some(70), "{case}: the group is beyond the end");
-                // Nor does it jump there when its connections are lost and the group's offset is asked for again.
+                // The consumer must not return to the old offset after it reconnects.
                 scene.cluster.cut_connections(None).unwrap();
                 sleep(Duration::from_secs(10)).await;
                 scene.cluster.fill("t", 60, 100).unwrap();
@@ -68,7 +68,7 @@ fn a_raw_reader_goes_on_where_its_policy_says_and_is_told_that_it_cannot_commit(
                 let tried: Vec<_> =
                     scene.cluster.requests().into_iter().filter(|r| r.command == "BATCH_COMMIT").collect();
                 assert!(tried.iter().all(|request| request.text.contains("P0:100")), "{case}: {tried:#?}");
-                // Once the log is past there everything is as ever.
+                // Commits work again once the log passes the old offset.
                 scene.cluster.fill("t", 30, 100).unwrap();
                 assert_eq!(poll(&consumer, 30).await, (90..120).collect::<Vec<_>>(), "{case}");
                 assert_eq!((scene.cluster.committed("g", "t")[&0], trouble(&consumer)), (120, None), "{case}");

@@ -1,4 +1,4 @@
-//! Connections that something on the way has forgotten: they stay open, and nothing comes through. New ones work.
+//! Half-open connections, which stay open but carry no data.
 
 use std::time::Duration;
 
@@ -7,7 +7,7 @@ use cursus_embedded::Options;
 use cursus_simulation::{Scene, play};
 use tokio::time::{Instant, sleep};
 
-/// Polls until so many records have come, and tells how long that took.
+/// Returns the time needed to poll `count` records.
 async fn read(consumer: &Consumer, count: usize) -> Duration {
     let (begun, mut seen) = (Instant::now(), 0);
     while seen < count {
@@ -31,7 +31,7 @@ fn half_open_connections_are_all_left_within_a_session() {
             scene.cluster.fill("t", all as u64, 100).unwrap();
             let consumer = scene.consumer(&[("mode", mode.into())]);
             read(&consumer, all).await;
-            // What is being done when it happens should make no difference.
+            // Inject the fault at different phases.
             for (round, after) in [0, 1_100, 5_300, 20_700].into_iter().enumerate() {
                 sleep(Duration::from_millis(after)).await;
                 let before = scene.connections();
@@ -41,7 +41,7 @@ fn half_open_connections_are_all_left_within_a_session() {
                 let what = format!("{mode}, {partitions} partitions, round {round}: {took:?}");
                 let statistics = consumer.statistics();
                 let failing = (statistics.reconnects, statistics.last_error);
-                // A stream that was just being opened is given up once the request is over that every connection begins with.
+                // A stream that is still opening fails only when its handshake times out.
                 let most = if mode != "polling" && round == 0 { 11 } else { 9 };
                 assert!(took < Duration::from_secs(most), "{what} until all records came: {failing:?}");
                 let opened = scene.connections().saturating_sub(before);

@@ -1,4 +1,4 @@
-//! Single moments on a simulated network and clock, each set up by hand: what drawn schedules hardly ever come to.
+//! Scripted scenarios that random schedules rarely produce.
 
 mod beyond;
 mod half_open;

@@ -1,4 +1,4 @@
-//! A service, and then its cluster, rolled out anew one by one while the work goes on.
+//! Rolling restarts of consumers and of brokers, under load.
 
 use std::cell::RefCell;
 use std::collections::{BTreeMap, VecDeque};
@@ -13,10 +13,10 @@ use tokio::time::{Instant, sleep};
 
 const MEMBERS: usize = 8;
 
-/// How many of them end and begin anew, one every two seconds.
+/// The number of member restarts, one every two seconds.
 const TURNS: usize = 40;
 
-/// What became of each record: when it was written, how often it was processed, and how long it waited for that.
+/// Each record's write time and processing count, and the longest latency.
 #[derive(Default)]
 struct Work {
     written: BTreeMap<u32, Vec<Instant>>,
@@ -63,7 +63,7 @@ fn a_service_that_is_rolled_out_anew_does_little_twice_and_nothing_late() {
                 let settings = [("auto_commit_interval_ms", 5000u64.into()), ("heartbeat_interval_ms", 500u64.into())];
                 let mut members: VecDeque<_> = (0..MEMBERS).map(|_| member(scene, &settings, &work)).collect();
                 sleep(Duration::from_secs(62)).await;
-                // One member after the other ends, and begins anew half a second later.
+                // Restart the members in turn, with half a second of downtime.
                 for turn in 0..TURNS * 20 {
                     scene.cluster.fill("t", 100, 100).unwrap();
                     let ends = scene.cluster.end_offsets("t");
@@ -105,7 +105,7 @@ fn brokers_that_restart_one_after_another_under_default_settings_cost_an_electio
                 for turn in 0..900 {
                     scene.cluster.fill("t", 60, 100).unwrap();
                     work.borrow_mut().written(&scene.cluster.end_offsets("t"));
-                    // Each is away for ten seconds, and the next follows twenty later.
+                    // Each broker is down for ten seconds, and the next follows twenty seconds later.
                     let (broker, second) = (turn / 300, turn % 300);
                     match second {
                         0 => scene.cluster.stop_broker(broker).await.unwrap(),
@@ -114,7 +114,7 @@ fn brokers_that_restart_one_after_another_under_default_settings_cost_an_electio
                     }
                     sleep(Duration::from_millis(100)).await;
                 }
-                // As long as it takes to commit by itself.
+                // Wait for the auto-commit.
                 sleep(Duration::from_secs(10)).await;
                 for (consumer, loops) in members {
                     consumer.close(None).await;
@@ -126,11 +126,11 @@ fn brokers_that_restart_one_after_another_under_default_settings_cost_an_electio
                 let (written, all) = (work.written.values().map(Vec::len).sum(), work.processed.len());
                 let twice = work.processed.values().filter(|times| **times > 1).count();
                 assert_eq!((all, all), (written, 900 * 60), "nothing is lost");
-                assert_eq!(twice, 0, "nobody lost a partition");
-                // An election takes five.
+                assert_eq!(twice, 0, "no partition was revoked");
+                // An election takes five seconds.
                 assert!(work.longest <= Duration::from_secs(7), "a new record waited for {:?}", work.longest);
                 let committed: u64 = scene.cluster.committed("g", "t").values().sum();
-                assert_eq!(committed as usize, written, "what is processed is committed");
+                assert_eq!(committed as usize, written, "processed records are committed");
             })
             .await;
     });

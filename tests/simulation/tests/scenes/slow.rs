@@ -1,4 +1,4 @@
-//! Slow and crowded worlds, at the speed of the simulated clock.
+//! Slow networks, slow brokers and large groups.
 
 use std::time::Duration;
 
@@ -12,7 +12,7 @@ fn one_broker() -> Options {
     Options { brokers: 1, ..Options::default() }
 }
 
-/// Polls until so many records have come, through rebalances. Returns how many there were.
+/// Polls `count` records, and returns the number of rebalances.
 async fn read(consumer: &Consumer, count: usize) -> u64 {
     let mut seen = 0;
     while seen < count {
@@ -76,7 +76,7 @@ fn members_that_close_at_once_all_leave_with_their_work_committed() {
             join_all(members.iter().map(|member| member.start(None))).await;
             scene.cluster.wait_for("everybody", |_| scene.members("g") == count).await;
             tokio::time::sleep(Duration::from_secs(30)).await;
-            // Each has a batch behind it, and one in its hands.
+            // Each member has processed one batch and holds another.
             let polled = join_all(members.iter().map(async |member| {
                 while member.statistics().records < 20 {
                     let _ = member.poll(Some(Duration::from_secs(1))).await;
@@ -105,7 +105,7 @@ fn members_of_a_quiet_group_that_are_stopped_together_leave_nothing_to_be_done_t
         let members: Vec<_> = (0..30).map(|_| scene.consumer(&[])).collect();
         join_all(members.iter().map(|member| member.start(None))).await;
         scene.cluster.wait_for("everybody", |_| scene.members("g") == 30).await;
-        // Nobody commits more often than every five seconds by now.
+        // Wait until auto-commits have slowed to one every five seconds.
         let quiet = join_all(members.iter().map(async |member| {
             let begun = Instant::now();
             while begun.elapsed() < Duration::from_secs(60) {
@@ -116,7 +116,7 @@ fn members_of_a_quiet_group_that_are_stopped_together_leave_nothing_to_be_done_t
         scene.cluster.fill("t", 300, 100).unwrap();
         join_all(members.iter().map(|member| read(member, 10))).await;
         join_all(members.iter().map(|member| member.poll(Some(Duration::ZERO)))).await;
-        // They hear of it one after the other.
+        // Close the members in quick succession.
         let closed = join_all(members.iter().enumerate().map(async |(i, member)| {
             tokio::time::sleep(Duration::from_millis(3 * i as u64)).await;
             member.close(None).await;
@@ -145,7 +145,7 @@ fn a_commit_that_is_not_answered_holds_up_neither_the_next_assignment_nor_its_co
             let _ = first.poll(Some(Duration::from_millis(10))).await;
         }
         let took = begun.elapsed();
-        // It hears of the second with its next heartbeat.
+        // The first member learns of the second through its next heartbeat.
         assert!(took < Duration::from_secs(4), "{took:?}, with requests that may take ten seconds");
         let again = read(&first, 10).await;
         first.commit(Commit::All, Some(Duration::from_secs(2))).await.expect("a commit of its own");
@@ -162,7 +162,7 @@ fn a_partition_does_not_hold_up_the_others_behind_a_narrow_pipe() {
         scene.cluster.fill("t", 40_000, 1_000).unwrap();
         scene.narrow(200_000);
         let consumer = scene.consumer(&[("max_connections_per_broker", 1u64.into())]);
-        // What is asked for is found out first.
+        // Let the fetch size adapt first.
         read(&consumer, 15_000).await;
         let (mut last, mut longest) = ([Instant::now(); 4], Duration::ZERO);
         while consumer.statistics().records < 35_000 {
@@ -172,7 +172,7 @@ fn a_partition_does_not_hold_up_the_others_behind_a_narrow_pipe() {
                 *last = Instant::now();
             }
         }
-        assert!(longest < Duration::from_secs(10), "nothing came of a partition for {longest:?}");
+        assert!(longest < Duration::from_secs(10), "a partition stalled for {longest:?}");
     });
 }
 
@@ -191,7 +191,7 @@ fn what_is_taken_off_the_network_ahead_fits_the_buffer_however_records_grow() {
                 consumer.start(None).await.unwrap();
                 tokio::time::sleep(Duration::from_secs(60)).await;
                 let taken = scene.taken();
-                assert!(taken <= LIMIT + LIMIT / 4, "{what}: {taken} bytes were taken, and nobody polled");
+                assert!(taken <= LIMIT + LIMIT / 4, "{what}: {taken} bytes were fetched without a poll");
                 read(&consumer, (small + large) as usize).await;
             });
         }

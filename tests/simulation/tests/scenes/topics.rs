@@ -1,4 +1,4 @@
-//! Topics that go away, and come back as others, under those who read them.
+//! Topics that are deleted and recreated while consumers read them.
 
 use std::time::Duration;
 
@@ -27,7 +27,7 @@ fn asked(scene: &Scene) -> usize {
 
 #[test]
 fn a_deleted_topic_ends_its_readers_in_the_same_time_in_either_mode() {
-    // Looking around more often doesn't mean asking more often.
+    // A shorter refresh interval must not increase the number of requests.
     for refresh in [100u64, 10_000] {
         for mode in MODES {
             play(Options::default(), async |scene: &Scene| {
@@ -46,7 +46,7 @@ fn a_deleted_topic_ends_its_readers_in_the_same_time_in_either_mode() {
                 let error = consumer.poll(Some(Duration::from_secs(60))).await.expect_err("there is no topic");
                 assert_eq!(error.kind(), ErrorKind::UnknownTopic, "{mode}: {error}");
                 let took = begun.elapsed().as_secs_f64();
-                assert!((5.0..6.5).contains(&took), "{mode}: it took {took} s to be believed");
+                assert!((5.0..6.5).contains(&took), "{mode}: the error took {took} s");
                 // Three brokers are asked each time.
                 assert!(asked(scene) <= 40, "{mode}: METADATA was asked {} times in {took} s", asked(scene));
             });
@@ -56,8 +56,8 @@ fn a_deleted_topic_ends_its_readers_in_the_same_time_in_either_mode() {
 
 #[test]
 fn a_topic_that_is_made_anew_in_time_is_read_on() {
-    // Long enough to be missed, and too short for that; there also of a log that ended with what is never sent, so that its reader was
-    // never at its end.
+    // Cover an absence that the consumer notices and one that it does not. The last case ends the log with a marker, so the
+    // position never reaches the end offset.
     for (away, within, marked) in [(3, 10, false), (0, 30, false), (0, 30, true)] {
         for mode in MODES {
             play(Options::default(), async |scene: &Scene| {
@@ -132,7 +132,7 @@ fn what_is_missing_among_others_is_asked_for_now_and_then_and_found() {
                     }
                     let until = Instant::now() + Duration::from_secs(30);
                     while let Some(time) = until.checked_duration_since(Instant::now()).filter(|time| !time.is_zero()) {
-                        // That a topic is gone may be a rebalance.
+                        // Deleting a topic may cause a rebalance.
                         let polled = consumer.poll(Some(time)).await;
                         assert!(polled.is_ok_and(|batch| batch.is_empty()) || was_there, "{what}");
                     }
