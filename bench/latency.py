@@ -20,9 +20,7 @@ MODES = ("auto", "streaming", "polling")
 def main() -> None:
     """Measure in rounds, and print the medians."""
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.ArgumentDefaultsHelpFormatter)
-    parser.add_argument(
-        "--on", metavar="HOST:PORT", help="use these brokers instead of an embedded cluster"
-    )
+    parser.add_argument("--on", metavar="HOST:PORT", help="use these brokers instead of an embedded cluster")
     parser.add_argument("--seconds", type=int, default=5)
     parser.add_argument("--rounds", type=int, default=5)
     add_wire_version(parser)

@@ -10,7 +10,7 @@
 #include <cursus_consumer.h>
 
 /* An empty poll of this many milliseconds fails the benchmark. */
-#define PATIENCE 10000
+#define POLL_TIMEOUT 10000
 
 /* The value of `--name=value`. */
 static const char *option(char **arguments, const char *name) {
@@ -30,9 +30,9 @@ static void check(cursus_error_t *error) {
 
 static cursus_batch_t *poll(cursus_consumer_t *consumer) {
   cursus_batch_t *batch;
-  check(cursus_consumer_poll(consumer, PATIENCE, &batch));
+  check(cursus_consumer_poll(consumer, POLL_TIMEOUT, &batch));
   if (cursus_batch_count(batch) > 0) return batch;
-  fprintf(stderr, "nothing came for %d ms\n", PATIENCE);
+  fprintf(stderr, "nothing came for %d ms\n", POLL_TIMEOUT);
   exit(1);
 }
 
@@ -82,7 +82,7 @@ int main(int count, char **arguments) {
   printf("{\"records\": %" PRIu64 ", \"seconds\": %f, \"user_seconds\": %f, \"system_seconds\": %f, \"seen\": %u}\n",
          records, seconds(ended) - seconds(begun), seconds(now.ru_utime) - seconds(before.ru_utime),
          seconds(now.ru_stime) - seconds(before.ru_stime), seen);
-  check(cursus_consumer_close(consumer, PATIENCE));
+  check(cursus_consumer_close(consumer, POLL_TIMEOUT));
   cursus_consumer_free(consumer);
   return 0;
 }

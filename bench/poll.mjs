@@ -4,12 +4,12 @@ import { Consumer } from '../node/index.mjs'
 import { measure, options } from './meter.mjs'
 
 // An empty poll of this length fails the benchmark.
-const PATIENCE = 10_000
+const POLL_TIMEOUT = 10_000
 
 /** Take the next batch. */
 async function poll(consumer) {
-  const batch = await consumer.poll({ timeoutMs: PATIENCE })
-  if (batch.length === 0) throw new Error(`nothing came for ${PATIENCE} ms`)
+  const batch = await consumer.poll({ timeoutMs: POLL_TIMEOUT })
+  if (batch.length === 0) throw new Error(`nothing came for ${POLL_TIMEOUT} ms`)
   return batch
 }
 

@@ -11,7 +11,7 @@ from typing import Any
 from cursus_consumer import AsyncConsumer, Batch, Consumer
 
 # An empty poll of this length fails the benchmark.
-PATIENCE = 10.0
+POLL_TIMEOUT = 10.0
 
 
 class Meter:
@@ -38,9 +38,9 @@ class Meter:
 
 def poll(consumer: Consumer) -> Batch:
     """Take the next batch."""
-    batch = consumer.poll(timeout=PATIENCE)
+    batch = consumer.poll(timeout=POLL_TIMEOUT)
     if not batch:
-        raise SystemExit(f"nothing came for {PATIENCE} s: {consumer.stats()}")
+        raise SystemExit(f"nothing came for {POLL_TIMEOUT} s: {consumer.stats()}")
     return batch
 
 
@@ -85,7 +85,7 @@ def iterate(consumer: Consumer, records: int) -> None:
 async def polls(consumer: AsyncConsumer, records: int) -> None:
     """Poll on an event loop, and take every record's value."""
     while records > 0:
-        batch = await consumer.poll(timeout=PATIENCE)
+        batch = await consumer.poll(timeout=POLL_TIMEOUT)
         for record in batch:
             _ = record.value
         records -= len(batch)
@@ -114,7 +114,7 @@ async def delays(found: list[float]) -> None:
 async def measure(program: Callable[[AsyncConsumer, int], Awaitable[None]], records: int, settings: Any) -> Any:
     """Measure an asyncio program and the event loop's delay."""
     async with AsyncConsumer(**settings) as consumer:
-        left = records - len(await consumer.poll(timeout=PATIENCE))
+        left = records - len(await consumer.poll(timeout=POLL_TIMEOUT))
         found: list[float] = []
         meter, beside = Meter(), asyncio.create_task(delays(found))
         await program(consumer, left)

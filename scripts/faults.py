@@ -23,12 +23,11 @@ TREE = ROOT / "target/faults/tree"
 BUILD = ROOT / "target/faults/build"
 
 # Seconds per test. The tests' own timeouts are much shorter.
-PATIENCE = 600
+TIMEOUT = 600
 
 REFRESH = """\
-To renew a patch: break the code again as the patch's first line says, write `git diff -U1` over its diff, leave the
-lines before it, and undo the change with `git checkout`. Where the code that it harms is gone, so should the patch be.
-Where nothing but the test is at fault, mend that, or name another."""
+To update a patch, reintroduce the bug that its header describes, replace its diff with `git diff -U1`, and revert the
+change. Delete the patch if the code is gone. If the test is at fault, fix it or name another."""
 
 
 @dataclass
@@ -61,7 +60,10 @@ def read(name: str) -> Fault:
             f"tests/faults/{name}.patch must begin with the symptom and a line"
             '"Test: cargo test -p CRATE --lib|--test FILE -- --exact NAME"'
         )
-    return Fault(name, shlex.split(line[1]))
+    test = shlex.split(line[1])
+    if "cursus-simulation" in test:
+        test[2:2] = ["--config", ".cargo/simulation.toml"]
+    return Fault(name, test)
 
 
 def copy_tree() -> None:
@@ -95,9 +97,10 @@ def apply(fault: Fault, *more: str) -> str:
     return why if done.returncode else ""
 
 
-def cargo(command: list[str], patience: float | None = None) -> tuple[int | None, str]:
+def cargo(command: list[str], timeout: float | None = None) -> tuple[int | None, str]:
     """Run cargo in the copy. Return its exit code (None after a timeout) and its output."""
     environment = os.environ | {
+        "CARGO_INCREMENTAL": "1",
         "CARGO_TARGET_DIR": str(BUILD),
         "CARGO_TERM_COLOR": "never",
         "RUST_BACKTRACE": "0",
@@ -112,8 +115,8 @@ def cargo(command: list[str], patience: float | None = None) -> tuple[int | None
         start_new_session=True,
     )
     try:
-        said, _ = process.communicate(timeout=patience)
-        return process.returncode, said
+        output, _ = process.communicate(timeout=timeout)
+        return process.returncode, output
     except subprocess.TimeoutExpired:
         return None, ""
     finally:
@@ -126,32 +129,32 @@ def cargo(command: list[str], patience: float | None = None) -> tuple[int | None
 def build(test: list[str]) -> str:
     """Build a test. Return the first errors, if any."""
     at = test.index("--")
-    code, said = cargo([*test[:at], "--locked", "--quiet", "--no-run"])
-    errors = [line for line in said.splitlines() if line.startswith("error")]
-    return "" if code == 0 else "; ".join(errors[:2]) or said.strip()[-500:] or f"cargo: exit code {code}"
+    code, output = cargo([*test[:at], "--locked", "--quiet", "--no-run"])
+    errors = [line for line in output.splitlines() if line.startswith("error")]
+    return "" if code == 0 else "; ".join(errors[:2]) or output.strip()[-500:] or f"cargo: exit code {code}"
 
 
 def run(test: list[str]) -> tuple[str, str]:
     """Run a built test. Return its outcome and, if it failed, its panic message."""
     at = test.index("--")
-    code, said = cargo([*test[:at], "--locked", "--quiet", *test[at:]], PATIENCE)
+    code, output = cargo([*test[:at], "--locked", "--quiet", *test[at:]], TIMEOUT)
     if code is None:
-        return f"still running after {PATIENCE} s", ""
-    counts = re.search(r"test result: \w+\. (\d+) passed; (\d+) failed", said)
+        return f"still running after {TIMEOUT} s", ""
+    counts = re.search(r"test result: \w+\. (\d+) passed; (\d+) failed", output)
     match (code, counts.groups() if counts else None):
         case (0, ("1", "0")):
             return "passed", ""
         case (101, ("0", "1")):
-            return "failed", words(said, test[-1])
+            return "failed", panic_message(output, test[-1])
         case (_, ("0", "0")):
             return "there is no such test", ""
         case _:
             return f"it ended with exit code {code} and no result", ""
 
 
-def words(said: str, name: str) -> str:
+def panic_message(output: str, name: str) -> str:
     """Extract the start of the test's panic message."""
-    panics = re.findall(r"^thread '(.*?)'.* panicked at .*:\n((?:.+\n){1,3})", said, re.MULTILINE)
+    panics = re.findall(r"^thread '(.*?)'.* panicked at .*:\n((?:.+\n){1,3})", output, re.MULTILINE)
     panics = [(thread, message.replace(f"{TREE}/", "")) for thread, message in panics]
     own = [message for thread, message in panics if thread == name] or [message for _, message in panics]
     lines = [line.strip() for line in own[0].splitlines()] if own else ["(no message)"]
@@ -161,14 +164,14 @@ def words(said: str, name: str) -> str:
     return " ".join(lines[: 2 if lines[0].endswith(":") else 1])
 
 
-def try_out(fault: Fault) -> None:
+def check(fault: Fault) -> None:
     """Apply a fault, run its test and revert the fault."""
-    if refused := apply(fault):
-        fault.problems.append(f"the patch doesn't apply any more: {refused}")
+    if error := apply(fault):
+        fault.problems.append(f"the patch doesn't apply any more: {error}")
         return
     try:
-        if refused := build(fault.test):
-            fault.problems.append(f"it doesn't build: {refused}")
+        if error := build(fault.test):
+            fault.problems.append(f"it doesn't build: {error}")
             return
         fault.outcome, fault.message = run(fault.test)
     finally:
@@ -191,18 +194,18 @@ def main(names: list[str]) -> int:
 
     # A test that already fails would appear to catch every fault.
     for test in sorted({tuple(fault.test) for fault in faults}):
-        print(f"unharmed: {test[-1]}", flush=True)
+        print(f"without faults: {test[-1]}", flush=True)
         problem = build(list(test)) or run(list(test))[0]
         if problem != "passed":
             print(f"without any fault: {problem}: {shlex.join(test)}", file=sys.stderr)
             return 1
 
     for fault in faults:
-        print(f"harmed: {fault.name}", flush=True)
-        try_out(fault)
+        print(f"with fault: {fault.name}", flush=True)
+        check(fault)
 
     wide = max(len(fault.name) for fault in faults)
-    print(f"\n{'fault':{wide}}  {'':10}  test, and what it said")
+    print(f"\n{'fault':{wide}}  {'':10}  test, and its message")
     for fault in faults:
         verdict = "NOT caught" if fault.problems else "caught"
         print(f"{fault.name:{wide}}  {verdict:10}  {fault.test_name}")

@@ -10,7 +10,7 @@ use crate::meter::{Measured, Meter};
 use crate::{Result, Source};
 
 /// An empty poll of this length fails the benchmark.
-const PATIENCE: Duration = Duration::from_secs(10);
+const POLL_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// The settings of a consumer that only reads.
 pub(crate) fn settings(source: &Source, group: &str, more: &[String]) -> Result<Settings> {
@@ -57,9 +57,9 @@ async fn read(consumer: &Consumer, records: u64, touch: bool, idle: Duration) ->
 }
 
 async fn poll(consumer: &Consumer) -> Result<Batch> {
-    let batch = consumer.poll(Some(PATIENCE)).await?;
+    let batch = consumer.poll(Some(POLL_TIMEOUT)).await?;
     if batch.is_empty() {
-        return Err(format!("nothing came for {PATIENCE:?}: {:?}", consumer.statistics()).into());
+        return Err(format!("nothing came for {POLL_TIMEOUT:?}: {:?}", consumer.statistics()).into());
     }
     Ok(batch)
 }

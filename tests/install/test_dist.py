@@ -13,7 +13,7 @@ import zipfile
 from pathlib import Path
 
 import pytest
-from application import ROOT, assert_consumes, check_cmake, check_pip, npm_install, output, run
+from application import ROOT, assert_consumes, check_cmake, check_pip, npm_install, run
 from elftools.elf.elffile import ELFFile
 
 DIST = ROOT / "target/dist"

@@ -7,8 +7,8 @@ use cursus_consumer::{Commit, ErrorKind, Value};
 use tempfile::TempDir;
 
 use crate::client::Client;
-use crate::consumers::{PATIENCE, Seen, closed, read, soon, until};
-use crate::place::Place;
+use crate::consumers::{Seen, TIMEOUT, closed, read, until, within_timeout};
+use crate::fixture::Fixture;
 
 /// Broker configuration that requires TLS and authentication.
 const STRICT: &[&str] = &[
@@ -21,12 +21,13 @@ const STRICT: &[&str] = &[
 ];
 
 /// Starts a secured broker with a topic that only alice and carol may read. Also returns the certificate's folder.
-async fn strict(compression: &str) -> (Place, TempDir) {
-    let mut place = Place::own(&[]).await;
-    place.create(2).await;
-    place.fill(2, 0..100, 50).await;
-    let mut client = soon("a connection", Client::connect(&place.brokers[0])).await.expect("the broker is there");
-    let topic = &place.topic;
+async fn strict(compression: &str) -> (Fixture, TempDir) {
+    let mut fixture = Fixture::own(&[]).await;
+    fixture.create(2).await;
+    fixture.fill(2, 0..100, 50).await;
+    let mut client =
+        within_timeout("a connection", Client::connect(&fixture.brokers[0])).await.expect("the broker is there");
+    let topic = &fixture.topic;
     client.tell(&format!("CREATE topic={topic} partitions=2 auth_policy=acl read_acl=alice,carol write_acl=bob")).await;
     let folder = TempDir::new().expect("a folder");
     let made =
@@ -40,8 +41,8 @@ async fn strict(compression: &str) -> (Place, TempDir) {
         format!("compression_type: {compression}"),
     ];
     let lines: Vec<_> = lines.iter().map(String::as_str).chain(STRICT.iter().copied()).collect();
-    place.broker().reconfigure(&lines);
-    (place, folder)
+    fixture.broker().reconfigure(&lines);
+    (fixture, folder)
 }
 
 fn right(folder: &TempDir, compression: &str) -> Vec<(&'static str, Value)> {
@@ -55,18 +56,19 @@ fn right(folder: &TempDir, compression: &str) -> Vec<(&'static str, Value)> {
     ]
 }
 
-async fn a_broker_with_all_that_it_can_ask_for_is_read_and_committed() {
+async fn a_secured_broker_is_read_and_committed() {
     for compression in ["none", "gzip", "snappy", "lz4"] {
-        let (place, folder) = strict(compression).await;
+        let (fixture, folder) = strict(compression).await;
         let settings = right(&folder, compression);
-        let consumer = place.consumer(&settings);
+        let consumer = fixture.consumer(&settings);
         let mut seen = Seen::default();
         read(&consumer, &mut seen, 200).await;
-        soon("the commit", consumer.commit(Commit::All, Some(PATIENCE))).await.unwrap();
+        within_timeout("the commit", consumer.commit(Commit::All, Some(TIMEOUT))).await.unwrap();
         closed(&consumer).await;
-        let next = place.consumer(&settings);
+        let next = fixture.consumer(&settings);
         for partition in 0..2 {
-            let committed = soon("the committed offset", next.committed(&place.tp(partition), Some(PATIENCE))).await;
+            let committed =
+                within_timeout("the committed offset", next.committed(&fixture.tp(partition), Some(TIMEOUT))).await;
             assert_eq!(committed.unwrap(), Some(100), "{compression}");
         }
         closed(&next).await;
@@ -75,8 +77,8 @@ async fn a_broker_with_all_that_it_can_ask_for_is_read_and_committed() {
 
 // Print the message for manual review.
 #[allow(clippy::print_stdout)]
-async fn each_wrong_setup_is_told_what_is_wrong() {
-    let (place, folder) = strict("none").await;
+async fn each_wrong_setting_gets_a_specific_error() {
+    let (fixture, folder) = strict("none").await;
     let right = right(&folder, "none");
     let without = |names: &[&str]| right.iter().filter(|(name, _)| !names.contains(name)).cloned().collect::<Vec<_>>();
     let with = |more: &[(&'static str, Value)]| {
@@ -102,17 +104,19 @@ async fn each_wrong_setup_is_told_what_is_wrong() {
         (with(&[("compression", "gzip".into())]), ErrorKind::Unsupported, "leave compression out"),
         (with(&[("required_features", "time_travel_v1".into())]), ErrorKind::Unsupported, "time_travel_v1"),
     ] {
-// On Wire v2 the client chooses the compression.
-if place.is_v2() && what.contains("compression") { continue; }
-        let consumer = place.consumer(&settings);
-        let error = soon("a poll to fail", consumer.poll(None)).await.expect_err(what);
+        // On Wire v2 the client chooses the compression.
+        if fixture.is_v2() && what.contains("compression") {
+            continue;
+        }
+        let consumer = fixture.consumer(&settings);
+        let error = within_timeout("a poll to fail", consumer.poll(None)).await.expect_err(what);
         println!("{error:?}");
         assert!(error.kind() == kind && error.message().contains(what), "{error:?}");
-        soon("close", consumer.close(None)).await;
+        within_timeout("close", consumer.close(None)).await;
     }
     // A broker that does not respond may still be starting.
     let what = "it may expect tls, or another compression";
-    let consumer = place.consumer(&without(&["tls", "tls_ca_file"]));
+    let consumer = fixture.consumer(&without(&["tls", "tls_ca_file"]));
     consumer.begin().unwrap();
     until(what, &consumer, |it| it.statistics().last_error.is_some_and(|error| error.contains(what))).await;
     println!("{:?}", consumer.start(Some(Duration::ZERO)).await.expect_err(what));
@@ -121,6 +125,6 @@ if place.is_v2() && what.contains("compression") { continue; }
 
 crate::harness::tests! {
     one thread:
-        a_broker_with_all_that_it_can_ask_for_is_read_and_committed,
-        each_wrong_setup_is_told_what_is_wrong;
+        a_secured_broker_is_read_and_committed,
+        each_wrong_setting_gets_a_specific_error;
 }

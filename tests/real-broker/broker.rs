@@ -8,8 +8,8 @@ use std::sync::atomic::{AtomicU16, Ordering};
 use std::time::Duration;
 
 use crate::client::answers;
-use crate::consumers::soon;
-use crate::place::unique;
+use crate::consumers::within_timeout;
+use crate::fixture::unique;
 
 /// Acknowledged records are flushed, so they survive a kill.
 const CONFIGURATION: &str = "enable_exporter: false\ndisk_flush_interval_ms: 50\nlinger_ms: 5\n";
@@ -58,7 +58,7 @@ impl Broker {
     /// Sends SIGTERM and waits for the exit.
     pub(crate) async fn terminate(&mut self) {
         self.signal("-TERM");
-        soon("the broker to end by itself", async {
+        within_timeout("the broker to end by itself", async {
             while self.child.try_wait().expect("a child process").is_none() {
                 tokio::time::sleep(Duration::from_millis(20)).await;
             }
@@ -99,10 +99,10 @@ impl Broker {
 
     /// Waits until the broker responds. Returns false if it exits.
     async fn wait_answer(&mut self) -> bool {
-        soon("the broker to answer", async {
+        within_timeout("the broker to answer", async {
             loop {
                 if let Some(status) = self.child.try_wait().expect("a child process") {
-                    self.last_words(&status.to_string());
+                    self.print_log(&status.to_string());
                     return false;
                 }
                 if answers(&self.address()).await {
@@ -115,7 +115,7 @@ impl Broker {
     }
 
     #[allow(clippy::print_stderr)]
-    fn last_words(&self, status: &str) {
+    fn print_log(&self, status: &str) {
         let log = fs::read(self.directory.join("broker.log")).unwrap_or_default();
         let log = String::from_utf8_lossy(&log);
         let lines: Vec<_> = log.lines().collect();
@@ -127,7 +127,7 @@ impl Broker {
 impl Drop for Broker {
     fn drop(&mut self) {
         if std::thread::panicking() {
-            self.last_words("its test failed");
+            self.print_log("its test failed");
         }
         self.kill();
         let _ = fs::remove_dir_all(&self.directory);

@@ -2,26 +2,26 @@
 
 use std::collections::BTreeMap;
 use std::sync::Mutex;
-use std::{fmt, io};
 use std::time::Duration;
+use std::{fmt, io};
 
 use bytes::{Bytes, BytesMut};
 use cursus_wire::binary::frame::{Envelope, Status};
 use cursus_wire::binary::record::{Entry, RecordVersion};
 use cursus_wire::binary::request::Arguments;
 use cursus_wire::binary::{self, CommandId, negotiation};
-use cursus_wire::compression::Compression;
 use cursus_wire::command::{Delete, FindCoordinator, GroupStatus};
+use cursus_wire::compression::Compression;
 use cursus_wire::{Group, Record, Reply, ReplyError, Request, Topic, WireVersion, batch, frame, reply};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 use tokio::time::timeout;
 
 /// The request timeout. It is short, because another broker can be tried.
-const ANSWER: Duration = Duration::from_secs(5);
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// How long it may take to acknowledge what is written. Large writes wait for disks.
-const WRITTEN: Duration = Duration::from_secs(60);
+const PUBLISH_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// How many records go into one batch, and how many bytes: below what the broker takes at once.
 const BATCH: (usize, usize) = (1000, 12 << 20);
@@ -52,7 +52,7 @@ impl From<io::Error> for Failure {
 pub(crate) async fn ask<R: Request>(broker: &str, request: &R) -> Result<R::Reply, Failure> {
     let mut client = Box::pin(Client::connect(broker)).await?;
     client.send(request).await?;
-    let body = client.receive(ANSWER).await?;
+    let body = client.receive(REQUEST_TIMEOUT).await?;
     R::Reply::parse(&body).map_err(Failure::Reply)
 }
 
@@ -98,7 +98,7 @@ impl Client {
         // This request is longer than a v2 header, so a v2 broker closes the connection at once.
         let mut client = Self::open(broker, WireVersion::V1).await?;
         client.send(&FindCoordinator { group: Group::new("wire-version-probe").unwrap() }).await?;
-        match client.receive(ANSWER).await {
+        match client.receive(REQUEST_TIMEOUT).await {
             Ok(_) => {}
             Err(error) if error.kind() == io::ErrorKind::TimedOut => return Err(error),
             Err(_) => client = Self::open(broker, WireVersion::V2).await?,
@@ -113,7 +113,7 @@ impl Client {
         let mut client = Self { version, socket, buffer: BytesMut::new(), last_request_id: 0 };
         if version == WireVersion::V2 {
             let offer = negotiation::REQUEST.encode(&negotiation::encode_request(&[Compression::None])).unwrap();
-            negotiation::decode_response(&client.exchange(&offer, ANSWER).await?).map_err(io::Error::other)?;
+            negotiation::decode_response(&client.exchange(&offer, REQUEST_TIMEOUT).await?).map_err(io::Error::other)?;
         }
         Ok(client)
     }
@@ -122,7 +122,9 @@ impl Client {
         self.last_request_id += 1;
         let frame = match self.version {
             WireVersion::V1 => request.frame().unwrap(),
-            WireVersion::V2 => binary::request::encode(&request.clone().into(), self.last_request_id, Compression::None).unwrap(),
+            WireVersion::V2 => {
+                binary::request::encode(&request.clone().into(), self.last_request_id, Compression::None).unwrap()
+            }
         };
         self.socket.write_all(&frame).await
     }
@@ -146,7 +148,9 @@ impl Client {
         if self.version == WireVersion::V1 {
             return frame::take(&mut self.buffer).map_err(io::Error::other);
         }
-        let Some((envelope, payload)) = binary::frame::take(&mut self.buffer).map_err(io::Error::other)? else { return Ok(None) };
+        let Some((envelope, payload)) = binary::frame::take(&mut self.buffer).map_err(io::Error::other)? else {
+            return Ok(None);
+        };
         assert_eq!(envelope.request_id, self.last_request_id, "a reply to another request");
         Ok(Some(match envelope.status {
             Status::Error => binary::error::decode(&payload).map_err(io::Error::other)?.to_string().into(),
@@ -162,16 +166,25 @@ impl Client {
 
     fn binary_frame(&mut self, command: CommandId, payload: &[u8]) -> Bytes {
         self.last_request_id += 1;
-        Envelope::request(command, self.last_request_id, Compression::None).encode(payload).expect("a payload below the limit")
+        Envelope::request(command, self.last_request_id, Compression::None)
+            .encode(payload)
+            .expect("a payload below the limit")
     }
 
     fn batch_frame(&mut self, topic: &str, partition: u32, records: &[Record<'_>]) -> Bytes {
         if self.version == WireVersion::V1 {
-            return frame::encode(&batch::encode(topic, partition, "1", false, records)).expect("a batch below the limit");
+            return frame::encode(&batch::encode(topic, partition, "1", false, records))
+                .expect("a batch below the limit");
         }
-        let entries: Vec<_> = records.iter().map(|record| Entry { offset: 0, key: record.key, value: record.value, details: (*record).into() }).collect();
+        let entries: Vec<_> = records
+            .iter()
+            .map(|record| Entry { offset: 0, key: record.key, value: record.value, details: (*record).into() })
+            .collect();
         // Every v2 broker reads record version 2.
-        self.binary_frame(CommandId::PUBLISH, &binary::batch::encode(RecordVersion::V2, topic, partition, "1", false, &entries))
+        self.binary_frame(
+            CommandId::PUBLISH,
+            &binary::batch::encode(RecordVersion::V2, topic, partition, "1", false, &entries),
+        )
     }
 
     /// Sends a raw command and returns the response. Panics on an error.
@@ -183,7 +196,7 @@ impl Client {
                 self.binary_frame(id, &arguments.encode().unwrap())
             }
         };
-        let body = self.exchange(&frame, WRITTEN).await.expect("an answer");
+        let body = self.exchange(&frame, PUBLISH_TIMEOUT).await.expect("an answer");
         let text = String::from_utf8(body.to_vec()).expect("a text");
         assert!(!text.starts_with("ERROR"), "{command}: {text}");
         text
@@ -206,7 +219,7 @@ impl Client {
                 .map(|(key, value)| Record { producer_id: b"real-broker-tests", key, value, ..Default::default() })
                 .collect();
             let frame = self.batch_frame(topic.as_str(), partition, &borrowed);
-            let answer = self.exchange(&frame, WRITTEN).await;
+            let answer = self.exchange(&frame, PUBLISH_TIMEOUT).await;
             let answer = answer.unwrap_or_else(|error| panic!("publishing to {topic}-{partition}: {error}"));
             reply::Published::parse(&answer)
                 .unwrap_or_else(|error| panic!("publishing to {topic}-{partition}: {error}"));

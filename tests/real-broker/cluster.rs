@@ -7,8 +7,8 @@ use cursus_wire::command::Metadata;
 use tokio::time::sleep;
 
 use crate::client::answers;
-use crate::consumers::soon;
-use crate::place::{Place, unique};
+use crate::consumers::within_timeout;
+use crate::fixture::{Fixture, unique};
 
 /// A running cluster. Dropping it restores killed and paused brokers.
 pub(crate) struct Cluster {
@@ -24,21 +24,21 @@ impl Cluster {
 
     /// Waits for recovery from earlier tests: every broker responds, and leads part of a new topic for longer than failure
     /// detection takes.
-    pub(crate) async fn settled(&self, place: &Place) {
+    pub(crate) async fn settled(&self, fixture: &Fixture) {
         for broker in &self.brokers {
-            soon("every broker to answer", async {
+            within_timeout("every broker to answer", async {
                 while !answers(broker).await {
                     sleep(Duration::from_millis(100)).await;
                 }
             })
             .await;
         }
-        soon("every broker to lead, and to go on leading", async {
+        within_timeout("every broker to lead, and to go on leading", async {
             loop {
                 let topic = unique("settled").parse().unwrap();
-                place.create_topic(&topic, 12).await;
+                fixture.create_topic(&topic, 12).await;
                 sleep(Duration::from_secs(6)).await;
-                let known = place.ask(&Metadata { topic }).await;
+                let known = fixture.ask(&Metadata { topic }).await;
                 if known.epochs.iter().all(|epoch| *epoch == 1)
                     && self.brokers.iter().all(|b| known.leaders.contains(b))
                 {
@@ -72,7 +72,7 @@ impl Cluster {
     /// Restarts or resumes a broker, and waits until it responds.
     pub(crate) async fn heal(&self, broker: &str) {
         self.repair(Some(self.number(broker)));
-        soon("the broker to be back", async {
+        within_timeout("the broker to be back", async {
             while !answers(broker).await {
                 sleep(Duration::from_millis(100)).await;
             }

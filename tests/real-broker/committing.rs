@@ -8,50 +8,50 @@ use cursus_wire::command::CommitOffset;
 use cursus_wire::{Meaning, Member};
 
 use crate::client::ask;
-use crate::consumers::{PATIENCE, Seen, closed, poll, read, soon, started, told, until};
-use crate::place::{Place, unique};
+use crate::consumers::{Seen, TIMEOUT, closed, poll, read, started, told, until, within_timeout};
+use crate::fixture::{Fixture, unique};
 
 async fn a_commit_is_seen_by_fetch_offset_and_the_member_by_group_status() {
-    let place = Place::any().await;
-    place.create(3).await;
-    place.fill(3, 0..200, 50).await;
-    let consumer = place.consumer(&[("max_poll_records", 50u64.into())]);
+    let fixture = Fixture::any().await;
+    fixture.create(3).await;
+    fixture.fill(3, 0..200, 50).await;
+    let consumer = fixture.consumer(&[("max_poll_records", 50u64.into())]);
     let mut seen = Seen::default();
     let mut expected = BTreeMap::from([(0, 0), (1, 0), (2, 0)]);
     while seen.distinct() < 600 {
         let batch = poll(&consumer, &mut seen).await;
-        soon("the commit", consumer.commit(&batch, Some(PATIENCE))).await.unwrap();
+        within_timeout("the commit", consumer.commit(&batch, Some(TIMEOUT))).await.unwrap();
         expected.extend(batch.next_offsets().into_iter().map(|(partition, next)| (partition.partition, next)));
-        place.wait_committed(&expected).await;
+        fixture.wait_committed(&expected).await;
     }
     assert!(expected.values().all(|offset| *offset == 200), "{expected:?}");
     for partition in consumer.assignment() {
-        let committed = soon("the committed offset", consumer.committed(&partition, Some(PATIENCE))).await;
+        let committed = within_timeout("the committed offset", consumer.committed(&partition, Some(TIMEOUT))).await;
         assert_eq!(committed.unwrap(), Some(200));
     }
-    let (status, statistics) = (place.group_status().await, consumer.statistics());
-    assert_eq!((status.state.as_str(), status.topic_name.as_str()), ("Stable", place.topic.as_str()));
+    let (status, statistics) = (fixture.group_status().await, consumer.statistics());
+    assert_eq!((status.state.as_str(), status.topic_name.as_str()), ("Stable", fixture.topic.as_str()));
     assert_eq!(Some(status.generation), statistics.generation);
-    assert_eq!(place.wait_members(1).await, BTreeMap::from([(statistics.member.unwrap(), vec![0, 1, 2])]));
+    assert_eq!(fixture.wait_members(1).await, BTreeMap::from([(statistics.member.unwrap(), vec![0, 1, 2])]));
     closed(&consumer).await;
 }
 
-async fn a_new_consumer_goes_on_where_the_last_one_committed() {
-    let place = Place::any().await;
-    place.create(2).await;
-    place.fill(2, 0..100, 50).await;
-    let first = place.consumer(&[("max_poll_records", 30u64.into())]);
+async fn a_new_consumer_resumes_at_the_committed_offset() {
+    let fixture = Fixture::any().await;
+    fixture.create(2).await;
+    fixture.fill(2, 0..100, 50).await;
+    let first = fixture.consumer(&[("max_poll_records", 30u64.into())]);
     let mut committed = BTreeMap::new();
     let mut seen = Seen::default();
     while committed.len() < 2 {
         let batch = poll(&first, &mut seen).await;
-        soon("the commit", first.commit(&batch, Some(PATIENCE))).await.unwrap();
+        within_timeout("the commit", first.commit(&batch, Some(TIMEOUT))).await.unwrap();
         committed.extend(batch.next_offsets().into_iter().map(|(partition, next)| (partition.partition, next)));
     }
     // Uncommitted records are redelivered.
     poll(&first, &mut seen).await;
     closed(&first).await;
-    let second = place.consumer(&[]);
+    let second = fixture.consumer(&[]);
     let mut again = Seen::default();
     read(&second, &mut again, 200 - committed.values().sum::<u64>()).await;
     for (partition, from) in committed {
@@ -61,36 +61,36 @@ async fn a_new_consumer_goes_on_where_the_last_one_committed() {
     closed(&second).await;
 }
 
-async fn automatic_commits_come_by_themselves_and_at_close() {
-    let place = Place::any().await;
-    place.create(2).await;
-    place.fill(2, 0..100, 50).await;
+async fn auto_commit_runs_periodically_and_at_close() {
+    let fixture = Fixture::any().await;
+    fixture.create(2).await;
+    fixture.fill(2, 0..100, 50).await;
     let auto = [("enable_auto_commit", true.into()), ("auto_commit_interval_ms", 200u64.into())];
-    let consumer = place.consumer(&auto);
+    let consumer = fixture.consumer(&auto);
     let mut seen = Seen::default();
     read(&consumer, &mut seen, 200).await;
     // This poll marks the earlier records as processed.
     poll(&consumer, &mut seen).await;
-    place.wait_committed(&BTreeMap::from([(0, 100), (1, 100)])).await;
+    fixture.wait_committed(&BTreeMap::from([(0, 100), (1, 100)])).await;
     closed(&consumer).await;
-    place.fill(2, 100..150, 50).await;
+    fixture.fill(2, 100..150, 50).await;
     let auto = [("enable_auto_commit", true.into()), ("auto_commit_interval_ms", 3_600_000u64.into())];
-    let consumer = place.consumer(&auto);
+    let consumer = fixture.consumer(&auto);
     let mut seen = Seen::default();
     read(&consumer, &mut seen, 100).await;
     poll(&consumer, &mut seen).await;
-    assert_eq!(place.all_committed(2).await, BTreeMap::from([(0, 100), (1, 100)]));
+    assert_eq!(fixture.all_committed(2).await, BTreeMap::from([(0, 100), (1, 100)]));
     closed(&consumer).await;
-    place.wait_committed(&BTreeMap::from([(0, 150), (1, 150)])).await;
+    fixture.wait_committed(&BTreeMap::from([(0, 150), (1, 150)])).await;
 }
 
 async fn a_commit_from_before_a_rebalance_is_refused_and_changes_nothing() {
-    let place = Place::any().await;
-    place.create(2).await;
-    place.fill(2, 0..50, 50).await;
-    let first = place.consumer(&[]);
+    let fixture = Fixture::any().await;
+    fixture.create(2).await;
+    fixture.fill(2, 0..50, 50).await;
+    let first = fixture.consumer(&[]);
     let mut seen = Seen::default();
-    let batch = soon("records", async {
+    let batch = within_timeout("records", async {
         loop {
             let batch = poll(&first, &mut seen).await;
             if !batch.is_empty() {
@@ -99,102 +99,103 @@ async fn a_commit_from_before_a_rebalance_is_refused_and_changes_nothing() {
         }
     })
     .await;
-    let second = place.consumer(&[]);
+    let second = fixture.consumer(&[]);
     started(&second).await;
     assert_eq!(told(&first).await, 2);
-    let generation = place.group_status().await.generation;
+    let generation = fixture.group_status().await.generation;
     for _ in 0..2 {
-        let error = first.commit(&batch, Some(PATIENCE)).await.expect_err("stale");
+        let error = first.commit(&batch, Some(TIMEOUT)).await.expect_err("stale");
         assert_eq!(error.kind(), ErrorKind::Rebalancing, "{error}");
         assert_eq!(error.stale(), batch.partitions());
     }
-    assert_eq!(place.all_committed(2).await, BTreeMap::from([(0, 0), (1, 0)]));
-    assert_eq!(place.group_status().await.generation, generation);
+    assert_eq!(fixture.all_committed(2).await, BTreeMap::from([(0, 0), (1, 0)]));
+    assert_eq!(fixture.group_status().await.generation, generation);
     closed(&first).await;
     closed(&second).await;
 }
 
-async fn a_commit_that_the_group_has_outrun_is_refused_by_the_broker_and_is_a_rebalance() {
-    let place = Place::any().await;
-    place.create(2).await;
-    place.fill(2, 0..50, 50).await;
+async fn a_commit_fenced_by_the_broker_is_a_rebalance() {
+    let fixture = Fixture::any().await;
+    fixture.create(2).await;
+    fixture.fill(2, 0..50, 50).await;
     // Prevent heartbeats from discovering the rebalance. The test ends within the ten-second session.
     let slow = [("heartbeat_interval_ms", 60_000u64.into()), ("expected_session_timeout_ms", 600_000u64.into())];
-    let first = place.consumer(&slow);
+    let first = fixture.consumer(&slow);
     let mut seen = Seen::default();
     read(&first, &mut seen, 100).await;
-    let second = place.consumer(&slow);
+    let second = fixture.consumer(&slow);
     started(&second).await;
-    let error = soon("the commit", first.commit(Commit::All, Some(PATIENCE))).await.expect_err("the group moved on");
+    let error =
+        within_timeout("the commit", first.commit(Commit::All, Some(TIMEOUT))).await.expect_err("the group moved on");
     assert_eq!(error.kind(), ErrorKind::Rebalancing, "{error}");
-    assert_eq!(place.all_committed(2).await, BTreeMap::from([(0, 0), (1, 0)]));
+    assert_eq!(fixture.all_committed(2).await, BTreeMap::from([(0, 0), (1, 0)]));
     until("the new assignment", &first, |c| c.statistics().rebalances == 1 && c.assignment().len() == 1).await;
     closed(&first).await;
     closed(&second).await;
 }
 
-async fn a_step_back_is_refused_and_one_that_others_made_of_a_commit_counts() {
-    let place = Place::any().await;
-    place.create(1).await;
-    place.fill(1, 0..100, 50).await;
-    let consumer = place.consumer(&[("max_poll_records", 10u64.into())]);
+async fn a_regression_is_rejected_and_a_superseded_commit_succeeds() {
+    let fixture = Fixture::any().await;
+    fixture.create(1).await;
+    fixture.fill(1, 0..100, 50).await;
+    let consumer = fixture.consumer(&[("max_poll_records", 10u64.into())]);
     let mut seen = Seen::default();
     let mut batches = Vec::new();
     while batches.len() < 4 {
         batches.push(poll(&consumer, &mut seen).await);
         batches.retain(|batch| !batch.is_empty());
     }
-    soon("the commit", consumer.commit(&batches[1], Some(PATIENCE))).await.unwrap();
-    let error = consumer.commit(&batches[0], Some(PATIENCE)).await.expect_err("an offset regression");
+    within_timeout("the commit", consumer.commit(&batches[1], Some(TIMEOUT))).await.unwrap();
+    let error = consumer.commit(&batches[0], Some(TIMEOUT)).await.expect_err("an offset regression");
     assert_eq!(error.kind(), ErrorKind::OffsetRegression);
     assert!(error.broker().is_none(), "expected a client-side error: {error}");
     // Commit under this member's id without its knowledge.
     let statistics = consumer.statistics();
     let behind_our_back = CommitOffset {
-        topic: place.topic.clone(),
+        topic: fixture.topic.clone(),
         partition: 0,
-        group: place.group.clone(),
+        group: fixture.group.clone(),
         offset: 90,
         member: Member::new(statistics.member.unwrap()).unwrap(),
         generation: statistics.generation,
     };
-    ask(&place.coordinator(&place.group).await, &behind_our_back).await.unwrap();
-    soon("the commit", consumer.commit(&batches[2], Some(PATIENCE))).await.expect("the group is there");
+    ask(&fixture.coordinator(&fixture.group).await, &behind_our_back).await.unwrap();
+    within_timeout("the commit", consumer.commit(&batches[2], Some(TIMEOUT))).await.expect("the group is there");
     assert_eq!(consumer.statistics().overtaken_commits, 1);
-    place.wait_committed(&BTreeMap::from([(0, 90)])).await;
+    fixture.wait_committed(&BTreeMap::from([(0, 90)])).await;
     // Fetching and committing continue from that offset.
     let so_far = seen.distinct();
     read(&consumer, &mut seen, so_far + 10).await;
-    soon("the commit", consumer.commit(Commit::All, Some(PATIENCE))).await.unwrap();
-    place.wait_committed(&BTreeMap::from([(0, 100)])).await;
+    within_timeout("the commit", consumer.commit(Commit::All, Some(TIMEOUT))).await.unwrap();
+    fixture.wait_committed(&BTreeMap::from([(0, 100)])).await;
     closed(&consumer).await;
 }
 
 async fn a_transaction_takes_a_batchs_offsets_with_it_and_a_rebalance_keeps_them_out() {
-    let place = Place::any().await;
-    place.create(2).await;
-    place.fill(2, 0..20, 50).await;
+    let fixture = Fixture::any().await;
+    fixture.create(2).await;
+    fixture.fill(2, 0..20, 50).await;
     let out = unique("out").parse().unwrap();
-    place.create_topic(&out, 1).await;
-    let first = place.consumer(&[("max_poll_records", 10u64.into())]);
-    let mut writer = TransactionalWriter::new(&place.brokers, &unique("transactional")).unwrap();
+    fixture.create_topic(&out, 1).await;
+    let first = fixture.consumer(&[("max_poll_records", 10u64.into())]);
+    let mut writer = TransactionalWriter::new(&fixture.brokers, &unique("transactional")).unwrap();
     let mut seen = Seen::default();
     let mut expected = BTreeMap::from([(0, 0), (1, 0)]);
     for _ in 0..2 {
         let batch = some(&first, &mut seen).await;
         stage(&mut writer, out.as_str(), &batch).await;
-        soon("the commit", writer.commit()).await.unwrap();
+        within_timeout("the commit", writer.commit()).await.unwrap();
         expected.extend(batch.next_offsets().into_iter().map(|(partition, next)| (partition.partition, next)));
-        place.wait_committed(&expected).await;
+        fixture.wait_committed(&expected).await;
     }
     let batch = some(&first, &mut seen).await;
     stage(&mut writer, out.as_str(), &batch).await;
-    let second = place.consumer(&[]);
+    let second = fixture.consumer(&[]);
     started(&second).await;
-    let error = soon("the commit", writer.commit()).await.expect_err("the group moved on");
+    let error = within_timeout("the commit", writer.commit()).await.expect_err("the group moved on");
     assert!(matches!(error.meaning(), Some(Meaning::GenerationMismatch { .. })), "{error}");
-    soon("the abort", writer.abort()).await.unwrap();
-    assert_eq!(place.all_committed(2).await, expected);
+    within_timeout("the abort", writer.abort()).await.unwrap();
+    assert_eq!(fixture.all_committed(2).await, expected);
     // The consumer has not seen those commits, and resumes at the group's offsets.
     assert_eq!(told(&first).await, 2);
     let [mut one, mut two] = [Seen::default(), Seen::default()];
@@ -211,7 +212,7 @@ async fn a_transaction_takes_a_batchs_offsets_with_it_and_a_rebalance_keeps_them
 
 /// The next batch that has records.
 async fn some(consumer: &Consumer, seen: &mut Seen) -> Batch {
-    soon("records", async {
+    within_timeout("records", async {
         loop {
             let batch = poll(consumer, seen).await;
             if !batch.is_empty() {
@@ -224,20 +225,20 @@ async fn some(consumer: &Consumer, seen: &mut Seen) -> Batch {
 
 /// Begins a transaction with a record and a batch's offsets.
 async fn stage(writer: &mut TransactionalWriter, out: &str, batch: &Batch) {
-    soon("a transaction", writer.begin()).await.unwrap();
-    soon("a record", writer.publish(out, "", "made of a batch", Some(0))).await.unwrap();
+    within_timeout("a transaction", writer.begin()).await.unwrap();
+    within_timeout("a record", writer.publish(out, "", "made of a batch", Some(0))).await.unwrap();
     let metadata = batch.group_metadata().expect("a batch of a member");
     let offsets = batch.next_offsets().into_iter().map(|(partition, next)| (partition.partition, next));
-    soon("the offsets", writer.send_offsets(metadata, offsets)).await.unwrap();
+    within_timeout("the offsets", writer.send_offsets(metadata, offsets)).await.unwrap();
 }
 
 crate::harness::tests! {
     one thread:
         a_commit_is_seen_by_fetch_offset_and_the_member_by_group_status,
-        a_new_consumer_goes_on_where_the_last_one_committed,
-        automatic_commits_come_by_themselves_and_at_close,
+        a_new_consumer_resumes_at_the_committed_offset,
+        auto_commit_runs_periodically_and_at_close,
         a_commit_from_before_a_rebalance_is_refused_and_changes_nothing,
-        a_commit_that_the_group_has_outrun_is_refused_by_the_broker_and_is_a_rebalance,
-        a_step_back_is_refused_and_one_that_others_made_of_a_commit_counts,
+        a_commit_fenced_by_the_broker_is_a_rebalance,
+        a_regression_is_rejected_and_a_superseded_commit_succeeds,
         a_transaction_takes_a_batchs_offsets_with_it_and_a_rebalance_keeps_them_out;
 }

@@ -6,16 +6,16 @@ use std::time::{Duration, Instant};
 use cursus_consumer::{Batch, Commit, Consumer, ErrorKind, Record, RecordView, State};
 use tokio::time::timeout;
 
-use crate::place::Place;
+use crate::fixture::Fixture;
 
 /// The timeout of every wait. It is generous, because only failing tests reach it.
-pub(crate) const PATIENCE: Duration = Duration::from_secs(90);
+pub(crate) const TIMEOUT: Duration = Duration::from_secs(90);
 
 /// Awaits a future, and panics with `what` on a timeout.
-pub(crate) async fn soon<T>(what: &str, future: impl Future<Output = T>) -> T {
-    match timeout(PATIENCE, future).await {
+pub(crate) async fn within_timeout<T>(what: &str, future: impl Future<Output = T>) -> T {
+    match timeout(TIMEOUT, future).await {
         Ok(value) => value,
-        Err(_) => panic!("still waiting after {PATIENCE:?}: {what}"),
+        Err(_) => panic!("still waiting after {TIMEOUT:?}: {what}"),
     }
 }
 
@@ -27,28 +27,28 @@ pub(crate) async fn until(what: &str, consumer: &Consumer, condition: impl Fn(&C
             let _ = timeout(Duration::from_millis(10), consumer.driver().changed()).await;
         }
     };
-    if timeout(PATIENCE, waiting).await.is_err() {
-        panic!("still waiting after {PATIENCE:?}: {what}; {:#?}", consumer.statistics());
+    if timeout(TIMEOUT, waiting).await.is_err() {
+        panic!("still waiting after {TIMEOUT:?}: {what}; {:#?}", consumer.statistics());
     }
 }
 
 pub(crate) async fn started(consumer: &Consumer) {
-    let result = soon("the first assignment", consumer.start(Some(PATIENCE))).await;
+    let result = within_timeout("the first assignment", consumer.start(Some(TIMEOUT))).await;
     result.unwrap_or_else(|error| panic!("start failed: {error:?}"));
     assert_eq!(consumer.state(), State::Running);
 }
 
 pub(crate) async fn closed(consumer: &Consumer) {
-    soon("close", consumer.close(None)).await;
+    within_timeout("close", consumer.close(None)).await;
     assert_eq!(consumer.state(), State::Closed);
     assert_eq!(consumer.statistics().given_up, Vec::<String>::new());
 }
 
 /// Waits for a rebalancing error, and then for the new assignment.
 pub(crate) async fn told(consumer: &Consumer) -> usize {
-    let stale = soon("the rebalancing error", async {
+    let stale = within_timeout("the rebalancing error", async {
         loop {
-            if let Err(error) = consumer.poll(Some(PATIENCE)).await {
+            if let Err(error) = consumer.poll(Some(TIMEOUT)).await {
                 assert_eq!(error.kind(), ErrorKind::Rebalancing, "{error:?}");
                 return error.stale().len();
             }
@@ -110,7 +110,7 @@ impl Seen {
     }
 
     /// The longest gap between new records since the last call.
-    pub(crate) fn longest_silence(&mut self) -> Duration {
+    pub(crate) fn longest_stall(&mut self) -> Duration {
         self.last = None;
         std::mem::take(&mut self.silence)
     }
@@ -191,29 +191,29 @@ pub(crate) async fn read(consumer: &Consumer, seen: &mut Seen, count: u64) {
             poll(consumer, seen).await;
         }
     };
-    if timeout(PATIENCE, reading).await.is_err() {
-        panic!("{} of {count} records after {PATIENCE:?}; {:#?}", seen.distinct(), consumer.statistics());
+    if timeout(TIMEOUT, reading).await.is_err() {
+        panic!("{} of {count} records after {TIMEOUT:?}; {:#?}", seen.distinct(), consumer.statistics());
     }
 }
 
 /// Reads and commits to the end of every partition. After a rebalance, this may read records again.
-pub(crate) async fn read_and_commit_all(place: &Place, consumer: &Consumer, seen: &mut Seen) {
-    let ends = place.ends().await;
+pub(crate) async fn read_and_commit_all(fixture: &Fixture, consumer: &Consumer, seen: &mut Seen) {
+    let ends = fixture.ends().await;
     let positions = || consumer.statistics().partitions.into_iter().map(|(tp, owned)| (tp.partition, owned.position));
     let reading = async {
         loop {
             while !positions().eq(ends.clone()) {
                 poll(consumer, seen).await;
             }
-            match consumer.commit(Commit::All, Some(PATIENCE)).await {
+            match consumer.commit(Commit::All, Some(TIMEOUT)).await {
                 // `Commit::All` keeps failing until a poll has reported the rebalance.
                 Err(error) if error.kind() == ErrorKind::Rebalancing => drop(poll(consumer, seen).await),
                 other => return other.unwrap(),
             }
         }
     };
-    if timeout(PATIENCE, reading).await.is_err() {
-        panic!("not at the ends {ends:?} after {PATIENCE:?}; {:#?}", consumer.statistics());
+    if timeout(TIMEOUT, reading).await.is_err() {
+        panic!("not at the ends {ends:?} after {TIMEOUT:?}; {:#?}", consumer.statistics());
     }
-    place.wait_committed(&ends).await;
+    fixture.wait_committed(&ends).await;
 }

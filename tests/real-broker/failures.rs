@@ -7,32 +7,32 @@ use std::time::{Duration, Instant};
 use cursus_consumer::{Commit, Consumer, Record};
 use tokio::time::sleep;
 
-use crate::consumers::{PATIENCE, Seen, closed, poll, read_and_commit_all, soon, until};
-use crate::place::{Place, mode, unique};
+use crate::consumers::{Seen, TIMEOUT, closed, poll, read_and_commit_all, until, within_timeout};
+use crate::fixture::{Fixture, mode, unique};
 
 const PARTITIONS: u32 = 6;
 
 /// Fills a topic that has at least one leader other than the group's coordinator.
-async fn filled(each: u64) -> Place {
-    let mut place = Place::harmed().await;
-    place.create(PARTITIONS).await;
-    place.fill(PARTITIONS, 0..each, 200).await;
+async fn filled(each: u64) -> Fixture {
+    let mut fixture = Fixture::with_faults().await;
+    fixture.create(PARTITIONS).await;
+    fixture.fill(PARTITIONS, 0..each, 200).await;
     // Try other group names until the coordinator does not lead every partition.
-    while a_mere_leader(&place).await.is_none() {
-        place.group = unique("group").parse().unwrap();
+    while non_coordinator_leader(&fixture).await.is_none() {
+        fixture.group = unique("group").parse().unwrap();
     }
-    place
+    fixture
 }
 
 /// A consumer with little prefetch, so that faults interrupt its fetching.
-fn slow_consumer(place: &Place) -> Arc<Consumer> {
+fn slow_consumer(fixture: &Fixture) -> Arc<Consumer> {
     let settings = [
         ("max_poll_records", 50u64.into()),
         ("fetch_batch_size", 100u64.into()),
         ("max_buffered_bytes", 200_000u64.into()),
         ("request_timeout_ms", 5000u64.into()),
     ];
-    place.consumer(&settings)
+    fixture.consumer(&settings)
 }
 
 /// Simulates an application: a pause and an asynchronous commit after each batch.
@@ -42,18 +42,18 @@ async fn work(consumer: &Consumer, seen: &mut Seen, pause: Duration, mut on: imp
         if !batch.is_empty() {
             sleep(pause).await;
             // The commit proceeds without being awaited. A failure only causes redelivery.
-            drop(consumer.begin_commit((&batch).into(), Some(PATIENCE)));
+            drop(consumer.begin_commit((&batch).into(), Some(TIMEOUT)));
         }
     }
 }
 
 /// Checks that all records are read and committed, and that the consumer is healthy.
-async fn finished(place: &Place, consumer: &Consumer, seen: &mut Seen) {
-    read_and_commit_all(place, consumer, seen).await;
-    Seen::assert_nothing_lost(&[seen], &place.ends().await);
+async fn finished(fixture: &Fixture, consumer: &Consumer, seen: &mut Seen) {
+    read_and_commit_all(fixture, consumer, seen).await;
+    Seen::assert_nothing_lost(&[seen], &fixture.ends().await);
     until("all to be well", consumer, |c| c.statistics().failing_seconds.is_none()).await;
     closed(consumer).await;
-    place.wait_members(0).await;
+    fixture.wait_members(0).await;
 }
 
 /// The figures of a run, for the report.
@@ -65,7 +65,7 @@ fn report(what: &str, consumer: &Consumer, seen: &mut Seen) {
         mode(),
         seen.distinct(),
         seen.duplicates(),
-        seen.longest_silence().as_secs_f64(),
+        seen.longest_stall().as_secs_f64(),
         statistics.rebalances,
         statistics.reconnects,
         statistics.commits,
@@ -73,21 +73,21 @@ fn report(what: &str, consumer: &Consumer, seen: &mut Seen) {
 }
 
 /// A partition's leader that does not coordinate the group.
-async fn a_mere_leader(place: &Place) -> Option<String> {
-    let coordinator = place.coordinator(&place.group).await;
-    place.leaders().await.into_iter().find(|leader| *leader != coordinator)
+async fn non_coordinator_leader(fixture: &Fixture) -> Option<String> {
+    let coordinator = fixture.coordinator(&fixture.group).await;
+    fixture.leaders().await.into_iter().find(|leader| *leader != coordinator)
 }
 
 /// The same if there is one. After a failover on Wire v2, the new coordinator may lead every partition.
-async fn leader_after_failover(place: &Place) -> String {
-    a_mere_leader(place).await.unwrap_or(place.leader(0).await)
+async fn leader_after_failover(fixture: &Fixture) -> String {
+    non_coordinator_leader(fixture).await.unwrap_or(fixture.leader(0).await)
 }
 
 /// Measures the time until the dead broker leads no partition.
-async fn failover(place: &Place, dead: &str) -> Duration {
+async fn failover(fixture: &Fixture, dead: &str) -> Duration {
     let before = Instant::now();
-    soon("other leaders", async {
-        while place.leaders().await.iter().any(|leader| leader == dead) {
+    within_timeout("other leaders", async {
+        while fixture.leaders().await.iter().any(|leader| leader == dead) {
             sleep(Duration::from_millis(100)).await;
         }
     })
@@ -96,41 +96,41 @@ async fn failover(place: &Place, dead: &str) -> Duration {
 }
 
 async fn a_leader_is_killed_and_reading_goes_on_without_it() {
-    let place = filled(1000).await;
-    let leader = a_mere_leader(&place).await.unwrap();
-    let consumer = slow_consumer(&place);
+    let fixture = filled(1000).await;
+    let leader = non_coordinator_leader(&fixture).await.unwrap();
+    let consumer = slow_consumer(&fixture);
     let mut seen = Seen::default();
     work(&consumer, &mut seen, Duration::from_millis(20), |seen| seen.distinct() < 1500).await;
-    place.cluster().kill(&leader);
+    fixture.cluster().kill(&leader);
     let all = |seen: &Seen| seen.distinct() < 6000;
-    let (took, ()) = tokio::join!(failover(&place, &leader), work(&consumer, &mut seen, Duration::ZERO, all));
-    finished(&place, &consumer, &mut seen).await;
+    let (took, ()) = tokio::join!(failover(&fixture, &leader), work(&consumer, &mut seen, Duration::ZERO, all));
+    finished(&fixture, &consumer, &mut seen).await;
     report(&format!("leader killed, others named after {took:.1?}"), &consumer, &mut seen);
     assert_eq!(consumer.statistics().rebalances, 0, "a leader's death is no rebalance");
-    place.cluster().heal(&leader).await;
+    fixture.cluster().heal(&leader).await;
 }
 
 async fn a_coordinator_is_killed_for_a_minute_and_a_leader_for_good_while_a_slow_handler_reads() {
-    let place = filled(10_000).await;
-    let coordinator = place.coordinator(&place.group).await;
-    let consumer = slow_consumer(&place);
+    let fixture = filled(10_000).await;
+    let coordinator = fixture.coordinator(&fixture.group).await;
+    let consumer = slow_consumer(&fixture);
     let mut seen = Seen::default();
     let pause = Duration::from_millis(95);
     work(&consumer, &mut seen, pause, |seen| seen.distinct() < 5000).await;
     let member = consumer.statistics().member;
-    place.cluster().kill(&coordinator);
+    fixture.cluster().kill(&coordinator);
     let (killed, before) = (Instant::now(), seen.distinct());
     work(&consumer, &mut seen, pause, |_| killed.elapsed() < Duration::from_secs(60)).await;
     assert!(seen.distinct() > before + 15_000, "reading stood still: {before} to {}", seen.distinct());
-// Only Wire v2 replaces a coordinator.
-let is_unreachable = consumer.statistics().coordinator_unreachable_seconds.is_some_and(|seconds| seconds > 50.0);
-assert_eq!(is_unreachable, !place.is_v2());
+    // Only Wire v2 replaces a coordinator.
+    let is_unreachable = consumer.statistics().coordinator_unreachable_seconds.is_some_and(|seconds| seconds > 50.0);
+    assert_eq!(is_unreachable, !fixture.is_v2());
     let committed = consumer.statistics().commits;
     // This commit stays pending until the coordinator returns.
-    let commit = consumer.begin_commit(Commit::All, Some(PATIENCE)).unwrap();
-    place.cluster().heal(&coordinator).await;
+    let commit = consumer.begin_commit(Commit::All, Some(TIMEOUT)).unwrap();
+    fixture.cluster().heal(&coordinator).await;
     let back = Instant::now();
-    soon("the commit", commit).await.expect("a commit made while the coordinator was down");
+    within_timeout("the commit", commit).await.expect("a commit made while the coordinator was down");
     let landed = back.elapsed();
     report(
         &format!("coordinator down for 60 s, the commit that waited {landed:.1?} after its return"),
@@ -140,20 +140,20 @@ assert_eq!(is_unreachable, !place.is_v2());
     assert_eq!(consumer.statistics().member, member, "resumed, not joined afresh");
     work(&consumer, &mut seen, pause, |seen| seen.distinct() < 45_000).await;
     assert!(consumer.statistics().commits > committed + 10, "{:#?}", consumer.statistics());
-    let leader = leader_after_failover(&place).await;
-    place.cluster().kill(&leader);
+    let leader = leader_after_failover(&fixture).await;
+    fixture.cluster().kill(&leader);
     let all = |seen: &Seen| seen.distinct() < 60_000;
-    let (took, ()) = tokio::join!(failover(&place, &leader), work(&consumer, &mut seen, pause, all));
-    finished(&place, &consumer, &mut seen).await;
+    let (took, ()) = tokio::join!(failover(&fixture, &leader), work(&consumer, &mut seen, pause, all));
+    finished(&fixture, &consumer, &mut seen).await;
     report(&format!("then a leader killed, others named after {took:.1?}"), &consumer, &mut seen);
     assert_eq!((seen.duplicates(), consumer.statistics().rebalances), (0, 0));
-    place.cluster().heal(&leader).await;
+    fixture.cluster().heal(&leader).await;
 }
 
 async fn handlers_outlive_a_coordinator_killed_for_a_minute_and_then_a_leader() {
-    let place = filled(10_000).await;
-    let coordinator = place.coordinator(&place.group).await;
-    let consumer = slow_consumer(&place);
+    let fixture = filled(10_000).await;
+    let coordinator = fixture.coordinator(&fixture.group).await;
+    let consumer = slow_consumer(&fixture);
     let seen = Arc::new(Mutex::new(Seen::default()));
     let (handling, noted) = (Arc::clone(&consumer), Arc::clone(&seen));
     let handle = move |record: Record| {
@@ -168,7 +168,7 @@ async fn handlers_outlive_a_coordinator_killed_for_a_minute_and_then_a_leader() 
     let count = || seen.lock().unwrap().distinct();
     let until_handled = async |goal: u64| {
         // Six partitions at 11 ms per record need more than the usual timeout.
-        let end = Instant::now() + 4 * PATIENCE;
+        let end = Instant::now() + 4 * TIMEOUT;
         while count() < goal {
             assert!(
                 Instant::now() < end && !running.is_finished(),
@@ -181,89 +181,92 @@ async fn handlers_outlive_a_coordinator_killed_for_a_minute_and_then_a_leader() 
     };
     until_handled(5000).await;
     let member = consumer.statistics().member;
-    place.cluster().kill(&coordinator);
+    fixture.cluster().kill(&coordinator);
     let before = count();
     sleep(Duration::from_secs(60)).await;
     assert!(count() > before + 15_000, "handling stood still: {before} to {}", count());
-    place.cluster().heal(&coordinator).await;
+    fixture.cluster().heal(&coordinator).await;
     report("handlers, coordinator down for 60 s", &consumer, &mut seen.lock().unwrap());
     until_handled(45_000).await;
     assert_eq!(consumer.statistics().member, member, "resumed, not joined afresh");
-    let leader = leader_after_failover(&place).await;
-    place.cluster().kill(&leader);
-    let took = failover(&place, &leader).await;
+    let leader = leader_after_failover(&fixture).await;
+    fixture.cluster().kill(&leader);
+    let took = failover(&fixture, &leader).await;
     until_handled(60_000).await;
-    let ends = place.ends().await;
-    place.wait_committed(&ends).await;
+    let ends = fixture.ends().await;
+    fixture.wait_committed(&ends).await;
     until("all to be well", &consumer, |c| c.statistics().failing_seconds.is_none()).await;
     closed(&consumer).await;
-    soon("the run to end", running).await.unwrap().expect("closed");
+    within_timeout("the run to end", running).await.unwrap().expect("closed");
     seen.lock().unwrap().assert_each_once_in_order(&ends);
     let what = format!("handlers, then a leader killed, others named after {took:.1?}");
     report(&what, &consumer, &mut seen.lock().unwrap());
     assert_eq!(consumer.statistics().rebalances, 0);
-    place.cluster().heal(&leader).await;
+    fixture.cluster().heal(&leader).await;
 }
 
 async fn a_leader_is_paused_and_resumed() {
-    let place = filled(1000).await;
-    let leader = a_mere_leader(&place).await.unwrap();
-    let consumer = slow_consumer(&place);
+    let fixture = filled(1000).await;
+    let leader = non_coordinator_leader(&fixture).await.unwrap();
+    let consumer = slow_consumer(&fixture);
     let mut seen = Seen::default();
     let pause = Duration::from_millis(20);
     work(&consumer, &mut seen, pause, |seen| seen.distinct() < 1500).await;
-    place.cluster().pause(&leader);
+    fixture.cluster().pause(&leader);
     let paused = Instant::now();
     let on = |_: &Seen| paused.elapsed() < Duration::from_secs(15);
-    let (took, ()) = tokio::join!(failover(&place, &leader), work(&consumer, &mut seen, pause, on));
-    place.cluster().heal(&leader).await;
-    finished(&place, &consumer, &mut seen).await;
+    let (took, ()) = tokio::join!(failover(&fixture, &leader), work(&consumer, &mut seen, pause, on));
+    fixture.cluster().heal(&leader).await;
+    finished(&fixture, &consumer, &mut seen).await;
     report(&format!("leader paused for 15 s, others named after {took:.1?}"), &consumer, &mut seen);
 }
 
 async fn a_coordinator_is_paused_and_resumed() {
-    let place = filled(1000).await;
-    let coordinator = place.coordinator(&place.group).await;
-    let consumer = slow_consumer(&place);
+    let fixture = filled(1000).await;
+    let coordinator = fixture.coordinator(&fixture.group).await;
+    let consumer = slow_consumer(&fixture);
     let mut seen = Seen::default();
     let pause = Duration::from_millis(20);
     work(&consumer, &mut seen, pause, |seen| seen.distinct() < 1500).await;
-    place.cluster().pause(&coordinator);
+    fixture.cluster().pause(&coordinator);
     let paused = Instant::now();
     work(&consumer, &mut seen, pause, |_| paused.elapsed() < Duration::from_secs(25)).await;
     assert_eq!(seen.distinct(), u64::from(PARTITIONS) * 1000, "everything can be read without it");
-    place.cluster().heal(&coordinator).await;
-    finished(&place, &consumer, &mut seen).await;
+    fixture.cluster().heal(&coordinator).await;
+    finished(&fixture, &consumer, &mut seen).await;
     report("coordinator paused for 25 s", &consumer, &mut seen);
 }
 
 async fn all_brokers_but_one_are_restarted_one_after_the_other() {
     // A restarted broker does not rejoin the replica set, so one broker must stay up.
-    let place = filled(4000).await;
-    let consumer = slow_consumer(&place);
+    let fixture = filled(4000).await;
+    let consumer = slow_consumer(&fixture);
     let mut seen = Seen::default();
     let pause = Duration::from_millis(30);
-    for (round, broker) in (1..).zip(&place.brokers[1..]) {
+    for (round, broker) in (1..).zip(&fixture.brokers[1..]) {
         work(&consumer, &mut seen, pause, |seen| seen.distinct() < 4000 * round).await;
-        place.cluster().kill(broker);
+        fixture.cluster().kill(broker);
         let killed = Instant::now();
         work(&consumer, &mut seen, pause, |_| killed.elapsed() < Duration::from_secs(8)).await;
-        place.cluster().heal(broker).await;
+        fixture.cluster().heal(broker).await;
     }
-    finished(&place, &consumer, &mut seen).await;
+    finished(&fixture, &consumer, &mut seen).await;
     report("two of three restarted", &consumer, &mut seen);
 }
 
 async fn a_new_member_joins_once_the_coordinator_is_back() {
-    let place = filled(100).await;
-    let coordinator = place.coordinator(&place.group).await;
-    place.cluster().kill(&coordinator);
-    let consumer = place.consumer(&[]);
-if place.is_v2() { consumer.start(Some(PATIENCE)).await.expect("the coordinator fails over"); } else {
-    assert!(consumer.start(Some(Duration::from_secs(2))).await.is_err(), "Wire v1 has no coordinator failover"); }
-    place.cluster().heal(&coordinator).await;
+    let fixture = filled(100).await;
+    let coordinator = fixture.coordinator(&fixture.group).await;
+    fixture.cluster().kill(&coordinator);
+    let consumer = fixture.consumer(&[]);
+    if fixture.is_v2() {
+        consumer.start(Some(TIMEOUT)).await.expect("the coordinator fails over");
+    } else {
+        assert!(consumer.start(Some(Duration::from_secs(2))).await.is_err(), "Wire v1 has no coordinator failover");
+    }
+    fixture.cluster().heal(&coordinator).await;
     let mut seen = Seen::default();
-    finished(&place, &consumer, &mut seen).await;
+    finished(&fixture, &consumer, &mut seen).await;
     report("joined late", &consumer, &mut seen);
 }
 

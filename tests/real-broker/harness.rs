@@ -8,7 +8,7 @@ use clap::Parser;
 use libtest_mimic::{Arguments, Completion, Failed, Trial};
 use tokio::runtime::Builder;
 
-use crate::place::{BINARY, BROKERS, variable};
+use crate::fixture::{BINARY, BROKERS, variable};
 
 /// Makes a missing broker a failure.
 const REQUIRED: &str = "REQUIRE_BROKER";
@@ -24,12 +24,12 @@ struct CommandLine {
 }
 
 /// The unwind payload of an ignored test.
-struct Nowhere(String);
+struct Ignored(String);
 
 /// Ends the test that calls it, which is then reported as ignored.
 pub(crate) fn ignore(why: impl Into<String>) -> ! {
     // Unlike a panic, this prints no message.
-    resume_unwind(Box::new(Nowhere(why.into())))
+    resume_unwind(Box::new(Ignored(why.into())))
 }
 
 /// Lists a file's tests by runtime type. An omitted test causes a dead-code warning.
@@ -61,7 +61,7 @@ pub(crate) fn trial<F: Future<Output = ()> + 'static>(
 
 /// Converts an unwind into a test result.
 fn ended(how: Box<dyn Any + Send>) -> Result<Completion, Failed> {
-    let Nowhere(why) = *how.downcast().unwrap_or_else(|panic| resume_unwind(panic));
+    let Ignored(why) = *how.downcast().unwrap_or_else(|panic| resume_unwind(panic));
     // Even with a broker, tests that need a cluster or fault injection may be ignored.
     if variable(REQUIRED).is_some_and(|value| value != "0") && variable(BINARY).or(variable(BROKERS)).is_none() {
         return Err(format!("{REQUIRED} is set, and {why}").into());

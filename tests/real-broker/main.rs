@@ -6,8 +6,8 @@ mod broker;
 mod client;
 mod cluster;
 mod consumers;
+mod fixture;
 mod harness;
-mod place;
 
 mod access;
 mod closing;
@@ -42,7 +42,7 @@ fn main() -> ExitCode {
         subscribing::tests(),
         watching::tests(),
     ];
-    let mode_specific = match place::mode() {
+    let mode_specific = match fixture::mode() {
         "polling" => vec![transactions::tests(), writing::tests()],
         "streaming" => vec![streams::tests()],
         _ => vec![],

@@ -7,14 +7,14 @@ use cursus_wire::reply::StreamFrame;
 use cursus_wire::{Member, Reply};
 
 use crate::client::Client;
-use crate::consumers::{PATIENCE, Seen, closed, poll, read, soon, started};
-use crate::place::Place;
+use crate::consumers::{Seen, TIMEOUT, closed, poll, read, started, within_timeout};
+use crate::fixture::Fixture;
 
-async fn a_stream_without_records_lives_by_its_signs_of_life() {
-    let place = Place::any().await;
-    place.create(2).await;
-    place.fill(2, 0..10, 50).await;
-    let consumer = place.consumer(&[]);
+async fn keep_alives_hold_an_idle_stream_open() {
+    let fixture = Fixture::any().await;
+    fixture.create(2).await;
+    fixture.fill(2, 0..10, 50).await;
+    let consumer = fixture.consumer(&[]);
     let mut seen = Seen::default();
     read(&consumer, &mut seen, 20).await;
     let before = Instant::now();
@@ -24,40 +24,40 @@ async fn a_stream_without_records_lives_by_its_signs_of_life() {
     }
     let statistics = consumer.statistics();
     assert_eq!((statistics.reconnects, statistics.failing_seconds), (0, None), "{statistics:#?}");
-    place.fill(2, 10..20, 50).await;
+    fixture.fill(2, 10..20, 50).await;
     read(&consumer, &mut seen, 40).await;
-    seen.assert_each_once_in_order(&place.ends().await);
+    seen.assert_each_once_in_order(&fixture.ends().await);
     closed(&consumer).await;
 }
 
 async fn another_reader_under_the_groups_name_gets_it_and_both_read_everything() {
-    let place = Place::any().await;
-    place.create(1).await;
-    let consumer = place.consumer(&[]);
+    let fixture = Fixture::any().await;
+    fixture.create(1).await;
+    let consumer = fixture.consumer(&[]);
     started(&consumer).await;
     let mut seen = Seen::default();
-    place.fill(1, 0..10, 50).await;
+    fixture.fill(1, 0..10, 50).await;
     read(&consumer, &mut seen, 10).await;
     let request = Stream {
-        topic: place.topic.clone(),
+        topic: fixture.topic.clone(),
         partition: 0,
         member: Member::new("stranger").unwrap(),
-        group: place.group.clone(),
+        group: fixture.group.clone(),
         generation: None,
         isolation: None,
         batch: None,
         offset: Some(0),
     };
-    let mut stranger = Client::connect(&place.leader(0).await).await.unwrap();
-    stranger.send(&request).await.unwrap();
+    let mut other_reader = Client::connect(&fixture.leader(0).await).await.unwrap();
+    other_reader.send(&request).await.unwrap();
     let mut theirs = Vec::new();
     for round in 1..=5 {
         let all = 10 * (round + 1);
-        place.fill(1, 10 * round..all, 50).await;
+        fixture.fill(1, 10 * round..all, 50).await;
         read(&consumer, &mut seen, all).await;
-        soon("the stranger's records", async {
+        within_timeout("the stranger's records", async {
             while theirs.len() < all as usize {
-                match StreamFrame::parse(&stranger.receive(PATIENCE).await.unwrap()).unwrap() {
+                match StreamFrame::parse(&other_reader.receive(TIMEOUT).await.unwrap()).unwrap() {
                     StreamFrame::Records(batch) => theirs.extend((0..batch.len()).map(|i| batch.offset(i))),
                     StreamFrame::KeepAlive => {}
                     StreamFrame::Close(close) => panic!("taken away from the stranger again: {close:?}"),
@@ -65,7 +65,7 @@ async fn another_reader_under_the_groups_name_gets_it_and_both_read_everything()
             }
         })
         .await;
-        soon("the commit", consumer.commit(cursus_consumer::Commit::All, None)).await.unwrap();
+        within_timeout("the commit", consumer.commit(cursus_consumer::Commit::All, None)).await.unwrap();
     }
     assert!(theirs.iter().copied().eq(0..60), "{theirs:?}");
     seen.assert_exactly(0, 0..60);
@@ -76,6 +76,6 @@ async fn another_reader_under_the_groups_name_gets_it_and_both_read_everything()
 
 crate::harness::tests! {
     one thread:
-        a_stream_without_records_lives_by_its_signs_of_life,
+        keep_alives_hold_an_idle_stream_open,
         another_reader_under_the_groups_name_gets_it_and_both_read_everything;
 }

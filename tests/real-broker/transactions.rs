@@ -8,19 +8,19 @@ use cursus_wire::Meaning;
 use cursus_wire::command::{Consume, FindTransactionCoordinator, Isolation, JoinGroup};
 
 use crate::client::ask;
-use crate::consumers::{PATIENCE, soon};
-use crate::place::{Place, unique};
+use crate::consumers::{TIMEOUT, within_timeout};
+use crate::fixture::{Fixture, unique};
 
-fn writer(place: &Place, id: &str) -> TransactionalWriter {
-    TransactionalWriter::new(&place.brokers, id).unwrap().with_timeout(PATIENCE)
+fn writer(fixture: &Fixture, id: &str) -> TransactionalWriter {
+    TransactionalWriter::new(&fixture.brokers, id).unwrap().with_timeout(TIMEOUT)
 }
 
 /// Joins the group without heartbeats. One session is long enough for a test.
-async fn joined(place: &Place) -> GroupMetadata {
-    let (topic, group) = (place.topic.clone(), place.group.clone());
+async fn joined(fixture: &Fixture) -> GroupMetadata {
+    let (topic, group) = (fixture.topic.clone(), fixture.group.clone());
     let request =
         JoinGroup { topic: topic.clone(), group: group.clone(), member: "by-hand".parse().unwrap(), generation: None };
-    let joined = ask(&place.coordinator(&group).await, &request).await.expect("a member");
+    let joined = ask(&fixture.coordinator(&group).await, &request).await.expect("a member");
     let (group, topic) = (group.to_string(), topic.to_string());
     GroupMetadata { group, topic, member: joined.member.to_string(), generation: joined.generation }
 }
@@ -29,9 +29,9 @@ async fn joined(place: &Place) -> GroupMetadata {
 type Shown = (u64, String, bool);
 
 /// Asserts a partition's visible records. In a cluster, a commit reaches the leader with a delay.
-async fn assert_shown(place: &Place, partition: u32, isolation: Isolation, expected: &[Shown]) {
+async fn assert_shown(fixture: &Fixture, partition: u32, isolation: Isolation, expected: &[Shown]) {
     let request = Consume {
-        topic: place.topic.clone(),
+        topic: fixture.topic.clone(),
         partition,
         offset: 0,
         member: "reader".parse().unwrap(),
@@ -42,9 +42,9 @@ async fn assert_shown(place: &Place, partition: u32, isolation: Isolation, expec
         wait_ms: None,
     };
     let text = |value: &[u8]| String::from_utf8_lossy(value).into_owned();
-    soon("the records", async {
+    within_timeout("the records", async {
         loop {
-            let records = ask(&place.leader(partition).await, &request).await.expect("a batch").0;
+            let records = ask(&fixture.leader(partition).await, &request).await.expect("a batch").0;
             let seen: Vec<Shown> =
                 records.iter().map(|record| (record.offset, text(record.value), record.is_control())).collect();
             if seen.len() >= expected.len() {
@@ -57,132 +57,139 @@ async fn assert_shown(place: &Place, partition: u32, isolation: Isolation, expec
 }
 
 async fn records_and_offsets_are_written_together_or_not_at_all() {
-    let place = Place::any().await;
-    place.create(2).await;
-    let topic = place.topic.as_str();
-    let metadata = joined(&place).await;
-    let mut writer = writer(&place, &unique("transactional"));
+    let fixture = Fixture::any().await;
+    fixture.create(2).await;
+    let topic = fixture.topic.as_str();
+    let metadata = joined(&fixture).await;
+    let mut writer = writer(&fixture, &unique("transactional"));
     for (round, value) in (1..).zip(["first", "dropped", "second"]) {
-        let before = place.ends().await;
+        let before = fixture.ends().await;
         // The records, and a marker in each partition.
         let written = BTreeMap::from([(0, before[&0] + 3), (1, before[&1] + 2)]);
-        soon("a transaction", writer.begin()).await.unwrap();
+        within_timeout("a transaction", writer.begin()).await.unwrap();
         for partition in [0, 1, 0] {
-            assert_eq!(soon("a record", writer.publish(topic, "k", value, Some(partition))).await, Ok(partition));
+            assert_eq!(
+                within_timeout("a record", writer.publish(topic, "k", value, Some(partition))).await,
+                Ok(partition)
+            );
         }
-        soon("offsets", writer.send_offsets(&metadata, [(0, round), (1, 10 * round)])).await.unwrap();
+        within_timeout("offsets", writer.send_offsets(&metadata, [(0, round), (1, 10 * round)])).await.unwrap();
         if value == "dropped" {
-            soon("the abort", writer.abort()).await.unwrap();
-            assert_eq!(place.ends().await, if place.is_v2() { written } else { before });
+            within_timeout("the abort", writer.abort()).await.unwrap();
+            assert_eq!(fixture.ends().await, if fixture.is_v2() { written } else { before });
         } else {
-            soon("the commit", writer.commit()).await.unwrap();
-            assert_eq!(place.ends().await, written);
-            place.wait_committed(&BTreeMap::from([(0, round), (1, 10 * round)])).await;
+            within_timeout("the commit", writer.commit()).await.unwrap();
+            assert_eq!(fixture.ends().await, written);
+            fixture.wait_committed(&BTreeMap::from([(0, round), (1, 10 * round)])).await;
         }
     }
     let record = |offset, value: &str| (offset, value.to_owned(), false);
     let marker = |offset| (offset, "__cursus_txn_control_marker__".to_owned(), true);
-    let second = if place.is_v2() { 6 } else { 3 };
+    let second = if fixture.is_v2() { 6 } else { 3 };
     let seen = [record(0, "first"), record(1, "first"), record(second, "second"), record(second + 1, "second")];
-    assert_shown(&place, 0, Isolation::ReadCommitted, &seen).await;
-    let appended = ["first", "dropped", "second"].into_iter().filter(|value| place.is_v2() || *value != "dropped");
+    assert_shown(&fixture, 0, Isolation::ReadCommitted, &seen).await;
+    let appended = ["first", "dropped", "second"].into_iter().filter(|value| fixture.is_v2() || *value != "dropped");
     let raw: Vec<_> = (0..)
         .step_by(2)
         .zip(appended)
         .flat_map(|(offset, value)| [record(offset, value), marker(offset + 1)])
         .collect();
-    assert_shown(&place, 1, Isolation::ReadUncommitted, &raw).await;
+    assert_shown(&fixture, 1, Isolation::ReadUncommitted, &raw).await;
 }
 
 async fn a_newer_writer_fences_the_older_one() {
-    let place = Place::any().await;
-    place.create(1).await;
-    let (topic, id) = (place.topic.as_str(), unique("transactional"));
-    let (mut old, mut new) = (writer(&place, &id), writer(&place, &id));
-    soon("a transaction", old.begin()).await.unwrap();
-    soon("a record", old.publish(topic, "", "old", Some(0))).await.unwrap();
-    soon("a transaction", new.begin()).await.unwrap();
+    let fixture = Fixture::any().await;
+    fixture.create(1).await;
+    let (topic, id) = (fixture.topic.as_str(), unique("transactional"));
+    let (mut old, mut new) = (writer(&fixture, &id), writer(&fixture, &id));
+    within_timeout("a transaction", old.begin()).await.unwrap();
+    within_timeout("a record", old.publish(topic, "", "old", Some(0))).await.unwrap();
+    within_timeout("a transaction", new.begin()).await.unwrap();
     let fenced = WriterError::Fenced { transactional_id: id };
-    assert_eq!(soon("a refusal", old.publish(topic, "", "old", Some(0))).await, Err(fenced.clone()));
-    assert_eq!(soon("a refusal", old.commit()).await, Err(fenced.clone()));
-    soon("a record", new.publish(topic, "", "new", Some(0))).await.unwrap();
-    soon("the commit", new.commit()).await.unwrap();
-    assert_eq!(soon("a refusal", old.begin()).await, Err(fenced));
-    soon("a transaction", new.begin()).await.unwrap();
-    soon("the abort", new.abort()).await.unwrap();
+    assert_eq!(within_timeout("a refusal", old.publish(topic, "", "old", Some(0))).await, Err(fenced.clone()));
+    assert_eq!(within_timeout("a refusal", old.commit()).await, Err(fenced.clone()));
+    within_timeout("a record", new.publish(topic, "", "new", Some(0))).await.unwrap();
+    within_timeout("the commit", new.commit()).await.unwrap();
+    assert_eq!(within_timeout("a refusal", old.begin()).await, Err(fenced));
+    within_timeout("a transaction", new.begin()).await.unwrap();
+    within_timeout("the abort", new.abort()).await.unwrap();
     // On Wire v2 the fenced record and its abort marker come first.
-    let offset = if place.is_v2() { 2 } else { 0 };
-    assert_shown(&place, 0, Isolation::ReadCommitted, &[(offset, "new".to_owned(), false)]).await;
+    let offset = if fixture.is_v2() { 2 } else { 0 };
+    assert_shown(&fixture, 0, Isolation::ReadCommitted, &[(offset, "new".to_owned(), false)]).await;
 }
 
 async fn between_transactions_an_older_writer_is_fenced_too() {
-    let place = Place::any().await;
-    place.create(1).await;
+    let fixture = Fixture::any().await;
+    fixture.create(1).await;
     let id = unique("transactional");
-    let (mut old, mut new) = (writer(&place, &id), writer(&place, &id));
-    soon("a transaction", old.begin()).await.unwrap();
-    soon("the commit", old.commit()).await.unwrap();
-    soon("a transaction", new.begin()).await.unwrap();
-    assert_eq!(soon("a refusal", old.begin()).await, Err(WriterError::Fenced { transactional_id: id }));
+    let (mut old, mut new) = (writer(&fixture, &id), writer(&fixture, &id));
+    within_timeout("a transaction", old.begin()).await.unwrap();
+    within_timeout("the commit", old.commit()).await.unwrap();
+    within_timeout("a transaction", new.begin()).await.unwrap();
+    assert_eq!(within_timeout("a refusal", old.begin()).await, Err(WriterError::Fenced { transactional_id: id }));
     // The newer writer is unaffected.
-    soon("a record", new.publish(place.topic.as_str(), "", "new", None)).await.unwrap();
-    soon("the commit", new.commit()).await.unwrap();
+    within_timeout("a record", new.publish(fixture.topic.as_str(), "", "new", None)).await.unwrap();
+    within_timeout("the commit", new.commit()).await.unwrap();
 }
 
 async fn offsets_of_a_generation_that_is_over_keep_the_records_out_too() {
-    let place = Place::any().await;
-    place.create(1).await;
-    let metadata = joined(&place).await;
-    let mut writer = writer(&place, &unique("transactional"));
-    soon("a transaction", writer.begin()).await.unwrap();
-    soon("a record", writer.publish(place.topic.as_str(), "", "v", Some(0))).await.unwrap();
-    soon("offsets", writer.send_offsets(&metadata, [(0, 5)])).await.unwrap();
-    let current = joined(&place).await.generation;
+    let fixture = Fixture::any().await;
+    fixture.create(1).await;
+    let metadata = joined(&fixture).await;
+    let mut writer = writer(&fixture, &unique("transactional"));
+    within_timeout("a transaction", writer.begin()).await.unwrap();
+    within_timeout("a record", writer.publish(fixture.topic.as_str(), "", "v", Some(0))).await.unwrap();
+    within_timeout("offsets", writer.send_offsets(&metadata, [(0, 5)])).await.unwrap();
+    let current = joined(&fixture).await.generation;
     let over = Some(Meaning::GenerationMismatch { current });
-    assert_eq!(soon("a refusal", writer.commit()).await.unwrap_err().meaning(), over);
-    assert_eq!(soon("a refusal", writer.send_offsets(&metadata, [(0, 5)])).await.unwrap_err().meaning(), over);
-    soon("the abort", writer.abort()).await.unwrap();
-    let end = if place.is_v2() { 2 } else { 0 };
-    assert_eq!((place.ends().await[&0], place.committed(0).await), (end, 0));
-    assert_shown(&place, 0, Isolation::ReadCommitted, &[]).await;
+    assert_eq!(within_timeout("a refusal", writer.commit()).await.unwrap_err().meaning(), over);
+    assert_eq!(
+        within_timeout("a refusal", writer.send_offsets(&metadata, [(0, 5)])).await.unwrap_err().meaning(),
+        over
+    );
+    within_timeout("the abort", writer.abort()).await.unwrap();
+    let end = if fixture.is_v2() { 2 } else { 0 };
+    assert_eq!((fixture.ends().await[&0], fixture.committed(0).await), (end, 0));
+    assert_shown(&fixture, 0, Isolation::ReadCommitted, &[]).await;
 }
 
 async fn a_transaction_outlives_its_broker() {
-    let mut place = Place::own(&[]).await;
-    place.create(1).await;
-    let topic = place.topic.clone();
-    let mut writer = writer(&place, &unique("transactional"));
+    let mut fixture = Fixture::own(&[]).await;
+    fixture.create(1).await;
+    let topic = fixture.topic.clone();
+    let mut writer = writer(&fixture, &unique("transactional"));
     for value in ["first", "second"] {
-        soon("a transaction", writer.begin()).await.unwrap();
-        soon("a record", writer.publish(topic.as_str(), "", value, None)).await.unwrap();
-        place.broker().kill();
-        place.broker().restart().await;
-        soon("the commit", writer.commit()).await.unwrap();
+        within_timeout("a transaction", writer.begin()).await.unwrap();
+        within_timeout("a record", writer.publish(topic.as_str(), "", value, None)).await.unwrap();
+        fixture.broker().kill();
+        fixture.broker().restart().await;
+        within_timeout("the commit", writer.commit()).await.unwrap();
     }
     let expected = [(0, "first".to_owned(), false), (2, "second".to_owned(), false)];
-    assert_shown(&place, 0, Isolation::ReadCommitted, &expected).await;
+    assert_shown(&fixture, 0, Isolation::ReadCommitted, &expected).await;
 }
 
 async fn a_commit_waits_for_its_coordinator_to_come_back() {
-    let place = Place::harmed().await;
-    place.create(6).await;
-    let leaders = place.leaders().await;
+    let fixture = Fixture::with_faults().await;
+    fixture.create(6).await;
+    let leaders = fixture.leaders().await;
     // Find a partition that the coordinator does not lead. After several kills, one broker may lead all of them.
     let (id, coordinator, partition) = loop {
         let id = unique("transactional");
-        let found = place.ask(&FindTransactionCoordinator { transactional_id: id.parse().unwrap() }).await;
+        let found = fixture.ask(&FindTransactionCoordinator { transactional_id: id.parse().unwrap() }).await;
         let coordinator = format!("{}:{}", found.host, found.port);
         if let Some(partition) = leaders.iter().position(|leader| *leader != coordinator) {
             break (id, coordinator, u32::try_from(partition).unwrap());
         }
     };
-    let mut writer = writer(&place, &id);
-    soon("a transaction", writer.begin()).await.unwrap();
-    soon("a record", writer.publish(place.topic.as_str(), "", "v", Some(partition))).await.unwrap();
-    place.cluster().kill(&coordinator);
-    let (committed, ()) = tokio::join!(soon("the commit", writer.commit()), place.cluster().heal(&coordinator));
+    let mut writer = writer(&fixture, &id);
+    within_timeout("a transaction", writer.begin()).await.unwrap();
+    within_timeout("a record", writer.publish(fixture.topic.as_str(), "", "v", Some(partition))).await.unwrap();
+    fixture.cluster().kill(&coordinator);
+    let (committed, ()) =
+        tokio::join!(within_timeout("the commit", writer.commit()), fixture.cluster().heal(&coordinator));
     committed.unwrap();
-    assert_shown(&place, partition, Isolation::ReadCommitted, &[(0, "v".to_owned(), false)]).await;
+    assert_shown(&fixture, partition, Isolation::ReadCommitted, &[(0, "v".to_owned(), false)]).await;
 }
 
 crate::harness::tests! {

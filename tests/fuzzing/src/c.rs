@@ -35,7 +35,7 @@ unsafe extern "C" {
 }
 
 /// Reads and frees an error.
-fn told(error: Opaque) {
+fn consume_error(error: Opaque) {
     // SAFETY: `error` is NULL or exclusively owned.
     unsafe {
         if !error.is_null() {
@@ -64,23 +64,23 @@ pub fn c(bytes: &[u8]) {
     unsafe {
         let (settings, mut consumer) = (cursus_settings_new(), null_mut());
         for pair in at.chunks_exact(2).filter(|pair| pair[1].is_null() || !names_files(pair[0])) {
-            told(cursus_settings_set(settings, pair[0], pair[1]));
+            consume_error(cursus_settings_set(settings, pair[0], pair[1]));
         }
-        told(cursus_consumer_new(settings, &raw mut consumer));
+        consume_error(cursus_consumer_new(settings, &raw mut consumer));
         cursus_consumer_free(consumer);
         for (name, value) in [(c"brokers", c"127.0.0.1:1"), (c"topic", c"t"), (c"group_id", c"g")] {
-            told(cursus_settings_set(settings, name.as_ptr(), value.as_ptr()));
+            consume_error(cursus_settings_set(settings, name.as_ptr(), value.as_ptr()));
         }
-        told(cursus_consumer_new(settings, &raw mut consumer));
-        told(cursus_consumer_subscribe(consumer, at.as_ptr(), at.len()));
-        told(cursus_consumer_subscribe(consumer, at.as_ptr(), texts.len()));
-        told(cursus_consumer_assign(consumer, partitions.as_ptr(), partitions.len()));
-        told(cursus_consumer_pause(consumer, partitions.as_ptr(), partitions.len()));
+        consume_error(cursus_consumer_new(settings, &raw mut consumer));
+        consume_error(cursus_consumer_subscribe(consumer, at.as_ptr(), at.len()));
+        consume_error(cursus_consumer_subscribe(consumer, at.as_ptr(), texts.len()));
+        consume_error(cursus_consumer_assign(consumer, partitions.as_ptr(), partitions.len()));
+        consume_error(cursus_consumer_pause(consumer, partitions.as_ptr(), partitions.len()));
         for partition in &partitions {
-            told(cursus_consumer_seek(consumer, partition.topic, partition.partition, partition.offset));
-            told(cursus_consumer_subscribe_pattern(consumer, partition.topic));
-            told(cursus_consumer_set_auth_token(consumer, partition.topic));
-            told(cursus_log(partition.topic, null_mut(), null_mut()));
+            consume_error(cursus_consumer_seek(consumer, partition.topic, partition.partition, partition.offset));
+            consume_error(cursus_consumer_subscribe_pattern(consumer, partition.topic));
+            consume_error(cursus_consumer_set_auth_token(consumer, partition.topic));
+            consume_error(cursus_log(partition.topic, null_mut(), null_mut()));
             cursus_consumer_subscription(consumer, partition.offset as usize);
         }
         cursus_consumer_free(consumer);

@@ -6,7 +6,7 @@ use std::{fs, panic};
 use cursus_fuzzing::{TARGETS, recorded};
 
 #[test]
-fn nothing_that_was_recorded_or_found_harms_a_target() {
+fn seeds_and_findings_crash_no_target() {
     let mut inputs: Vec<_> = recorded().into_iter().map(|bytes| (String::from("recorded"), bytes)).collect();
     // The folder exists only if there are findings.
     for file in fs::read_dir(Path::new(env!("CARGO_MANIFEST_DIR")).join("found")).into_iter().flatten() {

@@ -40,11 +40,11 @@ impl Application {
     }
 
     async fn work(&self) {
-        self.dawdle(self.plan.work_ms).await;
+        self.simulate_work(self.plan.work_ms).await;
     }
 
     /// Simulates processing time. It is minimal during recovery, whose deadline does not allow for slow applications.
-    async fn dawdle(&self, ms: u64) {
+    async fn simulate_work(&self, ms: u64) {
         let ms = if self.settling.load(Ordering::Relaxed) { ms.min(5) } else { ms };
         if ms > 0 {
             sleep(Duration::from_millis(self.draw.below(ms + 1))).await;
@@ -58,11 +58,11 @@ impl Application {
     }
 
     /// Returns whether the application can continue after an error. An unexpected error is a violation.
-    fn goes_on(&self, error: &Error) -> bool {
+    fn can_continue(&self, error: &Error) -> bool {
         match error.kind() {
             ErrorKind::Rebalancing => true,
             ErrorKind::MaxPollInterval => {
-                self.oracle.expelled(self.host);
+                self.oracle.poll_timed_out(self.host);
                 true
             }
             ErrorKind::Closed => false,
@@ -83,9 +83,11 @@ impl Application {
             self.oracle.observe(self.host);
             let time = Duration::from_millis(self.draw.pick(&[0, 10, 300, 2_000]));
             // Cancel some polls, which must not lose records.
-            let patience = if self.draw.one_in(5) { Duration::from_millis(self.draw.below(50)) } else { Duration::MAX };
-            let poll = timeout(patience, self.consumer.poll(Some(time)));
-            let polled = self.oracle.within("polls end by their timeout", self.host, time.min(patience), poll).await?;
+            let cancel_after =
+                if self.draw.one_in(5) { Duration::from_millis(self.draw.below(50)) } else { Duration::MAX };
+            let poll = timeout(cancel_after, self.consumer.poll(Some(time)));
+            let polled =
+                self.oracle.within("polls end by their timeout", self.host, time.min(cancel_after), poll).await?;
             let Ok(polled) = polled else { continue };
             match polled {
                 Ok(batch) => {
@@ -98,7 +100,7 @@ impl Application {
                 }
                 Err(error) => {
                     self.oracle.note(format_args!("host {} is told {error}", self.host));
-                    if !self.goes_on(&error) {
+                    if !self.can_continue(&error) {
                         return None;
                     }
                     self.refused(last, &error);
@@ -166,7 +168,7 @@ impl Application {
                 self.attempt(Commit::Offsets(&some)).await;
             }
             5 => {
-                self.dawdle(4_000).await;
+                self.simulate_work(4_000).await;
                 self.attempt(Commit::Batch(batch)).await;
             }
             _ => self.attempt(Commit::Batch(batch)).await,
@@ -205,7 +207,7 @@ impl Application {
                     this.work().await;
                     this.oracle.processed(this.host, record.partition().partition, record.offset());
                     if let Err(error) = this.consumer.ack(&record) {
-                        this.goes_on(&error);
+                        this.can_continue(&error);
                     }
                 });
             }
@@ -230,7 +232,7 @@ impl Application {
                 }
                 Ok(None) => return,
                 Err(error) => {
-                    if !self.goes_on(&error) {
+                    if !self.can_continue(&error) {
                         return;
                     }
                 }
@@ -253,7 +255,7 @@ impl Application {
                 }
                 Ok(None) => return,
                 Err(error) => {
-                    if !self.goes_on(&error) {
+                    if !self.can_continue(&error) {
                         return;
                     }
                 }
@@ -269,14 +271,14 @@ impl Application {
                 async move { this.handle_one(&record).await }
             };
             // Cancel some runs.
-            let patience =
+            let cancel_after =
                 if self.draw.one_in(4) { Duration::from_millis(self.draw.below(10_000)) } else { Duration::MAX };
-            match timeout(patience, self.consumer.run(handler)).await {
+            match timeout(cancel_after, self.consumer.run(handler)).await {
                 Ok(Ok(())) => return,
                 // The next run resumes at the failed or interrupted record.
-                Ok(Err(RunError::Handler { .. })) | Err(_) => self.oracle.runs_anew(self.host),
+                Ok(Err(RunError::Handler { .. })) | Err(_) => self.oracle.handlers_restarted(self.host),
                 Ok(Err(RunError::Consumer(error))) => {
-                    if !self.goes_on(&error) {
+                    if !self.can_continue(&error) {
                         return;
                     }
                 }

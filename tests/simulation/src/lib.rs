@@ -14,7 +14,7 @@ mod shrink;
 mod world;
 
 pub use oracle::Checks;
-pub use plan::{MemberPlan, Plan, Step, Style, What};
+pub use plan::{Action, MemberPlan, Plan, Step, Style};
 pub use scene::{Scene, play};
 pub use shrink::shrink;
 pub use world::{Outcome, run};

@@ -58,7 +58,7 @@ struct Totals {
     checks: Checks,
     delivered: u64,
     simulated: Duration,
-    longest_silence: (Duration, u64),
+    longest_stall: (Duration, u64),
     failed: Vec<(u64, String)>,
 }
 
@@ -73,7 +73,7 @@ impl Totals {
         }
         self.delivered += outcome.delivered;
         self.simulated += outcome.simulated;
-        self.longest_silence = self.longest_silence.max((outcome.longest_silence, seed));
+        self.longest_stall = self.longest_stall.max((outcome.longest_stall, seed));
         if let Some(violation) = outcome.violation {
             println!("seed {seed} FAILED {violation}");
             println!("  replay: {}", plan.replay_command(&[]));
@@ -177,11 +177,8 @@ fn report(totals: &Totals, arguments: &Arguments, took: Duration) -> ExitCode {
     totals.done.iter().for_each(|(kind, count)| println!("  {count:>9} {kind}"));
     println!("looked at:");
     totals.checks.iter().for_each(|(check, count)| println!("  {count:>9} {check}"));
-    let (silence, seed) = totals.longest_silence;
-    println!(
-        "longest stall: {:.1} s, seed {seed}",
-        silence.as_secs_f64()
-    );
+    let (silence, seed) = totals.longest_stall;
+    println!("longest stall: {:.1} s, seed {seed}", silence.as_secs_f64());
     let (from, seeds) = (arguments.from, arguments.seeds);
     println!(
         "seeds {from}..{} on wire version {}: {} records delivered in {:.1} simulated hours, {:.0} s; {} violations",

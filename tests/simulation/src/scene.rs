@@ -56,8 +56,8 @@ impl Scene {
     }
 
     /// Limits the bandwidth to each consumer, over all its connections.
-    pub fn narrow(&self, bytes_per_second: u64) {
-        self.network.narrow(bytes_per_second);
+    pub fn bandwidth_limit(&self, bytes_per_second: u64) {
+        self.network.bandwidth_limit(bytes_per_second);
     }
 
     /// Makes all connections half-open, as a router restart would. New ones work.
@@ -67,7 +67,7 @@ impl Scene {
 
     /// How many connections there are, as far as the brokers know.
     pub fn connections(&self) -> usize {
-        self.network.open_at_all()
+        self.network.total_connections()
     }
 
     /// Total bytes that consumers have read.

@@ -2,7 +2,7 @@
 
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use cursus_simulation::{Plan, Step, What, run};
+use cursus_simulation::{Action, Plan, Step, run};
 
 #[test]
 fn no_seed_contradicts_the_contract() {
@@ -23,7 +23,7 @@ fn the_replay_command_has_every_flag() {
 }
 
 #[test]
-fn nor_does_one_in_a_subscription_group() {
+fn no_seed_contradicts_the_contract_in_a_subscription_group() {
     // Different seeds from the test above, for more coverage.
     check(1000..1080, |seed| Plan::drawn(seed).in_subscription_group());
 }
@@ -36,7 +36,7 @@ fn check(seeds: std::ops::Range<u64>, drawn: fn(u64) -> Plan) {
             scope.spawn(|| {
                 loop {
                     let seed = next.fetch_add(1, Ordering::Relaxed);
-                    if seed >= seeds.end {
+                    if seed >= seeds.end || !found.lock().unwrap().is_empty() {
                         return;
                     }
                     let plan = drawn(seed);
@@ -48,11 +48,11 @@ fn check(seeds: std::ops::Range<u64>, drawn: fn(u64) -> Plan) {
         }
     });
     let found = found.into_inner().unwrap();
-    assert!(found.is_empty(), "{} of {} seeds failed:\n{}", found.len(), seeds.count(), found.join("\n"));
+    assert!(found.is_empty(), "stopped at the first failing seed:\n{}", found.join("\n"));
 }
 
 #[test]
-fn a_seed_does_the_same_again() {
+fn a_seed_is_deterministic() {
     for seed in 0..20 {
         let plan = on_alternating_versions(seed);
         let (once, again) = (run(&plan, true), run(&plan, true));
@@ -70,22 +70,22 @@ fn a_plan_is_read_back_as_it_was_written() {
 }
 
 #[test]
-fn a_plan_that_names_what_is_not_there_is_refused() {
-    type Harm = fn(&mut Plan);
-    let wrong: [(&str, Harm); 7] = [
+fn invalid_plans_are_rejected() {
+    type Mutation = fn(&mut Plan);
+    let wrong: [(&str, Mutation); 7] = [
         ("subscription groups", |plan| *plan = plan.clone().on_wire_v2().in_subscription_group()),
         ("a member", |plan| plan.members.clear()),
         ("earliest or latest", |plan| plan.reset = "sometimes".to_owned()),
         ("fetch_wait", |plan| plan.members[0].settings.push(("fetch_wait".to_owned(), "1".to_owned()))),
-        ("member 9", |plan| plan.steps.push(Step { at_ms: 0, what: What::Ask { member: 9 } })),
-        ("broker 9", |plan| plan.steps.push(Step { at_ms: 0, what: What::Freeze { broker: 9 } })),
+        ("member 9", |plan| plan.steps.push(Step { at_ms: 0, what: Action::Ask { member: 9 } })),
+        ("broker 9", |plan| plan.steps.push(Step { at_ms: 0, what: Action::Freeze { broker: 9 } })),
         ("no command", |plan| {
-            plan.steps.push(Step { at_ms: 0, what: What::Hold { command: "NOPE".to_owned(), ms: 1 } });
+            plan.steps.push(Step { at_ms: 0, what: Action::Hold { command: "NOPE".to_owned(), ms: 1 } });
         }),
     ];
-    for (named, harm) in wrong {
+    for (named, fault) in wrong {
         let mut plan = Plan::drawn(7);
-        harm(&mut plan);
+        fault(&mut plan);
         let error = plan.check().expect_err(named);
         assert!(error.contains(named), "{error:?} doesn't name {named:?}");
     }
@@ -93,7 +93,7 @@ fn a_plan_that_names_what_is_not_there_is_refused() {
 
 /// Replays minimised schedules that once found a bug.
 #[test]
-fn what_was_found_once_stays_mended() {
+fn saved_regression_plans_pass() {
     let found = std::path::Path::new(env!("CARGO_MANIFEST_DIR")).join("found");
     let mut plans: Vec<_> = std::fs::read_dir(found).unwrap().map(|entry| entry.unwrap().path()).collect();
     plans.sort();

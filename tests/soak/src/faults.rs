@@ -66,7 +66,7 @@ const REASONS: [&str; 5] = ["timeout", "stopped", "removed", "error", "whim"];
 
 /// A fault's action.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) enum Act {
+pub(crate) enum Action {
     /// A control command, and optionally a delay in seconds and the command that undoes it.
     Cluster { does: Value, undone: Option<(u64, Value)> },
     /// One of the members expires: the n-th, modulo how many there are.
@@ -83,28 +83,28 @@ pub(crate) enum Act {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Fault {
     pub(crate) kind: Kind,
-    pub(crate) act: Act,
+    pub(crate) act: Action,
 }
 
 impl fmt::Display for Fault {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(self.kind)?;
         match &self.act {
-            Act::Cluster { does, undone } => {
+            Action::Cluster { does, undone } => {
                 for (name, value) in does.as_object().into_iter().flatten().filter(|(name, _)| *name != "do") {
                     write!(f, " {name}={value}")?;
                 }
                 undone.as_ref().map_or(Ok(()), |(seconds, _)| write!(f, " for {seconds} s"))
             }
-            Act::ExpireMember(number) => write!(f, " {number}"),
-            Act::SuspendMember { slot, seconds } => write!(f, " {slot} for {seconds} s"),
-            Act::KillMember | Act::ReplaceMember => Ok(()),
+            Action::ExpireMember(number) => write!(f, " {number}"),
+            Action::SuspendMember { slot, seconds } => write!(f, " {slot} for {seconds} s"),
+            Action::KillMember | Action::ReplaceMember => Ok(()),
         }
     }
 }
 
 /// The order of the faults: round by round, each kind once in a round.
-pub(crate) struct Order {
+pub(crate) struct Schedule {
     random: SplitMix,
     kinds: Vec<Kind>,
     /// How long a fault may last, in seconds.
@@ -112,7 +112,7 @@ pub(crate) struct Order {
     round: Vec<Kind>,
 }
 
-impl Order {
+impl Schedule {
     /// Schedules the kinds in `only`, or all if it is empty, at intervals of `every` seconds.
     pub(crate) fn new(seed: u64, only: &[String], every: f64) -> Self {
         let kinds = KINDS.into_iter().filter(|kind| only.is_empty() || only.iter().any(|name| name == kind)).collect();
@@ -131,20 +131,20 @@ impl Order {
         Fault { kind, act: self.act(kind) }
     }
 
-    fn act(&mut self, kind: Kind) -> Act {
+    fn act(&mut self, kind: Kind) -> Action {
         let broker = self.random.below(BROKERS as u64);
         let seconds = self.between(1, self.longest);
         let times = self.between(1, 4);
         // One broker, or all of them.
         let some = if self.random.below(3) == 0 { json!(null) } else { json!(broker) };
         let does = match kind {
-            "expire_member" => return Act::ExpireMember(self.random.next_u64()),
-            "kill_member" => return Act::KillMember,
-            "replace_member" => return Act::ReplaceMember,
+            "expire_member" => return Action::ExpireMember(self.random.next_u64()),
+            "kill_member" => return Action::KillMember,
+            "replace_member" => return Action::ReplaceMember,
             // Half of them for longer than a session lasts.
             "suspend_member" => {
                 let seconds = if self.random.below(2) == 0 { self.between(2, 8) } else { self.between(16, 26) };
-                return Act::SuspendMember { slot: self.random.below(3), seconds };
+                return Action::SuspendMember { slot: self.random.below(3), seconds };
             }
             "move_coordinator" => json!({ "group": GROUP, "broker": broker }),
             "move_leader" => {
@@ -155,7 +155,7 @@ impl Order {
                 let undo = of_some(some.clone(), json!({ "do": "delay", "delay_ms": 0 }));
                 let mut does = of_some(some, json!({ "delay_ms": self.between(50, 1500) }));
                 does["do"] = json!(kind);
-                return Act::Cluster { does, undone: Some((seconds, undo)) };
+                return Action::Cluster { does, undone: Some((seconds, undo)) };
             }
             "fail_next" => {
                 let (command, error) = ERRORS[self.random.below(ERRORS.len() as u64) as usize];
@@ -177,7 +177,7 @@ impl Order {
         let undone = back.map(|back| (seconds, json!({ "do": back, "broker": broker })));
         let mut does = does;
         does["do"] = json!(kind);
-        Act::Cluster { does, undone }
+        Action::Cluster { does, undone }
     }
 
     fn between(&self, from: u64, to: u64) -> u64 {
@@ -202,7 +202,7 @@ mod tests {
     #[test]
     fn the_same_seed_draws_the_same_faults_and_another_one_others() {
         let draw = |seed| {
-            let mut order = Order::new(seed, &[], 20.0);
+            let mut order = Schedule::new(seed, &[], 20.0);
             (0..50).map(|_| order.draw()).collect::<Vec<_>>()
         };
         assert_eq!(draw(7), draw(7));
@@ -211,7 +211,7 @@ mod tests {
 
     #[test]
     fn a_round_has_each_kind_once() {
-        let mut order = Order::new(1, &[], 20.0);
+        let mut order = Schedule::new(1, &[], 20.0);
         for _ in 0..20 {
             let round: BTreeSet<Kind> = KINDS.iter().map(|_| order.draw().kind).collect();
             assert_eq!(round.len(), KINDS.len());
@@ -222,12 +222,12 @@ mod tests {
     fn only_the_kinds_that_are_named_are_drawn_and_none_lasts_until_the_next() {
         let only = ["kill_broker".to_owned(), "delay".to_owned()];
         for (every, longest) in [(20.0, 15), (8.0, 6), (2.0, 1), (0.5, 1)] {
-            let mut order = Order::new(5, &only, every);
+            let mut order = Schedule::new(5, &only, every);
             let drawn: Vec<Fault> = (0..200).map(|_| order.draw()).collect();
             let kinds: BTreeSet<Kind> = drawn.iter().map(|fault| fault.kind).collect();
             assert_eq!(kinds, BTreeSet::from(["kill_broker", "delay"]));
             let lasting = drawn.iter().map(|fault| match &fault.act {
-                Act::Cluster { undone: Some((seconds, _)), .. } => *seconds,
+                Action::Cluster { undone: Some((seconds, _)), .. } => *seconds,
                 other => panic!("{other:?} isn't undone"),
             });
             assert_eq!(lasting.max(), Some(longest));
@@ -235,7 +235,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_cluster_takes_all_that_is_drawn() {
+    async fn the_cluster_accepts_every_fault() {
         let options = cursus_embedded::Options { brokers: BROKERS, ..Default::default() };
         let cluster = cursus_embedded::Cluster::start(options).await.unwrap();
         cluster.create_topic(TOPIC, PARTITIONS).unwrap();
@@ -243,9 +243,9 @@ mod tests {
         let address = listener.local_address().unwrap().to_string();
         let _served = tokio::spawn(cursus_embedded::control_port::serve(cluster.clone(), listener));
         let mut control = crate::control::Control::connect(&address).await.unwrap();
-        let mut order = Order::new(3, &[], 20.0);
+        let mut order = Schedule::new(3, &[], 20.0);
         for _ in 0..30 * KINDS.len() {
-            let Act::Cluster { does, undone } = order.draw().act else { continue };
+            let Action::Cluster { does, undone } = order.draw().act else { continue };
             control.tell(does).await.unwrap();
             if let Some((_, undo)) = undone {
                 control.tell(undo).await.unwrap();

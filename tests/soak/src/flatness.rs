@@ -81,13 +81,13 @@ mod tests {
     }
 
     #[test]
-    fn what_grows_a_little_all_the_time_is_not_flat() {
+    fn steady_growth_is_detected() {
         assert!(!growth(|second| 100 + second).is_within(BOUND));
         assert!(growth(|second| 100 + second / 10).is_within(BOUND));
     }
 
     #[test]
-    fn what_grows_at_first_and_what_rises_for_a_moment_is_flat() {
+    fn warm_up_and_spikes_are_not_growth() {
         assert!(growth(|second| second.min(20) * 50).is_within(BOUND));
         let rising = growth(|second| if second % 20 < 5 { 400 } else { 100 });
         assert!(rising.is_within(BOUND));
@@ -95,7 +95,7 @@ mod tests {
     }
 
     #[test]
-    fn a_bound_is_what_may_still_be_reached() {
+    fn the_bound_is_inclusive() {
         let late = |late| growth(|second| if second < 50 { 100 } else { late });
         assert!(late(112).is_within(BOUND));
         assert!(!late(113).is_within(BOUND));
@@ -103,7 +103,7 @@ mod tests {
     }
 
     #[test]
-    fn without_values_there_is_nothing_to_say() {
+    fn an_empty_series_has_no_result() {
         assert!(Growth::of(&[(1.0, 5), (99.0, 5)], 100.0).is_none());
         assert!(Growth::of(&[], 100.0).is_none());
     }

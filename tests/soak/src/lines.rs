@@ -17,7 +17,7 @@ pub(crate) enum Line {
         runs: Vec<Run>,
     },
     /// Periodic metrics.
-    Figures(Box<Figures>),
+    Metrics(Box<Metrics>),
     /// The member exits with an error.
     Failed { why: String },
     /// The member has closed on request.
@@ -36,7 +36,7 @@ pub(crate) struct Run {
 
 /// A member's resource usage and consumer statistics.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
-pub(crate) struct Figures {
+pub(crate) struct Metrics {
     pub(crate) rss_kib: u64,
     /// The minimum heap size since the last report, which excludes temporary buffers.
     pub(crate) heap_kib: u64,
@@ -64,7 +64,7 @@ pub(crate) struct Figures {
 }
 
 /// Writes and flushes a whole line, so that it survives a SIGKILL.
-pub(crate) fn say(line: &Line) {
+pub(crate) fn emit(line: &Line) {
     let Ok(mut text) = serde_json::to_vec(line) else { return };
     text.push(b'\n');
     let mut out = std::io::stdout().lock();
@@ -77,13 +77,14 @@ mod tests {
     use super::*;
 
     #[test]
-    fn every_line_is_read_as_it_was_said() {
+    fn every_message_round_trips() {
         let partitions = BTreeMap::from([(3, (7, 9, Some(5), Some("h:1".to_owned()))), (4, (0, 0, None, None))]);
         let raised = BTreeMap::from([("Rebalancing".to_owned(), 2)]);
-        let figures = Figures { rss_kib: 8000, partitions, raised, failing_seconds: Some(0.5), ..Figures::default() };
+        let member_metrics =
+            Metrics { rss_kib: 8000, partitions, raised, failing_seconds: Some(0.5), ..Metrics::default() };
         for line in [
             Line::Processed { assignment: 4, runs: vec![Run { partition: 5, from: 6, to: 7 }] },
-            Line::Figures(Box::new(figures)),
+            Line::Metrics(Box::new(member_metrics)),
             Line::Failed { why: "because".to_owned() },
             Line::Closed { given_up: vec!["a commit".to_owned()] },
         ] {

@@ -5,11 +5,11 @@
 // Lists of one range are intended.
 #![allow(clippy::single_range_in_vec_init)]
 
-mod book;
 mod brokers;
 mod control;
 mod faults;
 mod flatness;
+mod ledger;
 mod lines;
 mod member;
 mod orchestrator;

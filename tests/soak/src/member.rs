@@ -11,11 +11,11 @@ use cursus_consumer::{Batch, Consumer, Environment, Error, ErrorKind, Record, Ru
 use tokio::runtime::Handle;
 use tokio::time::{MissedTickBehavior, interval};
 
-use crate::lines::{Figures, Line, Run, say};
+use crate::lines::{Line, Metrics, Run, emit};
 use crate::{GROUP, HEAP, Result, TOPIC, end_with_parent, mark};
 
 /// The interval between metric reports.
-const FIGURES_EVERY: Duration = Duration::from_secs(10);
+const METRICS_INTERVAL: Duration = Duration::from_secs(10);
 
 /// The heap sampling interval, short enough to catch an idle moment.
 const HEAP_EVERY: Duration = Duration::from_millis(100);
@@ -77,7 +77,7 @@ pub(crate) fn run(member: &Member) -> Result<ExitCode> {
     tokio::runtime::Builder::new_multi_thread().worker_threads(2).enable_all().build()?.block_on(async {
         let consumer = Arc::new(Consumer::new(settings, Environment::current()));
         let raised = Raised::default();
-        let figures = tokio::spawn(tell_figures(Arc::clone(&consumer), Arc::clone(&raised)));
+        let member_metrics = tokio::spawn(tell_figures(Arc::clone(&consumer), Arc::clone(&raised)));
         let closing = Arc::clone(&consumer);
         tokio::spawn(async move {
             parent_ended.await;
@@ -89,14 +89,14 @@ pub(crate) fn run(member: &Member) -> Result<ExitCode> {
             Style::Run => handle(&consumer).await,
         };
         consumer.close(None).await;
-        figures.abort();
+        member_metrics.abort();
         Ok(match worked {
             Ok(()) => {
-                say(&Line::Closed { given_up: consumer.statistics().given_up });
+                emit(&Line::Closed { given_up: consumer.statistics().given_up });
                 ExitCode::SUCCESS
             }
             Err(error) => {
-                say(&Line::Failed { why: error.to_string() });
+                emit(&Line::Failed { why: error.to_string() });
                 ExitCode::FAILURE
             }
         })
@@ -114,7 +114,7 @@ async fn commit_each(consumer: &Consumer, raised: &Raised) -> Result<()> {
         };
         match turn.await {
             Ok(processed) => processed?,
-            Err(error) if goes_on(&error, raised)? => {}
+            Err(error) if can_continue(&error, raised)? => {}
             Err(_) => return Ok(()),
         }
     }
@@ -125,14 +125,14 @@ async fn poll_on(consumer: &Consumer, raised: &Raised) -> Result<()> {
     loop {
         match consumer.poll(Some(POLL)).await {
             Ok(batch) => process(&batch)?,
-            Err(error) if goes_on(&error, raised)? => {}
+            Err(error) if can_continue(&error, raised)? => {}
             Err(_) => return Ok(()),
         }
     }
 }
 
 /// Returns true for a recoverable error and false after close. Other errors are fatal.
-fn goes_on(error: &Error, raised: &Raised) -> Result<bool> {
+fn can_continue(error: &Error, raised: &Raised) -> Result<bool> {
     match error.kind() {
         ErrorKind::Closed => Ok(false),
         ErrorKind::Rebalancing
@@ -162,7 +162,7 @@ fn process(batch: &Batch) -> Result<()> {
             _ => runs.push(Run { partition, from: offset, to: offset + 1 }),
         }
     }
-    say(&Line::Processed { assignment: group.generation, runs });
+    emit(&Line::Processed { assignment: group.generation, runs });
     Ok(())
 }
 
@@ -174,7 +174,7 @@ async fn handle(consumer: &Consumer) -> Result<()> {
         check(partition, offset, record.value())?;
         // Each assignment spawns new worker tasks, and task ids increase.
         let assignment = tokio::task::id().to_string().parse().unwrap_or_default();
-        say(&Line::Processed { assignment, runs: vec![Run { partition, from: offset, to: offset + 1 }] });
+        emit(&Line::Processed { assignment, runs: vec![Run { partition, from: offset, to: offset + 1 }] });
         Ok(())
     };
     consumer.run(handler).await.map_err(|error: RunError<String>| error.to_string().into())
@@ -190,7 +190,7 @@ fn check(partition: u32, offset: u64, value: &[u8]) -> std::result::Result<(), S
 }
 
 async fn tell_figures(consumer: Arc<Consumer>, raised: Raised) {
-    let (mut telling, mut looking) = (interval(FIGURES_EVERY), interval(HEAP_EVERY));
+    let (mut telling, mut looking) = (interval(METRICS_INTERVAL), interval(HEAP_EVERY));
     for ticks in [&mut telling, &mut looking] {
         ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
     }
@@ -202,13 +202,13 @@ async fn tell_figures(consumer: Arc<Consumer>, raised: Raised) {
                 let raised = raised.lock().unwrap_or_else(PoisonError::into_inner).clone();
                 let heap = least.min(HEAP.allocated());
                 least = usize::MAX;
-                say(&Line::Figures(Box::new(figures(&consumer, heap, raised))));
+                emit(&Line::Metrics(Box::new(member_metrics(&consumer, heap, raised))));
             }
         }
     }
 }
 
-fn figures(consumer: &Consumer, heap: usize, raised: BTreeMap<String, u64>) -> Figures {
+fn member_metrics(consumer: &Consumer, heap: usize, raised: BTreeMap<String, u64>) -> Metrics {
     let statistics = consumer.statistics();
     let partitions = statistics.partitions.into_iter();
     let status = fs::read_to_string("/proc/self/status").unwrap_or_default();
@@ -216,7 +216,7 @@ fn figures(consumer: &Consumer, heap: usize, raised: BTreeMap<String, u64>) -> F
         let line = status.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix(':'));
         line.and_then(|line| line.split_whitespace().next()?.parse().ok()).unwrap_or(0)
     };
-    Figures {
+    Metrics {
         rss_kib: of_status("VmRSS"),
         heap_kib: heap as u64 / 1024,
         sockets: sockets(),

@@ -12,24 +12,24 @@ use tokio::sync::{mpsc, watch};
 use tokio::task::JoinHandle;
 use tokio::time::{Instant, sleep_until, timeout};
 
-use crate::book::Book;
 use crate::control::Control;
-use crate::faults::{self, Act, Fault, Kind, Order};
-use crate::lines::{Figures, Line};
+use crate::faults::{self, Action, Fault, Kind, Schedule};
+use crate::ledger::Ledger;
+use crate::lines::{Line, Metrics};
 use crate::member::Style;
 use crate::processes::{Brokers, Event, Member};
-use crate::table::Place;
+use crate::table::Slot;
 use crate::{GROUP, PARTITIONS, Result, TOPIC, producer, table};
 
 /// The time allowed for catching up after the last fault.
 const DRAIN: Duration = Duration::from_secs(120);
 
 /// The time allowed for members to close.
-const FAREWELL: Duration = Duration::from_secs(20);
+const CLOSE_TIMEOUT: Duration = Duration::from_secs(20);
 
 /// Stall durations that trigger a diagnostic and a failure.
-const LONG_SILENCE: Duration = Duration::from_secs(30);
-const WORST_SILENCE: Duration = Duration::from_secs(90);
+const STALL_WARNING: Duration = Duration::from_secs(30);
+const MAX_STALL: Duration = Duration::from_secs(90);
 
 /// How many records below the committed offset are kept, so that a day's run needs no more memory than an hour's.
 const KEPT: u64 = 20_000;
@@ -79,14 +79,14 @@ struct Soak {
     victim: usize,
     /// Determines which slots use streaming.
     streaming: u64,
-    places: Vec<Place>,
-    book: Book,
+    places: Vec<Slot>,
+    ledger: Ledger,
     faults: BTreeMap<Kind, u64>,
     latest: Kind,
     undo: Vec<(Instant, Undo)>,
     failures: Vec<String>,
     /// Whether the current stall has been reported.
-    told_silence: bool,
+    stall_reported: bool,
 }
 
 /// How the run ended.
@@ -108,7 +108,7 @@ async fn soak(plan: &Plan) -> Result<ExitCode> {
     let seed = plan.seed.unwrap_or_else(clock);
     let brokers = Brokers::start(plan.wire_version).await?;
     let control = Control::connect(&brokers.control).await?;
-    let (events, mut happening) = mpsc::channel(1000);
+    let (events, mut incoming) = mpsc::channel(1000);
     let (stop, stopped) = watch::channel(false);
     let producing = producer::run(Control::connect(&brokers.control).await?, plan.rate, events.clone(), stopped);
     let mut soak = Soak {
@@ -120,13 +120,13 @@ async fn soak(plan: &Plan) -> Result<ExitCode> {
         started: 0,
         victim: (seed % 3) as usize,
         streaming: seed / 3,
-        places: (0..Style::ALL.len()).map(|_| Place::default()).collect(),
-        book: Book::new(PARTITIONS),
+        places: (0..Style::ALL.len()).map(|_| Slot::default()).collect(),
+        ledger: Ledger::new(PARTITIONS),
         faults: BTreeMap::new(),
         latest: "none",
         undo: Vec::new(),
         failures: Vec::new(),
-        told_silence: false,
+        stall_reported: false,
     };
     for slot in 0..Style::ALL.len() {
         soak.start_member(slot)?;
@@ -142,12 +142,12 @@ async fn soak(plan: &Plan) -> Result<ExitCode> {
     );
     let producing = tokio::spawn(producing);
     let end =
-        soak.go_on(plan, &mut Order::new(seed, &plan.only, plan.fault_every), &mut happening, &mut signals).await?;
+        soak.go_on(plan, &mut Schedule::new(seed, &plan.only, plan.fault_every), &mut incoming, &mut signals).await?;
     let _ = stop.send(true);
     let lasted = soak.begun.elapsed();
     if end == End::Time {
-        soak.drain(&producing, &mut happening).await?;
-        soak.part(&mut happening).await;
+        soak.drain(&producing, &mut incoming).await?;
+        soak.part(&mut incoming).await;
     }
     // Dropping the remaining processes kills them.
     Ok(soak.judge(end, lasted))
@@ -191,8 +191,8 @@ impl Soak {
     async fn go_on(
         &mut self,
         plan: &Plan,
-        order: &mut Order,
-        happening: &mut mpsc::Receiver<Event>,
+        order: &mut Schedule,
+        incoming: &mut mpsc::Receiver<Event>,
         signals: &mut (Signal, Signal),
     ) -> Result<End> {
         let over = self.begun + Duration::from_secs_f64(plan.minutes * 60.0);
@@ -214,7 +214,7 @@ impl Soak {
                     minute += Duration::from_secs(60);
                     self.report().await?;
                 }
-                Some(event) = happening.recv() => self.take(event)?,
+                Some(event) = incoming.recv() => self.take(event)?,
             }
         }
     }
@@ -225,30 +225,30 @@ impl Soak {
         self.tell(&format!("fault {}: {fault}", self.faults.values().sum::<u64>()));
         let later = |seconds| Instant::now() + Duration::from_secs(seconds);
         match fault.act {
-            Act::Cluster { does, undone } => {
+            Action::Cluster { does, undone } => {
                 self.control.tell(does).await?;
                 self.undo.extend(undone.map(|(seconds, request)| (later(seconds), Undo::Tell(request))));
             }
-            Act::ExpireMember(number) => {
+            Action::ExpireMember(number) => {
                 let members = self.control.members().await?;
                 let Some(index) = number.checked_rem(members.len() as u64) else { return Ok(()) };
                 let request = json!({ "do": "expire_member", "group": GROUP, "member": members[index as usize] });
                 // It may have left since.
                 let _ = self.control.tell(request).await;
             }
-            Act::KillMember => {
+            Action::KillMember => {
                 if let Some((_, member)) = self.at(self.victim) {
                     member.kill()?;
                 }
                 self.start_member(self.victim)?;
             }
-            Act::ReplaceMember => {
+            Action::ReplaceMember => {
                 if let Some((_, member)) = self.at(self.victim) {
                     member.close();
                 }
                 self.start_member(self.victim)?;
             }
-            Act::SuspendMember { slot, seconds } => {
+            Action::SuspendMember { slot, seconds } => {
                 if let Some((number, member)) = self.at(slot as usize) {
                     member.suspend()?;
                     self.undo.push((later(seconds), Undo::Continue(number)));
@@ -279,26 +279,32 @@ impl Soak {
     fn take(&mut self, event: Event) -> Result<()> {
         let now = self.now();
         match event {
-            Event::Produced(partition, end) => self.book.produced(partition, end),
-            Event::Said(number, Line::Processed { assignment, runs }) => {
+            Event::Produced(partition, end) => self.ledger.produced(partition, end),
+            Event::Message(number, Line::Processed { assignment, runs }) => {
                 for run in runs {
-                    if let Err(disorder) = self.book.processed(number, assignment, run, now, self.latest) {
+                    if let Err(disorder) = self.ledger.processed(number, assignment, run, now, self.latest) {
                         self.fail(disorder.to_string());
                     }
                 }
             }
-            Event::Said(number, Line::Figures(figures)) => {
+            Event::Message(number, Line::Metrics(member_metrics)) => {
                 let Some(member) = self.members.get_mut(&number) else { return Ok(()) };
                 if !member.may_end {
-                    let values = [figures.rss_kib, figures.heap_kib, figures.sockets, figures.tasks, figures.threads];
+                    let values = [
+                        member_metrics.rss_kib,
+                        member_metrics.heap_kib,
+                        member_metrics.sockets,
+                        member_metrics.tasks,
+                        member_metrics.threads,
+                    ];
                     for (series, value) in self.places[member.slot].series.iter_mut().zip(values) {
                         series.push((now.as_secs_f64(), value));
                     }
                 }
-                member.figures = Some(figures);
+                member.member_metrics = Some(member_metrics);
             }
-            Event::Said(number, Line::Failed { why }) => self.fail(format!("member {number} failed: {why}")),
-            Event::Said(number, Line::Closed { given_up }) => {
+            Event::Message(number, Line::Failed { why }) => self.fail(format!("member {number} failed: {why}")),
+            Event::Message(number, Line::Closed { given_up }) => {
                 if !given_up.is_empty() {
                     self.tell(&format!("member {number} closed and gave up: {}", given_up.join("; ")));
                 }
@@ -325,38 +331,38 @@ impl Soak {
             let request = json!({ "do": does, "topic": topic, "partition": partition, "earliest": earliest });
             self.control.tell(request).await?;
         }
-        let behind: u64 = self.book.missing().values().flatten().map(|range| range.end - range.start).sum();
-        let duplicates: u64 = self.book.duplicates().values().sum();
+        let behind: u64 = self.ledger.missing().values().flatten().map(|range| range.end - range.start).sum();
+        let duplicates: u64 = self.ledger.duplicates().values().sum();
         self.tell(&format!(
             "records {}, not processed yet {behind}, duplicates {duplicates}, committed {}",
-            self.book.records(),
+            self.ledger.records(),
             committed.values().sum::<u64>()
         ));
         for (number, member) in &self.members {
-            if let Some(figures) = &member.figures {
-                println!("         member {number} {} {}: {}", member.style.name(), member.mode, short(figures));
+            if let Some(member_metrics) = &member.member_metrics {
+                println!("         member {number} {} {}: {}", member.style.name(), member.mode, short(member_metrics));
             }
         }
-        self.look_for_silence();
+        self.report_stalls();
         Ok(())
     }
 
     /// Prints the members' state if a partition stalls.
-    fn look_for_silence(&mut self) {
-        let silent = self.book.silent_for(self.now()).into_iter().filter(|(_, lasts)| *lasts > LONG_SILENCE);
+    fn report_stalls(&mut self) {
+        let silent = self.ledger.stalled_for(self.now()).into_iter().filter(|(_, lasts)| *lasts > STALL_WARNING);
         let silent: Vec<String> = silent.map(|(partition, lasts)| format!("{partition} for {lasts:.0?}")).collect();
         if silent.is_empty() {
-            self.told_silence = false;
-        } else if !std::mem::replace(&mut self.told_silence, true) {
+            self.stall_reported = false;
+        } else if !std::mem::replace(&mut self.stall_reported, true) {
             self.tell(&format!("silent: partition {}", silent.join(", ")));
             for (number, member) in &self.members {
-                println!("         member {number}: {:?}", member.figures);
+                println!("         member {number}: {:?}", member.member_metrics);
             }
         }
     }
 
     /// Undoes all faults and waits until everything is processed and committed.
-    async fn drain(&mut self, producing: &JoinHandle<()>, happening: &mut mpsc::Receiver<Event>) -> Result<()> {
+    async fn drain(&mut self, producing: &JoinHandle<()>, incoming: &mut mpsc::Receiver<Event>) -> Result<()> {
         let last = self.undo.iter().map(|(due, _)| *due).max().unwrap_or_else(Instant::now);
         self.undo_until(last).await?;
         self.tell("the faults are over");
@@ -366,18 +372,18 @@ impl Soak {
             let is_over = producing.is_finished();
             let committed = self.control.committed().await?;
             let ends: BTreeMap<u32, u64> = self.control.ask(json!({ "do": "end_offsets", "topic": TOPIC })).await?;
-            let all_is_told = is_over && self.book.ends() == ends;
-            if all_is_told && committed == ends && self.book.missing().is_empty() {
+            let all_is_told = is_over && self.ledger.ends() == ends;
+            if all_is_told && committed == ends && self.ledger.missing().is_empty() {
                 self.tell(&format!("all is processed and committed: {committed:?}"));
                 return Ok(());
             }
             if Instant::now() > deadline {
-                let missing = self.book.missing();
+                let missing = self.ledger.missing();
                 self.fail(format!(
                     "after {DRAIN:?}: ends {ends:?}, committed {committed:?}, not processed {missing:?}"
                 ));
                 for (number, member) in &self.members {
-                    println!("         member {number}: {:?}", member.figures);
+                    println!("         member {number}: {:?}", member.member_metrics);
                 }
                 return Ok(());
             }
@@ -386,18 +392,18 @@ impl Soak {
             loop {
                 tokio::select! {
                     () = sleep_until(next) => break,
-                    Some(event) = happening.recv() => self.take(event)?,
+                    Some(event) = incoming.recv() => self.take(event)?,
                 }
             }
         }
     }
 
     /// Stops the members, and then the brokers.
-    async fn part(&mut self, happening: &mut mpsc::Receiver<Event>) {
+    async fn part(&mut self, incoming: &mut mpsc::Receiver<Event>) {
         self.members.values_mut().for_each(Member::close);
-        let ended = timeout(FAREWELL, async {
+        let ended = timeout(CLOSE_TIMEOUT, async {
             while !self.members.is_empty() {
-                if let Some(event) = happening.recv().await
+                if let Some(event) = incoming.recv().await
                     && let Err(error) = self.take(event)
                 {
                     self.fail(error.to_string());
@@ -407,7 +413,7 @@ impl Soak {
         });
         if ended.await.is_err() {
             let numbers: Vec<_> = self.members.keys().collect();
-            self.fail(format!("members {numbers:?} haven't ended {FAREWELL:?} after they were asked to"));
+            self.fail(format!("members {numbers:?} haven't ended {CLOSE_TIMEOUT:?} after they were asked to"));
         }
         match self.control.members().await {
             Ok(left) if left.is_empty() => {}
@@ -415,31 +421,29 @@ impl Soak {
             Err(error) => self.fail(error.to_string()),
         }
         drop(self.brokers.child.stdin.take());
-        match timeout(FAREWELL, self.brokers.child.wait()).await {
+        match timeout(CLOSE_TIMEOUT, self.brokers.child.wait()).await {
             Ok(Ok(status)) if status.success() => {}
             other => self.fail(format!("the brokers' process failed: {other:?}")),
         }
     }
 
     fn judge(mut self, end: End, lasted: Duration) -> ExitCode {
-        for (partition, ranges) in self.book.missing() {
+        for (partition, ranges) in self.ledger.missing() {
             if end == End::Time {
                 self.fail(format!("lost in partition {partition}: {ranges:?}"));
             }
         }
-        for (partition, end) in self.book.invented() {
+        for (partition, end) in self.ledger.never_produced() {
             self.fail(format!("processed and never written in partition {partition}: up to {end}"));
         }
-        for (partition, silence) in self.book.silences(lasted).into_iter().enumerate() {
-            if silence.lasted > WORST_SILENCE {
-                self.fail(format!("partition {partition} stalled for {:.0?}", silence.lasted));
+        for (partition, stall) in self.ledger.stalls(lasted).into_iter().enumerate() {
+            if stall.lasted > MAX_STALL {
+                self.fail(format!("partition {partition} stalled for {:.0?}", stall.lasted));
             }
         }
-        let grown = table::print(&self.book, &self.faults, &self.places, lasted);
+        let grown = table::print(&self.ledger, &self.faults, &self.places, lasted);
         if end == End::Interrupted {
-            println!(
-                "interrupted: in-flight records are counted as lost, and only earlier failures are reported"
-            );
+            println!("interrupted: in-flight records are counted as lost, and only earlier failures are reported");
         } else {
             self.failures.extend(grown);
         }
@@ -457,19 +461,19 @@ impl Soak {
     }
 }
 
-fn short(figures: &Figures) -> String {
-    let Figures {
+fn short(member_metrics: &Metrics) -> String {
+    let Metrics {
         rss_kib, heap_kib, sockets, tasks, threads, rebalances, reconnects, buffered_bytes, held_bytes, ..
-    } = figures;
-    let raised: Vec<String> = figures.raised.iter().map(|(name, count)| format!("{name} {count}")).collect();
+    } = member_metrics;
+    let raised: Vec<String> = member_metrics.raised.iter().map(|(name, count)| format!("{name} {count}")).collect();
     format!(
         "{rss_kib} KiB, heap {heap_kib} KiB, sockets {sockets}, tasks {tasks}, threads {threads}, partitions {:?}, rebalances {rebalances}, \
          reconnects {reconnects}, commits {}, corrupt {}, dropped {}, buffered {buffered_bytes} B, held {held_bytes} B, \
          raised {}",
-        figures.partitions.keys().collect::<Vec<_>>(),
-        figures.commits,
-        figures.corrupt_frames,
-        figures.dropped_records,
+        member_metrics.partitions.keys().collect::<Vec<_>>(),
+        member_metrics.commits,
+        member_metrics.corrupt_frames,
+        member_metrics.dropped_records,
         if raised.is_empty() { "nothing".to_owned() } else { raised.join(" ") },
     )
 }

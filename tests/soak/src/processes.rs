@@ -11,7 +11,7 @@ use tokio::process::{Child, ChildStdin, Command};
 use tokio::sync::mpsc;
 
 use crate::Result;
-use crate::lines::{Figures, Line};
+use crate::lines::{Line, Metrics};
 use crate::member::Style;
 
 /// An event from the producer or a member.
@@ -20,7 +20,7 @@ pub(crate) enum Event {
     /// A partition's log has grown up to here.
     Produced(u32, u64),
     /// A message from a member.
-    Said(u64, Line),
+    Message(u64, Line),
     /// A member's process has exited. This follows all its messages.
     Ended(u64, String),
     /// The test itself has failed.
@@ -69,7 +69,7 @@ pub(crate) struct Member {
     stdin: Option<ChildStdin>,
     /// Whether it was killed or asked to close, so that it may end.
     pub(crate) may_end: bool,
-    pub(crate) figures: Option<Box<Figures>>,
+    pub(crate) member_metrics: Option<Box<Metrics>>,
 }
 
 impl Member {
@@ -86,7 +86,7 @@ impl Member {
         let pid = Pid::from_raw(child.id().ok_or("a member ended at once")? as i32);
         let stdin = child.stdin.take();
         tokio::spawn(listen(child, number, events.clone()));
-        Ok(Self { slot, style, mode, pid, stdin, may_end: false, figures: None })
+        Ok(Self { slot, style, mode, pid, stdin, may_end: false, member_metrics: None })
     }
 
     /// Sends SIGKILL.
@@ -118,7 +118,7 @@ async fn listen(mut child: Child, number: u64, events: mpsc::Sender<Event>) {
         // Ignore a line that SIGKILL truncated.
         while out.read_until(b'\n', &mut line).await.is_ok() && line.ends_with(b"\n") {
             let event = match serde_json::from_slice(&line) {
-                Ok(said) => Event::Said(number, said),
+                Ok(said) => Event::Message(number, said),
                 Err(error) => {
                     Event::Broken(format!("member {number} said {:?}: {error}", String::from_utf8_lossy(&line)))
                 }

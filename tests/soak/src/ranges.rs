@@ -58,7 +58,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_what_is_new_is_counted() {
+    fn only_new_offsets_are_counted() {
         let mut ranges = Ranges::default();
         assert_eq!(ranges.add(10..20), 10);
         assert_eq!(ranges.add(10..20), 0);
@@ -80,7 +80,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_missing_is_found_at_the_start_between_and_at_the_end() {
+    fn gaps_are_found_at_any_position() {
         let mut ranges = Ranges::default();
         assert_eq!(ranges.missing(0), []);
         assert_eq!(ranges.missing(3), [0..3]);
@@ -92,7 +92,7 @@ mod tests {
     }
 
     #[test]
-    fn any_order_of_adding_gives_what_a_plain_set_gives() {
+    fn ranges_match_a_plain_set() {
         let random = cursus_net::SplitMix::seeded(5);
         let below = |bound| cursus_net::Randomness::below(&random, bound);
         for _ in 0..200 {

@@ -3,9 +3,9 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use crate::book::Book;
 use crate::faults::KINDS;
 use crate::flatness::{Bound, Growth, Series};
+use crate::ledger::Ledger;
 
 /// The metrics of each member process, and their allowed growth.
 pub(crate) const MEASURES: [(&str, Bound); 5] = [
@@ -18,7 +18,7 @@ pub(crate) const MEASURES: [(&str, Bound); 5] = [
 
 /// The history of one member slot.
 #[derive(Debug, Default)]
-pub(crate) struct Place {
+pub(crate) struct Slot {
     /// The style and the mode of its members.
     pub(crate) name: String,
     /// How many processes had it.
@@ -28,22 +28,22 @@ pub(crate) struct Place {
 }
 
 /// Prints the table, and returns the metrics that grew too much or lack samples.
-pub(crate) fn print(book: &Book, faults: &BTreeMap<&str, u64>, places: &[Place], lasted: Duration) -> Vec<String> {
-    let missing: u64 = book.missing().values().flatten().map(|range| range.end - range.start).sum();
-    let duplicates: u64 = book.duplicates().values().sum();
+pub(crate) fn print(ledger: &Ledger, faults: &BTreeMap<&str, u64>, places: &[Slot], lasted: Duration) -> Vec<String> {
+    let missing: u64 = ledger.missing().values().flatten().map(|range| range.end - range.start).sum();
+    let duplicates: u64 = ledger.duplicates().values().sum();
     let minutes = lasted.as_secs_f64() / 60.0;
     println!();
     println!("duration      {minutes:.1} min");
-    println!("records       {}", book.records());
+    println!("records       {}", ledger.records());
     println!("losses        {missing}");
-    println!("duplicates    {duplicates}: {}", listed(book.duplicates()));
+    println!("duplicates    {duplicates}: {}", listed(ledger.duplicates()));
     println!("faults        {}: {}", faults.values().sum::<u64>(), listed(faults));
     let never: Vec<_> = KINDS.into_iter().filter(|kind| !faults.contains_key(kind)).collect();
     if !never.is_empty() {
         println!("              none of: {}", never.join(", "));
     }
-    for (partition, silence) in book.silences(lasted).into_iter().enumerate() {
-        let (seconds, until) = (silence.lasted.as_secs_f64(), silence.until.as_secs_f64());
+    for (partition, stall) in ledger.stalls(lasted).into_iter().enumerate() {
+        let (seconds, until) = (stall.lasted.as_secs_f64(), stall.until.as_secs_f64());
         println!("partition {partition}   longest silence {seconds:.1} s, until {until:.0} s");
     }
     println!();
@@ -55,7 +55,7 @@ pub(crate) fn print(book: &Book, faults: &BTreeMap<&str, u64>, places: &[Place],
     let mut grown = Vec::new();
     for place in places {
         for ((measure, bound), series) in MEASURES.into_iter().zip(&place.series) {
-            let Place { name, processes, .. } = place;
+            let Slot { name, processes, .. } = place;
             let Some(growth) = Growth::of(series, lasted.as_secs_f64()) else {
                 println!("{name:<18} {processes:>9}  {measure:<12} too few figures");
                 grown.push(format!("{measure} of {name} can't be judged: there are too few figures"));

@@ -21,7 +21,7 @@ use crate::draw::Draw;
 use crate::network::socket::SimulatedSocket;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) enum Way {
+pub(crate) enum Direction {
     ToBroker,
     ToMember,
 }
@@ -41,7 +41,7 @@ struct Pipe {
     /// When the reader sees the end of the stream.
     ended: Option<Instant>,
     /// The reader is gone.
-    deaf: bool,
+    reader_closed: bool,
     reader: Option<Waker>,
     writer: Option<Waker>,
 }
@@ -65,10 +65,10 @@ struct Connection {
 }
 
 impl Connection {
-    fn pipe(&mut self, way: Way) -> &mut Pipe {
+    fn pipe(&mut self, way: Direction) -> &mut Pipe {
         match way {
-            Way::ToBroker => &mut self.to_broker,
-            Way::ToMember => &mut self.to_member,
+            Direction::ToBroker => &mut self.to_broker,
+            Direction::ToMember => &mut self.to_member,
         }
     }
 }
@@ -78,12 +78,12 @@ pub(crate) struct Wires {
     listeners: BTreeMap<SocketAddr, UnboundedSender<SimulatedSocket>>,
     connections: BTreeMap<u64, Connection>,
     next: u64,
-    blocked: BTreeSet<(usize, u16, Way)>,
+    blocked: BTreeSet<(usize, u16, Direction)>,
     dead: BTreeSet<usize>,
     /// Added to every delay.
     slower: Duration,
     /// The bandwidth to each member over all its connections, in bytes per second.
-    narrow: Option<u64>,
+    bandwidth_limit: Option<u64>,
     full_until: BTreeMap<usize, Instant>,
     tap: Option<Arc<dyn Tap>>,
     /// Total bytes that members have read.
@@ -98,7 +98,7 @@ impl Wires {
 
     /// Returns the arrival time of `bytes` sent to a member at `from`, given the bandwidth limit.
     fn through(&mut self, host: usize, from: Instant, bytes: usize) -> Instant {
-        let Some(rate) = self.narrow else { return from };
+        let Some(rate) = self.bandwidth_limit else { return from };
         let until = self.full_until.entry(host).or_insert(from);
         *until = from.max(*until) + Duration::from_secs_f64(bytes as f64 / rate as f64);
         *until
@@ -130,7 +130,7 @@ impl SimulatedNetwork {
             blocked: BTreeSet::new(),
             dead: BTreeSet::new(),
             slower: Duration::ZERO,
-            narrow: None,
+            bandwidth_limit: None,
             full_until: BTreeMap::new(),
             tap: None,
             taken: 0,
@@ -156,11 +156,11 @@ impl SimulatedNetwork {
         self.wires.lock().expect("nothing panics under this lock")
     }
 
-    pub(crate) fn block(&self, host: usize, port: u16, way: Way) {
+    pub(crate) fn block(&self, host: usize, port: u16, way: Direction) {
         self.lock().blocked.insert((host, port, way));
     }
 
-    pub(crate) fn unblock(&self, host: usize, port: u16, way: Way) {
+    pub(crate) fn unblock(&self, host: usize, port: u16, way: Direction) {
         let mut wires = self.lock();
         wires.blocked.remove(&(host, port, way));
         wires.wake();
@@ -182,8 +182,8 @@ impl SimulatedNetwork {
     }
 
     /// Limits the bandwidth to each member.
-    pub(crate) fn narrow(&self, bytes_per_second: u64) {
-        self.lock().narrow = Some(bytes_per_second);
+    pub(crate) fn bandwidth_limit(&self, bytes_per_second: u64) {
+        self.lock().bandwidth_limit = Some(bytes_per_second);
     }
 
     /// Resets the chosen connections. In-flight data is lost, and both ends get an error.
@@ -211,7 +211,7 @@ impl SimulatedNetwork {
     /// How many connections a member's process has.
     pub(crate) fn open(&self, host: usize) -> usize {
         // Count the member's end, because the broker may notice a close later.
-        self.lock().connections.values().filter(|found| found.host == host && !found.to_member.deaf).count()
+        self.lock().connections.values().filter(|found| found.host == host && !found.to_member.reader_closed).count()
     }
 
     /// Total bytes that members have read.
@@ -220,7 +220,7 @@ impl SimulatedNetwork {
     }
 
     /// The number of connections of all hosts.
-    pub(crate) fn open_at_all(&self) -> usize {
+    pub(crate) fn total_connections(&self) -> usize {
         self.lock().connections.len()
     }
 }
@@ -249,7 +249,7 @@ impl Network for Host {
                         return Err(io::ErrorKind::NetworkUnreachable.into());
                     }
                     let closed = |way| wires.blocked.contains(&(self.host, address.port(), way));
-                    if !closed(Way::ToBroker) && !closed(Way::ToMember) {
+                    if !closed(Direction::ToBroker) && !closed(Direction::ToMember) {
                         break wires.delay();
                     }
                 }
@@ -271,8 +271,8 @@ impl Network for Host {
             };
             wires.connections.insert(id, connection);
             drop(wires);
-            let here = SimulatedSocket::new(&self.network, id, Way::ToBroker);
-            let there = SimulatedSocket::new(&self.network, id, Way::ToMember);
+            let here = SimulatedSocket::new(&self.network, id, Direction::ToBroker);
+            let there = SimulatedSocket::new(&self.network, id, Direction::ToMember);
             listener.send(there).map_err(|_| io::ErrorKind::ConnectionRefused)?;
             Ok(Box::new(here) as Box<dyn Socket>)
         })
@@ -290,18 +290,18 @@ impl Network for Host {
             let (sender, accepted) = unbounded_channel();
             wires.listeners.insert(address, sender);
             let network = self.network.clone();
-            Ok(Box::new(Door { network, address, accepted: accepted.into() }) as Box<dyn Listener>)
+            Ok(Box::new(SimulatedListener { network, address, accepted: accepted.into() }) as Box<dyn Listener>)
         })
     }
 }
 
-struct Door {
+struct SimulatedListener {
     network: SimulatedNetwork,
     address: SocketAddr,
     accepted: tokio::sync::Mutex<UnboundedReceiver<SimulatedSocket>>,
 }
 
-impl Listener for Door {
+impl Listener for SimulatedListener {
     fn local_address(&self) -> io::Result<SocketAddr> {
         Ok(self.address)
     }
@@ -314,7 +314,7 @@ impl Listener for Door {
     }
 }
 
-impl Drop for Door {
+impl Drop for SimulatedListener {
     fn drop(&mut self) {
         self.network.lock().listeners.remove(&self.address);
     }

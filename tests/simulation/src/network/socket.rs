@@ -8,21 +8,21 @@ use bytes::Bytes;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::time::{Instant, Sleep, sleep_until};
 
-use super::{SimulatedNetwork, Way, Wires};
+use super::{Direction, SimulatedNetwork, Wires};
 
 /// Bytes in flight before a writer blocks.
-const ROOM: usize = 64 << 10;
+const SEND_BUFFER: usize = 64 << 10;
 
 pub(super) struct SimulatedSocket {
     network: SimulatedNetwork,
     id: u64,
     /// Which way this end writes.
-    way: Way,
+    way: Direction,
     arrival: Option<Pin<Box<Sleep>>>,
     yielded: bool,
 }
 
-impl Way {
+impl Direction {
     fn back(self) -> Self {
         match self {
             Self::ToBroker => Self::ToMember,
@@ -32,7 +32,7 @@ impl Way {
 }
 
 impl SimulatedSocket {
-    pub(super) fn new(network: &SimulatedNetwork, id: u64, way: Way) -> Self {
+    pub(super) fn new(network: &SimulatedNetwork, id: u64, way: Direction) -> Self {
         Self { network: network.clone(), id, way, arrival: None, yielded: false }
     }
 
@@ -70,10 +70,10 @@ impl SimulatedSocket {
         if let Some(writer) = pipe.writer.take() {
             writer.wake();
         }
-        if way == Way::ToMember {
+        if way == Direction::ToMember {
             wires.taken += taken.len() as u64;
         }
-        if let (Way::ToMember, Some(tap)) = (way, &wires.tap) {
+        if let (Direction::ToMember, Some(tap)) = (way, &wires.tap) {
             tap.read(host, self.id, &taken);
         }
         Ok(Ok(taken))
@@ -132,17 +132,17 @@ impl AsyncWrite for SimulatedSocket {
             return Poll::Ready(Err(io::ErrorKind::ConnectionReset.into()));
         }
         let pipe = connection.pipe(self.way);
-        if pipe.deaf || pipe.ended.is_some() {
+        if pipe.reader_closed || pipe.ended.is_some() {
             return Poll::Ready(Err(io::ErrorKind::BrokenPipe.into()));
         }
-        if pipe.queued >= ROOM {
+        if pipe.queued >= SEND_BUFFER {
             pipe.writer = Some(context.waker().clone());
             return Poll::Pending;
         }
-        let count = bytes.len().min(ROOM - pipe.queued);
+        let count = bytes.len().min(SEND_BUFFER - pipe.queued);
         let last = pipe.queue.back().map_or(sent, |(at, _)| *at);
         let at = last.max(sent);
-        let at = if self.way == Way::ToMember { wires.through(host, at, count) } else { at };
+        let at = if self.way == Direction::ToMember { wires.through(host, at, count) } else { at };
         let Some(connection) = wires.connections.get_mut(&self.id) else {
             return Poll::Ready(Err(io::ErrorKind::BrokenPipe.into()));
         };
@@ -152,7 +152,7 @@ impl AsyncWrite for SimulatedSocket {
         if let Some(reader) = pipe.reader.take() {
             reader.wake();
         }
-        if let (Way::ToBroker, Some(tap)) = (self.way, &wires.tap) {
+        if let (Direction::ToBroker, Some(tap)) = (self.way, &wires.tap) {
             tap.written(host, self.id, &bytes[..count]);
         }
         Poll::Ready(Ok(count))
@@ -186,7 +186,7 @@ impl Drop for SimulatedSocket {
     fn drop(&mut self) {
         self.end();
         let mut wires = self.network.lock();
-        if let (Way::ToBroker, Some(tap)) = (self.way, &wires.tap) {
+        if let (Direction::ToBroker, Some(tap)) = (self.way, &wires.tap) {
             tap.closed(self.id);
         }
         let Some(connection) = wires.connections.get_mut(&self.id) else { return };
@@ -196,7 +196,7 @@ impl Drop for SimulatedSocket {
             return;
         }
         let pipe = connection.pipe(self.way.back());
-        pipe.deaf = true;
+        pipe.reader_closed = true;
         pipe.queue.clear();
         pipe.queued = 0;
         pipe.wake();

@@ -7,7 +7,7 @@ use cursus_embedded::Cluster;
 use cursus_wire::BrokerError;
 use tokio::time::Instant;
 
-use super::{Facts, GROUP, Next, Oracle, TOPIC, Watched};
+use super::{GROUP, MemberState, Next, Oracle, OracleState, TOPIC};
 use crate::plan::Style;
 
 /// A commit request that a member sent.
@@ -18,7 +18,7 @@ pub(super) struct Sent {
 }
 
 /// A commit that an application has begun.
-pub(crate) struct Begun {
+pub(crate) struct PendingCommit {
     offsets: BTreeMap<u32, u64>,
     /// The number of commit requests that the member had sent earlier.
     before: usize,
@@ -47,7 +47,7 @@ fn is_failed_append(error: &BrokerError) -> bool {
 
 impl Oracle {
     /// Records the start of an application's commit.
-    pub(crate) fn begins_commit(&self, host: usize, what: Commit<'_>) -> Begun {
+    pub(crate) fn begins_commit(&self, host: usize, what: Commit<'_>) -> PendingCommit {
         let mut facts = self.facts();
         let mut watched = facts.members.get_mut(&host);
         let named = |offsets: &BTreeMap<cursus_consumer::TopicPartition, u64>| {
@@ -57,7 +57,7 @@ impl Oracle {
             Commit::Batch(batch) => named(&batch.next_offsets()),
             Commit::Record(record) => BTreeMap::from([(record.partition().partition, record.offset() + 1)]),
             Commit::Offsets(offsets) => named(offsets),
-            _ => watched.as_deref().map(Watched::all).unwrap_or_default(),
+            _ => watched.as_deref().map(MemberState::all).unwrap_or_default(),
         };
         if let Some(watched) = &mut watched {
             if matches!(what, Commit::All) {
@@ -70,11 +70,11 @@ impl Oracle {
             }
         }
         let (before, assigned) = watched.map_or((0, 0), |watched| (watched.sent.len(), watched.begun.len()));
-        Begun { offsets, before, assigned }
+        PendingCommit { offsets, before, assigned }
     }
 
     /// Checks the outcome that the application received.
-    pub(crate) fn ended_commit(&self, host: usize, cluster: &Cluster, begun: &Begun, result: &Result<()>) {
+    pub(crate) fn ended_commit(&self, host: usize, cluster: &Cluster, begun: &PendingCommit, result: &Result<()>) {
         let committed = cluster.committed(GROUP, TOPIC);
         self.look(|facts| {
             let is_withdrawn = result.as_ref().is_err_and(|error| error.kind() == ErrorKind::TimedOut);
@@ -89,7 +89,7 @@ impl Oracle {
     }
 }
 
-impl Watched {
+impl MemberState {
     /// The offsets of `Commit::All`: records delivered, or finished by handlers, since the last seek.
     fn all(&self) -> BTreeMap<u32, u64> {
         let held = self.next.iter().filter(|(partition, _)| self.given.contains_key(partition));
@@ -98,8 +98,8 @@ impl Watched {
     }
 }
 
-impl Watched {
-    fn no_longer_awaits(&mut self, begun: &Begun, is_withdrawn: bool) {
+impl MemberState {
+    fn no_longer_awaits(&mut self, begun: &PendingCommit, is_withdrawn: bool) {
         for (partition, offset) in &begun.offsets {
             let key = (*partition, *offset);
             let left = self.awaited.remove(&key).map_or(0, |count| count - 1);
@@ -112,8 +112,8 @@ impl Watched {
     }
 }
 
-impl Facts {
-    fn acknowledged(&mut self, host: usize, begun: &Begun, committed: &BTreeMap<u32, u64>) {
+impl OracleState {
+    fn acknowledged(&mut self, host: usize, begun: &PendingCommit, committed: &BTreeMap<u32, u64>) {
         self.check("successful commits are stored");
         for (partition, offset) in &begun.offsets {
             if committed.get(partition).copied().unwrap_or(0) < *offset {
@@ -125,7 +125,7 @@ impl Facts {
 
     /// Checks a failed commit. Unless the error reports an unknown outcome, every request that contained the commit must have
     /// been rejected.
-    fn refused(&mut self, host: usize, begun: &Begun, kind: ErrorKind) {
+    fn refused(&mut self, host: usize, begun: &PendingCommit, kind: ErrorKind) {
         self.check("rejected commits are not stored");
         let is_foreseen = match kind {
             ErrorKind::Rebalancing

@@ -7,7 +7,7 @@ use cursus_consumer::{Consumer, State};
 use cursus_wire::reply::Assignment;
 use cursus_wire::{BrokerError, Meaning, TextReply};
 
-use super::{Facts, Oracle};
+use super::{Oracle, OracleState};
 
 impl Oracle {
     /// The ids of the live members. One without an id is named after its host.
@@ -22,7 +22,7 @@ impl Oracle {
     }
 
     /// Records a poll timeout. The member has left, if its coordinator was reachable.
-    pub(crate) fn expelled(&self, host: usize) {
+    pub(crate) fn poll_timed_out(&self, host: usize) {
         self.facts().gone(host);
     }
 
@@ -32,9 +32,9 @@ impl Oracle {
     }
 }
 
-impl Facts {
+impl OracleState {
     /// Checks a request to join as a new member.
-    pub(super) fn joins_afresh(&mut self, host: usize) {
+    pub(super) fn joins_as_new(&mut self, host: usize) {
         self.check("a current member does not join again");
         if let Some(member) = self.members.get(&host).and_then(|watched| watched.member.clone()) {
             self.fail(format_args!("host {host} joins anew, and is {member}"));

@@ -5,7 +5,7 @@ use std::fmt;
 use tokio::time::Instant;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Fate {
+enum RecordState {
     Open,
     Processed,
     /// Need not be processed, because of a seek or retention.
@@ -16,7 +16,7 @@ enum Fate {
 
 #[derive(Debug, Default)]
 pub(super) struct Log {
-    records: Vec<Fate>,
+    records: Vec<RecordState>,
     earliest: u64,
     /// The log's start and end offsets at each truncation.
     forgotten: Vec<(u64, u64)>,
@@ -37,12 +37,12 @@ pub(crate) struct Written {
 
 impl Log {
     pub(super) fn written(&self) -> Written {
-        let visible = self.records.iter().map(|record| *record != Fate::Hidden).collect();
+        let visible = self.records.iter().map(|record| *record != RecordState::Hidden).collect();
         Written { visible, earliest: self.earliest }
     }
 
     pub(super) fn write(&mut self, count: u64, visible: bool) {
-        let fate = if visible { Fate::Open } else { Fate::Hidden };
+        let fate = if visible { RecordState::Open } else { RecordState::Hidden };
         self.records.extend((0..count).map(|_| fate));
         self.advance();
     }
@@ -58,8 +58,8 @@ impl Log {
     }
 
     pub(super) fn process(&mut self, offset: u64) {
-        if let Some(record) = self.records.get_mut(offset as usize).filter(|record| **record == Fate::Open) {
-            *record = Fate::Processed;
+        if let Some(record) = self.records.get_mut(offset as usize).filter(|record| **record == RecordState::Open) {
+            *record = RecordState::Processed;
         }
         self.advance();
     }
@@ -67,7 +67,10 @@ impl Log {
     pub(super) fn excuse(&mut self, from: u64, to: u64) {
         let to = to.min(self.end()) as usize;
         if let Some(records) = self.records.get_mut(from as usize..to) {
-            records.iter_mut().filter(|record| **record == Fate::Open).for_each(|record| *record = Fate::Excused);
+            records
+                .iter_mut()
+                .filter(|record| **record == RecordState::Open)
+                .for_each(|record| *record = RecordState::Excused);
         }
         self.advance();
     }
@@ -80,13 +83,13 @@ impl Log {
     }
 
     fn advance(&mut self) {
-        while self.records.get(self.prefix as usize).is_some_and(|record| *record != Fate::Open) {
+        while self.records.get(self.prefix as usize).is_some_and(|record| *record != RecordState::Open) {
             self.prefix += 1;
         }
     }
 
     pub(super) fn is_visible(&self, offset: u64) -> bool {
-        self.records.get(offset as usize).is_some_and(|record| *record != Fate::Hidden)
+        self.records.get(offset as usize).is_some_and(|record| *record != RecordState::Hidden)
     }
 
     /// Whether `offset` may follow position `next`: the records between are invisible, or had been truncated when it was fetched.
@@ -148,7 +151,7 @@ impl Log {
     }
 
     pub(super) fn is_settled(&self) -> bool {
-        let open = |record: &Fate| matches!(record, Fate::Open | Fate::Processed);
+        let open = |record: &RecordState| matches!(record, RecordState::Open | RecordState::Processed);
         // Truncated records cannot be redelivered, so they may stay uncommitted.
         let from = self.committed.max(self.earliest).max(self.sought);
         self.is_processed() && !self.records.iter().skip(from as usize).any(open)

@@ -3,8 +3,8 @@
 mod commits;
 mod decoder;
 mod joining;
+mod liveness;
 mod log;
-mod quiet;
 mod wire;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -18,10 +18,10 @@ use tokio::sync::Notify;
 use tokio::task::JoinHandle;
 use tokio::time::{Duration, Instant, timeout};
 
-use crate::plan::{Plan, Style, What};
+use crate::plan::{Action, Plan, Style};
 use commits::Sent;
+use liveness::Liveness;
 use log::{Log, Written};
-use quiet::Quiet;
 use wire::Wires;
 
 /// The group and topic of every run.
@@ -29,16 +29,16 @@ pub(crate) const GROUP: &str = "g";
 pub(crate) const TOPIC: &str = "t";
 
 /// How long a member may take to notice a recreated topic. Its old stream looks idle until the next metadata refresh.
-pub(crate) const DISBELIEF: Duration = Duration::from_secs(30);
+pub(crate) const REDISCOVERY_TIME: Duration = Duration::from_secs(30);
 
 /// Consumers must survive a topic's absence of up to this long.
-const BRIEF: Duration = Duration::from_secs(2);
+const TOLERATED_ABSENCE: Duration = Duration::from_secs(2);
 
 /// How often each invariant was checked.
 pub type Checks = BTreeMap<&'static str, u64>;
 
 /// The oracle's state for one member process.
-struct Watched {
+struct MemberState {
     consumer: Weak<Consumer>,
     style: Style,
     state: State,
@@ -81,7 +81,7 @@ struct Next {
     anew: bool,
 }
 
-struct Facts {
+struct OracleState {
     began: Instant,
     /// How long a commit may stay unseen.
     lag: Duration,
@@ -90,13 +90,13 @@ struct Facts {
     /// Whether commit errors are injected.
     commits_fail: bool,
     logs: Vec<Log>,
-    members: BTreeMap<usize, Watched>,
+    members: BTreeMap<usize, MemberState>,
     wires: Wires,
-    quiet: Quiet,
+    quiet: Liveness,
     /// Unknown-topic errors are acceptable until this time.
     topic_missed: Instant,
     /// Until this time, members may not know that the topic was recreated.
-    topic_doubted: Instant,
+    topic_stale_until: Instant,
     /// How many requests to join or resume were sent.
     joins: u64,
     checks: Checks,
@@ -106,13 +106,13 @@ struct Facts {
 }
 
 pub(crate) struct Oracle {
-    facts: Mutex<Facts>,
+    facts: Mutex<OracleState>,
     violated: Notify,
 }
 
 impl Oracle {
     pub(crate) fn new(plan: &Plan, traced: bool) -> Arc<Self> {
-        let facts = Facts {
+        let facts = OracleState {
             began: Instant::now(),
             // A standalone broker has no replication lag.
             lag: Duration::from_millis(if plan.brokers > 1 { plan.commit_lag_ms } else { 0 }),
@@ -121,13 +121,13 @@ impl Oracle {
             commits_fail: plan
                 .steps
                 .iter()
-                .any(|step| matches!(&step.what, What::Fail { command, .. } if command == "BATCH_COMMIT")),
+                .any(|step| matches!(&step.what, Action::Fail { command, .. } if command == "BATCH_COMMIT")),
             logs: (0..plan.partitions).map(|_| Log::default()).collect(),
             members: BTreeMap::new(),
             wires: Wires::default(),
-            quiet: Quiet::new(plan),
+            quiet: Liveness::new(plan),
             topic_missed: Instant::now(),
-            topic_doubted: Instant::now(),
+            topic_stale_until: Instant::now(),
             joins: 0,
             checks: Checks::new(),
             trace: traced.then(Vec::new),
@@ -137,7 +137,7 @@ impl Oracle {
         Arc::new(Self { facts: Mutex::new(facts), violated: Notify::new() })
     }
 
-    fn facts(&self) -> MutexGuard<'_, Facts> {
+    fn facts(&self) -> MutexGuard<'_, OracleState> {
         self.facts.lock().expect("nothing panics under this lock")
     }
 
@@ -152,7 +152,7 @@ impl Oracle {
     }
 
     /// Runs a check, and signals any violation that it finds.
-    fn look(&self, look: impl FnOnce(&mut Facts)) {
+    fn look(&self, look: impl FnOnce(&mut OracleState)) {
         let mut facts = self.facts();
         look(&mut facts);
         if facts.violation.is_some() {
@@ -209,14 +209,14 @@ impl Oracle {
     /// Records that the topic will be absent for `time`.
     pub(crate) fn topic_deleted(&self, time: Duration) {
         let (now, mut facts) = (Instant::now(), self.facts());
-        let until = now + time + DISBELIEF;
+        let until = now + time + REDISCOVERY_TIME;
         // The error becomes fatal once it persists. A member may see two short absences as one long one.
-        if time > BRIEF || now < facts.topic_doubted {
+        if time > TOLERATED_ABSENCE || now < facts.topic_stale_until {
             facts.topic_missed = until;
         }
-        facts.topic_doubted = until;
+        facts.topic_stale_until = until;
         drop(facts);
-        self.harmed(until);
+        self.faulty_until(until);
     }
 
     pub(crate) fn may_miss_topic(&self) -> bool {
@@ -254,7 +254,7 @@ impl Oracle {
     }
 
     pub(crate) fn watch(&self, host: usize, consumer: &Arc<Consumer>, style: Style) {
-        let watched = Watched {
+        let watched = MemberState {
             consumer: Arc::downgrade(consumer),
             style,
             state: State::New,
@@ -336,7 +336,7 @@ impl Oracle {
     }
 
     /// Records that the handlers restart after the last processed record.
-    pub(crate) fn runs_anew(&self, host: usize) {
+    pub(crate) fn handlers_restarted(&self, host: usize) {
         if let Some(watched) = self.facts().members.get_mut(&host) {
             watched.next.values_mut().for_each(|next| next.anew = true);
         }
@@ -440,7 +440,7 @@ impl Oracle {
     }
 }
 
-impl Watched {
+impl MemberState {
     /// Resets the expectations for a newly assigned partition.
     fn give(&mut self, partition: u32) {
         self.given.insert(partition, Instant::now());
@@ -448,7 +448,7 @@ impl Watched {
     }
 }
 
-impl Facts {
+impl OracleState {
     fn note(&mut self, what: fmt::Arguments<'_>) {
         if let Some(trace) = &mut self.trace {
             trace.push(format!("{:>10.3} {what}", self.began.elapsed().as_secs_f64()));

@@ -10,13 +10,13 @@ use tokio::time::Instant;
 
 use super::commits::Sent;
 use super::decoder::{Decoder, Reply};
-use super::{Facts, Oracle, Watched};
+use super::{MemberState, Oracle, OracleState};
 use crate::network::Tap;
 use crate::plan::Style;
 
 /// An in-flight request, with the context needed to interpret its response.
 #[derive(Default)]
-struct Asked {
+struct InFlight {
     /// The Wire v2 request id.
     id: Option<u64>,
     /// The member and generation that the response confirms or fences.
@@ -35,7 +35,7 @@ struct Asked {
 struct Wire {
     host: usize,
     decoder: Decoder,
-    asked: VecDeque<Asked>,
+    asked: VecDeque<InFlight>,
     /// Whether the connection carries a stream, whose frames are not responses.
     streams: bool,
     /// A reply was corrupt, so the client ignores the rest of the connection.
@@ -95,7 +95,7 @@ impl Tap for Oracle {
             };
             for (id, text) in requests {
                 facts.note(format_args!("host {host} on {connection} asks {text}"));
-                let asked = Asked { id, ..facts.request(host, &text) };
+                let asked = InFlight { id, ..facts.request(host, &text) };
                 let wire = facts.wires.wires.entry(connection).or_default();
                 wire.streams |= text.starts_with("STREAM ");
                 wire.asked.push_back(asked);
@@ -155,10 +155,10 @@ impl Wires {
     }
 }
 
-impl Facts {
+impl OracleState {
     /// Checks a request as it is sent.
-    fn request(&mut self, host: usize, text: &str) -> Asked {
-        let Ok(command) = Command::parse(text) else { return Asked::default() };
+    fn request(&mut self, host: usize, text: &str) -> InFlight {
+        let Ok(command) = Command::parse(text) else { return InFlight::default() };
         let (mut commits, mut starts, mut joins, mut subscribes) = (Vec::new(), false, None, None);
         let whose = match command {
             Command::Heartbeat(request) => request.generation.map(|generation| (request.member, generation)),
@@ -166,7 +166,7 @@ impl Facts {
                 self.joins += 1;
                 joins = request.generation.is_none().then(|| text.to_owned());
                 if joins.is_some() {
-                    self.joins_afresh(host);
+                    self.joins_as_new(host);
                 } else {
                     self.asks_for_assignment(host);
                 }
@@ -185,7 +185,7 @@ impl Facts {
                 // Heartbeats are numbered, so a hedged copy takes effect only once.
                 if joins.is_some() && !self.wires.joining(host).any(|other| other == text) {
                     self.joins += 1;
-                    self.joins_afresh(host);
+                    self.joins_as_new(host);
                     // A joining member owns no partitions.
                     self.members.entry(host).and_modify(|watched| watched.given.clear());
                 }
@@ -216,7 +216,7 @@ impl Facts {
             });
         }
         let question = whose.is_some().then(|| (text.to_owned(), Instant::now()));
-        Asked { id: None, whose, question, commit, joins, subscribes }
+        InFlight { id: None, whose, question, commit, joins, subscribes }
     }
 
     /// Records an assignment request, which precedes the offset fetch. An existing assignment stays valid.
@@ -277,8 +277,9 @@ impl Facts {
         self.check("withdrawn commits are not sent");
         for (partition, offset) in proven {
             // An auto-commit may send the same offset.
-            let is_told =
-                |watched: &Watched| watched.style == Style::Commit && watched.withdrawn.get(partition) == Some(offset);
+            let is_told = |watched: &MemberState| {
+                watched.style == Style::Commit && watched.withdrawn.get(partition) == Some(offset)
+            };
             if self.members.get(&host).is_some_and(is_told) {
                 self.fail(format_args!("host {host} commits {partition}:{offset}, and was told that it is withdrawn"));
             }

@@ -145,14 +145,14 @@ pub struct Step {
     /// When, in milliseconds since the beginning.
     pub at_ms: u64,
     /// The action.
-    pub what: What,
+    pub what: Action,
 }
 
 /// An action. Members and brokers are identified by index. An action that is impossible at its time is skipped.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 #[allow(missing_docs)]
-pub enum What {
+pub enum Action {
     /// Appends records of the given size, or of the minimum size.
     Produce {
         partition: u32,
@@ -304,7 +304,7 @@ pub enum What {
     },
 }
 
-impl What {
+impl Action {
     /// The action's name in a saved plan.
     pub fn kind(&self) -> String {
         let text = format!("{self:?}");

@@ -2,7 +2,7 @@
 
 use cursus_wire::WireVersion;
 
-use super::{COMMANDS, MemberPlan, Plan, SUBSCRIPTION_COMMANDS, Step, Style, What};
+use super::{Action, COMMANDS, MemberPlan, Plan, SUBSCRIPTION_COMMANDS, Step, Style};
 use crate::draw::Draw;
 
 const ERRORS: [&str; 10] = [
@@ -19,7 +19,7 @@ const ERRORS: [&str; 10] = [
 ];
 
 /// The duration of fault injection.
-const HARM_MS: u64 = 60_000;
+const FAULT_PHASE_MS: u64 = 60_000;
 
 impl Plan {
     /// Generates the plan for a seed.
@@ -56,13 +56,13 @@ impl Plan {
         self.subscription = true;
         for step in &mut self.steps {
             // A subscription group treats a recreated topic as a new one, and reads it from the start.
-            if let What::Delete { .. } = step.what {
-                step.what = What::Grow;
+            if let Action::Delete { .. } = step.what {
+                step.what = Action::Grow;
             }
-            let (What::Fail { command, .. }
-            | What::LoseReply { command, .. }
-            | What::Corrupt { command, .. }
-            | What::Hold { command, .. }) = &mut step.what
+            let (Action::Fail { command, .. }
+            | Action::LoseReply { command, .. }
+            | Action::Corrupt { command, .. }
+            | Action::Hold { command, .. }) = &mut step.what
             else {
                 continue;
             };
@@ -108,32 +108,32 @@ fn steps(plan: &Plan, draw: &Draw) -> Vec<Step> {
     let mut at = |at_ms, what| steps.push(Step { at_ms, what });
     // Some records exist at the start, and the rest arrive during the faults.
     for partition in 0..plan.partitions {
-        at(0, What::Produce { partition, count: draw.below(60), size: 0 });
+        at(0, Action::Produce { partition, count: draw.below(60), size: 0 });
     }
     let seeks = draw.one_in(3);
     for _ in 0..draw.between(5, 40) {
         let partition = draw.below(plan.partitions.into()) as u32;
         let member = draw.below(plan.members.len() as u64) as usize;
         let what = match draw.below(12) {
-            0 => What::Marker { partition },
-            1 => What::Aborted { partition, count: draw.between(1, 3) },
-            2 if seeks => What::Seek { member, partition, by: draw.between(0, 60) as i64 - 40 },
-            3 => What::Pause { member, partition, ms: draw.below(5_000) },
-            4 => What::Ask { member },
-            5 => What::Start { member },
+            0 => Action::Marker { partition },
+            1 => Action::Aborted { partition, count: draw.between(1, 3) },
+            2 if seeks => Action::Seek { member, partition, by: draw.between(0, 60) as i64 - 40 },
+            3 => Action::Pause { member, partition, ms: draw.below(5_000) },
+            4 => Action::Ask { member },
+            5 => Action::Start { member },
             6 if draw.one_in(4) => {
-                What::Produce { partition, count: draw.between(1, 4), size: draw.pick(&[20_000, 500_000]) }
+                Action::Produce { partition, count: draw.between(1, 4), size: draw.pick(&[20_000, 500_000]) }
             }
-            6 if draw.one_in(4) => What::Grow,
-            _ => What::Produce { partition, count: draw.between(1, 40), size: 0 },
+            6 if draw.one_in(4) => Action::Grow,
+            _ => Action::Produce { partition, count: draw.between(1, 40), size: 0 },
         };
-        at(draw.below(HARM_MS), what);
+        at(draw.below(FAULT_PHASE_MS), what);
     }
     // Vary the number of faults, because some bugs appear only in quiet runs.
     let most = draw.pick(&[3, 10, 30]);
     let kinds: Vec<u64> = (0..draw.between(1, KINDS)).map(|_| draw.below(KINDS)).collect();
     for _ in 0..draw.between(1, most) {
-        at(draw.below(HARM_MS), harm(plan, draw, draw.pick(&kinds)));
+        at(draw.below(FAULT_PHASE_MS), fault(plan, draw, draw.pick(&kinds)));
     }
     steps.sort_by_key(|step| step.at_ms);
     steps
@@ -142,7 +142,7 @@ fn steps(plan: &Plan, draw: &Draw) -> Vec<Step> {
 /// The number of fault kinds.
 const KINDS: u64 = 31;
 
-fn harm(plan: &Plan, draw: &Draw, kind: u64) -> What {
+fn fault(plan: &Plan, draw: &Draw, kind: u64) -> Action {
     let member = draw.below(plan.members.len() as u64) as usize;
     let broker = draw.below(plan.brokers as u64) as usize;
     let partition = draw.below(plan.partitions.into()) as u32;
@@ -151,43 +151,43 @@ fn harm(plan: &Plan, draw: &Draw, kind: u64) -> What {
     // Durations range from unnoticeable, through request timeouts, to longer than a session.
     let ms = draw.pick(&[50, 1_500, 6_000, 25_000]);
     match kind {
-        0 | 1 => What::Start { member },
-        2 => What::Close { member, timeout_ms: draw.pick(&[0, 200, 10_000]) },
-        3 => What::Drop { member },
-        4 => What::Kill { member },
-        5 => What::Isolate { member, ms },
-        6 => What::Unreachable { broker, ms },
-        7 => What::Partition { member, broker, ms },
-        8 => What::OneWay { member, broker, to_broker: draw.one_in(2), ms },
-        9 => What::Reset { broker },
-        10 => What::Slow { by_ms: draw.pick(&[20, 300, 1_500, 5_000]), ms },
-        11 | 12 => What::KillBroker { broker, ms },
-        13 => What::StopBroker { broker, ms },
-        14 => What::PauseBroker { broker, ms },
-        15 => What::DelayBroker { broker, by_ms: draw.pick(&[20, 300, 1_500, 5_000]), ms },
-        16 => What::MoveCoordinator { broker },
-        17 => What::MoveLeader { partition, broker },
+        0 | 1 => Action::Start { member },
+        2 => Action::Close { member, timeout_ms: draw.pick(&[0, 200, 10_000]) },
+        3 => Action::Drop { member },
+        4 => Action::Kill { member },
+        5 => Action::Isolate { member, ms },
+        6 => Action::Unreachable { broker, ms },
+        7 => Action::Partition { member, broker, ms },
+        8 => Action::OneWay { member, broker, to_broker: draw.one_in(2), ms },
+        9 => Action::Reset { broker },
+        10 => Action::Slow { by_ms: draw.pick(&[20, 300, 1_500, 5_000]), ms },
+        11 | 12 => Action::KillBroker { broker, ms },
+        13 => Action::StopBroker { broker, ms },
+        14 => Action::PauseBroker { broker, ms },
+        15 => Action::DelayBroker { broker, by_ms: draw.pick(&[20, 300, 1_500, 5_000]), ms },
+        16 => Action::MoveCoordinator { broker },
+        17 => Action::MoveLeader { partition, broker },
         19 if draw.one_in(2) => {
-            What::FailReply { command: "BATCH_COMMIT".to_owned(), times, error: ERRORS[0].to_owned() }
+            Action::FailReply { command: "BATCH_COMMIT".to_owned(), times, error: ERRORS[0].to_owned() }
         }
-        18 | 19 => What::Fail { command: command(), times, error: draw.pick(&ERRORS).to_owned() },
-        20 => What::LoseReply { command: command(), times },
+        18 | 19 => Action::Fail { command: command(), times, error: draw.pick(&ERRORS).to_owned() },
+        20 => Action::LoseReply { command: command(), times },
         // Only fetch responses are duplicated. Wire v1 has no request ids, so no client could detect a duplicated FETCH_OFFSET
         // response.
-        21 => What::RepeatReply { command: draw.pick(&["CONSUME", "STREAM"]).to_owned(), times },
-        22 => What::Corrupt { command: command(), times },
-        23 => What::Hold { command: command(), ms },
-        24 => What::Expire { nth: member },
-        25 => {
-            What::CloseStreams { reason: draw.pick(&["timeout", "stopped", "removed", "error", "whatever"]).to_owned() }
-        }
-        26 => What::Freeze { broker },
-        27 => What::Retention { partition },
-        28 => What::CloseAll { timeout_ms: draw.pick(&[200, 10_000, 30_000]) },
-        29 => What::Delete { ms },
+        21 => Action::RepeatReply { command: draw.pick(&["CONSUME", "STREAM"]).to_owned(), times },
+        22 => Action::Corrupt { command: command(), times },
+        23 => Action::Hold { command: command(), ms },
+        24 => Action::Expire { nth: member },
+        25 => Action::CloseStreams {
+            reason: draw.pick(&["timeout", "stopped", "removed", "error", "whatever"]).to_owned(),
+        },
+        26 => Action::Freeze { broker },
+        27 => Action::Retention { partition },
+        28 => Action::CloseAll { timeout_ms: draw.pick(&[200, 10_000, 30_000]) },
+        29 => Action::Delete { ms },
         _ => match draw.below(2) {
-            0 => What::Swap { one: broker, other: draw.below(plan.brokers as u64) as usize },
-            _ => What::Advance { ms: draw.pick(&[1_000, 30_000]) },
+            0 => Action::Swap { one: broker, other: draw.below(plan.brokers as u64) as usize },
+            _ => Action::Advance { ms: draw.pick(&[1_000, 30_000]) },
         },
     }
 }

@@ -2,7 +2,7 @@
 
 use cursus_wire::WireVersion;
 
-use super::{COMMANDS, Plan, What};
+use super::{Action, COMMANDS, Plan};
 use crate::draw::Draw;
 
 pub(super) const NEW_COMMANDS: [&str; 2] = ["HELP", "BROWSE_MESSAGES"];
@@ -42,15 +42,15 @@ impl Plan {
         for step in &mut self.steps {
             match &mut step.what {
                 // Brokers refuse to delete a topic that has members. Force a coordinator failover instead.
-                What::Delete { ms } => step.what = What::KillCoordinator { ms: *ms },
-                What::Fail { error, .. } if draw.one_in(2) => *error = draw.pick(&ERRORS).to_owned(),
-                What::FailReply { error, .. } => *error = draw.pick(&UNDECIDED).to_owned(),
+                Action::Delete { ms } => step.what = Action::KillCoordinator { ms: *ms },
+                Action::Fail { error, .. } if draw.one_in(2) => *error = draw.pick(&ERRORS).to_owned(),
+                Action::FailReply { error, .. } => *error = draw.pick(&UNDECIDED).to_owned(),
                 // Request ids let the client recognise any duplicate reply.
-                What::RepeatReply { command, .. } if draw.one_in(2) => *command = draw.pick(&COMMANDS).to_owned(),
-                What::Fail { command, .. }
-                | What::LoseReply { command, .. }
-                | What::Corrupt { command, .. }
-                | What::Hold { command, .. }
+                Action::RepeatReply { command, .. } if draw.one_in(2) => *command = draw.pick(&COMMANDS).to_owned(),
+                Action::Fail { command, .. }
+                | Action::LoseReply { command, .. }
+                | Action::Corrupt { command, .. }
+                | Action::Hold { command, .. }
                     if draw.one_in(8) =>
                 {
                     *command = draw.pick(&NEW_COMMANDS).to_owned();
@@ -65,7 +65,7 @@ impl Plan {
         if self.subscription {
             return Err("subscription groups are not available on wire version 2: use version 1".to_owned());
         }
-        if self.steps.iter().any(|step| matches!(step.what, What::Delete { .. })) {
+        if self.steps.iter().any(|step| matches!(step.what, Action::Delete { .. })) {
             return Err("a topic with members cannot be deleted on wire version 2: use version 1".to_owned());
         }
         Ok(())

@@ -15,12 +15,12 @@ use tokio::time::{Instant, sleep, sleep_until, timeout};
 
 use crate::application::Application;
 use crate::draw::Draw;
-use crate::network::{SimulatedNetwork, Way};
-use crate::oracle::{Checks, DISBELIEF, GROUP, Oracle, TOPIC};
-use crate::plan::{Plan, What};
+use crate::network::{Direction, SimulatedNetwork};
+use crate::oracle::{Checks, GROUP, Oracle, REDISCOVERY_TIME, TOPIC};
+use crate::plan::{Action, Plan};
 
 /// The time allowed for recovery, which includes session expiry, backoffs and request timeouts.
-const PEACE: Duration = Duration::from_secs(180);
+const RECOVERY_TIMEOUT: Duration = Duration::from_secs(180);
 
 /// The result of a run.
 #[derive(Debug)]
@@ -34,7 +34,7 @@ pub struct Outcome {
     /// How many records were delivered.
     pub delivered: u64,
     /// The longest stall of a partition that a member could have processed.
-    pub longest_silence: Duration,
+    pub longest_stall: Duration,
     /// How long it took on the simulated clock.
     pub simulated: Duration,
     /// A hash of the trace; meaningful only for a traced run.
@@ -66,7 +66,7 @@ pub fn run(plan: &Plan, traced: bool) -> Outcome {
             done: std::mem::take(&mut world.done),
             checks: oracle.checks(),
             delivered: oracle.delivered_records(),
-            longest_silence: oracle.longest_silence(),
+            longest_stall: oracle.longest_stall(),
             simulated: began.elapsed(),
             fingerprint: oracle.fingerprint(),
             trace: oracle.trace(),
@@ -96,14 +96,14 @@ struct World<'a> {
     /// The scheduled ends of temporary faults.
     ends: VecDeque<(Instant, End)>,
     /// Queries and restarts in progress.
-    errands: Vec<JoinHandle<()>>,
+    background_tasks: Vec<JoinHandle<()>>,
     /// The oracle's background tasks.
     watchers: Vec<JoinHandle<()>>,
     done: BTreeMap<String, u64>,
 }
 
 enum End {
-    Open(Vec<(usize, u16, Way)>),
+    Open(Vec<(usize, u16, Direction)>),
     SpeedUp,
     Restart(usize),
     GoOn(usize),
@@ -157,11 +157,11 @@ impl<'a> World<'a> {
                 loop {
                     sleep(Duration::from_secs(1)).await;
                     if (0..brokers).filter(|broker| cluster.is_running(*broker)).count() * 2 <= brokers {
-                        oracle.harmed(Instant::now());
+                        oracle.faulty_until(Instant::now());
                     }
                     let living = oracle.identities();
-                    let is_haunted = members_of(&cluster).iter().any(|member| !living.contains(member));
-                    oracle.listen(cluster.is_running(cluster.coordinator(GROUP)), is_haunted);
+                    let has_stale_member = members_of(&cluster).iter().any(|member| !living.contains(member));
+                    oracle.listen(cluster.is_running(cluster.coordinator(GROUP)), has_stale_member);
                 }
             })
         };
@@ -186,7 +186,7 @@ impl<'a> World<'a> {
             next_host: 0,
             settling: Arc::default(),
             ends: VecDeque::new(),
-            errands: Vec::new(),
+            background_tasks: Vec::new(),
             watchers: vec![watcher, listener],
             done: BTreeMap::new(),
         }
@@ -204,9 +204,9 @@ impl<'a> World<'a> {
             self.end_what_is_due(at).await;
             sleep_until(at).await;
             if !step.what.is_work() {
-                self.oracle.harmed(at);
+                self.oracle.faulty_until(at);
             }
-            if self.carry_out(&step.what).await {
+            if self.apply(&step.what).await {
                 self.oracle.note(format_args!("DONE {:?}", step.what));
                 *self.done.entry(step.what.kind()).or_default() += 1;
             }
@@ -216,15 +216,15 @@ impl<'a> World<'a> {
     /// Restarts all brokers and members, and waits until every record is processed and committed.
     async fn settle(&mut self) {
         self.oracle.note(format_args!("PEACE"));
-        self.oracle.harmed(Instant::now());
+        self.oracle.faulty_until(Instant::now());
         self.settling.store(true, Ordering::Relaxed);
         self.end_what_is_due(Instant::now() + Duration::from_secs(3_600)).await;
         self.network.unblock_all();
-        for errand in std::mem::take(&mut self.errands) {
-            self.oracle.join(format_args!("a query or a restart"), errand).await;
+        for background_task in std::mem::take(&mut self.background_tasks) {
+            self.oracle.join(format_args!("a query or a restart"), background_task).await;
         }
         if self.oracle.may_miss_topic() {
-            sleep(DISBELIEF).await;
+            sleep(REDISCOVERY_TIME).await;
         }
         for broker in 0..self.plan.brokers {
             let _ = self.cluster.delay(Some(broker), Duration::ZERO);
@@ -235,15 +235,16 @@ impl<'a> World<'a> {
                 let _ = self.cluster.restart_broker(broker).await;
             }
         }
-        self.bury().await;
+        self.reap_closed().await;
         if self.members.values().all(|member| member.closing.is_some()) {
             for member in std::mem::take(&mut self.members).into_values() {
-                self.buried(member).await;
+                self.join_member(member).await;
             }
             self.start(0);
         }
         let (cluster, oracle) = (self.cluster.clone(), Arc::clone(&self.oracle));
-        let settled = timeout(PEACE, cluster.wait_for("everything to be committed", |_| oracle.is_settled())).await;
+        let settled =
+            timeout(RECOVERY_TIMEOUT, cluster.wait_for("everything to be committed", |_| oracle.is_settled())).await;
         self.oracle.check("after recovery every record is processed and committed");
         if settled.is_err() {
             let members: Vec<_> = self
@@ -252,7 +253,7 @@ impl<'a> World<'a> {
                 .map(|member| format!("host {}: {:?}", member.host, member.consumer.statistics()))
                 .collect();
             self.oracle.fail(format_args!(
-                "not recovered after {PEACE:?}: {}; {:?}; {members:#?}",
+                "not recovered after {RECOVERY_TIMEOUT:?}: {}; {:?}; {members:#?}",
                 self.oracle.missing(),
                 self.cluster
             ));
@@ -260,22 +261,22 @@ impl<'a> World<'a> {
     }
 
     /// Whether no fault remains. An injected error may still await its request, and a frozen connection stays frozen.
-    fn is_peaceful(&self) -> bool {
+    fn is_fault_free(&self) -> bool {
         !self.plan.steps.iter().any(|step| {
             matches!(
                 step.what,
-                What::Fail { .. }
-                    | What::FailReply { .. }
-                    | What::LoseReply { .. }
-                    | What::Corrupt { .. }
-                    | What::Freeze { .. }
+                Action::Fail { .. }
+                    | Action::FailReply { .. }
+                    | Action::LoseReply { .. }
+                    | Action::Corrupt { .. }
+                    | Action::Freeze { .. }
             )
         })
     }
 
     /// Checks that an idle group has stable membership and no stale members.
     async fn rest(&mut self) {
-        if !self.plan.rests || !self.is_peaceful() {
+        if !self.plan.rests || !self.is_fault_free() {
             return;
         }
         self.oracle.note(format_args!("REST"));
@@ -298,7 +299,7 @@ impl<'a> World<'a> {
     /// Closes all members and checks for leaks.
     async fn end(&mut self) {
         self.oracle.note(format_args!("END"));
-        let peaceful = self.is_peaceful();
+        let peaceful = self.is_fault_free();
         let members = std::mem::take(&mut self.members);
         let closing: Vec<_> = members
             .into_values()
@@ -310,7 +311,7 @@ impl<'a> World<'a> {
             })
             .collect();
         for member in closing {
-            self.buried(member).await;
+            self.join_member(member).await;
         }
         let cluster = self.cluster.clone();
         // Killed members expire.
@@ -322,7 +323,7 @@ impl<'a> World<'a> {
         self.cluster.stop().await;
         sleep(Duration::from_secs(20)).await;
         self.oracle.check("no socket and no task is left");
-        let (sockets, tasks) = (self.network.open_at_all(), Handle::current().metrics().num_alive_tasks());
+        let (sockets, tasks) = (self.network.total_connections(), Handle::current().metrics().num_alive_tasks());
         if (sockets, tasks) != (0, 0) {
             self.oracle.fail(format_args!("{sockets} connections and {tasks} tasks are left at the end"));
         }
@@ -372,7 +373,7 @@ impl<'a> World<'a> {
     }
 
     /// Closes a consumer, and checks its deadline and connections.
-    fn close(&self, member: &Member, time: Duration, in_peace: bool) -> JoinHandle<()> {
+    fn close(&self, member: &Member, time: Duration, after_recovery: bool) -> JoinHandle<()> {
         let (host, consumer) = (member.host, Arc::clone(&member.consumer));
         let (oracle, network) = (Arc::clone(&self.oracle), self.network.clone());
         tokio::spawn(async move {
@@ -387,7 +388,7 @@ impl<'a> World<'a> {
             let mut given_up = consumer.statistics().given_up;
             // Another member may cause a rebalance at any time. The next owner then commits these records.
             given_up.retain(|what| !what.ends_with("a rebalance came first"));
-            if in_peace && !given_up.is_empty() {
+            if after_recovery && !given_up.is_empty() {
                 oracle.fail(format_args!("host {host} abandoned work with no fault active: {given_up:?}"));
             }
             sleep(Duration::from_millis(1)).await;
@@ -399,7 +400,7 @@ impl<'a> World<'a> {
     }
 
     /// Waits for a member's end.
-    async fn buried(&self, member: Member) {
+    async fn join_member(&self, member: Member) {
         let Member { host, consumer, tasks, closing, .. } = member;
         // An application ends with its consumer.
         for task in closing.into_iter().chain(tasks) {
@@ -410,7 +411,7 @@ impl<'a> World<'a> {
     }
 
     /// Collects closed members, so that they can be restarted. Only a deleted topic may end an application by itself.
-    async fn bury(&mut self) {
+    async fn reap_closed(&mut self) {
         let is_ended = |member: &Member| member.closing.is_none() && member.tasks[0].is_finished();
         let ended: Vec<usize> = self.members.iter().filter(|(_, it)| is_ended(it)).map(|(i, _)| *i).collect();
         for index in ended {
@@ -426,7 +427,7 @@ impl<'a> World<'a> {
             .collect();
         for index in over {
             if let Some(member) = self.members.remove(&index) {
-                self.buried(member).await;
+                self.join_member(member).await;
             }
         }
     }
@@ -475,7 +476,7 @@ impl<'a> World<'a> {
 
     fn restart(&mut self, broker: usize) {
         let cluster = self.cluster.clone();
-        self.errands.push(tokio::spawn(async move {
+        self.background_tasks.push(tokio::spawn(async move {
             let _ = cluster.restart_broker(broker).await;
         }));
     }
@@ -484,7 +485,7 @@ impl<'a> World<'a> {
         let until = Instant::now() + Duration::from_millis(ms);
         // A majority of brokers keeps working without the others.
         if !matches!(end, End::Restart(_) | End::Resume(..)) {
-            self.oracle.harmed(until);
+            self.oracle.faulty_until(until);
         }
         self.ends.push_back((until, end));
     }

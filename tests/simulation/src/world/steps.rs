@@ -6,9 +6,9 @@ use std::time::Duration;
 use cursus_consumer::Commit;
 
 use super::{End, Member, World, members_of, topic_partition};
-use crate::network::Way;
+use crate::network::Direction;
 use crate::oracle::{GROUP, TOPIC};
-use crate::plan::{Style, What};
+use crate::plan::{Action, Style};
 
 impl World<'_> {
     fn live_member(&self, member: usize) -> Option<&Member> {
@@ -19,7 +19,7 @@ impl World<'_> {
         9000 + u16::try_from(broker).unwrap_or(0)
     }
 
-    fn block(&mut self, ways: Vec<(usize, u16, Way)>, ms: u64) {
+    fn block(&mut self, ways: Vec<(usize, u16, Direction)>, ms: u64) {
         ways.iter().for_each(|(host, port, way)| self.network.block(*host, *port, *way));
         self.lasts(ms, End::Open(ways));
     }
@@ -43,16 +43,16 @@ impl World<'_> {
     }
 
     /// Applies an action, and returns whether it was possible.
-    pub(super) async fn carry_out(&mut self, what: &What) -> bool {
-        self.bury().await;
+    pub(super) async fn apply(&mut self, what: &Action) -> bool {
+        self.reap_closed().await;
         if what.needs_topic() && self.cluster.end_offsets(TOPIC).is_empty() {
             return false;
         }
-        let both = [Way::ToBroker, Way::ToMember];
+        let both = [Direction::ToBroker, Direction::ToMember];
         let cluster = self.cluster.clone();
         match what {
-            What::Produce { partition, count, size } => self.produce(*partition, *count, *size),
-            What::Grow => {
+            Action::Produce { partition, count, size } => self.produce(*partition, *count, *size),
+            Action::Grow => {
                 let before = cluster.end_offsets(TOPIC).len() as u32;
                 let done = cluster.create_topic(TOPIC, before + 1).is_ok();
                 // A classic group never assigns added partitions.
@@ -62,36 +62,36 @@ impl World<'_> {
                 }
                 done
             }
-            What::Delete { ms } => {
+            Action::Delete { ms } => {
                 let partitions = cluster.end_offsets(TOPIC).len() as u32;
                 let done = cluster.delete_topic(TOPIC).is_ok();
                 self.oracle.topic_deleted(Duration::from_millis(*ms));
                 self.lasts(*ms, End::Restore(partitions));
                 done
             }
-            What::Marker { partition } => {
+            Action::Marker { partition } => {
                 self.oracle.written(*partition, 1, false);
                 cluster.append_marker(TOPIC, *partition).is_ok()
             }
-            What::Aborted { partition, count } => {
+            Action::Aborted { partition, count } => {
                 self.oracle.written(*partition, count + 1, false);
                 cluster.append_aborted(TOPIC, *partition, (0..*count).map(|_| ("", "aborted"))).is_ok()
             }
-            What::Retention { partition } => {
+            Action::Retention { partition } => {
                 let earliest = self.draw.below(self.oracle.end(*partition) + 1);
                 self.oracle.forgotten(*partition, earliest);
                 cluster.delete_records(TOPIC, *partition, earliest).is_ok()
             }
-            What::Start { member } if !self.members.contains_key(member) => {
+            Action::Start { member } if !self.members.contains_key(member) => {
                 self.start(*member);
                 true
             }
-            What::Close { member, timeout_ms } => {
+            Action::Close { member, timeout_ms } => {
                 let Some(found) = self.live_member(*member) else { return false };
                 let closing = self.close(found, Duration::from_millis(*timeout_ms), false);
                 self.members.get_mut(member).is_some_and(|member| member.closing.replace(closing).is_none())
             }
-            What::CloseAll { timeout_ms } => {
+            Action::CloseAll { timeout_ms } => {
                 let time = Duration::from_millis(*timeout_ms);
                 let live: Vec<usize> =
                     self.members.iter().filter(|(_, it)| it.closing.is_none()).map(|(i, _)| *i).collect();
@@ -101,12 +101,12 @@ impl World<'_> {
                 }
                 !live.is_empty()
             }
-            What::Drop { member } | What::Kill { member } => {
+            Action::Drop { member } | Action::Kill { member } => {
                 if self.live_member(*member).is_none() {
                     return false;
                 }
                 let Some(Member { host, consumer, tasks, .. }) = self.members.remove(member) else { return false };
-                if matches!(what, What::Kill { .. }) {
+                if matches!(what, Action::Kill { .. }) {
                     self.network.kill(host);
                 }
                 self.oracle.forget(host);
@@ -117,7 +117,7 @@ impl World<'_> {
                 drop(consumer);
                 true
             }
-            What::Seek { member, partition, by } => {
+            Action::Seek { member, partition, by } => {
                 let Some(found) = self.live_member(*member) else { return false };
                 let partition = topic_partition(*partition);
                 let Some(position) = found.consumer.position(&partition) else { return false };
@@ -128,7 +128,7 @@ impl World<'_> {
                 self.oracle.sought(found.host, partition.partition, position, to);
                 true
             }
-            What::Pause { member, partition, ms } => {
+            Action::Pause { member, partition, ms } => {
                 let Some(found) = self.live_member(*member) else { return false };
                 let partition = topic_partition(*partition);
                 if found.consumer.pause(std::slice::from_ref(&partition)).is_err() {
@@ -137,12 +137,12 @@ impl World<'_> {
                 self.lasts(*ms, End::Resume(*member, partition));
                 true
             }
-            What::Ask { member } => {
+            Action::Ask { member } => {
                 let Some(found) = self.live_member(*member) else { return false };
                 let (consumer, oracle, host) = (Arc::clone(&found.consumer), Arc::clone(&self.oracle), found.host);
                 let cluster = self.cluster.clone();
                 let handlers = self.plan.members[*member].style == Style::Handlers;
-                self.errands.push(tokio::spawn(async move {
+                self.background_tasks.push(tokio::spawn(async move {
                     let (time, first) = (Duration::from_secs(2), topic_partition(0));
                     let questions = async {
                         tokio::join!(
@@ -166,83 +166,83 @@ impl World<'_> {
                 }));
                 true
             }
-            What::Isolate { member, ms } => {
+            Action::Isolate { member, ms } => {
                 let Some(host) = self.live_member(*member).map(|member| member.host) else { return false };
                 let ports: Vec<u16> = (0..self.plan.brokers).map(|broker| self.port(broker)).collect();
                 self.block(ports.into_iter().flat_map(|port| both.map(|way| (host, port, way))).collect(), *ms);
                 true
             }
-            What::Unreachable { broker, ms } => {
+            Action::Unreachable { broker, ms } => {
                 let port = self.port(*broker);
                 let hosts: Vec<usize> = self.members.values().map(|member| member.host).collect();
                 self.block(hosts.into_iter().flat_map(|host| both.map(|way| (host, port, way))).collect(), *ms);
                 true
             }
-            What::Partition { member, broker, ms } => {
+            Action::Partition { member, broker, ms } => {
                 let Some(host) = self.live_member(*member).map(|member| member.host) else { return false };
                 let port = self.port(*broker);
                 self.block(both.map(|way| (host, port, way)).to_vec(), *ms);
                 true
             }
-            What::OneWay { member, broker, to_broker, ms } => {
+            Action::OneWay { member, broker, to_broker, ms } => {
                 let Some(host) = self.live_member(*member).map(|member| member.host) else { return false };
-                let way = if *to_broker { Way::ToBroker } else { Way::ToMember };
+                let way = if *to_broker { Direction::ToBroker } else { Direction::ToMember };
                 let port = self.port(*broker);
                 self.block(vec![(host, port, way)], *ms);
                 true
             }
-            What::Reset { broker } => {
+            Action::Reset { broker } => {
                 let (port, draw) = (self.port(*broker), self.draw.clone());
                 self.network.reset(|_, other| other == port && draw.one_in(2));
                 true
             }
-            What::Slow { by_ms, ms } => {
+            Action::Slow { by_ms, ms } => {
                 self.network.slow_down(Duration::from_millis(*by_ms));
                 self.lasts(*ms, End::SpeedUp);
                 true
             }
-            What::KillBroker { broker, ms } => self.kill_broker(*broker, *ms).await,
-            What::KillCoordinator { ms } => self.kill_broker(cluster.coordinator(GROUP), *ms).await,
-            What::StopBroker { broker, ms } => {
+            Action::KillBroker { broker, ms } => self.kill_broker(*broker, *ms).await,
+            Action::KillCoordinator { ms } => self.kill_broker(cluster.coordinator(GROUP), *ms).await,
+            Action::StopBroker { broker, ms } => {
                 let done = cluster.stop_broker(*broker).await.is_ok();
                 self.lasts(*ms, End::Restart(*broker));
                 done
             }
-            What::PauseBroker { broker, ms } => {
+            Action::PauseBroker { broker, ms } => {
                 let done = cluster.pause_broker(*broker).is_ok();
                 self.lasts(*ms, End::GoOn(*broker));
                 done
             }
-            What::DelayBroker { broker, by_ms, ms } => {
+            Action::DelayBroker { broker, by_ms, ms } => {
                 let done = cluster.delay(Some(*broker), Duration::from_millis(*by_ms)).is_ok();
                 self.lasts(*ms, End::Undelay(*broker));
                 done
             }
-            What::MoveCoordinator { broker } => cluster.move_coordinator(GROUP, *broker).is_ok(),
-            What::MoveLeader { partition, broker } => cluster.move_leader(TOPIC, *partition, *broker).is_ok(),
-            What::Fail { command, times, error } => cluster.fail_next(command, *times, error).is_ok(),
-            What::FailReply { command, times, error } => cluster.fail_reply(command, *times, error).is_ok(),
-            What::LoseReply { command, times } => cluster.lose_reply(command, *times).is_ok(),
-            What::RepeatReply { command, times } => cluster.repeat_reply(command, *times).is_ok(),
-            What::Corrupt { command, times } => cluster.corrupt_next(command, *times).is_ok(),
-            What::Hold { command, ms } => {
+            Action::MoveCoordinator { broker } => cluster.move_coordinator(GROUP, *broker).is_ok(),
+            Action::MoveLeader { partition, broker } => cluster.move_leader(TOPIC, *partition, *broker).is_ok(),
+            Action::Fail { command, times, error } => cluster.fail_next(command, *times, error).is_ok(),
+            Action::FailReply { command, times, error } => cluster.fail_reply(command, *times, error).is_ok(),
+            Action::LoseReply { command, times } => cluster.lose_reply(command, *times).is_ok(),
+            Action::RepeatReply { command, times } => cluster.repeat_reply(command, *times).is_ok(),
+            Action::Corrupt { command, times } => cluster.corrupt_next(command, *times).is_ok(),
+            Action::Hold { command, ms } => {
                 let hold = cluster.hold(command);
                 self.lasts(*ms, End::Release(hold));
                 true
             }
-            What::Expire { nth } => {
+            Action::Expire { nth } => {
                 let members = members_of(&cluster);
                 let Some(member) = members.get(nth % members.len().max(1)) else { return false };
                 cluster.expire_member(GROUP, member).is_ok()
             }
-            What::CloseStreams { reason } => cluster.close_streams(reason).is_ok(),
-            What::Freeze { broker } => cluster.freeze_connections(Some(*broker)).is_ok(),
-            What::Swap { one, other } => one != other && cluster.swap_addresses(*one, *other).is_ok(),
-            What::Advance { ms } => {
+            Action::CloseStreams { reason } => cluster.close_streams(reason).is_ok(),
+            Action::Freeze { broker } => cluster.freeze_connections(Some(*broker)).is_ok(),
+            Action::Swap { one, other } => one != other && cluster.swap_addresses(*one, *other).is_ok(),
+            Action::Advance { ms } => {
                 cluster.advance(Duration::from_millis(*ms));
                 true
             }
-            What::Start { .. } => false,
+            Action::Start { .. } => false,
         }
     }
 }

@@ -29,7 +29,7 @@ fn trouble(consumer: &Consumer) -> Option<String> {
 }
 
 /// Reads and commits 100 records, then recreates the topic with 10.
-async fn made_anew(scene: &Scene, mode: &str, isolation: &str, reset: &str) -> Consumer {
+async fn recreated(scene: &Scene, mode: &str, isolation: &str, reset: &str) -> Consumer {
     scene.cluster.create_topic("t", 1).unwrap();
     let settings = [("mode", mode.into()), ("read_isolation", isolation.into()), ("auto_offset_reset", reset.into())];
     let consumer = scene.consumer(&settings);
@@ -45,11 +45,11 @@ async fn made_anew(scene: &Scene, mode: &str, isolation: &str, reset: &str) -> C
 }
 
 #[test]
-fn a_raw_reader_goes_on_where_its_policy_says_and_is_told_that_it_cannot_commit() {
+fn an_uncommitted_reader_resets_and_reports_that_it_cannot_commit() {
     for (reset, old) in [("earliest", 0..10), ("latest", 0..0)] {
         for mode in ["auto", "polling", "streaming"] {
             play(Options::default(), async |scene: &Scene| {
-                let consumer = made_anew(scene, mode, "read_uncommitted", reset).await;
+                let consumer = recreated(scene, mode, "read_uncommitted", reset).await;
                 let case = format!("{mode}, {reset}");
                 assert_eq!(poll(&consumer, 40).await, old.clone().collect::<Vec<_>>(), "{case}");
                 scene.cluster.fill("t", 20, 100).unwrap();
@@ -78,10 +78,10 @@ fn a_raw_reader_goes_on_where_its_policy_says_and_is_told_that_it_cannot_commit(
 }
 
 #[test]
-fn a_committed_reader_waits_and_neither_lag_says_that_all_is_well() {
+fn a_committed_reader_waits_and_reports_nonzero_lag() {
     for mode in ["auto", "polling", "streaming"] {
         play(Options::default(), async |scene: &Scene| {
-            let consumer = made_anew(scene, mode, "read_committed", "earliest").await;
+            let consumer = recreated(scene, mode, "read_committed", "earliest").await;
             assert_eq!(poll(&consumer, 40).await, [0; 0], "{mode}");
             let told = trouble(&consumer).unwrap_or_default();
             assert!(told.contains("t-0 is read from 100, and its log ends at 10"), "{mode}: {told:?}");
@@ -96,7 +96,7 @@ fn a_committed_reader_waits_and_neither_lag_says_that_all_is_well() {
 }
 
 #[test]
-fn what_was_read_of_the_old_log_is_not_committed_in_the_new_one() {
+fn old_offsets_are_not_committed_to_a_recreated_topic() {
     for mode in ["auto", "polling", "streaming"] {
         play(Options::default(), async |scene: &Scene| {
             scene.cluster.create_topic("t", 1).unwrap();

@@ -21,7 +21,7 @@ async fn read(consumer: &Consumer, count: usize) -> Duration {
 }
 
 #[test]
-fn half_open_connections_are_all_left_within_a_session() {
+fn half_open_connections_are_replaced_within_a_session() {
     for (mode, partitions) in
         [("auto", 1), ("auto", 100), ("polling", 1), ("polling", 100), ("streaming", 1), ("streaming", 100)]
     {
@@ -58,7 +58,7 @@ fn half_open_connections_are_all_left_within_a_session() {
 }
 
 #[test]
-fn a_question_is_asked_again_where_its_connection_is_dead() {
+fn a_query_is_retried_if_its_connection_is_dead() {
     play(Options::default(), async |scene: &Scene| {
         scene.cluster.create_topic("t", 2).unwrap();
         let consumer = scene.consumer(&[]);

@@ -53,7 +53,7 @@ fn member(scene: &Scene, settings: &[(&str, Value)], work: &Rc<RefCell<Work>>) -
 }
 
 #[test]
-fn a_service_that_is_rolled_out_anew_does_little_twice_and_nothing_late() {
+fn a_rolling_consumer_restart_causes_few_duplicates_and_little_delay() {
     let options = Options { coordinator_commit_lag: Duration::from_millis(50), ..Options::default() };
     play(options, async |scene: &Scene| {
         LocalSet::new()
@@ -94,7 +94,7 @@ fn a_service_that_is_rolled_out_anew_does_little_twice_and_nothing_late() {
 }
 
 #[test]
-fn brokers_that_restart_one_after_another_under_default_settings_cost_an_election_each_and_lose_nothing() {
+fn a_rolling_broker_restart_loses_nothing() {
     play(Options::realistic(), async |scene: &Scene| {
         LocalSet::new()
             .run_until(async {

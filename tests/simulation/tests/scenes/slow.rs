@@ -12,7 +12,7 @@ fn one_broker() -> Options {
     Options { brokers: 1, ..Options::default() }
 }
 
-/// Polls `count` records, and returns the number of rebalances.
+/// Polls at least `count` records through rebalances, and returns how many arrived.
 async fn read(consumer: &Consumer, count: usize) -> u64 {
     let mut seen = 0;
     while seen < count {
@@ -26,12 +26,12 @@ async fn read(consumer: &Consumer, count: usize) -> u64 {
 }
 
 #[test]
-fn a_record_that_takes_longer_than_a_request_may_comes_through_a_narrow_pipe() {
+fn a_slow_transfer_may_exceed_the_request_timeout() {
     for mode in ["auto", "polling", "streaming"] {
         play(one_broker(), async |scene: &Scene| {
             scene.cluster.create_topic("t", 2).unwrap();
             scene.cluster.fill("t", 2, 3_000_000).unwrap();
-            scene.narrow(200_000);
+            scene.bandwidth_limit(200_000);
             let consumer = scene.consumer(&[("mode", mode.into())]);
             let begun = Instant::now();
             read(&consumer, 2).await;
@@ -45,7 +45,7 @@ fn a_record_that_takes_longer_than_a_request_may_comes_through_a_narrow_pipe() {
 }
 
 #[test]
-fn a_broker_that_answers_late_is_joined_once_and_left_for_good() {
+fn a_slow_broker_is_joined_and_left_once() {
     for seconds in [2, 4, 8] {
         play(Options::default(), async |scene: &Scene| {
             scene.cluster.create_topic("t", 4).unwrap();
@@ -57,8 +57,8 @@ fn a_broker_that_answers_late_is_joined_once_and_left_for_good() {
             // Sessions of 10 s would run out by now.
             tokio::time::sleep(Duration::from_secs(60)).await;
             let statistics = consumer.statistics();
-            let harm = (statistics.generation, statistics.rebalances, statistics.reconnects);
-            assert_eq!(harm, (Some(1), 0, 0), "{seconds} s: {statistics:#?}");
+            let fault = (statistics.generation, statistics.rebalances, statistics.reconnects);
+            assert_eq!(fault, (Some(1), 0, 0), "{seconds} s: {statistics:#?}");
             consumer.close(Some(Duration::from_secs(60))).await;
             assert_eq!(scene.members("g"), 0, "{seconds} s: {:?}", consumer.statistics().given_up);
         });
@@ -99,7 +99,7 @@ fn members_that_close_at_once_all_leave_with_their_work_committed() {
 }
 
 #[test]
-fn members_of_a_quiet_group_that_are_stopped_together_leave_nothing_to_be_done_twice() {
+fn stopping_an_idle_group_causes_no_duplicates() {
     play(Options::default(), async |scene: &Scene| {
         scene.cluster.create_topic("t", 30).unwrap();
         let members: Vec<_> = (0..30).map(|_| scene.consumer(&[])).collect();
@@ -129,7 +129,7 @@ fn members_of_a_quiet_group_that_are_stopped_together_leave_nothing_to_be_done_t
 }
 
 #[test]
-fn a_commit_that_is_not_answered_holds_up_neither_the_next_assignment_nor_its_commits() {
+fn an_unanswered_commit_does_not_block_the_next_assignment() {
     play(Options::default(), async |scene: &Scene| {
         scene.cluster.create_topic("t", 2).unwrap();
         scene.cluster.fill("t", 20, 100).unwrap();
@@ -156,11 +156,11 @@ fn a_commit_that_is_not_answered_holds_up_neither_the_next_assignment_nor_its_co
 }
 
 #[test]
-fn a_partition_does_not_hold_up_the_others_behind_a_narrow_pipe() {
+fn no_partition_starves_on_a_slow_network() {
     play(one_broker(), async |scene: &Scene| {
         scene.cluster.create_topic("t", 4).unwrap();
         scene.cluster.fill("t", 40_000, 1_000).unwrap();
-        scene.narrow(200_000);
+        scene.bandwidth_limit(200_000);
         let consumer = scene.consumer(&[("max_connections_per_broker", 1u64.into())]);
         // Let the fetch size adapt first.
         read(&consumer, 15_000).await;
@@ -177,7 +177,7 @@ fn a_partition_does_not_hold_up_the_others_behind_a_narrow_pipe() {
 }
 
 #[test]
-fn what_is_taken_off_the_network_ahead_fits_the_buffer_however_records_grow() {
+fn prefetch_fits_the_buffer_when_records_grow() {
     const LIMIT: u64 = 4 << 20;
     for mode in ["auto", "polling", "streaming"] {
         for (partitions, small) in [(1, 0), (1, 20), (8, 0), (8, 20), (128, 0), (128, 20)] {

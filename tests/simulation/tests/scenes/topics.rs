@@ -55,7 +55,7 @@ fn a_deleted_topic_ends_its_readers_in_the_same_time_in_either_mode() {
 }
 
 #[test]
-fn a_topic_that_is_made_anew_in_time_is_read_on() {
+fn reading_resumes_if_a_topic_is_recreated_in_time() {
     // Cover an absence that the consumer notices and one that it does not. The last case ends the log with a marker, so the
     // position never reaches the end offset.
     for (away, within, marked) in [(3, 10, false), (0, 30, false), (0, 30, true)] {
@@ -87,7 +87,7 @@ fn a_topic_that_is_made_anew_in_time_is_read_on() {
 }
 
 #[test]
-fn where_a_partition_is_gone_the_others_are_read_on_and_it_is_told() {
+fn a_missing_partition_is_reported_and_the_others_are_read() {
     for mode in MODES {
         play(Options::default(), async |scene: &Scene| {
             scene.cluster.create_topic("t", 2).unwrap();
@@ -107,7 +107,7 @@ fn where_a_partition_is_gone_the_others_are_read_on_and_it_is_told() {
 }
 
 #[test]
-fn what_is_missing_among_others_is_asked_for_now_and_then_and_found() {
+fn a_missing_topic_is_retried_until_it_appears() {
     let template = ("group_template", Value::from("{group}.{topic}"));
     for (shared, more) in [(true, None), (false, Some(template))] {
         for mode in MODES {

@@ -33,7 +33,7 @@ impl fmt::Display for Disorder {
 
 /// A partition's longest stall.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-pub(crate) struct Silence {
+pub(crate) struct Stall {
     pub(crate) lasted: Duration,
     /// When it ended, since the start.
     pub(crate) until: Duration,
@@ -44,19 +44,19 @@ struct Partition {
     produced: u64,
     processed: Ranges,
     last_new: Duration,
-    silence: Silence,
+    stall: Stall,
 }
 
 /// Tracks produced and processed records.
 #[derive(Debug)]
-pub(crate) struct Book {
+pub(crate) struct Ledger {
     partitions: Vec<Partition>,
     /// The assignment and next expected offset, by member and partition.
     reading: BTreeMap<(u64, u32), (u64, u64)>,
     duplicates: BTreeMap<&'static str, u64>,
 }
 
-impl Book {
+impl Ledger {
     pub(crate) fn new(partitions: u32) -> Self {
         let partitions = (0..partitions).map(|_| Partition::default()).collect();
         Self { partitions, reading: BTreeMap::new(), duplicates: BTreeMap::new() }
@@ -115,7 +115,7 @@ impl Book {
     }
 
     /// The processed end offset of each partition where it exceeds the log's end.
-    pub(crate) fn invented(&self) -> BTreeMap<u32, u64> {
+    pub(crate) fn never_produced(&self) -> BTreeMap<u32, u64> {
         let ends = (0..).zip(&self.partitions).map(|(number, found)| (number, found.processed.end(), found.produced));
         ends.filter(|(_, end, produced)| end > produced).map(|(number, end, _)| (number, end)).collect()
     }
@@ -126,12 +126,12 @@ impl Book {
     }
 
     /// Each partition's longest stall, including a current one.
-    pub(crate) fn silences(&self, now: Duration) -> Vec<Silence> {
-        self.partitions.iter().map(|partition| partition.silence(now)).collect()
+    pub(crate) fn stalls(&self, now: Duration) -> Vec<Stall> {
+        self.partitions.iter().map(|partition| partition.stall(now)).collect()
     }
 
     /// The current stall of each partition that has unprocessed records.
-    pub(crate) fn silent_for(&self, now: Duration) -> BTreeMap<u32, Duration> {
+    pub(crate) fn stalled_for(&self, now: Duration) -> BTreeMap<u32, Duration> {
         let waiting = (0..).zip(&self.partitions).filter(|(_, found)| found.is_behind());
         waiting.map(|(number, found)| (number, now.saturating_sub(found.last_new))).collect()
     }
@@ -144,17 +144,17 @@ impl Partition {
 
     fn note_silence(&mut self, now: Duration) {
         let lasted = now.saturating_sub(self.last_new);
-        if lasted > self.silence.lasted {
-            self.silence = Silence { lasted, until: now };
+        if lasted > self.stall.lasted {
+            self.stall = Stall { lasted, until: now };
         }
     }
 
-    fn silence(&self, now: Duration) -> Silence {
+    fn stall(&self, now: Duration) -> Stall {
         let lasting = now.saturating_sub(self.last_new);
-        if self.is_behind() && lasting > self.silence.lasted {
-            return Silence { lasted: lasting, until: now };
+        if self.is_behind() && lasting > self.stall.lasted {
+            return Stall { lasted: lasting, until: now };
         }
-        self.silence
+        self.stall
     }
 }
 
@@ -171,72 +171,72 @@ mod tests {
     }
 
     #[test]
-    fn a_record_that_nobody_processed_is_missing_and_one_that_two_did_is_a_duplicate() {
-        let mut book = Book::new(2);
-        book.produced(0, 10);
-        book.produced(1, 5);
-        book.processed(1, 1, run(0, 4), second(1), "none").unwrap();
-        book.processed(2, 2, run(2, 8), second(2), "kill_broker").unwrap();
-        assert_eq!(book.missing(), BTreeMap::from([(0, vec![8..10]), (1, vec![0..5])]));
-        assert_eq!(book.duplicates(), &BTreeMap::from([("kill_broker", 2)]));
-        assert_eq!(book.records(), 15);
-        book.processed(2, 2, run(8, 10), second(2), "none").unwrap();
-        book.processed(2, 2, Run { partition: 1, from: 0, to: 5 }, second(2), "none").unwrap();
-        assert!(book.missing().is_empty() && book.invented().is_empty());
+    fn missing_and_duplicate_records_are_counted() {
+        let mut ledger = Ledger::new(2);
+        ledger.produced(0, 10);
+        ledger.produced(1, 5);
+        ledger.processed(1, 1, run(0, 4), second(1), "none").unwrap();
+        ledger.processed(2, 2, run(2, 8), second(2), "kill_broker").unwrap();
+        assert_eq!(ledger.missing(), BTreeMap::from([(0, vec![8..10]), (1, vec![0..5])]));
+        assert_eq!(ledger.duplicates(), &BTreeMap::from([("kill_broker", 2)]));
+        assert_eq!(ledger.records(), 15);
+        ledger.processed(2, 2, run(8, 10), second(2), "none").unwrap();
+        ledger.processed(2, 2, Run { partition: 1, from: 0, to: 5 }, second(2), "none").unwrap();
+        assert!(ledger.missing().is_empty() && ledger.never_produced().is_empty());
     }
 
     #[test]
-    fn what_was_never_written_is_found() {
-        let mut book = Book::new(1);
-        book.produced(0, 3);
-        book.processed(1, 1, run(0, 4), second(1), "none").unwrap();
-        assert_eq!(book.invented(), BTreeMap::from([(0, 4)]));
+    fn records_that_were_never_produced_are_detected() {
+        let mut ledger = Ledger::new(1);
+        ledger.produced(0, 3);
+        ledger.processed(1, 1, run(0, 4), second(1), "none").unwrap();
+        assert_eq!(ledger.never_produced(), BTreeMap::from([(0, 4)]));
     }
 
     #[test]
     fn within_an_assignment_each_record_follows_the_one_before() {
         for (from, to) in [(3, 6), (4, 6), (6, 8)] {
-            let mut book = Book::new(1);
-            book.processed(1, 7, run(0, 5), second(1), "none").unwrap();
-            let disorder = book.processed(1, 7, run(from, to), second(1), "none").unwrap_err();
+            let mut ledger = Ledger::new(1);
+            ledger.processed(1, 7, run(0, 5), second(1), "none").unwrap();
+            let disorder = ledger.processed(1, 7, run(from, to), second(1), "none").unwrap_err();
             assert_eq!((disorder.before, disorder.then), ((7, 5), from));
         }
-        let mut book = Book::new(1);
-        book.processed(1, 7, run(0, 5), second(1), "none").unwrap();
-        book.processed(1, 7, run(5, 6), second(1), "none").unwrap();
+        let mut ledger = Ledger::new(1);
+        ledger.processed(1, 7, run(0, 5), second(1), "none").unwrap();
+        ledger.processed(1, 7, run(5, 6), second(1), "none").unwrap();
     }
 
     #[test]
-    fn what_others_have_processed_may_be_left_out() {
-        let mut book = Book::new(1);
-        book.processed(1, 6, run(0, 9), second(1), "none").unwrap();
-        book.processed(2, 7, run(3, 5), second(1), "none").unwrap();
-        book.processed(2, 7, run(9, 10), second(1), "none").unwrap();
-        book.processed(2, 7, run(12, 13), second(1), "none").expect_err("10 and 11 are unprocessed");
+    fn already_processed_records_may_be_skipped() {
+        let mut ledger = Ledger::new(1);
+        ledger.processed(1, 6, run(0, 9), second(1), "none").unwrap();
+        ledger.processed(2, 7, run(3, 5), second(1), "none").unwrap();
+        ledger.processed(2, 7, run(9, 10), second(1), "none").unwrap();
+        ledger.processed(2, 7, run(12, 13), second(1), "none").expect_err("10 and 11 are unprocessed");
     }
 
     #[test]
     fn a_new_assignment_may_begin_anywhere_and_an_older_one_never_comes_back() {
-        let mut book = Book::new(1);
-        book.processed(1, 7, run(0, 5), second(1), "none").unwrap();
-        book.processed(2, 3, run(2, 9), second(1), "none").unwrap();
-        book.processed(1, 8, run(3, 5), second(1), "none").unwrap();
-        let disorder = book.processed(1, 7, run(5, 6), second(1), "none").unwrap_err();
+        let mut ledger = Ledger::new(1);
+        ledger.processed(1, 7, run(0, 5), second(1), "none").unwrap();
+        ledger.processed(2, 3, run(2, 9), second(1), "none").unwrap();
+        ledger.processed(1, 8, run(3, 5), second(1), "none").unwrap();
+        let disorder = ledger.processed(1, 7, run(5, 6), second(1), "none").unwrap_err();
         assert_eq!((disorder.before, disorder.assignment), ((8, 5), 7));
     }
 
     #[test]
-    fn the_longest_silence_is_the_one_in_which_nothing_new_came() {
-        let mut book = Book::new(1);
-        book.produced(0, 10);
-        book.processed(1, 1, run(0, 2), second(3), "none").unwrap();
-        book.processed(2, 2, run(0, 2), second(9), "none").unwrap();
-        book.processed(2, 2, run(2, 4), second(10), "none").unwrap();
-        assert_eq!(book.silences(second(11)), [Silence { lasted: second(7), until: second(10) }]);
-        assert_eq!(book.silent_for(second(30)), BTreeMap::from([(0, second(20))]));
-        assert_eq!(book.silences(second(30)), [Silence { lasted: second(20), until: second(30) }]);
-        book.processed(2, 2, run(4, 10), second(31), "none").unwrap();
-        assert!(book.silent_for(second(90)).is_empty(), "a caught-up partition is not stalled");
-        assert_eq!(book.silences(second(90)), [Silence { lasted: second(21), until: second(31) }]);
+    fn only_new_records_end_a_stall() {
+        let mut ledger = Ledger::new(1);
+        ledger.produced(0, 10);
+        ledger.processed(1, 1, run(0, 2), second(3), "none").unwrap();
+        ledger.processed(2, 2, run(0, 2), second(9), "none").unwrap();
+        ledger.processed(2, 2, run(2, 4), second(10), "none").unwrap();
+        assert_eq!(ledger.stalls(second(11)), [Stall { lasted: second(7), until: second(10) }]);
+        assert_eq!(ledger.stalled_for(second(30)), BTreeMap::from([(0, second(20))]));
+        assert_eq!(ledger.stalls(second(30)), [Stall { lasted: second(20), until: second(30) }]);
+        ledger.processed(2, 2, run(4, 10), second(31), "none").unwrap();
+        assert!(ledger.stalled_for(second(90)).is_empty(), "a caught-up partition is not stalled");
+        assert_eq!(ledger.stalls(second(90)), [Stall { lasted: second(21), until: second(31) }]);
     }
 }

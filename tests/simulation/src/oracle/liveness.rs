@@ -6,18 +6,18 @@ use std::time::Duration;
 use cursus_consumer::State;
 use tokio::time::Instant;
 
-use super::{Facts, Oracle};
-use crate::plan::{Plan, What};
+use super::{Oracle, OracleState};
+use crate::plan::{Action, Plan};
 
 /// The longest acceptable stall.
-const SILENCE: Duration = Duration::from_secs(20);
+const MAX_STALL: Duration = Duration::from_secs(20);
 
 /// Extra time per injected error, for the retry backoff.
 const PAUSE: Duration = Duration::from_secs(3);
 
-pub(super) struct Quiet {
+pub(super) struct Liveness {
     /// When the current faults end.
-    harmed: Instant,
+    faulty_until: Instant,
     /// When each partition was last caught up, or its owner last made progress.
     moved: BTreeMap<usize, Instant>,
     longest: Duration,
@@ -25,27 +25,27 @@ pub(super) struct Quiet {
     /// How long a dead member keeps its partitions.
     session_timeout: Duration,
     /// When the group last had a dead member.
-    haunted: Option<Instant>,
+    last_stale_member: Option<Instant>,
     /// When the group lost its coordinator. Members do not expire without one.
     uncoordinated: Option<Instant>,
 }
 
-impl Quiet {
+impl Liveness {
     pub(super) fn new(plan: &Plan) -> Self {
         let failures = plan.steps.iter().map(|step| match step.what {
-            What::Fail { times, .. }
-            | What::FailReply { times, .. }
-            | What::LoseReply { times, .. }
-            | What::Corrupt { times, .. } => times as u32,
+            Action::Fail { times, .. }
+            | Action::FailReply { times, .. }
+            | Action::LoseReply { times, .. }
+            | Action::Corrupt { times, .. } => times as u32,
             _ => 0,
         });
         Self {
-            harmed: Instant::now(),
+            faulty_until: Instant::now(),
             moved: BTreeMap::new(),
             longest: Duration::ZERO,
-            most: SILENCE + PAUSE * failures.sum::<u32>(),
+            most: MAX_STALL + PAUSE * failures.sum::<u32>(),
             session_timeout: plan.session_timeout(),
-            haunted: None,
+            last_stale_member: None,
             uncoordinated: None,
         }
     }
@@ -53,28 +53,28 @@ impl Quiet {
 
 impl Oracle {
     /// Records a fault that lasts until the given time.
-    pub(crate) fn harmed(&self, until: Instant) {
+    pub(crate) fn faulty_until(&self, until: Instant) {
         let mut facts = self.facts();
-        facts.quiet.harmed = facts.quiet.harmed.max(until);
+        facts.quiet.faulty_until = facts.quiet.faulty_until.max(until);
     }
 
     /// The longest stall so far.
-    pub(crate) fn longest_silence(&self) -> Duration {
+    pub(crate) fn longest_stall(&self) -> Duration {
         self.facts().quiet.longest
     }
 
     /// Checks for stalls. Call it every second.
-    pub(crate) fn listen(&self, is_coordinated: bool, is_haunted: bool) {
+    pub(crate) fn listen(&self, is_coordinated: bool, has_stale_member: bool) {
         self.look(|facts| {
-            if is_haunted {
-                facts.quiet.haunted = Some(Instant::now());
+            if has_stale_member {
+                facts.quiet.last_stale_member = Some(Instant::now());
             }
             facts.listen(is_coordinated);
         });
     }
 }
 
-impl Facts {
+impl OracleState {
     fn listen(&mut self, is_coordinated: bool) {
         self.check("healthy members make progress");
         let (now, mut works) = (Instant::now(), false);
@@ -85,8 +85,8 @@ impl Facts {
             .members
             .values()
             .any(|watched| watched.unassigned.is_some() || self.subscription && watched.state == State::Rebalancing);
-        if self.quiet.uncoordinated.is_some_and(|since| waits || self.quiet.harmed > since) {
-            self.quiet.harmed = self.quiet.harmed.max(now);
+        if self.quiet.uncoordinated.is_some_and(|since| waits || self.quiet.faulty_until > since) {
+            self.quiet.faulty_until = self.quiet.faulty_until.max(now);
         }
         for watched in self.members.values_mut() {
             works |= matches!(watched.state, State::New | State::Running | State::Rebalancing);
@@ -103,10 +103,10 @@ impl Facts {
             if !works || log.is_processed() {
                 *moved = now;
             }
-            let since = (*moved).max(self.quiet.harmed);
+            let since = (*moved).max(self.quiet.faulty_until);
             let silence = now.saturating_duration_since(since);
             self.quiet.longest = self.quiet.longest.max(silence);
-            let is_kept = self.quiet.haunted.is_some_and(|last| last >= since);
+            let is_kept = self.quiet.last_stale_member.is_some_and(|last| last >= since);
             if silence > self.quiet.most + if is_kept { self.quiet.session_timeout } else { Duration::ZERO } {
                 let why = format!("partition {partition} {log}, and has stalled for {silence:?}");
                 return self.fail(format_args!("{why}, with no fault active"));

@@ -17,7 +17,7 @@ use futures_util::future::join_all;
 use crate::broker::Broker;
 use crate::client::{Client, Failure, ask, delete};
 use crate::cluster::Cluster;
-use crate::consumers::soon;
+use crate::consumers::within_timeout;
 use crate::harness::ignore;
 
 /// A broker's binary, which each test starts for itself.
@@ -29,7 +29,7 @@ pub(crate) const CONTROL: &str = "CURSUS_BROKER_CTL";
 
 /// The delay before deleting a streamed topic. A broker notices a closed stream only after two keep-alives, five seconds apart,
 /// and crashes if the topic is deleted before that.
-const UNREAD: Duration = Duration::from_secs(13);
+const DELETE_DELAY: Duration = Duration::from_secs(13);
 
 /// Topics of a running cluster that are no longer used, and since when.
 static LEFT: Mutex<Vec<(Instant, Topic)>> = Mutex::new(Vec::new());
@@ -45,7 +45,7 @@ pub(crate) fn mode() -> &'static str {
 }
 
 /// Brokers, and a topic and a group for one test.
-pub(crate) struct Place {
+pub(crate) struct Fixture {
     /// The bootstrap brokers.
     pub(crate) brokers: Vec<String>,
     /// The dedicated broker, if any.
@@ -61,7 +61,7 @@ pub(crate) struct Place {
     _turn: Option<File>,
 }
 
-impl Place {
+impl Fixture {
     /// A dedicated broker or the running cluster. Every constructor marks the test as ignored if its brokers are unavailable.
     pub(crate) async fn any() -> Self {
         if let Some(brokers) = variable(BROKERS) {
@@ -95,15 +95,15 @@ impl Place {
     }
 
     /// The running cluster, with fault injection.
-    pub(crate) async fn harmed() -> Self {
+    pub(crate) async fn with_faults() -> Self {
         let (Some(brokers), Some(control)) = (variable(BROKERS), variable(CONTROL)) else {
             ignore(format!("{BROKERS} and {CONTROL} are not both set"));
         };
-        let mut place = Self::running(&brokers, true).await;
-        let cluster = Cluster::new(place.brokers.clone(), control);
-        cluster.settled(&place).await;
-        place.cluster = Some(cluster);
-        place
+        let mut fixture = Self::running(&brokers, true).await;
+        let cluster = Cluster::new(fixture.brokers.clone(), control);
+        cluster.settled(&fixture).await;
+        fixture.cluster = Some(cluster);
+        fixture
     }
 
     async fn started(binary: &str, lines: &[&str], variables: &[(&'static str, &str)]) -> Self {
@@ -112,26 +112,27 @@ impl Place {
     }
 
     async fn running(brokers: &str, alone: bool) -> Self {
-        let turn = tokio::task::spawn_blocking(move || take_turn(alone)).await.expect("a turn");
+        let turn = tokio::task::spawn_blocking(move || lock_cluster(alone)).await.expect("a turn");
         Self::new(brokers.split(',').map(|address| address.trim().to_owned()).collect(), None, Some(turn)).await
     }
 
     async fn new(brokers: Vec<String>, broker: Option<Broker>, turn: Option<File>) -> Self {
         let (topic, group) = (unique("topic").parse().unwrap(), unique("group").parse().unwrap());
-        let wire_version = soon("the first broker to answer", async {
+        let wire_version = within_timeout("the first broker to answer", async {
             loop {
                 match Client::connect(&brokers[0]).await {
                     Ok(client) => return client.version,
                     Err(error) => again(error.into()).await,
                 }
             }
-        }).await;
+        })
+        .await;
         Self { brokers, broker, cluster: None, wire_version, topic, group, made: Mutex::default(), _turn: turn }
     }
 
     pub(crate) fn is_v2(&self) -> bool {
- self.wire_version == WireVersion::V2
- }
+        self.wire_version == WireVersion::V2
+    }
 
     pub(crate) fn broker(&mut self) -> &mut Broker {
         self.broker.as_mut().expect("this test has a broker of its own")
@@ -149,14 +150,14 @@ impl Place {
     pub(crate) async fn create_topic(&self, topic: &Topic, partitions: u32) {
         self.made.lock().unwrap().push(topic.clone());
         let create = Create { topic: topic.clone(), partitions: Some(partitions) };
-        soon("the topic to be made", async {
+        within_timeout("the topic to be made", async {
             while let Err(error) = ask(&self.brokers[0], &create).await {
                 again(error).await;
             }
         })
         .await;
         for broker in &self.brokers {
-            soon("a broker to know of the topic", async {
+            within_timeout("a broker to know of the topic", async {
                 while !matches!(ask(broker, &Metadata { topic: topic.clone() }).await, Ok(known) if
                     known.leaders.len() == partitions as usize && known.leaders.iter().all(|leader| !leader.is_empty()))
                 {
@@ -168,9 +169,9 @@ impl Place {
     }
 
     /// Deletes and recreates the topic. Committed offsets survive only on Wire v1.
-    pub(crate) async fn remake(&self, partitions: u32) {
+    pub(crate) async fn recreate(&self, partitions: u32) {
         if mode() != "polling" {
-            tokio::time::sleep(UNREAD).await;
+            tokio::time::sleep(DELETE_DELAY).await;
         }
         self.ask(&Delete { topic: self.topic.clone() }).await;
         self.create(partitions).await;
@@ -178,7 +179,7 @@ impl Place {
 
     /// Asks every broker in turn until one has an answer.
     pub(crate) async fn ask<R: Request>(&self, request: &R) -> R::Reply {
-        soon(R::NAME, async {
+        within_timeout(R::NAME, async {
             loop {
                 for broker in &self.brokers {
                     match ask(broker, request).await {
@@ -214,7 +215,7 @@ impl Place {
 
     /// Asks the group's coordinator.
     async fn ask_coordinator<R: Request>(&self, request: &R) -> R::Reply {
-        soon(R::NAME, async {
+        within_timeout(R::NAME, async {
             loop {
                 let coordinator = self.coordinator(&self.group).await;
                 match ask(&coordinator, request).await {
@@ -260,12 +261,12 @@ impl Place {
                 tokio::time::sleep(Duration::from_millis(50)).await;
             }
         };
-        let done = tokio::time::timeout(crate::consumers::PATIENCE, waiting).await;
+        let done = tokio::time::timeout(crate::consumers::TIMEOUT, waiting).await;
         assert!(done.is_ok(), "expected {expected:?} to be committed, FETCH_OFFSET says {seen:?}");
     }
 
     /// Commits an offset through a temporary member.
-    pub(crate) async fn commit_by_hand(&self, partition: u32, offset: u64) {
+    pub(crate) async fn commit_externally(&self, partition: u32, offset: u64) {
         let (topic, group) = (self.topic.clone(), self.group.clone());
         let member = Member::new("by-hand").unwrap();
         let join = JoinGroup { topic: topic.clone(), group: group.clone(), member, generation: None };
@@ -290,7 +291,7 @@ impl Place {
 
     /// Waits for `count` members, and returns their partitions.
     pub(crate) async fn wait_members(&self, count: usize) -> BTreeMap<String, Vec<u32>> {
-        soon(&format!("{count} members"), async {
+        within_timeout(&format!("{count} members"), async {
             loop {
                 let status = self.group_status().await;
                 if status.members.len() == count {
@@ -304,7 +305,7 @@ impl Place {
 
     /// The end offsets, from each partition's leader.
     pub(crate) async fn ends(&self) -> BTreeMap<u32, u64> {
-        soon("LIST_OFFSETS", async {
+        within_timeout("LIST_OFFSETS", async {
             loop {
                 match self.try_ends().await {
                     Ok(ends) => return ends,
@@ -333,7 +334,7 @@ impl Place {
     /// Publishes to a partition's leader, without retries.
     pub(crate) async fn publish(&self, partition: u32, records: &[(Vec<u8>, Vec<u8>)]) {
         let leader = self.leader(partition).await;
-        let mut client = soon("a connection", Client::connect(&leader)).await.expect("the leader is there");
+        let mut client = within_timeout("a connection", Client::connect(&leader)).await.expect("the leader is there");
         client.publish(&self.topic, partition, records).await;
     }
 
@@ -378,14 +379,14 @@ impl Place {
     }
 }
 
-impl Drop for Place {
+impl Drop for Fixture {
     /// Deletes unused topics from a running cluster, where leaderless partitions cause permanent load. Recently streamed topics
     /// are left for a later test.
     fn drop(&mut self) {
         let cluster = self.cluster.take();
         if self.broker.is_none() {
             drop(cluster);
-            let unread = if mode() != "polling" { UNREAD } else { Duration::ZERO };
+            let unread = if mode() != "polling" { DELETE_DELAY } else { Duration::ZERO };
             let mut left = LEFT.lock().unwrap_or_else(std::sync::PoisonError::into_inner);
             let made = self.made.get_mut().unwrap_or_else(std::sync::PoisonError::into_inner);
             left.extend(made.drain(..).map(|topic| (Instant::now(), topic)));
@@ -416,7 +417,7 @@ pub(crate) fn unique(what: &str) -> String {
 }
 
 /// Takes the cluster lock, exclusive or shared.
-fn take_turn(alone: bool) -> File {
+fn lock_cluster(alone: bool) -> File {
     let path = std::env::temp_dir().join("cursus-real-broker-tests.lock");
     let file = File::options().create(true).truncate(false).write(true).open(&path).expect("a file to lock");
     if alone { file.lock() } else { file.lock_shared() }.expect("a lock");
