@@ -25,7 +25,10 @@ function snapshot(packageFolder, folder) {
     if (!source.fileName.startsWith(dist)) continue
     const file = join(folder, relative(dist, source.fileName))
     mkdirSync(dirname(file), { recursive: true })
-    writeFileSync(file, printer.printFile(source).replace(/^ *(#private|(private|protected) (?!constructor)).*\n/gm, ''))
+    writeFileSync(
+      file,
+      printer.printFile(source).replace(/^ *(#private|(private|protected) (?!constructor)).*\n/gm, ''),
+    )
   }
 }
 
@@ -37,10 +40,15 @@ function compare(released, current) {
   const signaturesOf = (type) => [...type.getCallSignatures(), ...type.getConstructSignatures()]
   const isOurs = (symbol) => symbol.declarations?.some((node) => node.getSourceFile().fileName.startsWith(released))
   const visited = new Map()
+  const currentClasses = new Map(
+    ENTRIES.flatMap((entry) => exportsOf(join(current, entry)))
+      .filter((symbol) => resolve(symbol).flags & ts.SymbolFlags.Class)
+      .map((symbol) => [symbol.name, checker.getDeclaredTypeOfSymbol(resolve(symbol))]),
+  )
 
   function compareMembers(path, before, after, compareMember) {
     for (const old of before) {
-      const now = after.find((symbol) => symbol.name === old.name)
+      const now = after.find((symbol) => checker.symbolToString(symbol) === checker.symbolToString(old))
       if (now) compareMember(`${path}.${old.name}`, resolve(old), resolve(now))
       else console.log(`${path}.${old.name} was removed`)
     }
@@ -56,18 +64,32 @@ function compare(released, current) {
     }
   }
 
+  /** Pairs types by name, or else by shape. Classes with symbol keys are never assignable to their copies. */
+  function findSuccessor(old, candidates) {
+    const name = (type) => type.symbol?.name ?? checker.typeToString(type)
+    const sameName = candidates.filter((type) => name(type) === name(old))
+    const accepts = (type) => checker.isTypeAssignableTo(currentClasses.get(name(old)) ?? old, type)
+    return sameName.find(accepts) ?? sameName[0] ?? candidates.find(accepts)
+  }
+
   /** Assignability alone would accept the removal of an optional property or of a parameter. */
   function compareTypes(path, old, now) {
     if (old === now || old.isTypeParameter() || visited.get(old) === now) return
     visited.set(old, now)
-    const related = (one, other) => checker.isTypeAssignableTo(one, other) || checker.isTypeAssignableTo(other, one)
+    if (now.isTypeParameter()) now = now.getDefault() ?? now
+    const candidates = now.isUnion() ? now.types : [now]
     for (const variant of old.isUnion() ? old.types : [old]) {
-      const candidates = (now.isUnion() ? now.types : [now]).filter((type) => related(variant, type))
-      const match = candidates.find((type) => type.symbol?.name === variant.symbol?.name) ?? candidates[0]
-      if (!match) console.log(`${path} is no longer compatible with ${checker.typeToString(variant)}`)
-      const successor = match ?? now
-      compareMembers(path, variant.getProperties().filter(isOurs), successor.getProperties(), compareSymbols)
+      const members = variant.getProperties().filter(isOurs)
+      const successor = findSuccessor(variant, candidates) ?? (members.length > 0 && !now.isUnion() && now)
+      if (!successor) {
+        console.log(`${path} is no longer compatible with ${checker.typeToString(variant)}`)
+        continue
+      }
+      compareMembers(path, members, successor.getProperties(), compareSymbols)
       compareSignatures(path, signaturesOf(variant), signaturesOf(successor))
+      if (variant.typeArguments && variant.target === successor.target) {
+        variant.typeArguments.forEach((type, index) => compareTypes(path, type, successor.typeArguments[index]))
+      }
     }
   }
 
@@ -77,7 +99,7 @@ function compare(released, current) {
       const now = after[overload] ?? after.at(-1)
       if (!now || now.parameters.length < old.parameters.length || now.minArgumentCount > old.minArgumentCount) {
         console.log(`${path} no longer accepts ${checker.signatureToString(old)}`)
-      } else if (!old.typeParameters) {
+      } else {
         old.parameters.forEach((it, index) => compareSymbols(`${path}(${it.name})`, it, now.parameters[index]))
         compareTypes(`${path}()`, old.getReturnType(), now.getReturnType())
       }

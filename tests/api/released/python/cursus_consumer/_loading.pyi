@@ -1,0 +1,18 @@
+...
+import os
+import re
+import sys
+from collections.abc import Mapping, Sequence
+from typing import TYPE_CHECKING, Any, cast
+from cursus_consumer._native import _read_setting
+from cursus_consumer._settings import ConsumerSettings, OptionalSettings
+from cursus_consumer.errors import InvalidSettingError
+from typing_extensions import Unpack
+PREFIX = 'CURSUS_CONSUMER_'
+SERVICE = re.compile('(SERVICE_HOST|(SERVICE_)?PORT(_.*)?)')
+def load_settings(file: str | os.PathLike[str] | None=None, *, table: str='cursus_consumer', environment: Mapping[str, str] | None=None, brokers: Sequence[str] | str | None=None, **over: 'Unpack[OptionalSettings]') -> ConsumerSettings:
+    ...
+def _of_file(file: str, table: str) -> dict[str, Any]:
+    ...
+def _checked(where: str, name: str, given: Any) -> Any:
+    ...

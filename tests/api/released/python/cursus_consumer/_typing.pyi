@@ -1,0 +1,12 @@
+...
+from collections.abc import Iterable
+from datetime import timedelta
+from typing import TYPE_CHECKING, TypeAlias
+from cursus_consumer._native import TopicPartition
+Timeout = float | timedelta | None
+...
+Partitions: TypeAlias = TopicPartition | int | Iterable[TopicPartition | int]
+...
+from typing_extensions import TypeVar
+K = TypeVar('K', default=bytes)
+V = TypeVar('V', default=bytes)
