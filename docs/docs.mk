@@ -38,7 +38,7 @@ docs-rust: docs-pages
 
 $(DOCS_VENV)/.ready: docs/site/requirements.txt
 	$(PYTHON) -m venv --clear $(DOCS_VENV)
-	nice $(DOCS_VENV)/bin/pip install --no-compile --quiet --disable-pip-version-check -r $<
+	$(DOCS_VENV)/bin/pip install --no-compile --quiet --disable-pip-version-check -r $<
 	@touch $@
 
 $(DOCS_NODE)/.ready: docs/site/package-lock.json

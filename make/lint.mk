@@ -6,37 +6,32 @@ C_FILES = $(foreach folder,c/examples c/tests c/tests/* include include/* bench 
 PYTHON_SOURCE := python/cursus_consumer examples demo bench scripts
 PYTHON_TESTS := python/tests tests/install
 
-lint: lint-python lint-node lint-c lint-rust lint-api docs-check ## Check formatting, lints, types, generated files and API compatibility
-
-# Cargo locks its build directory, so let the tests have it first.
-ifneq ($(filter test,$(MAKECMDGOALS)),)
-lint-rust lint-api: | test-rust
-endif
+lint: lint-rust lint-api lint-python lint-node lint-c docs-check ## Check formatting, lints, types, generated files and API compatibility
 
 lint-rust: $(VENV)/pyvenv.cfg
-	nice cargo fmt --all --check
-	$(PYO3) nice cargo clippy $(WORKSPACE) --all-targets -- -D warnings
-	$(PYO3) nice cargo clippy $(WORKSPACE) --exclude cursus-embedded-c --lib --no-default-features -- -D warnings
-	RUSTDOCFLAGS='-D warnings' nice cargo doc --no-deps --locked -p cursus-consumer -p cursus-embedded
-	nice cargo test $(WORKSPACE) --quiet --bin cursus-generate
+	cargo fmt --all --check
+	$(PYO3) cargo clippy $(WORKSPACE) --all-targets -- -D warnings
+	$(PYO3) cargo clippy $(WORKSPACE) --exclude cursus-embedded-c --lib --no-default-features -- -D warnings
+	RUSTDOCFLAGS='-D warnings' cargo doc --no-deps --locked -p cursus-consumer -p cursus-embedded
+	cargo test $(WORKSPACE) --quiet --bin cursus-generate
 
 lint-python: dev-python $(VENV)/.lint
 	$(BIN)/ruff check $(PYTHON_SOURCE) $(PYTHON_TESTS)
 	$(BIN)/ruff format --check $(PYTHON_SOURCE) $(PYTHON_TESTS)
-	nice $(BIN)/mypy --config-file python/pyproject.toml $(PYTHON_SOURCE)
-	nice $(BIN)/pyright --project python/pyproject.toml
-	nice $(BIN)/python -m mypy.stubtest cursus_consumer --allowlist python/stubtest-allowlist.txt
+	$(BIN)/mypy --config-file python/pyproject.toml $(PYTHON_SOURCE)
+	$(BIN)/pyright --project python/pyproject.toml
+	$(BIN)/python -m mypy.stubtest cursus_consumer --allowlist python/stubtest-allowlist.txt
 	$(BIN)/python scripts/check_version.py
 
 lint-node: dev-node
-	cd node && nice npm run lint
+	cd node && npm run lint
 
 lint-c: dev-c $(VENV)/.lint
 	$(BIN)/python scripts/check_abi.py
 	@$(BIN)/clang-format --dry-run --Werror $(C_FILES)
 
 lint-api: dev-node $(VENV)/.lint ## Check that the released Rust, Python and TypeScript APIs are still there
-	nice $(BIN)/python scripts/check_api.py
+	$(BIN)/python scripts/check_api.py
 
 audit: $(VENV)/pyvenv.cfg node/node_modules/.ready target/tools/bin/cargo-deny ## Check dependencies for vulnerabilities, licences, duplicates and sources
 	target/tools/bin/cargo-deny check

@@ -1,28 +1,22 @@
-# The tests. Most of them wait on sockets and timers, so with `make --jobs` compilers run beside them, at a low priority.
+# The tests.
 
 .PHONY: test test-core test-rust test-simulation test-python test-node test-c build-rust-tests build-c-tests
 
-test: test-python test-core test-node test-c ## Run every test; RELEASE=1 tests the optimised packages
-
-# Run one package's tests at a time, so that they do not starve each other's heartbeats.
-ifneq ($(filter test,$(MAKECMDGOALS)),)
-build-rust-tests: | dev-libraries
-test-simulation: | test-rust
-test-node: | test-python
-test-c: | test-node
-endif
+test: test-python test-node test-core test-c ## Run every test; RELEASE=1 tests the optimised packages
 
 test-core: test-rust test-simulation ## Run the Rust tests
 
 CARGO_TEST := cargo test $(WORKSPACE) --exclude cursus-simulation --no-fail-fast
+SIMULATION_TEST := cargo test $(WORKSPACE) --config .cargo/simulation.toml --no-fail-fast --test seeds --test scenes
 # These modules of core/consumer/tests/cluster run once, in polling mode.
 SINGLE_MODE := addresses bounds front_example leaderless questions reach redelivery saved_files wire_v2
 
 build-rust-tests:
-	nice $(CARGO_TEST) --no-run
+	$(CARGO_TEST) --no-run
+	$(SIMULATION_TEST) --no-run
 
 # Tests against a real broker keep the default of one thread per core.
-test-rust: build-rust-tests
+test-rust:
 	@$(if $(filter CURSUS_BROKER%,$(.VARIABLES)),,export RUST_TEST_THREADS=$${RUST_TEST_THREADS:-4};) failed=0; \
 	$(CARGO_TEST) || failed=1; \
 	for mode in streaming auto; do \
@@ -31,7 +25,7 @@ test-rust: build-rust-tests
 	done; exit $$failed
 
 test-simulation:
-	nice cargo test $(WORKSPACE) --config .cargo/simulation.toml --no-fail-fast --test seeds --test scenes
+	$(SIMULATION_TEST)
 
 test-python: dev $(VENV)/.test ## Run the Python tests
 	$(BIN)/python -m pytest -c python/pyproject.toml python/tests
@@ -46,7 +40,7 @@ test-node: dev-node $(NODES) ## Run the Node tests
 build-c-tests: dev-c $(VENV)/.test
 	cmake -S c/tests -B target/c-tests -DCMAKE_PREFIX_PATH='$(CURDIR)/target/c' -DPKG_CONFIG='$(CURDIR)/$(BIN)/pkgconf' \
 		-DNLOHMANN_JSON="$$(echo '$(CURDIR)'/$(VENV)/lib/python3*/site-packages/nlohmann_json/include)"
-	MAKEFLAGS=--no-print-directory nice cmake --build target/c-tests --parallel 2
+	MAKEFLAGS=--no-print-directory cmake --build target/c-tests --parallel 2
 
 test-c: build-c-tests ## Run the C and C++ tests
 	ctest --test-dir target/c-tests --output-on-failure --parallel 4

@@ -32,7 +32,10 @@ node/node_modules/.ready: node/package-lock.json
 	cd node && npm ci $(NPM_FLAGS)
 	@touch $@
 
-NODE_TOOLS := $(if $(filter test% lint% docs%,$(MAKECMDGOALS)),node/)node_modules/.ready
+NODE_TOOLS := $(if $(filter tools test% lint% docs%,$(MAKECMDGOALS)),node/)node_modules/.ready
+
+.PHONY: tools
+tools: $(VENV)/.lint $(NODE_TOOLS) ## Install the tools of the tests and linters
 
 target/node/%/node_modules/node/bin/node:
 	mkdir -p target/node/$* && cd target/node/$* && echo '{"private": true}' >package.json && npm install $(NPM_FLAGS) node@$*
