@@ -47,6 +47,7 @@ def declarations(rustdoc_json: Path) -> Iterator[str]:
             if not is_trait_method and not ("impl" in item and item["impl"]["trait"] is None):
                 yield MODULE_PATH.sub("", text)
         elif path := ITEM_PATH.search(text):
+            text = re.sub(r"\(_(, _)*\)$", "", text)  # Private tuple fields.
             yield text[: path.end()] + MODULE_PATH.sub("", text[path.end() :])
             if "#[non_exhaustive]" not in text and (members := exhaustive_members(item, index)) is not None:
                 yield f"exhaustive {path[0]} {{{', '.join(sorted(index[str(it)]['name'] for it in members))}}}"
