@@ -29,6 +29,7 @@ class Toolchain:
 
     def __init__(self, target: str, folder: Path) -> None:
         subprocess.run(["rustup", "--quiet", "target", "add", target], check=True)
+        subprocess.run(["rustup", "--quiet", "component", "add", "llvm-tools"], check=True)
         folder.mkdir(parents=True, exist_ok=True)
         self._folder = folder
         self.environment = os.environ | {"CARGO_ZIGBUILD_PYTHON_PATH": sys.executable}
@@ -40,8 +41,8 @@ class Toolchain:
         self.ar = self._wrap("ar", *zig, "ar", "--")
         llvm = Path(rustc("target-libdir")).with_name("bin")
         self.ld = self._wrap("ld", llvm / "rust-lld", "-flavor", "gnu")
-        self.strip = self._wrap("strip", "sh", "-c", 'exec "$0" --strip-debug "$2"', llvm / "rust-objcopy")
-        self.objcopy = llvm / "rust-objcopy"
+        self.strip = llvm / "llvm-strip"
+        self.objcopy = llvm / "llvm-objcopy"
 
         link_options: list[str] = []
         if system == "gnu":

@@ -85,6 +85,8 @@ function compare(released, current) {
         console.log(`${path} is no longer compatible with ${checker.typeToString(variant)}`)
         continue
       }
+      // Exported classes are compared under their own names. Here one may have been widened to an interface.
+      if (currentClasses.has(variant.symbol?.name) && now.isUnion()) continue
       compareMembers(path, members, successor.getProperties(), compareSymbols)
       compareSignatures(path, signaturesOf(variant), signaturesOf(successor))
       if (variant.typeArguments && variant.target === successor.target) {
