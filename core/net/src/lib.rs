@@ -1,7 +1,7 @@
-//! The seams between the core and the world.
+//! Injectable network and randomness.
 //!
-//! The engine and the embedded cluster reach the network and randomness only through this crate, so that a simulation, or
-//! a TLS layer, can stand in for either. Time is tokio's own, which tests can pause; there is no seam for it here.
+//! The engine and the embedded cluster use the network and random numbers only through this crate, so that a simulation
+//! or a TLS layer can replace them. Time needs no such interface, because tests can pause tokio's clock.
 #![forbid(unsafe_code)]
 
 mod network;

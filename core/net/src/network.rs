@@ -13,12 +13,12 @@ pub trait Socket: AsyncRead + AsyncWrite + Send + Unpin {}
 
 impl<T: AsyncRead + AsyncWrite + Send + Unpin> Socket for T {}
 
-/// Where connections come from. [`Tcp`](crate::Tcp) is the real one; a simulation brings its own.
+/// Creates connections and listeners. [`Tcp`](crate::Tcp) is the default implementation.
 pub trait Network: Send + Sync + 'static {
-    /// The addresses that a host name stands for, in the order in which they should be tried.
+    /// Resolves a host name to addresses, in the order in which to try them.
     fn resolve<'a>(&'a self, host: &'a str, port: u16) -> BoxFuture<'a, io::Result<Vec<SocketAddr>>>;
 
-    /// Opens a connection. The caller bounds the time.
+    /// Opens a connection. The caller applies the timeout.
     fn connect(&self, address: SocketAddr) -> BoxFuture<'_, io::Result<Box<dyn Socket>>>;
 
     /// Listens on an address; port 0 asks for a free port.
@@ -27,9 +27,13 @@ pub trait Network: Send + Sync + 'static {
 
 /// A listening socket. Dropping it stops listening.
 pub trait Listener: Send + Sync {
-    /// The address that was bound, with the port that was chosen.
+    /// Returns the bound address, including the port that was chosen.
+    ///
+    /// # Errors
+    ///
+    /// Any I/O error from querying the socket.
     fn local_address(&self) -> io::Result<SocketAddr>;
 
-    /// The next connection and the address of its other end.
+    /// Accepts a connection and returns it with the peer's address.
     fn accept(&self) -> BoxFuture<'_, io::Result<(Box<dyn Socket>, SocketAddr)>>;
 }

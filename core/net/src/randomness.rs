@@ -1,12 +1,12 @@
 use std::hash::{BuildHasher, Hasher, RandomState};
 use std::sync::atomic::{AtomicU64, Ordering};
 
-/// Where random numbers come from: member suffixes and the jitter of back-offs. Nothing here is a secret.
+/// A source of random numbers for member id suffixes and backoff jitter. It need not be cryptographically secure.
 pub trait Randomness: Send + Sync + 'static {
     /// The next 64 random bits.
     fn next_u64(&self) -> u64;
 
-    /// A number in `0..bound`; 0 where `bound` is 0.
+    /// Returns a number in `0..bound`, or 0 if `bound` is 0.
     fn below(&self, bound: u64) -> u64 {
         // Multiply-shift: the bias is below 2^-32 for every bound used here.
         ((u128::from(self.next_u64()) * u128::from(bound)) >> 64) as u64
@@ -70,7 +70,7 @@ mod tests {
     }
 
     #[test]
-    fn the_system_never_repeats_itself() {
+    fn system_randomness_yields_distinct_values() {
         let drawn: std::collections::BTreeSet<u64> = (0..1000).map(|_| SystemRandomness.next_u64()).collect();
         assert_eq!(drawn.len(), 1000);
     }

@@ -9,16 +9,16 @@ use tokio::net::{TcpListener, TcpStream};
 
 use crate::network::{BoxFuture, Listener, Network, Socket};
 
-/// The operating system's TCP, with Nagle's delay off: every frame is written whole and should leave at once.
+/// The operating system's TCP. It sets `TCP_NODELAY`, because frames are written whole and should be sent immediately.
 #[derive(Debug, Default, Clone, Copy)]
 pub struct Tcp;
 
-// This file is the one place where the core may touch tokio's sockets.
+// This is the only file in the core that may use tokio's sockets.
 #[allow(clippy::disallowed_methods)]
 impl Network for Tcp {
     fn resolve<'a>(&'a self, host: &'a str, port: u16) -> BoxFuture<'a, io::Result<Vec<SocketAddr>>> {
         Box::pin(async move {
-            // An address needs no resolver, and so no thread of the blocking pool.
+            // An IP address needs no DNS lookup, which would occupy a blocking thread.
             if let Ok(address) = host.parse() {
                 return Ok(vec![SocketAddr::new(address, port)]);
             }
@@ -27,57 +27,58 @@ impl Network for Tcp {
     }
 
     fn connect(&self, address: SocketAddr) -> BoxFuture<'_, io::Result<Box<dyn Socket>>> {
-        Box::pin(async move { Connected::new(TcpStream::connect(address).await?) })
+        Box::pin(async move { TcpConnection::new(TcpStream::connect(address).await?) })
     }
 
     fn listen(&self, address: SocketAddr) -> BoxFuture<'_, io::Result<Box<dyn Listener>>> {
         Box::pin(async move {
-            Ok(Box::new(Listening(OfProcess::new(TcpListener::bind(address).await?))) as Box<dyn Listener>)
+            Ok(Box::new(TcpAcceptor(ShutdownOnDrop::new(TcpListener::bind(address).await?))) as Box<dyn Listener>)
         })
     }
 }
 
-/// A socket that ends when it is dropped, also where a fork of this process holds a copy of it. The copy's end is none.
-struct OfProcess<T: AsSocket> {
+/// Shuts a socket down on drop, so that it closes even if a forked child holds a copy of the descriptor. Dropping the
+/// child's copy does not shut it down.
+struct ShutdownOnDrop<T: AsSocket> {
     socket: T,
     process: u32,
 }
 
-impl<T: AsSocket> OfProcess<T> {
+impl<T: AsSocket> ShutdownOnDrop<T> {
     fn new(socket: T) -> Self {
         Self { socket, process: process::id() }
     }
 }
 
-impl<T: AsSocket> Drop for OfProcess<T> {
+impl<T: AsSocket> Drop for ShutdownOnDrop<T> {
     fn drop(&mut self) {
         if self.process == process::id() {
-            self.socket.end();
+            self.socket.shut_down();
         }
     }
 }
 
 trait AsSocket {
-    fn end(&self);
+    fn shut_down(&self);
 }
 
 #[cfg(unix)]
 impl<T: std::os::fd::AsFd> AsSocket for T {
-    fn end(&self) {
-        // One that has ended already needs no other end.
+    fn shut_down(&self) {
+        // An error means that the socket is already disconnected.
         let _ = rustix::net::shutdown(self, rustix::net::Shutdown::Both);
     }
 }
 
-/// Where there are no forks, closing is enough.
+/// On platforms without fork, closing the socket is enough.
 #[cfg(not(unix))]
 impl<T> AsSocket for T {
-    fn end(&self) {}
+    fn shut_down(&self) {}
 }
 
-struct Listening(OfProcess<TcpListener>);
+struct TcpAcceptor(ShutdownOnDrop<TcpListener>);
 
-impl Listener for Listening {
+impl Listener for TcpAcceptor {
     fn local_address(&self) -> io::Result<SocketAddr> {
         self.0.socket.local_addr()
     }
@@ -85,30 +86,30 @@ impl Listener for Listening {
     fn accept(&self) -> BoxFuture<'_, io::Result<(Box<dyn Socket>, SocketAddr)>> {
         Box::pin(async move {
             let (stream, peer) = self.0.socket.accept().await?;
-            Ok((Connected::new(stream)?, peer))
+            Ok((TcpConnection::new(stream)?, peer))
         })
     }
 }
 
-/// A connection. Writing to one that the peer has closed is an error, as with the standard library's own; but what that does to write several
-/// pieces at once raises SIGPIPE, which ends every program that hasn't asked to ignore it: those in C, for instance.
-struct Connected(OfProcess<TcpStream>);
+/// A TCP connection whose vectored writes never raise SIGPIPE. The standard library's can, which would terminate a host
+/// program that does not ignore the signal, such as a typical C program.
+struct TcpConnection(ShutdownOnDrop<TcpStream>);
 
-impl Connected {
+impl TcpConnection {
     #[allow(clippy::new_ret_no_self)]
     fn new(stream: TcpStream) -> io::Result<Box<dyn Socket>> {
         stream.set_nodelay(true)?;
-        Ok(Box::new(Self(OfProcess::new(stream))))
+        Ok(Box::new(Self(ShutdownOnDrop::new(stream))))
     }
 }
 
-impl AsyncRead for Connected {
+impl AsyncRead for TcpConnection {
     fn poll_read(mut self: Pin<&mut Self>, context: &mut Context<'_>, into: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
         Pin::new(&mut self.0.socket).poll_read(context, into)
     }
 }
 
-impl AsyncWrite for Connected {
+impl AsyncWrite for TcpConnection {
     fn poll_write(mut self: Pin<&mut Self>, context: &mut Context<'_>, bytes: &[u8]) -> Poll<io::Result<usize>> {
         Pin::new(&mut self.0.socket).poll_write(context, bytes)
     }
@@ -116,12 +117,12 @@ impl AsyncWrite for Connected {
     fn poll_write_vectored(
         self: Pin<&mut Self>,
         context: &mut Context<'_>,
-        pieces: &[IoSlice<'_>],
+        buffers: &[IoSlice<'_>],
     ) -> Poll<io::Result<usize>> {
         loop {
             let stream = &self.0.socket;
             ready!(stream.poll_write_ready(context))?;
-            match stream.try_io(Interest::WRITABLE, || send(stream, pieces)) {
+            match stream.try_io(Interest::WRITABLE, || send(stream, buffers)) {
                 Err(error) if error.kind() == io::ErrorKind::WouldBlock => {}
                 written => return Poll::Ready(written),
             }
@@ -141,20 +142,20 @@ impl AsyncWrite for Connected {
     }
 }
 
-/// Writes what the system takes now.
+/// Writes as much as the socket accepts without blocking.
 #[cfg(any(target_os = "linux", target_os = "android", target_os = "freebsd", target_os = "netbsd"))]
-fn send(stream: &TcpStream, pieces: &[IoSlice<'_>]) -> io::Result<usize> {
+fn send(stream: &TcpStream, buffers: &[IoSlice<'_>]) -> io::Result<usize> {
     use rustix::net::{SendAncillaryBuffer, SendFlags, sendmsg};
 
-    // The system refuses more at once.
-    let pieces = &pieces[..pieces.len().min(1024)];
-    Ok(sendmsg(stream, pieces, &mut SendAncillaryBuffer::default(), SendFlags::NOSIGNAL)?)
+    // `sendmsg` accepts at most `IOV_MAX` buffers.
+    let buffers = &buffers[..buffers.len().min(1024)];
+    Ok(sendmsg(stream, buffers, &mut SendAncillaryBuffer::default(), SendFlags::NOSIGNAL)?)
 }
 
-/// Writes what the system takes now of the first piece that has something; elsewhere one piece never raises a signal.
+/// Writes only the first non-empty buffer, because a plain write never raises SIGPIPE on these platforms.
 #[cfg(not(any(target_os = "linux", target_os = "android", target_os = "freebsd", target_os = "netbsd")))]
-fn send(stream: &TcpStream, pieces: &[IoSlice<'_>]) -> io::Result<usize> {
-    stream.try_write(pieces.iter().find(|piece| !piece.is_empty()).map_or(&[], |piece| piece))
+fn send(stream: &TcpStream, buffers: &[IoSlice<'_>]) -> io::Result<usize> {
+    stream.try_write(buffers.iter().find(|buffer| !buffer.is_empty()).map_or(&[], |buffer| buffer))
 }
 
 #[cfg(test)]
@@ -163,22 +164,22 @@ mod tests {
 
     use super::*;
 
-    /// A copy of a descriptor is what a fork leaves in the other process.
+    /// Duplicating the descriptor simulates a fork.
     #[cfg(unix)]
     #[allow(clippy::disallowed_methods)]
     #[tokio::test]
-    async fn what_is_dropped_ends_though_somebody_has_a_copy() {
+    async fn drop_closes_a_socket_despite_a_duplicate_descriptor() {
         use std::os::fd::AsFd as _;
 
-        let listener = Listening(OfProcess::new(TcpListener::bind("127.0.0.1:0").await.unwrap()));
+        let listener = TcpAcceptor(ShutdownOnDrop::new(TcpListener::bind("127.0.0.1:0").await.unwrap()));
         let address = listener.local_address().unwrap();
         let mut client = Tcp.connect(address).await.unwrap();
         let (accepted, _) = listener.0.socket.accept().await.unwrap();
-        let accepted = OfProcess::new(accepted);
+        let accepted = ShutdownOnDrop::new(accepted);
         let copies = [listener.0.socket.as_fd(), accepted.socket.as_fd()].map(|it| it.try_clone_to_owned().unwrap());
         drop((listener, accepted));
         assert_eq!(client.read(&mut [0; 1]).await.unwrap(), 0, "the connection has ended");
-        assert!(Tcp.connect(address).await.is_err(), "nobody listens");
+        assert!(Tcp.connect(address).await.is_err(), "the listener must be closed");
         Tcp.listen(address).await.unwrap();
         drop(copies);
     }

@@ -1,13 +1,12 @@
-//! Addresses as brokers write them. Whoever sets a broker up on IPv6 names its host with brackets or without, and the broker
-//! puts it into its replies as it is.
+//! Normalizes addresses in replies. A broker reports an IPv6 host as it was configured, with or without brackets.
 
 use std::borrow::Cow;
 use std::net::Ipv6Addr;
 
-/// As long as the domain name system has them.
-const LONGEST_HOST: usize = 255;
+/// The maximum length of a DNS name.
+const MAX_HOST_LENGTH: usize = 255;
 
-/// `host:port` in the one form that everybody reads: an IPv6 host in brackets.
+/// Normalizes `host:port` by putting an IPv6 host in brackets.
 pub(crate) fn endpoint(text: &str) -> Cow<'_, str> {
     match text.rsplit_once(':') {
         Some((host, port)) if host.parse::<Ipv6Addr>().is_ok() => format!("[{host}]:{port}").into(),
@@ -15,11 +14,11 @@ pub(crate) fn endpoint(text: &str) -> Cow<'_, str> {
     }
 }
 
-/// A host that stands by itself, where an IPv6 address needs no brackets; nothing where no host is called that.
+/// Strips the brackets from a host. Returns `None` if the host is invalid.
 pub(crate) fn host(text: &str) -> Option<&str> {
     let bare = text.strip_prefix('[').and_then(|rest| rest.strip_suffix(']')).unwrap_or(text);
-    let is_strange = |c: char| c.is_whitespace() || c.is_control() || c == '/';
-    ((1..=LONGEST_HOST).contains(&bare.len()) && !bare.contains(is_strange)).then_some(bare)
+    let is_forbidden = |c: char| c.is_whitespace() || c.is_control() || c == '/';
+    ((1..=MAX_HOST_LENGTH).contains(&bare.len()) && !bare.contains(is_forbidden)).then_some(bare)
 }
 
 #[cfg(test)]
@@ -36,7 +35,7 @@ mod tests {
     }
 
     #[test]
-    fn a_host_by_itself_has_none() {
+    fn host_is_validated_and_loses_its_brackets() {
         for (text, bare) in [("[::1]", "::1"), ("::1", "::1"), ("broker-1", "broker-1"), ("[::1", "[::1")] {
             assert_eq!(host(text), Some(bare));
         }

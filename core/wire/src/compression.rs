@@ -11,23 +11,23 @@ use crate::frame::MAX_BODY;
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum Compression {
-    /// Bodies go as they are.
+    /// No compression.
     #[default]
     None,
     /// A gzip member.
     Gzip,
-    /// A raw snappy block. Brokers also take xerial's framing of several.
+    /// A raw snappy block. Brokers also accept xerial framing.
     Snappy,
     /// An LZ4 frame.
     Lz4,
 }
 
-/// What xerial's framing of snappy blocks begins with, two versions behind it included.
+/// The magic number of xerial framing. Two version fields complete the header.
 const XERIAL: &[u8] = b"\x82SNAPPY\0";
 const XERIAL_HEADER: usize = 16;
 
 impl Compression {
-    /// All there are.
+    /// All supported formats.
     pub const ALL: [Self; 4] = [Self::None, Self::Gzip, Self::Snappy, Self::Lz4];
 
     /// Its name, as brokers are configured with it.
@@ -40,14 +40,16 @@ impl Compression {
         }
     }
 
-    /// The one of that name.
+    /// Returns the format with this name.
     pub fn from_name(name: &str) -> Option<Self> {
         Self::ALL.into_iter().find(|it| it.name() == name)
     }
 
-    /// The body as it goes on the wire.
+    /// Compresses a frame body.
     ///
-    /// Errors: none for a body that fits a frame.
+    /// # Errors
+    ///
+    /// The encoder fails, which does not happen for a body within the frame limit.
     pub fn compress(self, body: &[u8]) -> io::Result<Vec<u8>> {
         match self {
             Self::None => Ok(body.to_vec()),
@@ -65,10 +67,11 @@ impl Compression {
         }
     }
 
-    /// The body that was compressed.
+    /// Decompresses a frame body.
     ///
-    /// Errors: for what isn't compressed like this, and for a body of more than [`MAX_BODY`] bytes, of which no more than that is ever in
-    /// memory.
+    /// # Errors
+    ///
+    /// The input is not in this format, or expands to more than [`MAX_BODY`] bytes. Decompression stops at that limit.
     pub fn decompress(self, compressed: &[u8]) -> io::Result<Vec<u8>> {
         let mut body = Vec::new();
         self.decompress_into(compressed, MAX_BODY, &mut body)?;
@@ -117,7 +120,7 @@ fn smaller_lz4_header(frame: &[u8], length: usize) -> Option<[u8; 7]> {
     (flags & OPTIONAL_FIELDS == 0 && sum == checksum([flags, declared])).then_some(header)
 }
 
-/// Appends what a block of snappy holds. It says how much that is, and may lie.
+/// Decompresses a snappy block onto `body`. The declared length is untrusted, so it is checked before allocating.
 fn read_block(block: &[u8], limit: usize, body: &mut Vec<u8>) -> io::Result<()> {
     let (before, length) = (body.len(), snap::raw::decompress_len(block)?);
     if length > limit - before {
@@ -131,11 +134,11 @@ fn read_block(block: &[u8], limit: usize, body: &mut Vec<u8>) -> io::Result<()> 
 fn read_xerial(compressed: &[u8], limit: usize, body: &mut Vec<u8>) -> io::Result<()> {
     let mut rest =
         compressed.get(XERIAL_HEADER..).ok_or_else(|| invalid("the header of the snappy blocks is cut off"))?;
-    while let Some((length, behind)) = rest.split_first_chunk::<4>() {
-        let block = behind.get(..u32::from_be_bytes(*length) as usize);
+    while let Some((length, tail)) = rest.split_first_chunk::<4>() {
+        let block = tail.get(..u32::from_be_bytes(*length) as usize);
         let block = block.ok_or_else(|| invalid("a snappy block is cut off"))?;
         read_block(block, limit, body)?;
-        rest = &behind[block.len()..];
+        rest = &tail[block.len()..];
     }
     if rest.is_empty() { Ok(()) } else { Err(invalid("the length of a snappy block is cut off")) }
 }
@@ -145,7 +148,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_is_compressed_comes_out_as_it_was() {
+    fn every_format_round_trips() {
         for compression in Compression::ALL {
             assert_eq!(Compression::from_name(compression.name()), Some(compression));
             for body in [&b""[..], b"\0\0LIST", &[7; 100_000]] {
@@ -179,9 +182,9 @@ mod tests {
             let error = compression.decompress(&compressed).unwrap_err().to_string();
             assert!(error.contains("longer than"), "{compression:?}: {error}");
             assert!(compression.decompress(&compression.compress(&bomb[1..]).unwrap()).is_ok(), "{compression:?}");
-            assert!(compression.decompress(b"\0\0LIST").is_err(), "{compression:?} takes what isn't compressed");
+            assert!(compression.decompress(b"\0\0LIST").is_err(), "{compression:?} accepted uncompressed input");
         }
-        // It says that it holds four gigabytes, and is six bytes long.
+        // A six-byte block that declares a length of 4 GiB.
         assert!(Compression::Snappy.decompress(b"\xff\xff\xff\xff\x0f\0").is_err());
     }
 }

@@ -6,7 +6,7 @@ use std::fmt;
 use crate::address;
 use crate::fields::{FieldError, Fields, number, quote, word};
 
-/// The broad kind that a broker gives an error on a connection with `structured_errors_v1`.
+/// The category that a broker assigns to an error. Wire v1 requires `structured_errors_v1` for it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 #[non_exhaustive]
 pub enum ErrorClass {
@@ -14,17 +14,17 @@ pub enum ErrorClass {
     Authorization,
     /// Something is down or not ready yet.
     Availability,
-    /// It contradicts what is stored.
+    /// The request conflicts with stored state.
     Conflict,
     /// The member or its generation is not the current one.
     Fencing,
-    /// The broker doesn't know better.
+    /// An internal or unclassified broker error.
     Internal,
-    /// What was named doesn't exist.
+    /// The named resource does not exist.
     NotFound,
-    /// Another broker is the one to ask.
+    /// The request must go to another broker.
     Routing,
-    /// The command is wrong.
+    /// The request is invalid.
     Validation,
 }
 
@@ -65,9 +65,9 @@ impl ErrorClass {
 pub struct BrokerError {
     /// The broker's code, as sent: `GEN_MISMATCH`, `topic_not_found`, ….
     pub code: String,
-    /// Only on connections with `structured_errors_v1`, and not even there for every code.
+    /// The class, if the broker sent one. Some codes have none even with `structured_errors_v1`.
     pub class: Option<ErrorClass>,
-    /// The broker's own opinion; [`Meaning`] knows where it is wrong.
+    /// The broker's retryable flag. It is wrong for some codes, so prefer [`meaning`](Self::meaning).
     pub retryable: Option<bool>,
     /// The other fields, in order.
     pub fields: Vec<(String, String)>,
@@ -75,12 +75,12 @@ pub struct BrokerError {
     pub words: Vec<String>,
 }
 
-/// What an error means for a client: the few cases that decide what it does next.
+/// The classification of a broker error, which determines how a client reacts.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Meaning {
-    /// Another broker coordinates this group; where, if it said so. An IPv6 host stands without brackets.
+    /// Another broker is the coordinator. Holds its host (IPv6 without brackets) and port, if reported.
     NotCoordinator(Option<(String, u16)>),
-    /// Another broker leads this partition; where, if it said so, as `host:port` with an IPv6 host in brackets.
+    /// Another broker leads the partition. Holds its `host:port` (IPv6 in brackets), if reported.
     NotLeader(Option<String>),
     /// The group has moved on to another generation.
     GenerationMismatch {
@@ -93,44 +93,44 @@ pub enum Meaning {
     GroupNotFound,
     /// The broker doesn't know this topic.
     TopicNotFound,
-    /// The group reads another topic: one group, one topic.
+    /// The group is bound to a different topic.
     OtherTopic {
         /// The topic that the group is bound to.
         expected: String,
     },
     /// The partition isn't assigned to this member.
     NotOwner,
-    /// The commit is below what is committed.
+    /// The offset is below the committed offset.
     OffsetRegression,
-    /// The offset is outside of what is kept.
+    /// The offset is outside the retained range.
     OutOfRange {
-        /// The first offset that is kept.
+        /// The earliest retained offset.
         earliest: u64,
-        /// One past the last.
+        /// The end offset of the log.
         latest: u64,
     },
     /// The reply would have been over the frame limit: ask for fewer records.
     ReplyTooLarge,
-    /// The broker streams to as many as it can: ask for the records.
+    /// The broker has reached its stream limit. Use fetch requests instead.
     NoStreamLeft,
-    /// Somebody has started a newer epoch of this transactional producer.
+    /// A producer with the same transactional id has started a newer epoch.
     ProducerFenced,
     /// Wrong or missing credentials.
     Unauthenticated,
-    /// These credentials may not do this.
+    /// The principal lacks permission.
     Unauthorized,
     /// The broker doesn't have this command, version or feature.
     Unsupported,
     /// The group is coordinated by the other group protocol.
     OtherProtocol,
-    /// It may work later without anybody changing anything.
+    /// A temporary failure; a retry may succeed.
     Transient,
-    /// The command itself is wrong, or the broker can't say what is: trying again gives the same.
+    /// The request is invalid, or the code is unknown and not flagged as retryable.
     Permanent,
 }
 
-/// Codes that pass by themselves, whatever `retryable=` says or where it says nothing: a leader or coordinator in
-/// transition, a broker that is still starting, an answer that didn't come from the broker it was forwarded to.
+/// Codes that are retryable regardless of `retryable=`: a leader or coordinator is changing, a broker is starting, or a
+/// forwarded request got no response.
 const TRANSIENT: [&str; 27] = [
     "consumer_metadata_recovering",
     "insufficient_in_sync_replicas",
@@ -161,7 +161,7 @@ const TRANSIENT: [&str; 27] = [
     "transaction_sync_failed",
 ];
 
-/// What a broker says where the cluster didn't agree on a commit. Whoever leads next may find it in its log, and carry it out.
+/// Codes for a commit that failed to replicate. The next Raft leader may still find it in its log and apply it.
 const UNDECIDED: [&str; 3] = ["raft_apply_failed", "raft_batch_apply_failed", "offset_sync_failed"];
 
 /// Codes for a request that the broker will never accept.
@@ -172,30 +172,31 @@ const INVALID_REQUEST: [&str; 5] =
 const MEMBERSHIP_CHANGING: &str = "lifecycle update in progress";
 const APPEND_FAILED: &str = "consumer offset append failed";
 
-/// How many words behind the code are kept. The broker writes under ten; a hostile error shouldn't cost more memory than
-/// its own length.
-pub(crate) const MOST_WORDS: usize = 64;
+/// The maximum number of words kept after the code. Brokers send fewer than ten; the limit bounds the memory that a
+/// malicious reply can use.
+pub(crate) const MAX_WORDS: usize = 64;
 
-/// How many bytes of each are kept, and how many of these are shown. A credential that is quoted isn't cut into what nobody recognises.
-pub(crate) const LONGEST_WORD: usize = 16 << 10;
-const LONGEST_SHOWN: usize = 4 << 10;
+/// The maximum number of bytes kept per word. It exceeds the number displayed, so that a quoted credential stays whole
+/// and can be recognised for redaction.
+pub(crate) const MAX_WORD_LENGTH: usize = 16 << 10;
+const MAX_DISPLAY_LENGTH: usize = 4 << 10;
 
-/// The argument by which brokers know each other, and what is kept of it.
+/// The field that carries the inter-broker token, which must be redacted.
 const SECRET: &str = "internal_token";
 const HIDDEN: &str = "<secret>";
 
-/// What is kept of a word.
-pub(crate) fn kept(word: &str) -> String {
-    without_secret(&word[..word.floor_char_boundary(LONGEST_WORD)])
+/// Truncates and redacts a word for storage.
+pub(crate) fn sanitize(word: &str) -> String {
+    redact_token(&word[..word.floor_char_boundary(MAX_WORD_LENGTH)])
 }
 
-/// As much of a word as is shown.
+/// Truncates a word for display.
 fn cut(word: &str) -> &str {
-    &word[..word.floor_char_boundary(LONGEST_SHOWN)]
+    &word[..word.floor_char_boundary(MAX_DISPLAY_LENGTH)]
 }
 
-/// A word as it can be shown: short, and nothing in it commands a terminal.
-pub(crate) fn shown(word: &str) -> Cow<'_, str> {
+/// Truncates a word and escapes its control characters, so that it is safe to print to a terminal.
+pub(crate) fn printable(word: &str) -> Cow<'_, str> {
     let word = cut(word);
     if !word.contains(char::is_control) {
         return word.into();
@@ -204,20 +205,20 @@ pub(crate) fn shown(word: &str) -> Cow<'_, str> {
     word.chars().map(escaped).collect::<String>().into()
 }
 
-/// A broker that can't forward a command quotes it as it would have, with the cluster's own secret in it. That belongs into nobody's log.
-fn without_secret(value: &str) -> String {
+/// Redacts the inter-broker token. A broker that fails to forward a command quotes it in the error, token included.
+fn redact_token(value: &str) -> String {
     let Some((before, rest)) = value.split_once(SECRET).filter(|(_, rest)| rest.starts_with('=')) else {
         return value.to_owned();
     };
     let end = rest.find([' ', '"']).unwrap_or(rest.len());
-    format!("{before}{SECRET}={HIDDEN}{}", without_secret(&rest[end..]))
+    format!("{before}{SECRET}={HIDDEN}{}", redact_token(&rest[end..]))
 }
 
 impl BrokerError {
     /// The prefix of every error on the wire.
     pub const PREFIX: &'static str = "ERROR:";
 
-    /// An error with a code and nothing else yet.
+    /// Creates an error with only a code.
     pub fn new(code: impl Into<String>) -> Self {
         Self { code: code.into(), class: None, retryable: None, fields: Vec::new(), words: Vec::new() }
     }
@@ -229,7 +230,7 @@ impl BrokerError {
         self
     }
 
-    /// The error that an `ERROR:` text holds; nothing where the text isn't one.
+    /// Parses an `ERROR:` reply. Returns `None` if the text lacks that prefix.
     pub fn parse(text: &str) -> Option<Result<Self, FieldError>> {
         let rest = text.strip_prefix(Self::PREFIX)?.trim_start();
         Some(Self::parse_from(text, text.len() - rest.len()))
@@ -240,10 +241,10 @@ impl BrokerError {
         if code.is_empty() {
             return Err(FieldError::Missing("code"));
         }
-        let mut error = Self::new(kept(code));
-        for word in Fields::first_words(text, start + code.len(), MOST_WORDS)? {
+        let mut error = Self::new(sanitize(code));
+        for word in Fields::first_words(text, start + code.len(), MAX_WORDS)? {
             match word {
-                (None, word) => error.words.push(kept(&word)),
+                (None, word) => error.words.push(sanitize(&word)),
                 (Some("class"), name) if error.class.is_none() && ErrorClass::from_name(&name).is_some() => {
                     error.class = ErrorClass::from_name(&name);
                 }
@@ -258,7 +259,7 @@ impl BrokerError {
 
     /// Adds a field that came from a broker: truncated, and without the cluster's internal token.
     pub(crate) fn push_received(&mut self, key: &str, value: &str) {
-        self.fields.push((kept(key), if key == SECRET { HIDDEN.to_owned() } else { kept(value) }));
+        self.fields.push((sanitize(key), if key == SECRET { HIDDEN.to_owned() } else { sanitize(value) }));
     }
 
     /// A field's value.
@@ -270,15 +271,15 @@ impl BrokerError {
         self.field(key).and_then(|v| number(key, v).ok())
     }
 
-    /// Which partition a refused commit is a step back in, and how far the group is there, where the broker says so.
+    /// For an offset regression, returns the partition and its committed offset if the broker reported them.
     pub fn regression(&self) -> Option<(u32, u64)> {
         let reason = self.field("reason").filter(|reason| reason.contains("offset regression"))?;
         let number = |key| reason.split([' ', ':']).find_map(|word| word.strip_prefix(key)?.parse::<u64>().ok());
         Some((u32::try_from(number("partition=")?).ok()?, number("current=")?))
     }
 
-    /// Whether what is refused may have been carried out all the same, or may still be: the brokers were to agree on it, and their
-    /// leader was lost meanwhile, or didn't answer in time.
+    /// Whether the request may take effect despite the error, because the leader was lost or timed out during
+    /// replication.
     pub fn is_undecided(&self) -> bool {
         let may_be_stored = match self.code.as_str() {
             "coordinator_error" => self.reason().contains(APPEND_FAILED),
@@ -289,7 +290,7 @@ impl BrokerError {
         may_be_stored && self.meaning() == Meaning::Transient
     }
 
-    /// Whether retrying is known to be pointless. [`Meaning::Permanent`] alone also covers unknown codes, which may pass.
+    /// Whether a retry is certain to fail. [`Meaning::Permanent`] also covers unknown codes, which may be temporary.
     pub fn is_invalid_request(&self) -> bool {
         INVALID_REQUEST.iter().any(|code| self.is_or_wraps(code))
             || self.code == "register_group_failed" && self.reason().contains("mismatch")
@@ -314,7 +315,7 @@ impl BrokerError {
         self.field("reason").unwrap_or_default()
     }
 
-    /// What the error means for a client. The reason beats the code, and the code beats `retryable=`.
+    /// Classifies the error. The reason takes precedence over the code, and the code over `retryable=`.
     pub fn meaning(&self) -> Meaning {
         let reason = self.reason();
         if reason.contains("offset regression") {
@@ -323,7 +324,8 @@ impl BrokerError {
         if reason.starts_with("producer fenced") || reason.starts_with("producer epoch not initialized") {
             return Self::fenced(reason);
         }
-        // A transaction's coordinator passes on what others told it. Once the commit is decided it only has to be asked again.
+        // A transaction coordinator wraps errors from other brokers. Unwrap them unless the outcome is already decided,
+        // in which case a retry completes the transaction.
         if self.code.starts_with("transaction_")
             && !matches!(self.field("state"), Some("committing" | "prepare_commit" | "prepare_abort"))
             && let Some(Ok(inner)) = Self::parse(reason)
@@ -333,7 +335,8 @@ impl BrokerError {
         self.leaf_meaning()
     }
 
-    /// What it means that a transaction is at another epoch. A broker that has just started knows only an older one.
+    /// Classifies a producer epoch mismatch. It is retryable if the broker's epoch is older, as it is just after a
+    /// restart.
     fn fenced(reason: &str) -> Meaning {
         let epoch = |key| reason.split(' ').find_map(|word| word.strip_prefix(key)?.parse::<i64>().ok());
         match (epoch("current_epoch="), epoch("requested_epoch=")) {
@@ -342,7 +345,7 @@ impl BrokerError {
         }
     }
 
-    /// What the code means, whoever passed it on.
+    /// Classifies the code itself, without unwrapping a nested error.
     fn leaf_meaning(&self) -> Meaning {
         let reason = self.reason();
         match self.code.as_str() {
@@ -359,7 +362,7 @@ impl BrokerError {
                 Some(current) => Meaning::GenerationMismatch { current },
                 None => Meaning::MemberNotFound,
             },
-            // Who isn't where its subscription group believes it to be joins anew, as if it weren't known.
+            // A member with a fenced epoch must rejoin, just like an unknown member.
             "member_not_found" | "FENCED_EPOCH" | "group_epoch_mismatch" => Meaning::MemberNotFound,
             "group_not_found" => Meaning::GroupNotFound,
             "topic_not_found" => Meaning::TopicNotFound,
@@ -368,8 +371,8 @@ impl BrokerError {
             }
             "NOT_OWNER" | "STALE_EPOCH" => Meaning::NotOwner,
             "producer_fenced" | "stale_producer_epoch" => Meaning::ProducerFenced,
-            // Where nothing is decided yet, trying again changes nothing, unless it was another broker that couldn't be asked; nor does it
-            // where the sequence numbers were wrong, and then the transaction is stuck for good.
+            // A commit that left the transaction open is retryable only if forwarding failed. Wrong sequence numbers
+            // block the transaction permanently.
             "transaction_commit_failed" if reason.starts_with("failed to forward request") => Meaning::Transient,
             "transaction_commit_failed" if self.field("state") == Some("open") || reason.contains("idempotency") => {
                 Meaning::Permanent
@@ -408,15 +411,15 @@ impl BrokerError {
 
     /// The address in either form of a leader redirect: `LEADER_IS host:port` or `leader=host:port`.
     fn leader(&self) -> Option<&str> {
-        let spoken = self.words.iter().position(|w| w == "LEADER_IS").and_then(|i| self.words.get(i + 1));
-        spoken.map(String::as_str).or_else(|| self.field("leader")).filter(|address| !address.is_empty())
+        let positional = self.words.iter().position(|w| w == "LEADER_IS").and_then(|i| self.words.get(i + 1));
+        positional.map(String::as_str).or_else(|| self.field("leader")).filter(|address| !address.is_empty())
     }
 }
 
 /// The text as it goes on the wire. A value that isn't one plain word is quoted.
 impl fmt::Display for BrokerError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{} {}", Self::PREFIX, shown(&self.code))?;
+        write!(f, "{} {}", Self::PREFIX, printable(&self.code))?;
         if let Some(class) = self.class {
             write!(f, " class={}", class.name())?;
         }
@@ -424,12 +427,12 @@ impl fmt::Display for BrokerError {
             write!(f, " retryable={retryable}")?;
         }
         for word in &self.words {
-            write!(f, " {}", shown(word))?;
+            write!(f, " {}", printable(word))?;
         }
         for (key, value) in &self.fields {
-            // The broker quotes `entry`, what a batch commit held, even where it needn't.
+            // The broker always quotes `entry`, the rejected pair of a batch commit.
             let value = if key == "entry" { quote(cut(value)).into() } else { word(cut(value)) };
-            write!(f, " {}={value}", shown(key))?;
+            write!(f, " {}={value}", printable(key))?;
         }
         Ok(())
     }
@@ -442,12 +445,12 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_is_shown_of_a_hostile_error_is_short_and_commands_no_terminal() {
+    fn display_truncates_and_escapes_a_malicious_error() {
         let long = "x".repeat(1 << 20);
         let error = parse(&format!("ERROR: \x1b[2J{long} \x07{long} k\x1b{long}=\x1b{long} reason=\"\x1b[31m{long}\""));
-        let said = error.to_string();
-        assert!(said.starts_with("ERROR: \\u{1b}[2Jx") && !said.contains(char::is_control), "{said:.100}");
-        assert!(said.len() < 30_000, "{} bytes", said.len());
+        let message = error.to_string();
+        assert!(message.starts_with("ERROR: \\u{1b}[2Jx") && !message.contains(char::is_control), "{message:.100}");
+        assert!(message.len() < 30_000, "{} bytes", message.len());
         assert!(error.field("reason").is_some_and(|reason| reason.starts_with("\x1b[31mx")));
     }
 
@@ -508,7 +511,7 @@ mod tests {
     }
 
     #[test]
-    fn only_what_the_brokers_did_not_agree_on_may_count_all_the_same() {
+    fn only_replication_failures_have_an_unknown_outcome() {
         for (text, is_undecided) in [
             ("raft_batch_apply_failed reason=\"leadership lost while committing log\"", true),
             ("offset_sync_failed", true),
@@ -615,7 +618,7 @@ mod tests {
     }
 
     #[test]
-    fn a_class_that_is_unknown_or_comes_again_stays_a_field() {
+    fn unknown_or_repeated_class_stays_a_field() {
         let error =
             parse("ERROR: x class=odd class=fencing class=routing retryable=maybe retryable=true retryable=false");
         assert_eq!((error.class, error.retryable), (Some(ErrorClass::Fencing), Some(true)));
@@ -624,7 +627,7 @@ mod tests {
     }
 
     #[test]
-    fn the_cluster_s_own_secret_is_not_kept() {
+    fn inter_broker_token_is_redacted() {
         for text in [
             r#"ERROR: unknown_command command="LIST internal_token=hunter2""#,
             r#"ERROR: x reason="ERROR: y command=\"LIST internal_token=hunter2\"; LIST internal_token=hunter2 a=b""#,
@@ -638,13 +641,13 @@ mod tests {
     }
 
     #[test]
-    fn a_hostile_error_is_kept_in_part() {
+    fn word_count_is_capped() {
         let error = parse(&format!("ERROR: code{}{}", " word".repeat(40), " k=v".repeat(100_000)));
-        assert_eq!((error.words.len(), error.fields.len()), (40, MOST_WORDS - 40));
+        assert_eq!((error.words.len(), error.fields.len()), (40, MAX_WORDS - 40));
     }
 
     #[test]
-    fn what_is_no_error_or_has_no_code_is_told_apart() {
+    fn parse_distinguishes_non_errors_from_malformed_errors() {
         assert!(BrokerError::parse("OK").is_none());
         assert!(BrokerError::parse("ERROR:").unwrap().is_err());
         assert!(BrokerError::parse("ERROR: x reason=\"open").unwrap().is_err());

@@ -5,23 +5,23 @@ use std::str::FromStr;
 
 use thiserror::Error;
 
-/// What a text lacks or holds that its kind doesn't allow.
+/// The error for a missing or malformed field.
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
 pub enum FieldError {
-    /// The text doesn't begin as its kind does.
+    /// The text lacks the expected prefix.
     #[error("it doesn't begin with {0}")]
     Start(&'static str),
-    /// A field that must be there is not.
+    /// A required field is missing.
     #[error("{0}= is missing")]
     Missing(&'static str),
-    /// A field is there and can't be read.
+    /// A field's value cannot be parsed.
     #[error("{name}={value:?} is not {expected}")]
     Invalid {
         /// The field's name.
         name: String,
-        /// What stood there, cut where it is long.
+        /// The value, truncated if it is long.
         value: String,
-        /// What would have been right.
+        /// A description of the valid values.
         expected: &'static str,
     },
     /// A quote or a bracket is opened and never closed.
@@ -29,18 +29,18 @@ pub enum FieldError {
     Unclosed {
         /// `quote` or `bracket`.
         what: &'static str,
-        /// Where it was opened, from the start of the text.
+        /// The byte position of the opening character.
         at: usize,
     },
-    /// A list has more entries than any cluster has of what it lists.
+    /// A list exceeds its length limit.
     #[error("{name}= has more than {most} entries")]
     TooMany {
         /// The field's name.
         name: &'static str,
-        /// How many it may have.
+        /// The limit.
         most: usize,
     },
-    /// A JSON object that isn't what it should be; the problem names line and column.
+    /// The JSON is invalid or has the wrong shape. The message includes the line and column.
     #[error("its JSON is wrong: {0}")]
     Json(String),
 }
@@ -48,20 +48,20 @@ pub enum FieldError {
 /// A word of a text: `key=value`, or a bare word without a key.
 pub(crate) type Word<'a> = (Option<&'a str>, Cow<'a, str>);
 
-/// The words of a text, read again at each look: nothing is copied, however many words a hostile text has.
+/// A view of the fields of a text. Each lookup rescans the text, so memory use is independent of the number of fields.
 ///
-/// A value ends at the next white space, unless it begins with `"` (then at the closing quote; Go's escapes are undone)
-/// or with `[`: white space up to the closing bracket belongs to it (the broker writes `assignments=[0 1 2]`), and so does what
-/// follows the bracket (`leaders=[::1]:9000,[::1]:9001`).
+/// A value normally ends at the next whitespace. One that starts with `"` ends at the closing quote and uses Go's
+/// escapes. One that starts with `[` ends at the first whitespace after the closing bracket, as in `assignments=[0 1
+/// 2]` and `leaders=[::1]:9000,[::1]:9001`.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Fields<'a> {
     text: &'a str,
-    /// Where the fields begin, behind `OK` or the error's code.
+    /// The position of the first field, after `OK` or the error code.
     from: usize,
 }
 
 impl<'a> Fields<'a> {
-    /// The words of `text` from byte `from` on, once every quote and bracket is found to be closed.
+    /// Creates a view that starts at byte `from`. Fails if a quote or bracket is unclosed.
     pub(crate) fn parse(text: &'a str, from: usize) -> Result<Self, FieldError> {
         let fields = Self { text, from };
         fields.words().try_for_each(|word| word.map(drop))?;
@@ -88,7 +88,7 @@ impl<'a> Fields<'a> {
         })
     }
 
-    /// The last value under a key, as the broker itself reads it.
+    /// Returns a key's value. As in the broker, the last occurrence wins.
     pub(crate) fn get(&self, key: &str) -> Option<Cow<'a, str>> {
         self.words().flatten().filter(|(k, _)| *k == Some(key)).last().map(|(_, value)| value)
     }
@@ -102,7 +102,7 @@ impl<'a> Fields<'a> {
     }
 }
 
-/// The word that begins at `at`, and where it ends.
+/// Parses the word at `at`, and returns it with its end position.
 fn next_word(text: &str, at: usize) -> Result<(Word<'_>, usize), FieldError> {
     let rest = &text[at..];
     let word = &rest[..rest.find(char::is_whitespace).unwrap_or(rest.len())];
@@ -126,19 +126,19 @@ fn next_word(text: &str, at: usize) -> Result<(Word<'_>, usize), FieldError> {
     Ok(((Some(key), value), start + length))
 }
 
-/// A number out of a field's text.
+/// Parses a numeric field.
 pub(crate) fn number<T: FromStr>(name: &str, value: &str) -> Result<T, FieldError> {
-    // `+1` would parse, and no side ever writes it.
+    // Rust accepts a leading `+`, but the protocol never uses one.
     let parsed = if value.starts_with('+') { None } else { value.parse().ok() };
     parsed.ok_or_else(|| invalid(name, value, "a number in range"))
 }
 
-/// A field that can't be read.
+/// Creates the error for an invalid value.
 pub(crate) fn invalid(name: &str, value: &str, expected: &'static str) -> FieldError {
     FieldError::Invalid { name: name.to_owned(), value: excerpt(value), expected }
 }
 
-/// The start of a text, short enough for a message.
+/// Truncates text to a length that suits an error message.
 pub(crate) fn excerpt(text: &str) -> String {
     const LONGEST: usize = 120;
     if text.len() <= LONGEST {
@@ -148,7 +148,7 @@ pub(crate) fn excerpt(text: &str) -> String {
     format!("{}…", &text[..end])
 }
 
-/// Undoes the quoting of a value that begins with `"`: the text, and how many bytes the quoted form took.
+/// Unquotes a value that starts with `"`. Returns the text and the number of bytes consumed.
 fn unquote(quoted: &str) -> Option<(String, usize)> {
     let mut out = String::new();
     let mut characters = quoted.char_indices().skip(1);
@@ -185,7 +185,7 @@ fn unquote(quoted: &str) -> Option<(String, usize)> {
 const CONTROLS: [(char, char); 7] =
     [('a', '\x07'), ('b', '\x08'), ('f', '\x0c'), ('n', '\n'), ('r', '\r'), ('t', '\t'), ('v', '\x0b')];
 
-/// A value as it can stand behind `key=`: quoted where it isn't one plain word.
+/// Formats a field value, quoting it if necessary.
 pub(crate) fn word(value: &str) -> Cow<'_, str> {
     let special = |c: char| c.is_whitespace() || c.is_control() || c == '"';
     if value.contains(special) || value.starts_with('[') { quote(value).into() } else { value.into() }
@@ -227,7 +227,7 @@ mod tests {
     }
 
     #[test]
-    fn what_follows_a_bracket_belongs_to_the_value_up_to_white_space() {
+    fn bracketed_value_extends_to_the_next_whitespace() {
         for value in ["[::1]:9000", "[::1]:9000,[::1]:9001", "[::1]:9000,,h:1", "[0 1 2]", "[]"] {
             for text in [format!("a=1 k={value} z=2"), format!("a=1 z=2 k={value}")] {
                 let fields = Fields::parse(&text, 0).unwrap_or_else(|error| panic!("{text}: {error}"));
@@ -238,7 +238,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_never_closed_is_said_with_its_place() {
+    fn unclosed_quote_or_bracket_reports_its_position() {
         let error = |text| Fields::parse(text, 0).unwrap_err();
         assert_eq!(error("a=1 b=\"x"), FieldError::Unclosed { what: "quote", at: 6 });
         assert_eq!(error("b=[0 1"), FieldError::Unclosed { what: "bracket", at: 2 });
@@ -263,7 +263,7 @@ mod tests {
         }
 
         #[test]
-        fn no_text_panics(text in ".*") {
+        fn parsing_never_panics(text in ".*") {
             let _ = Fields::parse(&text, 0);
         }
     }

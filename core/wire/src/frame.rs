@@ -4,13 +4,14 @@
 use bytes::{BufMut, Bytes, BytesMut};
 use thiserror::Error;
 
-/// The largest body the broker sends or accepts: 16 MiB. A longer prefix makes it close the connection without a word.
+/// The largest body that a broker sends or accepts: 16 MiB. It closes the connection without an error if a frame is
+/// larger.
 pub const MAX_BODY: usize = 16 << 20;
 
 /// Bytes of the length prefix.
 pub const HEADER: usize = 4;
 
-/// What can be wrong with a frame.
+/// The error for an invalid Wire v1 frame.
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
 pub enum FrameError {
     /// The length prefix names more than [`MAX_BODY`] bytes.
@@ -19,9 +20,9 @@ pub enum FrameError {
     /// A command's body is shorter than its envelope says.
     #[error("an envelope of {available} bytes can't hold a topic of {topic} bytes")]
     ShortEnvelope {
-        /// Bytes that the envelope says its topic has.
+        /// The declared length of the topic.
         topic: usize,
-        /// Bytes there are behind the topic's length.
+        /// The number of bytes after the length field.
         available: usize,
     },
     /// A command's text isn't UTF-8.
@@ -29,20 +30,32 @@ pub enum FrameError {
     NotText(usize),
 }
 
-/// The body's length from a frame's header.
+/// Reads the body length from a frame header.
+///
+/// # Errors
+///
+/// The length exceeds [`MAX_BODY`].
 pub fn body_length(header: [u8; HEADER]) -> Result<usize, FrameError> {
     let length = u32::from_be_bytes(header) as usize;
     if length > MAX_BODY { Err(FrameError::TooLong(length)) } else { Ok(length) }
 }
 
-/// A whole frame around `body`, to be written in one call.
+/// Encodes `body` as a frame.
+///
+/// # Errors
+///
+/// The body exceeds [`MAX_BODY`].
 pub fn encode(body: &[u8]) -> Result<Bytes, FrameError> {
     let mut frame = BytesMut::with_capacity(HEADER + body.len());
     put(&mut frame, body)?;
     Ok(frame.freeze())
 }
 
-/// Appends a frame around `body`.
+/// Appends `body` to `out` as a frame.
+///
+/// # Errors
+///
+/// The body exceeds [`MAX_BODY`].
 pub fn put(out: &mut BytesMut, body: &[u8]) -> Result<(), FrameError> {
     if body.len() > MAX_BODY {
         return Err(FrameError::TooLong(body.len()));
@@ -53,7 +66,11 @@ pub fn put(out: &mut BytesMut, body: &[u8]) -> Result<(), FrameError> {
     Ok(())
 }
 
-/// A whole frame around a text command: length, empty topic, text.
+/// Encodes a text command as a frame with an empty topic.
+///
+/// # Errors
+///
+/// The body exceeds [`MAX_BODY`].
 pub fn encode_text(text: &str) -> Result<Bytes, FrameError> {
     let length = text.len() + 2;
     if length > MAX_BODY {
@@ -66,7 +83,11 @@ pub fn encode_text(text: &str) -> Result<Bytes, FrameError> {
     Ok(frame.freeze())
 }
 
-/// The topic and the text in the envelope of a command's body.
+/// Splits a command's body into its topic and text.
+///
+/// # Errors
+///
+/// The envelope is truncated or is not UTF-8.
 pub fn open_envelope(body: &[u8]) -> Result<(&str, &str), FrameError> {
     let Some((length, rest)) = body.split_first_chunk::<2>() else {
         return Err(FrameError::ShortEnvelope { topic: 0, available: 0 });
@@ -79,7 +100,11 @@ pub fn open_envelope(body: &[u8]) -> Result<(&str, &str), FrameError> {
     Ok((read(topic, 2)?, read(text, 2 + length)?))
 }
 
-/// Takes the next whole frame's body off the front of `buffer`, or nothing while it is incomplete.
+/// Removes the first frame from `buffer` and returns its body. Returns `None` while the frame is incomplete.
+///
+/// # Errors
+///
+/// The declared length exceeds [`MAX_BODY`].
 pub fn take(buffer: &mut BytesMut) -> Result<Option<Bytes>, FrameError> {
     let Some(header) = buffer.first_chunk::<HEADER>() else { return Ok(None) };
     let length = body_length(*header)?;
@@ -130,7 +155,7 @@ mod tests {
     }
 
     #[test]
-    fn an_envelope_that_lies_is_an_error() {
+    fn malformed_envelope_is_an_error() {
         assert_eq!(open_envelope(b"\x00"), Err(FrameError::ShortEnvelope { topic: 0, available: 0 }));
         assert_eq!(open_envelope(b"\x00\x09abc"), Err(FrameError::ShortEnvelope { topic: 9, available: 3 }));
         assert_eq!(open_envelope(b"\x00\x00ok\xff"), Err(FrameError::NotText(4)));

@@ -1,11 +1,11 @@
-/// Who a member is in its group, at one generation. A transaction that commits offsets for it has to name this.
+/// Identifies a group member in one generation. A transaction needs it to commit offsets for that member.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct GroupMetadata {
     /// The group.
     pub group: String,
     /// The topic that the group reads.
     pub topic: String,
-    /// The member's id, as the broker gave it.
+    /// The member id that the broker issued.
     pub member: String,
     /// The group's generation.
     pub generation: u64,

@@ -1,6 +1,8 @@
-//! Names that become words of a command. A command is words between spaces and `key=value` between those, so a name that
-//! holds a space, an `=`, a quote or a line break could become another argument, or another command. It is refused here,
-//! before there is anything to send. Commas and brackets separate entries in replies, and are refused with them.
+//! Validated names for command arguments.
+//!
+//! Commands are space-separated `key=value` pairs without quoting, so a name with a space, `=`, quote or line break
+//! could inject an argument or a command. These types reject such names. They also reject commas and brackets, which
+//! delimit lists in replies.
 
 use std::fmt;
 use std::sync::Arc;
@@ -11,76 +13,76 @@ use zeroize::Zeroizing;
 /// The longest name, in bytes of UTF-8.
 pub const MAX_NAME: usize = 255;
 
-/// The longest credential. Some are signed documents.
+/// The maximum length of a credential. Signed tokens can be long.
 const MAX_SECRET: usize = 4096;
 
-/// What a name may not have.
-const IN_NAMES: &str = "spaces, '=', quotes, commas, brackets and control characters are not allowed";
+/// The rule for names, as shown in error messages.
+const NAME_RULE: &str = "spaces, '=', quotes, commas, brackets and control characters are not allowed";
 
-/// What a credential may not have, of which no reply makes a list. `message=` takes all that follows.
-const IN_CREDENTIALS: &str = "spaces, control characters and \"message=\" are not allowed";
+/// The rule for credentials, which never appear in lists. `message=` would consume the rest of the command.
+const CREDENTIAL_RULE: &str = "spaces, control characters and \"message=\" are not allowed";
 
-/// The same of a name that replies have.
-const IN_PRINCIPALS: &str =
+/// The rule for principals, which brokers echo in replies.
+const PRINCIPAL_RULE: &str =
     "spaces, control characters and \"message=\" are not allowed, nor '\"' and '[' at the beginning";
 
-/// A name that can't go into a command.
+/// The error for a name that is not valid in a command.
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
 pub enum InvalidName {
     /// It has no characters.
     #[error("{kind} is empty")]
     Empty {
-        /// What the name is of: `topic`, `group`, `member`, ….
+        /// The kind of name, such as `topic`, `group` or `member`.
         kind: &'static str,
     },
-    /// It is longer than [`MAX_NAME`] bytes, or 4,096 where it is a credential.
+    /// The name exceeds [`MAX_NAME`] bytes, or 4,096 bytes for a credential.
     #[error("{kind} of {length} bytes is over the limit of {most}")]
     TooLong {
-        /// What the name is of.
+        /// The kind of name.
         kind: &'static str,
         /// Its length in bytes.
         length: usize,
-        /// The longest that it may be.
+        /// The maximum length.
         most: usize,
     },
     /// It holds a character that separates words or values.
     #[error("{kind} {value:?} has {character:?} at byte {at}: {rule}")]
     Character {
-        /// What the name is of.
+        /// The kind of name.
         kind: &'static str,
         /// The refused name.
         value: String,
         /// The first character that isn't allowed.
         character: char,
-        /// Where it stands.
+        /// The character's byte position.
         at: usize,
-        /// What isn't allowed.
+        /// The rule that the name violates.
         rule: &'static str,
     },
-    /// The same, of a name that is a secret and so isn't shown.
-    #[error("{kind} has a character that is not allowed at byte {at}: {IN_CREDENTIALS}")]
+    /// A credential contains a forbidden character. The value is omitted because it is secret.
+    #[error("{kind} has a character that is not allowed at byte {at}: {CREDENTIAL_RULE}")]
     Secret {
-        /// What the name is of.
+        /// The kind of credential.
         kind: &'static str,
-        /// Where the first character that isn't allowed stands.
+        /// The byte position of the first forbidden character.
         at: usize,
     },
 }
 
-/// Whether it ends a word of a command, is seen by nobody, or stands where something was lost.
-fn is_strange(c: char) -> bool {
+/// Whether `c` is whitespace, a control character, a byte order mark or the replacement character.
+fn is_forbidden(c: char) -> bool {
     c.is_whitespace() || c.is_control() || matches!(c, '\u{feff}' | '\u{fffd}')
 }
 
-/// The first character that can't stand in a credential.
-fn separating(value: &str) -> Option<(usize, char)> {
+/// Finds the first character that is forbidden in a credential.
+fn forbidden_in_credential(value: &str) -> Option<(usize, char)> {
     let message = value.find("message=").map(|at| (at, 'm'));
-    value.char_indices().find(|(_, c)| is_strange(*c)).or(message)
+    value.char_indices().find(|(_, c)| is_forbidden(*c)).or(message)
 }
 
-/// The first character that can't stand in a name, which may be one of a list.
-fn dividing(value: &str) -> Option<(usize, char)> {
-    let divides = |c| is_strange(c) || matches!(c, '=' | '"' | '\'' | '`' | ',' | '[' | ']');
+/// Finds the first character that is forbidden in a name.
+fn forbidden_in_name(value: &str) -> Option<(usize, char)> {
+    let divides = |c| is_forbidden(c) || matches!(c, '=' | '"' | '\'' | '`' | ',' | '[' | ']');
     value.char_indices().find(|(_, c)| divides(*c))
 }
 
@@ -94,9 +96,9 @@ fn check_length(kind: &'static str, value: &str, most: usize) -> Result<(), Inva
 
 fn check(kind: &'static str, value: &str, rule: &'static str) -> Result<(), InvalidName> {
     check_length(kind, value, MAX_NAME)?;
-    // Brokers repeat a principal, where these would begin what has an end.
+    // Brokers echo the principal in replies, where a leading quote or bracket would open a quoted value or a list.
     let opening = || value.char_indices().next().filter(|(_, c)| matches!(c, '"' | '['));
-    let wrong = if rule == IN_NAMES { dividing(value) } else { opening().or_else(|| separating(value)) };
+    let wrong = if rule == NAME_RULE { forbidden_in_name(value) } else { opening().or_else(|| forbidden_in_credential(value)) };
     wrong.map_or(Ok(()), |(at, character)| {
         Err(InvalidName::Character { kind, value: value.to_owned(), character, at, rule })
     })
@@ -109,7 +111,11 @@ macro_rules! names {
         pub struct $name(Arc<str>);
 
         impl $name {
-            /// Checks the name: 1 to 255 bytes. The error says which characters it can't have.
+            /// Validates a name.
+            ///
+            /// # Errors
+            ///
+            /// The name is empty, exceeds 255 bytes or contains a forbidden character.
             pub fn new(value: impl AsRef<str>) -> Result<Self, InvalidName> {
                 let value = value.as_ref();
                 check($kind, value, $rule)?;
@@ -145,40 +151,44 @@ macro_rules! names {
 
 names! {
     /// A topic's name.
-    Topic = "topic", IN_NAMES;
+    Topic = "topic", NAME_RULE;
     /// A consumer group's name.
-    Group = "group", IN_NAMES;
-    /// A member's id: what the application chose, with the suffix that the broker adds.
-    Member = "member", IN_NAMES;
+    Group = "group", NAME_RULE;
+    /// A member id: the client's prefix, followed by a suffix that the broker adds.
+    Member = "member", NAME_RULE;
     /// Any other word of a command: a producer id, a transactional id, a feature.
-    Text = "value", IN_NAMES;
-    /// Who a client says it is. It may be a whole `CN=…,O=…`.
-    Principal = "principal", IN_PRINCIPALS;
+    Text = "value", NAME_RULE;
+    /// A user name for authentication. It may be a distinguished name such as `CN=…,O=…`.
+    Principal = "principal", PRINCIPAL_RULE;
 }
 
 impl Topic {
-    /// Whether brokers take it for a pattern of topics. None can be called like that.
+    /// Whether the name contains a wildcard. Brokers treat such a name as a pattern, so no topic can have it.
     pub fn is_pattern(&self) -> bool {
         self.as_str().contains(['*', '?'])
     }
 }
 
-/// A credential: 1 to 4,096 bytes, never shown, and wiped from memory with its last copy.
+/// A credential of 1 to 4,096 bytes. It is redacted in output, and zeroized when the last clone is dropped.
 #[derive(Clone, PartialEq, Eq)]
 pub struct Secret(Arc<Zeroizing<String>>);
 
 impl Secret {
-    /// Checks that the credential is one word of a command.
+    /// Validates a credential. `kind` names it in error messages.
+    ///
+    /// # Errors
+    ///
+    /// The value is empty or too long, or contains whitespace, a control character or `message=`.
     pub fn new(kind: &'static str, value: impl AsRef<str>) -> Result<Self, InvalidName> {
         let value = value.as_ref();
         check_length(kind, value, MAX_SECRET)?;
-        match separating(value) {
+        match forbidden_in_credential(value) {
             Some((at, _)) => Err(InvalidName::Secret { kind, at }),
             None => Ok(Self(Arc::new(value.to_owned().into()))),
         }
     }
 
-    /// The credential itself, for the one place that sends it.
+    /// Returns the secret value. Never log it.
     pub fn expose(&self) -> &str {
         &self.0
     }
@@ -195,7 +205,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_could_become_another_word_is_refused_and_named() {
+    fn separators_in_names_are_rejected_and_reported() {
         for bad in [
             "a b",
             "a\tb",
@@ -237,7 +247,7 @@ mod tests {
     }
 
     #[test]
-    fn credentials_are_what_is_used_for_them() {
+    fn common_credential_formats_are_accepted() {
         let signed = format!("{0}.{0}.{0}", "eyJhbGciOiJub25lIn0_-".repeat(40));
         for good in ["p8Xw/q0+Zk3vJ2s9rQ1uYt5nB7mC4dEf6gHiKlMnOpQ=", &signed, "a,b[c]\"'`", "\u{17e}"] {
             assert_eq!(Secret::new("token", good).unwrap().expose(), good);

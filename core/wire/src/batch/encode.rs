@@ -4,14 +4,14 @@ use bytes::{BufMut, Bytes, BytesMut};
 
 use super::{MAGIC, Record, SMALLEST_RECORD};
 
-/// The head of a batch: everything before its records.
+/// The batch header, which precedes the records.
 #[derive(Debug, Clone, Copy)]
 pub struct Head<'a> {
     /// The topic's name.
     pub topic: &'a str,
     /// The partition's number.
     pub partition: u32,
-    /// What a producer asks for; the broker always answers `1`.
+    /// The producer's acknowledgement level. Fetched batches always have `1`.
     pub acks: &'a str,
     /// Whether the producer wants idempotence.
     pub idempotent: bool,
@@ -21,7 +21,7 @@ pub struct Head<'a> {
     pub count: u32,
 }
 
-/// Appends a batch's head. Panics on what its fields have no room for: names, partitions and counts are checked before.
+/// Appends a batch header. Panics if a value does not fit its field.
 pub fn put_head(out: &mut BytesMut, head: &Head<'_>) {
     out.put_slice(&MAGIC);
     put_short(out, head.topic.as_bytes());
@@ -34,8 +34,8 @@ pub fn put_head(out: &mut BytesMut, head: &Head<'_>) {
     out.put_i32(i32::try_from(head.count).expect("a batch has fewer than 2^31 records"));
 }
 
-/// Appends a record. Panics on a producer id, key, event type or metadata over 65,535 bytes: the protocol has no room
-/// for more, see [`fits`].
+/// Appends a record. Panics if the producer id, key, event type or metadata exceeds 65,535 bytes; check with [`fits`]
+/// first.
 pub fn put_record(out: &mut BytesMut, record: &Record<'_>) {
     out.put_u64(record.offset);
     out.put_u64(record.sequence);
@@ -50,13 +50,13 @@ pub fn put_record(out: &mut BytesMut, record: &Record<'_>) {
     put_short(out, record.metadata);
 }
 
-/// Whether a record's fields fit the lengths that the protocol has for them.
+/// Whether all fields of a record are within the protocol's length limits.
 pub fn fits(record: &Record<'_>) -> bool {
     let short = [record.producer_id, record.key, record.event_type, record.metadata];
     short.iter().all(|field| u16::try_from(field.len()).is_ok()) && record.value.len() <= crate::MAX_BODY
 }
 
-/// The bytes that a record takes in a batch.
+/// Returns the encoded size of a record in bytes.
 pub fn encoded_length(record: &Record<'_>) -> usize {
     let fields = [record.producer_id, record.key, record.value, record.event_type, record.metadata];
     SMALLEST_RECORD + fields.iter().map(|field| field.len()).sum::<usize>()
@@ -67,7 +67,7 @@ fn put_short(out: &mut BytesMut, field: &[u8]) {
     out.put_slice(field);
 }
 
-/// A whole batch, as one body.
+/// Encodes a batch as a frame body.
 pub fn encode(topic: &str, partition: u32, acks: &str, idempotent: bool, records: &[Record<'_>]) -> Bytes {
     let size: usize = records.iter().map(encoded_length).sum();
     let mut out = BytesMut::with_capacity(64 + topic.len() + size);

@@ -1,8 +1,8 @@
-//! Batches of records, as CONSUME and STREAM return them and as a batch publish sends them.
+//! Record batches, as used by CONSUME, STREAM and batch publishes.
 //!
-//! Decoding checks the whole frame once and keeps where each record begins; keys and values stay where they are, and a
-//! [`Record`] borrows from the frame. The magic number names the layout: Wire v2's is in [`binary::batch`], and this is
-//! Wire v1's, with big-endian integers:
+//! Parsing validates the whole frame once and indexes the start of each record. Nothing is copied: a [`Record`] borrows
+//! from the frame. The magic number identifies the layout. See [`binary::batch`] for Wire v2. The Wire v1 layout, with
+//! big-endian integers, is:
 //!
 //! ```text
 //! batch   magic BA7C · topic u16+bytes · partition i32 · acks u8+bytes · idempotent u8 · first seq u64 · last seq u64 · count i32
@@ -25,21 +25,21 @@ use crate::{WireVersion, binary};
 pub use details::RecordDetails;
 pub use encode::{Head, encode, encoded_length, fits, put_head, put_record};
 
-/// The first two bytes of a batch. No text reply begins with them: they aren't UTF-8.
+/// The first two bytes of a batch. They are invalid UTF-8, so no text reply starts with them.
 pub const MAGIC: [u8; 2] = [0xBA, 0x7C];
 
 /// The size of a Wire v1 record whose variable fields are all empty. Wire v2 records can be smaller.
 pub const SMALLEST_RECORD: usize = 48;
 
-/// Why a frame isn't a batch.
+/// The error for a batch that cannot be decoded.
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
 #[error("a record batch of {length} bytes is corrupt at byte {at}: {problem}")]
 pub struct CorruptBatch {
-    /// Where in the frame's body.
+    /// The byte position of the problem in the frame body.
     pub at: usize,
     /// The body's length.
     pub length: usize,
-    /// What is wrong there.
+    /// A description of the problem.
     pub problem: String,
     /// The record version, if the problem is that this client does not know it. Fetching again cannot help.
     pub unknown_version: Option<u16>,
@@ -52,9 +52,9 @@ pub struct Record<'a> {
     pub offset: u64,
     /// The producer's sequence number.
     pub sequence: u64,
-    /// Who wrote it.
+    /// The producer's id.
     pub producer_id: &'a [u8],
-    /// The key; empty where there is none (the protocol doesn't tell the two apart).
+    /// The key. The protocol does not distinguish a missing key from an empty one.
     pub key: &'a [u8],
     /// The producer's epoch.
     pub epoch: i64,
@@ -70,14 +70,14 @@ pub struct Record<'a> {
     pub metadata: &'a [u8],
 }
 
-/// What a reader wants of a record.
+/// The commonly used fields of a record.
 #[derive(Debug, Clone, Copy)]
 pub struct Payload<'a> {
     /// Position in the partition.
     pub offset: u64,
-    /// Who wrote it.
+    /// The producer's id.
     pub producer_id: &'a [u8],
-    /// The key; empty where there is none.
+    /// The key, or empty if there is none.
     pub key: &'a [u8],
     /// The payload.
     pub value: &'a [u8],
@@ -128,17 +128,29 @@ impl RecordBatch {
         body.starts_with(&MAGIC) || body.starts_with(&binary::batch::MAGIC)
     }
 
-    /// Checks and indexes a frame's body, in either layout. Offsets must rise from record to record.
+    /// Validates and indexes a frame body in either layout.
+    ///
+    /// # Errors
+    ///
+    /// The batch is malformed, or its offsets are not strictly increasing.
     pub fn parse(frame: Bytes) -> Result<Self, CorruptBatch> {
         Self::scan(frame, true)
     }
 
-    /// The same for a batch that a producer sends: its records have no offsets yet.
+    /// Like [`parse`](Self::parse), for a producer's batch, whose records have no offsets yet.
+    ///
+    /// # Errors
+    ///
+    /// The batch is malformed.
     pub fn parse_published(frame: Bytes) -> Result<Self, CorruptBatch> {
         Self::scan(frame, false)
     }
 
     /// Builds a batch from a head and records that are already [`encoded`](Self::encoded) in `layout`.
+    ///
+    /// # Errors
+    ///
+    /// As for [`parse`](Self::parse).
     pub fn from_encoded(layout: WireVersion, head: &Head<'_>, records: &[u8]) -> Result<Self, CorruptBatch> {
         let mut out = BytesMut::with_capacity(64 + head.topic.len() + records.len());
         match layout {
@@ -164,7 +176,7 @@ impl RecordBatch {
 
     /// The topic's name.
     pub fn topic(&self) -> &str {
-        // Checked by `scan`; an empty name is the honest answer to what can't happen.
+        // `scan` has validated the name, so the fallback is unreachable.
         std::str::from_utf8(&self.frame[self.topic.clone()]).unwrap_or_default()
     }
 
@@ -188,7 +200,7 @@ impl RecordBatch {
         self.index.len()
     }
 
-    /// The size of the largest record as it lies in the frame, in bytes; 0 where there is none.
+    /// The encoded size of the largest record in bytes, or 0 for an empty batch.
     pub fn largest(&self) -> usize {
         self.largest
     }
@@ -203,7 +215,7 @@ impl RecordBatch {
         &self.frame
     }
 
-    /// The offset of record `i`, without looking at the rest of it. Panics where `i` is out of range, as a slice does.
+    /// Decodes only the offset of record `i`. Panics if `i` is out of range.
     #[inline]
     pub fn offset(&self, i: usize) -> u64 {
         be_u64(&self.frame, self.index[i] as usize)
@@ -215,7 +227,7 @@ impl RecordBatch {
         Some((self.offset(0), self.offset(last)))
     }
 
-    /// Record `i`. Panics where `i` is out of range, as a slice does.
+    /// Decodes record `i`. Panics if `i` is out of range.
     pub fn record(&self, i: usize) -> Record<'_> {
         if self.layout == WireVersion::V2 {
             let (Payload { offset, producer_id, key, value, .. }, details) = (self.payload(i), self.details(i));
@@ -234,25 +246,26 @@ impl RecordBatch {
         }
         let record = &self.frame[self.index[i] as usize..];
         let (producer_id, rest) = short(&record[16..]);
-        let (key, behind_key) = short(rest);
-        let (value, rest) = long(&behind_key[8..]);
-        let (event_type, behind_type) = short(rest);
-        let (metadata, _) = short(&behind_type[12..]);
+        let (key, after_key) = short(rest);
+        let (value, rest) = long(&after_key[8..]);
+        let (event_type, after_type) = short(rest);
+        let (metadata, _) = short(&after_type[12..]);
         Record {
             offset: be_u64(record, 0),
             sequence: be_u64(record, 8),
             producer_id,
             key,
-            epoch: be_u64(behind_key, 0) as i64,
+            epoch: be_u64(after_key, 0) as i64,
             value,
             event_type,
-            schema_version: be_u32(behind_type, 0),
-            aggregate_version: be_u64(behind_type, 4),
+            schema_version: be_u32(after_type, 0),
+            aggregate_version: be_u64(after_type, 4),
             metadata,
         }
     }
 
-    /// What a reader wants of record `i`, for half of the work. Panics where `i` is out of range, as a slice does.
+    /// Decodes the common fields of record `i`, which is faster than [`record`](Self::record). Panics if `i` is out of
+    /// range.
     #[inline(always)]
     pub fn payload(&self, i: usize) -> Payload<'_> {
         if self.layout == WireVersion::V2 {
@@ -283,12 +296,12 @@ impl RecordBatch {
         (0..self.len()).map(|i| self.record(i))
     }
 
-    /// Where the first record with an offset of at least `offset` stands.
+    /// Returns the index of the first record whose offset is at least `offset`.
     pub fn position_of(&self, offset: u64) -> usize {
         self.index.partition_point(|start| be_u64(&self.frame, *start as usize) < offset)
     }
 
-    /// The bytes of record `i` as they stand in the frame.
+    /// Returns the encoded bytes of record `i`.
     pub fn encoded(&self, i: usize) -> &[u8] {
         &self.frame[self.start_of(i)..self.start_of(i + 1)]
     }
@@ -332,13 +345,13 @@ impl RecordBatch {
     }
 }
 
-/// A field with its length in two bytes before it, and what stands behind it.
+/// Splits off a field with a 16-bit length prefix. Returns the field and the remaining bytes.
 #[inline]
 fn short(bytes: &[u8]) -> (&[u8], &[u8]) {
     bytes[2..].split_at(usize::from(u16::from_be_bytes([bytes[0], bytes[1]])))
 }
 
-/// The same with its length in four bytes.
+/// Like `short`, with a 32-bit length prefix.
 #[inline]
 fn long(bytes: &[u8]) -> (&[u8], &[u8]) {
     bytes[4..].split_at(be_u32(bytes, 0) as usize)

@@ -1,4 +1,4 @@
-//! Checking and indexing a batch: the one place that reads what nobody has checked yet.
+//! Validates and indexes a Wire v1 batch. The record accessors rely on these checks.
 
 use std::ops::Range;
 
@@ -7,18 +7,17 @@ use bytes::Bytes;
 use super::{CorruptBatch, MAGIC, RecordBatch, SMALLEST_RECORD, be_u64};
 use crate::{MAX_BODY, WireVersion};
 
-/// The bytes behind the value of a record that is no event: both lengths are 0, with the versions between them.
+/// The size of the fields after the value if a record has no event data: two zero lengths around the two versions.
 const NO_EVENT: usize = 2 + 12 + 2;
 
-/// Reads forward through a frame; every step is checked. The steps are inlined always: by themselves they are a few
-/// instructions, and a compiler that sees a whole program leaves the calls.
+/// A bounds-checked reader. Its methods are always inlined: each is only a few instructions, but with link-time
+/// optimization the compiler otherwise keeps the calls.
 struct Cursor<'a> {
     frame: &'a [u8],
     at: usize,
 }
 
-/// The frame ends before something that it must have. Kept small, and put into words only when it is wanted: this is what
-/// each step could return, a few times per record.
+/// The error for a truncated frame. Every read can return it, so it is small and formatted only on failure.
 struct Missing {
     what: &'static str,
     needed: usize,
@@ -55,7 +54,7 @@ impl<'a> Cursor<'a> {
         Ok(array)
     }
 
-    /// Steps over a field behind its 16-bit length, giving where it stands.
+    /// Skips a field with a 16-bit length prefix, and returns its byte range.
     #[inline(always)]
     fn short(&mut self, what: &'static str) -> Result<Range<usize>, Missing> {
         let length = usize::from(u16::from_be_bytes(self.array(what)?));
@@ -71,8 +70,8 @@ impl<'a> Cursor<'a> {
         self.bytes(8, "its epoch")?;
         let length = u32::from_be_bytes(self.array("its value")?) as usize;
         self.bytes(length, "its value")?;
-        // Where a record begins is known only once all lengths of the one before are. Most records have neither event type
-        // nor metadata; a branch on that is guessed right, and the next record is begun without waiting for these two.
+        // The next record's position depends on all lengths in this one. Most records have no event type or metadata,
+        // so this predictable branch lets the CPU start on the next record without waiting for those two lengths.
         if let Some([0, 0, .., 0, 0]) = self.frame[self.at..].first_chunk::<NO_EVENT>() {
             self.at += NO_EVENT;
             return Ok(());
@@ -95,7 +94,7 @@ impl<'a> Cursor<'a> {
     }
 }
 
-/// Checks a whole frame. `rising`: whether every record's offset must be above the one before.
+/// Validates and indexes a frame. If `rising` is set, offsets must be strictly increasing.
 pub(super) fn scan(frame: Bytes, rising: bool) -> Result<RecordBatch, CorruptBatch> {
     let mut cursor = Cursor { frame: &frame, at: 0 };
     if frame.len() > MAX_BODY {
@@ -120,10 +119,10 @@ pub(super) fn scan(frame: Bytes, rising: bool) -> Result<RecordBatch, CorruptBat
     cursor.bytes(16, "the sequence range")?;
     let count_at = cursor.at;
     let count = i32::from_be_bytes(cursor.array("the count")?);
-    // What there is room for, not what the count says, bounds the index.
-    let room = (frame.len() - cursor.at) / SMALLEST_RECORD;
-    let Some(count) = usize::try_from(count).ok().filter(|count| *count <= room) else {
-        return Err(cursor.corrupt(count_at, format!("the count is {count}, and there is room for {room} records")));
+    // Bound the index allocation by the remaining bytes, not by the declared count.
+    let capacity = (frame.len() - cursor.at) / SMALLEST_RECORD;
+    let Some(count) = usize::try_from(count).ok().filter(|count| *count <= capacity) else {
+        return Err(cursor.corrupt(count_at, format!("the count is {count}, and there is room for {capacity} records")));
     };
     let mut index = Vec::with_capacity(count);
     let (mut least, mut largest) = (0, 0);
@@ -139,7 +138,7 @@ pub(super) fn scan(frame: Bytes, rising: bool) -> Result<RecordBatch, CorruptBat
                 return Err(cursor.corrupt(start, format!("record {i}: offset {offset} follows offset {}", least - 1)));
             }
             let Some(next) = offset.checked_add(1) else {
-                return Err(cursor.corrupt(start, format!("record {i}: offset {offset} has no next")));
+                return Err(cursor.corrupt(start, format!("record {i}: offset {offset} is too large")));
             };
             least = next;
         }

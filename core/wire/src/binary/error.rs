@@ -10,7 +10,7 @@ use bytes::BufMut;
 
 use super::CodecError;
 use super::primitives::{Reader, ensure, put_str};
-use crate::error::{BrokerError, ErrorClass, LONGEST_WORD, MOST_WORDS, kept};
+use crate::error::{BrokerError, ErrorClass, MAX_WORD_LENGTH, MAX_WORDS, sanitize};
 
 /// The classes in id order, starting at 1.
 const CLASSES: [ErrorClass; 8] = [
@@ -52,7 +52,7 @@ pub fn encode(error: &BrokerError) -> Vec<u8> {
 /// # Errors
 /// The payload is malformed.
 pub fn decode(payload: &[u8]) -> Result<BrokerError, CodecError> {
-    let text = |bytes: &[u8]| kept(&String::from_utf8_lossy(&bytes[..bytes.len().min(LONGEST_WORD)]));
+    let text = |bytes: &[u8]| sanitize(&String::from_utf8_lossy(&bytes[..bytes.len().min(MAX_WORD_LENGTH)]));
     let mut reader = Reader(payload);
     let mut error = BrokerError::new(text(reader.str()?));
     ensure!(!error.code.is_empty(), "the error has no code");
@@ -60,10 +60,10 @@ pub fn decode(payload: &[u8]) -> Result<BrokerError, CodecError> {
     let retryable = reader.u8()?;
     ensure!(retryable <= 1, "the error's retryable flag is {retryable}, expected 0 or 1");
     error.retryable = Some(retryable == 1);
-    error.words = text(reader.str()?).split_whitespace().take(MOST_WORDS).map(str::to_owned).collect();
+    error.words = text(reader.str()?).split_whitespace().take(MAX_WORDS).map(str::to_owned).collect();
     for _ in 0..reader.u16()? {
         let (name, value) = (reader.str()?, reader.str()?);
-        if error.fields.len() < MOST_WORDS {
+        if error.fields.len() < MAX_WORDS {
             error.push_received(&text(name), &text(value));
         }
     }

@@ -1,4 +1,4 @@
-//! How the arguments of commands are written and read.
+//! Encoding and parsing of command arguments.
 
 use std::fmt::Write as _;
 
@@ -8,7 +8,7 @@ use super::{CommandError, Isolation, Outcome};
 use crate::fields::{FieldError, excerpt, invalid as invalid_field, number};
 use crate::name::{Group, Member, Principal, Secret, Text, Topic};
 
-/// How an argument is written and read.
+/// A type that can be a command argument.
 pub(super) trait Argument: Sized {
     fn write(&self, key: &str, out: &mut String);
     fn read(command: &'static str, key: &'static str, value: Option<&str>) -> Result<Self, CommandError>;
@@ -101,7 +101,7 @@ impl Argument for Outcome {
     }
 }
 
-/// Lists between commas, without spaces.
+/// Implements `Argument` for comma-separated lists.
 macro_rules! list_arguments {
     ($($t:ty),*) => {$(
         impl Argument for Vec<$t> {
@@ -130,7 +130,8 @@ impl<T: Argument> Argument for Option<T> {
     }
 }
 
-/// The text of a message: it comes last and runs to the end of the command. The broker trims white space off its ends.
+/// A record value. It is the last argument and extends to the end of the command. The broker trims surrounding
+/// whitespace.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Message(pub String);
 
@@ -143,11 +144,11 @@ impl Argument for Message {
     }
 }
 
-/// A text of any characters. On the wire it is one word, with `%20` for a space, as in a URL.
+/// Arbitrary text, percent-encoded on the wire.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Escaped(pub String);
 
-/// What would end the word, or begin another; all that isn't ASCII is escaped too.
+/// The separators to escape. Non-ASCII characters are always escaped.
 const SPECIAL: AsciiSet =
     CONTROLS.add(b' ').add(b'%').add(b'=').add(b'"').add(b'\'').add(b'`').add(b',').add(b'[').add(b']');
 
@@ -163,7 +164,8 @@ impl Argument for Escaped {
     }
 }
 
-/// Partitions by their topics' ids. On the wire one word, `1:0,1:1,2:0`, or `-` for none: an empty value would count as missing.
+/// Pairs of topic id and partition, encoded as `1:0,1:1,2:0`. An empty list is `-`, because an empty value counts as
+/// missing.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Partitions(pub Vec<(u64, u32)>);
 
@@ -189,7 +191,7 @@ impl Argument for Partitions {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Commits(pub Vec<(u32, u64)>);
 
-/// They have no key, and come last.
+/// The pairs are the last argument and have no key.
 impl Argument for Commits {
     fn write(&self, _key: &str, out: &mut String) {
         for (i, (partition, offset)) in self.0.iter().enumerate() {
@@ -202,7 +204,7 @@ impl Argument for Commits {
             let (partition, offset) = entry.strip_prefix('P')?.split_once(':')?;
             Some((number("partition", partition).ok()?, number("offset", offset).ok()?))
         };
-        // Like the broker: the pairs are the last word; what stands after a space is lost.
+        // Like the broker, read only the last word. A space inside the list loses the pairs before it.
         let word = words.and_then(|words| words.split_whitespace().next_back()).unwrap_or_default();
         // Wire v2 sends them as a named field.
         let named = words.and_then(|words| words.split_whitespace().find_map(|word| word.strip_prefix("offsets=")));

@@ -18,10 +18,10 @@ use crate::reply;
 pub use argument::{Commits, Escaped, Message, Partitions};
 pub use table::*;
 
-/// Why a text isn't a command that a broker can act on.
+/// The error for a command that cannot be parsed.
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
 pub enum CommandError {
-    /// The first word is no command.
+    /// The command name is unknown.
     #[error("unknown command {0:?}")]
     Unknown(String),
     /// An argument is missing or can't be read.
@@ -29,16 +29,16 @@ pub enum CommandError {
     Argument {
         /// The command's name.
         command: &'static str,
-        /// What is wrong.
+        /// The cause.
         #[source]
         problem: FieldError,
     },
-    /// A name holds what a name can't.
+    /// An argument is not a valid name.
     #[error("{command}: {problem}")]
     Name {
         /// The command's name.
         command: &'static str,
-        /// What is wrong.
+        /// The cause.
         #[source]
         problem: InvalidName,
     },
@@ -52,7 +52,7 @@ pub enum CommandError {
 
 /// A command with its reply's type.
 pub trait Request: Into<Command> + Clone + Send + 'static {
-    /// What a broker answers where it isn't an error.
+    /// The type of a successful reply.
     type Reply: reply::Reply;
     /// The command's first word.
     const NAME: &'static str;
@@ -60,17 +60,21 @@ pub trait Request: Into<Command> + Clone + Send + 'static {
     /// The command as text.
     fn text(&self) -> String;
 
-    /// The command as a whole frame, to be written in one call.
+    /// Encodes the command as a Wire v1 frame.
+    ///
+    /// # Errors
+    ///
+    /// The command exceeds the frame limit.
     fn frame(&self) -> Result<Bytes, FrameError> {
-        // A token may be in it.
+        // Zeroize the text, because it may contain a token.
         frame::encode_text(&Zeroizing::new(self.text()))
     }
 }
 
-/// Which records a reader sees.
+/// The isolation level of a fetch.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Hash)]
 pub enum Isolation {
-    /// Only what is committed: no open or aborted transaction, no control records.
+    /// Hides open and aborted transactions, and control records.
     #[default]
     ReadCommitted,
     /// The raw log, control records included.
@@ -90,9 +94,9 @@ impl Isolation {
 /// How a transaction ends.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Outcome {
-    /// What was staged is written, and the offsets are committed.
+    /// Writes the staged records and commits the staged offsets.
     Commit,
-    /// What was staged is dropped.
+    /// Discards the staged records and offsets.
     Abort,
 }
 
@@ -106,10 +110,10 @@ impl Outcome {
     }
 }
 
-/// The key of the argument that has none: the pairs that end a command.
+/// The placeholder key of the positional offset pairs at the end of a command.
 const PAIRS: &str = "";
 
-/// A command's words behind the first, read again at each look: nothing is copied.
+/// The arguments of a command. Each lookup rescans the text, so nothing is copied.
 #[derive(Clone, Copy)]
 struct Arguments<'a> {
     /// Everything but the message.
@@ -119,14 +123,14 @@ struct Arguments<'a> {
 
 impl<'a> Arguments<'a> {
     fn new(rest: &'a str) -> Self {
-        // `message=` swallows everything behind it, quotes and further `key=value` included.
+        // `message=` consumes the rest of the line, including quotes and further `key=value` pairs.
         match rest.split_once("message=") {
             Some((words, message)) => Self { words, message: Some(message.trim()) },
             None => Self { words: rest, message: None },
         }
     }
 
-    /// The last value under a key. Commands, unlike replies, know no quotes.
+    /// Returns the last value of a key. Commands, unlike replies, have no quoting.
     fn get(&self, key: &str) -> Option<&'a str> {
         if key == "message" {
             return self.message;
@@ -140,7 +144,11 @@ impl<'a> Arguments<'a> {
 }
 
 impl Command {
-    /// Reads a command's text, the envelope already off. The first word may be in any case.
+    /// Parses a command line without its envelope. The command name is case-insensitive.
+    ///
+    /// # Errors
+    ///
+    /// The command is unknown, or an argument is missing or invalid.
     pub fn parse(text: &str) -> Result<Self, CommandError> {
         let text = text.trim();
         let (word, rest) = text.split_at(text.find(char::is_whitespace).unwrap_or(text.len()));
@@ -152,5 +160,5 @@ impl Command {
 /// The optional feature that gives errors their class and retryability.
 pub const STRUCTURED_ERRORS: &str = "structured_errors_v1";
 
-/// The optional feature that a broker names in PROTOCOL_INFO where it has [`Subscribe`]. Nobody has to switch it on.
+/// The feature that a broker lists in PROTOCOL_INFO if it supports [`Subscribe`]. It needs no negotiation.
 pub const SUBSCRIPTION_GROUPS: &str = "subscription_groups_v1";

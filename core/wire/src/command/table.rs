@@ -6,8 +6,8 @@ use crate::fields::excerpt;
 use crate::name::{Group, Member, Principal, Secret, Text, Topic};
 use crate::reply;
 
-/// Makes the types of all commands, and [`Command`], from the table at the end. A word that stands for two commands has the one
-/// `with` an argument of its own first.
+/// Generates a type per command, and the [`Command`] enum. If two commands share a name, list the one with a
+/// distinguishing `with` argument first.
 macro_rules! commands {
     ($($(#[$doc:meta])* $name:ident = $word:literal $(with $with:literal)? -> $reply:ty { $($(#[$fdoc:meta])* $field:ident: $type:ty = $key:expr,)* })*) => {
         $(
@@ -70,11 +70,11 @@ macro_rules! commands {
 }
 
 commands! {
-    /// Proves who the client is. The first command on a connection, on brokers that ask for it.
+    /// Authenticates the connection. It must be the first command if the broker requires authentication.
     Auth = "AUTH" -> reply::Authenticated {
-        /// Who.
+        /// The user name.
         principal: Principal = "principal",
-        /// The proof.
+        /// The authentication token.
         token: Secret = "token",
     }
     /// Agrees on the protocol's version and optional features, for this connection.
@@ -86,11 +86,11 @@ commands! {
         /// Whether a feature that the broker lacks is an error.
         require_features: Option<bool> = "require_features",
     }
-    /// Which versions and features a broker has.
+    /// Lists the protocol versions and features that a broker supports.
     ProtocolInfo = "PROTOCOL_INFO" -> reply::ProtocolInfo {}
     /// Lists a broker's commands and optional features.
     Help = "HELP" -> reply::Capabilities {}
-    /// Makes a topic.
+    /// Creates a topic.
     Create = "CREATE" -> reply::Created {
         /// Its name.
         topic: Topic = "topic",
@@ -102,11 +102,11 @@ commands! {
         /// Its name.
         topic: Topic = "topic",
     }
-    /// Lists the topics. In a cluster only the broker that leads it does; the others know no such command.
+    /// Lists the topics. In a cluster only the Raft leader serves it; other brokers reply `unknown_command`.
     List = "LIST" -> reply::Topics {}
     /// Lists the brokers of a cluster.
     ListCluster = "LIST_CLUSTER" -> reply::Brokers {}
-    /// Where a topic's partitions are led.
+    /// Looks up the leaders of a topic's partitions.
     Metadata = "METADATA" -> reply::Metadata {
         /// The topic.
         topic: Topic = "topic",
@@ -118,25 +118,25 @@ commands! {
         /// One partition, or all.
         partition: Option<u32> = "partition",
     }
-    /// Which broker coordinates the transactions of a transactional id.
+    /// Looks up the coordinator of a transactional id.
     FindTransactionCoordinator = "FIND_COORDINATOR" with "transactional_id" -> reply::Coordinator {
         /// The transactional id.
         transactional_id: Text = "transactional_id",
     }
-    /// Which broker coordinates a group.
+    /// Looks up the coordinator of a group.
     FindCoordinator = "FIND_COORDINATOR" -> reply::Coordinator {
         /// The group.
         group: Group = "group",
     }
-    /// Joins a group, or resumes a membership where member and generation are the ones it had.
+    /// Joins a group, or resumes a membership if the member id and generation are current.
     JoinGroup = "JOIN_GROUP" -> reply::Assignment {
         /// The topic that the group reads.
         topic: Topic = "topic",
         /// The group.
         group: Group = "group",
-        /// The base of a new member's id, or the actual id to resume.
+        /// The prefix of a new member's id, or the full id to resume.
         member: Member = "member",
-        /// Only to resume.
+        /// The member's generation, set only when resuming.
         generation: Option<u64> = "generation",
     }
     /// Asks for this member's assignment at a generation.
@@ -147,7 +147,7 @@ commands! {
         group: Group = "group",
         /// The member.
         member: Member = "member",
-        /// The generation that the assignment is wanted of; mandatory.
+        /// The generation whose assignment is requested; mandatory.
         generation: Option<u64> = "generation",
     }
     /// Keeps a membership alive.
@@ -172,22 +172,23 @@ commands! {
         /// Its generation; mandatory.
         generation: Option<u64> = "generation",
     }
-    /// The heartbeat of a subscription group: says what a member wants and holds, and hears what it may read. Only of brokers that
-    /// name [`SUBSCRIPTION_GROUPS`](super::SUBSCRIPTION_GROUPS); docs/internals/subscription-groups.md is about it.
+    /// The heartbeat of a subscription group. It sends the member's subscription and owned partitions, and returns its
+    /// assignment. Requires [`SUBSCRIPTION_GROUPS`](super::SUBSCRIPTION_GROUPS); see
+    /// docs/internals/subscription-groups.md.
     Subscribe = "SUBSCRIBE" -> reply::Subscribed {
         /// The group.
         group: Group = "group",
-        /// The member's id, of its own choice and nobody else's.
+        /// The member's unique id, which the client chooses.
         member: Member = "member",
-        /// The epoch that it was told last; 0 to join.
+        /// The last member epoch received, or 0 to join.
         epoch: u64 = "epoch",
-        /// The number of this heartbeat. It grows with each.
+        /// A sequence number that increases with every heartbeat.
         heartbeat: u64 = "heartbeat",
         /// Topics to read, by name.
         topics: Option<Vec<Topic>> = "topics",
-        /// A regular expression for the names of further ones.
+        /// A regular expression that matches additional topics.
         pattern: Option<Escaped> = "pattern",
-        /// What it holds; where it doesn't say, that counts as all that it was given.
+        /// The partitions that the member owns. If omitted, it is assumed to own all that it was assigned.
         owned: Option<Partitions> = "owned",
     }
     /// Ends a membership of a subscription group.
@@ -255,18 +256,18 @@ commands! {
         offset: u64 = "offset",
         /// The member; the broker wants one and doesn't check it.
         member: Member = "member",
-        /// The group whose committed offset beats `offset`.
+        /// The group. Its committed offset takes precedence over `offset`.
         group: Option<Group> = "group",
         /// The group's generation, which the broker doesn't check.
         generation: Option<u64> = "generation",
-        /// What to see.
+        /// The isolation level.
         isolation: Option<Isolation> = "isolation",
         /// At most this many records.
         batch: Option<u32> = "batch",
-        /// How long the broker may wait for a first record, in milliseconds; it looks every 100 ms.
+        /// How long the broker may wait for the first record, in milliseconds. It checks every 100 ms.
         wait_ms: Option<u64> = "wait_ms",
     }
-    /// Reads for ever: the whole connection belongs to the stream from here on.
+    /// Starts a stream of records. The connection cannot be used for other commands afterwards.
     Stream = "STREAM" -> reply::StreamFrame {
         /// The topic.
         topic: Topic = "topic",
@@ -278,11 +279,11 @@ commands! {
         group: Group = "group",
         /// The group's generation.
         generation: Option<u64> = "generation",
-        /// What to see.
+        /// The isolation level.
         isolation: Option<Isolation> = "isolation",
         /// At most this many records per frame.
         batch: Option<u32> = "batch",
-        /// Where to start where the group has committed nothing.
+        /// The start offset, used if the group has no committed offset.
         offset: Option<u64> = "offset",
     }
     /// Reads committed records without a group or a cursor. Wire v2 only, and only if HELP lists it.
@@ -304,9 +305,9 @@ commands! {
     Publish = "PUBLISH" -> reply::Published {
         /// The topic.
         topic: Topic = "topic",
-        /// When the broker answers: `0`, `1`, `-1` or `all`.
+        /// The acknowledgement level: `0`, `1`, `-1` or `all`.
         acks: Option<Text> = "acks",
-        /// Who writes.
+        /// The producer id.
         producer_id: Text = "producerId",
         /// The partition, or the broker chooses.
         partition: Option<u32> = "partition",
@@ -319,10 +320,10 @@ commands! {
         /// The value.
         message: Message = "message",
     }
-    /// Starts a new epoch of a transactional producer, which fences whoever had the one before and drops what that one left
-    /// open. It comes before every [`BeginTxn`].
+    /// Starts a new producer epoch, which fences the previous producer and aborts its open transaction. Required before
+    /// every [`BeginTxn`].
     InitProducerId = "INIT_PRODUCER_ID" -> reply::ProducerEpoch {
-        /// The producer's name of its own choice, which outlives its restarts.
+        /// The id that identifies the producer across restarts.
         transactional_id: Text = "transactional_id",
     }
     /// Opens a transaction, once per epoch.
@@ -334,7 +335,7 @@ commands! {
         /// Its epoch.
         epoch: i64 = "epoch",
     }
-    /// Adds a record to the open transaction. Nobody sees it before the transaction is committed.
+    /// Adds a record to the open transaction. It becomes visible when the transaction commits.
     TxnPublish = "TXN_PUBLISH" -> reply::RecordStaged {
         /// The transactional id.
         transactional_id: Text = "transactional_id",
@@ -353,7 +354,7 @@ commands! {
         /// The value.
         message: Message = "message",
     }
-    /// Adds a group's offsets to the open transaction: they are committed with it. All of one transaction are of one member.
+    /// Adds a group's offsets to the open transaction. All offsets in a transaction must come from one member.
     SendOffsetsToTxn = "SEND_OFFSETS_TO_TXN" -> reply::OffsetsStaged {
         /// The transactional id.
         transactional_id: Text = "transactional_id",
@@ -372,7 +373,7 @@ commands! {
         /// Partition and next offset to read.
         offsets: Commits = PAIRS,
     }
-    /// Ends the open transaction. The same again is fine.
+    /// Commits or aborts the open transaction. The command is idempotent.
     EndTxn = "END_TXN" -> reply::TransactionEnded {
         /// The transactional id.
         transactional_id: Text = "transactional_id",
@@ -380,10 +381,10 @@ commands! {
         producer_id: Text = "producerId",
         /// The epoch.
         epoch: i64 = "epoch",
-        /// How; committed where nothing is said.
+        /// The outcome; commit by default.
         result: Option<Outcome> = "result",
     }
-    /// How far the last transaction of a transactional id is.
+    /// Returns the state of a transactional id's latest transaction.
     TxnStatus = "TXN_STATUS" -> reply::TransactionStatus {
         /// The transactional id.
         transactional_id: Text = "transactional_id",

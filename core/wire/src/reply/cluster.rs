@@ -18,18 +18,18 @@ pub struct Brokers {
 pub struct ListedBroker {
     /// Its name in the cluster.
     pub id: String,
-    /// Where the other brokers reach it.
+    /// The address for inter-broker traffic.
     pub addr: String,
-    /// Where clients do: `host:port`.
+    /// The `host:port` address for clients.
     #[serde(default)]
     pub client_addr: String,
-    /// `active`, also of one that is down.
+    /// Always `active`, even if the broker is down.
     pub status: String,
-    /// When it was heard of last, or the year 1.
+    /// When the broker was last seen, or the year 1 if never.
     pub last_seen: String,
 }
 
-/// The list, which alone is in JSON.
+/// The JSON value of the `brokers` field.
 #[derive(Deserialize)]
 #[serde(transparent)]
 struct Listed(#[serde(deserialize_with = "in_json")] Vec<ListedBroker>);

@@ -1,14 +1,14 @@
-//! Groups: where they are coordinated, who is in them, and what each member has.
+//! Replies to the coordinator lookup and group membership commands.
 
 use serde::{Deserialize, Serialize};
 
-use super::lists::{collected, in_json, list};
+use super::lists::{parse_entries, in_json, list};
 use super::{TextReply, json, name, ok, status_ok, to_json};
 use crate::address;
 use crate::fields::{FieldError, invalid, number};
 use crate::name::{Group, Member, Topic};
 
-/// What a broker coordinates.
+/// The role of a coordinator.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum CoordinatorKind {
     /// A group.
@@ -27,12 +27,12 @@ impl CoordinatorKind {
     }
 }
 
-/// Which broker coordinates a group, or somebody's transactions.
+/// The coordinator of a group or a transactional id.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Coordinator {
-    /// What it was asked for.
+    /// The role that was looked up.
     pub kind: CoordinatorKind,
-    /// The broker's id; `standalone` where there is one broker.
+    /// The broker's id, or `standalone` for a single broker.
     pub id: String,
     /// Its advertised host; an IPv6 address without brackets.
     pub host: String,
@@ -44,8 +44,8 @@ impl TextReply for Coordinator {
     const OF: &'static str = "FIND_COORDINATOR";
     fn from_text(text: &str) -> Result<Self, FieldError> {
         let fields = ok(text)?;
-        let told = fields.require("host")?;
-        let host = address::host(&told).ok_or_else(|| invalid("host", &told, "a host"))?;
+        let advertised = fields.require("host")?;
+        let host = address::host(&advertised).ok_or_else(|| invalid("host", &advertised, "a host"))?;
         let kind = match fields.get("coordinator_type").as_deref() {
             Some("transaction") => CoordinatorKind::Transaction,
             _ => CoordinatorKind::Group,
@@ -63,7 +63,7 @@ impl TextReply for Coordinator {
     }
 }
 
-/// A member's place in a group: the reply to JOIN_GROUP and SYNC_GROUP.
+/// The reply to JOIN_GROUP and SYNC_GROUP.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Assignment {
     /// The group's generation.
@@ -72,7 +72,7 @@ pub struct Assignment {
     pub member: Member,
     /// Its partitions.
     pub partitions: Vec<u32>,
-    /// Whether a membership went on at its old generation.
+    /// Whether an existing membership was resumed without a rebalance.
     pub resumed: bool,
 }
 
@@ -89,7 +89,7 @@ impl TextReply for Assignment {
         // The broker writes spaces; its documentation says commas.
         let words =
             inner.ok_or_else(|| bad("partitions in brackets"))?.split([' ', ',']).filter(|word| !word.is_empty());
-        let partitions: Vec<u32> = collected("assignments", words, |word| number("assignments", word))?;
+        let partitions: Vec<u32> = parse_entries("assignments", words, |word| number("assignments", word))?;
         let mut sorted = partitions.clone();
         sorted.sort_unstable();
         if sorted.windows(2).any(|pair| pair[0] == pair[1]) {
@@ -114,7 +114,7 @@ impl TextReply for Assignment {
     }
 }
 
-/// A membership is alive.
+/// The reply to HEARTBEAT.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Heartbeat {
     /// The member.
@@ -134,12 +134,12 @@ impl TextReply for Heartbeat {
     }
 }
 
-/// A membership ended.
+/// The reply to LEAVE_GROUP and UNSUBSCRIBE.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Left {
     /// The group.
     pub group: Group,
-    /// Who left.
+    /// The member that left.
     pub member: Member,
 }
 
@@ -154,21 +154,21 @@ impl TextReply for Left {
     }
 }
 
-/// What a member of a subscription group may read, in full: what it has and doesn't find here it gives up. A JSON object.
+/// The JSON reply to SUBSCRIBE. It has the member's complete assignment; the member must release any other partitions.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Subscribed {
     status: String,
     /// The member's epoch from now on.
     pub epoch: u64,
-    /// After how long the coordinator would like to hear of it again, in milliseconds.
+    /// The requested delay before the next heartbeat, in milliseconds.
     pub heartbeat_ms: u64,
-    /// After how long without a heartbeat it is taken for dead, in milliseconds.
+    /// The time without a heartbeat after which the member expires, in milliseconds.
     pub session_timeout_ms: u64,
-    /// How long it has to give up what was taken away from it, in milliseconds.
+    /// The time limit for releasing revoked partitions, in milliseconds.
     pub revocation_timeout_ms: u64,
-    /// Whether that is all that it gets for now: nobody waits for anything, and nothing is being computed.
+    /// Whether the assignment is stable: no revocation or assignment computation is pending.
     pub settled: bool,
-    /// What it may read.
+    /// The assigned partitions.
     #[serde(default, deserialize_with = "in_json")]
     pub assigned: Vec<AssignedTopic>,
 }
@@ -176,7 +176,7 @@ pub struct Subscribed {
 /// Partitions of one topic.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct AssignedTopic {
-    /// The topic's id: one that is made anew under the same name has another.
+    /// The topic id. A recreated topic gets a new one.
     pub id: u64,
     /// Its name.
     pub topic: String,
@@ -186,7 +186,7 @@ pub struct AssignedTopic {
 }
 
 impl Subscribed {
-    /// An answer with these times, in milliseconds: until the next heartbeat, of a session, and to give something up.
+    /// Creates a reply.
     pub fn new(
         epoch: u64,
         [heartbeat_ms, session_timeout_ms, revocation_timeout_ms]: [u64; 3],
@@ -259,7 +259,7 @@ pub struct GroupStatus {
 pub struct MemberStatus {
     /// Its actual id.
     pub member_id: String,
-    /// When it was last heard of, RFC 3339.
+    /// The time of the last heartbeat, in RFC 3339 format.
     #[serde(default)]
     pub last_heartbeat: String,
     /// Its partitions.

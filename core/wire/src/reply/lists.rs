@@ -1,4 +1,4 @@
-//! Lists in replies, and how long they may be.
+//! Parses lists in replies, with a length limit.
 
 use std::fmt;
 use std::marker::PhantomData;
@@ -7,45 +7,44 @@ use serde::de::{Deserialize, Deserializer, Error, SeqAccess, Visitor};
 
 use crate::fields::{FieldError, Fields};
 
-/// The most entries that a list in a reply may have: a topic's partitions, a group's members, a cluster's topics and groups.
+/// The maximum number of entries in a list of partitions, members, topics or groups.
 ///
-/// An entry may be a single byte on the wire, and becomes a string here and much more behind: 16 MiB of commas would be 16 million
-/// partitions. A broker has open files for every partition and a connection for every member, and is at its end long before this.
+/// An entry can take one byte on the wire but far more in memory: 16 MiB of commas would describe 16 million
+/// partitions. A real broker runs out of file descriptors long before it reaches this limit.
 pub const MOST_ENTRIES: usize = 100_000;
 
-/// How many entries there are, unless they are too many.
-pub(super) fn counted<T>(name: &'static str, entries: impl Iterator<Item = T>) -> Result<usize, FieldError> {
+/// Counts the entries. Fails if they exceed the limit.
+pub(super) fn count_entries<T>(name: &'static str, entries: impl Iterator<Item = T>) -> Result<usize, FieldError> {
     match entries.take(MOST_ENTRIES + 1).count() {
         count if count > MOST_ENTRIES => Err(FieldError::TooMany { name, most: MOST_ENTRIES }),
         count => Ok(count),
     }
 }
 
-/// What becomes of the entries, none of which may be wrong. They are counted first: a list that grows step by step takes three
-/// times its memory.
-pub(super) fn collected<T, U>(
+/// Parses all entries. They are counted first, because growing the vector could triple its peak memory.
+pub(super) fn parse_entries<T, U>(
     name: &'static str,
     entries: impl Iterator<Item = T> + Clone,
     read: impl FnMut(T) -> Result<U, FieldError>,
 ) -> Result<Vec<U>, FieldError> {
-    let mut list = Vec::with_capacity(counted(name, entries.clone())?);
+    let mut list = Vec::with_capacity(count_entries(name, entries.clone())?);
     for entry in entries.map(read) {
         list.push(entry?);
     }
     Ok(list)
 }
 
-/// The entries between commas; none in an empty value.
+/// Splits a comma-separated value, skipping empty entries.
 pub(super) fn words(value: &str) -> impl Iterator<Item = &str> + Clone {
     value.split(',').filter(|entry| !entry.is_empty())
 }
 
-/// The same as strings, of a field that may be missing.
+/// Parses a comma-separated field. A missing field is an empty list.
 pub(super) fn list(fields: &Fields<'_>, name: &'static str) -> Result<Vec<String>, FieldError> {
-    collected(name, words(&fields.get(name).unwrap_or_default()), |entry| Ok(entry.to_owned()))
+    parse_entries(name, words(&fields.get(name).unwrap_or_default()), |entry| Ok(entry.to_owned()))
 }
 
-/// A list in JSON. Go writes an empty one as `null` at times.
+/// Deserializes a JSON list. Go may encode an empty list as `null`.
 pub(super) fn in_json<'de, D: Deserializer<'de>, T: Deserialize<'de>>(from: D) -> Result<Vec<T>, D::Error> {
     from.deserialize_any(Entries(PhantomData))
 }
@@ -71,7 +70,7 @@ impl<'de, T: Deserialize<'de>> Visitor<'de> for Entries<T> {
             }
             list.push(entry);
         }
-        // There may be as many lists as members, and room for four entries in each that has one.
+        // A reply can have one list per member, and each would otherwise keep capacity for at least four entries.
         list.shrink_to_fit();
         Ok(list)
     }

@@ -38,18 +38,18 @@ pub use transactions::{
     OffsetsStaged, ProducerEpoch, RecordStaged, TransactionBegun, TransactionEnded, TransactionState, TransactionStatus,
 };
 
-/// Why a reply isn't what its command promises.
+/// An error reply, or a reply that cannot be parsed.
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
 pub enum ReplyError {
-    /// The broker refused or failed, and said so.
+    /// The broker returned an error.
     #[error("{0}")]
     Broker(#[from] BrokerError),
-    /// The reply makes no sense. What else is on its connection can't be trusted either.
-    #[error("the reply {text} to {expected} makes no sense: {problem}")]
+    /// The reply is malformed. The connection must not be reused.
+    #[error("the reply {text} to {expected} is malformed: {problem}")]
     Malformed {
         /// The command that was answered.
         expected: &'static str,
-        /// What is wrong.
+        /// A description of the problem.
         problem: String,
         /// The reply's start, quoted.
         text: String,
@@ -61,7 +61,7 @@ pub enum ReplyError {
 
 impl ReplyError {
     fn malformed(expected: &'static str, problem: &dyn fmt::Display, body: &[u8]) -> Self {
-        // Bytes that are no text are shown too, as far as they can be.
+        // Convert lossily, so that a binary reply can be shown too.
         let start = String::from_utf8_lossy(&body[..body.len().min(256)]);
         Self::Malformed { expected, problem: problem.to_string(), text: format!("{:?}", excerpt(&start)) }
     }
@@ -69,16 +69,24 @@ impl ReplyError {
 
 /// A reply that can be parsed.
 pub trait Reply: Sized + Send + 'static {
-    /// Reads a reply's body.
+    /// Parses a reply body.
+    ///
+    /// # Errors
+    ///
+    /// The body is a broker error, or is malformed.
     fn parse(body: &Bytes) -> Result<Self, ReplyError>;
 }
 
-/// A reply that is text, in both directions.
+/// A text reply that can be both parsed and encoded.
 pub trait TextReply: Sized + Send + 'static {
     /// The command that it answers, for messages.
     const OF: &'static str;
 
-    /// Reads a text that is no error.
+    /// Parses the text of a successful reply.
+    ///
+    /// # Errors
+    ///
+    /// A field is missing or invalid.
     fn from_text(text: &str) -> Result<Self, FieldError>;
 
     /// The reply as text.
@@ -92,7 +100,7 @@ impl<T: TextReply> Reply for T {
     }
 }
 
-/// The text of a body that is no error.
+/// Decodes a body as UTF-8, and converts an `ERROR:` reply to an error.
 fn text<'a>(of: &'static str, body: &'a [u8]) -> Result<&'a str, ReplyError> {
     let text = std::str::from_utf8(body).map_err(|error| {
         let problem = format!("it is not UTF-8 from byte {} on", error.valid_up_to());
@@ -105,7 +113,7 @@ fn text<'a>(of: &'static str, body: &'a [u8]) -> Result<&'a str, ReplyError> {
     }
 }
 
-/// The fields behind `OK`.
+/// Parses the fields that follow `OK`.
 fn ok(text: &str) -> Result<Fields<'_>, FieldError> {
     match text.strip_prefix("OK") {
         Some(rest) if rest.is_empty() || rest.starts_with(char::is_whitespace) => Fields::parse(text, 2),
@@ -119,11 +127,11 @@ fn name<T: std::str::FromStr>(fields: &Fields<'_>, key: &'static str) -> Result<
 }
 
 fn json<T: for<'a> Deserialize<'a>>(text: &str) -> Result<T, FieldError> {
-    // The message may quote what it refuses, at any length.
+    // Truncate the message, because serde may quote input of any length.
     serde_json::from_str(text).map_err(|error| FieldError::Json(excerpt(&error.to_string())))
 }
 
-/// JSON of a type that has nothing which JSON can't hold.
+/// Serializes a reply. This cannot fail for the types in this module.
 fn to_json<T: Serialize>(value: &T) -> String {
     serde_json::to_string(value).unwrap_or_default()
 }

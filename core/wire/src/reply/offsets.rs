@@ -6,7 +6,7 @@ use crate::fields::{FieldError, invalid};
 /// A committed offset.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Offset {
-    /// The next offset to read. 0 also means "never committed" and "no such partition", where nothing else is said.
+    /// The next offset to read. If `committed` is `None`, 0 can also mean "never committed" or "no such partition".
     pub offset: u64,
     /// Whether anything was committed. Reported by Wire v2 brokers (`found=`) and subscription groups (`committed=`).
     pub committed: Option<bool>,
@@ -30,10 +30,10 @@ impl TextReply for Offset {
     }
 }
 
-/// A batch of commits was taken.
+/// The reply to BATCH_COMMIT.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct BatchCommitted {
-    /// How many partitions: fewer than were sent means that some were lost on the way.
+    /// The number of partitions committed. If it is lower than the number sent, the broker ignored some entries.
     pub count: usize,
 }
 

@@ -1,4 +1,4 @@
-//! Records read and written.
+//! Replies to CONSUME, STREAM and PUBLISH.
 
 use std::fmt::Write as _;
 
@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 
 use super::{Reply, ReplyError, TextReply, json, status_ok, text, to_json};
 use crate::batch::RecordBatch;
-use crate::error::shown;
+use crate::error::printable;
 use crate::fields::{FieldError, Fields, invalid, number, word};
 
 /// A batch of records: the reply to CONSUME.
@@ -29,9 +29,9 @@ impl Reply for Records {
 pub enum StreamFrame {
     /// Records.
     Records(RecordBatch),
-    /// Nothing new: an empty frame, every few seconds.
+    /// An empty frame, sent every few seconds while there are no records.
     KeepAlive,
-    /// The stream ends here, and says why.
+    /// The broker closed the stream.
     Close(StreamClose),
 }
 
@@ -47,18 +47,18 @@ impl Reply for StreamFrame {
     }
 }
 
-/// How a stream ends when the broker says why: `STREAM_CONTROL type=CLOSE reason=… offset=…`.
+/// The final frame of a stream: `STREAM_CONTROL type=CLOSE reason=… offset=…`.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct StreamClose {
     /// `offset_out_of_range`, `replaced`, `error`, ….
     pub reason: String,
-    /// Where the stream stood.
+    /// The stream's position when it closed.
     pub offset: Option<u64>,
-    /// With `offset_out_of_range`: what was asked for.
+    /// With `offset_out_of_range`: the requested offset.
     pub requested: Option<u64>,
-    /// With `offset_out_of_range`: the first offset that is kept.
+    /// With `offset_out_of_range`: the earliest retained offset.
     pub earliest: Option<u64>,
-    /// With `offset_out_of_range`: one past the last.
+    /// With `offset_out_of_range`: the end offset of the log.
     pub latest: Option<u64>,
 }
 
@@ -77,7 +77,7 @@ impl TextReply for StreamClose {
         }
         let offset = |key| fields.get(key).map(|value| number(key, &value)).transpose();
         Ok(Self {
-            reason: shown(&fields.require("reason")?).into_owned(),
+            reason: printable(&fields.require("reason")?).into_owned(),
             offset: offset("offset")?,
             requested: offset("requested")?,
             earliest: offset("earliest")?,
@@ -101,7 +101,7 @@ impl TextReply for StreamClose {
     }
 }
 
-/// A write was acknowledged, a JSON object.
+/// The JSON reply to PUBLISH.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Published {
     status: String,

@@ -6,7 +6,7 @@ use crate::fields::FieldError;
 /// Credentials were accepted.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Authenticated {
-    /// Whose.
+    /// The authenticated principal.
     pub principal: String,
 }
 
@@ -20,14 +20,14 @@ impl TextReply for Authenticated {
     }
 }
 
-/// What was agreed for a connection.
+/// The reply to NEGOTIATE.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Negotiated {
     /// The version.
     pub version: u32,
-    /// What is switched on.
+    /// The enabled features.
     pub enabled: Vec<String>,
-    /// What was asked for and isn't there.
+    /// The requested features that the broker lacks.
     pub unsupported: Vec<String>,
 }
 
@@ -52,9 +52,9 @@ impl TextReply for Negotiated {
 pub struct ProtocolInfo {
     /// The oldest version it speaks.
     pub min_version: u32,
-    /// The newest.
+    /// The newest version it speaks.
     pub max_version: u32,
-    /// The one without NEGOTIATE.
+    /// The version used without NEGOTIATE.
     pub default_version: u32,
     /// Features that NEGOTIATE can switch on.
     pub features: Vec<String>,

@@ -1,17 +1,17 @@
-//! Topics: what there is, where it is led and how far it reaches.
+//! Replies to the topic management, metadata and log offset commands.
 
 use std::fmt::Write as _;
 
-use super::lists::{collected, counted, list, words};
+use super::lists::{parse_entries, count_entries, list, words};
 use super::{TextReply, name, ok};
 use crate::address::endpoint;
 use crate::fields::{FieldError, invalid, number};
 use crate::name::Topic;
 
-/// What a topic is kept and written by, as CREATE and METADATA end their replies.
+/// The default topic policy, which ends the replies to CREATE and METADATA.
 const POLICY: &str = "cleanup_policy=delete partitioner=hash_key auth_policy=open read_acl= write_acl= retention_hours=0 retention_bytes=0";
 
-/// A topic was made, or was there already.
+/// The reply to CREATE. The topic may have existed already.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Created {
     /// Its name.
@@ -65,12 +65,12 @@ impl TextReply for Topics {
     }
 }
 
-/// Where a topic's partitions are led.
+/// The leaders of a topic's partitions.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Metadata {
     /// The topic.
     pub topic: Topic,
-    /// The leader's client address by partition; empty where there is none.
+    /// Each partition's leader address, or an empty string if it has no leader.
     pub leaders: Vec<String>,
     /// The leader's epoch by partition.
     pub epochs: Vec<u64>,
@@ -85,18 +85,18 @@ impl TextReply for Metadata {
         let partitions: usize = fields.number("partitions")?;
         let leaders = fields.require("leaders")?;
         let epochs = fields.get("epochs").unwrap_or_default();
-        // An empty entry is a partition without a leader, and keeps its place.
+        // Keep empty entries: they are leaderless partitions, and the list is indexed by partition.
         let entries = leaders.split(',').take(if partitions == 0 && leaders.is_empty() { 0 } else { usize::MAX });
-        if counted("leaders", entries.clone())? != partitions {
+        if count_entries("leaders", entries.clone())? != partitions {
             return Err(invalid("leaders", &leaders, "one address per partition"));
         }
-        if !epochs.is_empty() && counted("epochs", epochs.split(','))? != partitions {
+        if !epochs.is_empty() && count_entries("epochs", epochs.split(','))? != partitions {
             return Err(invalid("epochs", &epochs, "one epoch per partition"));
         }
         Ok(Self {
             topic: name(&fields, "topic")?,
-            leaders: collected("leaders", entries, |leader| Ok(endpoint(leader).into_owned()))?,
-            epochs: collected("epochs", words(&epochs), |epoch| number("epochs", epoch))?,
+            leaders: parse_entries("leaders", entries, |leader| Ok(endpoint(leader).into_owned()))?,
+            epochs: parse_entries("epochs", words(&epochs), |epoch| number("epochs", epoch))?,
             lifecycle_epoch: fields
                 .get("lifecycle_epoch")
                 .map(|epoch| number("lifecycle_epoch", &epoch))
@@ -135,12 +135,12 @@ pub struct Bounds {
 pub struct Offsets {
     /// The topic.
     pub topic: Topic,
-    /// Partition by partition.
+    /// The bounds of each partition.
     pub partitions: Vec<Bounds>,
 }
 
 impl Bounds {
-    /// `P<partition>:earliest=…:latest=…:leo=…:hwm=…`, in any order behind the partition.
+    /// Parses `P<partition>:earliest=…:latest=…:leo=…:hwm=…`. The named fields may be in any order.
     fn parse(entry: &str) -> Option<Self> {
         let mut parts = entry.split(':');
         let partition = number("partition", parts.next()?.strip_prefix('P')?).ok()?;
@@ -174,7 +174,7 @@ impl TextReply for Offsets {
             Bounds::parse(entry).ok_or_else(|| invalid("offsets", entry, "P<n>:earliest=…:latest=…:leo=…:hwm=…"))
         };
         let offsets = fields.get("offsets").unwrap_or_default();
-        let partitions = collected("offsets", words(&offsets), bounds)?;
+        let partitions = parse_entries("offsets", words(&offsets), bounds)?;
         if fields.number::<usize>("partitions")? != partitions.len() {
             return Err(invalid("offsets", &offsets, "one entry per partition"));
         }

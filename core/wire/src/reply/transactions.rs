@@ -1,4 +1,4 @@
-//! Transactions: who may write, what is staged, and how it ended.
+//! Replies to the transaction commands.
 
 use super::{TextReply, name, ok};
 use crate::fields::{FieldError, Fields, invalid};
@@ -109,16 +109,16 @@ impl TextReply for OffsetsStaged {
 /// How a transaction ended.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum TransactionEnded {
-    /// It is written, and its offsets are committed.
+    /// The records and offsets were committed.
     Committed {
         /// The transactional id.
         transactional_id: Text,
-        /// How many records it had, repetitions included.
+        /// The number of records, including duplicates.
         messages: usize,
-        /// How many offsets.
+        /// The number of offsets.
         offsets: usize,
     },
-    /// It was dropped.
+    /// The transaction was aborted.
     Aborted {
         /// The transactional id.
         transactional_id: Text,
@@ -150,16 +150,16 @@ impl TextReply for TransactionEnded {
     }
 }
 
-/// Where a transaction is on its way.
+/// The state of a transaction.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum TransactionState {
-    /// It takes records and offsets.
+    /// The transaction accepts records and offsets.
     Open,
-    /// It is decided, and not all of it is written yet. Nothing else can happen any more.
+    /// The commit is decided and irreversible, but not completely written. Includes Wire v2's `prepare_commit`.
     Committing,
-    /// It is written.
+    /// The commit is complete.
     Committed,
-    /// It was dropped, or none was begun since the last INIT_PRODUCER_ID.
+    /// The transaction was aborted, or none has begun since INIT_PRODUCER_ID. Includes Wire v2's `prepare_abort`.
     Aborted,
     /// Wire v2: the commit is decided, and its markers are being written.
     PrepareCommit,
@@ -168,7 +168,7 @@ pub enum TransactionState {
 }
 
 impl TransactionState {
-    /// All of them.
+    /// All states.
     pub const ALL: [Self; 6] =
         [Self::Open, Self::Committing, Self::Committed, Self::Aborted, Self::PrepareCommit, Self::PrepareAbort];
 
@@ -197,16 +197,16 @@ fn expect_state(fields: &Fields<'_>, expected: TransactionState) -> Result<(), F
     if found == expected { Ok(()) } else { Err(invalid("state", found.name(), expected.name())) }
 }
 
-/// How far a transaction is.
+/// The reply to TXN_STATUS.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct TransactionStatus {
     /// The transactional id.
     pub transactional_id: Text,
-    /// Where it is.
+    /// The transaction's state.
     pub state: TransactionState,
-    /// How many records it has or had.
+    /// The number of records in the transaction.
     pub messages: usize,
-    /// How many offsets.
+    /// The number of offsets in the transaction.
     pub offsets: usize,
 }
 
