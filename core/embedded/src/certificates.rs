@@ -1,4 +1,4 @@
-//! Certificates made on the spot: an authority of the cluster's own, and what it signs.
+//! Generates a certificate authority and TLS certificates for a cluster.
 
 use std::io;
 use std::path::Path;
@@ -12,33 +12,33 @@ use rustls::server::WebPkiClientVerifier;
 use rustls::{RootCertStore, ServerConfig};
 use serde::Deserialize;
 
-/// What brokers show to prove who they are: a good certificate, or one of the wrong ones that a client must refuse.
+/// The certificate that brokers present: a valid one, or one with a defect that clients must reject.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Certificate {
     /// Signed by the authority in `ca.pem`, for the names and addresses that the brokers have.
     #[default]
     Valid,
-    /// The same, expired in 2021.
+    /// Like `Valid`, but expired in 2021.
     Expired,
-    /// The same, valid from 2100 on.
+    /// Like `Valid`, but not valid before 2100.
     NotYetValid,
-    /// The same, for `elsewhere.example`.
+    /// Like `Valid`, but issued for `elsewhere.example`.
     OtherHost,
     /// Signed by an authority that isn't in `ca.pem`.
     UnknownAuthority,
-    /// Signed by itself, and itself in `ca.pem`, as `openssl req -x509` makes it.
+    /// Self-signed, as by `openssl req -x509`. `ca.pem` contains the certificate itself.
     SelfSigned,
 }
 
-/// From whom brokers take connections over TLS.
+/// Whether brokers require a TLS client certificate.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Clients {
-    /// From everybody, as real brokers do.
+    /// No client certificate is required, as with real brokers.
     #[default]
     Anyone,
-    /// From those who show the certificate in `client.pem`, as what stands in front of brokers may do.
+    /// Clients must present `client.pem`, as a proxy with mutual TLS would require.
     Known,
 }
 
@@ -77,8 +77,8 @@ impl Authority {
     }
 }
 
-/// Makes a certificate for these hosts, and writes to the folder what clients need: `ca.pem`, whom to trust, and `client.pem` with
-/// `client.key`, which prove who they are.
+/// Creates the TLS configuration for these hosts. Writes the trust root `ca.pem` and the client identity `client.pem`
+/// and `client.key` to `folder`.
 pub(crate) fn make(
     folder: &Path,
     hosts: Vec<String>,
@@ -93,7 +93,7 @@ pub(crate) fn make(
             Certificate::Expired => authority.sign(hosts, "broker", (2020, 2021))?,
             Certificate::NotYetValid => authority.sign(hosts, "broker", (2100, 2200))?,
             Certificate::OtherHost => authority.sign(vec!["elsewhere.example".to_owned()], "broker", (2020, 2200))?,
-            Certificate::UnknownAuthority => Authority::new("Somebody else")?.sign(hosts, "broker", (2020, 2200))?,
+            Certificate::UnknownAuthority => Authority::new("Untrusted authority")?.sign(hosts, "broker", (2020, 2200))?,
             Certificate::SelfSigned => {
                 let mut parameters = parameters(hosts, "broker", (2020, 2200))?;
                 parameters.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);

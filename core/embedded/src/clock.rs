@@ -1,14 +1,14 @@
-//! The cluster's clock: tokio's, and what a test has advanced it by.
+//! The cluster's clock, which tests can advance.
 
 use std::time::Duration;
 
 use crate::watch;
 use tokio::time::{Instant, sleep_until};
 
-/// As far as the clock can be advanced in all: a hundred years. Any time in the cluster can still be added to that.
-const FARTHEST: Duration = Duration::from_secs(100 * 365 * 86_400);
+/// The limit on the total advance: 100 years, so that adding a timeout cannot overflow.
+const MAX_ADVANCE: Duration = Duration::from_secs(100 * 365 * 86_400);
 
-/// What the brokers take for the time. It differs from tokio's only by what a test has advanced it by.
+/// Tokio's time plus the amount by which the test has advanced the cluster.
 #[derive(Debug)]
 pub(crate) struct Clock {
     ahead: watch::Sender<Duration>,
@@ -23,22 +23,22 @@ impl Clock {
         Instant::now() + *self.ahead.borrow()
     }
 
-    /// Puts the clock forward and wakes those for whom it is time.
+    /// Advances the clock and wakes the sleepers whose deadline has passed.
     pub(crate) fn advance(&self, by: Duration) {
-        self.ahead.send_modify(|ahead| *ahead = ahead.saturating_add(by).min(FARTHEST));
+        self.ahead.send_modify(|ahead| *ahead = ahead.saturating_add(by).min(MAX_ADVANCE));
     }
 
-    /// Waits until this clock shows `when`, by itself or because it was advanced.
+    /// Waits until this clock reaches `when`, through elapsed time or an advance.
     pub(crate) async fn sleep_until(&self, when: Instant) {
         let mut advanced = self.ahead.subscribe();
         loop {
             let ahead = *advanced.borrow_and_update();
-            // What tokio's clock shows by then. Before its beginning is long over.
+            // Convert the deadline to tokio's time. An underflow means that it has already passed.
             let Some(then) = when.checked_sub(ahead) else { return };
             tokio::select! {
                 biased;
                 () = sleep_until(then) => return,
-                // The sender lives in `self`.
+                // This cannot fail, because `self` owns the sender.
                 _ = advanced.changed() => {}
             }
         }
@@ -67,10 +67,9 @@ mod tests {
         assert_eq!(clock.now().duration_since(start).as_secs(), 5 + 998);
     }
 
-    /// The time of anything else would stand still where a test advances this one. A writer is a client, and has a
-    /// client's time.
+    /// Code that read tokio's clock directly would ignore `advance`. The writer is exempt because it is a client.
     #[test]
-    fn nobody_else_in_the_crate_asks_tokio_for_the_time() {
+    fn brokers_use_only_the_cluster_clock() {
         let mut folders = vec![Path::new(env!("CARGO_MANIFEST_DIR")).join("src")];
         let mut seen = 0;
         while let Some(folder) = folders.pop() {
@@ -91,10 +90,10 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn the_clock_stops_at_its_farthest() {
+    async fn advance_saturates_at_its_limit() {
         let (clock, start) = (Clock::new(), Instant::now());
         clock.advance(Duration::MAX);
         clock.advance(Duration::MAX);
-        assert_eq!(clock.now().duration_since(start), FARTHEST);
+        assert_eq!(clock.now().duration_since(start), MAX_ADVANCE);
     }
 }

@@ -1,10 +1,10 @@
-//! What the control of a cluster can be asked for in vain.
+//! The error type of cluster control operations.
 
 use std::io;
 
 use thiserror::Error;
 
-/// Why the cluster couldn't do what its control was asked for. Each names the thing that was asked for and what there is.
+/// The error for a failed control operation. If a name is unknown, the message lists the valid ones.
 #[derive(Debug, Error)]
 pub enum ControlError {
     /// There is no such broker.
@@ -12,7 +12,7 @@ pub enum ControlError {
     NoBroker {
         /// The broker that was named.
         broker: usize,
-        /// How many the cluster has.
+        /// The number of brokers.
         count: usize,
     },
     /// There is no such topic.
@@ -20,7 +20,7 @@ pub enum ControlError {
     NoTopic {
         /// The topic that was named.
         topic: String,
-        /// The topics that there are.
+        /// The existing topics.
         existing: Vec<String>,
     },
     /// The topic has no such partition.
@@ -30,7 +30,7 @@ pub enum ControlError {
         topic: String,
         /// The partition that was named.
         partition: u32,
-        /// How many the topic has.
+        /// The number of partitions.
         count: u32,
     },
     /// There is no such group.
@@ -38,7 +38,7 @@ pub enum ControlError {
     NoGroup {
         /// The group that was named.
         group: String,
-        /// The groups that there are.
+        /// The existing groups.
         existing: Vec<String>,
     },
     /// The group has no such member.
@@ -48,7 +48,7 @@ pub enum ControlError {
         group: String,
         /// The member that was named.
         member: String,
-        /// The members that there are.
+        /// The current members.
         existing: Vec<String>,
     },
     /// A topic can't have this name.
@@ -56,7 +56,7 @@ pub enum ControlError {
     InvalidTopic {
         /// The name.
         topic: String,
-        /// What is wrong with it.
+        /// Why the name is invalid.
         problem: String,
     },
     /// A topic can't have this many partitions.
@@ -64,9 +64,9 @@ pub enum ControlError {
     InvalidPartitions {
         /// The topic.
         topic: String,
-        /// How many were asked for.
+        /// The requested count.
         partitions: u32,
-        /// What is wrong with that.
+        /// Why the count is invalid.
         problem: String,
     },
     /// No command has this name.
@@ -74,18 +74,18 @@ pub enum ControlError {
     NoCommand {
         /// The name that was given.
         command: String,
-        /// The names that there are.
+        /// The valid command names.
         existing: Vec<String>,
     },
     /// A record doesn't fit into the protocol's fields.
     #[error("record {index} has {problem}")]
     RecordTooLarge {
-        /// Which of the records that were given, counted from 0.
+        /// The record's index in the input.
         index: usize,
-        /// What is too large, and how large it may be.
+        /// The oversized field and its limit.
         problem: String,
     },
-    /// The broker is in the wrong state for this: running, or down.
+    /// The broker is already in the requested state.
     #[error("broker {broker} is {state} already")]
     BrokerState {
         /// The broker.
@@ -93,48 +93,48 @@ pub enum ControlError {
         /// `running`, `paused` or `down`.
         state: &'static str,
     },
-    /// The broker is down, and this needs one that runs.
+    /// The operation needs a running broker, but the broker is down.
     #[error("broker {broker} is down; restart it first")]
     Down {
         /// The broker.
         broker: usize,
     },
-    /// The broker is paused, and this needs one that is down.
+    /// A paused broker cannot be restarted.
     #[error("broker {broker} is paused: resume it, or kill it before it is restarted")]
     Paused {
         /// The broker.
         broker: usize,
     },
-    /// No broker can be advertised under this address.
-    #[error("{address:?} is no address to advertise: {problem}")]
+    /// The address to advertise is invalid.
+    #[error("cannot advertise {address:?}: {problem}")]
     InvalidAddress {
         /// The address.
         address: String,
-        /// What is wrong with it.
+        /// Why the address is invalid.
         problem: String,
     },
-    /// No stream can end with this reason.
-    #[error("{reason:?} is no reason to end a stream: it is one word, as timeout, stopped, removed or error")]
+    /// The stream close reason is invalid.
+    #[error("invalid close reason {reason:?}: use one word, such as timeout, stopped, removed or error")]
     InvalidReason {
         /// The reason.
         reason: String,
     },
-    /// The broker's address couldn't be listened on again.
+    /// A restarting broker could not bind its address.
     #[error("broker {broker} can't listen on {address} again: {source}")]
     Listen {
         /// The broker.
         broker: usize,
         /// Its address.
         address: String,
-        /// What the network said.
+        /// The cause.
         source: io::Error,
     },
     /// The certificates couldn't be made, or written to that folder.
     #[error("the certificates can't be written to the folder {folder:?}: {source}")]
     Certificates {
-        /// Where they should have gone.
+        /// The output folder.
         folder: String,
-        /// What went wrong.
+        /// The cause.
         source: io::Error,
     },
     /// The cluster was stopped.
@@ -143,7 +143,7 @@ pub enum ControlError {
 }
 
 impl ControlError {
-    /// The kind of error in one word, as the control port names it.
+    /// Returns the error code that the control port reports.
     pub fn kind(&self) -> &'static str {
         match self {
             Self::NoBroker { .. } => "no_broker",
@@ -176,7 +176,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_error_names_the_thing_and_what_exists() {
+    fn error_lists_the_valid_names() {
         let error = ControlError::NoTopic { topic: "x".into(), existing: vec!["orders".into(), "returns".into()] };
         assert_eq!(error.to_string(), "no topic \"x\"; there are: orders, returns");
         let error = ControlError::NoGroup { group: "g".into(), existing: Vec::new() };

@@ -1,10 +1,10 @@
-//! A Cursus cluster in your process.
+//! An in-memory Cursus cluster for tests.
 //!
-//! Brokers on loopback sockets that speak the real wire protocol, with topics, partition leaders and a coordinator per
-//! group, for tests of this project and of those who use it. It holds everything in memory. What a client can see is
-//! what the real broker does, its quirks included; what a test can do beside that is to kill and pause brokers, move coordinators
-//! and leaders, fail, lose, damage, delay or hold what is asked, silence connections, swap or misname addresses, and put
-//! the brokers' clock forward.
+//! Its brokers listen on loopback sockets and speak the real wire protocol, including the real broker's quirks. A test
+//! can kill and pause brokers, move coordinators and leaders, inject request and connection faults, change addresses
+//! and advance the brokers' clock.
+//!
+//! # Examples
 //!
 //! ```
 //! # #[tokio::main(flavor = "current_thread")]
@@ -21,16 +21,17 @@
 //! # }
 //! ```
 //!
-//! # What differs from real brokers
+//! # Differences from real brokers
 //!
-//! - Leaders and coordinators are placed so that a test can tell where: partition p is led by broker p modulo their number,
-//!   a group's coordinator is a hash of its name. Real brokers hash their own addresses in.
-//! - What one broker knows all know at once, and a broker that comes back knows everything from the first moment, unless
-//!   [`Options`] say otherwise: [`Options::realistic`] has the times of real ones.
-//! - All brokers share one log, so whoever runs may lead; real ones lose their place among the replicas for good.
-//! - A transaction is decided as one: nobody ever sees half of a commit, unless it fails half-way as a real one does.
-//! - [`Options::wire_version`] selects Wire v1 or v2. Wire v2 has no cooperative or multi-topic groups here.
-//! - There is no event sourcing; its commands say so.
+//! - Placement is predictable: leaders are assigned round-robin, and a group's coordinator depends only on a hash of
+//!   its name. Real brokers also hash their addresses.
+//! - By default, changes reach all brokers instantly and a restarted broker recovers instantly. [`Options::realistic`]
+//!   adds the delays of real brokers.
+//! - All brokers share one log, so any running broker can become leader. A real broker can drop out of the replica set
+//!   permanently.
+//! - A transaction commits atomically, except in the cases where a real broker also fails midway.
+//! - [`Options::with_wire_version`] selects Wire v1 or v2. Wire v2 has no cooperative or multi-topic groups here.
+//! - Event sourcing is not implemented; its commands return an error.
 #![forbid(unsafe_code)]
 
 mod certificates;
@@ -41,7 +42,7 @@ pub mod control_port;
 mod error;
 mod options;
 mod quote;
-mod serving;
+mod server;
 mod shared;
 mod state;
 mod watch;

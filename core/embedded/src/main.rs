@@ -1,6 +1,6 @@
 //! A Cursus cluster as a process: `cursus-embedded --brokers 3 --topic orders:6 --produce orders:100000:100`.
 #![forbid(unsafe_code)]
-// What a program says, it prints.
+// This is a command-line program.
 #![allow(clippy::print_stdout, clippy::print_stderr)]
 
 use std::io::{self, IsTerminal as _, Write as _};
@@ -12,12 +12,12 @@ use clap::Parser;
 use cursus_embedded::{Cluster, ControlError, Options, SubscriptionGroups, WireVersion, control_port};
 use tokio::io::AsyncReadExt as _;
 
-/// A Cursus cluster in memory. Prints one JSON line with the brokers' addresses and its control port's once it is ready,
-/// and runs until it is told to end, or its standard input closes, if that is a pipe or a terminal.
+/// Runs an in-memory Cursus cluster. Once ready, it prints one JSON line with the broker and control port addresses. It
+/// exits on SIGTERM or SIGINT, on the `stop` control command, or when standard input (if a pipe or terminal) closes.
 #[derive(Debug, Parser)]
 #[command(name = "cursus-embedded", version)]
 struct Arguments {
-    /// How many brokers; 1 is a standalone broker.
+    /// The number of brokers; 1 starts a standalone broker.
     #[arg(long, default_value_t = 3, value_name = "COUNT", value_parser = brokers)]
     brokers: usize,
     /// The wire protocol of the brokers: 1 or 2.
@@ -29,37 +29,37 @@ struct Arguments {
     /// The address that the brokers listen on.
     #[arg(long, default_value_t = IpAddr::V4(Ipv4Addr::LOCALHOST), value_name = "ADDRESS")]
     host: IpAddr,
-    /// The port of the first broker, the next one of the second, and so on; free ports without it.
+    /// The first broker's port; the others use consecutive ports. Default: free ports.
     #[arg(long, value_name = "PORT", value_parser = clap::value_parser!(u16).range(1..))]
     port: Option<u16>,
-    /// The host that brokers name to clients.
+    /// The host that brokers advertise to clients.
     #[arg(long, value_name = "HOST")]
     advertised_host: Option<String>,
-    /// A broker that names another address to clients, by its index; may be repeated.
+    /// The advertised address of one broker, by index; may be repeated.
     #[arg(long = "advertise", value_name = "BROKER=HOST:PORT", value_parser = advertise)]
     advertised: Vec<(usize, String)>,
-    /// The control port, on 127.0.0.1 in any case; a free one without it.
+    /// The control port, always on 127.0.0.1. Default: a free port.
     #[arg(long, value_name = "PORT", value_parser = clap::value_parser!(u16).range(1..))]
     control_port: Option<u16>,
     /// A topic and its number of partitions; may be repeated.
     #[arg(long = "topic", value_name = "NAME:PARTITIONS", value_parser = topic)]
     topics: Vec<(String, u32)>,
-    /// Records to write to a topic, dealt out over its partitions, and their size in bytes; may be repeated.
+    /// Write COUNT records of BYTES bytes to a topic, round-robin over its partitions; may be repeated.
     #[arg(long, value_name = "NAME:COUNT:BYTES", value_parser = produce)]
     produce: Vec<(String, u64, usize)>,
-    /// How long a member may be silent.
+    /// The time without a heartbeat after which a member expires.
     #[arg(long, default_value_t = 10_000, value_name = "MS")]
     session_timeout_ms: u64,
-    /// How often silent members are looked for.
+    /// The interval between checks for expired members.
     #[arg(long, default_value_t = 5_000, value_name = "MS")]
     expiry_check_ms: u64,
-    /// How long nobody replaces a leader that is gone. 500, or 5,000 with --realistic.
+    /// The time to replace a failed leader. Default: 500, or 5000 with --realistic.
     #[arg(long, value_name = "MS")]
     leader_election_ms: Option<u64>,
-    /// Be as slow as real brokers: in replacing leaders, in coming back, and in telling each other.
+    /// Use the election, recovery and replication delays of real brokers.
     #[arg(long)]
     realistic: bool,
-    /// Have the brokers offer subscription groups, which today's real ones don't.
+    /// Enable subscription groups, which real brokers do not offer.
     #[arg(long)]
     subscription_groups: bool,
 }
@@ -76,23 +76,23 @@ fn brokers(text: &str) -> Result<usize, String> {
 }
 
 fn advertise(text: &str) -> Result<(usize, String), String> {
-    let (broker, address) = text.split_once('=').ok_or("expected BROKER=HOST:PORT, as 0=localhost:9000")?;
+    let (broker, address) = text.split_once('=').ok_or("expected BROKER=HOST:PORT, such as 0=localhost:9000")?;
     Ok((number(broker, "a broker")?, address.to_owned()))
 }
 
 fn topic(text: &str) -> Result<(String, u32), String> {
-    let (name, partitions) = text.split_once(':').ok_or("expected NAME:PARTITIONS, as orders:6")?;
+    let (name, partitions) = text.split_once(':').ok_or("expected NAME:PARTITIONS, such as orders:6")?;
     Ok((name.to_owned(), number(partitions, "partitions")?))
 }
 
 fn produce(text: &str) -> Result<(String, u64, usize), String> {
     match text.split(':').collect::<Vec<_>>()[..] {
         [name, count, size] => Ok((name.to_owned(), number(count, "records")?, number(size, "bytes")?)),
-        _ => Err("expected NAME:COUNT:BYTES, as orders:100000:100".to_owned()),
+        _ => Err("expected NAME:COUNT:BYTES, such as orders:100000:100".to_owned()),
     }
 }
 
-/// What was asked for and can't be had.
+/// Prints an error and returns the exit code for it.
 fn refuse(problem: &dyn std::fmt::Display) -> ExitCode {
     eprintln!("cursus-embedded: {problem}");
     ExitCode::from(2)
@@ -127,9 +127,9 @@ async fn run(arguments: Arguments) -> ExitCode {
         subscription_groups: arguments.subscription_groups.then(SubscriptionGroups::default),
         ..usual
     };
-    // From here on, so that whoever reads the line below can end this.
-    let told_to_end = match told_to_end() {
-        Ok(told) => told,
+    // Install the signal handlers before printing the ready line, since the parent may send a signal right after it.
+    let shutdown_signal = match shutdown_signal() {
+        Ok(signal) => signal,
         Err(error) => return refuse(&error),
     };
     let cluster = match Cluster::start(options).await {
@@ -147,13 +147,13 @@ async fn run(arguments: Arguments) -> ExitCode {
         Err(error) => return refuse(&format_args!("the control port on {address}: {error}")),
     };
     let line = serde_json::json!({ "brokers": cluster.brokers(), "control": address.to_string() });
-    // A reader that is gone already has closed the standard input too.
+    // Ignore a write error: a parent that has exited has closed standard input too, which stops the cluster.
     let _ = writeln!(io::stdout(), "{line}").and_then(|()| io::stdout().flush());
     tokio::select! {
         biased;
         () = input_closed() => {}
-        () = told_to_end => {}
-        // It ends when a client stops the cluster.
+        () = shutdown_signal => {}
+        // This returns when a client stops the cluster.
         () = control_port::serve(cluster.clone(), control) => {}
     }
     cluster.stop().await;
@@ -170,7 +170,7 @@ fn set_up(cluster: &Cluster, arguments: &Arguments) -> Result<(), ControlError> 
     Ok(())
 }
 
-/// Whoever started this is gone. An input that nobody holds, such as /dev/null in scripts and containers, says nothing of that.
+/// Waits for EOF on standard input, which means that the parent has exited. Never completes for a file or /dev/null.
 async fn input_closed() {
     if !is_held(&io::stdin()) {
         return std::future::pending().await;
@@ -193,9 +193,9 @@ fn is_held(_: &io::Stdin) -> bool {
     true
 }
 
-/// Takes the signals over at once; the future ends with the first of them.
+/// Installs the signal handlers immediately, and returns a future for the first signal.
 #[cfg(unix)]
-fn told_to_end() -> io::Result<impl Future<Output = ()>> {
+fn shutdown_signal() -> io::Result<impl Future<Output = ()>> {
     use tokio::signal::unix::{SignalKind, signal};
     let (mut terminate, mut interrupt) = (signal(SignalKind::terminate())?, signal(SignalKind::interrupt())?);
     Ok(async move {
@@ -208,7 +208,7 @@ fn told_to_end() -> io::Result<impl Future<Output = ()>> {
 }
 
 #[cfg(windows)]
-fn told_to_end() -> io::Result<impl Future<Output = ()>> {
+fn shutdown_signal() -> io::Result<impl Future<Output = ()>> {
     let mut interrupt = tokio::signal::windows::ctrl_c()?;
     Ok(async move { drop(interrupt.recv().await) })
 }

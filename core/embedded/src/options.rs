@@ -1,4 +1,4 @@
-//! How a cluster is set up.
+//! Cluster configuration.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -10,11 +10,11 @@ use cursus_assignment::{Assignor, UnresolvedPattern};
 use cursus_net::{Network, Randomness, SystemRandomness, Tcp};
 use cursus_wire::WireVersion;
 
-/// How a cluster is set up. The defaults are the real broker's where it has any, three brokers on 127.0.0.1 and the
-/// operating system's network.
+/// The options of a cluster. The default is three brokers on 127.0.0.1 that speak Wire v1. See [`ClusterConfig`] for
+/// Wire v2.
 #[derive(Clone)]
 pub struct Options {
-    /// How many brokers: 1 is a standalone broker, which answers a few commands differently; more are a cluster.
+    /// The number of brokers. A single broker runs standalone, and answers a few commands differently. Default: 3.
     pub brokers: usize,
     /// The wire protocol, which also selects the broker behaviour that belongs to it. Version 1.
     pub wire_version: WireVersion,
@@ -24,47 +24,47 @@ pub struct Options {
     pub request_timeout: Duration,
     /// Wire v2: how long a transaction may stay open before the brokers abort it. 60 s.
     pub transaction_timeout: Duration,
-    /// How long a member may be silent before it expires. 10 s; HEARTBEAT, SYNC_GROUP and a resume count, commits don't.
+    /// The time after which a silent member expires. HEARTBEAT, SYNC_GROUP and a resumed join reset it; commits do not.
+    /// Default: 10 s.
     pub session_timeout: Duration,
-    /// How often the coordinators look for members to expire. 5 s.
+    /// The interval between checks for expired members. Default: 5 s.
     pub expiry_check: Duration,
-    /// How long nobody replaces a leader that went down: that of a partition, which METADATA and redirects still name, and
-    /// that of the cluster, without which nothing is committed and nobody joins. 500 ms, where real brokers take 5 to 6 s.
+    /// The time to replace a failed partition leader or Raft leader. Until then, METADATA and redirects report the old
+    /// partition leader, and without a Raft leader commits and joins fail. Default: 500 ms; real brokers take 5 to 6 s.
     pub leader_election: Duration,
-    /// In a cluster: how long after a commit's OK FETCH_OFFSET and CONSUME may still see the value of before. 0; real
-    /// brokers take up to 100 ms. No effect on Wire v2.
+    /// In a Wire v1 cluster: how long FETCH_OFFSET and CONSUME may see the old offset after a commit. Default: 0; real
+    /// brokers take up to 100 ms.
     pub coordinator_commit_lag: Duration,
-    /// In a cluster: how long a join or a leave takes to reach the group's coordinator, which takes heartbeats and commits of
-    /// the generation before until then. 0; real brokers take up to 85 ms. On Wire v2 commits fail during this time.
+    /// In a cluster: how long a join or leave takes to reach the coordinator, which accepts the previous generation
+    /// until then. On Wire v2, commits fail during this time. Default: 0; real brokers take up to 85 ms.
     pub rebalance_lag: Duration,
-    /// In a cluster: how long a new topic is known to nobody but the broker that leads the cluster. 0; real brokers take up to
-    /// 100 ms.
+    /// In a cluster: how long only the Raft leader knows a new topic. Default: 0; real brokers take up to 100 ms.
     pub metadata_lag: Duration,
-    /// In a cluster: how far behind a partition's leader LIST_OFFSETS of the other brokers may be. 0; real ones take up to
-    /// 100 ms.
+    /// In a cluster: how far LIST_OFFSETS on a follower may lag behind the leader. Default: 0; up to 100 ms on real
+    /// brokers.
     pub follower_lag: Duration,
-    /// In a cluster: how long a broker that was restarted denies the topics and groups that there are. 0; real ones take half a
-    /// second where little has happened, and some seconds where much has.
+    /// In a cluster: how long a restarted broker reports existing topics and groups as unknown. Default: 0; real
+    /// brokers take from 0.5 s to several seconds.
     pub recovery: Duration,
-    /// After how long without a complete request a connection is closed, without a word. 60 s.
+    /// The time without a complete request after which a broker silently closes a connection. Default: 60 s.
     pub idle_timeout: Duration,
-    /// Whether the brokers have subscription groups, and how they coordinate them. None: today's real brokers haven't.
+    /// Enables and configures subscription groups, which real brokers do not offer. Default: `None`.
     pub subscription_groups: Option<SubscriptionGroups>,
-    /// The address that the brokers listen on. 127.0.0.1.
+    /// The listen address. Default: 127.0.0.1.
     pub host: IpAddr,
-    /// The port of broker 0; broker n listens on the one n further. Without it, or with 0, every broker takes a free port.
+    /// The port of broker 0; broker n uses this port plus n. With `None` or 0, each broker picks a free port.
     pub port: Option<u16>,
-    /// The host that brokers name in METADATA, FIND_COORDINATOR and redirects. Without it, as real brokers do: the
-    /// address in a cluster, and `localhost` where a broker stands alone.
+    /// The host reported in METADATA, FIND_COORDINATOR and redirects. Default: the listen address in a cluster, and
+    /// `localhost` for a standalone broker.
     pub advertised_host: Option<String>,
-    /// Brokers that name another address than that to clients from the start, by their index, as `host:port`: see
-    /// [`Cluster::advertise`](crate::Cluster::advertise). None.
+    /// Initial advertised `host:port` addresses, by broker index. See
+    /// [`Cluster::advertise`](crate::Cluster::advertise).
     pub advertised: BTreeMap<usize, String>,
-    /// What the brokers take for the date when the cluster starts; it is told by GROUP_STATUS. Without it the system's.
+    /// The wall-clock time at startup, for the timestamps in GROUP_STATUS. Default: the system time.
     pub date: Option<SystemTime>,
-    /// Where the brokers listen.
+    /// The network to listen on. Default: TCP.
     pub network: Arc<dyn Network>,
-    /// Where the suffixes of member ids come from.
+    /// The source of member id suffixes.
     pub randomness: Arc<dyn Randomness>,
 }
 
@@ -97,19 +97,20 @@ impl Default for Options {
     }
 }
 
-/// How subscription groups are coordinated.
+/// The coordinator's options for subscription groups.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct SubscriptionGroups {
-    /// How partitions are shared out. Sticky.
+    /// The assignment strategy. Default: sticky.
     pub assignor: Assignor,
-    /// How long the assignor takes, and whoever resolves patterns. 0.
+    /// The time to compute an assignment or resolve a pattern. Default: 0.
     pub assignor_delay: Duration,
-    /// What a pattern counts as until it is resolved. All topics: nothing is taken away on a guess.
+    /// How a pattern is treated until it is resolved. Default: it matches all topics, so nothing is revoked
+    /// prematurely.
     pub unresolved_pattern: UnresolvedPattern,
-    /// Whether what a member is told to read is within its subscription at every step. Coordinators that only get there in the
-    /// end are what clients have to be prepared for: switch it off to test one. On.
+    /// Whether every assignment stays within the member's subscription. Turn it off to test a client against a
+    /// coordinator that is only eventually consistent. Default: true.
     pub subscription_consistency: bool,
-    /// How long a member may take to give up what was taken away from it, before it is taken for dead. 30 s.
+    /// How long a member has to release revoked partitions before it is removed from the group. Default: 30 s.
     pub revocation_timeout: Duration,
 }
 
@@ -125,12 +126,12 @@ impl Default for SubscriptionGroups {
     }
 }
 
-/// As good as never, and a time that can still be added to any other.
-pub(crate) const LONGEST: Duration = Duration::from_secs(10 * 365 * 86_400);
+/// The cap on all durations: ten years, so that deadlines cannot overflow.
+pub(crate) const MAX_DURATION: Duration = Duration::from_secs(10 * 365 * 86_400);
 
 impl Options {
-    /// As slow as real brokers: leaders are replaced after 5 s, a broker has recovered 3 s after it was restarted, and news take
-    /// as long as they were seen to take at most. What passes with the defaults and fails here would fail in production.
+    /// Returns options with the delays observed on real brokers: 5 s for an election, 3 s for recovery, and up to 100
+    /// ms for replication. Use them to find bugs that the instant defaults hide.
     pub fn realistic() -> Self {
         Self {
             leader_election: Duration::from_secs(5),
@@ -143,7 +144,7 @@ impl Options {
         }
     }
 
-    /// How long news are on their way, which they never are on a standalone broker.
+    /// Returns the replication delay to apply, which is zero on a standalone broker.
     pub(crate) fn lag(&self, lag: Duration) -> Duration {
         if self.is_cluster() { lag } else { Duration::ZERO }
     }
@@ -157,7 +158,7 @@ impl Options {
         self.wire_version == WireVersion::V2
     }
 
-    /// The times by their names, as the control port and the packages have them, which give them in milliseconds.
+    /// Returns the durations with the names that the control port and the packages use.
     pub fn times(&mut self) -> [(&'static str, &mut Duration); 11] {
         [
             ("session_timeout_ms", &mut self.session_timeout),
@@ -174,20 +175,20 @@ impl Options {
         ]
     }
 
-    /// Sets a time by its name, in milliseconds. Whether there is such a one.
+    /// Sets a duration by name, in milliseconds. Returns false if the name is unknown.
     pub fn set_time(&mut self, name: &str, ms: u64) -> bool {
         let found = self.times().into_iter().find(|(known, _)| *known == name);
         found.map(|(_, time)| *time = Duration::from_millis(ms)).is_some()
     }
 
-    /// The same with times that can be reckoned with: [`Duration::MAX`] is a fine way to say "never".
+    /// Caps all durations, so that callers can pass [`Duration::MAX`] for "never".
     pub(crate) fn bounded(mut self) -> Self {
         for (_, time) in self.times() {
-            *time = LONGEST.min(*time);
+            *time = MAX_DURATION.min(*time);
         }
         if let Some(groups) = &mut self.subscription_groups {
-            groups.assignor_delay = LONGEST.min(groups.assignor_delay);
-            groups.revocation_timeout = LONGEST.min(groups.revocation_timeout);
+            groups.assignor_delay = MAX_DURATION.min(groups.assignor_delay);
+            groups.revocation_timeout = MAX_DURATION.min(groups.revocation_timeout);
         }
         self
     }

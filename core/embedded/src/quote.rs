@@ -1,4 +1,4 @@
-//! Values in the broker's error texts.
+//! Quotes values in the broker's error texts.
 
 /// A value quoted as Go's `%q` does it.
 pub(crate) fn quote(text: &str) -> String {
@@ -29,7 +29,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn quoting_is_gos() {
+    fn quoting_matches_go() {
         assert_eq!(quote("a \"b\"\\\n\0\u{a0}é"), r#""a \"b\"\\\n\x00\u00a0é""#);
     }
 }

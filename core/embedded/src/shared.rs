@@ -1,6 +1,6 @@
-//! What the tasks of a cluster share: its state behind a lock that is never held across an await, its clock, and what ends them.
+//! The state, clock and shutdown token shared by a cluster's tasks.
 //!
-//! All but the records is behind that one lock. Whoever changes anything under it wakes those who wait for a change.
+//! One lock, never held across an await, protects all state except the records.
 
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
@@ -17,10 +17,10 @@ pub(crate) struct Shared {
     pub(crate) options: Arc<Options>,
     state: Mutex<State>,
     changes: watch::Sender<u64>,
-    /// Wakes the keeper, which looks when something is due by itself.
-    pub(crate) upkeep: Notify,
+    /// Wakes the timer task so that it recomputes its next deadline.
+    pub(crate) timers: Notify,
     pub(crate) clock: Clock,
-    /// Ends everything.
+    /// Cancelled to stop the cluster.
     pub(crate) root: CancellationToken,
     pub(crate) tasks: TaskTracker,
 }
@@ -31,7 +31,7 @@ impl Shared {
             options: Arc::clone(&state.options),
             state: Mutex::new(state),
             changes: watch::Sender::new(0),
-            upkeep: Notify::new(),
+            timers: Notify::new(),
             clock,
             root: CancellationToken::new(),
             tasks: TaskTracker::new(),
@@ -46,20 +46,20 @@ impl Shared {
         look(&self.lock())
     }
 
-    /// Changes something, and tells those who wait. Something may be due at another time now: the keeper looks.
+    /// Modifies the state, then notifies the waiters and the timer task.
     pub(crate) fn change<T>(&self, change: impl FnOnce(&mut State) -> T) -> T {
         let done = change(&mut self.lock());
         self.changed();
-        self.upkeep.notify_one();
+        self.timers.notify_one();
         done
     }
 
-    /// Changes what nobody waits for, or what the caller tells of itself.
+    /// Modifies the state without notifying waiters. The caller notifies them if necessary.
     pub(crate) fn change_quietly<T>(&self, change: impl FnOnce(&mut State) -> T) -> T {
         change(&mut self.lock())
     }
 
-    /// Tells those who wait that something changed.
+    /// Notifies the tasks that wait for a state change.
     pub(crate) fn changed(&self) {
         self.changes.send_modify(|count| *count = count.wrapping_add(1));
     }

@@ -1,5 +1,5 @@
-//! A value that others wait for changes of: what of [`tokio::sync::watch`] is used here, waking those who wait in the order
-//! in which they came. Tokio's draws lots among them, from a generator that nobody can seed, and a simulation has to replay.
+//! A deterministic subset of [`tokio::sync::watch`] that wakes receivers in FIFO order. Tokio's wake order depends on a
+//! random generator that cannot be seeded, which would keep simulations from replaying.
 
 use std::fmt;
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
@@ -7,7 +7,7 @@ use std::sync::{Arc, PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard};
 
 use tokio::sync::Notify;
 
-/// Nobody is left who could change the value.
+/// All senders have been dropped.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Closed;
 
@@ -36,17 +36,15 @@ impl<T> Channel<T> {
     }
 }
 
-/// Who changes the value.
 pub(crate) struct Sender<T>(Arc<Channel<T>>);
 
-/// Who waits for changes.
 pub(crate) struct Receiver<T> {
     channel: Arc<Channel<T>>,
-    /// The version that was looked at last.
+    /// The last version that this receiver has seen.
     seen: u64,
 }
 
-/// A value, and somebody who has seen it.
+/// Creates a channel. The initial value counts as seen.
 pub(crate) fn channel<T>(value: T) -> (Sender<T>, Receiver<T>) {
     let sender = Sender::new(value);
     let receiver = sender.subscribe();
@@ -59,17 +57,17 @@ impl<T> Sender<T> {
         Self(Arc::new(Channel { value, version: AtomicU64::new(0), changed, senders: AtomicUsize::new(1) }))
     }
 
-    /// Somebody who has seen the present value.
+    /// Creates a receiver. The current value counts as seen.
     pub(crate) fn subscribe(&self) -> Receiver<T> {
         Receiver { channel: Arc::clone(&self.0), seen: self.0.version() }
     }
 
-    /// The value, which nobody changes while the guard lives.
+    /// Borrows the value. Updates block while the guard is held.
     pub(crate) fn borrow(&self) -> RwLockReadGuard<'_, T> {
         self.0.read()
     }
 
-    /// Changes the value, once nobody looks at it.
+    /// Modifies the value and wakes the receivers. Blocks while the value is borrowed.
     pub(crate) fn send_modify(&self, change: impl FnOnce(&mut T)) {
         {
             let mut value = self.0.write();
@@ -79,7 +77,7 @@ impl<T> Sender<T> {
         self.0.changed.notify_waiters();
     }
 
-    /// Replaces the value, once nobody looks at it, and gives the old one.
+    /// Replaces the value and returns the old one. Blocks while the value is borrowed.
     pub(crate) fn send_replace(&self, mut value: T) -> T {
         self.send_modify(|old| std::mem::swap(old, &mut value));
         value
@@ -120,12 +118,12 @@ impl<T> Clone for Receiver<T> {
 }
 
 impl<T> Receiver<T> {
-    /// The value, which nobody changes while the guard lives.
+    /// Borrows the value. Updates block while the guard is held.
     pub(crate) fn borrow(&self) -> RwLockReadGuard<'_, T> {
         self.channel.read()
     }
 
-    /// The same, and it counts as seen.
+    /// Borrows the value and marks it as seen.
     pub(crate) fn borrow_and_update(&mut self) -> RwLockReadGuard<'_, T> {
         let value = self.channel.read();
         self.seen = self.channel.version();
@@ -149,8 +147,8 @@ impl<T> Receiver<T> {
         }
     }
 
-    /// Waits for a value that fulfils the condition, which the present one may already. Where others change it meanwhile, what
-    /// is given may be a later one.
+    /// Waits until the value satisfies `condition`. After a concurrent update, the returned value may be newer than the
+    /// one checked.
     pub(crate) async fn wait_for(
         &mut self,
         mut condition: impl FnMut(&T) -> bool,
@@ -171,7 +169,7 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn those_who_wait_are_woken_in_the_order_in_which_they_came() {
+    async fn receivers_wake_in_fifo_order() {
         let (sender, receiver) = channel(0);
         let order = Arc::new(Mutex::new(Vec::new()));
         let mut waiting = Vec::new();

@@ -84,5 +84,5 @@ fn as_many_as_any_cluster_has_are_read() {
     assert_eq!(metadata.leaders.len(), MOST_ENTRIES);
     let one_more = format!("OK topic=t partitions={} leaders=", MOST_ENTRIES + 1);
     let error = Metadata::parse(&listing(&one_more, "a:1,", MOST_ENTRIES, "a:1 epochs=")).expect_err("one too many");
-    assert!(error.to_string().ends_with("makes no sense: leaders= has more than 100000 entries"), "{error}");
+    assert!(error.to_string().ends_with("is malformed: leaders= has more than 100000 entries"), "{error}");
 }

@@ -135,7 +135,7 @@ fn a_lying_number_is_an_error_that_says_what_and_where() {
         says(&put(value_at, lie.to_be_bytes()), &problem);
     }
     says(&|body| body[100] = 7, "93: record 1: offset 7 follows offset 7");
-    says(&|body| body[93..101].fill(0xff), "93: record 1: offset 18446744073709551615 has no next");
+    says(&|body| body[93..101].fill(0xff), "93: record 1: offset 18446744073709551615 is too large");
 }
 
 #[test]
@@ -198,29 +198,29 @@ fn a_reply_that_makes_no_sense_is_named_with_its_problem() {
     let body = |text: &str| Bytes::copy_from_slice(text.as_bytes());
     assert_eq!(
         says(Offset::parse(&body("OK offset=-1")).unwrap_err()),
-        "the reply \"OK offset=-1\" to FETCH_OFFSET makes no sense: offset=\"-1\" is not a number in range"
+        "the reply \"OK offset=-1\" to FETCH_OFFSET is malformed: offset=\"-1\" is not a number in range"
     );
     assert_eq!(
         says(Heartbeat::parse(&body("OK member=m")).unwrap_err()),
-        "the reply \"OK member=m\" to HEARTBEAT makes no sense: generation= is missing"
+        "the reply \"OK member=m\" to HEARTBEAT is malformed: generation= is missing"
     );
     assert_eq!(
         says(Assignment::parse(&body("OK generation=1 member=m assignments=[0 1")).unwrap_err()),
-        "the reply \"OK generation=1 member=m assignments=[0 1\" to JOIN_GROUP or SYNC_GROUP makes no sense: \
+        "the reply \"OK generation=1 member=m assignments=[0 1\" to JOIN_GROUP or SYNC_GROUP is malformed: \
          the bracket opened at byte 37 is never closed"
     );
     assert_eq!(
         says(Metadata::parse(&body("OK topic=t partitions=3 leaders=a:1,b:1 epochs=")).unwrap_err()),
-        "the reply \"OK topic=t partitions=3 leaders=a:1,b:1 epochs=\" to METADATA makes no sense: \
+        "the reply \"OK topic=t partitions=3 leaders=a:1,b:1 epochs=\" to METADATA is malformed: \
          leaders=\"a:1,b:1\" is not one address per partition"
     );
     assert_eq!(
         says(Done::parse(&Bytes::from_static(b"OK\xff")).unwrap_err()),
-        "the reply \"OK\u{fffd}\" to COMMIT_OFFSET makes no sense: it is not UTF-8 from byte 2 on"
+        "the reply \"OK\u{fffd}\" to COMMIT_OFFSET is malformed: it is not UTF-8 from byte 2 on"
     );
     assert_eq!(
         says(Records::parse(&body("OK")).unwrap_err()),
-        "the reply \"OK\" to CONSUME makes no sense: it is neither a batch of records nor an error"
+        "the reply \"OK\" to CONSUME is malformed: it is neither a batch of records nor an error"
     );
     let status = says(GroupStatus::parse(&body(r#"{"status":"OK"}"#)).unwrap_err());
     assert!(status.ends_with("its JSON is wrong: missing field `group_name` at line 1 column 15"), "{status}");

@@ -1,25 +1,25 @@
-//! What brokers expect of those who connect: TLS, credentials, permissions, compressed requests.
+//! Configures TLS, authentication, permissions and request compression.
 
 use std::collections::BTreeSet;
 use std::path::Path;
 
 use cursus_wire::compression::Compression;
 
-use super::finding;
+use super::lookup;
 use super::handle::Cluster;
 use crate::certificates::{self, Certificate, Clients};
 use crate::error::ControlError;
 use crate::state::access::User;
 
 impl Cluster {
-    /// From now on the brokers speak TLS on new connections, with new certificates. Three files are written to the folder: `ca.pem`, whom a
-    /// client has to trust; `client.pem` and `client.key`, its own certificate, where brokers ask for one.
+    /// Requires TLS on new connections, with newly generated certificates. Writes the trust root `ca.pem` to `folder`,
+    /// and `client.pem` and `client.key` for mutual TLS.
     ///
     /// # Errors
     ///
-    /// The folder can't be written to.
+    /// The folder is not writable, or the cluster was stopped.
     pub fn use_tls(&self, folder: impl AsRef<Path>, shown: Certificate, clients: Clients) -> Result<(), ControlError> {
-        self.check_runs()?;
+        self.check_running()?;
         let (folder, options) = (folder.as_ref(), self.options());
         let hosts = ["localhost".to_owned(), "127.0.0.1".to_owned(), "::1".to_owned(), options.host.to_string()];
         let advertised =
@@ -34,8 +34,12 @@ impl Cluster {
         })
     }
 
-    /// From now on the brokers ask everybody who it is, and this is somebody whom they know, or know by another token now. What it may do
-    /// is a list of `topic.read`, `topic.write`, `group`, `transaction` and `admin`; everything where it is empty.
+    /// Turns on authentication, and adds a principal or replaces its token. The permissions are `topic.read`,
+    /// `topic.write`, `group`, `transaction` and `admin`; an empty list grants all of them.
+    ///
+    /// # Errors
+    ///
+    /// The cluster was stopped.
     pub fn set_user<P: Into<String>>(
         &self,
         principal: &str,
@@ -49,7 +53,11 @@ impl Cluster {
         })
     }
 
-    /// Forgets somebody. Whoever speaks for it is refused from now on.
+    /// Removes a principal. Its further requests are rejected.
+    ///
+    /// # Errors
+    ///
+    /// The cluster was stopped.
     pub fn remove_user(&self, principal: &str) -> Result<(), ControlError> {
         self.control(|state| {
             state.access.users.get_or_insert_default().remove(principal);
@@ -57,14 +65,14 @@ impl Cluster {
         })
     }
 
-    /// From now on only these may read a topic, and only those write to it; `*` is everybody whom brokers know.
+    /// Sets the principals that may read and write a topic. `*` means any authenticated principal.
     ///
     /// # Errors
     ///
-    /// There is no such topic.
+    /// No such topic.
     pub fn restrict_topic(&self, topic: &str, readers: &str, writers: &str) -> Result<(), ControlError> {
         self.control(|state| {
-            finding::topic(state, topic)?;
+            lookup::topic(state, topic)?;
             if let Some(found) = state.topics.get_mut(topic) {
                 found.policy.auth = "acl".to_owned();
                 (found.policy.read_acl, found.policy.write_acl) = (readers.to_owned(), writers.to_owned());
@@ -73,8 +81,11 @@ impl Cluster {
         })
     }
 
-    /// From now on the brokers take only requests that are compressed like this. No effect on Wire v2, where
-    /// the client chooses the compression.
+    /// Requires requests to use this compression. No effect on Wire v2, where the client chooses.
+    ///
+    /// # Errors
+    ///
+    /// The cluster was stopped.
     pub fn use_compression(&self, compression: Compression) -> Result<(), ControlError> {
         self.control(|state| {
             state.access.compression = compression;

@@ -1,19 +1,19 @@
-//! The brokers' lives, and their clock.
+//! Stops, pauses and restarts brokers, and advances their clock.
 
 use std::net::SocketAddr;
 use std::time::Duration;
 
-use super::finding::check_broker;
+use super::lookup::check_broker;
 use super::handle::Cluster;
 use crate::error::ControlError;
-use crate::serving;
+use crate::server;
 use crate::state::{Pause, State};
 
-/// How long a broker that restarts tries to get its port back.
+/// How long a restarting broker retries binding its previous port.
 const REBIND: Duration = Duration::from_secs(5);
 
 impl Cluster {
-    /// Whether a broker runs; one that is paused does.
+    /// Whether a broker is running. A paused broker counts as running.
     pub fn is_running(&self, broker: usize) -> bool {
         self.shared().read(|state| state.brokers.get(broker).is_some_and(|broker| broker.running.is_some()))
     }
@@ -28,14 +28,13 @@ impl Cluster {
         self.shared().read(|state| state.brokers.get(broker).map_or(0, |broker| broker.connections.len()))
     }
 
-    /// Stops a broker as SIGTERM does: its connections finish what they are at, within a second, and are closed; its
-    /// streams end without a word. What it leads goes to another broker after
-    /// [`leader_election`](crate::Options::leader_election). Its groups fail over at the same time on Wire v2, and wait
-    /// for its return on Wire v1.
+    /// Stops a broker as SIGTERM does. Requests in progress get one second to finish, and streams end without a close
+    /// frame. Its partitions fail over after [`leader_election`](crate::Options::leader_election). Its groups fail over
+    /// at the same time on Wire v2, and wait for its return on Wire v1.
     ///
     /// # Errors
     ///
-    /// No such broker, or it is down already.
+    /// No such broker, or it is already down.
     pub async fn stop_broker(&self, broker: usize) -> Result<(), ControlError> {
         self.take_down(broker, true).await
     }
@@ -52,22 +51,20 @@ impl Cluster {
 
     async fn take_down(&self, broker: usize, gracefully: bool) -> Result<(), ControlError> {
         self.shared().read(|state| check_broker(state, broker))?;
-        let running = serving::take_down(self.shared(), broker);
+        let running = server::take_down(self.shared(), broker);
         let running = running.ok_or(ControlError::BrokerState { broker, state: "down" })?;
-        serving::end(running, gracefully).await;
+        server::end(running, gracefully).await;
         self.shared().changed();
         Ok(())
     }
 
-    /// Pauses a broker as SIGSTOP does: it reads, answers and closes nothing any more, and accepts nothing, though it can
-    /// still be connected to. What it leads goes to another broker after
-    /// [`leader_election`](crate::Options::leader_election). Its groups fail over on Wire v2; on Wire v1 they wait, and
-    /// no member expires meanwhile. Once this
-    /// has returned nothing moves in that broker.
+    /// Pauses a broker as SIGSTOP does: connecting still succeeds, but the broker does no work once this returns. Its
+    /// partitions fail over after [`leader_election`](crate::Options::leader_election). Its groups fail over on Wire
+    /// v2; on Wire v1 they wait, and no member expires meanwhile.
     ///
     /// # Errors
     ///
-    /// No such broker, it is down, or it is paused already.
+    /// No such broker, or it is down or already paused.
     pub fn pause_broker(&self, broker: usize) -> Result<(), ControlError> {
         let shared = self.shared();
         let switch = shared.change(|state| {
@@ -78,25 +75,24 @@ impl Cluster {
                 return Err(ControlError::BrokerState { broker, state: "paused" });
             }
             found.paused = Some(Pause::default());
-            found.away_since = shared.clock.now();
+            found.unavailable_since = shared.clock.now();
             let switch = found.running.as_ref().map(|running| running.paused.clone());
             state.elect_raft_leader(shared.clock.now());
             Ok(switch)
         })?;
-        // Not under the lock: this waits for what a connection is just doing, which may take the lock.
+        // Send outside the state lock: this waits for a connection's current poll, which may need that lock.
         if let Some(switch) = switch {
             switch.send_replace(true);
         }
         Ok(())
     }
 
-    /// Lets a paused broker go on where it was: it reads what was sent to it meanwhile and answers. If it should have
-    /// looked for members to expire while it was paused, it does so before anything else, so that whoever was silent for
-    /// longer than the session timeout is gone, though its heartbeat may be what is read next.
+    /// Resumes a paused broker, which then handles the requests sent in the meantime. A missed expiry check runs first,
+    /// so a member can expire even though its heartbeat is waiting to be read.
     ///
     /// # Errors
     ///
-    /// No such broker, it is down, or it isn't paused.
+    /// No such broker, or it is down or not paused.
     pub fn resume_broker(&self, broker: usize) -> Result<(), ControlError> {
         let shared = self.shared();
         let switch = shared.change(|state| {
@@ -117,13 +113,12 @@ impl Cluster {
         Ok(())
     }
 
-    /// Starts a broker again, on the port it had. In a cluster groups, members and offsets are all there, and members
-    /// have one session timeout to be heard again; a standalone Wire v1 broker keeps offsets but loses members and
-    /// generations.
+    /// Restarts a broker on its previous port. In a cluster, groups and offsets survive, and members have one session
+    /// timeout to send a heartbeat. A standalone Wire v1 broker keeps offsets but loses members and generations.
     ///
     /// # Errors
     ///
-    /// No such broker, it runs already, the cluster was stopped, or the port is taken, which is tried for 5 s.
+    /// No such broker, it is already running, the cluster was stopped, or the port stays in use for 5 s.
     pub async fn restart_broker(&self, broker: usize) -> Result<(), ControlError> {
         let shared = self.shared();
         let address = shared.read(|state| {
@@ -139,7 +134,7 @@ impl Cluster {
         if shared.root.is_cancelled() {
             return Err(ControlError::Stopped);
         }
-        let listener = serving::listen(&*shared.options.network, address, REBIND).await;
+        let listener = server::listen(&*shared.options.network, address, REBIND).await;
         let refused = |source| ControlError::Listen { broker, address: address.to_string(), source };
         let listener = listener.map_err(refused)?;
         let now = shared.clock.now();
@@ -147,36 +142,35 @@ impl Cluster {
             if shared.options.is_cluster() {
                 let timeout = shared.options.session_timeout;
                 let of_this = groups_of(state, broker);
-                state.groups.taken_over(now, timeout, |name| of_this.iter().any(|group| group == name));
-                state.subscriptions.taken_over(now, |name| of_this.iter().any(|group| group == name));
+                state.groups.on_coordinator_change(now, timeout, |name| of_this.iter().any(|group| group == name));
+                state.subscriptions.on_coordinator_change(now, |name| of_this.iter().any(|group| group == name));
                 if let Some(found) = state.brokers.get_mut(broker) {
                     found.recovery = Some((now, now + shared.options.recovery));
                 }
             } else if shared.options.is_v2() {
-                state.groups.taken_over(now, shared.options.session_timeout, |_| true);
+                state.groups.on_coordinator_change(now, shared.options.session_timeout, |_| true);
             } else {
                 state.groups.forget_members();
                 state.subscriptions.forget_members();
             }
         });
-        serving::launch(shared, broker, listener);
+        server::launch(shared, broker, listener);
         shared.change(|state| state.elect_raft_leader(now));
         Ok(())
     }
 
-    /// Puts the clock of the brokers forward. All that they do by time goes by this clock: session expiry and its checks,
-    /// leader election, idle connections, a stream's signs of life, the waits of CONSUME and JOIN_GROUP, commit lag and
-    /// delayed replies. Members have expired and leaders are elected once this returns; what concerns a connection is
-    /// about to happen, and [`Cluster::wait_for`] waits for it. It can be put forward by a hundred years in all.
+    /// Advances the brokers' clock, by at most 100 years in total. This affects session expiry, leader election, idle
+    /// timeouts, stream keep-alives, the waits of CONSUME and JOIN_GROUP, commit lag and delayed replies. Expiry and
+    /// elections are complete on return. Effects on connections follow shortly; use [`Cluster::wait_for`] for those.
     ///
-    /// Clients don't notice: their heartbeats come by their own clock. Put forward by more than the session timeout at once,
-    /// it expires healthy members too. To lose one of several, [`Cluster::expire_member`].
+    /// Clients keep their own clock, so advancing by more than the session timeout also expires healthy members. Use
+    /// [`Cluster::expire_member`] to expire just one.
     pub fn advance(&self, by: Duration) {
         let shared = self.shared();
-        // Under one lock, so that no heartbeat comes between the new time and what is due by then.
+        // Hold the lock for both steps, so that no heartbeat is handled between the advance and the expiry check.
         shared.change(|state| {
             shared.clock.advance(by);
-            state.keep(shared.clock.now());
+            state.run_timers(shared.clock.now());
         });
     }
 }

@@ -1,13 +1,13 @@
-//! What a test does to the brokers' connections and addresses.
+//! Injects connection faults and changes broker addresses.
 
 use std::time::Duration;
 
 use crate::watch;
 
-use super::finding::check_broker;
+use super::lookup::check_broker;
 use super::handle::Cluster;
 use crate::error::ControlError;
-use crate::options::LONGEST;
+use crate::options::MAX_DURATION;
 use crate::state::{Broker, Endpoint, State};
 
 impl Cluster {
@@ -23,9 +23,9 @@ impl Cluster {
         })
     }
 
-    /// Silences all connections that one broker has, or all have, for ever: what they send isn't read any more, what they
-    /// wait for isn't answered, and they stay open, as where a host vanished from the network or a router forgot them.
-    /// New connections work. A frozen one ends with its broker, or by [`Cluster::cut_connections`].
+    /// Makes the existing connections of one broker, or of all, half-open: they stay open, but nothing is read or
+    /// written. New connections work. A frozen connection ends when its broker stops or on
+    /// [`Cluster::cut_connections`].
     ///
     /// # Errors
     ///
@@ -35,7 +35,7 @@ impl Cluster {
             let links = chosen(state, broker)?.flat_map(|broker| broker.connections.values());
             Ok(links.map(|link| link.freeze.clone()).collect())
         })?;
-        // Not under the lock: this waits for what a connection is just doing, which may take the lock.
+        // Send outside the state lock: this waits for a connection's current poll, which may need that lock.
         for switch in switches {
             switch.send_replace(true);
         }
@@ -43,9 +43,9 @@ impl Cluster {
         Ok(())
     }
 
-    /// Writes every reply of one broker, or of all, this much later than it could, in order, and what a stream sends
-    /// too; it is carried out without a delay. With zero, later replies follow at once behind those that are on their
-    /// way. The time is the cluster's (see [`Cluster::advance`]); more than ten years count as ten.
+    /// Delays every reply and stream frame of one broker, or of all. Requests still execute immediately, and replies
+    /// stay in order. Zero removes the delay. It uses the cluster's clock (see [`Cluster::advance`]) and is capped at
+    /// ten years.
     ///
     /// # Errors
     ///
@@ -53,18 +53,18 @@ impl Cluster {
     pub fn delay(&self, broker: Option<usize>, delay: Duration) -> Result<(), ControlError> {
         self.shared().change(|state| {
             for broker in chosen(state, broker)? {
-                broker.delay.send_replace(delay.min(LONGEST));
+                broker.delay.send_replace(delay.min(MAX_DURATION));
             }
             Ok(())
         })
     }
 
-    /// Lets METADATA, FIND_COORDINATOR and redirects name this `host:port` for a broker, whoever answers there, if
-    /// anybody does. With `None` they name where it listens again. It goes on listening where it does.
+    /// Sets the `host:port` that METADATA, FIND_COORDINATOR and redirects report for a broker, without changing where
+    /// it listens. `None` restores the listen address.
     ///
     /// # Errors
     ///
-    /// No such broker, or an address that isn't `host:port`.
+    /// No such broker, or the address is not `host:port`.
     pub fn advertise(&self, broker: usize, address: Option<&str>) -> Result<(), ControlError> {
         let endpoint = address.map(Endpoint::parse).transpose()?;
         self.shared().change(|state| {
@@ -76,30 +76,30 @@ impl Cluster {
         })
     }
 
-    /// Swaps the addresses of two brokers: each listens where the other did, as itself, as where a restarted host got
-    /// the address that another one had before. Their connections are cut. [`Cluster::brokers`], METADATA and all
-    /// redirects tell the new addresses, but for those that [`Cluster::advertise`] set, which stay.
+    /// Swaps the listen addresses of two brokers and cuts their connections, as when restarted hosts receive each
+    /// other's IP address. [`Cluster::brokers`], METADATA and redirects report the new addresses. Those set by
+    /// [`Cluster::advertise`] do not change.
     ///
     /// # Errors
     ///
     /// No such broker, or one of them is down.
     pub fn swap_addresses(&self, a: usize, b: usize) -> Result<(), ControlError> {
         self.shared().change(|state| {
-            let door = |broker: usize| {
+            let acceptor = |broker: usize| {
                 check_broker(state, broker)?;
-                let found = state.brokers.get(broker).and_then(|broker| broker.door.as_ref());
-                found.map(|door| door.borrow().clone()).ok_or(ControlError::Down { broker })
+                let found = state.brokers.get(broker).and_then(|broker| broker.acceptor.as_ref());
+                found.map(|acceptor| acceptor.borrow().clone()).ok_or(ControlError::Down { broker })
             };
-            let (door_of_a, door_of_b) = (door(a)?, door(b)?);
+            let (listener_a, listener_b) = (acceptor(a)?, acceptor(b)?);
             if a == b {
                 return Ok(());
             }
             let address = |broker: usize| state.brokers.get(broker).map(|broker| broker.address);
             let (address_of_a, address_of_b) = (address(a), address(b));
-            for (broker, address, door) in [(a, address_of_b, door_of_b), (b, address_of_a, door_of_a)] {
+            for (broker, address, acceptor) in [(a, address_of_b, listener_b), (b, address_of_a, listener_a)] {
                 if let (Some(found), Some(address)) = (state.brokers.get_mut(broker), address) {
                     found.address = address;
-                    found.door.iter().for_each(|mine| drop(mine.send_replace(door.clone())));
+                    found.acceptor.iter().for_each(|mine| drop(mine.send_replace(acceptor.clone())));
                     cut(found);
                 }
             }

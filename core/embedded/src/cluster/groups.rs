@@ -1,10 +1,10 @@
-//! Groups: what they have, who coordinates them, and how their members go.
+//! Inspects groups, moves their coordinators and expires members.
 
 use std::collections::BTreeMap;
 
 use serde::Serialize;
 
-use super::finding::check_broker;
+use super::lookup::check_broker;
 use super::handle::Cluster;
 use crate::error::ControlError;
 use crate::state::groups::Group;
@@ -15,7 +15,7 @@ use crate::state::subscriptions::SubscriptionGroupView;
 pub struct GroupView {
     /// The topic that the group reads.
     pub topic: String,
-    /// The generation; 0 while nobody has joined.
+    /// The generation, or 0 before the first join.
     pub generation: u64,
     /// `Stable` with members, `Dead` without.
     pub state: String,
@@ -24,8 +24,8 @@ pub struct GroupView {
 }
 
 impl Cluster {
-    /// Makes another broker a group's coordinator. It accepts members and generation as they are, and waits one session
-    /// timeout before it expires anybody.
+    /// Moves a group to another coordinator, keeping its members and generation. No member expires for one session
+    /// timeout.
     ///
     /// # Errors
     ///
@@ -36,13 +36,14 @@ impl Cluster {
             check_broker(state, broker)?;
             state.moved.insert(group.to_owned(), broker);
             let now = self.shared().clock.now();
-            state.groups.taken_over(now, timeout, |name| name == group);
-            state.subscriptions.taken_over(now, |name| name == group);
+            state.groups.on_coordinator_change(now, timeout, |name| name == group);
+            state.subscriptions.on_coordinator_change(now, |name| name == group);
             Ok(())
         })
     }
 
-    /// The broker that coordinates a group, whether there is such a group or not. On Wire v1 a dead one stays coordinator.
+    /// Returns the index of a group's coordinator, even if the group does not exist. On Wire v1 that broker may be
+    /// down.
     pub fn coordinator(&self, group: &str) -> usize {
         self.shared().read(|state| state.coordinator(group))
     }
@@ -73,8 +74,8 @@ impl Cluster {
         })
     }
 
-    /// What a group has committed in a topic: the next offset to read by partition. Without any lag, and empty where
-    /// there is no such group or it reads another topic.
+    /// Returns a group's committed offsets in a topic, ignoring any commit lag. The map is empty if the group does not
+    /// exist or reads another topic.
     pub fn committed(&self, group: &str, topic: &str) -> BTreeMap<u32, u64> {
         self.shared().read(|state| {
             if let Some(id) = state.topics.image().id(topic).filter(|_| state.subscriptions.has(group)) {
@@ -85,7 +86,7 @@ impl Cluster {
         })
     }
 
-    /// A group as its coordinator sees it; nothing where there is none of that name.
+    /// Describes a classic group, if it exists.
     pub fn group(&self, group: &str) -> Option<GroupView> {
         self.shared().read(|state| {
             let found = state.groups.get(group)?;
@@ -99,7 +100,7 @@ impl Cluster {
         })
     }
 
-    /// A subscription group as its coordinator sees it; nothing where there is none of that name.
+    /// Describes a subscription group, if it exists.
     pub fn subscription_group(&self, group: &str) -> Option<SubscriptionGroupView> {
         self.shared().read(|state| state.subscription_group(group, self.shared().clock.now()))
     }

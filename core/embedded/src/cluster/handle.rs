@@ -1,4 +1,4 @@
-//! The cluster's handle: it starts the brokers, and ends them.
+//! Starts and stops a cluster.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -12,7 +12,7 @@ use cursus_net::Listener;
 use crate::clock::Clock;
 use crate::error::ControlError;
 use crate::options::Options;
-use crate::serving;
+use crate::server;
 use crate::shared::Shared;
 use crate::state::{Endpoint, INTERNAL_TOPIC, State, is_host};
 
@@ -33,26 +33,25 @@ impl Drop for Handle {
     }
 }
 
-/// How long a port may be taken that a cluster should have.
+/// How long to retry binding a port that is in use.
 const BIND: Duration = Duration::from_secs(1);
 
-/// More brokers than any test needs.
-const MOST_BROKERS: usize = 1000;
+/// The maximum cluster size.
+const MAX_BROKERS: usize = 1000;
 
 impl Cluster {
-    /// Starts the brokers; they accept connections once this returns. Runs on the runtime it is called on.
+    /// Starts the brokers on the current runtime. They accept connections once this returns.
     ///
     /// # Errors
     ///
-    /// No broker, an advertised host that isn't one word, subscription groups on Wire v2, an unknown record version,
-    /// or an address that can't be listened on.
+    /// The number of brokers or an advertised address is invalid, or a port cannot be bound.
     pub async fn start(options: Options) -> io::Result<Self> {
         let invalid = |what: String| Err(io::Error::new(io::ErrorKind::InvalidInput, what));
         if options.brokers == 0 {
             return invalid("a cluster needs at least one broker".to_owned());
         }
-        if options.brokers > MOST_BROKERS {
-            return invalid(format!("a cluster of {} brokers is over the limit of {MOST_BROKERS}", options.brokers));
+        if options.brokers > MAX_BROKERS {
+            return invalid(format!("a cluster of {} brokers is over the limit of {MAX_BROKERS}", options.brokers));
         }
         if options.is_v2() && options.subscription_groups.is_some() {
             return invalid("subscription groups are not available with wire_version 2: use wire_version 1 or turn subscription_groups off".to_owned());
@@ -86,7 +85,7 @@ impl Cluster {
                 },
             };
             let address = SocketAddr::new(options.host, port);
-            let listener = serving::listen(&*options.network, address, BIND)
+            let listener = server::listen(&*options.network, address, BIND)
                 .await
                 .map_err(|error| io::Error::new(error.kind(), format!("broker {index} on {address}: {error}")))?;
             addresses.push(listener.local_address()?);
@@ -96,9 +95,9 @@ impl Cluster {
         let state = State::new(Arc::new(options.bounded()), addresses, advertised, clock.now());
         let shared = Arc::new(Shared::new(state, clock));
         for (index, listener) in listeners.into_iter().enumerate() {
-            serving::launch(&shared, index, listener);
+            server::launch(&shared, index, listener);
         }
-        shared.tasks.spawn(keep(shared.clone()));
+        shared.tasks.spawn(run_timers(shared.clone()));
         Ok(Self { handle: Arc::new(Handle { shared }) })
     }
 
@@ -106,39 +105,38 @@ impl Cluster {
         &self.handle.shared
     }
 
-    /// Changes something at a test's command, which a cluster that was stopped refuses.
+    /// Applies a control operation to the state. Fails if the cluster was stopped.
     pub(super) fn control<T>(
         &self,
         change: impl FnOnce(&mut State) -> Result<T, ControlError>,
     ) -> Result<T, ControlError> {
-        self.check_runs()?;
+        self.check_running()?;
         self.shared().change(change)
     }
 
-    pub(super) fn check_runs(&self) -> Result<(), ControlError> {
+    pub(super) fn check_running(&self) -> Result<(), ControlError> {
         if self.shared().root.is_cancelled() { Err(ControlError::Stopped) } else { Ok(()) }
     }
 
-    /// Where the brokers listen, by their index: `127.0.0.1:port`. The same for as long as the cluster lives, but for
-    /// [`Cluster::swap_addresses`].
+    /// Returns the brokers' listen addresses as `host:port`, by index. Only [`Cluster::swap_addresses`] changes them.
     pub fn brokers(&self) -> Vec<String> {
         self.shared().read(|state| state.brokers.iter().map(|broker| broker.address.to_string()).collect())
     }
 
-    /// How the cluster was set up.
+    /// Returns the options that the cluster was started with.
     pub fn options(&self) -> &Options {
         &self.shared().options
     }
 
-    /// Ends all brokers at once and waits until every task is gone.
+    /// Stops all brokers immediately and waits for their tasks to exit.
     pub async fn stop(&self) {
         let shared = self.shared();
         shared.root.cancel();
         shared.tasks.close();
         let count = shared.read(|state| state.brokers.len());
         for index in 0..count {
-            if let Some(running) = serving::take_down(shared, index) {
-                serving::end(running, false).await;
+            if let Some(running) = server::take_down(shared, index) {
+                server::end(running, false).await;
             }
         }
         shared.tasks.wait().await;
@@ -146,16 +144,16 @@ impl Cluster {
     }
 }
 
-/// What happens by itself as time passes: members expire, leaders are replaced.
-async fn keep(shared: Arc<Shared>) {
+/// Runs the timers for member expiry and leader election.
+async fn run_timers(shared: Arc<Shared>) {
     loop {
         let due = shared.read(|state| state.next_due());
         tokio::select! {
             biased;
             () = shared.root.cancelled() => return,
-            () = shared.upkeep.notified() => {}
+            () = shared.timers.notified() => {}
             () = shared.clock.sleep_until(due) => {
-                if shared.change_quietly(|state| state.keep(shared.clock.now())) {
+                if shared.change_quietly(|state| state.run_timers(shared.clock.now())) {
                     shared.changed();
                 }
             }
@@ -163,7 +161,7 @@ async fn keep(shared: Arc<Shared>) {
     }
 }
 
-/// The brokers, topics and groups in short, and what [`Cluster::wait_for`] waited for in vain: for a test's message.
+/// Summarizes the brokers, topics, groups and timed-out [`Cluster::wait_for`] calls, for test failure messages.
 impl fmt::Debug for Cluster {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let shared = self.shared();
@@ -185,7 +183,7 @@ impl fmt::Debug for Cluster {
                 .iter()
                 .filter(|(name, _)| *name != INTERNAL_TOPIC)
                 .map(|(name, topic)| {
-                    let ends: Vec<u64> = topic.partitions.iter().map(|partition| partition.shelf.end()).collect();
+                    let ends: Vec<u64> = topic.partitions.iter().map(|partition| partition.log_handle.end()).collect();
                     format!("{name} up to {ends:?}")
                 })
                 .collect();
@@ -206,7 +204,7 @@ impl fmt::Debug for Cluster {
                 .field("topics", &topics)
                 .field("groups", &groups)
                 .field("subscription_groups", &subscriptions)
-                .field("waited_in_vain_for", &state.waited_in_vain)
+                .field("timed_out_waits", &state.timed_out_waits)
                 .finish()
         })
     }

@@ -1,4 +1,4 @@
-//! Topics and what is in them.
+//! Manages topics and writes records directly to their logs.
 
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -9,15 +9,15 @@ use cursus_wire::batch::{self, Record, RecordDetails};
 use cursus_wire::binary::record::Entry;
 use cursus_wire::command::Outcome;
 
-use super::finding::{self, check_broker, topic};
+use super::lookup::{self, check_broker, topic};
 use super::handle::Cluster;
 use crate::error::ControlError;
 use crate::options::Options;
 use crate::state::layout::{Layout, to_record};
 use crate::state::markers::append_marker;
-use crate::state::topics::{MAX_PARTITIONS, Shelf, Topic, check_name};
+use crate::state::topics::{MAX_PARTITIONS, PartitionLog, Topic, check_name};
 
-/// Who wrote what [`Cluster::produce`] and [`Cluster::fill`] write.
+/// The producer id of records written by [`Cluster::produce`] and [`Cluster::fill`].
 const PRODUCER: &[u8] = b"embedded";
 
 /// A record to write.
@@ -35,7 +35,7 @@ impl NewRecord {
     }
 }
 
-/// Parts of a large number of records, each written in some milliseconds.
+/// Splits `count` records into chunks of about 8 MiB, each of which takes a few milliseconds to write.
 fn slices(count: u64, value_size: usize) -> impl Iterator<Item = Range<u64>> {
     let length = ((1 << 23) / (value_size as u64 + 64)).max(1);
     let slice = move |from: u64| from..count.min(from.saturating_add(length));
@@ -69,20 +69,20 @@ impl<K: Into<Bytes>, V: Into<Bytes>> From<(K, V)> for NewRecord {
 }
 
 impl Cluster {
-    /// Makes a topic, or gives an existing one more partitions. Partition p is led by broker p modulo their number.
+    /// Creates a topic, or adds partitions to an existing one. Leaders are assigned round-robin, starting at broker 0.
     ///
     /// # Errors
     ///
-    /// A name that no topic can have, no partitions or too many, or fewer than the topic has already.
+    /// The name is invalid, or the partition count is out of range or below the current count.
     pub fn create_topic(&self, name: &str, partitions: u32) -> Result<(), ControlError> {
         check_name(name).map_err(|problem| ControlError::InvalidTopic { topic: name.to_owned(), problem })?;
         let invalid =
             |problem: String| Err(ControlError::InvalidPartitions { topic: name.to_owned(), partitions, problem });
         if partitions == 0 || partitions > MAX_PARTITIONS {
-            return invalid(format!("there can be 1 to {MAX_PARTITIONS}"));
+            return invalid(format!("the count must be 1 to {MAX_PARTITIONS}"));
         }
         self.control(|state| match state.topics.get(name).map(Topic::count) {
-            Some(count) if count > partitions => invalid(format!("it has {count} and can't lose any")),
+            Some(count) if count > partitions => invalid(format!("it has {count}, and partitions cannot be removed")),
             _ => {
                 state.create_topic(name, partitions, self.shared().clock.now());
                 Ok(())
@@ -138,26 +138,26 @@ impl Cluster {
             let problem = "a producer id, event type or metadata of over 65,535 bytes".to_owned();
             return Err(ControlError::RecordTooLarge { index: 0, problem });
         }
-        let offset = self.shelf(topic, partition)?.write(|log, _| log.append_entry(entry));
+        let offset = self.log_handle(topic, partition)?.write(|log, _| log.append_entry(entry));
         self.shared().changed();
         Ok(offset + 1)
     }
 
-    /// Writes records to the end of a partition, and gives the offset behind the last one.
+    /// Appends records to a partition and returns the new end offset.
     ///
     /// # Errors
     ///
-    /// No such topic or partition, or a record that doesn't fit the protocol; then none of them is written.
+    /// No such topic or partition, or a record is too large. Nothing is written after an error.
     pub fn produce<R: Into<NewRecord>>(
         &self,
         topic: &str,
         partition: u32,
         records: impl IntoIterator<Item = R>,
     ) -> Result<u64, ControlError> {
-        let shelf = self.shelf(topic, partition)?;
+        let log_handle = self.log_handle(topic, partition)?;
         let records: Vec<NewRecord> = records.into_iter().map(Into::into).collect();
         check_sizes(self.options(), &records)?;
-        let end = shelf.write(|log, _| {
+        let end = log_handle.write(|log, _| {
             for record in &records {
                 log.append(&record.as_written());
             }
@@ -167,8 +167,8 @@ impl Cluster {
         Ok(end)
     }
 
-    /// Writes the control record of a transaction that had no records, and gives the offset behind it. Committed readers
-    /// don't see it: their offsets have a gap there.
+    /// Appends the control record of an empty transaction and returns the new end offset. Consumers with
+    /// `read_committed` see a gap in the offsets.
     ///
     /// # Errors
     ///
@@ -177,12 +177,12 @@ impl Cluster {
         self.append_transaction(topic, partition, &[], Outcome::Commit)
     }
 
-    /// Writes records of an aborted transaction and its control record, and gives the offset behind that. Committed readers
-    /// see none of it. Wire v1 brokers write nothing when a transaction is aborted; their format allows it.
+    /// Appends an aborted transaction with its control record and returns the new end offset. Consumers with
+    /// `read_committed` see none of it. Real Wire v1 brokers write nothing on abort, although their format allows it.
     ///
     /// # Errors
     ///
-    /// No such topic or partition, or a record that doesn't fit the protocol; then none of them is written.
+    /// No such topic or partition, or a record is too large. Nothing is written after an error.
     pub fn append_aborted<R: Into<NewRecord>>(
         &self,
         topic: &str,
@@ -194,10 +194,10 @@ impl Cluster {
         self.append_transaction(topic, partition, &records, Outcome::Abort)
     }
 
-    /// What a partition's records are written to.
-    fn shelf(&self, topic: &str, partition: u32) -> Result<Arc<Shelf>, ControlError> {
-        self.check_runs()?;
-        self.shared().read(|state| Ok(finding::partition(state, topic, partition)?.shelf.clone()))
+    /// Returns a partition's log.
+    fn log_handle(&self, topic: &str, partition: u32) -> Result<Arc<PartitionLog>, ControlError> {
+        self.check_running()?;
+        self.shared().read(|state| Ok(lookup::partition(state, topic, partition)?.log_handle.clone()))
     }
 
     /// Appends a whole transaction with its control record.
@@ -208,7 +208,7 @@ impl Cluster {
         records: &[NewRecord],
         outcome: Outcome,
     ) -> Result<u64, ControlError> {
-        let end = self.shelf(topic, partition)?.write(|log, _| {
+        let end = self.log_handle(topic, partition)?.write(|log, _| {
             let transaction = ("embedded".to_owned(), 0);
             records.iter().for_each(|record| log.append_undecided(&transaction, &record.as_written()));
             append_marker(log, &transaction, outcome);
@@ -218,9 +218,8 @@ impl Cluster {
         Ok(end)
     }
 
-    /// Writes `count` records of `value_size` bytes, dealt out over all partitions in turn. Record i (from 0) has the
-    /// key `i` and a value that begins with i, in 20 digits, filled up with dots; of a shorter value only the last digits
-    /// are there.
+    /// Appends `count` records of `value_size` bytes, round-robin over all partitions. Record i (from 0) has the key
+    /// `i`. Its value is i in 20 digits, padded with dots; a shorter value keeps the last digits.
     ///
     /// # Errors
     ///
@@ -229,8 +228,8 @@ impl Cluster {
         slices(count, value_size).try_for_each(|slice| self.fill_slice(topic_name, slice, value_size))
     }
 
-    /// The same on a thread that others need too.
-    pub(crate) async fn fill_in_turns(&self, topic: &str, count: u64, value_size: usize) -> Result<(), ControlError> {
+    /// Like `fill`, but yields to other tasks between chunks.
+    pub(crate) async fn fill_async(&self, topic: &str, count: u64, value_size: usize) -> Result<(), ControlError> {
         for slice in slices(count, value_size) {
             self.fill_slice(topic, slice, value_size)?;
             tokio::task::yield_now().await;
@@ -239,15 +238,15 @@ impl Cluster {
     }
 
     fn fill_slice(&self, topic_name: &str, slice: Range<u64>, value_size: usize) -> Result<(), ControlError> {
-        self.check_runs()?;
-        let shelves: Vec<_> = self.shared().read(|state| {
-            Ok(topic(state, topic_name)?.partitions.iter().map(|partition| partition.shelf.clone()).collect())
+        self.check_running()?;
+        let log_handles: Vec<_> = self.shared().read(|state| {
+            Ok(topic(state, topic_name)?.partitions.iter().map(|partition| partition.log_handle.clone()).collect())
         })?;
         check_value_size(self.options(), 0, value_size)?;
         let mut value = Vec::with_capacity(value_size.max(20));
-        for (first, _) in slice.clone().zip(&shelves) {
-            shelves[(first % shelves.len() as u64) as usize].write(|log, _| {
-                for i in (first..slice.end).step_by(shelves.len()) {
+        for (first, _) in slice.clone().zip(&log_handles) {
+            log_handles[(first % log_handles.len() as u64) as usize].write(|log, _| {
+                for i in (first..slice.end).step_by(log_handles.len()) {
                     let (key, digits) = (i.to_string(), format!("{i:020}"));
                     value.clear();
                     value.extend_from_slice(&digits.as_bytes()[digits.len().saturating_sub(value_size)..]);
@@ -261,24 +260,23 @@ impl Cluster {
         Ok(())
     }
 
-    /// Forgets the records of a partition below `earliest`, as retention does on a real broker: all of them where that lies beyond
-    /// the end.
+    /// Deletes a partition's records below `earliest`, as retention does. An offset past the end deletes all records.
     ///
     /// # Errors
     ///
     /// No such topic or partition.
     pub fn delete_records(&self, topic: &str, partition: u32, earliest: u64) -> Result<(), ControlError> {
-        let shelf = self.shelf(topic, partition)?;
-        shelf.write(|log, _| log.truncate(earliest));
+        let log_handle = self.log_handle(topic, partition)?;
+        log_handle.write(|log, _| log.truncate(earliest));
         self.shared().changed();
         Ok(())
     }
 
-    /// The offset behind the last record by partition; empty where there is no such topic.
+    /// Returns the end offset of each partition. The map is empty if the topic does not exist.
     pub fn end_offsets(&self, topic: &str) -> BTreeMap<u32, u64> {
         self.shared().read(|state| {
             let partitions = state.topics.get(topic).map(|topic| topic.partitions.iter());
-            (0..).zip(partitions.into_iter().flatten()).map(|(number, found)| (number, found.shelf.end())).collect()
+            (0..).zip(partitions.into_iter().flatten()).map(|(number, found)| (number, found.log_handle.end())).collect()
         })
     }
 
@@ -291,7 +289,7 @@ impl Cluster {
     pub fn move_leader(&self, topic: &str, partition: u32, broker: usize) -> Result<(), ControlError> {
         self.control(|state| {
             check_broker(state, broker)?;
-            finding::partition(state, topic, partition)?;
+            lookup::partition(state, topic, partition)?;
             let target = state.topics.get_mut(topic).and_then(|topic| topic.partitions.get_mut(partition as usize));
             if let Some(target) = target {
                 target.leader = broker;
@@ -307,6 +305,6 @@ impl Cluster {
     ///
     /// No such topic or partition.
     pub fn leader(&self, topic: &str, partition: u32) -> Result<usize, ControlError> {
-        self.shared().read(|state| Ok(finding::partition(state, topic, partition)?.leader))
+        self.shared().read(|state| Ok(lookup::partition(state, topic, partition)?.leader))
     }
 }

@@ -1,16 +1,16 @@
-//! What a test holds of the cluster: how it is started, told what to do, and asked.
+//! The [`Cluster`] handle, through which tests control and inspect the brokers.
 
 mod access;
 mod brokers;
 mod connections;
 mod faults;
-mod finding;
+mod lookup;
 mod groups;
 mod handle;
 mod logs;
-mod watching;
+mod observe;
 
-pub(crate) use finding::command;
+pub(crate) use lookup::command;
 pub use groups::GroupView;
 pub use handle::Cluster;
 pub use logs::NewRecord;

@@ -1,7 +1,7 @@
-//! AUTH, and what each command asks of whoever sends it.
+//! AUTH, and the permission checks of all commands.
 
 use super::arguments::Arguments;
-use super::context::{Said, Session};
+use super::context::{TextResult, Session};
 use crate::state::State;
 
 const READ: &str = "topic.read";
@@ -9,10 +9,10 @@ const WRITE: &str = "topic.write";
 const GROUP: &str = "group";
 const TRANSACTION: &str = "transaction";
 
-/// What is held against a topic's policy where nobody has to prove anything, too.
-const ALWAYS: [&str; 4] = ["CONSUME", "PUBLISH", "STREAM", "TXN_PUBLISH"];
+/// The commands that are checked against the topic's policy even if authentication is off.
+const ALWAYS_CHECKED: [&str; 4] = ["CONSUME", "PUBLISH", "STREAM", "TXN_PUBLISH"];
 
-/// What is needed for a command. Nothing for those that everybody may send.
+/// Returns the permissions that a command requires.
 fn needed(name: &str, arguments: &Arguments) -> &'static [&'static str] {
     match name {
         "AUTH" | "HELP" | "NEGOTIATE" | "PROTOCOL_INFO" => &[],
@@ -33,7 +33,7 @@ fn needed(name: &str, arguments: &Arguments) -> &'static [&'static str] {
     }
 }
 
-pub(super) fn auth(state: &State, session: &mut Session, arguments: &Arguments) -> Said {
+pub(super) fn auth(state: &State, session: &mut Session, arguments: &Arguments) -> TextResult {
     let token = arguments.get("token");
     let (Some(principal), Some(token)) = (arguments.get("principal"), token) else {
         return Err("invalid_auth command=AUTH".to_owned().into());
@@ -42,16 +42,16 @@ pub(super) fn auth(state: &State, session: &mut Session, arguments: &Arguments) 
     Ok(format!("OK principal={principal} authenticated=true"))
 }
 
-/// Where authentication is off, nothing proves anything.
+/// Authenticates the connection. This always fails if authentication is off.
 fn log_in(state: &State, session: &mut Session, principal: &str, token: &str) -> Result<(), String> {
-    if !state.access.is_right(principal, token) {
+    if !state.access.is_valid_token(principal, token) {
         return Err("authentication_failed mechanism=PLAIN".to_owned());
     }
     session.principal = Some(principal.to_owned());
     Ok(())
 }
 
-/// Whether whoever speaks on a connection may send this. Every command that needs something may carry credentials too.
+/// Checks that the connection's principal may run a command. The command may carry its own credentials.
 pub(super) fn check(state: &State, session: &mut Session, name: &str, arguments: &Arguments) -> Result<(), String> {
     let needed = needed(name, arguments);
     if needed.is_empty() {
@@ -68,10 +68,10 @@ pub(super) fn check(state: &State, session: &mut Session, name: &str, arguments:
         if !users.contains_key(principal) {
             return Err(format!("authentication_failed principal={principal}"));
         }
-        if let Some(permission) = state.access.lacks(principal, needed) {
+        if let Some(permission) = state.access.missing_permission(principal, needed) {
             return Err(format!("NOT_AUTHORIZED_FOR_OPERATION command={name} permission={permission}"));
         }
-    } else if !ALWAYS.contains(&name) {
+    } else if !ALWAYS_CHECKED.contains(&name) {
         return Ok(());
     }
     let topic = arguments.get("topic");

@@ -1,25 +1,25 @@
-//! The arguments of a text command, read as the broker reads them.
+//! Parses command arguments the way the real broker does.
 //!
-//! `cursus_wire::Command::parse` is stricter: it refuses names that our own client would never send, and gives one error
-//! where the broker checks argument by argument in an order of its own. A broker's quirks are the point here.
+//! `cursus_wire::Command::parse` is too strict for this: the broker accepts more names, and each handler reports
+//! invalid arguments in its own order.
 
 use std::collections::BTreeMap;
 
-/// The words of a command behind its name. The last of several under one key wins; keys are case-sensitive; there is no
-/// quoting; an empty value counts as missing.
+/// A command's arguments. Keys are case-sensitive, the last duplicate wins, there is no quoting, and an empty value
+/// counts as missing.
 #[derive(Debug, Default)]
 pub(crate) struct Arguments {
     pairs: BTreeMap<String, String>,
-    /// Everything behind the first `message=`, white space off both ends; bytes, as a payload needn't be text.
+    /// The trimmed bytes after the first `message=`. They need not be UTF-8.
     message: Option<Vec<u8>>,
     last_word: String,
 }
 
-/// The key that swallows the rest of a command, even as the tail of another key.
+/// This key consumes the rest of the command, even if it is the suffix of another key.
 const MESSAGE: &[u8] = b"message=";
 
 impl Arguments {
-    /// Reads the text behind a command's name.
+    /// Parses the text after the command name.
     pub(crate) fn parse(text: &[u8]) -> Self {
         let at = text.windows(MESSAGE.len()).position(|window| window == MESSAGE);
         let (words, message) = match at {
@@ -33,7 +33,7 @@ impl Arguments {
                 pairs.insert(key.to_owned(), value.to_owned());
             }
         }
-        // The pairs of a batch commit are whatever follows the last space: of `P0:1, P1:2` only the second.
+        // A batch commit's pairs are the text after the last space, so `P0:1, P1:2` commits only partition 1.
         let whole = String::from_utf8_lossy(text);
         let last_word = whole.trim_end().rsplit(' ').next().unwrap_or_default().to_owned();
         Self { pairs, message, last_word }
@@ -56,7 +56,7 @@ impl Arguments {
         self.pairs.contains_key(key)
     }
 
-    /// A value that must be there, or the broker's text for its absence.
+    /// Returns a required value, or the broker's error text if it is missing.
     pub(crate) fn require(&self, key: &str, command: &str) -> Result<&str, String> {
         let code = match key {
             "producerId" => "producer_id",
@@ -65,12 +65,12 @@ impl Arguments {
         self.get(key).ok_or_else(|| format!("missing_{code} command={command}"))
     }
 
-    /// The message; nothing where it is missing or empty.
+    /// Returns the message, unless it is missing or empty.
     pub(crate) fn message(&self) -> Option<&[u8]> {
         self.message.as_deref().filter(|message| !message.is_empty())
     }
 
-    /// What follows the command's last space.
+    /// Returns the text after the command's last space.
     pub(crate) fn last_word(&self) -> &str {
         &self.last_word
     }

@@ -1,6 +1,6 @@
-//! What `structured_errors_v1` adds to an error: ` class=… retryable=…` right behind its code.
+//! Adds the `class=` and `retryable=` fields of `structured_errors_v1` to errors.
 
-/// Codes of readers that never carry either, negotiated or not.
+/// Fetch errors that never have these fields, even if the feature was negotiated.
 const BARE: [&str; 2] = ["NOT_LEADER", "OFFSET_OUT_OF_RANGE"];
 
 const AVAILABILITY: [&str; 13] = [
@@ -63,7 +63,7 @@ const VALIDATION: [&str; 9] = [
     "unsupported_topic_policy",
 ];
 
-/// The class that the broker gives a code, and whether it says that retrying helps.
+/// Returns the class and retryable flag that the broker gives an error code.
 pub(super) fn class(code: &str) -> (&'static str, bool) {
     let begins = |prefixes: &[&str]| prefixes.iter().any(|prefix| code.starts_with(prefix));
     let ends = |suffixes: &[&str]| suffixes.iter().any(|suffix| code.ends_with(suffix));
@@ -86,7 +86,7 @@ pub(super) fn class(code: &str) -> (&'static str, bool) {
     }
 }
 
-/// An error's text with class and retryable behind its code. What is there already is kept.
+/// Inserts `class=` and `retryable=` after an error's code, unless they are already present.
 pub(crate) fn structured(text: &str) -> String {
     let Some(rest) = text.strip_prefix("ERROR: ") else { return text.to_owned() };
     let (code, fields) = rest.split_at(rest.find(' ').unwrap_or(rest.len()));
@@ -111,7 +111,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_fields_come_right_behind_the_code_and_only_once() {
+    fn class_and_retryable_follow_the_code_and_appear_once() {
         for (text, expected) in [
             (
                 "ERROR: member_not_found member=z group=g",

@@ -10,18 +10,18 @@ use super::context::{Answer, Context, Session, StreamRequest};
 use crate::quote::quote;
 use crate::state::log::Slices;
 use crate::state::patterns;
-use crate::state::topics::Shelf;
+use crate::state::topics::PartitionLog;
 use crate::state::{DEFAULT_GROUP, State};
 
-/// How many records a reply has at most where the client says nothing.
+/// The maximum number of records per reply if the request has no `batch`.
 const DEFAULT_BATCH: u32 = 8_192;
 
-/// How often a waiting CONSUME looks again.
+/// The interval at which a long poll checks for records.
 const STEP: Duration = Duration::from_millis(100);
 
-/// What a CONSUME or a STREAM reads.
+/// The arguments that CONSUME and STREAM share.
 #[derive(Debug)]
-pub(super) struct Wanted<'a> {
+pub(super) struct FetchArguments<'a> {
     topic: &'a str,
     pub(super) partition: i64,
     group: &'a str,
@@ -47,7 +47,7 @@ fn isolation(arguments: &Arguments) -> Result<Isolation, String> {
         .ok_or_else(|| format!("invalid_isolation isolation={name}"))
 }
 
-impl<'a> Wanted<'a> {
+impl<'a> FetchArguments<'a> {
     pub(super) fn read(arguments: &'a Arguments, topic: &'a str, partition: &str) -> Result<Self, String> {
         let isolation = isolation(arguments)?;
         let partition = signed(partition).ok_or_else(|| failed(&format!("invalid partition value: {partition}")))?;
@@ -62,18 +62,18 @@ impl<'a> Wanted<'a> {
         Ok(Self { topic, partition, group, offset, batch: batch_size(arguments), isolation })
     }
 
-    /// The partitions to read with their topics' real names, or why there are none here.
-    fn find(&self, context: &Context<'_>) -> Result<Vec<(String, u32, Arc<Shelf>)>, String> {
+    /// Resolves the topic or pattern to the partition logs that this broker serves.
+    fn find(&self, context: &Context<'_>) -> Result<Vec<(String, u32, Arc<PartitionLog>)>, String> {
         context.shared.read(|state| {
             let number = u32::try_from(self.partition).ok();
             if state.is_cluster() {
-                // An unknown topic, a bad partition and a pattern all point at the answering broker itself.
+                // For an unknown topic, an invalid partition or a pattern, the broker redirects to itself.
                 let found = state.topic(self.topic, context.at()).zip(number);
                 let partition = found.and_then(|(topic, number)| topic.partition(number));
                 let leader = partition.map_or(context.broker, |partition| partition.leader);
                 return match partition {
                     Some(found) if leader == context.broker => {
-                        Ok(vec![(self.topic.to_owned(), number.unwrap_or_default(), found.shelf.clone())])
+                        Ok(vec![(self.topic.to_owned(), number.unwrap_or_default(), found.log_handle.clone())])
                     }
                     _ => Err(format!("NOT_LEADER LEADER_IS {}", state.endpoint(leader))),
                 };
@@ -90,13 +90,13 @@ impl<'a> Wanted<'a> {
         })
     }
 
-    pub(super) fn find_in(&self, state: &State, name: String) -> Result<(String, u32, Arc<Shelf>), String> {
+    pub(super) fn find_in(&self, state: &State, name: String) -> Result<(String, u32, Arc<PartitionLog>), String> {
         let Some(topic) = state.topics.get(&name) else {
             return Err(failed(&format!("topic '{name}' does not exist")));
         };
         let number = u32::try_from(self.partition).ok();
         match number.and_then(|number| Some((number, topic.partition(number)?))) {
-            Some((number, partition)) => Ok((name, number, partition.shelf.clone())),
+            Some((number, partition)) => Ok((name, number, partition.log_handle.clone())),
             None => {
                 let (partition, last) = (self.partition, i64::from(topic.count()) - 1);
                 Err(failed(&format!("partition {partition} out of range for topic '{name}' (0-{last})")))
@@ -104,26 +104,27 @@ impl<'a> Wanted<'a> {
         }
     }
 
-    /// Finds the same again: a topic may be gone meanwhile, or be another one of its name. Who leads isn't asked again.
+    /// Resolves the logs again, since a topic may be deleted or recreated during a long poll. Leadership is not
+    /// rechecked.
     fn find_again(
         &self,
         context: &Context<'_>,
-        found: Vec<(String, u32, Arc<Shelf>)>,
-    ) -> Result<Vec<(String, u32, Arc<Shelf>)>, String> {
+        found: Vec<(String, u32, Arc<PartitionLog>)>,
+    ) -> Result<Vec<(String, u32, Arc<PartitionLog>)>, String> {
         context.shared.read(|state| found.into_iter().map(|(name, ..)| self.find_in(state, name)).collect())
     }
 
-    fn read_from(&self, shelf: &Shelf, start: u64, batch: u32) -> Result<Slices, String> {
-        read(shelf, start, batch, self.isolation).map_err(|(earliest, latest)| {
+    fn read_from(&self, log_handle: &PartitionLog, start: u64, batch: u32) -> Result<Slices, String> {
+        read(log_handle, start, batch, self.isolation).map_err(|(earliest, latest)| {
             format!("OFFSET_OUT_OF_RANGE requested={start} earliest={earliest} latest={latest}")
         })
     }
 }
 
-/// Reads from a log, or gives its bounds where `start` is outside of them: beyond the end a committed reader finds
-/// nothing, for ever, and only the other one is told.
-fn read(shelf: &Shelf, start: u64, batch: u32, isolation: Isolation) -> Result<Slices, (u64, u64)> {
-    shelf.read(|log| {
+/// Reads from a log, or returns its bounds if `start` is out of range. A start past the end is an error only with
+/// `read_uncommitted`; `read_committed` gets an empty result.
+fn read(log_handle: &PartitionLog, start: u64, batch: u32, isolation: Isolation) -> Result<Slices, (u64, u64)> {
+    log_handle.read(|log| {
         log.check_range(start, isolation)?;
         Ok(match isolation {
             Isolation::ReadCommitted => log.read_committed(start, batch),
@@ -138,16 +139,9 @@ pub(crate) enum StreamEnd {
     Error,
 }
 
-/// Reads a stream's next batch, which may be empty.
-pub(crate) async fn read_stream(
-    context: &Context<'_>,
-    request: &StreamRequest,
-    position: u64,
-) -> Result<Slices, StreamEnd> {
-    if context.shared.options.is_v2() {
-        return super::v2::read_stream(context, request, position).await;
-    }
-    read(&request.shelf, position, request.batch, request.isolation)
+/// Reads a Wire v1 stream's next batch, which may be empty.
+pub(crate) fn read_stream(request: &StreamRequest, position: u64) -> Result<Slices, StreamEnd> {
+    read(&request.log_handle, position, request.batch, request.isolation)
         .map_err(|(earliest, latest)| StreamEnd::OutOfRange { requested: position, earliest, latest })
 }
 
@@ -160,7 +154,7 @@ async fn try_consume(context: &Context<'_>, session: &mut Session, arguments: &A
     let [Some(topic), Some(partition), Some(_), Some(_)] = mandatory else {
         return Err("invalid_consume_syntax".to_owned());
     };
-    let wanted = Wanted::read(arguments, topic, partition)?;
+    let wanted = FetchArguments::read(arguments, topic, partition)?;
     let wait = arguments.get("wait_ms").and_then(signed).and_then(|ms| u64::try_from(ms).ok()).unwrap_or(0);
     let until = context.shared.clock.now() + Duration::from_millis(wait.min(u64::from(u32::MAX)));
     let mut found = wanted.find(context)?;
@@ -180,23 +174,22 @@ async fn try_consume(context: &Context<'_>, session: &mut Session, arguments: &A
     }
 }
 
-/// Reads on in every partition that was found, up to a batch in all. The cursors move here, before anybody knows whether
-/// the reply can be written.
+/// Reads up to one batch in total from these partitions. The cursors advance even if the reply later fails to be sent.
 fn read_all(
     context: &Context<'_>,
     session: &mut Session,
-    wanted: &Wanted<'_>,
-    found: &[(String, u32, Arc<Shelf>)],
+    wanted: &FetchArguments<'_>,
+    found: &[(String, u32, Arc<PartitionLog>)],
 ) -> Result<Slices, String> {
     let mut all = Slices::default();
-    for (topic, number, shelf) in found {
+    for (topic, number, log_handle) in found {
         let cursor = format!("{topic}-{number}");
-        // The connection's own cursor, else what the group has committed, else what the client says.
+        // The connection's cursor takes precedence, then the committed offset, then the requested offset.
         let start = session.cursors.get(&cursor).copied();
         let now = context.shared.clock.now();
         let committed = || context.shared.read(|s| s.start(wanted.group, topic, *number, now));
         let start = start.or_else(committed).or(wanted.offset).unwrap_or(0);
-        let slices = wanted.read_from(shelf, start, wanted.batch - all.count)?;
+        let slices = wanted.read_from(log_handle, start, wanted.batch - all.count)?;
         if slices.count == 0 {
             continue;
         }
@@ -214,16 +207,16 @@ fn try_stream(context: &Context<'_>, arguments: &Arguments) -> Result<StreamRequ
     let [Some(topic), Some(partition), Some(_)] = ["topic", "partition", "group"].map(|key| arguments.get(key)) else {
         return Err("invalid_stream_syntax".to_owned());
     };
-    let wanted = Wanted::read(arguments, topic, partition)?;
+    let wanted = FetchArguments::read(arguments, topic, partition)?;
     let found = wanted.find(context)?;
     // A pattern streams its first match; the broker's clients never stream patterns.
-    let Some((topic, partition, shelf)) = found.into_iter().next() else {
+    let Some((topic, partition, log_handle)) = found.into_iter().next() else {
         return Err("invalid_stream_syntax".to_owned());
     };
     let now = context.shared.clock.now();
     let committed = context.shared.read(|s| s.start(wanted.group, &topic, partition, now));
     let latest = arguments.get("autoOffsetReset").is_some_and(|reset| reset.eq_ignore_ascii_case("latest"));
-    let start = committed.or(wanted.offset).unwrap_or_else(|| if latest { shelf.end() } else { 0 });
+    let start = committed.or(wanted.offset).unwrap_or_else(|| if latest { log_handle.end() } else { 0 });
     let (group, batch, isolation) = (wanted.group.to_owned(), wanted.batch, wanted.isolation);
-    Ok(StreamRequest { topic, partition, group, shelf, start, batch, isolation })
+    Ok(StreamRequest { topic, partition, group, log_handle, start, batch, isolation })
 }

@@ -1,4 +1,4 @@
-//! Who carries a command out, when and where, and what comes of it.
+//! The context in which command handlers run, and their result types.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -14,49 +14,49 @@ use crate::quote::quote;
 use crate::shared::Shared;
 use crate::state::layout::Layout;
 use crate::state::log::Slices;
-use crate::state::topics::Shelf;
+use crate::state::topics::PartitionLog;
 use crate::state::{At, Endpoint, State};
 
-/// Why a command isn't carried out.
+/// A command's error.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) struct Refused {
-    /// What is said behind `ERROR: `.
+    /// The reply text after `ERROR: `.
     pub(super) text: String,
-    /// A paused broker whose answer is awaited before that is said.
+    /// A paused broker that the command needs. The error is sent only if that broker does not resume in time.
     pub(super) awaits: Option<usize>,
 }
 
 impl Refused {
-    /// The same as a part of another text.
+    /// Wraps the error text in another text.
     pub(super) fn within(self, text: impl FnOnce(&str) -> String) -> Self {
         Self { text: text(&self.text), ..self }
     }
 
-    /// The same as the reason of an error.
+    /// Wraps the error as the `reason` of another error code.
     pub(super) fn because(self, code: &str) -> Self {
         self.within(|reason| format!("{code} reason={}", quote(reason)))
     }
 }
 
-/// Whatever else says why. The broker's texts are its displays.
+/// Converts any value whose `Display` output is a broker error text.
 impl<T: fmt::Display> From<T> for Refused {
     fn from(why: T) -> Self {
         Self { text: why.to_string(), awaits: None }
     }
 }
 
-/// The reply's text, or why there is none.
-pub(crate) type Said = Result<String, Refused>;
+/// The result of a command with a text reply.
+pub(crate) type TextResult = Result<String, Refused>;
 
-/// What to do once a request was carried out.
+/// The action that a connection takes after executing a request.
 #[derive(Debug)]
 pub(crate) enum Answer {
     Text(String),
     /// Reply with a text and close the connection.
     Last(String),
-    /// Reply with a batch: its head, and the records behind it.
+    /// Reply with a batch header and its records.
     Records(BytesMut, Slices),
-    /// The connection belongs to a stream from here on.
+    /// Dedicate the connection to a stream.
     Stream(StreamRequest),
     /// Send each of these in order; nothing if the list is empty.
     Several(Vec<Answer>),
@@ -70,35 +70,35 @@ pub(crate) struct StreamRequest {
     pub(crate) topic: String,
     pub(crate) partition: u32,
     pub(crate) group: String,
-    pub(crate) shelf: Arc<Shelf>,
+    pub(crate) log_handle: Arc<PartitionLog>,
     pub(crate) start: u64,
     pub(crate) batch: u32,
     pub(crate) isolation: Isolation,
 }
 
-impl From<Said> for Answer {
-    fn from(said: Said) -> Self {
-        Self::Text(said.unwrap_or_else(|Refused { text, .. }| format!("ERROR: {text}")))
+impl From<TextResult> for Answer {
+    fn from(result: TextResult) -> Self {
+        Self::Text(result.unwrap_or_else(|Refused { text, .. }| format!("ERROR: {text}")))
     }
 }
 
-/// What the broker remembers of a connection.
+/// Per-connection state.
 #[derive(Debug, Default)]
 pub(crate) struct Session {
     /// The cursors of CONSUME, by topic and partition, and on Wire v2 also by group, member and generation.
     pub(super) cursors: BTreeMap<String, u64>,
     /// Whether errors carry class and retryable.
     pub(crate) structured: bool,
-    /// Who speaks on it, once that is proved.
+    /// The authenticated principal.
     pub(crate) principal: Option<String>,
 }
 
-/// Where a client should have gone instead with this group; nothing where it is right here.
+/// Fails with a redirect unless this broker coordinates the group.
 pub(super) fn check_coordinator(state: &State, at: At, group: &str) -> Result<(), String> {
     if !state.is_cluster() {
         return Ok(());
     }
-    // Of a classic group it says that there is none, once it knows the other brokers.
+    // A recovering broker that already knows its peers reports classic groups as unknown instead; see `check_group`.
     if state.is_starting(at) || state.is_recovering(at) && state.subscriptions.has(group) {
         return Err("coordinator_not_available".to_owned());
     }
@@ -110,7 +110,7 @@ pub(super) fn check_coordinator(state: &State, at: At, group: &str) -> Result<()
     Err(format!("NOT_COORDINATOR host={host} port={port}"))
 }
 
-/// Whether a command about this group and topic is right here: one group, one topic.
+/// Checks that this broker coordinates the group and that the group is bound to this topic.
 pub(super) fn check_group(state: &State, at: At, group: &str, topic: &str) -> Result<(), Refused> {
     check_coordinator(state, at, group)?;
     if state.is_recovering(at) {
@@ -119,11 +119,11 @@ pub(super) fn check_group(state: &State, at: At, group: &str, topic: &str) -> Re
     Ok(state.groups.check_topic(group, topic)?)
 }
 
-/// Who carries a request out that may have to wait.
+/// The broker on which a request executes.
 pub(crate) struct Context<'a> {
     pub(crate) shared: &'a Arc<Shared>,
     pub(crate) broker: usize,
-    /// The broker is about to stop: don't wait for anything any more.
+    /// Cancelled when the broker starts to shut down, which ends all waits.
     pub(crate) drain: &'a CancellationToken,
 }
 
@@ -136,21 +136,21 @@ impl Context<'_> {
         At { broker: self.broker, now: self.shared.clock.now() }
     }
 
-    /// Carries something out. Where that needs a paused broker it waits for it, for as long as the others do until they
-    /// replace one.
-    pub(super) async fn carry_out<T>(
+    /// Runs a handler on the state. If it needs a paused broker, retries when that broker resumes, for up to the leader
+    /// election time.
+    pub(super) async fn execute<T>(
         &self,
         mut act: impl FnMut(&mut State, At) -> Result<T, Refused>,
     ) -> Result<T, Refused> {
         let until = self.shared.clock.now() + self.shared.options.leader_election;
         loop {
-            // First the mark, then the look: a change in between is seen at the next turn.
+            // Subscribe before running the handler, so that no change is missed.
             let mut changes = self.shared.watch();
             let done = self.shared.change(|state| act(state, self.at()));
             let Err(Refused { awaits: Some(broker), .. }) = done else { return done };
             let resumed = async {
                 while self.shared.read(|state| state.is_paused(broker)) {
-                    // The sender lives as long as `self`.
+                    // This cannot fail, because `self.shared` owns the sender.
                     let _ = changes.changed().await;
                 }
             };
@@ -163,7 +163,7 @@ impl Context<'_> {
         }
     }
 
-    /// Waits; not while the broker stops. Whether it did.
+    /// Sleeps for `duration`. Returns false if a shutdown interrupts the sleep.
     pub(super) async fn pause(&self, duration: Duration) -> bool {
         self.pause_until(self.shared.clock.now() + duration).await
     }
@@ -176,7 +176,7 @@ impl Context<'_> {
         }
     }
 
-    /// Looks every 100 ms, at most `times` times, until a topic is there, as writers do.
+    /// Waits for a topic to appear, retrying `times` times at 100 ms intervals, as the broker does for publishes.
     pub(super) async fn await_topic(&self, topic: &str, times: u32) -> Result<(), String> {
         for round in 0..=times {
             if self.shared.read(|state| state.topic(topic, self.at()).is_some()) {

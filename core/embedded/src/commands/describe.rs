@@ -1,15 +1,15 @@
-//! DESCRIBE, LIST_CLUSTER and CLUSTER_STATUS: what administrators look at.
+//! The admin commands DESCRIBE, LIST_CLUSTER and CLUSTER_STATUS.
 
 use cursus_wire::TextReply;
 use cursus_wire::reply::{Brokers, ListedBroker};
 use serde_json::{Value, json};
 
 use super::arguments::Arguments;
-use super::calendar::rfc3339;
-use super::context::Said;
+use super::timestamp::rfc3339;
+use super::context::TextResult;
 use crate::state::{At, Leaderless, State};
 
-pub(super) fn topic(state: &State, at: At, arguments: &Arguments) -> Said {
+pub(super) fn topic(state: &State, at: At, arguments: &Arguments) -> TextResult {
     let Some(name) = arguments.get("topic") else {
         return Err("missing_topic command=DESCRIBE".to_owned().into());
     };
@@ -17,7 +17,7 @@ pub(super) fn topic(state: &State, at: At, arguments: &Arguments) -> Said {
     let replicas = replicas(state);
     let mut out = format!("{{\n  \"status\": \"OK\",\n  \"topic\": {},\n  \"partitions\": [\n", json!(name));
     for (number, partition) in topic.partitions.iter().enumerate() {
-        let end = partition.shelf.end();
+        let end = partition.log_handle.end();
         let leader = match state.is_cluster() {
             true => state.raft_address(partition.leader),
             false => String::new(),
@@ -39,25 +39,25 @@ pub(super) fn topic(state: &State, at: At, arguments: &Arguments) -> Said {
     Ok(out)
 }
 
-/// The ids of all brokers; nothing where there is only one.
+/// Returns all broker ids, or `None` for a standalone broker.
 fn replicas(state: &State) -> Option<Vec<String>> {
     let ids = (0..state.brokers.len()).map(|broker| state.broker_id(broker));
     state.is_cluster().then(|| ids.collect())
 }
 
-/// A list as it stands in DESCRIBE's indented JSON.
+/// Formats a list with the indentation of DESCRIBE's JSON.
 fn nested(ids: &Option<Vec<String>>) -> String {
     let Some(ids) = ids else { return "null".to_owned() };
     let lines: Vec<String> = ids.iter().map(|id| format!("        {}", json!(id))).collect();
     format!("[\n{}\n      ]", lines.join(",\n"))
 }
 
-/// A broker's id, its address for the others and that for clients. One that is down is still called active.
+/// Returns a broker's id, Raft address and client address.
 fn broker(state: &State, broker: usize) -> [String; 3] {
     [state.broker_id(broker), state.raft_address(broker), state.endpoint(broker).to_string()]
 }
 
-pub(super) fn brokers(state: &State) -> Said {
+pub(super) fn brokers(state: &State) -> TextResult {
     if !state.is_cluster() {
         return Err("distribution_not_enabled".to_owned().into());
     }
@@ -68,7 +68,7 @@ pub(super) fn brokers(state: &State) -> Said {
     Ok(Brokers { brokers: each.collect() }.to_text())
 }
 
-pub(super) fn cluster(state: &State, at: At) -> Said {
+pub(super) fn cluster(state: &State, at: At) -> TextResult {
     if !state.is_cluster() {
         return Err("distribution_required command=CLUSTER_STATUS".to_owned().into());
     }
@@ -87,7 +87,7 @@ pub(super) fn cluster(state: &State, at: At) -> Said {
             json!({
                 "key": format!("{name}-{number}"), "topic": name, "partition": number,
                 "leader": state.broker_id(partition.leader), "leader_epoch": partition.epoch,
-                "replicas": replicas, "isr": replicas, "committed_hwm": partition.shelf.end(),
+                "replicas": replicas, "isr": replicas, "committed_hwm": partition.log_handle.end(),
                 "leader_available": state.is_running(partition.leader), "under_replicated": false,
             })
         })

@@ -1,9 +1,9 @@
-//! What a broker says that needs another one, and can't reach it.
+//! The errors that a broker returns if it cannot forward a request to another broker.
 
 use super::context::Refused;
 use crate::state::{Leaderless, State};
 
-/// Whether another broker answers this one. Of one that is paused it is known only once the time for an answer is over.
+/// Checks that another broker is reachable. If it is paused, the error is deferred until the request times out.
 pub(super) fn reach(state: &State, broker: usize) -> Result<(), Refused> {
     if state.is_running(broker) {
         return Ok(());
@@ -17,9 +17,8 @@ pub(super) fn reach(state: &State, broker: usize) -> Result<(), Refused> {
     Err(forward(&format!("dial tcp {address}: connect: connection refused")).into())
 }
 
-/// Whether the cluster can agree on something now: all that a group, a commit or a transaction changes. An error has this
-/// code.
-pub(super) fn agree(state: &State, code: &str) -> Result<(), Refused> {
+/// Checks that Raft can replicate a group, offset or transaction change. Fails with `code` if it cannot.
+pub(super) fn check_quorum(state: &State, code: &str) -> Result<(), Refused> {
     if !state.is_cluster() {
         return Ok(());
     }
@@ -34,8 +33,8 @@ pub(super) fn agree(state: &State, code: &str) -> Result<(), Refused> {
     Err(missing.within(|reason| format!("forward raft apply to leader: {reason}")).because(code))
 }
 
-/// Whether there is somebody to carry out what only the leader of the cluster does: all that concerns topics.
-pub(super) fn lead(state: &State) -> Result<(), Refused> {
+/// Checks that the Raft leader, which executes all topic commands, is reachable.
+pub(super) fn check_raft_leader(state: &State) -> Result<(), Refused> {
     if !state.is_cluster() {
         return Ok(());
     }

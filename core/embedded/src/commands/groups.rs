@@ -1,8 +1,8 @@
-//! The group protocol: FIND_COORDINATOR, REGISTER_GROUP, JOIN_GROUP, SYNC_GROUP, HEARTBEAT, LEAVE_GROUP, GROUP_STATUS,
-//! LIST_GROUPS.
+//! The classic group commands: FIND_COORDINATOR, REGISTER_GROUP, JOIN_GROUP, SYNC_GROUP, HEARTBEAT, LEAVE_GROUP,
+//! GROUP_STATUS and LIST_GROUPS.
 //!
-//! Replies are written here rather than by `cursus_wire`'s types where they repeat what the client sent: the broker
-//! takes any word for a name, and a negative generation, which those types rightly refuse.
+//! Replies that echo arguments are formatted here, because the broker accepts names and negative generations that the
+//! `cursus_wire` types reject.
 
 use std::time::Duration;
 
@@ -13,26 +13,26 @@ use serde::Serialize;
 use tokio::time::Instant;
 
 use super::arguments::{Arguments, signed};
-use super::calendar::rfc3339;
-use super::context::{Context, Refused, Said, check_coordinator, check_group};
-use super::forwarding::agree;
+use super::timestamp::rfc3339;
+use super::context::{Context, Refused, TextResult, check_coordinator, check_group};
+use super::forwarding::check_quorum;
 use crate::quote::quote;
 use crate::state::groups::Caller;
 use crate::state::transactions::coordinator_key;
 use crate::state::{At, DEFAULT_GROUP, Endpoint, State};
 
-/// What a group's coordinator says where the cluster couldn't agree on a change of the group.
-pub(super) const NOT_CHANGED: &str = "register_group_failed";
+/// The error code for a group change that cannot be replicated.
+pub(super) const REPLICATION_FAILED: &str = "register_group_failed";
 
 /// The arguments that all commands of a member have.
 #[derive(Clone, Copy)]
-pub(super) struct Named<'a> {
+pub(super) struct MemberArguments<'a> {
     pub(super) topic: &'a str,
     pub(super) group: &'a str,
     pub(super) member: &'a str,
 }
 
-impl<'a> Named<'a> {
+impl<'a> MemberArguments<'a> {
     pub(super) fn read(arguments: &'a Arguments, command: &str) -> Result<Self, String> {
         Ok(Self {
             topic: arguments.require("topic", command)?,
@@ -51,7 +51,7 @@ pub(super) fn generation(arguments: &Arguments, command: &str) -> Result<i64, St
     signed(text).ok_or_else(|| format!("invalid_generation command={command}"))
 }
 
-pub(super) fn find_coordinator(state: &State, at: At, arguments: &Arguments) -> Said {
+pub(super) fn find_coordinator(state: &State, at: At, arguments: &Arguments) -> TextResult {
     let group = arguments.get("group");
     let transactional = ["transactional_id", "txn", "transaction"].into_iter().find_map(|key| arguments.get(key));
     let (key, kind) = match (group, transactional) {
@@ -67,18 +67,18 @@ pub(super) fn find_coordinator(state: &State, at: At, arguments: &Arguments) -> 
     Ok(Coordinator { kind, id: state.broker_id(broker), host, port }.to_text())
 }
 
-pub(super) fn register(state: &mut State, at: At, arguments: &Arguments) -> Said {
+pub(super) fn register(state: &mut State, at: At, arguments: &Arguments) -> TextResult {
     let topic = arguments.require("topic", "REGISTER_GROUP")?;
     let group = arguments.require("group", "REGISTER_GROUP")?;
     let found = state.topic(topic, at).ok_or_else(|| format!("topic_not_found topic={topic}"))?;
     let partitions = found.count();
     check_classic(state, group)?;
-    agree(state, NOT_CHANGED)?;
+    check_quorum(state, REPLICATION_FAILED)?;
     state.groups.register(group, topic, partitions)?;
     Ok(format!("OK group={group} topic={topic} registered=true"))
 }
 
-/// A group is of one kind for good.
+/// Rejects a subscription group. A group's protocol never changes.
 fn check_classic(state: &State, group: &str) -> Result<(), String> {
     if state.subscriptions.has(group) {
         return Err(format!("group_protocol_mismatch group={group} expected={SUBSCRIPTION_GROUPS} actual=classic"));
@@ -92,13 +92,13 @@ pub(super) fn membership(generation: i64, member: &str, partitions: &[u32]) -> S
     format!("OK generation={generation} member={member} assignments=[{}]", partitions.join(" "))
 }
 
-/// JOIN_GROUP: as a new member, or with the id and the generation that it had.
-pub(super) async fn join(context: &Context<'_>, arguments: &Arguments) -> Said {
+/// JOIN_GROUP: adds a new member, or resumes a membership if a generation is given.
+pub(super) async fn join(context: &Context<'_>, arguments: &Arguments) -> TextResult {
     const NAME: &str = "JOIN_GROUP";
-    let named = Named::read(arguments, NAME)?;
+    let named = MemberArguments::read(arguments, NAME)?;
     if arguments.get("generation").is_some() {
         return context
-            .carry_out(|state, at| {
+            .execute(|state, at| {
                 check_group(state, at, named.group, named.topic)?;
                 let generation = generation(arguments, NAME)?;
                 let partitions = state.groups.sync(named.caller(generation), at.now)?;
@@ -106,18 +106,18 @@ pub(super) async fn join(context: &Context<'_>, arguments: &Arguments) -> Said {
             })
             .await;
     }
-    // One that doesn't know the group yet first learns of it.
+    // A recovering broker delays the join until it has restored its groups.
     let recovered =
         context.shared.read(|state| state.recovered(context.broker).filter(|_| !state.is_starting(context.at())));
     if let Some(recovered) = recovered {
         context.pause_until(recovered).await;
     }
-    let (generation, member, partitions) = context.carry_out(|state, at| enter(state, at, named)).await?;
+    let (generation, member, partitions) = context.execute(|state, at| enter(state, at, named)).await?;
     if !partitions.is_empty() || !context.shared.options.is_cluster() {
         return Ok(membership(generation, &member, &partitions));
     }
-    // In a cluster the broker looks ten times, every 50 ms, for an assignment that isn't empty. One that has come
-    // meanwhile is of the generation it came with.
+    // In a cluster, the broker checks ten times at 50 ms intervals for a non-empty assignment, and replies with the
+    // generation in which it finds one.
     for _ in 0..10 {
         if !context.pause(Duration::from_millis(50)).await {
             break;
@@ -135,12 +135,12 @@ pub(super) async fn join(context: &Context<'_>, arguments: &Arguments) -> Said {
     Ok(membership(now, &member, &[]))
 }
 
-/// A new member, under the name it gave and four digits.
-pub(super) fn enter(state: &mut State, at: At, named: Named<'_>) -> Result<(i64, String, Vec<u32>), Refused> {
-    let Named { topic, group, member } = named;
+/// Adds a member whose id is the requested name plus four random digits.
+pub(super) fn enter(state: &mut State, at: At, named: MemberArguments<'_>) -> Result<(i64, String, Vec<u32>), Refused> {
+    let MemberArguments { topic, group, member } = named;
     check_group(state, at, group, topic)?;
     check_classic(state, group)?;
-    agree(state, NOT_CHANGED)?;
+    check_quorum(state, REPLICATION_FAILED)?;
     if state.groups.get(group).is_none() {
         let missing =
             || if state.is_cluster() { missing_in_cluster(topic) } else { format!("topic_not_found topic={topic}") };
@@ -152,39 +152,39 @@ pub(super) fn enter(state: &mut State, at: At, named: Named<'_>) -> Result<(i64,
     Ok((generation, member, partitions))
 }
 
-/// The coordinator of a cluster wraps what its Raft leader said.
+/// Builds the error for a missing topic, in which the coordinator wraps the Raft leader's error.
 fn missing_in_cluster(topic: &str) -> String {
     let inner = format!("topic '{topic}' not found during group join");
     let outer = format!("leader raft apply: ERROR: raft_apply_failed reason={}", quote(&inner));
     format!("register_group_failed reason={}", quote(&outer))
 }
 
-pub(super) fn sync(state: &mut State, at: At, arguments: &Arguments) -> Said {
+pub(super) fn sync(state: &mut State, at: At, arguments: &Arguments) -> TextResult {
     const NAME: &str = "SYNC_GROUP";
-    let named = Named::read(arguments, NAME)?;
+    let named = MemberArguments::read(arguments, NAME)?;
     check_group(state, at, named.group, named.topic)?;
     let generation = generation(arguments, NAME)?;
     let partitions = state.groups.sync(named.caller(generation), at.now)?;
     Ok(membership(generation, named.member, &partitions))
 }
 
-pub(super) fn heartbeat(state: &mut State, at: At, arguments: &Arguments) -> Said {
+pub(super) fn heartbeat(state: &mut State, at: At, arguments: &Arguments) -> TextResult {
     const NAME: &str = "HEARTBEAT";
-    let named = Named::read(arguments, NAME)?;
+    let named = MemberArguments::read(arguments, NAME)?;
     check_group(state, at, named.group, named.topic)?;
     let generation = generation(arguments, NAME)?;
     state.groups.heartbeat(named.caller(generation), at.now)?;
     Ok(format!("OK member={} generation={generation}", named.member))
 }
 
-pub(super) fn leave(state: &mut State, at: At, arguments: &Arguments) -> Said {
+pub(super) fn leave(state: &mut State, at: At, arguments: &Arguments) -> TextResult {
     const NAME: &str = "LEAVE_GROUP";
-    let named = Named::read(arguments, NAME)?;
-    // Unlike the others, this one looks at the generation before anything else.
+    let named = MemberArguments::read(arguments, NAME)?;
+    // Unlike the other commands, LEAVE_GROUP parses the generation before it checks the group.
     let generation = generation(arguments, NAME)?;
     check_group(state, at, named.group, named.topic)?;
     state.groups.check_generation(named.caller(generation))?;
-    agree(state, NOT_CHANGED)?;
+    check_quorum(state, REPLICATION_FAILED)?;
     state.groups.leave(named.caller(generation), at.now)?;
     Ok(format!("OK group={} member={} left=true", named.group, named.member))
 }
@@ -210,7 +210,7 @@ struct MemberStatus<'a> {
     assignments: &'a [u32],
 }
 
-pub(super) fn status(state: &State, at: At, arguments: &Arguments) -> Said {
+pub(super) fn status(state: &State, at: At, arguments: &Arguments) -> TextResult {
     let name = arguments.require("group", "GROUP_STATUS")?;
     let time = |when: Instant| rfc3339(Some(state.date_of(when)));
     check_coordinator(state, at, name)?;
@@ -221,7 +221,7 @@ pub(super) fn status(state: &State, at: At, arguments: &Arguments) -> Said {
     })?;
     let members = group.members.iter().map(|(id, member)| MemberStatus {
         member_id: id,
-        last_heartbeat: time(member.heard),
+        last_heartbeat: time(member.last_seen),
         assignments: &member.partitions,
     });
     let status = Status {
@@ -239,7 +239,7 @@ pub(super) fn status(state: &State, at: At, arguments: &Arguments) -> Said {
 }
 
 pub(super) fn list(state: &State, at: At) -> String {
-    // Only the broker that carried out the first CREATE knows of the default group, in a cluster the Raft leader.
+    // Only the broker that executed the first CREATE lists the default group. In a cluster, that is the Raft leader.
     let knows = !state.is_cluster() || state.raft_leader() == Ok(at.broker);
     let groups = state.groups.names().filter(|name| knows || *name != DEFAULT_GROUP);
     let groups = groups.chain(state.subscriptions.names()).filter(|_| !state.is_recovering(at));

@@ -1,12 +1,12 @@
-//! What a frame's body turns out to be.
+//! Classifies the body of a request frame.
 //!
-//! The broker looks at a body three times: as a batch of records, as a bare command, and as a command in its envelope.
-//! What none of these fits is answered differently, and only some of it ends the connection.
+//! The broker tries three interpretations in order: a record batch, a bare command, and a command in an envelope. If
+//! none fits, the kind of failure determines the error and whether the connection closes.
 
 use cursus_wire::batch::MAGIC;
 
-/// All first words that the broker knows. Some of them aren't carried out here (see `commands`), but none is malformed.
-pub(crate) const WORDS: [&str; 53] = [
+/// All command names that the broker recognises, including those that are not implemented here.
+pub(crate) const COMMAND_NAMES: [&str; 53] = [
     "APPEND_STREAM",
     "AUTH",
     "BATCH_COMMIT",
@@ -56,41 +56,41 @@ pub(crate) const WORDS: [&str; 53] = [
     "TXN_PUBLISH",
     "TXN_STATUS",
     "UNSUBSCRIBE",
-    // The names under which faults and the log of requests know what isn't a command.
+    // Pseudo-commands, by which faults and the request log identify other requests.
     BATCH,
     MALFORMED,
     UNDECODABLE,
     UNKNOWN,
 ];
 
-/// The entries of [`WORDS`] that a Wire v1 broker does not know.
+/// The entries of [`COMMAND_NAMES`] that a Wire v1 broker does not know.
 const V2_ONLY: [&str; 2] = ["BROWSE_MESSAGES", "TRUNCATE"];
 
-/// The name of a batch of records that a producer sends.
+/// The pseudo-command for a producer's record batch.
 pub(crate) const BATCH: &str = "BATCH";
-/// The name of a body that holds no command.
+/// The pseudo-command for an envelope without a known command.
 pub(crate) const MALFORMED: &str = "MALFORMED";
-/// The name of a body that can't be opened.
+/// The pseudo-command for an invalid envelope.
 pub(crate) const UNDECODABLE: &str = "UNDECODABLE";
-/// The name of a known word that is written as no command is.
+/// The pseudo-command for a known command name with invalid syntax.
 pub(crate) const UNKNOWN: &str = "UNKNOWN";
 
-/// The commands that stand alone. LIST_OFFSETS and NEGOTIATE exist with and without arguments.
-const ALONE: [&str; 8] =
+/// The commands without arguments. LIST_OFFSETS and NEGOTIATE may also have some.
+const WITHOUT_ARGUMENTS: [&str; 8] =
     ["CLUSTER_STATUS", "HELP", "LIST", "LIST_CLUSTER", "LIST_GROUPS", "LIST_OFFSETS", "NEGOTIATE", "PROTOCOL_INFO"];
 
-/// A frame's body, recognised.
+/// A classified request.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Incoming<'a> {
     /// A batch of records to append.
     Batch,
-    /// A command's word and the text behind it.
+    /// A command's name and argument text.
     Command(&'static str, &'a [u8]),
-    /// A known word, but not written as the command is: answered, and the connection stays.
+    /// A known command name with invalid syntax. The broker replies with an error and keeps the connection.
     Unknown(&'a [u8]),
-    /// No known word in the envelope: answered, then the connection closes.
+    /// An envelope without a known command. The broker replies with an error and closes the connection.
     Malformed,
-    /// No envelope: answered with this reason, and the connection stays.
+    /// An invalid envelope. The broker replies with this reason and keeps the connection.
     Undecodable(&'static str),
 }
 
@@ -124,11 +124,11 @@ impl<'a> Incoming<'a> {
     /// Classifies a command line that starts with `name`.
     pub(crate) fn named(name: &'static str, text: &'a [u8]) -> Self {
         match text[name.len()..].split_first() {
-            // An argument follows a space and nothing else.
-            Some((b' ', rest)) if !ALONE.contains(&name) || matches!(name, "LIST_OFFSETS" | "NEGOTIATE") => {
+            // Only a space may separate the name from the arguments.
+            Some((b' ', rest)) if !WITHOUT_ARGUMENTS.contains(&name) || matches!(name, "LIST_OFFSETS" | "NEGOTIATE") => {
                 Self::Command(name, rest)
             }
-            None if ALONE.contains(&name) => Self::Command(name, &[]),
+            None if WITHOUT_ARGUMENTS.contains(&name) => Self::Command(name, &[]),
             _ => Self::Unknown(text),
         }
     }
@@ -151,17 +151,17 @@ pub(crate) fn text(body: &[u8]) -> &[u8] {
     if word(bare).is_some() { bare } else { trim(body.get(2..).unwrap_or_default(), true) }
 }
 
-/// The known word that a text begins with, in any case.
+/// Returns the command name that the text starts with, ignoring case.
 fn word(text: &[u8]) -> Option<&'static str> {
     let end = text.iter().position(|byte| b" \t\r\n".contains(byte)).unwrap_or(text.len());
     let name = std::str::from_utf8(&text[..end]).ok()?;
     command_named(name)
 }
 
-/// The Wire v1 command of this name, in any case.
+/// Looks up a Wire v1 command by name, ignoring case.
 pub(crate) fn command_named(name: &str) -> Option<&'static str> {
     let internal = [BATCH, MALFORMED, UNDECODABLE, UNKNOWN];
-    WORDS
+    COMMAND_NAMES
         .into_iter()
         .find(|word| word.eq_ignore_ascii_case(name))
         .filter(|word| !internal.contains(word) && !V2_ONLY.contains(word))
@@ -187,14 +187,14 @@ mod tests {
     }
 
     #[test]
-    fn a_known_word_written_wrongly_is_unknown() {
+    fn known_name_with_invalid_syntax_is_unknown() {
         for text in [&b"LIST x"[..], b"CREATE", b"METADATA\ttopic=p"] {
             assert_eq!(Incoming::of(text), Incoming::Unknown(text), "{}", String::from_utf8_lossy(text));
         }
     }
 
     #[test]
-    fn what_holds_no_command_is_malformed_or_undecodable() {
+    fn body_without_a_command_is_malformed_or_undecodable() {
         assert_eq!(Incoming::of(b"\0\0BOGUS x=1"), Incoming::Malformed);
         assert_eq!(Incoming::of(b"\0\0BATCH"), Incoming::Malformed);
         assert_eq!(Incoming::of(b"\0\0"), Incoming::Malformed);

@@ -1,9 +1,9 @@
-//! What the broker does with each command. A command's function gives its reply's text, or the text behind `ERROR: `; the
-//! order of the checks in each, and the texts, are the broker's.
+//! The command handlers. Each returns the reply text, or the error text that follows `ERROR: `. The texts and the order
+//! of the checks match the real broker.
 
 mod access;
 mod arguments;
-mod calendar;
+mod timestamp;
 pub(crate) mod classes;
 mod consume;
 mod context;
@@ -27,10 +27,10 @@ pub(crate) use context::{Answer, Context, Session, StreamRequest};
 use crate::quote::quote;
 use crate::state::{At, State};
 use arguments::Arguments;
-use context::Said;
+use context::TextResult;
 use incoming::Incoming;
 
-pub(crate) async fn carry_out(
+pub(crate) async fn execute(
     context: &Context<'_>,
     session: &mut Session,
     incoming: Incoming<'_>,
@@ -59,10 +59,10 @@ pub(crate) async fn carry_out(
         return answer;
     }
     match name {
-        // Where there are none, they are words that a broker doesn't know.
-        _ if subscriptions::is_one(name) && context.shared.options.subscription_groups.is_none() => malformed(),
-        _ if subscriptions::is_one(name) => {
-            context.carry_out(|state, at| subscriptions::carry_out(state, at, name, text)).await.into()
+        // A broker without subscription groups does not recognise their commands.
+        _ if subscriptions::is_subscription_command(name) && context.shared.options.subscription_groups.is_none() => malformed(),
+        _ if subscriptions::is_subscription_command(name) => {
+            context.execute(|state, at| subscriptions::execute(state, at, name, text)).await.into()
         }
         "CONSUME" => consume::consume(context, session, &arguments).await,
         "STREAM" => consume::stream(context, &arguments),
@@ -71,20 +71,20 @@ pub(crate) async fn carry_out(
         "AUTH" => context.shared.read(|state| access::auth(state, session, &arguments)).into(),
         "LIST" => {
             let session = &*session;
-            context.carry_out(|state, at| topics::list(state, at, session.principal.as_deref())).await.into()
+            context.execute(|state, at| topics::list(state, at, session.principal.as_deref())).await.into()
         }
         "NEGOTIATE" => protocol::negotiate(&context.shared.options, session, &arguments).into(),
         _ => {
-            if let Some(said) = context.shared.read(|state| look(state, context.at(), name, &arguments)) {
-                return said.into();
+            if let Some(result) = context.shared.read(|state| execute_read(state, context.at(), name, &arguments)) {
+                return result.into();
             }
-            context.carry_out(|state, at| act(state, at, name, &arguments)).await.into()
+            context.execute(|state, at| execute_write(state, at, name, &arguments)).await.into()
         }
     }
 }
 
-/// The commands that change nothing; nothing where it isn't one of them.
-fn look(state: &State, at: At, name: &str, arguments: &Arguments) -> Option<Said> {
+/// Executes a read-only command. Returns `None` for any other command.
+fn execute_read(state: &State, at: At, name: &str, arguments: &Arguments) -> Option<TextResult> {
     Some(match name {
         "HELP" => Ok(protocol::help(&state.options)),
         "PROTOCOL_INFO" => Ok(protocol::info(&state.options)),
@@ -101,8 +101,8 @@ fn look(state: &State, at: At, name: &str, arguments: &Arguments) -> Option<Said
     })
 }
 
-/// Those that do, or need another broker.
-fn act(state: &mut State, at: At, name: &str, arguments: &Arguments) -> Said {
+/// Executes a command that changes state or needs another broker.
+fn execute_write(state: &mut State, at: At, name: &str, arguments: &Arguments) -> TextResult {
     match name {
         "CREATE" => topics::create(state, at, arguments),
         "DELETE" => topics::delete(state, arguments),
@@ -119,6 +119,6 @@ fn act(state: &mut State, at: At, name: &str, arguments: &Arguments) -> Said {
         "TXN_PUBLISH" => transactions::publish(state, at, arguments),
         "SEND_OFFSETS_TO_TXN" => transactions::send_offsets(state, at, arguments),
         "END_TXN" => transactions::end(state, at, arguments),
-        _ => Err(format!("command_failed reason=\"the embedded cluster doesn't carry out {name}\"").into()),
+        _ => Err(format!("command_failed reason=\"the embedded cluster does not implement {name}\"").into()),
     }
 }

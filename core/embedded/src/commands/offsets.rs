@@ -4,32 +4,32 @@ use cursus_wire::TextReply;
 use cursus_wire::reply::{BatchCommitted, Done, Offset};
 
 use super::arguments::{Arguments, signed, unsigned};
-use super::context::{Said, check_coordinator, check_group};
-use super::forwarding::agree;
-use super::groups::{Named, generation};
+use super::context::{TextResult, check_coordinator, check_group};
+use super::forwarding::check_quorum;
+use super::groups::{MemberArguments, generation};
 use super::subscriptions;
 use crate::quote::quote;
 use crate::state::groups::Regression;
 use crate::state::{At, State};
 
-/// A partition's number. What is beyond 32 bits no group has, whatever the number says.
+/// Parses a partition number. Values over 32 bits saturate, and so match no partition.
 pub(super) fn partition(text: &str) -> Option<u32> {
     signed(text).filter(|number| *number >= 0).map(|number| u32::try_from(number).unwrap_or(u32::MAX))
 }
 
-/// In a subscription group a member's epoch stands where others have the group's generation.
+/// Parses the member epoch, which subscription groups send in the `generation` argument.
 fn epoch(arguments: &Arguments, command: &str) -> Result<u64, String> {
     unsigned(arguments.require("generation", command)?).ok_or_else(|| format!("invalid_generation command={command}"))
 }
 
-pub(super) fn fetch(state: &mut State, at: At, arguments: &Arguments) -> Said {
+pub(super) fn fetch(state: &mut State, at: At, arguments: &Arguments) -> TextResult {
     const NAME: &str = "FETCH_OFFSET";
     let topic = arguments.require("topic", NAME)?;
     let number = signed(arguments.require("partition", NAME)?).ok_or("invalid_partition")?;
     let group = arguments.require("group", NAME)?;
     check_coordinator(state, at, group)?;
     if state.subscriptions.has(group) {
-        // Who names no member isn't about to read, and only asks.
+        // A request without a member is only a lookup, so it needs no ownership check.
         let member = arguments.get("member").map(|member| Ok::<_, String>((member, epoch(arguments, NAME)?)));
         return subscriptions::fetch(state, at, (group, member.transpose()?), (topic, number));
     }
@@ -41,26 +41,26 @@ pub(super) fn fetch(state: &mut State, at: At, arguments: &Arguments) -> Said {
     Ok(Offset { offset, committed: None }.to_text())
 }
 
-pub(super) fn commit(state: &mut State, at: At, arguments: &Arguments) -> Said {
+pub(super) fn commit(state: &mut State, at: At, arguments: &Arguments) -> TextResult {
     const NAME: &str = "COMMIT_OFFSET";
     let topic = arguments.require("topic", NAME)?;
     let number = partition(arguments.require("partition", NAME)?).ok_or("invalid_partition")?;
     let group = arguments.require("group", NAME)?;
     let offset = unsigned(arguments.require("offset", NAME)?).ok_or("invalid_offset")?;
     check_group(state, at, group, topic)?;
-    let named = Named::read(arguments, NAME)?;
+    let named = MemberArguments::read(arguments, NAME)?;
     if state.subscriptions.has(group) {
         let epoch = epoch(arguments, NAME)?;
-        let dry = arguments.get("validate_only") == Some("true");
-        subscriptions::commit(state, at, named, epoch, &[(number, offset)], dry)?;
-        return Ok(if dry { "OK validated=true".to_owned() } else { Done.to_text() });
+        let dry_run = arguments.get("validate_only") == Some("true");
+        subscriptions::commit(state, at, named, epoch, &[(number, offset)], dry_run)?;
+        return Ok(if dry_run { "OK validated=true".to_owned() } else { Done.to_text() });
     }
     let caller = named.caller(generation(arguments, NAME)?);
     state.groups.check_owner(caller, number)?;
     if arguments.get("validate_only") == Some("true") {
         return Ok("OK validated=true".to_owned());
     }
-    agree(state, "offset_sync_failed")?;
+    check_quorum(state, "offset_sync_failed")?;
     let done = state.groups.commit(group, &[(number, offset)], at.now, state.commit_lag())?;
     match done {
         Ok(()) => Ok(Done.to_text()),
@@ -72,10 +72,10 @@ pub(super) fn commit(state: &mut State, at: At, arguments: &Arguments) -> Said {
     }
 }
 
-pub(super) fn commit_batch(state: &mut State, at: At, arguments: &Arguments) -> Said {
+pub(super) fn commit_batch(state: &mut State, at: At, arguments: &Arguments) -> TextResult {
     const NAME: &str = "BATCH_COMMIT";
-    let named = Named::read(arguments, NAME)?;
-    let Named { topic, group, .. } = named;
+    let named = MemberArguments::read(arguments, NAME)?;
+    let MemberArguments { topic, group, .. } = named;
     let caller = named.caller(generation(arguments, NAME)?);
     state.groups.check_topic(group, topic)?;
     check_group(state, at, group, topic)?;
@@ -91,12 +91,12 @@ pub(super) fn commit_batch(state: &mut State, at: At, arguments: &Arguments) -> 
         state.groups.check_owner(caller, number)?;
         offsets.push((number, offset));
     }
-    agree(state, "raft_batch_apply_failed")?;
+    check_quorum(state, "raft_batch_apply_failed")?;
     let done = state.groups.commit(group, &offsets, at.now, state.commit_lag())?;
     match done {
         Ok(()) => Ok(BatchCommitted { count: offsets.len() }.to_text()),
         Err(Regression { partition, current, attempted }) => {
-            // A cluster finds out only when Raft applies it.
+            // A cluster detects the regression only when Raft applies the commit.
             let code = if state.is_cluster() { "raft_apply_failed" } else { "offset_regression" };
             Err(format!(
                 "{code} reason=\"offset regression for group={group} topic={topic} partition={partition}: \

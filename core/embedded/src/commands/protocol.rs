@@ -7,8 +7,8 @@ use cursus_wire::command::SUBSCRIPTION_GROUPS;
 use cursus_wire::reply::{Negotiated, ProtocolInfo};
 
 use super::arguments::{Arguments, signed};
-use super::context::{Said, Session};
-use super::incoming::{WORDS, command_named};
+use super::context::{TextResult, Session};
+use super::incoming::{COMMAND_NAMES, command_named};
 use super::subscriptions;
 use crate::options::Options;
 use crate::quote::quote;
@@ -31,7 +31,7 @@ fn owned(names: &[&str]) -> Vec<String> {
     names.iter().map(|name| (*name).to_owned()).collect()
 }
 
-/// The features that there are, in their order.
+/// Returns the supported features, sorted by name.
 fn features(options: &Options) -> Vec<&'static str> {
     let more = options.subscription_groups.map(|_| SUBSCRIPTION_GROUPS);
     let mut features: Vec<_> = FEATURES.into_iter().chain(more).collect();
@@ -51,12 +51,12 @@ pub(super) fn info(options: &Options) -> String {
 }
 
 pub(super) fn help(options: &Options) -> String {
-    let has = |word: &&str| options.subscription_groups.is_some() || !subscriptions::is_one(word);
-    let names: Vec<&str> = WORDS.into_iter().filter(|word| command_named(word).is_some()).filter(has).collect();
+    let has = |word: &&str| options.subscription_groups.is_some() || !subscriptions::is_subscription_command(word);
+    let names: Vec<&str> = COMMAND_NAMES.into_iter().filter(|word| command_named(word).is_some()).filter(has).collect();
     format!("OK commands={}", names.join(","))
 }
 
-pub(super) fn negotiate(options: &Options, session: &mut Session, arguments: &Arguments) -> Said {
+pub(super) fn negotiate(options: &Options, session: &mut Session, arguments: &Arguments) -> TextResult {
     // These errors carry class and retryable on every connection.
     let refuse = |code: &str, fields: String| Err(format!("{code} class=validation retryable=false {fields}").into());
     let Some(version) = arguments.get("version") else {
@@ -87,7 +87,7 @@ pub(super) fn negotiate(options: &Options, session: &mut Session, arguments: &Ar
     if required && !unsupported.is_empty() {
         return refuse("UNSUPPORTED_FEATURE", format!("features={}", unsupported.join(",")));
     }
-    // Each success replaces what was agreed before.
+    // Each successful negotiation replaces the previous one.
     session.structured = enabled.contains(&STRUCTURED);
     Ok(Negotiated { version: 1, enabled: owned(&enabled), unsupported: owned(&unsupported) }.to_text())
 }

@@ -9,14 +9,14 @@ use cursus_wire::binary::record::Entry;
 use cursus_wire::reply::Published;
 
 use super::arguments::{Arguments, signed, unsigned};
-use super::context::{Answer, Context, Refused, Said};
+use super::context::{Answer, Context, Refused, TextResult};
 use super::forwarding::reach;
 use crate::quote::quote;
 use crate::state::INTERNAL_TOPIC;
 use crate::state::layout::{Layout, to_entry, to_record};
-use crate::state::topics::Shelf;
+use crate::state::topics::PartitionLog;
 
-/// What a record takes on the broker's disk beside its value, as its refusal of a full frame shows.
+/// The real broker's on-disk overhead per record, derived from its error for an oversized record.
 const DISK_OVERHEAD: usize = 27;
 
 fn is_transactional(details: &RecordDetails<'_>) -> bool {
@@ -34,12 +34,12 @@ fn is_acks(context: &Context<'_>, text: &str) -> bool {
         || text == "none" && context.shared.options.is_v2()
 }
 
-/// What Go says about a text that is no number.
-pub(super) fn no_number(parser: &str, text: &str) -> String {
+/// Formats Go's error for an invalid number.
+pub(super) fn invalid_number(parser: &str, text: &str) -> String {
     format!("strconv.{parser}: parsing {}: invalid syntax", quote(text))
 }
 
-/// A number of the arguments, or Go's complaint about it.
+/// Parses an optional numeric argument, failing with Go's error text.
 pub(super) fn number<T>(
     arguments: &Arguments,
     key: &str,
@@ -48,10 +48,10 @@ pub(super) fn number<T>(
     read: impl Fn(&str) -> Option<T>,
 ) -> Result<Option<T>, String> {
     let Some(text) = arguments.get(key) else { return Ok(None) };
-    read(text).map(Some).ok_or_else(|| format!("{code} reason={}", quote(&no_number(parser, text))))
+    read(text).map(Some).ok_or_else(|| format!("{code} reason={}", quote(&invalid_number(parser, text))))
 }
 
-pub(super) async fn text(context: &Context<'_>, arguments: &Arguments) -> Said {
+pub(super) async fn text(context: &Context<'_>, arguments: &Arguments) -> TextResult {
     const NAME: &str = "PUBLISH";
     let topic = arguments.require("topic", NAME)?;
     let message = arguments.message().ok_or("missing_message command=PUBLISH")?;
@@ -72,10 +72,10 @@ pub(super) async fn text(context: &Context<'_>, arguments: &Arguments) -> Said {
     context.await_topic(topic, 5).await?;
     let mut key = arguments.get("key").unwrap_or_default();
     let cluster = context.shared.options.is_cluster();
-    // Whoever waits for a paused leader doesn't choose again.
+    // Keep the chosen partition across retries while its leader is paused.
     let mut chosen = partition.map(|number| u32::try_from(number).unwrap_or(u32::MAX));
-    let (shelf, idempotent, leader) = context
-        .carry_out(|state, _| {
+    let (log_handle, idempotent, leader) = context
+        .execute(|state, _| {
             let found = state.topics.get_mut(topic).ok_or_else(|| format!("topic_not_found topic={topic}"))?;
             let number = *chosen.get_or_insert_with(|| found.choose(key.as_bytes()));
             let missing = || format!("partition_not_found partition={}", partition.unwrap_or_default());
@@ -83,16 +83,16 @@ pub(super) async fn text(context: &Context<'_>, arguments: &Arguments) -> Said {
             if ["transactional_id", "transaction_state", "transaction_marker"].iter().any(|key| arguments.has(key)) {
                 return Err("transaction_metadata_forbidden command=PUBLISH".into());
             }
-            // A forwarded command names the partition that was chosen, and has lost the key it was chosen by.
+            // The real broker drops the key when it forwards a record to the partition it has chosen.
             if cluster && partition.is_none() && target.leader != context.broker {
                 key = "";
             }
-            let (shelf, idempotent, leader) = (target.shelf.clone(), found.idempotent, target.leader);
+            let (log_handle, idempotent, leader) = (target.log_handle.clone(), found.idempotent, target.leader);
             if cluster {
                 let code = format!("forward_to_partition_leader_failed topic={topic} partition={number}");
                 reach(state, leader).map_err(|refused| refused.because(&code))?;
             }
-            Ok((shelf, idempotent, state.raft_leader_address()))
+            Ok((log_handle, idempotent, state.raft_leader_address()))
         })
         .await?;
     let record = Record {
@@ -103,7 +103,7 @@ pub(super) async fn text(context: &Context<'_>, arguments: &Arguments) -> Said {
         value: message,
         ..Record::default()
     };
-    let end = append(&shelf, idempotent, [to_entry(&record)]).map_err(|problem| {
+    let end = append(&log_handle, idempotent, [to_entry(&record)]).map_err(|problem| {
         let reason = format!("acks=1 publish failed: sync publish failed: {problem}");
         format!("broker_error reason={}", quote(&reason))
     })?;
@@ -116,9 +116,9 @@ pub(super) async fn text(context: &Context<'_>, arguments: &Arguments) -> Said {
     Ok(Published::new(last, producer, epoch, (sequence, sequence), leader).to_text())
 }
 
-/// Appends records, but for repetitions; gives the log's end. Those before one that can't be appended stay.
-fn append<'a>(shelf: &Shelf, idempotent: bool, entries: impl IntoIterator<Item = Entry<'a>>) -> Result<u64, String> {
-    shelf.write(|log, producers| {
+/// Appends records, skipping duplicates, and returns the end offset. Records before a failing one stay in the log.
+fn append<'a>(log_handle: &PartitionLog, idempotent: bool, entries: impl IntoIterator<Item = Entry<'a>>) -> Result<u64, String> {
+    log_handle.write(|log, producers| {
         for entry in entries {
             let record = to_record(&entry);
             check_size(log.layout(), &record)?;
@@ -130,21 +130,21 @@ fn append<'a>(shelf: &Shelf, idempotent: bool, entries: impl IntoIterator<Item =
     })
 }
 
-/// Whether the broker's disk takes a record.
+/// Checks the broker's size limit for a stored record.
 pub(super) fn check_size(layout: Layout, record: &Record<'_>) -> Result<(), String> {
     let size = record.value.len() + record.key.len() + record.producer_id.len() + DISK_OVERHEAD;
-    let most = layout.frame_limit();
-    if size <= most && batch::fits(&Record { value: &[], ..*record }) {
+    let limit = layout.frame_limit();
+    if size <= limit && batch::fits(&Record { value: &[], ..*record }) {
         return Ok(());
     }
-    let problem = format!("serialized disk message size {size} exceeds maximum {most}");
+    let problem = format!("serialized disk message size {size} exceeds maximum {limit}");
     Err(format!("disk write failed: WriteDirect failed: {problem}"))
 }
 
 pub(super) async fn batch(context: &Context<'_>, principal: Option<&str>, body: &Bytes) -> Answer {
     match append_batch(context, principal, body).await {
         Ok(Some(reply)) => Answer::Text(reply),
-        // A record that can't follow what is there ends the connection without a word; those before it stay.
+        // If a record is rejected, the broker keeps the earlier ones and closes the connection without a reply.
         Ok(None) => Answer::Hangup,
         Err(refused) => Err(refused).into(),
     }
@@ -167,8 +167,8 @@ async fn append_batch(context: &Context<'_>, principal: Option<&str>, body: &Byt
                   batch data to self";
     let routing_error = || format!("broker_error reason={}", quote(routed));
     context.await_topic(&topic, 5).await.map_err(|error| if cluster { routing_error() } else { error })?;
-    let (shelf, idempotent, leader) = context
-        .carry_out(|state, _| {
+    let (log_handle, idempotent, leader) = context
+        .execute(|state, _| {
             let found = state.topics.get(&topic).ok_or_else(|| format!("topic_not_found topic={topic}"))?;
             if !found.policy.may_write(principal) {
                 return Err(format!("NOT_AUTHORIZED_FOR_TOPIC operation=write topic={topic}").into());
@@ -183,7 +183,7 @@ async fn append_batch(context: &Context<'_>, principal: Option<&str>, body: &Byt
                     |reason: &str| format!("failed to forward BATCH to partition leader after 3 attempts: {reason}");
                 reach(state, target.leader).map_err(|refused| refused.within(attempts).because("broker_error"))?;
             }
-            Ok((target.shelf.clone(), found.idempotent, state.raft_leader_address()))
+            Ok((target.log_handle.clone(), found.idempotent, state.raft_leader_address()))
         })
         .await?;
     let Some(last) = records.len().checked_sub(1) else {
@@ -198,7 +198,7 @@ async fn append_batch(context: &Context<'_>, principal: Option<&str>, body: &Byt
     if (0..records.len()).any(|i| is_transactional(&records.details(i))) {
         return Err("transaction_metadata_forbidden command=PUBLISH".into());
     }
-    let Ok(end) = append(&shelf, idempotent, (0..records.len()).map(entry)) else { return Ok(None) };
+    let Ok(end) = append(&log_handle, idempotent, (0..records.len()).map(entry)) else { return Ok(None) };
     context.shared.changed();
     if acks == "0" && !cluster {
         return Ok(Some("OK".to_owned()));

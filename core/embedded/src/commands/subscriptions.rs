@@ -1,6 +1,6 @@
-//! SUBSCRIBE and UNSUBSCRIBE, and what commits and offsets are in a subscription group. docs/internals/subscription-groups.md says why.
+//! SUBSCRIBE, UNSUBSCRIBE and the offset commands of subscription groups. See docs/internals/subscription-groups.md.
 //!
-//! No real broker has these yet, so there are no quirks to keep to: arguments are read by `cursus_wire`'s types.
+//! No real broker has these commands, so there are no quirks to imitate and `cursus_wire` parses the arguments.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -10,19 +10,18 @@ use cursus_wire::TextReply;
 use cursus_wire::command::{Command, Partitions, SUBSCRIPTION_GROUPS, Subscribe, Unsubscribe};
 use cursus_wire::reply::{AssignedTopic, Left, Offset, Subscribed};
 
-use super::context::{Refused, Said, check_coordinator};
-use super::forwarding::agree;
-use super::groups::{NOT_CHANGED, Named};
+use super::context::{Refused, TextResult, check_coordinator};
+use super::forwarding::check_quorum;
+use super::groups::{REPLICATION_FAILED, MemberArguments};
 use crate::quote::quote;
 use crate::state::groups::Regression;
 use crate::state::{At, State};
 
-/// Whether a command is one of these.
-pub(super) fn is_one(name: &str) -> bool {
+pub(super) fn is_subscription_command(name: &str) -> bool {
     matches!(name, "SUBSCRIBE" | "UNSUBSCRIBE")
 }
 
-pub(super) fn carry_out(state: &mut State, at: At, name: &str, text: &[u8]) -> Said {
+pub(super) fn execute(state: &mut State, at: At, name: &str, text: &[u8]) -> TextResult {
     let text = format!("{name} {}", String::from_utf8_lossy(text));
     match Command::parse(&text) {
         Ok(Command::Subscribe(command)) => subscribe(state, at, command),
@@ -32,7 +31,7 @@ pub(super) fn carry_out(state: &mut State, at: At, name: &str, text: &[u8]) -> S
     }
 }
 
-fn subscribe(state: &mut State, at: At, command: Subscribe) -> Said {
+fn subscribe(state: &mut State, at: At, command: Subscribe) -> TextResult {
     let Subscribe { group, member, epoch, heartbeat, topics, pattern, owned } = command;
     let pattern = pattern.map(|pattern| Pattern::new(&pattern.0)).transpose();
     let pattern = pattern.map_err(|error| format!("invalid_pattern reason={}", quote(&error.to_string())))?;
@@ -43,7 +42,7 @@ fn subscribe(state: &mut State, at: At, command: Subscribe) -> Said {
 
     check_coordinator(state, at, group.as_str())?;
     if epoch == 0 {
-        agree(state, NOT_CHANGED)?;
+        check_quorum(state, REPLICATION_FAILED)?;
     }
     if state.groups.get(group.as_str()).is_some() {
         return Err(
@@ -52,41 +51,41 @@ fn subscribe(state: &mut State, at: At, command: Subscribe) -> Said {
     }
     let caller = (group.as_str(), member.as_str());
     state.catch_up_with(caller.0, at.now);
-    let (image, options, decides) = (state.topics.image().clone(), &state.options, state.decides(caller.0));
-    let told = state.subscriptions.heartbeat(caller, heartbeat, &image, (at.now, options, decides));
-    let told = told.map_err(|refusal| refused(refusal, caller, epoch))?;
+    let (image, options, can_coordinate) = (state.topics.image().clone(), &state.options, state.can_coordinate(caller.0));
+    let result = state.subscriptions.heartbeat(caller, heartbeat, &image, (at.now, options, can_coordinate));
+    let result = result.map_err(|refusal| refused(refusal, caller, epoch))?;
     let mut assigned: BTreeMap<TopicId, Vec<u32>> = BTreeMap::new();
-    for partition in told.assigned.keys() {
+    for partition in result.assigned.keys() {
         assigned.entry(partition.topic).or_default().push(partition.number);
     }
     let topic = |(id, partitions): (TopicId, Vec<u32>)| {
-        // Where it was deleted the member knows it already, or doesn't need to begin with it.
+        // Omit deleted topics: the member cannot read them anyway.
         let topic = image.get(id)?.name.to_string();
         Some(AssignedTopic { id: id.0, topic, partitions })
     };
     let times = [
-        told.next_heartbeat(options.session_timeout),
+        result.next_heartbeat(options.session_timeout),
         options.session_timeout,
         options.subscription_groups.unwrap_or_default().revocation_timeout,
     ];
     let assigned = assigned.into_iter().filter_map(topic).collect();
-    Ok(Subscribed::new(told.epoch, times.map(milliseconds), told.is_settled, assigned).to_text())
+    Ok(Subscribed::new(result.epoch, times.map(milliseconds), result.is_settled, assigned).to_text())
 }
 
 fn milliseconds(duration: Duration) -> u64 {
     u64::try_from(duration.as_millis()).unwrap_or(u64::MAX)
 }
 
-fn unsubscribe(state: &mut State, at: At, Unsubscribe { group, member }: Unsubscribe) -> Said {
+fn unsubscribe(state: &mut State, at: At, Unsubscribe { group, member }: Unsubscribe) -> TextResult {
     check_coordinator(state, at, group.as_str())?;
-    agree(state, NOT_CHANGED)?;
+    check_quorum(state, REPLICATION_FAILED)?;
     if !state.subscriptions.remove(group.as_str(), member.as_str()) {
         return Err(refused(Refusal::UnknownMember, (group.as_str(), member.as_str()), 0).into());
     }
     Ok(Left { group, member }.to_text())
 }
 
-/// The text behind `ERROR: `.
+/// Formats the error text that follows `ERROR: `.
 fn refused(refusal: Refusal, (group, member): (&str, &str), epoch: u64) -> String {
     let code = match refusal {
         Refusal::UnknownMember => return format!("member_not_found member={member} group={group}"),
@@ -96,13 +95,13 @@ fn refused(refusal: Refusal, (group, member): (&str, &str), epoch: u64) -> Strin
     format!("{code} requested={epoch} group={group} member={member}")
 }
 
-/// FETCH_OFFSET: also whether anything was committed at all. A member, named with its epoch, is about to read.
+/// FETCH_OFFSET, which also reports whether an offset was committed. If a member is given, its epoch is validated.
 pub(super) fn fetch(
     state: &mut State,
     at: At,
     (group, member): (&str, Option<(&str, u64)>),
     (topic, number): (&str, i64),
-) -> Said {
+) -> TextResult {
     let partition = partition(state, topic, u32::try_from(number).map_err(|_| "invalid_partition")?)?;
     state.catch_up_with(group, at.now);
     if let Some((member, epoch)) = member {
@@ -113,16 +112,16 @@ pub(super) fn fetch(
     Ok(Offset { offset: seen.unwrap_or(0), committed: Some(seen.is_some()) }.to_text())
 }
 
-/// COMMIT_OFFSET, BATCH_COMMIT and the offsets of a transaction. With `dry` it is only checked.
+/// Commits offsets for COMMIT_OFFSET, BATCH_COMMIT or a transaction. With `dry_run`, it only validates them.
 pub(super) fn commit(
     state: &mut State,
     at: At,
-    named: Named<'_>,
+    named: MemberArguments<'_>,
     epoch: u64,
     offsets: &[(u32, u64)],
-    dry: bool,
+    dry_run: bool,
 ) -> Result<(), Refused> {
-    let Named { topic, group, member } = named;
+    let MemberArguments { topic, group, member } = named;
     let mut all = BTreeMap::new();
     for (number, offset) in offsets {
         if all.insert(partition(state, topic, *number)?, *offset).is_some() {
@@ -140,14 +139,14 @@ pub(super) fn commit(
              current={current} attempted={attempted}\""
         )
     })?;
-    if !dry {
-        agree(state, "raft_batch_apply_failed")?;
+    if !dry_run {
+        check_quorum(state, "raft_batch_apply_failed")?;
         state.subscriptions.commit(group, &all, at.now, state.commit_lag());
     }
     Ok(())
 }
 
-/// A topic's partition as subscription groups know it.
+/// Resolves a topic name to the id that subscription groups use.
 fn partition(state: &State, topic: &str, number: u32) -> Result<Partition, String> {
     let topic = state.topics.image().id(topic).ok_or_else(|| format!("topic_not_found topic={topic}"))?;
     Ok(Partition { topic, number })

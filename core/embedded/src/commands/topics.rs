@@ -4,13 +4,13 @@ use cursus_wire::TextReply;
 use cursus_wire::reply::Topics;
 
 use super::arguments::{Arguments, signed};
-use super::context::Said;
-use super::forwarding::lead;
+use super::context::TextResult;
+use super::forwarding::check_raft_leader;
 use crate::quote::quote;
 use crate::state::topics::{MAX_PARTITIONS, Partition, Policy, Topic, check_name};
 use crate::state::{At, DEFAULT_GROUP, INTERNAL_TOPIC, State};
 
-pub(super) fn create(state: &mut State, at: At, arguments: &Arguments) -> Said {
+pub(super) fn create(state: &mut State, at: At, arguments: &Arguments) -> TextResult {
     let Some(name) = arguments.get("topic") else {
         return Err("missing_topic expected=\"CREATE topic=<name> [partitions=<N>]\"".to_owned().into());
     };
@@ -30,7 +30,7 @@ pub(super) fn create(state: &mut State, at: At, arguments: &Arguments) -> Said {
         return Err(format!("create_topic_failed topic={name} reason={}", quote(&reason)).into());
     }
     let flag = |key| arguments.get(key).is_some_and(|value| value.eq_ignore_ascii_case("true"));
-    lead(state)?;
+    check_raft_leader(state)?;
     let existed = state.topics.get(name).map(Topic::count);
     if let Some(count) = existed.filter(|count| *count > partitions) {
         let (quoted, topic) = if state.is_cluster() {
@@ -51,7 +51,7 @@ pub(super) fn create(state: &mut State, at: At, arguments: &Arguments) -> Said {
     let reply = format!("OK topic={name} partitions={partitions} {}", topic.policy);
     if !state.default_group_made && !state.options.is_v2() {
         state.default_group_made = true;
-        // The group may exist for another topic already; the broker doesn't care either.
+        // Like the real broker, ignore the error if the group already exists for another topic.
         if !state.subscriptions.has(DEFAULT_GROUP) {
             let _ = state.groups.register(DEFAULT_GROUP, name, partitions);
         }
@@ -95,7 +95,7 @@ fn policy(arguments: &Arguments) -> Result<Policy, String> {
     Ok(policy)
 }
 
-pub(super) fn delete(state: &mut State, arguments: &Arguments) -> Said {
+pub(super) fn delete(state: &mut State, arguments: &Arguments) -> TextResult {
     let Some(name) = arguments.get("topic") else {
         return Err("missing_topic expected=\"DELETE topic=<name>\"".to_owned().into());
     };
@@ -103,7 +103,7 @@ pub(super) fn delete(state: &mut State, arguments: &Arguments) -> Said {
         let reason = "cannot delete broker-owned internal consumer metadata topic";
         return Err(format!("delete_topic_failed topic={name} reason={}", quote(reason)).into());
     }
-    lead(state)?;
+    check_raft_leader(state)?;
     // Groups that read the topic stay as they are, offsets included.
     match state.topics.remove(name) {
         true => Ok(format!("OK topic={name} deleted=true")),
@@ -111,10 +111,10 @@ pub(super) fn delete(state: &mut State, arguments: &Arguments) -> Said {
     }
 }
 
-/// Only the broker that leads the cluster tells them. The others pass the command on to it with the secret by which brokers know each
-/// other, and behind this one command the leader expects nothing.
-pub(super) fn list(state: &State, at: At, principal: Option<&str>) -> Said {
-    lead(state)?;
+/// LIST, which works only on the Raft leader. Other brokers append the inter-broker token when they forward it, and the
+/// leader rejects a LIST that has arguments.
+pub(super) fn list(state: &State, at: At, principal: Option<&str>) -> TextResult {
+    check_raft_leader(state)?;
     if state.is_cluster() && state.raft_leader() != Ok(at.broker) {
         return Err(format!("unknown_command command={}", quote("LIST internal_token=embedded")).into());
     }
@@ -123,7 +123,7 @@ pub(super) fn list(state: &State, at: At, principal: Option<&str>) -> Said {
     Ok(Topics { topics }.to_text())
 }
 
-pub(super) fn metadata(state: &State, at: At, arguments: &Arguments) -> Said {
+pub(super) fn metadata(state: &State, at: At, arguments: &Arguments) -> TextResult {
     let name = arguments.require("topic", "METADATA")?;
     let (topic, led) = state.led_topic(name, at).ok_or_else(|| format!("topic_not_found topic={name}"))?;
     let leaders: Vec<String> = led.iter().map(|(leader, _)| state.endpoint(*leader).to_string()).collect();
@@ -132,13 +132,13 @@ pub(super) fn metadata(state: &State, at: At, arguments: &Arguments) -> Said {
     Ok(format!("OK topic={name} partitions={partitions} leaders={leaders} epochs={epochs} {policy}"))
 }
 
-pub(super) fn list_offsets(state: &State, at: At, arguments: &Arguments) -> Said {
+pub(super) fn list_offsets(state: &State, at: At, arguments: &Arguments) -> TextResult {
     let name = arguments.require("topic", "LIST_OFFSETS")?;
     let topic = state.topic(name, at).ok_or_else(|| format!("topic_not_found topic={name}"))?;
     format_offsets(name, topic, arguments, |found| {
-        let (earliest, end) = found.shelf.read(|log| (log.earliest(), log.end()));
+        let (earliest, end) = found.log_handle.read(|log| (log.earliest(), log.end()));
         let lags = found.leader != at.broker && !state.options.follower_lag.is_zero();
-        (earliest, if lags { found.followed.max(earliest) } else { end })
+        (earliest, if lags { found.follower_end.max(earliest) } else { end })
     })
 }
 
@@ -148,7 +148,7 @@ pub(super) fn format_offsets(
     topic: &Topic,
     arguments: &Arguments,
     bounds: impl Fn(&Partition) -> (u64, u64),
-) -> Said {
+) -> TextResult {
     let wanted = match arguments.get("partition") {
         None => 0..topic.count(),
         Some(text) => {
@@ -167,8 +167,8 @@ pub(super) fn format_offsets(
     Ok(format!("OK topic={name} partitions={} offsets={}", entries.len(), entries.join(",")))
 }
 
-/// Every broker has a copy of everything here, so that any of them can lead; one that is down, too, as with the broker.
-pub(super) fn elect_leader(state: &mut State, arguments: &Arguments) -> Said {
+/// ELECT_LEADER. Every broker is a replica here. As on a real cluster, even one that is down can be elected.
+pub(super) fn elect_leader(state: &mut State, arguments: &Arguments) -> TextResult {
     if !state.is_cluster() {
         return Err("distribution_required command=ELECT_LEADER".to_owned().into());
     }
@@ -176,7 +176,7 @@ pub(super) fn elect_leader(state: &mut State, arguments: &Arguments) -> Said {
     let partition = arguments.get("partition").and_then(signed).filter(|number| *number >= 0);
     let partition = partition.ok_or("invalid_partition command=ELECT_LEADER")?;
     let id = arguments.require("broker", "ELECT_LEADER")?;
-    lead(state)?;
+    check_raft_leader(state)?;
     let ids: Vec<String> = (0..state.brokers.len()).map(|broker| state.broker_id(broker)).collect();
     let found = usize::try_from(partition).ok();
     let found = state.topics.get_mut(name).and_then(|topic| topic.partitions.get_mut(found?));

@@ -7,10 +7,10 @@ use cursus_wire::command::Outcome;
 use cursus_wire::reply::TransactionState;
 
 use super::arguments::{Arguments, signed, unsigned};
-use super::context::{Refused, Said, check_coordinator};
-use super::forwarding::{agree, reach};
-use super::groups::Named;
-use super::publish::{check_size, no_number, number};
+use super::context::{Refused, TextResult, check_coordinator};
+use super::forwarding::{check_quorum, reach};
+use super::groups::MemberArguments;
+use super::publish::{check_size, invalid_number, number};
 use super::subscriptions;
 use crate::quote::quote;
 use crate::state::groups::{Caller, Regression};
@@ -19,15 +19,15 @@ use crate::state::log::TransactionKey;
 use crate::state::markers::marker;
 use crate::state::patterns;
 use crate::state::topics::Partition;
-use crate::state::transactions::{NotBegun, Owner, Scope, StagedRecord, Transaction, coordinator_key};
+use crate::state::transactions::{BeginError, Owner, Scope, StagedRecord, Transaction, coordinator_key};
 use crate::state::{At, State};
 
-/// What is said where the cluster couldn't agree on a change of a transaction.
-pub(super) const NOT_CHANGED: &str = "transaction_sync_failed";
+/// The error code for a transaction change that cannot be replicated.
+pub(super) const REPLICATION_FAILED: &str = "transaction_sync_failed";
 
 const MARKERS_PENDING: &str = "a partition leader or the group coordinator is unavailable";
 
-/// The transactional id, once this broker is found to coordinate it.
+/// Returns the transactional id after checking that this broker coordinates it.
 pub(super) fn transactional_id<'a>(
     state: &State,
     at: At,
@@ -55,22 +55,22 @@ fn because(code: &str, reason: &str) -> String {
     format!("{code} reason={}", quote(reason))
 }
 
-pub(super) fn init(state: &mut State, at: At, arguments: &Arguments) -> Said {
+pub(super) fn init(state: &mut State, at: At, arguments: &Arguments) -> TextResult {
     let id = transactional_id(state, at, arguments, "INIT_PRODUCER_ID")?;
-    agree(state, NOT_CHANGED)?;
+    check_quorum(state, REPLICATION_FAILED)?;
     let Transaction { producer, epoch, .. } =
         state.transactions.init(id).map_err(|reason| Refused::from(reason).because("init_producer_failed"))?;
     Ok(format!("OK transactional_id={id} producerId={producer} epoch={epoch}"))
 }
 
-pub(super) fn begin(state: &mut State, at: At, arguments: &Arguments) -> Said {
+pub(super) fn begin(state: &mut State, at: At, arguments: &Arguments) -> TextResult {
     let id = transactional_id(state, at, arguments, "BEGIN_TXN")?;
     let owner = owner(id, arguments, "BEGIN_TXN")?;
     let Owner { producer, epoch, .. } = owner;
-    agree(state, NOT_CHANGED)?;
+    check_quorum(state, REPLICATION_FAILED)?;
     state.transactions.begin(owner).map_err(|refusal| match refusal {
-        NotBegun::Used => format!("producer_reinitialization_required transactional_id={id} epoch={epoch}"),
-        NotBegun::Refused(reason) => because("transaction_begin_failed", &reason),
+        BeginError::Used => format!("producer_reinitialization_required transactional_id={id} epoch={epoch}"),
+        BeginError::Refused(reason) => because("transaction_begin_failed", &reason),
     })?;
     Ok(format!("OK transactional_id={id} state=open producerId={producer} epoch={epoch}"))
 }
@@ -78,7 +78,7 @@ pub(super) fn begin(state: &mut State, at: At, arguments: &Arguments) -> Said {
 fn sequence(arguments: &Arguments) -> Result<u64, Refused> {
     let read = match arguments.get("seqNum") {
         None => Err("missing seqNum".to_owned()),
-        Some(text) => unsigned(text).ok_or_else(|| no_number("ParseUint", text)),
+        Some(text) => unsigned(text).ok_or_else(|| invalid_number("ParseUint", text)),
     };
     read.and_then(|n| if n == 0 { Err("seqNum must be greater than zero".to_owned()) } else { Ok(n) })
         .map_err(|reason| Refused::from(reason).because("invalid_seq_num command=TXN_PUBLISH"))
@@ -98,7 +98,7 @@ pub(super) fn parse_publish<'a>(
     let asked = number(arguments, "partition", "invalid_partition", "Atoi", signed)?.filter(|n| *n >= 0);
     let sequence = sequence(arguments)?;
     let key = arguments.get("key").unwrap_or_default().as_bytes();
-    agree(state, NOT_CHANGED)?;
+    check_quorum(state, REPLICATION_FAILED)?;
     let missing = || format!("topic_not_found topic={topic}");
     state.topic(topic, at).ok_or_else(missing)?;
     let found = state.topics.get_mut(topic).ok_or_else(missing)?;
@@ -112,7 +112,7 @@ pub(super) fn parse_publish<'a>(
     Ok((owner, StagedRecord { topic: topic.to_owned(), partition, sequence, key, value }))
 }
 
-pub(super) fn publish(state: &mut State, at: At, arguments: &Arguments) -> Said {
+pub(super) fn publish(state: &mut State, at: At, arguments: &Arguments) -> TextResult {
     let (owner, record) = parse_publish(state, at, arguments)?;
     let (id, topic, partition) = (owner.id, record.topic.clone(), record.partition);
     state
@@ -122,7 +122,7 @@ pub(super) fn publish(state: &mut State, at: At, arguments: &Arguments) -> Said 
     Ok(format!("OK transactional_id={id} staged_messages=1 topic={topic} partition={partition}"))
 }
 
-/// The pairs `P<partition>:<offset>` at a command's end; the last of several for one partition counts.
+/// Parses the trailing `P<partition>:<offset>` pairs. For a duplicate partition, the last pair wins.
 fn pairs(text: &str) -> Result<BTreeMap<u32, u64>, String> {
     if !text.contains(':') {
         return Err("missing offset pairs".to_owned());
@@ -132,21 +132,21 @@ fn pairs(text: &str) -> Result<BTreeMap<u32, u64>, String> {
             [number, offset] if number.starts_with('P') => (&number[1..], offset),
             _ => return Err(format!("invalid pair {pair}")),
         };
-        // No group has a negative partition, nor one beyond 32 bits.
-        let number = signed(number).ok_or_else(|| no_number("Atoi", number))?;
-        let offset = unsigned(offset).ok_or_else(|| no_number("ParseUint", offset))?;
+        // Negative and oversized numbers become `u32::MAX`, which matches no partition.
+        let number = signed(number).ok_or_else(|| invalid_number("Atoi", number))?;
+        let offset = unsigned(offset).ok_or_else(|| invalid_number("ParseUint", offset))?;
         Ok((u32::try_from(number).unwrap_or(u32::MAX), offset))
     };
     text.split(',').map(pair).collect()
 }
 
-/// Whether the group's coordinator can be asked.
+/// Checks that the group's coordinator is reachable.
 fn reach_coordinator(state: &State, at: At, group: &str) -> Result<(), Refused> {
     let coordinator = state.coordinator(group);
     if !state.is_cluster() || coordinator == at.broker { Ok(()) } else { reach(state, coordinator) }
 }
 
-/// Whether a member may commit these.
+/// Checks that the member may commit these offsets.
 fn check_scope(state: &mut State, at: At, scope: &Scope, offsets: &BTreeMap<u32, u64>) -> Result<(), Refused> {
     let Scope { group, member, generation, .. } = scope;
     if state.subscriptions.has(group) {
@@ -158,21 +158,22 @@ fn check_scope(state: &mut State, at: At, scope: &Scope, offsets: &BTreeMap<u32,
     Ok(())
 }
 
-/// The same in a subscription group, where a member's epoch stands for the generation; and, unless it is `dry`, carries it out.
+/// Commits a transaction's offsets in a subscription group, using the generation as the member epoch. With `dry_run`, it
+/// only validates them.
 fn commit_subscribed(
     state: &mut State,
     at: At,
     scope: &Scope,
     offsets: &BTreeMap<u32, u64>,
-    dry: bool,
+    dry_run: bool,
 ) -> Result<(), Refused> {
     let Scope { topic, group, member, generation } = scope;
     let epoch = u64::try_from(*generation).map_err(|_| "invalid_generation command=SEND_OFFSETS_TO_TXN")?;
     let offsets: Vec<_> = offsets.iter().map(|(number, offset)| (*number, *offset)).collect();
-    subscriptions::commit(state, at, Named { topic, group, member }, epoch, &offsets, dry)
+    subscriptions::commit(state, at, MemberArguments { topic, group, member }, epoch, &offsets, dry_run)
 }
 
-pub(super) fn send_offsets(state: &mut State, at: At, arguments: &Arguments) -> Said {
+pub(super) fn send_offsets(state: &mut State, at: At, arguments: &Arguments) -> TextResult {
     stage_offsets(state, at, arguments, pairs(arguments.last_word()))
 }
 
@@ -182,7 +183,7 @@ pub(super) fn stage_offsets(
     at: At,
     arguments: &Arguments,
     offsets: Result<BTreeMap<u32, u64>, String>,
-) -> Said {
+) -> TextResult {
     const NAME: &str = "SEND_OFFSETS_TO_TXN";
     let id = transactional_id(state, at, arguments, NAME)?;
     let topic = arguments.require("topic", NAME)?;
@@ -193,17 +194,17 @@ pub(super) fn stage_offsets(
     let generation = generation.ok_or("invalid_generation command=SEND_OFFSETS_TO_TXN")?;
     state.groups.check_topic(group, topic)?;
     let offsets = offsets.map_err(|reason| Refused::from(reason).because("invalid_txn_offsets"))?;
-    // A pattern stands for the topic that the group reads.
+    // A topic pattern resolves to the group's topic.
     let of_group = state.groups.get(group).map(|found| &found.topic).filter(|_| patterns::is_pattern(topic));
     let topic = of_group.map_or(topic, String::as_str).to_owned();
     let scope = Scope { topic, group: group.to_owned(), member: member.to_owned(), generation };
     match reach_coordinator(state, at, group) {
-        // The broker forgets to call this an error.
+        // The real broker omits the `ERROR: ` prefix here.
         Err(Refused { text, awaits: None }) => return Ok(text),
         reached => reached?,
     }
     check_scope(state, at, &scope, &offsets)?;
-    agree(state, NOT_CHANGED)?;
+    check_quorum(state, REPLICATION_FAILED)?;
     state
         .transactions
         .stage_offsets(owner, scope, &offsets)
@@ -211,7 +212,7 @@ pub(super) fn stage_offsets(
     Ok(format!("OK transactional_id={id} staged_offsets={}", offsets.len()))
 }
 
-pub(super) fn status(state: &State, at: At, arguments: &Arguments) -> Said {
+pub(super) fn status(state: &State, at: At, arguments: &Arguments) -> TextResult {
     let id = transactional_id(state, at, arguments, "TXN_STATUS")?;
     let found = state.transactions.get(id).map_err(|reason| Refused::from(reason).because("transaction_not_found"))?;
     let (messages, offsets) = (found.records.len(), found.offsets.len());
@@ -238,14 +239,14 @@ pub(super) fn parse_end<'a>(
     }
 }
 
-pub(super) fn end(state: &mut State, at: At, arguments: &Arguments) -> Said {
+pub(super) fn end(state: &mut State, at: At, arguments: &Arguments) -> TextResult {
     match parse_end(state, at, arguments)? {
         (id, found, Outcome::Abort) => abort(state, id, found.state),
         (id, found, Outcome::Commit) => commit(state, at, id, &found),
     }
 }
 
-fn abort(state: &mut State, id: &str, now_at: TransactionState) -> Said {
+fn abort(state: &mut State, id: &str, now_at: TransactionState) -> TextResult {
     match now_at {
         TransactionState::Committed => {
             return Err(format!("transaction_already_committed transactional_id={id}").into());
@@ -253,9 +254,9 @@ fn abort(state: &mut State, id: &str, now_at: TransactionState) -> Said {
         TransactionState::Committing | TransactionState::PrepareCommit => {
             return Err(format!("transaction_not_abortable transactional_id={id} state={}", now_at.name()).into());
         }
-        // Nothing is written: what was staged is simply never taken.
+        // An abort writes nothing; the staged records are discarded.
         TransactionState::Open => {
-            agree(state, "transaction_abort_failed")?;
+            check_quorum(state, "transaction_abort_failed")?;
             state.transactions.set_state(id, TransactionState::Aborted);
         }
         TransactionState::PrepareAbort => {
@@ -266,7 +267,7 @@ fn abort(state: &mut State, id: &str, now_at: TransactionState) -> Said {
     Ok(format!("OK transactional_id={id} state=aborted"))
 }
 
-fn commit(state: &mut State, at: At, id: &str, found: &Transaction) -> Said {
+fn commit(state: &mut State, at: At, id: &str, found: &Transaction) -> TextResult {
     let failed = |at: TransactionState| format!("transaction_commit_failed state={}", at.name());
     match found.state {
         TransactionState::PrepareCommit => {
@@ -279,8 +280,8 @@ fn commit(state: &mut State, at: At, id: &str, found: &Transaction) -> Said {
             if found.state == TransactionState::Open {
                 check(state, at, found).map_err(|refused| refused.because(&failed(TransactionState::Open)))?;
             }
-            agree(state, NOT_CHANGED)?;
-            // Decided: from here on there is no way back, only forward.
+            check_quorum(state, REPLICATION_FAILED)?;
+            // From here on, the transaction can no longer be aborted.
             state.transactions.set_state(id, TransactionState::Committing);
             write(state, at, id, found).map_err(|refused| refused.because(&failed(TransactionState::Committing)))?;
             state.transactions.set_state(id, TransactionState::Committed);
@@ -291,7 +292,7 @@ fn commit(state: &mut State, at: At, id: &str, found: &Transaction) -> Said {
     Ok(format!("OK transactional_id={id} state=committed messages={messages} offsets={offsets}"))
 }
 
-/// Whether all of a transaction could be written now.
+/// Checks that all records and offsets of a transaction can be committed now.
 pub(super) fn check(state: &mut State, at: At, transaction: &Transaction) -> Result<(), Refused> {
     for record in &transaction.records {
         partition(state, &record.topic, record.partition)?;
@@ -314,7 +315,7 @@ pub(super) fn check(state: &mut State, at: At, transaction: &Transaction) -> Res
     Ok(())
 }
 
-/// What another broker has refused stands in this one's error as it came.
+/// Formats an error as another broker's reply, to be nested in this broker's error.
 fn as_reply(refused: Refused) -> Refused {
     refused.within(|text| format!("ERROR: {text}"))
 }
@@ -326,8 +327,8 @@ fn partition<'a>(state: &'a State, topic: &str, number: u32) -> Result<&'a Parti
     found.partition(number).ok_or_else(missing)
 }
 
-/// Writes the records, then a marker into each partition that has some, then the offsets. Where it fails half-way, what
-/// is written stays, undecided; doing it again goes on where it failed.
+/// Writes the records, then a marker in each of their partitions, then the offsets. After a failure, the records
+/// written so far stay undecided, and a retry resumes after them.
 fn write(state: &mut State, at: At, id: &str, transaction: &Transaction) -> Result<(), Refused> {
     check(state, at, transaction)?;
     let key = transaction.key(id);
@@ -358,7 +359,7 @@ fn write(state: &mut State, at: At, id: &str, transaction: &Transaction) -> Resu
         })?;
     }
     for (topic, number) in touched {
-        partition(state, topic, number)?.shelf.write(|log, _| log.decide(&key));
+        partition(state, topic, number)?.log_handle.write(|log, _| log.decide(&key));
     }
     Ok(())
 }
@@ -376,9 +377,9 @@ pub(super) fn append(
         let code = format!("forward_to_partition_leader_failed topic={topic} partition={number}");
         reach(state, target.leader).map_err(|refused| as_reply(refused.because(&code)))?;
     }
-    let appended = target.shelf.write(|log, producers| {
+    let appended = target.log_handle.write(|log, producers| {
         check_size(log.layout(), record)?;
-        // The sequence numbers count here whether the topic checks those of others or not.
+        // Transactions always check sequence numbers, even if the topic is not idempotent.
         if producers.accept(record.producer_id, record.epoch, record.sequence)? {
             if is_marker {
                 log.append_hidden(to_entry(record));

@@ -1,22 +1,22 @@
-//! What comes of a request at the control port.
+//! The results of control port requests.
 
 use serde_json::Value;
 use thiserror::Error;
 
 use crate::error::ControlError;
 
-/// Why a request wasn't carried out.
+/// The error for a failed control request.
 #[derive(Debug, Error)]
 pub enum Failure {
-    /// The cluster couldn't do what it was asked for.
+    /// The cluster rejected the operation.
     #[error(transparent)]
     Refused(#[from] ControlError),
-    /// The request is wrong in itself, or waited in vain.
+    /// The request is invalid or timed out.
     #[error("{message}")]
     Failed {
-        /// What it is, in one word.
+        /// The error code, such as `bad_argument`.
         kind: &'static str,
-        /// What was wrong, and what would be right.
+        /// A description of the problem.
         message: String,
     },
 }
@@ -26,7 +26,7 @@ impl Failure {
         Self::Failed { kind, message: message.into() }
     }
 
-    /// The kind of failure in one word, as the control port names it.
+    /// Returns the error code that the control port reports.
     pub fn kind(&self) -> &'static str {
         match self {
             Self::Refused(error) => error.kind(),
@@ -35,5 +35,5 @@ impl Failure {
     }
 }
 
-/// A command's answer, or why there is none.
+/// The result of a control command.
 pub(super) type Outcome = Result<Value, Failure>;

@@ -1,4 +1,4 @@
-//! The lines of a connection.
+//! Splits a control connection's input into lines.
 
 use std::io;
 
@@ -6,24 +6,24 @@ use bytes::{Buf, BytesMut};
 use cursus_net::Socket;
 use tokio::io::{AsyncReadExt, ReadHalf};
 
-/// The longest line that is taken, in bytes: the largest record fits in, in base64.
-pub(super) const LONGEST_LINE: usize = 24 << 20;
+/// The maximum line length in bytes. It fits a 16 MiB record in base64.
+pub(super) const MAX_LINE_LENGTH: usize = 24 << 20;
 
-/// How much is read at once at least.
+/// The minimum buffer space for each read.
 const READ: usize = 16 << 10;
 
 pub(super) enum Line {
     Whole(Vec<u8>),
-    /// Longer than is taken. Nothing more can be read.
+    /// The line exceeds the limit. The connection cannot be used further.
     TooLong,
     End,
 }
 
-/// A connection, line by line.
+/// A buffered line reader.
 pub(super) struct Lines {
     half: ReadHalf<Box<dyn Socket>>,
     buffer: BytesMut,
-    /// So far there is no end of a line in the buffer.
+    /// The number of buffered bytes already searched for a newline.
     scanned: usize,
     ended: bool,
 }
@@ -33,7 +33,7 @@ impl Lines {
         Self { half, buffer: BytesMut::new(), scanned: 0, ended: false }
     }
 
-    /// The next line without its end. What isn't ended when the other side closes is a line too.
+    /// Returns the next line without its newline. The last line before EOF need not have one.
     pub(super) async fn next(&mut self) -> io::Result<Line> {
         loop {
             if let Some(at) = self.buffer[self.scanned..].iter().position(|byte| *byte == b'\n') {
@@ -43,7 +43,7 @@ impl Lines {
                 return Ok(Line::Whole(line));
             }
             self.scanned = self.buffer.len();
-            if self.scanned > LONGEST_LINE {
+            if self.scanned > MAX_LINE_LENGTH {
                 return Ok(Line::TooLong);
             }
             if self.ended && self.buffer.is_empty() {
@@ -63,7 +63,7 @@ impl Lines {
         Ok(())
     }
 
-    /// Reads on to the end without keeping anything.
+    /// Discards all input until EOF.
     pub(super) async fn skip(&mut self) {
         self.buffer.clear();
         while !self.ended && self.read_on().await.is_ok() {
@@ -71,10 +71,10 @@ impl Lines {
         }
     }
 
-    /// Waits until the other side has closed, and keeps what it sends meanwhile, up to the length of a line.
+    /// Waits for the peer to close the connection, buffering its input up to the line limit.
     pub(super) async fn closed(&mut self) {
         while !self.ended {
-            if self.buffer.len() > LONGEST_LINE {
+            if self.buffer.len() > MAX_LINE_LENGTH {
                 return std::future::pending().await;
             }
             self.ended |= self.read_on().await.is_err();

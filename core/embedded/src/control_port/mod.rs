@@ -1,24 +1,22 @@
-//! The control port: a cluster controlled from another process, or in another language, by lines of JSON.
+//! The control port, which lets other processes and languages control a cluster with JSON lines.
 //!
-//! A line is a request, such as `{"id": 1, "do": "kill_broker", "broker": 0}`, and gets a line back: `{"id":1,"ok":true}`,
-//! or `{"id":1,"error":{"kind":"no_broker","message":"…"}}`. What can be asked for is
-//! [`Cluster`](crate::Cluster)'s methods by their names, with their arguments by name; `commands` lists them. `docs/embedded.md`
-//! describes all of it.
+//! Each request is one line, such as `{"id": 1, "do": "kill_broker", "broker": 0}`. The reply is `{"id":1,"ok":true}`
+//! or `{"id":1,"error":{"kind":"no_broker","message":"…"}}`. The commands mirror the methods of
+//! [`Cluster`](crate::Cluster); `commands` lists them, and `docs/embedded.md` describes them.
 //!
-//! Who is in the cluster's own process asks for the same by a [`Session`], without any lines.
+//! Bindings in the cluster's own process run the same commands through a [`Session`].
 
-mod asking;
-mod base64;
+mod dispatch;
 mod failure;
-mod given;
+mod arguments;
 mod lines;
 mod record_fields;
-mod serving;
+mod server;
 mod session;
 mod table;
 
 pub use failure::Failure;
-pub use given::{Argument, Kind};
-pub use serving::serve;
+pub use arguments::{Argument, Kind};
+pub use server::serve;
 pub use session::Session;
 pub use table::{Answer, Command, TABLE};

@@ -1,4 +1,4 @@
-//! One client of the control port: its holds, and what it waits for.
+//! The state of one control client.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -7,21 +7,21 @@ use cursus_net::BoxFuture;
 use serde_json::{Value, json};
 
 use super::failure::{Failure, Outcome};
-use super::given::Given;
+use super::arguments::Arguments;
 use crate::cluster::Cluster;
 use crate::error::ControlError;
 use crate::state::faults::Hold;
 
-/// A cluster with all that it can be asked for by name, and the holds that were asked for here.
+/// Executes control commands by name, and owns the holds that they create.
 ///
-/// It can be asked from any number of threads at once; one that waits keeps no other from being answered.
+/// It can be used from several threads at once. A waiting command does not block the others.
 #[derive(Debug)]
 pub struct Session {
     pub(super) cluster: Cluster,
     holds: Mutex<Holds>,
 }
 
-/// Holds by the numbers that the client knows them by. They are released when it goes.
+/// The client's holds by id. Dropping the session releases them.
 #[derive(Debug, Default)]
 struct Holds {
     made: u64,
@@ -29,7 +29,7 @@ struct Holds {
 }
 
 impl Session {
-    /// A session of this cluster, which lives that long.
+    /// Creates a session, which keeps the cluster alive.
     pub fn new(cluster: Cluster) -> Self {
         Self { cluster, holds: Mutex::default() }
     }
@@ -43,15 +43,15 @@ impl Session {
         self.holds.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// The broker that was named, if there is one.
-    pub(super) fn broker(&self, given: &Given) -> Result<usize, Failure> {
-        let (broker, count) = (given.get("broker")?, self.cluster.options().brokers);
+    /// Returns the `broker` argument after checking that the broker exists.
+    pub(super) fn broker(&self, args: &Arguments) -> Result<usize, Failure> {
+        let (broker, count) = (args.get("broker")?, self.cluster.options().brokers);
         if broker < count { Ok(broker) } else { Err(ControlError::NoBroker { broker, count }.into()) }
     }
 
-    pub(super) fn hold(&self, given: &Given) -> Outcome {
-        let command = given.text("command")?;
-        // Failing it no times changes nothing, and tells whether there is such a command.
+    pub(super) fn hold(&self, args: &Arguments) -> Outcome {
+        let command = args.text("command")?;
+        // Injecting zero failures only validates the command name.
         self.cluster.fail_next(&command, 0, "")?;
         let mut holds = self.holds();
         holds.made += 1;
@@ -60,16 +60,16 @@ impl Session {
         Ok(json!(number))
     }
 
-    pub(super) fn release(&self, given: &Given) -> Outcome {
-        let hold = self.held(given)?;
-        self.holds().open.remove(&given.get("hold")?);
-        // Somebody may be waiting for it and have it too.
+    pub(super) fn release(&self, args: &Arguments) -> Outcome {
+        let hold = self.held(args)?;
+        self.holds().open.remove(&args.get("hold")?);
+        // Release explicitly, because a concurrent `wait_held` may keep the hold from being dropped.
         hold.open();
         Ok(Value::Bool(true))
     }
 
-    pub(super) fn held(&self, given: &Given) -> Result<Arc<Hold>, Failure> {
-        let (number, holds) = (given.get("hold")?, self.holds());
+    pub(super) fn held(&self, args: &Arguments) -> Result<Arc<Hold>, Failure> {
+        let (number, holds) = (args.get("hold")?, self.holds());
         holds.open.get(&number).cloned().ok_or_else(|| {
             let existing: Vec<String> = holds.open.keys().map(u64::to_string).collect();
             let existing = if existing.is_empty() { "none".to_owned() } else { existing.join(", ") };
@@ -82,7 +82,7 @@ impl Session {
         mut condition: impl FnMut(&Cluster) -> bool + Send + 'a,
     ) -> BoxFuture<'a, Outcome> {
         Box::pin(async move {
-            // Who waits in vain is told what for; the cluster's own list is for waits in Rust.
+            // No description is needed: the control port reports its own timeouts.
             self.cluster.wait_for("", &mut condition).await;
             Ok(Value::Bool(true))
         })

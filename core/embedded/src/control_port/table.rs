@@ -1,42 +1,40 @@
-//! What can be asked for at the control port: all of it stands in this table, and nowhere else. The packages' methods are
-//! generated from it.
+//! The table of control commands. The packages' cluster methods are generated from it.
 
 use cursus_net::BoxFuture;
 use serde::Serialize;
 use serde_json::{Map, Value, json};
 
 use super::failure::{Failure, Outcome};
-use super::given::{Argument, Given, Kind};
+use super::arguments::{Argument, Arguments, Kind};
 use super::record_fields::RecordFields;
 use super::session::Session;
 use crate::cluster;
 use crate::writer::send_line;
 
-/// What can be asked for.
+/// The definition of a control command.
 pub struct Command {
     /// Its name.
     pub name: &'static str,
-    /// Its arguments. One that may be left out and stands before one that mayn't is given in any case where arguments go
-    /// by their order.
+    /// Its arguments. In a positional call, an optional argument cannot be omitted if a required one follows it.
     pub arguments: &'static [Argument],
-    /// What it does, and what comes back where that isn't `true`.
+    /// A description, including the result unless that is always `true`.
     pub about: &'static str,
-    /// What it answers.
+    /// The type of its result.
     pub answer: Answer,
     pub(super) run: Run,
 }
 
 impl Command {
-    /// Whether it waits for something, for as long as its `timeout_ms` says.
+    /// Whether the command waits for a condition, up to `timeout_ms`.
     pub fn waits(&self) -> bool {
         matches!(self.run, Run::Wait(_))
     }
 }
 
-/// What a command answers.
+/// The type of a command's result.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Answer {
-    /// Nothing, which is `true`.
+    /// No result; the reply is `true`.
     Nothing,
     /// `true` or `false`.
     Truth,
@@ -46,7 +44,7 @@ pub enum Answer {
     Offset,
     /// An object of offsets by partition.
     Offsets,
-    /// What `about` describes.
+    /// Another JSON value, described in [`Command::about`].
     Other,
 }
 
@@ -68,16 +66,16 @@ impl std::fmt::Debug for Command {
     }
 }
 
-type Asked<'a> = BoxFuture<'a, Outcome>;
+type CommandFuture<'a> = BoxFuture<'a, Outcome>;
 
-/// How a command is carried out.
+/// A command's implementation.
 #[derive(Clone, Copy)]
 pub(super) enum Run {
-    Now(fn(&Session, &Given) -> Outcome),
-    /// It takes a while, and is finished in any case.
-    Later(for<'a> fn(&'a Session, &'a Given) -> Asked<'a>),
-    /// It waits for something, for as long as `timeout_ms` says.
-    Wait(for<'a> fn(&'a Session, &'a Given) -> Asked<'a>),
+    Now(fn(&Session, &Arguments) -> Outcome),
+    /// An asynchronous operation that runs to completion.
+    Later(for<'a> fn(&'a Session, &'a Arguments) -> CommandFuture<'a>),
+    /// A wait that is limited by `timeout_ms`.
+    Wait(for<'a> fn(&'a Session, &'a Arguments) -> CommandFuture<'a>),
 }
 
 pub(super) fn find(name: &str) -> Result<&'static Command, Failure> {
@@ -91,46 +89,46 @@ fn ok(answer: impl Serialize) -> Outcome {
     serde_json::to_value(answer).map_err(|error| Failure::new("internal", error.to_string()))
 }
 
-/// What has nothing to answer.
+/// Converts the result of an operation that returns no value.
 fn done<E: Into<Failure>>(result: Result<(), E>) -> Outcome {
     result.map(|()| Value::Bool(true)).map_err(Into::into)
 }
 
-const fn must(name: &'static str, kind: Kind) -> Argument {
+const fn required(name: &'static str, kind: Kind) -> Argument {
     Argument { name, kind, otherwise: "" }
 }
 
-const fn may(name: &'static str, kind: Kind, otherwise: &'static str) -> Argument {
+const fn optional(name: &'static str, kind: Kind, otherwise: &'static str) -> Argument {
     Argument { name, kind, otherwise }
 }
 
-const BROKER: Argument = must("broker", Kind::Number);
-const ANY_BROKER: Argument = may("broker", Kind::Number, "all brokers");
-const TOPIC: Argument = must("topic", Kind::Text);
-const PARTITION: Argument = must("partition", Kind::Number);
-const OFFSET: Argument = must("offset", Kind::Large);
-const GROUP: Argument = must("group", Kind::Text);
-const COMMAND: Argument = must("command", Kind::Text);
-const TIMES: Argument = may("times", Kind::Number, "1");
-const COUNT: Argument = must("count", Kind::Number);
-const HOLD: Argument = must("hold", Kind::Large);
-const TIMEOUT: Argument = may("timeout_ms", Kind::Millis, "10000");
+const BROKER: Argument = required("broker", Kind::Number);
+const ANY_BROKER: Argument = optional("broker", Kind::Number, "all brokers");
+const TOPIC: Argument = required("topic", Kind::Text);
+const PARTITION: Argument = required("partition", Kind::Number);
+const OFFSET: Argument = required("offset", Kind::Large);
+const GROUP: Argument = required("group", Kind::Text);
+const COMMAND: Argument = required("command", Kind::Text);
+const TIMES: Argument = optional("times", Kind::Number, "1");
+const COUNT: Argument = required("count", Kind::Number);
+const HOLD: Argument = required("hold", Kind::Large);
+const TIMEOUT: Argument = optional("timeout_ms", Kind::Millis, "10000");
 
-fn times(given: &Given) -> Result<usize, Failure> {
-    Ok(given.optional("times")?.unwrap_or(1))
+fn times(args: &Arguments) -> Result<usize, Failure> {
+    Ok(args.optional("times")?.unwrap_or(1))
 }
 
-fn topic_and_partition(given: &Given) -> Result<(String, u32), Failure> {
-    Ok((given.text("topic")?, given.get("partition")?))
+fn topic_and_partition(args: &Arguments) -> Result<(String, u32), Failure> {
+    Ok((args.text("topic")?, args.get("partition")?))
 }
 
-/// A command that waits fails at once where an argument is wrong after all.
-fn failed<'a>(failure: Failure) -> Asked<'a> {
+/// Returns a future that fails immediately, for a wait with an invalid argument.
+fn failed<'a>(failure: Failure) -> CommandFuture<'a> {
     Box::pin(async move { Err(failure) })
 }
 
 macro_rules! waiting {
-    ($given:ident, $arguments:expr) => {
+    ($args:ident, $arguments:expr) => {
         match (|| -> Result<_, Failure> { Ok($arguments) })() {
             Ok(arguments) => arguments,
             Err(failure) => return failed(failure),
@@ -138,7 +136,7 @@ macro_rules! waiting {
     };
 }
 
-/// What can be asked for, in the order of `docs/embedded.md`.
+/// All control commands, in the order of `docs/embedded.md`.
 pub const TABLE: &[Command] = &[
     Command {
         name: "commands",
@@ -185,29 +183,29 @@ pub const TABLE: &[Command] = &[
         arguments: &[BROKER],
         about: "Whether a broker exists and is running, paused or not.",
         answer: Answer::Truth,
-        run: Run::Now(|session, given| ok(session.cluster.is_running(given.get("broker")?))),
+        run: Run::Now(|session, args| ok(session.cluster.is_running(args.get("broker")?))),
     },
     Command {
         name: "is_paused",
         arguments: &[BROKER],
         about: "Whether a broker is paused.",
         answer: Answer::Truth,
-        run: Run::Now(|session, given| ok(session.cluster.is_paused(session.broker(given)?))),
+        run: Run::Now(|session, args| ok(session.cluster.is_paused(session.broker(args)?))),
     },
     Command {
         name: "connections",
         arguments: &[BROKER],
         about: "How many connections a broker has.",
         answer: Answer::Number,
-        run: Run::Now(|session, given| ok(session.cluster.connections(session.broker(given)?))),
+        run: Run::Now(|session, args| ok(session.cluster.connections(session.broker(args)?))),
     },
     Command {
         name: "stop_broker",
         arguments: &[BROKER],
         about: "Stops a broker as SIGTERM does: requests in progress finish first.",
         answer: Answer::Nothing,
-        run: Run::Later(|session, given| {
-            Box::pin(async { done(session.cluster.stop_broker(given.get("broker")?).await) })
+        run: Run::Later(|session, args| {
+            Box::pin(async { done(session.cluster.stop_broker(args.get("broker")?).await) })
         }),
     },
     Command {
@@ -215,8 +213,8 @@ pub const TABLE: &[Command] = &[
         arguments: &[BROKER],
         about: "Kills a broker: connections are cut, replies in flight are lost.",
         answer: Answer::Nothing,
-        run: Run::Later(|session, given| {
-            Box::pin(async { done(session.cluster.kill_broker(given.get("broker")?).await) })
+        run: Run::Later(|session, args| {
+            Box::pin(async { done(session.cluster.kill_broker(args.get("broker")?).await) })
         }),
     },
     Command {
@@ -224,8 +222,8 @@ pub const TABLE: &[Command] = &[
         arguments: &[BROKER],
         about: "Restarts a broker on its previous port.",
         answer: Answer::Nothing,
-        run: Run::Later(|session, given| {
-            Box::pin(async { done(session.cluster.restart_broker(given.get("broker")?).await) })
+        run: Run::Later(|session, args| {
+            Box::pin(async { done(session.cluster.restart_broker(args.get("broker")?).await) })
         }),
     },
     Command {
@@ -233,32 +231,32 @@ pub const TABLE: &[Command] = &[
         arguments: &[BROKER],
         about: "Pauses a broker as SIGSTOP does: connecting succeeds, but the broker does no work.",
         answer: Answer::Nothing,
-        run: Run::Now(|session, given| done(session.cluster.pause_broker(given.get("broker")?))),
+        run: Run::Now(|session, args| done(session.cluster.pause_broker(args.get("broker")?))),
     },
     Command {
         name: "resume_broker",
         arguments: &[BROKER],
         about: "Resumes a paused broker.",
         answer: Answer::Nothing,
-        run: Run::Now(|session, given| done(session.cluster.resume_broker(given.get("broker")?))),
+        run: Run::Now(|session, args| done(session.cluster.resume_broker(args.get("broker")?))),
     },
     Command {
         name: "advance",
-        arguments: &[must("by_ms", Kind::Millis)],
+        arguments: &[required("by_ms", Kind::Millis)],
         about: "Advances the brokers' clock. Member expiry and leader elections are complete when it returns.",
         answer: Answer::Nothing,
-        run: Run::Now(|session, given| {
-            session.cluster.advance(given.millis("by_ms")?);
+        run: Run::Now(|session, args| {
+            session.cluster.advance(args.millis("by_ms")?);
             Ok(Value::Bool(true))
         }),
     },
     Command {
         name: "delay",
-        arguments: &[must("delay_ms", Kind::Millis), ANY_BROKER],
+        arguments: &[required("delay_ms", Kind::Millis), ANY_BROKER],
         about: "Delays every reply of one broker, or of all, in order, until set to 0.",
         answer: Answer::Nothing,
-        run: Run::Now(|session, given| {
-            done(session.cluster.delay(given.optional("broker")?, given.millis("delay_ms")?))
+        run: Run::Now(|session, args| {
+            done(session.cluster.delay(args.optional("broker")?, args.millis("delay_ms")?))
         }),
     },
     Command {
@@ -266,134 +264,134 @@ pub const TABLE: &[Command] = &[
         arguments: &[ANY_BROKER],
         about: "Cuts all connections of one broker, or of all, at once; new ones are accepted.",
         answer: Answer::Nothing,
-        run: Run::Now(|session, given| done(session.cluster.cut_connections(given.optional("broker")?))),
+        run: Run::Now(|session, args| done(session.cluster.cut_connections(args.optional("broker")?))),
     },
     Command {
         name: "use_tls",
         arguments: &[
-            must("folder", Kind::Folder),
-            may("certificate", Kind::Text, "valid"),
-            may("clients", Kind::Text, "anyone"),
+            required("folder", Kind::Folder),
+            optional("certificate", Kind::Text, "valid"),
+            optional("clients", Kind::Text, "anyone"),
         ],
         about: "Requires TLS on new connections, and writes `ca.pem`, `client.pem` and `client.key` to the folder.",
         answer: Answer::Nothing,
-        run: Run::Now(|session, given| {
-            let (shown, clients) = (given.optional("certificate")?, given.optional("clients")?);
-            done(session.cluster.use_tls(given.text("folder")?, shown.unwrap_or_default(), clients.unwrap_or_default()))
+        run: Run::Now(|session, args| {
+            let (shown, clients) = (args.optional("certificate")?, args.optional("clients")?);
+            done(session.cluster.use_tls(args.text("folder")?, shown.unwrap_or_default(), clients.unwrap_or_default()))
         }),
     },
     Command {
         name: "set_user",
         arguments: &[
-            must("principal", Kind::Text),
-            must("token", Kind::Text),
-            may("permissions", Kind::Text, "all of them"),
+            required("principal", Kind::Text),
+            required("token", Kind::Text),
+            optional("permissions", Kind::Text, "all of them"),
         ],
         about: "Turns on authentication, and adds a principal or replaces its token.",
         answer: Answer::Nothing,
-        run: Run::Now(|session, given| {
-            let permissions: Option<String> = given.optional("permissions")?;
+        run: Run::Now(|session, args| {
+            let permissions: Option<String> = args.optional("permissions")?;
             let permissions = permissions.iter().flat_map(|list| list.split(',')).map(str::trim);
-            done(session.cluster.set_user(&given.text("principal")?, &given.text("token")?, permissions))
+            done(session.cluster.set_user(&args.text("principal")?, &args.text("token")?, permissions))
         }),
     },
     Command {
         name: "remove_user",
-        arguments: &[must("principal", Kind::Text)],
+        arguments: &[required("principal", Kind::Text)],
         about: "Removes a principal. Its further requests are rejected.",
         answer: Answer::Nothing,
-        run: Run::Now(|session, given| done(session.cluster.remove_user(&given.text("principal")?))),
+        run: Run::Now(|session, args| done(session.cluster.remove_user(&args.text("principal")?))),
     },
     Command {
         name: "restrict_topic",
-        arguments: &[TOPIC, must("readers", Kind::Text), must("writers", Kind::Text)],
+        arguments: &[TOPIC, required("readers", Kind::Text), required("writers", Kind::Text)],
         about: "Sets the principals that may read and write a topic; `*` is any authenticated principal.",
         answer: Answer::Nothing,
-        run: Run::Now(|session, given| {
-            let (topic, readers) = (given.text("topic")?, given.text("readers")?);
-            done(session.cluster.restrict_topic(&topic, &readers, &given.text("writers")?))
+        run: Run::Now(|session, args| {
+            let (topic, readers) = (args.text("topic")?, args.text("readers")?);
+            done(session.cluster.restrict_topic(&topic, &readers, &args.text("writers")?))
         }),
     },
     Command {
         name: "use_compression",
-        arguments: &[must("compression", Kind::Text)],
+        arguments: &[required("compression", Kind::Text)],
         about: "Requires requests to be compressed with `none`, `gzip`, `snappy` or `lz4`. No effect on Wire v2.",
         answer: Answer::Nothing,
-        run: Run::Now(|session, given| done(session.cluster.use_compression(given.get("compression")?))),
+        run: Run::Now(|session, args| done(session.cluster.use_compression(args.get("compression")?))),
     },
     Command {
         name: "close_streams",
-        arguments: &[must("reason", Kind::Text)],
+        arguments: &[required("reason", Kind::Text)],
         about: "Ends all open streams with this reason, such as `timeout`, `stopped` or `error`.",
         answer: Answer::Nothing,
-        run: Run::Now(|session, given| done(session.cluster.close_streams(&given.text("reason")?))),
+        run: Run::Now(|session, args| done(session.cluster.close_streams(&args.text("reason")?))),
     },
     Command {
         name: "freeze_connections",
         arguments: &[ANY_BROKER],
         about: "Leaves the existing connections of one broker, or of all, open but unresponsive; new ones work.",
         answer: Answer::Nothing,
-        run: Run::Now(|session, given| done(session.cluster.freeze_connections(given.optional("broker")?))),
+        run: Run::Now(|session, args| done(session.cluster.freeze_connections(args.optional("broker")?))),
     },
     Command {
         name: "advertise",
-        arguments: &[BROKER, may("address", Kind::Text, "where it listens")],
+        arguments: &[BROKER, optional("address", Kind::Text, "where it listens")],
         about: "Sets a broker's advertised `host:port`, or resets it to the listen address.",
         answer: Answer::Nothing,
-        run: Run::Now(|session, given| {
-            let address: Option<String> = given.optional("address")?;
-            done(session.cluster.advertise(given.get("broker")?, address.as_deref()))
+        run: Run::Now(|session, args| {
+            let address: Option<String> = args.optional("address")?;
+            done(session.cluster.advertise(args.get("broker")?, address.as_deref()))
         }),
     },
     Command {
         name: "swap_addresses",
-        arguments: &[must("a", Kind::Number), must("b", Kind::Number)],
+        arguments: &[required("a", Kind::Number), required("b", Kind::Number)],
         about: "Swaps the listen addresses of two brokers and cuts their connections.",
         answer: Answer::Nothing,
-        run: Run::Now(|session, given| done(session.cluster.swap_addresses(given.get("a")?, given.get("b")?))),
+        run: Run::Now(|session, args| done(session.cluster.swap_addresses(args.get("a")?, args.get("b")?))),
     },
     Command {
         name: "create_topic",
-        arguments: &[must("name", Kind::Text), must("partitions", Kind::Number)],
+        arguments: &[required("name", Kind::Text), required("partitions", Kind::Number)],
         about: "Creates a topic, or adds partitions to an existing one.",
         answer: Answer::Nothing,
-        run: Run::Now(|session, given| {
-            done(session.cluster.create_topic(&given.text("name")?, given.get("partitions")?))
+        run: Run::Now(|session, args| {
+            done(session.cluster.create_topic(&args.text("name")?, args.get("partitions")?))
         }),
     },
     Command {
         name: "delete_topic",
-        arguments: &[must("name", Kind::Text)],
+        arguments: &[required("name", Kind::Text)],
         about: "Deletes a topic with its records. Its groups are kept on Wire v1 and deleted on Wire v2.",
         answer: Answer::Nothing,
-        run: Run::Now(|session, given| done(session.cluster.delete_topic(&given.text("name")?))),
+        run: Run::Now(|session, args| done(session.cluster.delete_topic(&args.text("name")?))),
     },
     Command {
         name: "truncate_topic",
-        arguments: &[must("name", Kind::Text)],
+        arguments: &[required("name", Kind::Text)],
         about: "Empties a topic and deletes its groups. Offsets restart at 0.",
         answer: Answer::Nothing,
-        run: Run::Now(|session, given| done(session.cluster.truncate_topic(&given.text("name")?))),
+        run: Run::Now(|session, args| done(session.cluster.truncate_topic(&args.text("name")?))),
     },
     Command {
         name: "produce",
-        arguments: &[TOPIC, PARTITION, must("records", Kind::Records)],
+        arguments: &[TOPIC, PARTITION, required("records", Kind::Records)],
         about: "Appends records to a partition. Returns the end offset.",
         answer: Answer::Offset,
-        run: Run::Now(|session, given| {
-            let (topic, partition) = topic_and_partition(given)?;
-            ok(session.cluster.produce(&topic, partition, given.records("records")?)?)
+        run: Run::Now(|session, args| {
+            let (topic, partition) = topic_and_partition(args)?;
+            ok(session.cluster.produce(&topic, partition, args.records("records")?)?)
         }),
     },
     Command {
         name: "produce_record",
-        arguments: &[TOPIC, PARTITION, must("value", Kind::Text), must("fields", Kind::Text)],
+        arguments: &[TOPIC, PARTITION, required("value", Kind::Text), required("fields", Kind::Text)],
         about: "Appends a record with the key and optional fields in `fields`, a JSON object as text. Returns the end offset.",
         answer: Answer::Offset,
-        run: Run::Now(|session, given| {
-            let (topic, partition) = topic_and_partition(given)?;
-            let fields = RecordFields::parse(&given.text("fields")?)?;
-            let record = (fields.key.clone(), given.text("value")?);
+        run: Run::Now(|session, args| {
+            let (topic, partition) = topic_and_partition(args)?;
+            let fields = RecordFields::parse(&args.text("fields")?)?;
+            let record = (fields.key.clone(), args.text("value")?);
             ok(session.cluster.produce_record(&topic, partition, record, fields.details())?)
         }),
     },
@@ -402,41 +400,41 @@ pub const TABLE: &[Command] = &[
         arguments: &[TOPIC, PARTITION],
         about: "Appends a transaction's control record, which committed readers skip. Returns the end offset.",
         answer: Answer::Offset,
-        run: Run::Now(|session, given| {
-            let (topic, partition) = topic_and_partition(given)?;
+        run: Run::Now(|session, args| {
+            let (topic, partition) = topic_and_partition(args)?;
             ok(session.cluster.append_marker(&topic, partition)?)
         }),
     },
     Command {
         name: "append_aborted",
-        arguments: &[TOPIC, PARTITION, must("records", Kind::Records)],
+        arguments: &[TOPIC, PARTITION, required("records", Kind::Records)],
         about: "Appends the records of an aborted transaction and its control record. Returns the end offset.",
         answer: Answer::Offset,
-        run: Run::Now(|session, given| {
-            let (topic, partition) = topic_and_partition(given)?;
-            ok(session.cluster.append_aborted(&topic, partition, given.records("records")?)?)
+        run: Run::Now(|session, args| {
+            let (topic, partition) = topic_and_partition(args)?;
+            ok(session.cluster.append_aborted(&topic, partition, args.records("records")?)?)
         }),
     },
     Command {
         name: "fill",
-        arguments: &[TOPIC, must("count", Kind::Large), must("value_size", Kind::Number)],
+        arguments: &[TOPIC, required("count", Kind::Large), required("value_size", Kind::Number)],
         about: "Appends `count` records of `value_size` bytes, round-robin over all partitions, with keys from `0`.",
         answer: Answer::Nothing,
-        run: Run::Later(|session, given| {
+        run: Run::Later(|session, args| {
             Box::pin(async move {
-                let (topic, count, size) = (given.text("topic")?, given.get("count")?, given.get("value_size")?);
-                done(session.cluster.fill_in_turns(&topic, count, size).await)
+                let (topic, count, size) = (args.text("topic")?, args.get("count")?, args.get("value_size")?);
+                done(session.cluster.fill_async(&topic, count, size).await)
             })
         }),
     },
     Command {
         name: "delete_records",
-        arguments: &[TOPIC, PARTITION, must("earliest", Kind::Large)],
+        arguments: &[TOPIC, PARTITION, required("earliest", Kind::Large)],
         about: "Deletes the records of a partition below `earliest`, as retention does.",
         answer: Answer::Nothing,
-        run: Run::Now(|session, given| {
-            let (topic, partition) = topic_and_partition(given)?;
-            done(session.cluster.delete_records(&topic, partition, given.get("earliest")?))
+        run: Run::Now(|session, args| {
+            let (topic, partition) = topic_and_partition(args)?;
+            done(session.cluster.delete_records(&topic, partition, args.get("earliest")?))
         }),
     },
     Command {
@@ -444,16 +442,16 @@ pub const TABLE: &[Command] = &[
         arguments: &[TOPIC],
         about: "The end offset of each partition; empty if the topic does not exist.",
         answer: Answer::Offsets,
-        run: Run::Now(|session, given| ok(session.cluster.end_offsets(&given.text("topic")?))),
+        run: Run::Now(|session, args| ok(session.cluster.end_offsets(&args.text("topic")?))),
     },
     Command {
         name: "move_leader",
         arguments: &[TOPIC, PARTITION, BROKER],
         about: "Makes another broker a partition's leader, under the next epoch.",
         answer: Answer::Nothing,
-        run: Run::Now(|session, given| {
-            let (topic, partition) = topic_and_partition(given)?;
-            done(session.cluster.move_leader(&topic, partition, given.get("broker")?))
+        run: Run::Now(|session, args| {
+            let (topic, partition) = topic_and_partition(args)?;
+            done(session.cluster.move_leader(&topic, partition, args.get("broker")?))
         }),
     },
     Command {
@@ -461,8 +459,8 @@ pub const TABLE: &[Command] = &[
         arguments: &[TOPIC, PARTITION],
         about: "The broker that leads a partition, running or not.",
         answer: Answer::Number,
-        run: Run::Now(|session, given| {
-            let (topic, partition) = topic_and_partition(given)?;
+        run: Run::Now(|session, args| {
+            let (topic, partition) = topic_and_partition(args)?;
             ok(session.cluster.leader(&topic, partition)?)
         }),
     },
@@ -471,8 +469,8 @@ pub const TABLE: &[Command] = &[
         arguments: &[GROUP, BROKER],
         about: "Makes another broker a group's coordinator.",
         answer: Answer::Nothing,
-        run: Run::Now(|session, given| {
-            done(session.cluster.move_coordinator(&given.text("group")?, given.get("broker")?))
+        run: Run::Now(|session, args| {
+            done(session.cluster.move_coordinator(&args.text("group")?, args.get("broker")?))
         }),
     },
     Command {
@@ -480,15 +478,15 @@ pub const TABLE: &[Command] = &[
         arguments: &[GROUP],
         about: "The broker that coordinates a group, running or not.",
         answer: Answer::Number,
-        run: Run::Now(|session, given| ok(session.cluster.coordinator(&given.text("group")?))),
+        run: Run::Now(|session, args| ok(session.cluster.coordinator(&args.text("group")?))),
     },
     Command {
         name: "expire_member",
-        arguments: &[GROUP, must("member", Kind::Text)],
+        arguments: &[GROUP, required("member", Kind::Text)],
         about: "Expires a member now, as if its session had ended.",
         answer: Answer::Nothing,
-        run: Run::Now(|session, given| {
-            done(session.cluster.expire_member(&given.text("group")?, &given.text("member")?))
+        run: Run::Now(|session, args| {
+            done(session.cluster.expire_member(&args.text("group")?, &args.text("member")?))
         }),
     },
     Command {
@@ -496,32 +494,32 @@ pub const TABLE: &[Command] = &[
         arguments: &[GROUP, TOPIC],
         about: "A group's committed offsets in a topic, by partition.",
         answer: Answer::Offsets,
-        run: Run::Now(|session, given| ok(session.cluster.committed(&given.text("group")?, &given.text("topic")?))),
+        run: Run::Now(|session, args| ok(session.cluster.committed(&args.text("group")?, &args.text("topic")?))),
     },
     Command {
         name: "group",
         arguments: &[GROUP],
         about: "A group: `topic`, `generation`, `state` and `members`, partitions by member id; null if it does not exist.",
         answer: Answer::Other,
-        run: Run::Now(|session, given| ok(session.cluster.group(&given.text("group")?))),
+        run: Run::Now(|session, args| ok(session.cluster.group(&args.text("group")?))),
     },
     Command {
         name: "subscription_group",
         arguments: &[GROUP],
-        about: "A subscription group: `epoch`, `target_epoch` and `members`, each with `epoch`, `state`, and its partitions by topic, `assigned` and `pending_revocation`; null where there is none.",
+        about: "A subscription group: `epoch`, `target_epoch` and `members`, each with `epoch`, `state`, and its partitions by topic, `assigned` and `pending_revocation`; null if it does not exist.",
         answer: Answer::Other,
-        run: Run::Now(|session, given| ok(session.cluster.subscription_group(&given.text("group")?))),
+        run: Run::Now(|session, args| ok(session.cluster.subscription_group(&args.text("group")?))),
     },
     Command {
         name: "send",
-        arguments: &[BROKER, must("text", Kind::Text)],
+        arguments: &[BROKER, required("text", Kind::Text)],
         about: "Sends one command line to a broker over a new plain connection. Returns the reply as text.",
         answer: Answer::Other,
-        run: Run::Later(|session, given| {
+        run: Run::Later(|session, args| {
             Box::pin(async {
-                let (options, broker) = (session.cluster.options(), session.broker(given)?);
+                let (options, broker) = (session.cluster.options(), session.broker(args)?);
                 let address = &session.cluster.brokers()[broker];
-                let reply = send_line(&*options.network, address, options.wire_version, &given.text("text")?).await;
+                let reply = send_line(&*options.network, address, options.wire_version, &args.text("text")?).await;
                 ok(reply
                     .map_err(|error| Failure::new("no_reply", format!("no reply from broker {broker}: {error}")))?)
             })
@@ -529,20 +527,20 @@ pub const TABLE: &[Command] = &[
     },
     Command {
         name: "fail_next",
-        arguments: &[COMMAND, TIMES, must("error", Kind::Text)],
+        arguments: &[COMMAND, TIMES, required("error", Kind::Text)],
         about: "Answers the next `times` requests of a command with this error, without executing them.",
         answer: Answer::Nothing,
-        run: Run::Now(|session, given| {
-            done(session.cluster.fail_next(&given.text("command")?, times(given)?, &given.text("error")?))
+        run: Run::Now(|session, args| {
+            done(session.cluster.fail_next(&args.text("command")?, times(args)?, &args.text("error")?))
         }),
     },
     Command {
         name: "fail_reply",
-        arguments: &[COMMAND, TIMES, must("error", Kind::Text)],
+        arguments: &[COMMAND, TIMES, required("error", Kind::Text)],
         about: "Executes the next `times` requests of a command, but answers with this error.",
         answer: Answer::Nothing,
-        run: Run::Now(|session, given| {
-            done(session.cluster.fail_reply(&given.text("command")?, times(given)?, &given.text("error")?))
+        run: Run::Now(|session, args| {
+            done(session.cluster.fail_reply(&args.text("command")?, times(args)?, &args.text("error")?))
         }),
     },
     Command {
@@ -550,21 +548,21 @@ pub const TABLE: &[Command] = &[
         arguments: &[COMMAND, TIMES],
         about: "Executes the next `times` requests of a command and cuts the connection instead of replying.",
         answer: Answer::Nothing,
-        run: Run::Now(|session, given| done(session.cluster.lose_reply(&given.text("command")?, times(given)?))),
+        run: Run::Now(|session, args| done(session.cluster.lose_reply(&args.text("command")?, times(args)?))),
     },
     Command {
         name: "corrupt_next",
         arguments: &[COMMAND, TIMES],
         about: "Executes the next `times` requests of a command and corrupts the replies.",
         answer: Answer::Nothing,
-        run: Run::Now(|session, given| done(session.cluster.corrupt_next(&given.text("command")?, times(given)?))),
+        run: Run::Now(|session, args| done(session.cluster.corrupt_next(&args.text("command")?, times(args)?))),
     },
     Command {
         name: "repeat_reply",
         arguments: &[COMMAND, TIMES],
         about: "Executes the next `times` requests of a command and sends each reply twice.",
         answer: Answer::Nothing,
-        run: Run::Now(|session, given| done(session.cluster.repeat_reply(&given.text("command")?, times(given)?))),
+        run: Run::Now(|session, args| done(session.cluster.repeat_reply(&args.text("command")?, times(args)?))),
     },
     Command {
         name: "clear_faults",
@@ -595,16 +593,16 @@ pub const TABLE: &[Command] = &[
         arguments: &[HOLD],
         about: "Whether a request is held.",
         answer: Answer::Truth,
-        run: Run::Now(|session, given| ok(session.held(given)?.is_reached())),
+        run: Run::Now(|session, args| ok(session.held(args)?.is_reached())),
     },
     Command {
         name: "wait_held",
         arguments: &[HOLD, TIMEOUT],
         about: "Waits until a request is held.",
         answer: Answer::Nothing,
-        run: Run::Wait(|session, given| {
+        run: Run::Wait(|session, args| {
             Box::pin(async {
-                session.held(given)?.reached().await;
+                session.held(args)?.reached().await;
                 Ok(Value::Bool(true))
             })
         }),
@@ -631,9 +629,9 @@ pub const TABLE: &[Command] = &[
         arguments: &[COMMAND, COUNT, TIMEOUT],
         about: "Waits until the request log has at least `count` requests of a command.",
         answer: Answer::Nothing,
-        run: Run::Wait(|session, given| {
+        run: Run::Wait(|session, args| {
             let (command, count) =
-                waiting!(given, (cluster::command(&given.text("command")?)?, given.get::<usize>("count")?));
+                waiting!(args, (cluster::command(&args.text("command")?)?, args.get::<usize>("count")?));
             session.wait_for(move |cluster| cluster.shared().read(|state| state.journal.count(command)) >= count)
         }),
     },
@@ -642,10 +640,10 @@ pub const TABLE: &[Command] = &[
         arguments: &[GROUP, TOPIC, PARTITION, OFFSET, TIMEOUT],
         about: "Waits until a group has committed at least this offset.",
         answer: Answer::Nothing,
-        run: Run::Wait(|session, given| {
-            let group = waiting!(given, given.text("group")?);
+        run: Run::Wait(|session, args| {
+            let group = waiting!(args, args.text("group")?);
             let ((topic, partition), offset) =
-                waiting!(given, (topic_and_partition(given)?, given.get::<u64>("offset")?));
+                waiting!(args, (topic_and_partition(args)?, args.get::<u64>("offset")?));
             session.wait_for(move |cluster| {
                 cluster.committed(&group, &topic).get(&partition).is_some_and(|committed| *committed >= offset)
             })
@@ -656,9 +654,9 @@ pub const TABLE: &[Command] = &[
         arguments: &[TOPIC, PARTITION, OFFSET, TIMEOUT],
         about: "Waits until a partition's end is at least at this offset.",
         answer: Answer::Nothing,
-        run: Run::Wait(|session, given| {
+        run: Run::Wait(|session, args| {
             let ((topic, partition), offset) =
-                waiting!(given, (topic_and_partition(given)?, given.get::<u64>("offset")?));
+                waiting!(args, (topic_and_partition(args)?, args.get::<u64>("offset")?));
             session
                 .wait_for(move |cluster| cluster.end_offsets(&topic).get(&partition).is_some_and(|end| *end >= offset))
         }),
@@ -668,18 +666,18 @@ pub const TABLE: &[Command] = &[
         arguments: &[GROUP, COUNT, TIMEOUT],
         about: "Waits until a group has exactly this many members.",
         answer: Answer::Nothing,
-        run: Run::Wait(|session, given| {
-            let (group, count) = waiting!(given, (given.text("group")?, given.get::<usize>("count")?));
+        run: Run::Wait(|session, args| {
+            let (group, count) = waiting!(args, (args.text("group")?, args.get::<usize>("count")?));
             session.wait_for(move |cluster| cluster.group(&group).map_or(0, |found| found.members.len()) == count)
         }),
     },
     Command {
         name: "wait_for_generation",
-        arguments: &[GROUP, must("generation", Kind::Large), TIMEOUT],
+        arguments: &[GROUP, required("generation", Kind::Large), TIMEOUT],
         about: "Waits until a group is at least at this generation.",
         answer: Answer::Nothing,
-        run: Run::Wait(|session, given| {
-            let (group, generation) = waiting!(given, (given.text("group")?, given.get::<u64>("generation")?));
+        run: Run::Wait(|session, args| {
+            let (group, generation) = waiting!(args, (args.text("group")?, args.get::<u64>("generation")?));
             session.wait_for(move |cluster| cluster.group(&group).is_some_and(|found| found.generation >= generation))
         }),
     },
@@ -688,8 +686,8 @@ pub const TABLE: &[Command] = &[
         arguments: &[TOPIC, PARTITION, BROKER, TIMEOUT],
         about: "Waits until this broker leads a partition.",
         answer: Answer::Nothing,
-        run: Run::Wait(|session, given| {
-            let ((topic, partition), broker) = waiting!(given, (topic_and_partition(given)?, session.broker(given)?));
+        run: Run::Wait(|session, args| {
+            let ((topic, partition), broker) = waiting!(args, (topic_and_partition(args)?, session.broker(args)?));
             session.wait_for(move |cluster| cluster.leader(&topic, partition).is_ok_and(|it| it == broker))
         }),
     },
@@ -698,8 +696,8 @@ pub const TABLE: &[Command] = &[
         arguments: &[BROKER, COUNT, TIMEOUT],
         about: "Waits until a broker has exactly this many connections.",
         answer: Answer::Nothing,
-        run: Run::Wait(|session, given| {
-            let (broker, count) = waiting!(given, (session.broker(given)?, given.get::<usize>("count")?));
+        run: Run::Wait(|session, args| {
+            let (broker, count) = waiting!(args, (session.broker(args)?, args.get::<usize>("count")?));
             session.wait_for(move |cluster| cluster.connections(broker) == count)
         }),
     },

@@ -1,4 +1,4 @@
-//! Who may do what: what brokers are set to expect of a connection, and of whoever speaks on it.
+//! The cluster's TLS, authentication and authorization settings.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -9,11 +9,11 @@ use rustls::ServerConfig;
 
 use super::topics::Policy;
 
-/// Somebody who can prove who it is.
+/// A principal's credentials and permissions.
 #[derive(Clone)]
 pub(crate) struct User {
     pub(crate) token: String,
-    /// What it may do; everything where there is nothing.
+    /// An empty list grants all permissions.
     pub(crate) permissions: Vec<String>,
 }
 
@@ -25,21 +25,21 @@ impl fmt::Debug for User {
 
 #[derive(Debug, Default)]
 pub(crate) struct Access {
-    /// Nothing where everybody may do everything.
+    /// `None` if authentication is off.
     pub(crate) users: Option<BTreeMap<String, User>>,
-    /// Nothing where connections are plain.
+    /// `None` if TLS is off.
     pub(crate) tls: Option<Arc<ServerConfig>>,
     pub(crate) compression: Compression,
 }
 
 impl Access {
-    /// Whether a token proves that somebody is who it says.
-    pub(crate) fn is_right(&self, principal: &str, token: &str) -> bool {
+    /// Whether the token is valid for the principal.
+    pub(crate) fn is_valid_token(&self, principal: &str, token: &str) -> bool {
         self.users.as_ref().and_then(|users| users.get(principal)).is_some_and(|user| user.token == token)
     }
 
-    /// What of this somebody may not do.
-    pub(crate) fn lacks<'a>(&self, principal: &str, permissions: &[&'a str]) -> Option<&'a str> {
+    /// Returns the first of these permissions that the principal lacks.
+    pub(crate) fn missing_permission<'a>(&self, principal: &str, permissions: &[&'a str]) -> Option<&'a str> {
         let user = self.users.as_ref()?.get(principal)?;
         let has = |wanted: &str| user.permissions.iter().any(|it| it == "*" || it.eq_ignore_ascii_case(wanted));
         permissions.iter().copied().find(|wanted| !user.permissions.is_empty() && !has(wanted))
@@ -53,12 +53,12 @@ impl Policy {
             && (self.auth != "acl" || principal.is_some() && list.split(',').any(|name| named(name.trim())))
     }
 
-    /// Whether somebody may read the topic.
+    /// Whether the principal may read the topic.
     pub(crate) fn may_read(&self, principal: Option<&str>) -> bool {
         self.allows("deny_read", &self.read_acl, principal)
     }
 
-    /// Whether somebody may write to it.
+    /// Whether the principal may write to the topic.
     pub(crate) fn may_write(&self, principal: Option<&str>) -> bool {
         self.allows("deny_write", &self.write_acl, principal)
     }

@@ -1,4 +1,4 @@
-//! The brokers: where they are, whether they run, and what ends, pauses and delays them.
+//! Per-broker state: addresses, liveness, and the controls for its tasks and connections.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -15,26 +15,26 @@ use tokio_util::task::TaskTracker;
 use crate::error::ControlError;
 use crate::watch;
 
-/// What a broker accepts its connections from. Brokers that swap their addresses swap these.
+/// A broker's listener. It is shared so that two brokers can swap theirs.
 #[derive(Clone)]
-pub(crate) struct Door(pub(crate) Arc<dyn Listener>);
+pub(crate) struct SharedListener(pub(crate) Arc<dyn Listener>);
 
-impl fmt::Debug for Door {
+impl fmt::Debug for SharedListener {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "Door({:?})", self.0.local_address())
     }
 }
 
-/// A broker that runs.
+/// The controls of a running broker.
 #[derive(Debug, Clone)]
 pub(crate) struct Running {
-    /// Ends it at once.
+    /// Stops the broker immediately.
     pub(crate) cut: CancellationToken,
-    /// Lets it finish what it is at.
+    /// Starts a graceful shutdown.
     pub(crate) drain: CancellationToken,
-    /// Stops it without ending it.
+    /// Suspends the broker while true.
     pub(crate) paused: watch::Sender<bool>,
-    /// One for each connection that it serves.
+    /// One permit per connection being served.
     pub(crate) slots: Arc<Semaphore>,
     /// Wire v2: one permit for each request in progress.
     pub(crate) requests: Arc<Semaphore>,
@@ -43,20 +43,20 @@ pub(crate) struct Running {
 
 #[derive(Debug)]
 pub(crate) struct ConnectionHandle {
-    /// Ends it at once.
+    /// Closes the connection immediately.
     pub(crate) cut: CancellationToken,
-    /// Silences it for ever.
+    /// Makes the connection permanently unresponsive.
     pub(crate) freeze: watch::Sender<bool>,
 }
 
-/// A broker that is stopped without having ended.
+/// The state of a paused broker.
 #[derive(Debug, Default)]
 pub(crate) struct Pause {
-    /// It should have looked for members to expire meanwhile.
+    /// Whether a member expiry check came due during the pause.
     pub(crate) missed_check: bool,
 }
 
-/// A host and a port that a broker names to clients.
+/// A broker's advertised host and port.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Endpoint {
     pub(crate) host: String,
@@ -64,7 +64,7 @@ pub(crate) struct Endpoint {
 }
 
 impl Endpoint {
-    /// Reads `host:port`; an IPv6 address stands in brackets.
+    /// Parses `host:port`, with an IPv6 host in brackets.
     pub(crate) fn parse(text: &str) -> Result<Self, ControlError> {
         let invalid =
             |problem: &str| ControlError::InvalidAddress { address: text.to_owned(), problem: problem.to_owned() };
@@ -73,7 +73,7 @@ impl Endpoint {
         let bare = host.strip_prefix('[').and_then(|host| host.strip_suffix(']'));
         let host = bare.unwrap_or(host);
         if bare.is_none() && host.contains(':') {
-            return Err(invalid("an IPv6 address must stand in brackets"));
+            return Err(invalid("an IPv6 address must be in brackets"));
         }
         if !is_host(host) {
             return Err(invalid("the host must be one word without commas and equals signs"));
@@ -94,7 +94,7 @@ impl fmt::Display for Endpoint {
     }
 }
 
-/// Whether this can stand for a host in the brokers' replies. Only an IPv6 address has colons.
+/// Whether the text is valid as a host in replies. Only an IPv6 address may contain colons.
 pub(crate) fn is_host(host: &str) -> bool {
     let is_odd = |c: char| c.is_whitespace() || c.is_control() || c == ',' || c == '=';
     let bare = host.strip_prefix('[').and_then(|host| host.strip_suffix(']')).unwrap_or(host);
@@ -105,22 +105,22 @@ pub(crate) fn is_host(host: &str) -> bool {
 /// A broker, running or not.
 #[derive(Debug)]
 pub(crate) struct Broker {
-    /// Its name in the cluster, which it keeps whatever address it has.
+    /// The broker id, which does not change with its address.
     pub(crate) id: String,
     pub(crate) address: SocketAddr,
-    /// What it names to clients instead of where it listens.
+    /// The advertised address, if it overrides the listen address.
     pub(crate) advertised: Option<Endpoint>,
     pub(crate) running: Option<Running>,
-    /// Where its connections come from while it runs.
-    pub(crate) door: Option<watch::Sender<Door>>,
+    /// The current listener, while the broker is running.
+    pub(crate) acceptor: Option<watch::Sender<SharedListener>>,
     pub(crate) paused: Option<Pause>,
-    /// Since when it has been down or paused.
-    pub(crate) away_since: Instant,
-    /// When it was restarted, and from when on it knows again what there is.
+    /// When the broker went down or was paused.
+    pub(crate) unavailable_since: Instant,
+    /// The start and end of the recovery after the last restart.
     pub(crate) recovery: Option<(Instant, Instant)>,
-    /// Who led each topic's partitions, and under which epochs, when it went down.
-    pub(crate) remembered: BTreeMap<String, Vec<(usize, u64)>>,
-    /// How much later than it could it writes its replies.
+    /// Each topic's leaders and leader epochs at the time the broker went down.
+    pub(crate) leaders_at_shutdown: BTreeMap<String, Vec<(usize, u64)>>,
+    /// The injected reply delay.
     pub(crate) delay: watch::Sender<Duration>,
     pub(crate) connections: BTreeMap<u64, ConnectionHandle>,
 }
@@ -132,18 +132,18 @@ impl Broker {
             address,
             advertised,
             running: None,
-            door: None,
+            acceptor: None,
             paused: None,
-            away_since: since,
+            unavailable_since: since,
             recovery: None,
-            remembered: BTreeMap::new(),
+            leaders_at_shutdown: BTreeMap::new(),
             delay: watch::Sender::new(Duration::ZERO),
             connections: BTreeMap::new(),
         }
     }
 
-    /// Whether the others miss it: it is down, or paused.
-    pub(crate) fn is_away(&self) -> bool {
+    /// Whether the broker is down or paused.
+    pub(crate) fn is_unavailable(&self) -> bool {
         self.running.is_none() || self.paused.is_some()
     }
 }

@@ -1,41 +1,41 @@
-//! Faults on command: what happens to the next of a kind of request.
+//! Injected faults, queued per command.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 
 use crate::watch;
 
-/// What happens to one request.
+/// The faults that apply to one request.
 #[derive(Debug, Default)]
 pub(crate) struct Fault {
-    /// It waits until this is released.
+    /// Blocks the request until the gate is released.
     pub(crate) hold: Option<Arc<Gate>>,
-    /// It isn't carried out, and this is answered behind `ERROR: `.
+    /// Replies with this error instead of executing the request.
     pub(crate) error: Option<String>,
-    /// It is carried out, and the connection is cut instead of a reply.
+    /// Executes the request, then cuts the connection instead of replying.
     pub(crate) lose: bool,
-    /// It is carried out, and this is answered behind `ERROR: ` all the same.
-    pub(crate) denial: Option<String>,
-    /// It is carried out, and this happens to the reply.
-    pub(crate) reply: Harm,
+    /// Executes the request, then replies with this error.
+    pub(crate) error_after: Option<String>,
+    /// Executes the request, then corrupts or repeats the reply.
+    pub(crate) reply: ReplyFault,
 }
 
-/// What happens to a reply; to the first batch, where a stream is the reply.
+/// The faults that apply to a reply, or to the first batch of a stream.
 #[derive(Debug, Default, Clone, Copy)]
-pub(crate) struct Harm {
+pub(crate) struct ReplyFault {
     pub(crate) corrupt: bool,
-    /// It is sent twice.
+    /// Sends the reply twice.
     pub(crate) repeat: bool,
 }
 
-/// Each with how many times it is still to come.
+/// Queued error texts, each with its remaining count.
 type Errors = VecDeque<(usize, String)>;
 
-/// The faults that are yet to happen.
+/// The pending faults by command.
 #[derive(Debug, Default)]
 pub(crate) struct Faults {
     errors: BTreeMap<&'static str, Errors>,
-    denials: BTreeMap<&'static str, Errors>,
+    errors_after: BTreeMap<&'static str, Errors>,
     lose: BTreeMap<&'static str, usize>,
     corrupt: BTreeMap<&'static str, usize>,
     repeat: BTreeMap<&'static str, usize>,
@@ -64,7 +64,7 @@ impl Faults {
     }
 
     pub(crate) fn deny(&mut self, command: &'static str, times: usize, error: &str) {
-        self.denials.entry(command).or_default().push_back((times, error.to_owned()));
+        self.errors_after.entry(command).or_default().push_back((times, error.to_owned()));
     }
 
     pub(crate) fn lose(&mut self, command: &'static str, times: usize) {
@@ -83,26 +83,26 @@ impl Faults {
         self.holds.entry(command).or_default().push_back(gate);
     }
 
-    /// Nothing happens any more, but to what is held.
+    /// Removes all pending faults except holds.
     pub(crate) fn clear(&mut self) {
         let holds = std::mem::take(&mut self.holds);
         *self = Self { holds, ..Self::default() };
     }
 
-    /// What happens to a request that has just come in. One that fails, or is said to, uses up no loss and no damage, and one
-    /// that is lost or damaged isn't repeated.
+    /// Dequeues the faults for an incoming request. Besides a hold, at most one applies, in this order: error before
+    /// execution, error after execution, lost reply, corrupt reply, repeated reply.
     pub(crate) fn next(&mut self, command: &str) -> Fault {
         let mut fault = Fault::default();
         if let Some(gates) = self.holds.get_mut(command) {
-            // A hold that was dropped before it held anything holds nothing.
+            // Skip holds that were released before any request reached them.
             fault.hold = std::iter::from_fn(|| gates.pop_front()).find(|gate| !*gate.released.borrow());
         }
         fault.error = take_error(&mut self.errors, command);
         if fault.error.is_some() {
             return fault;
         }
-        fault.denial = take_error(&mut self.denials, command);
-        if fault.denial.is_some() {
+        fault.error_after = take_error(&mut self.errors_after, command);
+        if fault.error_after.is_some() {
             return fault;
         }
         fault.lose = take(&mut self.lose, command);
@@ -112,7 +112,7 @@ impl Faults {
     }
 }
 
-/// Where a held request waits.
+/// The state shared between a [`Hold`] and the request that it blocks.
 #[derive(Debug)]
 pub(crate) struct Gate {
     reached: watch::Sender<bool>,
@@ -120,7 +120,7 @@ pub(crate) struct Gate {
 }
 
 impl Gate {
-    /// A request is held here.
+    /// Signals that a request has reached the hold.
     pub(crate) fn reach(&self) {
         self.reached.send_replace(true);
     }
@@ -133,8 +133,7 @@ impl Gate {
     }
 }
 
-/// A hold on the next request of one kind: that request is carried out only after [`Hold::release`], or when this is
-/// dropped.
+/// Blocks the next request of one command until [`Hold::release`] is called or this value is dropped.
 #[derive(Debug)]
 #[must_use = "dropping a hold releases it"]
 pub struct Hold {
@@ -157,9 +156,9 @@ impl Hold {
         *self.gate.reached.borrow()
     }
 
-    /// Lets the held request go on; without one, the hold is taken back.
+    /// Releases the held request, or cancels the hold if no request has reached it.
     pub fn release(self) {
-        // Dropping does it.
+        // `Drop` opens the gate.
     }
 
     pub(crate) fn open(&self) {
@@ -173,8 +172,7 @@ impl Drop for Hold {
     }
 }
 
-/// Damages a reply so that no client can read it: a batch gets a count that it has no room for, a text a first byte that
-/// isn't UTF-8.
+/// Makes a reply undecodable: a batch gets an impossible record count, and a text an invalid UTF-8 first byte.
 pub(crate) fn damage(head: &mut [u8], is_batch: bool) {
     if is_batch {
         let from = head.len().saturating_sub(4);
@@ -189,7 +187,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn failures_come_in_order_and_leave_losses_for_later() {
+    fn faults_apply_one_per_request_in_priority_order() {
         let mut faults = Faults::default();
         faults.fail("CONSUME", 2, "a");
         faults.fail("CONSUME", 0, "never");
@@ -200,7 +198,7 @@ mod tests {
         faults.repeat("CONSUME", 1);
         let errors: Vec<_> = (0..3).map(|_| faults.next("CONSUME").error.unwrap()).collect();
         assert_eq!(errors, ["a", "a", "b"]);
-        assert_eq!(faults.next("CONSUME").denial.as_deref(), Some("c"));
+        assert_eq!(faults.next("CONSUME").error_after.as_deref(), Some("c"));
         assert!(faults.next("CONSUME").lose);
         assert!(faults.next("CONSUME").reply.corrupt);
         assert!(faults.next("CONSUME").reply.repeat);

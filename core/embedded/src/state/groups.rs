@@ -1,7 +1,7 @@
-//! The group coordinator's state, as a pure machine: what time it is comes in as an argument, texts go out.
+//! The coordinator's state machine for classic groups. It does no I/O, and takes the time as an argument.
 //!
-//! A group is bound to one topic and the number of partitions it had when the group was made. Every join, leave and
-//! expiry moves the generation at once; the others learn of it when they next say something.
+//! A group is bound to one topic, with the partition count at the group's creation. Every join, leave and expiry
+//! increments the generation, which other members discover on their next request.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -11,7 +11,7 @@ use tokio::time::Instant;
 
 use super::{patterns, sticky};
 
-/// Why the coordinator refuses: displayed, the text behind `ERROR: `.
+/// A coordinator error. `Display` gives the text that follows `ERROR: `.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum Refusal {
     GroupNotFound { group: String },
@@ -45,7 +45,7 @@ impl fmt::Display for Refusal {
     }
 }
 
-/// A commit below what is committed already. The caller words it: each command does in its own way.
+/// An attempt to commit below the committed offset. Each command formats this error differently.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Regression {
     pub(crate) partition: u32,
@@ -55,17 +55,17 @@ pub(crate) struct Regression {
 
 #[derive(Debug, Clone)]
 pub(crate) struct Member {
-    pub(crate) heard: Instant,
+    pub(crate) last_seen: Instant,
     pub(crate) partitions: Vec<u32>,
 }
 
-/// A committed offset and what is still seen instead of it while the cluster lags.
+/// A committed offset, and the older value that readers see during the replication lag.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Commit {
     offset: u64,
-    /// From when on each newer value is seen; empty where nothing lags.
-    coming: Vec<(Instant, u64)>,
-    /// What is seen until then; nothing where there was no commit before.
+    /// Offsets that are not visible yet, with the time at which each becomes visible.
+    pending: Vec<(Instant, u64)>,
+    /// The offset that is visible until then, if any.
     seen: Option<u64>,
 }
 
@@ -77,22 +77,22 @@ impl Commit {
     pub(crate) fn set(&mut self, offset: u64, now: Instant, lag: Duration) {
         self.settle(now);
         self.offset = offset;
-        if lag.is_zero() && self.coming.is_empty() {
+        if lag.is_zero() && self.pending.is_empty() {
             self.seen = Some(offset);
         } else {
-            self.coming.push((now + lag, offset));
+            self.pending.push((now + lag, offset));
         }
     }
 
     fn settle(&mut self, now: Instant) {
-        let due = self.coming.partition_point(|(from, _)| *from <= now);
-        if let Some((_, offset)) = self.coming.drain(..due).next_back() {
+        let due = self.pending.partition_point(|(from, _)| *from <= now);
+        if let Some((_, offset)) = self.pending.drain(..due).next_back() {
             self.seen = Some(offset);
         }
     }
 
     pub(crate) fn seen(&self, now: Instant) -> Option<u64> {
-        self.coming.iter().rfind(|(from, _)| *from <= now).map(|(_, offset)| *offset).or(self.seen)
+        self.pending.iter().rfind(|(from, _)| *from <= now).map(|(_, offset)| *offset).or(self.seen)
     }
 }
 
@@ -107,13 +107,13 @@ pub(crate) struct Group {
     pub(crate) members: BTreeMap<String, Member>,
     pub(crate) rebalanced: Option<Instant>,
     commits: BTreeMap<u32, Commit>,
-    /// A coordinator that has just taken over waits one session timeout before it expires anybody.
-    patient_until: Option<Instant>,
-    /// Who joins and who leaves, and when the coordinator hears of it.
-    coming: Vec<(Instant, Change)>,
+    /// The end of the grace period after a coordinator change, during which no member expires.
+    grace_until: Option<Instant>,
+    /// Accepted joins and leaves, with the time at which each takes effect.
+    pending: Vec<(Instant, Change)>,
 }
 
-/// What others have to hear of.
+/// A membership change.
 #[derive(Debug, Clone)]
 enum Change {
     Joins(String),
@@ -131,24 +131,24 @@ impl Group {
             members: BTreeMap::new(),
             rebalanced: None,
             commits: BTreeMap::new(),
-            patient_until: None,
-            coming: Vec::new(),
+            grace_until: None,
+            pending: Vec::new(),
         }
     }
 
     fn change(&mut self, change: Change, now: Instant, lag: Duration) {
-        self.coming.push((now + lag, change));
+        self.pending.push((now + lag, change));
         if lag.is_zero() {
             self.settle(now);
         }
     }
 
     fn settle(&mut self, now: Instant) -> bool {
-        let due = self.coming.partition_point(|(due, _)| *due <= now);
-        for (at, change) in self.coming.drain(..due).collect::<Vec<_>>() {
+        let due = self.pending.partition_point(|(due, _)| *due <= now);
+        for (at, change) in self.pending.drain(..due).collect::<Vec<_>>() {
             match change {
                 Change::Joins(member) => {
-                    self.members.insert(member, Member { heard: at, partitions: Vec::new() });
+                    self.members.insert(member, Member { last_seen: at, partitions: Vec::new() });
                 }
                 Change::Leaves(member) => drop(self.members.remove(&member)),
             }
@@ -159,7 +159,7 @@ impl Group {
 
     /// Whether a join or leave has been accepted but not applied yet.
     pub(crate) fn has_pending_change(&self) -> bool {
-        !self.coming.is_empty()
+        !self.pending.is_empty()
     }
 
     /// `Stable` with members, `Dead` without.
@@ -167,9 +167,8 @@ impl Group {
         if self.members.is_empty() { "Dead" } else { "Stable" }
     }
 
-    /// Shares the partitions out by range over the members in the order of their ids: contiguous runs, the first members
-    /// one more where they don't divide evenly, the last ones none where there are more members than partitions.
-    /// A sticky group uses [`sticky::assign`] instead.
+    /// Increments the generation and reassigns the partitions. Members get contiguous ranges in id order, and the first
+    /// members get any remainder. A sticky group uses [`sticky::assign`] instead.
     fn rebalance(&mut self, now: Instant) {
         self.generation += 1;
         let Ok(count) = u32::try_from(self.members.len()) else { return };
@@ -212,7 +211,7 @@ impl Group {
         }
     }
 
-    /// What a reader of the coordinator sees committed.
+    /// Returns the committed offset that is visible at `now`.
     pub(crate) fn seen(&self, partition: u32, now: Instant) -> Option<u64> {
         self.commits.get(&partition)?.seen(now)
     }
@@ -222,7 +221,7 @@ impl Group {
     }
 }
 
-/// Who says something to the coordinator, as the commands name it.
+/// The group, member id and generation in a request.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Caller<'a> {
     pub(crate) group: &'a str,
@@ -233,7 +232,7 @@ pub(crate) struct Caller<'a> {
 #[derive(Debug, Default)]
 pub(crate) struct Groups {
     groups: BTreeMap<String, Group>,
-    /// How long their coordinators take to hear of who joins and leaves.
+    /// The delay before a join or leave takes effect.
     lag: Duration,
     is_sticky: bool,
     registrations: u64,
@@ -265,8 +264,7 @@ impl Groups {
         self.groups.get_mut(group).ok_or_else(|| Refusal::GroupNotFound { group: group.to_owned() })
     }
 
-    /// One group, one topic. A pattern that matches the group's topic passes, and so does any topic where there is no
-    /// such group.
+    /// Checks that `topic`, which may be a pattern, matches the group's topic. An unknown group accepts any topic.
     pub(crate) fn check_topic(&self, group: &str, topic: &str) -> Result<(), Refusal> {
         match self.groups.get(group) {
             Some(found) if found.topic != topic && !patterns::matches(topic, &found.topic) => {
@@ -276,7 +274,7 @@ impl Groups {
         }
     }
 
-    /// Makes a group without members; the same again is fine.
+    /// Creates an empty group. Repeating the same registration succeeds.
     pub(crate) fn register(&mut self, group: &str, topic: &str, partitions: u32) -> Result<(), Refusal> {
         let found = self.groups.entry(group.to_owned()).or_insert_with(|| {
             self.registrations += 1;
@@ -293,8 +291,8 @@ impl Groups {
         Ok(())
     }
 
-    /// A new member; the group must be registered. One of the same id is silently replaced. Where the coordinator hears of it
-    /// later, it has nothing yet.
+    /// Adds a member to a registered group, replacing any member with the same id. If the join is delayed, the returned
+    /// assignment is empty.
     pub(crate) fn join(&mut self, group: &str, member: &str, now: Instant) -> Result<(i64, Vec<u32>), Refusal> {
         let lag = self.lag;
         let found = self.find(group)?;
@@ -302,12 +300,12 @@ impl Groups {
         Ok((found.generation, found.members.get(member).map_or_else(Vec::new, |m| m.partitions.clone())))
     }
 
-    /// When somebody who joins or leaves is heard of next.
+    /// Returns the time at which the next delayed join or leave takes effect.
     pub(crate) fn next_change(&self) -> Option<Instant> {
-        self.groups.values().filter_map(|group| group.coming.first()).map(|(due, _)| *due).min()
+        self.groups.values().filter_map(|group| group.pending.first()).map(|(due, _)| *due).min()
     }
 
-    /// Lets the coordinators hear of whom it is time for. Whether there was anybody.
+    /// Applies the joins and leaves that are due. Returns whether there were any.
     pub(crate) fn settle(&mut self, now: Instant) -> bool {
         self.groups.values_mut().fold(false, |changed, group| group.settle(now) | changed)
     }
@@ -319,12 +317,12 @@ impl Groups {
         Ok(found.members.get(caller.member).map_or_else(Vec::new, |m| m.partitions.clone()))
     }
 
-    /// Keeps a member alive. A refused one doesn't.
+    /// Renews a member's session. A rejected heartbeat does not renew it.
     pub(crate) fn heartbeat(&mut self, caller: Caller<'_>, now: Instant) -> Result<(), Refusal> {
         let found = self.find(caller.group)?;
         found.check_generation(caller.group, caller.member, caller.generation)?;
         if let Some(member) = found.members.get_mut(caller.member) {
-            member.heard = now;
+            member.last_seen = now;
         }
         Ok(())
     }
@@ -351,7 +349,7 @@ impl Groups {
         found.check_owner(group, member, generation, partition)
     }
 
-    /// Takes offsets that passed [`Groups::check_owner`], all or none.
+    /// Atomically stores offsets that passed [`Groups::check_owner`].
     pub(crate) fn commit(
         &mut self,
         group: &str,
@@ -379,21 +377,21 @@ impl Groups {
         Ok(Ok(()))
     }
 
-    /// The committed offset that a read of this group and topic starts at, if there is one: 0 counts.
+    /// Returns the committed offset at which a fetch starts, if there is one. An offset of 0 counts as committed.
     pub(crate) fn start(&self, group: &str, topic: &str, partition: u32, now: Instant) -> Option<u64> {
         self.groups.get(group).filter(|found| found.topic == topic)?.seen(partition, now)
     }
 
-    /// Removes what was silent for longer than `timeout` in the groups that `looked_after` selects, with one new
-    /// generation per group. Whether anything changed.
-    pub(crate) fn expire(&mut self, now: Instant, timeout: Duration, looked_after: impl Fn(&str) -> bool) -> bool {
+    /// Removes the members that were silent for longer than `timeout` from the groups that `selected` selects, with
+    /// one rebalance per group. Returns whether any were removed.
+    pub(crate) fn expire(&mut self, now: Instant, timeout: Duration, selected: impl Fn(&str) -> bool) -> bool {
         let mut changed = false;
         for (name, group) in &mut self.groups {
-            if group.patient_until.is_some_and(|until| now < until) || !looked_after(name) {
+            if group.grace_until.is_some_and(|until| now < until) || !selected(name) {
                 continue;
             }
             let before = group.members.len();
-            group.members.retain(|_, member| now.duration_since(member.heard) <= timeout);
+            group.members.retain(|_, member| now.duration_since(member.last_seen) <= timeout);
             if group.members.len() != before {
                 group.rebalance(now);
                 changed = true;
@@ -412,14 +410,14 @@ impl Groups {
         gone
     }
 
-    /// Another broker coordinates the selected groups from now on.
-    pub(crate) fn taken_over(&mut self, now: Instant, timeout: Duration, which: impl Fn(&str) -> bool) {
+    /// Starts the grace period of the selected groups after a coordinator change.
+    pub(crate) fn on_coordinator_change(&mut self, now: Instant, timeout: Duration, which: impl Fn(&str) -> bool) {
         for (_, group) in self.groups.iter_mut().filter(|(name, _)| which(name)) {
-            group.patient_until = Some(now + timeout);
+            group.grace_until = Some(now + timeout);
         }
     }
 
-    /// A standalone broker came back: it remembers groups and offsets, and nothing of members and generations.
+    /// Simulates a standalone broker's restart, which keeps groups and offsets but loses members and generations.
     pub(crate) fn forget_members(&mut self) {
         for group in self.groups.values_mut() {
             group.members.clear();

@@ -1,24 +1,23 @@
-//! What was asked of the brokers, for tests that want to know.
+//! The log of received requests, which tests can inspect.
 
 use std::collections::VecDeque;
 
 use serde::Serialize;
 
-/// How many requests are remembered; older ones are forgotten.
-const MOST: usize = 10_000;
+/// The maximum number of requests kept.
+const MAX_REQUESTS: usize = 10_000;
 
-/// How much of a request's text is remembered, in bytes.
-const LONGEST: usize = 2_000;
+/// The maximum number of bytes kept per request.
+const MAX_TEXT_LENGTH: usize = 2_000;
 
-/// A request that a broker received, in the order in which they came in.
+/// A request that a broker received.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 pub struct Request {
     /// The broker that received it.
     pub broker: usize,
-    /// The connection it came by; each connection has a number of its own in the whole cluster.
+    /// The id of its connection, unique within the cluster.
     pub connection: u64,
-    /// The command's name; `BATCH` for a batch of records, `MALFORMED`, `UNDECODABLE` and `UNKNOWN` for what is no
-    /// command.
+    /// The command name, `BATCH` for a record batch, or `MALFORMED`, `UNDECODABLE` or `UNKNOWN` for an invalid request.
     pub command: String,
     /// The command's text, cut off after 2,000 bytes; empty for a batch.
     pub text: String,
@@ -29,10 +28,10 @@ pub(crate) struct Journal(VecDeque<Request>);
 
 impl Journal {
     pub(crate) fn note(&mut self, broker: usize, connection: u64, command: &str, text: &[u8]) {
-        if self.0.len() == MOST {
+        if self.0.len() == MAX_REQUESTS {
             self.0.pop_front();
         }
-        let text = String::from_utf8_lossy(&text[..text.len().min(LONGEST)]).into_owned();
+        let text = String::from_utf8_lossy(&text[..text.len().min(MAX_TEXT_LENGTH)]).into_owned();
         self.0.push_back(Request { broker, connection, command: command.to_owned(), text });
     }
 
@@ -40,7 +39,7 @@ impl Journal {
         self.0.iter().cloned().collect()
     }
 
-    /// How many of a command are remembered.
+    /// Counts the logged requests of a command.
     pub(crate) fn count(&self, command: &str) -> usize {
         self.0.iter().filter(|request| request.command == command).count()
     }
@@ -57,11 +56,11 @@ mod tests {
     #[test]
     fn the_oldest_requests_are_forgotten() {
         let mut journal = Journal::default();
-        for i in 0..=MOST as u64 {
-            journal.note(0, i, "LIST", &[b'x'; LONGEST + 1]);
+        for i in 0..=MAX_REQUESTS as u64 {
+            journal.note(0, i, "LIST", &[b'x'; MAX_TEXT_LENGTH + 1]);
         }
         let requests = journal.requests();
-        assert_eq!((requests.len(), requests[0].connection), (MOST, 1));
-        assert_eq!(requests[0].text.len(), LONGEST);
+        assert_eq!((requests.len(), requests[0].connection), (MAX_REQUESTS, 1));
+        assert_eq!(requests[0].text.len(), MAX_TEXT_LENGTH);
     }
 }

@@ -1,7 +1,7 @@
-//! A partition's log: records as they stand on the wire, in large chunks.
+//! A partition's log, stored in wire format in large chunks.
 //!
-//! Serving a read is finding two places in an index and handing out slices of chunks: no record is looked at, and what is
-//! older than the chunk being written isn't copied either.
+//! A read looks up two index positions and returns slices of the chunks. It decodes no record, and copies only from the
+//! open chunk.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
@@ -13,11 +13,10 @@ use cursus_wire::command::Isolation;
 
 use super::layout::{Layout, to_entry};
 
-/// A chunk this large is closed and shared from then on. What a read needs of the open one is copied, so this also bounds
-/// that copy.
+/// The size at which a chunk is closed and becomes shareable. It also bounds how much a read copies.
 const CHUNK: usize = 1 << 20;
 
-/// Records that follow each other, and where each begins.
+/// The positions of the records in one chunk.
 #[derive(Debug, Default)]
 struct Index {
     /// The offset of the first record.
@@ -40,7 +39,7 @@ impl Index {
     }
 }
 
-/// What a read found: whole encoded records, ready to be sent behind a batch's head.
+/// The result of a read: encoded records, ready to follow a batch header.
 #[derive(Debug, Default, Clone, PartialEq, Eq)]
 pub(crate) struct Slices {
     /// The records' bytes, in order.
@@ -72,7 +71,7 @@ impl Slices {
     }
 }
 
-/// A transaction as records name it: the transactional id and its epoch.
+/// Identifies a transaction by transactional id and epoch.
 pub(crate) type TransactionKey = (String, i64);
 
 #[derive(Debug, Default)]
@@ -82,9 +81,9 @@ pub(crate) struct Log {
     topic: String,
     partition: u32,
     earliest: u64,
-    /// What a committed reader doesn't see: control records, and the records of aborted transactions.
+    /// The offsets that `read_committed` skips: control records and aborted records.
     hidden: BTreeSet<u64>,
-    /// The records of each transaction that isn't decided. A committed reader sees nothing from the first of them on.
+    /// The offsets of each undecided transaction. `read_committed` stops at the lowest of them.
     undecided: BTreeMap<TransactionKey, Vec<u64>>,
     closed: Vec<(Index, Bytes)>,
     open: Index,
@@ -121,8 +120,7 @@ impl Log {
         self.open.end()
     }
 
-    /// Writes a record at the end, whatever offset it says, and gives the one it got. The record must fit the
-    /// protocol's fields ([`cursus_wire::batch::fits`]).
+    /// Appends a record and returns the offset assigned to it. The record must satisfy [`cursus_wire::batch::fits`].
     pub(crate) fn append(&mut self, record: &Record<'_>) -> u64 {
         self.append_entry(to_entry(record))
     }
@@ -156,7 +154,7 @@ impl Log {
         self.hidden.insert(offset);
     }
 
-    /// A transaction is committed: from here on its records are like all others.
+    /// Makes a committed transaction's records visible.
     pub(crate) fn decide(&mut self, transaction: &TransactionKey) {
         self.undecided.remove(transaction);
     }
@@ -166,29 +164,29 @@ impl Log {
         self.hidden.extend(self.undecided.remove(transaction).into_iter().flatten());
     }
 
-    /// Forgets the records below `earliest`, as retention does. Beyond the end it stops at the end.
+    /// Deletes the records below `earliest`, which is capped at the end offset.
     pub(crate) fn truncate(&mut self, earliest: u64) {
         self.earliest = earliest.clamp(self.earliest, self.end());
         self.closed.retain(|(index, _)| index.end() > self.earliest);
         self.hidden = self.hidden.split_off(&self.earliest);
     }
 
-    /// At most `most` of the records from offset `from` on that a committed reader sees.
-    pub(crate) fn read_committed(&self, from: u64, most: u32) -> Slices {
-        self.read_visible(from.max(self.earliest), self.last_stable_offset(), most)
+    /// Reads up to `limit` committed records, starting at `from`.
+    pub(crate) fn read_committed(&self, from: u64, limit: u32) -> Slices {
+        self.read_visible(from.max(self.earliest), self.last_stable_offset(), limit)
     }
 
-    /// Reads at most `most` records of `range`, scanning at most `max_bytes` but at least one record. The result's `next`
+    /// Reads at most `limit` records of `range`, scanning at most `max_bytes` but at least one record. The result's `next`
     /// also skips the filtered records at the end of the page.
-    pub(crate) fn page(&self, range: Range<u64>, most: u32, max_bytes: usize, isolation: Isolation) -> Slices {
+    pub(crate) fn page(&self, range: Range<u64>, limit: u32, max_bytes: usize, isolation: Isolation) -> Slices {
         let from = range.start;
         let end = range.end.min(self.end_within(from, max_bytes).max(from.saturating_add(1)));
         if isolation == Isolation::ReadUncommitted {
-            return self.read(from, end.saturating_sub(from).min(most.into()) as u32);
+            return self.read(from, end.saturating_sub(from).min(limit.into()) as u32);
         }
         let end = end.min(self.last_stable_offset());
-        let slices = self.read_visible(from, end, most);
-        if slices.count < most { Slices { next: end.max(from), ..slices } } else { slices }
+        let slices = self.read_visible(from, end, limit);
+        if slices.count < limit { Slices { next: end.max(from), ..slices } } else { slices }
     }
 
     /// The offset after the last record that fits into `bytes`, counting from offset `from`.
@@ -206,15 +204,15 @@ impl Log {
         self.end()
     }
 
-    fn read_visible(&self, from: u64, end: u64, most: u32) -> Slices {
+    fn read_visible(&self, from: u64, end: u64, limit: u32) -> Slices {
         let mut all = Slices { next: from, ..Slices::default() };
         if from >= end {
             return all;
         }
-        // What is hidden ends a run of what is seen.
+        // Read the runs of visible records between the hidden offsets.
         let mut start = from;
         for hidden in self.hidden.range(from..end).copied().chain([end]) {
-            let wanted = most - all.count;
+            let wanted = limit - all.count;
             if wanted == 0 {
                 break;
             }
@@ -225,10 +223,10 @@ impl Log {
         all
     }
 
-    /// At most `most` records from offset `from` on, which must be kept or be the end.
-    pub(crate) fn read(&self, from: u64, most: u32) -> Slices {
+    /// Reads up to `limit` records, starting at `from`, without filtering.
+    pub(crate) fn read(&self, from: u64, limit: u32) -> Slices {
         let from = from.max(self.earliest);
-        let to = self.end().min(from.saturating_add(u64::from(most)));
+        let to = self.end().min(from.saturating_add(u64::from(limit)));
         if from >= to {
             return Slices { next: from, ..Slices::default() };
         }
@@ -291,10 +289,10 @@ mod tests {
     fn every_read_gives_the_records_asked_for_across_all_chunks() {
         let log = filled(5_000, 1_000);
         assert!(log.closed.len() > 3, "the test wants several chunks");
-        for (from, most) in [(0, 1), (0, 5_000), (999, 3), (1_040, 20), (4_990, 100), (4_999, 1), (3_000, 1_500)] {
-            let slices = log.read(from, most);
+        for (from, limit) in [(0, 1), (0, 5_000), (999, 3), (1_040, 20), (4_990, 100), (4_999, 1), (3_000, 1_500)] {
+            let slices = log.read(from, limit);
             let batch = decode(&slices);
-            let count = u64::from(most).min(5_000 - from);
+            let count = u64::from(limit).min(5_000 - from);
             assert_eq!(batch.len() as u64, count);
             assert_eq!(batch.bounds(), Some((from, from + count - 1)));
             assert_eq!(batch.record(0).key, from.to_string().as_bytes());
@@ -315,7 +313,7 @@ mod tests {
     }
 
     #[test]
-    fn at_the_end_there_is_nothing() {
+    fn read_at_the_end_is_empty() {
         let log = filled(3, 1);
         assert_eq!(log.read(3, 10), Slices { next: 3, ..Slices::default() });
         assert_eq!(log.read(99, 10).count, 0);
@@ -323,7 +321,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_truncated_is_gone_and_the_rest_stays_where_it_is() {
+    fn truncation_keeps_the_offsets_of_remaining_records() {
         let mut log = filled(5_000, 1_000);
         log.truncate(2_500);
         assert_eq!((log.earliest(), log.end()), (2_500, 5_000));
@@ -337,7 +335,7 @@ mod tests {
     }
 
     #[test]
-    fn a_committed_reader_sees_all_but_what_is_hidden_or_undecided() {
+    fn read_committed_skips_hidden_and_stops_at_undecided_records() {
         let mut log = filled(2, 1);
         let record = |sequence| Record { sequence, value: b"v", ..Record::default() };
         log.append_hidden(to_entry(&record(0)));
@@ -348,7 +346,7 @@ mod tests {
 
         assert_eq!(offsets(&log.read_committed(0, 10)), [0, 1]);
         assert_eq!(log.read_committed(2, 10), Slices { next: 2, ..Slices::default() });
-        assert_eq!(log.read(0, 10).count, 7, "the other reader sees everything");
+        assert_eq!(log.read(0, 10).count, 7, "read_uncommitted returns every record");
 
         log.decide(&transaction);
         log.append_hidden(to_entry(&record(0)));

@@ -74,7 +74,7 @@ impl State {
             return false;
         }
         for partition in partitions {
-            partition.shelf.write(|log, _| append_marker(log, &transaction.key(id), outcome));
+            partition.log_handle.write(|log, _| append_marker(log, &transaction.key(id), outcome));
         }
         if let Some(scope) = scope {
             // The offsets were validated and have been reserved since, so this fails only if a test deleted the group.
@@ -90,7 +90,7 @@ impl State {
             found.state == TransactionState::Open && found.deadline.is_some_and(|deadline| deadline <= now)
         };
         let due = self.transactions.iter().filter(|(_, found)| found.is_prepared() || timed_out(found));
-        let due: Vec<String> = due.map(|(id, _)| id.clone()).filter(|id| self.decides(&coordinator_key(id))).collect();
+        let due: Vec<String> = due.map(|(id, _)| id.clone()).filter(|id| self.can_coordinate(&coordinator_key(id))).collect();
         due.iter().fold(false, |changed, id| self.end_transaction(id, Outcome::Abort, now) | changed)
     }
 }

@@ -1,7 +1,6 @@
-//! What the cluster knows. What time it is comes in as an argument, and nothing here knows who asks.
+//! The cluster's state. It does no I/O, and takes the time as an argument.
 //!
-//! The lock around it is in `shared`, and only the records of a partition have one of their own; what each command does to it is in
-//! `commands`.
+//! Its lock is in `shared`; only partition logs have their own. The handlers that modify it are in `commands`.
 
 pub(crate) mod access;
 mod brokers;
@@ -14,12 +13,11 @@ pub(crate) mod markers;
 pub(crate) mod patterns;
 mod producers;
 mod raft;
-mod sha256;
 mod sticky;
 pub(crate) mod subscriptions;
 pub(crate) mod topics;
 pub(crate) mod transactions;
-mod upkeep;
+mod timers;
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -29,7 +27,7 @@ use std::time::{Duration, SystemTime};
 use cursus_assignment::Partition;
 use tokio::time::Instant;
 
-pub(crate) use brokers::{Broker, ConnectionHandle, Door, Endpoint, Pause, Running, is_host};
+pub(crate) use brokers::{Broker, ConnectionHandle, SharedListener, Endpoint, Pause, Running, is_host};
 pub(crate) use raft::Leaderless;
 
 use crate::options::Options;
@@ -44,16 +42,16 @@ use subscriptions::Subscriptions;
 use topics::{Topic, Topics};
 use transactions::Transactions;
 
-/// The topic that every broker has for itself.
+/// The brokers' internal offsets topic.
 pub(crate) const INTERNAL_TOPIC: &str = "__consumer_offsets";
 
 /// The group that the first CREATE makes.
 pub(crate) const DEFAULT_GROUP: &str = "default-group";
 
-/// A stream: its connection, and what tells it that it ends and why, as where another takes its place.
+/// An open stream's connection id, and a channel that closes the stream with a reason.
 pub(crate) type OpenStream = (u64, watch::Sender<Option<String>>);
 
-/// The broker that answers, and the time.
+/// The broker that handles a request, and the current time.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct At {
     pub(crate) broker: usize,
@@ -64,7 +62,7 @@ pub(crate) struct At {
 pub(crate) struct State {
     pub(crate) options: Arc<Options>,
     started: Instant,
-    /// The date and time when it started.
+    /// The wall-clock time at startup.
     date: SystemTime,
     pub(crate) brokers: Vec<Broker>,
     raft: Raft,
@@ -81,15 +79,15 @@ pub(crate) struct State {
     pub(crate) streams: BTreeMap<(usize, String), OpenStream>,
     pub(crate) next_connection: u64,
     pub(crate) default_group_made: bool,
-    /// When members to expire are looked for next.
+    /// The time of the next member expiry check.
     next_check: Instant,
-    /// When followers have caught up next.
+    /// The time at which followers next catch up with their leaders.
     next_catch_up: Instant,
-    /// What `wait_for` waited for until its future was dropped.
-    pub(crate) waited_in_vain: Vec<String>,
+    /// The descriptions of `wait_for` calls that were dropped before they completed.
+    pub(crate) timed_out_waits: Vec<String>,
 }
 
-/// The system's date: tokio's clock has none.
+/// Returns the wall-clock time, which tokio's clock does not provide.
 #[allow(clippy::disallowed_methods)]
 fn today() -> SystemTime {
     SystemTime::now()
@@ -126,7 +124,7 @@ impl State {
             default_group_made: false,
             next_check: started,
             next_catch_up: started,
-            waited_in_vain: Vec::new(),
+            timed_out_waits: Vec::new(),
             started,
             date: options.date.unwrap_or_else(today),
             options,
@@ -145,7 +143,7 @@ impl State {
         self.brokers.get(broker).map_or(0, |broker| broker.address.port())
     }
 
-    /// Where brokers send clients that look for this one.
+    /// Returns a broker's advertised address.
     pub(crate) fn endpoint(&self, broker: usize) -> Endpoint {
         let own = || Endpoint { host: advertised_host(&self.options), port: self.port(broker) };
         self.brokers.get(broker).and_then(|broker| broker.advertised.clone()).unwrap_or_else(own)
@@ -156,32 +154,33 @@ impl State {
         self.brokers.get(broker).map_or_else(String::new, |broker| broker.id.clone())
     }
 
-    /// The address at which the other brokers know this one: its Raft port is the next one.
+    /// Returns a broker's Raft address, whose port is the client port plus one.
     pub(crate) fn raft_address(&self, broker: usize) -> String {
         Endpoint { host: advertised_host(&self.options), port: self.port(broker).saturating_add(1) }.to_string()
     }
 
-    /// Makes a topic, or gives an existing one more partitions. All others hear of a new one from the cluster's leader.
+    /// Creates a topic, or adds partitions. Only the Raft leader sees a new topic before `metadata_lag` has passed.
     pub(crate) fn create_topic(&mut self, name: &str, partitions: u32, now: Instant) -> &mut Topic {
         let known_from = now + self.options.lag(self.options.metadata_lag);
         self.topics.create(name, partitions, self.options.brokers, known_from)
     }
 
-    /// A topic as far as a broker knows it.
+    /// Returns a topic if this broker knows it yet.
     pub(crate) fn topic(&self, name: &str, at: At) -> Option<&Topic> {
-        let is_told = |topic: &&Topic| topic.known_from <= at.now || self.raft_leader() == Ok(at.broker);
-        self.topics.get(name).filter(is_told).filter(|_| !self.is_recovering(at))
+        let is_visible = |topic: &&Topic| topic.known_from <= at.now || self.raft_leader() == Ok(at.broker);
+        self.topics.get(name).filter(is_visible).filter(|_| !self.is_recovering(at))
     }
 
-    /// A topic and who leads its partitions, as far as a broker knows. One that has just come back goes by what it knew before.
+    /// Returns a topic and its leaders as this broker sees them. A recovering broker reports the leaders from before it
+    /// went down.
     pub(crate) fn led_topic(&self, name: &str, at: At) -> Option<(&Topic, Vec<(usize, u64)>)> {
         if self.is_recovering(at) && !self.is_starting(at) {
-            return Some((self.topics.get(name)?, self.brokers.get(at.broker)?.remembered.get(name)?.clone()));
+            return Some((self.topics.get(name)?, self.brokers.get(at.broker)?.leaders_at_shutdown.get(name)?.clone()));
         }
         self.topic(name, at).map(|topic| (topic, topic.leaders()))
     }
 
-    /// Until when a broker that was restarted doesn't know what there is.
+    /// Returns the time at which a restarted broker finishes recovering.
     pub(crate) fn recovered(&self, broker: usize) -> Option<Instant> {
         self.brokers.get(broker)?.recovery.map(|(_, until)| until)
     }
@@ -190,7 +189,7 @@ impl State {
         self.recovered(at.broker).is_some_and(|until| at.now < until)
     }
 
-    /// Whether it doesn't even know the other brokers: so it begins.
+    /// Whether the broker is in the first half of its recovery, when it does not know its peers yet.
     pub(crate) fn is_starting(&self, at: At) -> bool {
         let recovery = self.brokers.get(at.broker).and_then(|broker| broker.recovery);
         recovery.is_some_and(|(from, until)| at.now < from + (until - from) / 2)
@@ -198,7 +197,7 @@ impl State {
 
     /// Whether a broker runs, and isn't paused either.
     pub(crate) fn is_running(&self, broker: usize) -> bool {
-        self.brokers.get(broker).is_some_and(|broker| !broker.is_away())
+        self.brokers.get(broker).is_some_and(|broker| !broker.is_unavailable())
     }
 
     pub(crate) fn is_paused(&self, broker: usize) -> bool {
@@ -211,7 +210,7 @@ impl State {
         if let Some(moved) = self.moved.get(group) {
             return *moved;
         }
-        let hash = crc32(group.as_bytes()) as usize;
+        let hash = crc_fast::checksum(crc_fast::CrcAlgorithm::Crc32IsoHdlc, group.as_bytes()) as usize;
         match self.topics.get(INTERNAL_TOPIC).filter(|_| self.options.is_v2()) {
             Some(offsets) => offsets.partitions[hash % offsets.partitions.len()].leader,
             None => hash % self.brokers.len().max(1),
@@ -232,7 +231,7 @@ impl State {
         self.topics.truncate(name);
     }
 
-    /// The committed offset that a read of this group and topic starts at, if there is one: 0 counts.
+    /// Returns the committed offset at which a fetch starts, if there is one. An offset of 0 counts as committed.
     pub(crate) fn start(&self, group: &str, topic: &str, partition: u32, now: Instant) -> Option<u64> {
         let found = || Some(Partition { topic: self.topics.image().id(topic)?, number: partition });
         let subscribed = || self.subscriptions.seen(group, found()?, now);
@@ -244,28 +243,11 @@ impl State {
     }
 }
 
-/// The host that brokers name to clients where nothing else is said of one of them.
+/// Returns the default advertised host.
 fn advertised_host(options: &Options) -> String {
     match &options.advertised_host {
         Some(host) => host.clone(),
         None if options.brokers > 1 => options.host.to_string(),
         None => "localhost".to_owned(),
-    }
-}
-
-/// CRC-32 (IEEE), which the broker's own placement uses too.
-fn crc32(bytes: &[u8]) -> u32 {
-    !bytes.iter().fold(!0, |crc, byte| {
-        (0..8).fold(crc ^ u32::from(*byte), |crc, _| (crc >> 1) ^ (0xedb8_8320 & (crc & 1).wrapping_neg()))
-    })
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn the_checksum_is_the_usual_one() {
-        assert_eq!(crc32(b"123456789"), 0xcbf4_3926);
     }
 }

@@ -1,4 +1,4 @@
-//! Topic patterns, which a standalone broker takes in CONSUME and every broker in the commands of an existing group.
+//! Topic wildcards. A standalone broker accepts them in CONSUME, and all brokers in the commands of an existing group.
 
 /// Whether a topic is a pattern rather than a name.
 pub(crate) fn is_pattern(topic: &str) -> bool {
@@ -12,7 +12,7 @@ pub(crate) fn matches(pattern: &str, name: &str) -> bool {
     }
     let (pattern, name): (Vec<char>, Vec<char>) = (pattern.chars().collect(), name.chars().collect());
     let (mut p, mut n) = (0, 0);
-    // Where the last `*` stands and how far into the name it reaches so far: what doesn't match makes it reach further.
+    // The pattern and name positions of the last `*`. On a mismatch, backtrack and let it consume one more character.
     let mut star: Option<(usize, usize)> = None;
     while n < name.len() {
         match pattern.get(p) {

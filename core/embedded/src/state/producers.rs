@@ -1,17 +1,17 @@
-//! Idempotent producers: what a topic made with `idempotent=true` checks before it appends.
+//! Sequence number checks for idempotent producers.
 
 use std::collections::BTreeMap;
 
-/// What a partition knows of its producers: epoch and last sequence number.
+/// Each producer's epoch and last sequence number in one partition.
 #[derive(Debug, Default)]
 pub(crate) struct Producers(BTreeMap<Vec<u8>, (i64, u64)>);
 
 impl Producers {
-    /// Whether a record is new (`true`), or was appended before (`false`); or why it can't follow what there is.
+    /// Returns true for a new record and false for a duplicate. Fails on a sequence gap or a stale epoch.
     pub(crate) fn accept(&mut self, producer: &[u8], epoch: i64, sequence: u64) -> Result<bool, String> {
         let name = String::from_utf8_lossy(producer);
         let known = self.0.get(producer).copied();
-        // Records without a number aren't checked, and make the next number 1 again.
+        // Sequence 0 is not checked, and resets the expected sequence to 1.
         if sequence == 0 {
             if let Some((_, last)) = self.0.get_mut(producer) {
                 *last = 0;

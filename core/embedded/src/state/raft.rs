@@ -1,5 +1,5 @@
-//! Who leads the cluster. What all brokers have to know goes through that one broker: who is in a group, what is committed,
-//! which topics there are, and who leads their partitions. It needs a majority that follows.
+//! Models Raft leadership. Every change to groups, offsets, topics and partition leaders needs a Raft leader, which in
+//! turn needs a majority of the brokers.
 
 use tokio::time::Instant;
 
@@ -7,36 +7,36 @@ use super::State;
 
 #[derive(Debug)]
 pub(super) struct Raft {
-    /// The one that was elected last, though it may be away; none once there was no majority.
+    /// The last elected leader, which may be unavailable. `None` after the majority was lost.
     leader: Option<usize>,
-    /// It was down: when it comes back it follows, as all do who start.
-    has_fallen: bool,
-    /// Since when a majority has been without it.
+    /// Whether the leader has been down since its election. If so, it restarts as a follower.
+    leader_was_down: bool,
+    /// When the current election started.
     vacant: Option<Instant>,
 }
 
 impl Default for Raft {
-    /// The first broker makes the cluster, and the others join it.
+    /// Broker 0 bootstraps the cluster and is its first leader.
     fn default() -> Self {
-        Self { leader: Some(0), has_fallen: false, vacant: None }
+        Self { leader: Some(0), leader_was_down: false, vacant: None }
     }
 }
 
-/// Why the brokers can't agree on anything now.
+/// The reason why there is no usable Raft leader.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Leaderless {
-    /// The leader is down or paused, and nobody has its place yet.
+    /// The leader is down or paused and has not been replaced yet.
     Away(usize),
-    /// There is none.
+    /// No leader is elected.
     Vacant,
 }
 
 impl State {
-    /// The broker that leads the cluster, where there is one that runs.
+    /// Returns the Raft leader if it is running.
     pub(crate) fn raft_leader(&self) -> Result<usize, Leaderless> {
         match self.raft.leader {
             Some(leader) if self.is_running(leader) => {
-                if self.raft.has_fallen {
+                if self.raft.leader_was_down {
                     Err(Leaderless::Vacant)
                 } else {
                     Ok(leader)
@@ -47,25 +47,25 @@ impl State {
         }
     }
 
-    /// Where the cluster's leader is, as acknowledgements name it: empty while there is none, and nothing of a standalone broker.
+    /// Returns the leader address for publish replies: empty if there is no leader, and `None` on a standalone broker.
     pub(crate) fn raft_leader_address(&self) -> Option<String> {
         let address = || self.raft.leader.map_or_else(String::new, |leader| self.raft_address(leader));
         self.is_cluster().then(address)
     }
 
-    /// A broker has gone or come back, or time has passed: whether that makes another leader.
+    /// Updates the election after a broker changed state or time passed. Returns true if a leader was elected.
     pub(crate) fn elect_raft_leader(&mut self, now: Instant) -> bool {
         if !self.is_cluster() {
             return false;
         }
-        let running = self.brokers.iter().filter(|broker| !broker.is_away()).count();
+        let running = self.brokers.iter().filter(|broker| !broker.is_unavailable()).count();
         if running * 2 <= self.brokers.len() {
-            // A leader that nobody follows steps down.
-            self.raft = Raft { leader: None, has_fallen: false, vacant: None };
+            // A leader without a majority steps down.
+            self.raft = Raft { leader: None, leader_was_down: false, vacant: None };
             return false;
         }
         let is_down = |leader: usize| self.brokers.get(leader).is_some_and(|broker| broker.running.is_none());
-        self.raft.has_fallen |= self.raft.leader.is_some_and(is_down);
+        self.raft.leader_was_down |= self.raft.leader.is_some_and(is_down);
         if self.raft_leader().is_ok() {
             self.raft.vacant = None;
             return false;
@@ -75,14 +75,14 @@ impl State {
         if is_due {
             let before = self.raft.leader;
             let mut able = (0..self.brokers.len()).filter(|broker| self.is_running(*broker));
-            // Of those that are up, whoever has just come back knows least.
+            // Prefer another broker to the previous leader, whose log is behind if it has just restarted.
             let leader = able.clone().find(|broker| Some(*broker) != before).or_else(|| able.next());
-            self.raft = Raft { leader, has_fallen: false, vacant: None };
+            self.raft = Raft { leader, leader_was_down: false, vacant: None };
         }
         is_due
     }
 
-    /// When there is a leader again, if nothing happens meanwhile.
+    /// Returns the time at which the current election completes.
     pub(super) fn next_raft_leader(&self) -> Option<Instant> {
         self.raft.vacant.map(|since| since + self.options.leader_election)
     }

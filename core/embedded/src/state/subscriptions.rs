@@ -1,8 +1,7 @@
-//! Subscription groups as their coordinator keeps them: `cursus_assignment` decides, this adds time and offsets.
+//! The coordinator of subscription groups. It adds timers and offsets to the logic in `cursus_assignment`.
 //!
-//! Nothing here happens by itself. The coordinator first brings a group [up to the time](Subscriptions::catch_up) that it is: members that
-//! were silent or kept what they should give up are gone, and what the assignor has finished is in force. It can do that only while
-//! the cluster agrees on anything.
+//! State advances lazily: [`Subscriptions::catch_up`] removes members that missed their session or revocation timeout,
+//! and applies finished assignments. It runs only while there is a Raft leader.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -18,18 +17,18 @@ use tokio::time::Instant;
 use super::groups::{Commit, Regression};
 use crate::options::{Options, SubscriptionGroups};
 
-/// How often a member that has all it shall have should be heard of, as a part of the session timeout.
+/// The number of heartbeats per session timeout for a member with a stable assignment.
 const BEATS_PER_SESSION: u32 = 5;
 
-/// After how long a member should ask again that waits for something.
-const SOON: Duration = Duration::from_millis(50);
+/// The heartbeat interval while a member's assignment is changing.
+const REBALANCE_HEARTBEAT: Duration = Duration::from_millis(50);
 
 /// A subscription group as its coordinator sees it.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 pub struct SubscriptionGroupView {
-    /// Raised by each change of what should be assigned.
+    /// The group epoch, incremented by each change that requires a new assignment.
     pub epoch: u64,
-    /// Of which epoch the target assignment is.
+    /// The group epoch for which the target assignment was computed.
     pub target_epoch: u64,
     /// The members by id.
     pub members: BTreeMap<String, SubscriptionMemberView>,
@@ -38,45 +37,45 @@ pub struct SubscriptionGroupView {
 /// A member of a subscription group.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 pub struct SubscriptionMemberView {
-    /// The target that it has reached.
+    /// The epoch of the target assignment that the member has reached.
     pub epoch: u64,
     /// `Stable`, `UnrevokedPartitions` or `UnreleasedPartitions`.
     pub state: String,
-    /// What it may read, by topic.
+    /// The assigned partitions, by topic.
     pub assigned: BTreeMap<String, Vec<u32>>,
-    /// What it was told to give up and hasn't yet, by topic.
+    /// The revoked partitions that the member has not released yet, by topic.
     pub pending_revocation: BTreeMap<String, Vec<u32>>,
 }
 
-/// When a member was heard of, and until when it has to give something up.
+/// A member's session and revocation timers.
 #[derive(Debug, Clone, Copy)]
 struct Session {
-    heard: Instant,
-    /// Since when, and which of its revocations that is.
+    last_seen: Instant,
+    /// The sequence number and start time of the pending revocation.
     revoking: Option<(u64, Instant)>,
 }
 
-/// A group with what depends on time.
+/// A group with its timers and offsets.
 #[derive(Debug, Clone)]
 pub(crate) struct SubscriptionGroup {
     group: Group,
     sessions: BTreeMap<MemberId, Session>,
-    /// What is being computed, and when it is done.
+    /// The computations in progress, with their completion times.
     resolution: Option<(Instant, ComputedResolution)>,
     assignment: Option<(Instant, ComputedAssignment)>,
     commits: BTreeMap<Partition, Commit>,
 }
 
 impl SubscriptionGroup {
-    /// Brings the group up to this moment, and to these topics. Whether a member went, or another target is in force.
+    /// Applies elapsed timers and topic changes. Returns whether a member was removed or the target assignment changed.
     fn catch_up(&mut self, topics: &Arc<Topics>, now: Instant, options: &Options) -> bool {
         let (settings, session_timeout) = (options.subscription_groups.unwrap_or_default(), options.session_timeout);
         self.group.set_topics(topics.clone());
-        // A topic that was made anew is another one, and nobody asks for the old one's offsets any more.
+        // Drop the offsets of deleted topics. A recreated topic has a new id.
         self.commits.retain(|partition, _| topics.get(partition.topic).is_some());
         let is_over = |session: &Session| {
             let is_late = session.revoking.is_some_and(|(_, since)| now - since > settings.revocation_timeout);
-            now - session.heard > session_timeout || is_late
+            now - session.last_seen > session_timeout || is_late
         };
         let gone: Vec<_> = self.sessions.extract_if(.., |_, session| is_over(session)).map(|(id, _)| id).collect();
         for member in &gone {
@@ -87,7 +86,7 @@ impl SubscriptionGroup {
         !gone.is_empty() || self.group.target_epoch() != before
     }
 
-    /// Puts in force what is computed, and begins what is due: one computation of each kind at a time.
+    /// Applies finished computations and starts those that are due, at most one of each kind at a time.
     fn compute(&mut self, now: Instant, delay: Duration) {
         loop {
             if let Some((_, done)) = self.resolution.take_if(|(at, _)| *at <= now) {
@@ -115,45 +114,46 @@ impl SubscriptionGroup {
         }
     }
 
-    /// Takes a member's heartbeat. It moves towards the target that there is; another is only made where the coordinator `decides`.
+    /// Handles a heartbeat, moving the member towards the current target. A new target is computed only if `can_coordinate` is
+    /// true.
     fn heartbeat(
         &mut self,
         id: &str,
         heartbeat: Heartbeat,
-        (now, delay, decides): (Instant, Duration, bool),
-    ) -> Result<Told, Refusal> {
+        (now, delay, can_coordinate): (Instant, Duration, bool),
+    ) -> Result<HeartbeatResult, Refusal> {
         let member = self.group.heartbeat(id, heartbeat)?;
         let current = member.current();
         let is_revoking = current.state == MemberState::UnrevokedPartitions;
         let (revocations, epoch, assigned) = (member.revocations(), current.epoch, current.assigned.clone());
         let is_stable = current.state == MemberState::Stable;
-        let session = self.sessions.entry(id.into()).or_insert(Session { heard: now, revoking: None });
-        session.heard = now;
-        // It begins anew only with the next thing to give up, however often the member says that it isn't done.
-        let goes_on = session.revoking.filter(|(which, _)| *which == revocations);
-        session.revoking = is_revoking.then(|| goes_on.unwrap_or((revocations, now)));
-        if decides {
+        let session = self.sessions.entry(id.into()).or_insert(Session { last_seen: now, revoking: None });
+        session.last_seen = now;
+        // Only a new revocation restarts the timer, so heartbeats cannot extend the deadline.
+        let ongoing = session.revoking.filter(|(which, _)| *which == revocations);
+        session.revoking = is_revoking.then(|| ongoing.unwrap_or((revocations, now)));
+        if can_coordinate {
             self.compute(now, delay);
         }
         let is_settled = is_stable && epoch == self.group.epoch() && self.resolution.is_none();
-        Ok(Told { epoch, assigned, is_settled })
+        Ok(HeartbeatResult { epoch, assigned, is_settled })
     }
 }
 
-/// What a member is told.
+/// The result of a heartbeat.
 #[derive(Debug)]
-pub(crate) struct Told {
+pub(crate) struct HeartbeatResult {
     pub(crate) epoch: u64,
     pub(crate) assigned: Held,
-    /// Whether that is all that it gets for now.
+    /// Whether no further assignment change is pending.
     pub(crate) is_settled: bool,
 }
 
-impl Told {
-    /// After how long the coordinator would like to hear of the member again.
+impl HeartbeatResult {
+    /// Returns the delay before the member's next heartbeat.
     pub(crate) fn next_heartbeat(&self, session_timeout: Duration) -> Duration {
         let usual = session_timeout / BEATS_PER_SESSION;
-        if self.is_settled { usual } else { SOON.min(usual) }
+        if self.is_settled { usual } else { REBALANCE_HEARTBEAT.min(usual) }
     }
 }
 
@@ -172,7 +172,7 @@ impl Subscriptions {
         self.groups.keys()
     }
 
-    /// Brings a group up to this moment, and to these topics.
+    /// Applies elapsed timers and topic changes to a group.
     pub(crate) fn catch_up(&mut self, group: &str, topics: &Arc<Topics>, now: Instant, options: &Options) {
         if let Some(found) = self.groups.get_mut(group) {
             found.catch_up(topics, now, options);
@@ -184,31 +184,31 @@ impl Subscriptions {
         (group, member): (&str, &str),
         heartbeat: Heartbeat,
         topics: &Arc<Topics>,
-        (now, options, decides): (Instant, &Options, bool),
-    ) -> Result<Told, Refusal> {
+        (now, options, can_coordinate): (Instant, &Options, bool),
+    ) -> Result<HeartbeatResult, Refusal> {
         let settings = options.subscription_groups.unwrap_or_default();
-        let how = (now, settings.assignor_delay, decides);
+        let how = (now, settings.assignor_delay, can_coordinate);
         if let Some(found) = self.groups.get_mut(group) {
             return found.heartbeat(member, heartbeat, how);
         }
         if heartbeat.epoch > 0 {
             return Err(Refusal::UnknownMember);
         }
-        // There is a group once it has had a member.
+        // Store the group only if its first join succeeds.
         let mut made = SubscriptionGroup::new(&settings, topics.clone());
-        let told = made.heartbeat(member, heartbeat, how)?;
+        let result = made.heartbeat(member, heartbeat, how)?;
         self.groups.insert(group.to_owned(), made);
-        Ok(told)
+        Ok(result)
     }
 
-    /// Whether there was such a member.
+    /// Removes a member. Returns whether it existed.
     pub(crate) fn remove(&mut self, group: &str, member: &str) -> bool {
         let Some(found) = self.groups.get_mut(group) else { return false };
         found.sessions.remove(member);
         found.group.remove(member)
     }
 
-    /// What the group has committed there; none where it never did.
+    /// Returns the committed offset that is visible at `now`, if any.
     pub(crate) fn seen(&self, group: &str, partition: Partition, now: Instant) -> Option<u64> {
         self.groups.get(group)?.commits.get(&partition)?.seen(now)
     }
@@ -224,7 +224,7 @@ impl Subscriptions {
         self.groups.get(group).ok_or(Refusal::UnknownMember)?.group.check_fetch(member, epoch, partition)
     }
 
-    /// Whether a member may commit these.
+    /// Checks that a member may commit these partitions.
     pub(crate) fn check_commit<'a>(
         &self,
         (group, member, epoch): (&str, &str, u64),
@@ -234,7 +234,7 @@ impl Subscriptions {
         partitions.into_iter().try_for_each(|partition| found.group.check_commit(member, epoch, *partition))
     }
 
-    /// Whether none of these is a step back.
+    /// Checks that no offset is below the committed one.
     pub(crate) fn check_offsets(&self, group: &str, offsets: &BTreeMap<Partition, u64>) -> Result<(), Regression> {
         let Some(found) = self.groups.get(group) else { return Ok(()) };
         offsets.iter().try_for_each(|(partition, attempted)| {
@@ -246,7 +246,7 @@ impl Subscriptions {
         })
     }
 
-    /// Takes offsets that passed both checks.
+    /// Stores offsets that passed `check_commit` and `check_offsets`.
     pub(crate) fn commit(&mut self, group: &str, offsets: &BTreeMap<Partition, u64>, now: Instant, lag: Duration) {
         let Some(found) = self.groups.get_mut(group) else { return };
         for (partition, offset) in offsets {
@@ -259,29 +259,29 @@ impl Subscriptions {
         commits.filter(|(at, _)| at.topic == topic).map(|(at, commit)| (at.number, commit.offset())).collect()
     }
 
-    /// Expires whom it is time for, in the groups that are looked after. Whether anything changed.
+    /// Applies elapsed timers to the selected groups. Returns whether anything changed.
     pub(crate) fn expire(
         &mut self,
         topics: &Arc<Topics>,
         now: Instant,
         options: &Options,
-        looked_after: impl Fn(&str) -> bool,
+        selected: impl Fn(&str) -> bool,
     ) -> bool {
-        let groups = self.groups.iter_mut().filter(|(name, _)| looked_after(name));
+        let groups = self.groups.iter_mut().filter(|(name, _)| selected(name));
         groups.fold(false, |changed, (_, group)| group.catch_up(topics, now, options) || changed)
     }
 
-    /// Another broker coordinates the selected groups from now on. Members have a whole session to find it.
-    pub(crate) fn taken_over(&mut self, now: Instant, which: impl Fn(&str) -> bool) {
+    /// Restarts the timers of the selected groups after a coordinator change, so that members have time to find it.
+    pub(crate) fn on_coordinator_change(&mut self, now: Instant, which: impl Fn(&str) -> bool) {
         for (_, group) in self.groups.iter_mut().filter(|(name, _)| which(name)) {
             for session in group.sessions.values_mut() {
-                session.heard = now;
+                session.last_seen = now;
                 session.revoking = session.revoking.map(|(revocation, _)| (revocation, now));
             }
         }
     }
 
-    /// A standalone broker came back: it remembers groups and offsets, and nothing of members. Epochs only ever grow.
+    /// Simulates a standalone broker's restart, which loses members but keeps groups, epochs and offsets.
     pub(crate) fn forget_members(&mut self) {
         for group in self.groups.values_mut() {
             for (member, _) in std::mem::take(&mut group.sessions) {
@@ -290,7 +290,7 @@ impl Subscriptions {
         }
     }
 
-    /// A group as its coordinator would find it now, if it looked: nothing changes by this.
+    /// Describes a group with its elapsed timers applied, without modifying it.
     pub(crate) fn view(
         &self,
         group: &str,

@@ -1,4 +1,4 @@
-//! Topics: their partitions, who leads them, and how they are kept and written.
+//! Topics with their partitions, leaders and policies.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -14,18 +14,18 @@ use super::layout::Layout;
 use super::log::Log;
 use super::producers::Producers;
 
-/// The most partitions that a topic gets here. A measurement needs few, and a slip of the keyboard shouldn't take all memory.
+/// The partition limit per topic, which keeps a mistyped count from exhausting memory.
 pub(crate) const MAX_PARTITIONS: u32 = 10_000;
 
-/// What a partition's records live in. Reads and writes of different partitions don't wait for each other.
+/// A partition's log with its own lock, so that partitions do not block each other.
 #[derive(Debug)]
-pub(crate) struct Shelf {
+pub(crate) struct PartitionLog {
     log: Mutex<(Log, Producers)>,
     /// The log's end, for streams that wait for more.
     end: watch::Sender<u64>,
 }
 
-impl Shelf {
+impl PartitionLog {
     fn new(log: Log) -> Self {
         Self { log: Mutex::new((log, Producers::default())), end: watch::Sender::new(0) }
     }
@@ -38,7 +38,7 @@ impl Shelf {
         look(&self.lock().0)
     }
 
-    /// Changes the log and tells those who wait for more.
+    /// Modifies the log and wakes the readers that wait for records.
     pub(crate) fn write<T>(&self, change: impl FnOnce(&mut Log, &mut Producers) -> T) -> T {
         let mut inner = self.lock();
         let (log, producers) = &mut *inner;
@@ -60,16 +60,16 @@ impl Shelf {
 
 #[derive(Debug)]
 pub(crate) struct Partition {
-    pub(crate) shelf: Arc<Shelf>,
+    pub(crate) log_handle: Arc<PartitionLog>,
     /// The broker that leads it.
     pub(crate) leader: usize,
-    /// Counts the leaders; always 0 on a standalone broker.
+    /// The leader epoch; always 0 on a standalone broker.
     pub(crate) epoch: u64,
-    /// What the other brokers take for its end where they lag behind.
-    pub(crate) followed: u64,
+    /// The end offset that lagging followers report.
+    pub(crate) follower_end: u64,
 }
 
-/// How a topic is kept and written. Only echoed, but for the partitioner and idempotence.
+/// A topic's policy. The cleanup and retention settings are reported but not enforced.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Policy {
     pub(crate) cleanup: String,
@@ -106,7 +106,7 @@ impl fmt::Display for Policy {
 
 #[derive(Debug)]
 pub(crate) struct Topic {
-    /// One that is made anew has another.
+    /// A recreated topic gets a new id.
     pub(crate) id: TopicId,
     /// Starts at 1 and grows with each change of the definition and each truncation.
     pub(crate) revision: u64,
@@ -116,12 +116,12 @@ pub(crate) struct Topic {
     pub(crate) policy: Policy,
     /// Whether the sequence numbers of producers are checked.
     pub(crate) idempotent: bool,
-    /// Only echoed.
+    /// Stored but not implemented.
     pub(crate) event_sourcing: bool,
-    /// From when on all brokers know it.
+    /// The time at which all brokers know the topic.
     pub(crate) known_from: Instant,
-    /// What the next record without key and partition is dealt out by.
-    turn: u64,
+    /// The round-robin counter for records without a key or partition.
+    round_robin: u64,
 }
 
 impl Topic {
@@ -134,27 +134,27 @@ impl Topic {
         self.partitions.get(partition as usize)
     }
 
-    /// Who leads its partitions, and under which epochs.
+    /// Returns each partition's leader and leader epoch.
     pub(crate) fn leaders(&self) -> Vec<(usize, u64)> {
         self.partitions.iter().map(|partition| (partition.leader, partition.epoch)).collect()
     }
 
-    /// The partition of a record that names none: by its key, else in turn.
+    /// Chooses a record's partition by key hash, or else round-robin.
     pub(crate) fn choose(&mut self, key: &[u8]) -> u32 {
         let count = u64::from(self.count()).max(1);
         if self.policy.partitioner == "hash_key" && !key.is_empty() {
             return partition_of(key, self.count());
         }
-        let turn = self.turn;
-        self.turn += 1;
-        (turn % count) as u32
+        let round_robin = self.round_robin;
+        self.round_robin += 1;
+        (round_robin % count) as u32
     }
 }
 
 #[derive(Debug, Default)]
 pub(crate) struct Topics {
     topics: BTreeMap<String, Topic>,
-    /// The same for the assignments of subscription groups.
+    /// A snapshot of the topics for the subscription groups' assignor.
     image: Arc<cursus_assignment::Topics>,
     last_id: u64,
     layout: Layout,
@@ -171,8 +171,8 @@ impl Topics {
         topic.revision += 1;
         topic.lifecycle_epoch += 1;
         for (number, partition) in (0..).zip(&mut topic.partitions) {
-            partition.shelf = Arc::new(Shelf::new(Log::new(self.layout, name, number)));
-            partition.followed = 0;
+            partition.log_handle = Arc::new(PartitionLog::new(Log::new(self.layout, name, number)));
+            partition.follower_end = 0;
         }
     }
 
@@ -205,9 +205,8 @@ impl Topics {
         self.topics.remove(topic).is_some()
     }
 
-    /// Makes a topic, or gives an existing one more partitions. Partition p is led by broker p modulo their number, so
-    /// that every broker leads some and a test can tell which without asking. (Real brokers place them by a hash of
-    /// their addresses.)
+    /// Creates a topic, or adds partitions. Leaders are assigned round-robin so that tests can predict them; real
+    /// brokers use a hash of their addresses.
     pub(crate) fn create(&mut self, name: &str, partitions: u32, brokers: usize, known_from: Instant) -> &mut Topic {
         self.last_id += 1;
         let id = TopicId(self.last_id);
@@ -220,16 +219,16 @@ impl Topics {
             idempotent: false,
             event_sourcing: false,
             known_from,
-            turn: 0,
+            round_robin: 0,
         });
         topic.revision += u64::from(topic.count() < partitions);
         while topic.count() < partitions {
             let leader = topic.partitions.len() % brokers.max(1);
             topic.partitions.push(Partition {
-                shelf: Arc::new(Shelf::new(Log::new(self.layout, name, topic.count()))),
+                log_handle: Arc::new(PartitionLog::new(Log::new(self.layout, name, topic.count()))),
                 leader,
                 epoch: u64::from(brokers > 1),
-                followed: 0,
+                follower_end: 0,
             });
         }
         Arc::make_mut(&mut self.image).insert(topic.id, name, topic.count());
@@ -237,7 +236,7 @@ impl Topics {
     }
 }
 
-/// What is wrong with a topic's name, in the broker's words.
+/// Validates a topic name, with the real broker's error texts.
 pub(crate) fn check_name(topic: &str) -> Result<(), String> {
     if topic.len() > 249 {
         return Err("topic name exceeds 249 bytes".to_owned());
@@ -264,7 +263,7 @@ mod tests {
     }
 
     #[test]
-    fn keys_are_hashed_and_the_rest_is_dealt_out_in_turn() {
+    fn partition_is_chosen_by_key_hash_or_round_robin() {
         let mut topics = Topics::default();
         let topic = topics.create("t", 3, 1, now());
         assert_eq!([(); 4].map(|()| topic.choose(b"")), [0, 1, 2, 0]);
@@ -286,7 +285,7 @@ mod tests {
     }
 
     #[test]
-    fn a_name_is_checked_in_the_brokers_words() {
+    fn invalid_names_get_the_real_brokers_errors() {
         assert_eq!(check_name("a.b_c-1"), Ok(()));
         assert_eq!(check_name("b/2").unwrap_err(), "topic name \"b/2\" contains unsupported characters");
         assert_eq!(check_name("..").unwrap_err(), "invalid topic name \"..\"");

@@ -1,20 +1,20 @@
-//! The transaction coordinator's state, as a pure machine: what is staged, who may stage it, and how it ended. Writing what
-//! was committed is the commands' part.
+//! The transaction coordinator's state machine. The command handlers write the committed records.
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use aws_lc_rs::digest::{SHA256, digest};
+use bytes::Buf;
 use cursus_wire::reply::TransactionState;
 use tokio::time::Instant;
 
 use super::log::TransactionKey;
-use super::sha256;
 
-/// What a transactional id is hashed as where its coordinator is looked for.
+/// Returns the key that is hashed to find a transactional id's coordinator.
 pub(crate) fn coordinator_key(id: &str) -> String {
     format!("txn:{id}")
 }
 
-/// Who says something about a transaction.
+/// The transactional id, producer id and epoch in a request.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Owner<'a> {
     pub(crate) id: &'a str,
@@ -32,7 +32,7 @@ pub(crate) struct StagedRecord {
     pub(crate) value: Vec<u8>,
 }
 
-/// Whose offsets a transaction commits: one member's, at one generation.
+/// The group member and generation for which a transaction commits offsets.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Scope {
     pub(crate) topic: String,
@@ -41,13 +41,13 @@ pub(crate) struct Scope {
     pub(crate) generation: i64,
 }
 
-/// The last transaction of a transactional id, or the place for the first.
+/// A transactional id's producer epoch and latest transaction.
 #[derive(Debug, Clone)]
 pub(crate) struct Transaction {
     pub(crate) producer: String,
     pub(crate) epoch: i64,
     pub(crate) state: TransactionState,
-    /// Whether one may be begun: once per epoch.
+    /// Whether BEGIN_TXN is allowed, which it is once per epoch.
     ready: bool,
     pub(crate) records: Vec<StagedRecord>,
     pub(crate) scope: Option<Scope>,
@@ -78,7 +78,7 @@ impl Transaction {
         matches!(self.state, TransactionState::PrepareCommit | TransactionState::PrepareAbort)
     }
 
-    /// How logs name it.
+    /// Returns the key that identifies this transaction in partition logs.
     pub(crate) fn key(&self, id: &str) -> TransactionKey {
         (id.to_owned(), self.epoch)
     }
@@ -98,6 +98,11 @@ impl Transaction {
     }
 }
 
+/// Derives a producer id as the broker does, from the first eight bytes of the transactional id's SHA-256.
+fn producer_id(id: &str) -> String {
+format!("txn-{:016x}", digest(&SHA256, id.as_bytes()).as_ref().get_u64())
+}
+
 fn fenced(what: &str, owner: Owner<'_>, current: i64) -> String {
     let Owner { id, epoch, .. } = owner;
     format!("{what} transactional_id={id} current_epoch={current} requested_epoch={epoch}")
@@ -105,10 +110,10 @@ fn fenced(what: &str, owner: Owner<'_>, current: i64) -> String {
 
 /// Why BEGIN_TXN is refused.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) enum NotBegun {
-    /// There was one in this epoch already.
+pub(crate) enum BeginError {
+    /// This epoch has already had a transaction.
     Used,
-    /// Anything else.
+    /// Any other failure, with the broker's reason.
     Refused(String),
 }
 
@@ -136,35 +141,35 @@ impl Transactions {
         self.0.get(id).ok_or_else(|| format!("transaction {id} not found"))
     }
 
-    /// Starts a new epoch, and with it drops what was staged in the one before.
+    /// Starts a new epoch and discards the previous epoch's staged records and offsets.
     pub(crate) fn init(&mut self, id: &str) -> Result<&Transaction, String> {
         let next = match self.0.get(id) {
             Some(found) if found.state == TransactionState::Committing || found.is_prepared() => {
                 return Err(format!("transaction {id} is committing; retry END_TXN before reinitializing producer"));
             }
             Some(found) => Transaction::new(found.producer.clone(), found.epoch + 1),
-            None => Transaction::new(format!("txn-{}", sha256::prefix(id.as_bytes())), 0),
+            None => Transaction::new(producer_id(id), 0),
         };
         Ok(self.0.entry(id.to_owned()).insert_entry(next).into_mut())
     }
 
-    pub(crate) fn begin(&mut self, owner: Owner<'_>) -> Result<(), NotBegun> {
+    pub(crate) fn begin(&mut self, owner: Owner<'_>) -> Result<(), BeginError> {
         let Owner { id, epoch, .. } = owner;
-        let missing = || NotBegun::Refused(format!("transaction {id} is not initialized; call INIT_PRODUCER_ID first"));
+        let missing = || BeginError::Refused(format!("transaction {id} is not initialized; call INIT_PRODUCER_ID first"));
         let found = self.0.get_mut(id).ok_or_else(missing)?;
         if epoch > found.epoch && owner.producer == found.producer {
-            return Err(NotBegun::Refused(fenced("producer epoch not initialized", owner, found.epoch)));
+            return Err(BeginError::Refused(fenced("producer epoch not initialized", owner, found.epoch)));
         }
-        found.check_owner(owner).map_err(NotBegun::Refused)?;
+        found.check_owner(owner).map_err(BeginError::Refused)?;
         if !found.ready {
-            return Err(NotBegun::Used);
+            return Err(BeginError::Used);
         }
         found.ready = false;
         found.state = TransactionState::Open;
         Ok(())
     }
 
-    /// The transaction if it is open and the owner's. Whether it is open is looked at first.
+    /// Returns the open transaction. Like the real broker, it checks the state before the owner.
     pub(crate) fn open(&mut self, owner: Owner<'_>) -> Result<&mut Transaction, String> {
         let id = owner.id;
         let found = self.0.get_mut(id).ok_or_else(|| format!("transaction {id} not found"))?;
@@ -227,25 +232,28 @@ impl Transactions {
 mod tests {
     use super::*;
 
+#[test]
+fn producer_id_is_a_sha256_prefix() { assert_eq!(producer_id("abc"), "txn-ba7816bf8f01cfea"); }
+
     #[test]
     fn an_epoch_has_one_transaction_and_a_newer_epoch_fences_it() {
         let mut all = Transactions::default();
         let first = all.init("t").unwrap().clone();
         let owner = |epoch| Owner { id: "t", producer: &first.producer, epoch };
         assert_eq!(all.begin(owner(0)), Ok(()));
-        assert_eq!(all.begin(owner(0)), Err(NotBegun::Used));
+        assert_eq!(all.begin(owner(0)), Err(BeginError::Used));
         all.set_state("t", TransactionState::Committed);
-        assert_eq!(all.begin(owner(0)), Err(NotBegun::Used), "an ended one too");
+        assert_eq!(all.begin(owner(0)), Err(BeginError::Used), "a finished transaction also uses up the epoch");
 
         assert_eq!(all.init("t").unwrap().epoch, 1);
         let fenced = "producer fenced transactional_id=t current_epoch=1 requested_epoch=0";
-        assert_eq!(all.begin(owner(0)), Err(NotBegun::Refused(fenced.to_owned())));
+        assert_eq!(all.begin(owner(0)), Err(BeginError::Refused(fenced.to_owned())));
         assert_eq!(all.owned(owner(0)).unwrap_err(), fenced);
         assert_eq!(all.begin(owner(1)), Ok(()));
     }
 
     #[test]
-    fn nobody_starts_an_epoch_while_a_commit_is_on_its_way() {
+    fn init_is_rejected_while_a_commit_is_in_progress() {
         let mut all = Transactions::default();
         all.init("t").unwrap();
         all.set_state("t", TransactionState::Committing);
@@ -254,7 +262,7 @@ mod tests {
     }
 
     #[test]
-    fn the_offsets_of_a_transaction_are_one_members_and_only_rise() {
+    fn staged_offsets_belong_to_one_member_and_cannot_decrease() {
         let mut all = Transactions::default();
         let producer = all.init("t").unwrap().producer.clone();
         let owner = Owner { id: "t", producer: &producer, epoch: 0 };

@@ -24,7 +24,7 @@ pub(super) struct Address {
 
 impl Address {
     pub(super) fn parse(text: &str) -> Result<Self, String> {
-        let wrong = || format!("{text:?} is not a broker's address: it is host:port, an IPv6 address in brackets");
+        let wrong = || format!("{text:?} is not a broker's address: use host:port, with an IPv6 host in brackets");
         let (host, port) = text.rsplit_once(':').ok_or_else(wrong)?;
         let bracketed = host.strip_prefix('[').and_then(|rest| rest.strip_suffix(']'));
         let host = bracketed.unwrap_or(host);
@@ -40,11 +40,11 @@ impl Address {
             || self.host.parse::<std::net::IpAddr>().is_ok_and(|address| address.is_loopback())
     }
 
-    /// A broker without an advertised host calls itself `localhost`, wherever it is. Where it was reached over IPv6, that name
-    /// may lead to IPv4 only.
-    pub(super) fn seen_from(self, speaker: &Self) -> Self {
-        let elsewhere = !speaker.is_loopback() || (self.host == "localhost" && speaker.host.contains(':'));
-        if self.is_loopback() && elsewhere { Self { host: speaker.host.clone(), ..self } } else { self }
+    /// Replaces a loopback host with the host of the broker that reported it. A broker without an advertised host calls
+    /// itself `localhost`, which is wrong if it is remote, and may resolve only to IPv4 if it listens on IPv6.
+    pub(super) fn seen_from(self, reporter: &Self) -> Self {
+        let elsewhere = !reporter.is_loopback() || (self.host == "localhost" && reporter.host.contains(':'));
+        if self.is_loopback() && elsewhere { Self { host: reporter.host.clone(), ..self } } else { self }
     }
 }
 
@@ -110,16 +110,16 @@ impl Connection {
     }
 
     /// Sends a request and waits for its reply. Returns the connection only if it is still usable.
-    pub(super) async fn ask<R: Request>(
+    pub(super) async fn request<R: Request>(
         mut self,
         request: &R,
         deadline: Instant,
     ) -> (Option<Self>, Result<R::Reply, Failure>) {
-        let result = self.try_ask(request, deadline).await;
+        let result = self.try_request(request, deadline).await;
         (matches!(result, Ok(_) | Err(Failure::Refused(_))).then_some(self), result)
     }
 
-    async fn try_ask<R: Request>(&mut self, request: &R, deadline: Instant) -> Result<R::Reply, Failure> {
+    async fn try_request<R: Request>(&mut self, request: &R, deadline: Instant) -> Result<R::Reply, Failure> {
         self.last_request_id += 1;
         let frame = match self.version {
             WireVersion::V1 => request.frame().map_err(|error| error.to_string()),
@@ -167,7 +167,7 @@ pub(crate) async fn send_line(
 }
 
 async fn connect(network: &dyn Network, address: &Address) -> io::Result<Box<dyn Socket>> {
-    let mut last = io::Error::new(io::ErrorKind::NotFound, "the host name stands for no address");
+    let mut last = io::Error::new(io::ErrorKind::NotFound, "the host name resolves to no address");
     for candidate in network.resolve(&address.host, address.port).await? {
         match network.connect(candidate).await {
             Ok(socket) => return Ok(socket),
@@ -192,7 +192,7 @@ mod tests {
     }
 
     #[test]
-    fn localhost_from_afar_is_the_speaker() {
+    fn localhost_is_replaced_by_the_reporting_brokers_host() {
         let at = |text| Address::parse(text).unwrap();
         assert_eq!(at("localhost:9001").seen_from(&at("broker:9000")), at("broker:9001"));
         assert_eq!(at("localhost:9001").seen_from(&at("127.0.0.1:9000")), at("localhost:9001"));

@@ -1,4 +1,4 @@
-//! A writer's connection to the broker that coordinates its transactions: found, asked, and found again after it moved.
+//! Finds a writer's transaction coordinator, and sends it requests with retries and redirects.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -10,33 +10,33 @@ use tokio::time::{Instant, sleep, timeout_at};
 
 use super::connection::{ATTEMPT, Address, Connection, Failure};
 
-/// How long a broker may deny a topic that was just made.
+/// How long to retry `topic_not_found`, since a new topic takes time to propagate.
 const NEW_TOPIC: Duration = Duration::from_secs(1);
 
-/// How long a broker that has just started may deny what its cluster knows.
+/// How long to retry an unknown transaction, since a restarted broker takes time to recover its state.
 const CATCHING_UP: Duration = Duration::from_secs(5);
 
-/// The pause before the next attempt, doubled each time up to [`LONGEST_PAUSE`].
-const FIRST_PAUSE: Duration = Duration::from_millis(20);
-const LONGEST_PAUSE: Duration = Duration::from_millis(500);
+/// The pause before the next attempt, doubled each time up to [`MAX_BACKOFF`].
+const INITIAL_BACKOFF: Duration = Duration::from_millis(20);
+const MAX_BACKOFF: Duration = Duration::from_millis(500);
 
-/// Why a request failed for good.
+/// The final failure of a request, after any retries.
 #[derive(Debug)]
-pub(super) enum Trouble {
-    /// The broker refuses it. `lost` says whether an attempt before may have been carried out nevertheless.
+pub(super) enum CallError {
+    /// The broker rejected the request. If `lost` is set, an earlier attempt may have been applied.
     Refused { error: BrokerError, lost: bool },
-    /// The time was over.
-    GaveUp { last: String, lost: bool },
+    /// The deadline passed.
+    TimedOut { last: String, lost: bool },
 }
 
-/// The way to the coordinator of one transactional id.
+/// The client for one transactional id's coordinator.
 pub(super) struct TransactionCoordinator {
     pub(super) network: Arc<dyn Network>,
     pub(super) brokers: Vec<Address>,
     pub(super) id: Text,
-    /// How many requests were sent, so far and with or without an answer.
+    /// The number of requests sent, answered or not.
     pub(super) sent: u64,
-    /// Where it is thought to be.
+    /// The address from the last redirect.
     address: Option<Address>,
     connection: Option<Connection>,
     /// The wire version of the broker that answered the last lookup.
@@ -71,7 +71,7 @@ impl TransactionCoordinator {
         for broker in self.brokers.clone() {
             for version in WireVersion::ALL {
                 let asked = match self.open(&broker, version, deadline).await {
-                    Ok(connection) => connection.ask(&request, deadline).await.1,
+                    Ok(connection) => connection.request(&request, deadline).await.1,
                     Err(failure) => Err(failure),
                 };
                 let try_next_version = matches!(asked, Err(Failure::Closed(_)));
@@ -96,7 +96,7 @@ impl TransactionCoordinator {
         let connection = match self.connection.take() {
             Some(connection) => connection,
             None => {
-                // Whoever can't be reached may be the coordinator no longer.
+                // Take the address, so that a failed connection leads to a new lookup.
                 let coordinator = match self.address.take() {
                     Some(coordinator) => coordinator,
                     None => self.find(deadline).await?,
@@ -104,13 +104,13 @@ impl TransactionCoordinator {
                 self.open(&coordinator, self.version, deadline).await?
             }
         };
-        let speaker = connection.address.clone();
+        let reporter = connection.address.clone();
         self.sent += 1;
-        let (connection, answer) = connection.ask(request, deadline).await;
+        let (connection, answer) = connection.request(request, deadline).await;
         match &answer {
             Err(Failure::Refused(error)) if matches!(error.meaning(), Meaning::NotCoordinator(_)) => {
                 if let Meaning::NotCoordinator(Some((host, port))) = error.meaning() {
-                    self.address = Some(Address { host, port }.seen_from(&speaker));
+                    self.address = Some(Address { host, port }.seen_from(&reporter));
                 }
             }
             _ => self.connection = connection,
@@ -118,19 +118,19 @@ impl TransactionCoordinator {
         answer
     }
 
-    /// Asks the coordinator until it answers, or until the time is over.
-    pub(super) async fn call<R: Request>(&mut self, request: &R, deadline: Instant) -> Result<R::Reply, Trouble> {
-        let (begun, mut pause, mut lost) = (Instant::now(), FIRST_PAUSE, false);
+    /// Sends a request, and retries temporary failures until the deadline.
+    pub(super) async fn call<R: Request>(&mut self, request: &R, deadline: Instant) -> Result<R::Reply, CallError> {
+        let (begun, mut pause, mut lost) = (Instant::now(), INITIAL_BACKOFF, false);
         loop {
             let last = match self.attempt(request, deadline).await {
                 Ok(reply) => return Ok(reply),
-                Err(Failure::Refused(error)) if passes(&error, begun, lost) => {
-                    // The coordinator may have begun to do it, unless it says that the transaction is as it was.
+                Err(Failure::Refused(error)) if is_retryable(&error, begun, lost) => {
+                    // The request may be partly applied, unless the error reports that the transaction is still open.
                     lost |= error.code.starts_with("transaction_") && error.field("state") != Some("open")
                         || error.field("outcome") == Some("unknown");
                     error.to_string()
                 }
-                Err(Failure::Refused(error)) => return Err(Trouble::Refused { error, lost }),
+                Err(Failure::Refused(error)) => return Err(CallError::Refused { error, lost }),
                 Err(Failure::Unsent(why)) => why,
                 Err(Failure::Lost(why) | Failure::Closed(why)) => {
                     lost = true;
@@ -138,25 +138,26 @@ impl TransactionCoordinator {
                 }
             };
             if Instant::now() + pause >= deadline {
-                return Err(Trouble::GaveUp { last, lost });
+                return Err(CallError::TimedOut { last, lost });
             }
             sleep(pause).await;
-            pause = LONGEST_PAUSE.min(2 * pause);
+            pause = MAX_BACKOFF.min(2 * pause);
         }
     }
 }
 
-/// Whether an error passes by itself. `lost` says that an earlier attempt may have been carried out.
-fn passes(error: &BrokerError, begun: Instant, lost: bool) -> bool {
+/// Whether to retry after an error. `lost` means that an earlier attempt may have been applied.
+fn is_retryable(error: &BrokerError, begun: Instant, lost: bool) -> bool {
     let reason = error.field("reason").unwrap_or_default();
     match (error.meaning(), error.code.as_str()) {
         (Meaning::Transient | Meaning::NotCoordinator(_), _) => true,
         (Meaning::TopicNotFound, _) => begun.elapsed() < NEW_TOPIC,
         (Meaning::ProducerFenced, _) => false,
-        // Nobody asks for a transaction that never was. One that was sent a commit is not simply dropped either.
+        // The writer knows that the transaction exists, or that it sent a commit, so these errors suggest a recovering
+        // broker.
         (_, "transaction_not_found") => begun.elapsed() < CATCHING_UP,
         (_, "transaction_aborted") => lost && begun.elapsed() < CATCHING_UP,
-        // Somebody's commit is on its way, perhaps that of this program's last run.
+        // Another commit is in progress, possibly from this program's previous run.
         (_, "init_producer_failed") => reason.contains("is committing"),
         _ => {
             let denied = reason.ends_with(" not found") || reason.contains("is not initialized");

@@ -1,8 +1,7 @@
-//! A small transactional writer, for tests and examples: records and a group's offsets, all or none.
+//! A minimal transactional producer for tests and examples.
 //!
-//! It works against any brokers, the embedded ones and real ones, and detects their wire version.
-//! It sends one record at a time and waits for each; for
-//! throughput it is not made.
+//! It works with embedded and real brokers, and detects their wire version. It waits for each record's acknowledgement,
+//! so its throughput is low.
 
 mod connection;
 mod coordinator;
@@ -26,34 +25,38 @@ use tokio::time::Instant;
 
 use connection::Address;
 pub(crate) use connection::send_line;
-use coordinator::{TransactionCoordinator, Trouble};
+use coordinator::{TransactionCoordinator, CallError};
 pub use error::WriterError;
 
-/// How long a call is tried where nothing is said.
-const PATIENCE: Duration = Duration::from_secs(30);
+/// The default timeout of each call.
+const DEFAULT_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// Where the writer is in a transaction.
+/// The writer's view of its transaction.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Stage {
-    /// There is none.
+    /// No transaction is open.
     Idle,
-    /// It takes records and offsets.
+    /// The transaction accepts records and offsets.
     Open,
-    /// Something was sent and its answer never came: what the transaction holds isn't known, so that it can't be committed.
-    Doubtful,
-    /// A commit was asked for. `lost` says that it may have been carried out.
+    /// A request got no reply, so the transaction's contents are unknown and it must not be committed.
+    Indeterminate,
+    /// A commit was requested. If `lost` is set, it may have been applied.
     Committing { lost: bool },
     /// Another writer has taken over.
     Fenced,
 }
 
-/// Writes records, and a group's offsets with them, in transactions: all of one, or nothing.
+/// Writes records and commits a group's offsets atomically.
 ///
-/// One writer has one transaction at a time. A writer that starts with the same transactional id later fences this one.
-/// Each call is tried again where that may help, for 30 s unless [`with_timeout`](Self::with_timeout) says otherwise.
+/// A writer has one transaction at a time, and is fenced by a later writer with the same transactional id. Each call
+/// retries temporary failures for 30 s; see [`with_timeout`](Self::with_timeout).
 ///
-/// Dropping a call's future leaves a transaction that can only be aborted, or asked once more for its commit. Dropping the
-/// writer leaves an open transaction to the next one of its transactional id, which drops it.
+/// # Cancel safety
+///
+/// After a cancelled `commit`, call it again. After a cancelled `publish` or `send_offsets`, abort the transaction. If
+/// the writer is dropped, the next writer with its transactional id aborts the open transaction.
+///
+/// # Examples
 ///
 /// ```
 /// # #[tokio::main(flavor = "current_thread")]
@@ -75,25 +78,25 @@ pub struct TransactionalWriter {
     coordinator: TransactionCoordinator,
     timeout: Duration,
     stage: Stage,
-    /// Producer id and epoch, once there was one.
+    /// The producer id and epoch, once initialized.
     identity: Option<ProducerEpoch>,
-    /// How many requests were sent before the first INIT_PRODUCER_ID that has no answer yet: so many epochs at most may be
-    /// this writer's own without its knowing.
+    /// The request count before the first unanswered INIT_PRODUCER_ID. Each request since then may have started an
+    /// epoch that this writer has not learned of.
     unanswered_from: Option<u64>,
     /// The last sequence number in each partition, in this epoch.
     sequences: BTreeMap<(Topic, u32), u64>,
     /// How many partitions each topic has.
     counts: BTreeMap<Topic, u32>,
-    /// What records without a key are dealt out by.
-    turn: u32,
+    /// The round-robin counter for records without a key.
+    round_robin: u32,
 }
 
 impl TransactionalWriter {
-    /// A writer that finds its way from these brokers (`host:port`). Nothing is opened yet.
+    /// Creates a writer with these bootstrap brokers (`host:port`), without connecting.
     ///
     /// # Errors
     ///
-    /// No broker, what is no address, or a transactional id that can't be a word of a command.
+    /// The broker list is empty, or an address or the transactional id is invalid.
     pub fn new<B: AsRef<str>>(
         brokers: impl IntoIterator<Item = B>,
         transactional_id: &str,
@@ -111,24 +114,24 @@ impl TransactionalWriter {
         })?;
         Ok(Self {
             coordinator: TransactionCoordinator::new(Arc::new(Tcp), brokers, id),
-            timeout: PATIENCE,
+            timeout: DEFAULT_TIMEOUT,
             stage: Stage::Idle,
             identity: None,
             unanswered_from: None,
             sequences: BTreeMap::new(),
             counts: BTreeMap::new(),
-            turn: 0,
+            round_robin: 0,
         })
     }
 
-    /// The same, with this long for each call.
+    /// Sets the timeout of each call.
     #[must_use]
     pub fn with_timeout(mut self, timeout: Duration) -> Self {
         self.timeout = timeout;
         self
     }
 
-    /// The same over another network, where the brokers are not on the operating system's.
+    /// Replaces the network, for example with a simulated one.
     #[must_use]
     pub fn with_network(mut self, network: Arc<dyn Network>) -> Self {
         self.coordinator.network = network;
@@ -141,25 +144,25 @@ impl TransactionalWriter {
     }
 
     fn deadline(&self) -> Instant {
-        // More than a program lives through is for ever.
+        // Cap the timeout so that the deadline cannot overflow.
         Instant::now() + self.timeout.min(Duration::from_secs(50 * 365 * 86_400))
     }
 
-    /// Begins a transaction. What a doubtful one before it had staged is dropped.
+    /// Begins a transaction. A previous transaction that was left in an unknown state is aborted.
     ///
     /// # Errors
     ///
-    /// [`Fenced`](WriterError::Fenced) where another writer has taken over, without doing that one any harm;
+    /// [`Fenced`](WriterError::Fenced) if another writer has taken over, which leaves that writer unaffected;
     /// [`InvalidState`](WriterError::InvalidState) inside a transaction.
     pub async fn begin(&mut self) -> Result<(), WriterError> {
         match self.stage {
-            Stage::Idle | Stage::Doubtful => {}
+            Stage::Idle | Stage::Indeterminate => {}
             Stage::Fenced => return Err(self.fenced()),
             Stage::Open => return Err(invalid("there is a transaction already: commit or abort it first")),
             Stage::Committing { .. } => return Err(invalid(HALF_COMMITTED)),
         }
         let deadline = self.deadline();
-        // INIT_PRODUCER_ID would fence whoever came after this writer; so whether anybody came is asked first.
+        // INIT_PRODUCER_ID would fence a newer writer, so check for one first.
         self.check_epoch(deadline).await?;
         loop {
             let request = InitProducerId { transactional_id: self.coordinator.id.clone() };
@@ -177,7 +180,7 @@ impl TransactionalWriter {
             self.identity = Some(init);
             match self.call(&request, deadline).await {
                 Ok(_) => break,
-                // It was begun, and the answer was lost. In another epoch it can be begun again.
+                // An earlier BEGIN_TXN succeeded but its reply was lost. Start over with a new epoch.
                 Err(WriterError::Refused { error, .. })
                     if error.code == "producer_reinitialization_required" && Instant::now() < deadline => {}
                 Err(error) => return Err(error),
@@ -188,14 +191,14 @@ impl TransactionalWriter {
         Ok(())
     }
 
-    /// Adds a record to the transaction, and gives the partition it will be in: the given one, else the one that its key has
-    /// with every writer, else the next in turn. An empty key is none.
+    /// Adds a record to the transaction and returns its partition. Without `partition`, it is chosen by the hash of the
+    /// key, or round-robin if the key is empty.
     ///
     /// # Errors
     ///
-    /// [`InvalidArgument`](WriterError::InvalidArgument) for a value that is empty, begins or ends with white space, ends
-    /// with a NUL or is too long, since brokers would change or refuse it; for a key that is not one word.
-    /// [`InvalidState`](WriterError::InvalidState) outside of a transaction.
+    /// [`InvalidArgument`](WriterError::InvalidArgument) if the key is not one word, or if brokers would alter or
+    /// reject the value: it is empty or too long, has surrounding whitespace or ends with NUL.
+    /// [`InvalidState`](WriterError::InvalidState) outside a transaction.
     pub async fn publish(
         &mut self,
         topic: &str,
@@ -206,14 +209,14 @@ impl TransactionalWriter {
         let topic = Topic::new(topic).map_err(invalid_name)?;
         let key = Some(key).filter(|key| !key.is_empty()).map(Text::new).transpose().map_err(|problem| {
             let problem = problem.to_string().replacen("value", "the key", 1);
-            WriterError::InvalidArgument(format!("a transaction takes one short word as key: {problem}"))
+            WriterError::InvalidArgument(format!("a key in a transaction must be one short word: {problem}"))
         })?;
         if value.is_empty() {
-            return Err(WriterError::InvalidArgument("brokers take no empty value in a transaction".to_owned()));
+            return Err(WriterError::InvalidArgument("brokers reject an empty value in a transaction".to_owned()));
         }
         if value.trim() != value || value.ends_with('\0') {
             let message =
-                "brokers would cut off what stands at this value's ends: no white space there, and no NUL at the end";
+                "brokers would trim this value: remove the surrounding white space or trailing NUL";
             return Err(WriterError::InvalidArgument(message.to_owned()));
         }
         self.check_open()?;
@@ -239,19 +242,20 @@ impl TransactionalWriter {
         if let Err(error) = request.frame() {
             return Err(WriterError::InvalidArgument(format!("the record is too long: {error}")));
         }
-        // The same number again is one record, however often it is sent.
+        // Retries are safe, because the broker deduplicates by sequence number.
         self.stage(&request, deadline).await?;
         self.sequences.insert(place, sequence);
         Ok(partition)
     }
 
-    /// Adds a group's offsets to the transaction: for each partition the next one to read. The broker checks at once that
-    /// the member has the partitions, and at the commit again. All offsets of one transaction are of one member at one
+    /// Adds a group's offsets (the next offset to read per partition) to the transaction. The broker checks that the
+    /// member owns the partitions, both now and at commit. All offsets in a transaction must come from one member and
     /// generation.
     ///
     /// # Errors
     ///
-    /// [`Refused`](WriterError::Refused) where the member hasn't, or its generation is over; then abort.
+    /// [`Refused`](WriterError::Refused) if the member does not own a partition or its generation is stale. Abort the
+    /// transaction in that case.
     pub async fn send_offsets(
         &mut self,
         metadata: &GroupMetadata,
@@ -273,19 +277,19 @@ impl TransactionalWriter {
             let staged = self.stage(&request, deadline).await;
             // A transaction with only some of the offsets must not be committed.
             if staged.is_err() && index > 0 && self.stage == Stage::Open {
-                self.stage = Stage::Doubtful;
+                self.stage = Stage::Indeterminate;
             }
             staged?;
         }
         Ok(())
     }
 
-    /// Commits the transaction. Where the answer is lost it is asked again, which is harmless.
+    /// Commits the transaction. The request is idempotent, and is retried if its reply is lost.
     ///
     /// # Errors
     ///
-    /// [`Refused`](WriterError::Refused): nothing was written, and the transaction can be aborted.
-    /// [`OutcomeUnknown`](WriterError::OutcomeUnknown): call it again to learn more.
+    /// After [`Refused`](WriterError::Refused), nothing was written and the transaction can be aborted. After
+    /// [`OutcomeUnknown`](WriterError::OutcomeUnknown), call `commit` again.
     pub async fn commit(&mut self) -> Result<(), WriterError> {
         let mut lost = match self.stage {
             Stage::Open => false,
@@ -303,13 +307,13 @@ impl TransactionalWriter {
                 return Ok(());
             }
             Ok(TransactionEnded::Aborted { .. }) => (None, "the broker answered that it is aborted".to_owned()),
-            Err(Trouble::Refused { error, lost: on_the_way }) => {
-                lost |= on_the_way;
+            Err(CallError::Refused { error, lost: reply_lost }) => {
+                lost |= reply_lost;
                 let last = error.to_string();
                 (Some(error), last)
             }
-            Err(Trouble::GaveUp { last, lost: on_the_way }) => {
-                lost |= on_the_way;
+            Err(CallError::TimedOut { last, lost: reply_lost }) => {
+                lost |= reply_lost;
                 if !lost {
                     self.stage = Stage::Open;
                     return Err(WriterError::Unavailable { command: EndTxn::NAME, within: self.timeout, last });
@@ -320,7 +324,7 @@ impl TransactionalWriter {
         let Some(error) = error else { return Err(self.unknown(last)) };
         if error.meaning() == Meaning::ProducerFenced {
             let fenced = self.fence();
-            // It may have been committed before the other one came.
+            // An earlier attempt may have committed before this writer was fenced.
             return Err(if lost { self.unknown(last) } else { fenced });
         }
         self.stage = match error.code.as_str() {
@@ -334,81 +338,84 @@ impl TransactionalWriter {
         Err(WriterError::Refused { command: EndTxn::NAME, error })
     }
 
-    /// Drops the transaction: committed readers never see its records.
+    /// Aborts the transaction. Consumers with `read_committed` never see its records.
     ///
     /// # Errors
     ///
-    /// [`InvalidState`](WriterError::InvalidState) without a transaction, and after a commit was asked for.
+    /// [`InvalidState`](WriterError::InvalidState) if no transaction is open or a commit is pending.
     pub async fn abort(&mut self) -> Result<(), WriterError> {
         match self.stage {
-            Stage::Open | Stage::Doubtful => {}
+            Stage::Open | Stage::Indeterminate => {}
             Stage::Committing { .. } => return Err(invalid(HALF_COMMITTED)),
             Stage::Fenced => return Err(self.fenced()),
             Stage::Idle => return Err(invalid(NONE)),
         }
-        self.stage = Stage::Doubtful;
+        self.stage = Stage::Indeterminate;
         match self.end(Outcome::Abort, self.deadline()).await {
             Ok(_) => {}
-            // The broker knows nothing of it any more.
-            Err(Trouble::Refused { error, .. })
+            // The broker has already discarded the transaction.
+            Err(CallError::Refused { error, .. })
                 if error.code == "transaction_not_found" && error.meaning() != Meaning::ProducerFenced => {}
-            Err(trouble) => return Err(self.failed(EndTxn::NAME, trouble)),
+            Err(failure) => return Err(self.failed(EndTxn::NAME, failure)),
         }
         self.stage = Stage::Idle;
         Ok(())
     }
 
-    /// Sends what belongs into the transaction. Until there is an answer, what it holds isn't known.
+    /// Adds a record or offsets to the transaction, whose contents are unknown until the reply arrives.
     async fn stage<R: Request>(&mut self, request: &R, deadline: Instant) -> Result<(), WriterError> {
-        self.stage = Stage::Doubtful;
-        let trouble = match self.coordinator.call(request, deadline).await {
+        self.stage = Stage::Indeterminate;
+        let failure = match self.coordinator.call(request, deadline).await {
             Ok(_) => {
                 self.stage = Stage::Open;
                 return Ok(());
             }
-            Err(trouble) => trouble,
+            Err(failure) => failure,
         };
         let gone = |error: &BrokerError| {
             let reason = error.field("reason").unwrap_or_default();
             reason.starts_with("transaction ") && !reason.starts_with("transaction offset")
         };
-        match &trouble {
-            // A broker looks first at whether the transaction is open, and only then at whose it is.
-            Trouble::Refused { error, .. } if gone(error) => self.check_epoch(deadline).await?,
-            Trouble::Refused { lost: false, .. } | Trouble::GaveUp { lost: false, .. } => self.stage = Stage::Open,
+        match &failure {
+            // The broker checks the transaction's state before its epoch, so this error can hide that the writer is
+            // fenced.
+            CallError::Refused { error, .. } if gone(error) => self.check_epoch(deadline).await?,
+            CallError::Refused { lost: false, .. } | CallError::TimedOut { lost: false, .. } => self.stage = Stage::Open,
             _ => {}
         }
-        Err(self.failed(R::NAME, trouble))
+        Err(self.failed(R::NAME, failure))
     }
 
-    /// Fails where another writer has taken over. The broker tells it from a transaction that is dropped once more.
+    /// Fails if another writer has taken over. It probes with a redundant abort, for which the broker validates the
+    /// epoch.
     async fn check_epoch(&mut self, deadline: Instant) -> Result<(), WriterError> {
         if self.identity.is_none() {
             return Ok(());
         }
         match self.end(Outcome::Abort, deadline).await {
-            Err(Trouble::Refused { error, .. }) if error.meaning() == Meaning::ProducerFenced => {
+            Err(CallError::Refused { error, .. }) if error.meaning() == Meaning::ProducerFenced => {
                 let reason = error.field("reason").unwrap_or_default();
                 let current = reason.split(' ').find_map(|word| word.strip_prefix("current_epoch=")?.parse().ok());
-                // Without an answer to its own INIT_PRODUCER_ID a writer fences itself.
+                // The newer epoch may come from this writer's own unanswered INIT_PRODUCER_ID.
                 let own = self.unanswered_from.is_some() && current.is_some_and(|epoch| self.may_be_own(epoch));
                 if own { Ok(()) } else { Err(self.fence()) }
             }
-            Err(trouble @ Trouble::GaveUp { .. }) => Err(self.failed(EndTxn::NAME, trouble)),
+            Err(failure @ CallError::TimedOut { .. }) => Err(self.failed(EndTxn::NAME, failure)),
             _ => Ok(()),
         }
     }
 
-    /// Whether an epoch can be one that this writer started itself. A broker that has lost its memory begins at 0 again.
+    /// Whether this writer may have started `epoch`. Lower epochs count too, since a broker that lost its state
+    /// restarts at 0.
     fn may_be_own(&self, epoch: i64) -> bool {
         let own = self.unanswered_from.map_or(0, |from| self.coordinator.sent - from);
         let before = self.identity.as_ref().map(|identity| identity.epoch);
         before.is_none_or(|before| epoch <= before.saturating_add_unsigned(own))
     }
 
-    async fn end(&mut self, outcome: Outcome, deadline: Instant) -> Result<TransactionEnded, Trouble> {
+    async fn end(&mut self, outcome: Outcome, deadline: Instant) -> Result<TransactionEnded, CallError> {
         let Some(ProducerEpoch { transactional_id, producer_id, epoch }) = self.identity.clone() else {
-            return Err(Trouble::GaveUp { last: NONE.to_owned(), lost: false });
+            return Err(CallError::TimedOut { last: NONE.to_owned(), lost: false });
         };
         let request = EndTxn { transactional_id, producer_id, epoch, result: Some(outcome) };
         self.coordinator.call(&request, deadline).await
@@ -416,15 +423,16 @@ impl TransactionalWriter {
 
     async fn call<R: Request>(&mut self, request: &R, deadline: Instant) -> Result<R::Reply, WriterError> {
         let answer = self.coordinator.call(request, deadline).await;
-        answer.map_err(|trouble| self.failed(R::NAME, trouble))
+        answer.map_err(|failure| self.failed(R::NAME, failure))
     }
 
     async fn choose(&mut self, topic: &Topic, key: Option<&Text>, deadline: Instant) -> Result<u32, WriterError> {
         let count = match self.counts.get(topic) {
             Some(count) => *count,
             None => {
-                // Dropped meanwhile, the record would be missing from what is committed.
-                self.stage = Stage::Doubtful;
+                // If the future is dropped during the lookup, the transaction lacks this record and must not be
+                // committed.
+                self.stage = Stage::Indeterminate;
                 let found = self.call(&Metadata { topic: topic.clone() }, deadline).await;
                 self.stage = Stage::Open;
                 let found = found?;
@@ -436,9 +444,9 @@ impl TransactionalWriter {
         Ok(match key {
             Some(key) => partition_of(key.as_str().as_bytes(), count),
             None => {
-                let turn = self.turn;
-                self.turn = turn.wrapping_add(1);
-                turn % count
+                let round_robin = self.round_robin;
+                self.round_robin = round_robin.wrapping_add(1);
+                round_robin % count
             }
         })
     }
@@ -451,8 +459,8 @@ impl TransactionalWriter {
         match self.stage {
             Stage::Open => Ok(()),
             Stage::Idle => Err(invalid(NONE)),
-            Stage::Doubtful => {
-                Err(invalid("what this transaction holds is not known since an answer was lost: abort it"))
+            Stage::Indeterminate => {
+                Err(invalid("the transaction's contents are unknown because a reply was lost: abort it"))
             }
             Stage::Committing { .. } => Err(invalid(HALF_COMMITTED)),
             Stage::Fenced => Err(self.fenced()),
@@ -472,11 +480,11 @@ impl TransactionalWriter {
         WriterError::OutcomeUnknown { transactional_id: self.transactional_id().to_owned(), last }
     }
 
-    fn failed(&mut self, command: &'static str, trouble: Trouble) -> WriterError {
-        match trouble {
-            Trouble::Refused { error, .. } if error.meaning() == Meaning::ProducerFenced => self.fence(),
-            Trouble::Refused { error, .. } => WriterError::Refused { command, error },
-            Trouble::GaveUp { last, .. } => WriterError::Unavailable { command, within: self.timeout, last },
+    fn failed(&mut self, command: &'static str, failure: CallError) -> WriterError {
+        match failure {
+            CallError::Refused { error, .. } if error.meaning() == Meaning::ProducerFenced => self.fence(),
+            CallError::Refused { error, .. } => WriterError::Refused { command, error },
+            CallError::TimedOut { last, .. } => WriterError::Unavailable { command, within: self.timeout, last },
         }
     }
 }
@@ -488,7 +496,7 @@ fn invalid(message: &str) -> WriterError {
     WriterError::InvalidState(message.to_owned())
 }
 
-// As `map_err` wants it.
+// Takes its argument by value for use with `map_err`.
 #[allow(clippy::needless_pass_by_value)]
 fn invalid_name(problem: InvalidName) -> WriterError {
     WriterError::InvalidArgument(problem.to_string())

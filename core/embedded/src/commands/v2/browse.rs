@@ -19,10 +19,10 @@ pub(super) fn browse(context: &Context<'_>, arguments: &Arguments) -> Answer {
 }
 
 fn try_browse(context: &Context<'_>, arguments: &Arguments) -> Result<Answer, String> {
-    let number = |key: &str, default: Option<u64>, least: u64, most: u64| match arguments.get(key) {
+    let number = |key: &str, default: Option<u64>, least: u64, limit: u64| match arguments.get(key) {
         None => default.ok_or_else(|| format!("missing_{key}")),
         Some(text) => {
-            unsigned(text).filter(|value| (least..=most).contains(value)).ok_or_else(|| format!("invalid_{key}"))
+            unsigned(text).filter(|value| (least..=limit).contains(value)).ok_or_else(|| format!("invalid_{key}"))
         }
     };
     let topic = arguments.get("topic").ok_or("missing_topic")?;
@@ -30,14 +30,14 @@ fn try_browse(context: &Context<'_>, arguments: &Arguments) -> Result<Answer, St
     let from = number("from_offset", None, 0, u64::MAX)?;
     let max_records = number("max_records", Some(100), 1, 1_000)? as u32;
     let max_bytes = number("max_bytes", Some(1 << 20), 1, 4 << 20)? as usize;
-    let shelf = context.shared.read(|state| {
+    let log_handle = context.shared.read(|state| {
         check_leader(state, context.at(), topic, partition.into())?;
         let found = state.topics.get(topic).ok_or_else(|| format!("topic_not_found topic={topic}"))?;
-        let shelf = found.partition(partition).map(|found| found.shelf.clone());
-        shelf.ok_or_else(|| format!("partition_not_found partition={partition}"))
+        let log_handle = found.partition(partition).map(|found| found.log_handle.clone());
+        log_handle.ok_or_else(|| format!("partition_not_found partition={partition}"))
     })?;
     let to = number("to_offset", Some(u64::MAX), from, u64::MAX)?;
-    shelf.read(|log| {
+    log_handle.read(|log| {
         let (earliest, end) = (log.earliest(), log.last_stable_offset().min(to));
         if from < earliest && from < end {
             return Err(format!("range_error requested={from} earliest={earliest} latest={end}"));

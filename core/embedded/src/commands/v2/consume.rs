@@ -7,15 +7,14 @@ use std::time::Duration;
 
 use cursus_wire::command::Isolation;
 
-use super::RECOVERING;
-use super::groups::UNAVAILABLE;
+use super::groups::{RECOVERING, UNAVAILABLE};
 use crate::commands::arguments::{Arguments, signed};
-use crate::commands::consume::{StreamEnd, Wanted, failed};
+use crate::commands::consume::{StreamEnd, FetchArguments, failed};
 use crate::commands::context::{Answer, Context, Refused, Session, StreamRequest};
 use crate::commands::forwarding::reach;
 use crate::state::layout::MAX_PAGE_BYTES;
 use crate::state::log::Slices;
-use crate::state::topics::Shelf;
+use crate::state::topics::PartitionLog;
 use crate::state::{At, State};
 
 const MAX_BATCH: u64 = 8_192;
@@ -56,25 +55,25 @@ fn bounded(arguments: &Arguments, key: &str, maximum: u64, too_large: &str) -> R
 
 /// A validated CONSUME or STREAM request for a partition that this broker leads.
 struct Fetch<'a> {
-    wanted: Wanted<'a>,
+    wanted: FetchArguments<'a>,
     group: String,
     partition: u32,
-    shelf: Arc<Shelf>,
+    log_handle: Arc<PartitionLog>,
     wait: Duration,
 }
 
 impl<'a> Fetch<'a> {
     fn parse(context: &Context<'_>, arguments: &'a Arguments, topic: &'a str, partition: &str) -> Result<Self, String> {
-        let wanted = Wanted::read(arguments, topic, partition)?;
+        let wanted = FetchArguments::read(arguments, topic, partition)?;
         bounded(arguments, "batch", MAX_BATCH, "fetch_batch_too_large")?;
         let wait = bounded(arguments, "wait_ms", MAX_WAIT_MS, "fetch_wait_too_large")?.unwrap_or(0);
-        let (_, partition, shelf) = context.shared.read(|state| {
+        let (_, partition, log_handle) = context.shared.read(|state| {
             check_leader(state, context.at(), topic, wanted.partition)?;
             wanted.find_in(state, topic.to_owned())
         })?;
         let group = arguments.get("group").filter(|group| *group != "-");
         let group = group.map_or_else(|| format!("default-group@{topic}"), str::to_owned);
-        Ok(Self { wanted, group, partition, shelf, wait: Duration::from_millis(wait) })
+        Ok(Self { wanted, group, partition, log_handle, wait: Duration::from_millis(wait) })
     }
 }
 
@@ -93,14 +92,14 @@ async fn committed(context: &Context<'_>, group: &str, topic: &str, partition: u
         Ok(state.groups.start(group, topic, partition, at.now))
     };
     match context.shared.read(|state| lookup(state, context.at())) {
-        Err(Refused { awaits: Some(_), .. }) => context.carry_out(|state, at| lookup(state, at)).await,
+        Err(Refused { awaits: Some(_), .. }) => context.execute(|state, at| lookup(state, at)).await,
         found => found,
     }
 }
 
 /// Reads one page, or returns the log's bounds if `start` is out of range.
-fn page(shelf: &Shelf, start: u64, batch: u32, isolation: Isolation) -> Result<Slices, (u64, u64)> {
-    shelf.read(|log| {
+fn page(log_handle: &PartitionLog, start: u64, batch: u32, isolation: Isolation) -> Result<Slices, (u64, u64)> {
+    log_handle.read(|log| {
         log.check_range(start, isolation)?;
         Ok(log.page(start..log.end(), batch, MAX_PAGE_BYTES, isolation))
     })
@@ -115,15 +114,15 @@ async fn try_consume(context: &Context<'_>, session: &mut Session, arguments: &A
     let [Some(topic), Some(partition), Some(_), Some(member)] = mandatory else {
         return Err("invalid_consume_syntax".into());
     };
-    let Fetch { wanted, group, partition, shelf, wait } = Fetch::parse(context, arguments, topic, partition)?;
+    let Fetch { wanted, group, partition, log_handle, wait } = Fetch::parse(context, arguments, topic, partition)?;
     let generation = arguments.get("generation").and_then(signed).unwrap_or(-1);
     let cursor = format!("{group} {member} {generation} {topic} {partition}");
     let deadline = context.at().now + wait.min(context.shared.options.request_timeout);
-    let mut appended = shelf.watch_end();
+    let mut appended = log_handle.watch_end();
     let slices = loop {
         let committed = committed(context, &group, topic, partition).await?;
         let start = session.cursors.get(&cursor).copied().max(committed).or(wanted.offset).unwrap_or(0);
-        let slices = page(&shelf, start, wanted.batch, wanted.isolation).map_err(|(earliest, latest)| {
+        let slices = page(&log_handle, start, wanted.batch, wanted.isolation).map_err(|(earliest, latest)| {
             format!("OFFSET_OUT_OF_RANGE requested={start} earliest={earliest} latest={latest}")
         })?;
         // A page of only filtered records also ends a long poll, with an empty batch.
@@ -152,12 +151,12 @@ async fn try_stream(context: &Context<'_>, arguments: &Arguments) -> Result<Stre
     let [Some(topic), Some(partition), Some(_)] = ["topic", "partition", "group"].map(|key| arguments.get(key)) else {
         return Err("invalid_stream_syntax".into());
     };
-    let Fetch { wanted, group, partition, shelf, .. } = Fetch::parse(context, arguments, topic, partition)?;
-    let Wanted { offset, batch, isolation, .. } = wanted;
+    let Fetch { wanted, group, partition, log_handle, .. } = Fetch::parse(context, arguments, topic, partition)?;
+    let FetchArguments { offset, batch, isolation, .. } = wanted;
     let latest = arguments.get("autoOffsetReset").is_some_and(|reset| reset.eq_ignore_ascii_case("latest"));
     let start = committed(context, &group, topic, partition).await?.or(offset);
-    let start = start.unwrap_or_else(|| if latest { shelf.end() } else { 0 });
-    Ok(StreamRequest { topic: topic.to_owned(), partition, group, shelf, start, batch, isolation })
+    let start = start.unwrap_or_else(|| if latest { log_handle.end() } else { 0 });
+    Ok(StreamRequest { topic: topic.to_owned(), partition, group, log_handle, start, batch, isolation })
 }
 
 /// Reads a stream's next page, skipping forward to the committed offset.
@@ -166,10 +165,10 @@ pub(crate) async fn read_stream(
     request: &StreamRequest,
     position: u64,
 ) -> Result<Slices, StreamEnd> {
-    let StreamRequest { topic, partition, group, shelf, batch, isolation, .. } = request;
+    let StreamRequest { topic, partition, group, log_handle, batch, isolation, .. } = request;
     let committed = committed(context, group, topic, *partition).await.map_err(|_| StreamEnd::Error)?;
     let requested = position.max(committed.unwrap_or(0));
-    page(shelf, requested, *batch, *isolation).map_err(|(earliest, latest)| StreamEnd::OutOfRange {
+    page(log_handle, requested, *batch, *isolation).map_err(|(earliest, latest)| StreamEnd::OutOfRange {
         requested,
         earliest,
         latest,

@@ -1,14 +1,15 @@
 //! REGISTER_GROUP, JOIN_GROUP and LEAVE_GROUP. The coordinator stores a membership change before it replies.
 
 use crate::commands::arguments::Arguments;
-use crate::commands::context::{Context, Said, check_coordinator, check_group};
-use crate::commands::forwarding::agree;
-use crate::commands::groups::{self, Named, generation, membership};
+use crate::commands::context::{Context, TextResult, check_coordinator, check_group};
+use crate::commands::forwarding::check_quorum;
+use crate::commands::groups::{self, MemberArguments, generation, membership};
 use crate::state::{At, State};
 
+pub(super) const RECOVERING: &str = "consumer_metadata_recovering";
 pub(super) const UNAVAILABLE: &str = "coordinator_not_available";
 
-pub(super) fn register(state: &mut State, at: At, arguments: &Arguments) -> Said {
+pub(super) fn register(state: &mut State, at: At, arguments: &Arguments) -> TextResult {
     let topic = arguments.require("topic", "REGISTER_GROUP")?;
     check_coordinator(state, at, arguments.require("group", "REGISTER_GROUP")?)?;
     if state.topics.get(topic).is_some() && state.topic(topic, at).is_none() {
@@ -18,15 +19,15 @@ pub(super) fn register(state: &mut State, at: At, arguments: &Arguments) -> Said
 }
 
 /// Joins as a new member.
-pub(super) async fn join(context: &Context<'_>, arguments: &Arguments) -> Said {
-    let named = Named::read(arguments, "JOIN_GROUP")?;
+pub(super) async fn join(context: &Context<'_>, arguments: &Arguments) -> TextResult {
+    let named = MemberArguments::read(arguments, "JOIN_GROUP")?;
     if arguments.get("protocol") == Some("cooperative") {
         return Err("cooperative_not_enabled".into());
     }
-    let entered = context.carry_out(|state, at| {
+    let entered = context.execute(|state, at| {
         check_group(state, at, named.group, named.topic)?;
         state.topics.get(named.topic).ok_or_else(|| format!("topic_not_found topic={}", named.topic))?;
-        agree(state, UNAVAILABLE)?;
+        check_quorum(state, UNAVAILABLE)?;
         groups::enter(state, at, named)
     });
     let (_, member, _) = entered.await?;
@@ -38,13 +39,13 @@ pub(super) async fn join(context: &Context<'_>, arguments: &Arguments) -> Said {
     Ok(reply.ok_or(UNAVAILABLE)?)
 }
 
-pub(super) async fn leave(context: &Context<'_>, arguments: &Arguments) -> Said {
-    let named = Named::read(arguments, "LEAVE_GROUP")?;
+pub(super) async fn leave(context: &Context<'_>, arguments: &Arguments) -> TextResult {
+    let named = MemberArguments::read(arguments, "LEAVE_GROUP")?;
     let caller = named.caller(generation(arguments, "LEAVE_GROUP")?);
-    let left = context.carry_out(|state, at| {
+    let left = context.execute(|state, at| {
         check_group(state, at, named.group, named.topic)?;
         state.groups.check_generation(caller)?;
-        agree(state, UNAVAILABLE)?;
+        check_quorum(state, UNAVAILABLE)?;
         groups::leave(state, at, arguments)
     });
     let reply = left.await?;

@@ -10,13 +10,12 @@ mod offsets;
 mod topics;
 mod transactions;
 
-pub(super) use consume::read_stream;
+pub(crate) use consume::read_stream;
 pub(crate) use errors::structured_error;
 
 use super::arguments::Arguments;
 use super::context::{Answer, Context, Session};
 
-const RECOVERING: &str = "consumer_metadata_recovering";
 
 /// The commands that a broker refuses while it replays the offsets topic.
 const NEED_GROUP_STATE: [&str; 12] = [
@@ -49,7 +48,7 @@ pub(super) async fn execute(
 ) -> Option<Answer> {
     let (shared, at) = (context.shared, context.at());
     if NEED_GROUP_STATE.contains(&name) && shared.read(|state| state.is_recovering(at)) {
-        return Some(Err(RECOVERING.into()).into());
+        return Some(Err(groups::RECOVERING.into()).into());
     }
     Some(match name {
         "HELP" => Answer::Text(HELP.to_owned()),
@@ -77,7 +76,7 @@ pub(super) async fn execute(
                 "END_TXN" => transactions::end,
                 _ => return None,
             };
-            context.carry_out(|state, at| handler(state, at, arguments)).await.into()
+            context.execute(|state, at| handler(state, at, arguments)).await.into()
         }
     })
 }

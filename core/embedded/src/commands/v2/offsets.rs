@@ -5,9 +5,9 @@ use std::time::Duration;
 
 use super::groups::UNAVAILABLE;
 use crate::commands::arguments::{Arguments, signed, unsigned};
-use crate::commands::context::{Refused, Said, check_group};
-use crate::commands::forwarding::agree;
-use crate::commands::groups::{Named, generation};
+use crate::commands::context::{Refused, TextResult, check_group};
+use crate::commands::forwarding::check_quorum;
+use crate::commands::groups::{MemberArguments, generation};
 use crate::commands::offsets::{partition, read_entry};
 use crate::quote::quote;
 use crate::state::groups::{Group, Regression};
@@ -35,7 +35,7 @@ fn find_group<'a>(state: &'a State, at: At, group: &str, topic: &str) -> Result<
     Ok(state.groups.get(group).ok_or_else(|| format!("group_not_found group={group}"))?)
 }
 
-pub(super) fn fetch(state: &State, at: At, arguments: &Arguments) -> Said {
+pub(super) fn fetch(state: &State, at: At, arguments: &Arguments) -> TextResult {
     const NAME: &str = "FETCH_OFFSET";
     let topic = arguments.require("topic", NAME)?;
     let number = signed(arguments.require("partition", NAME)?).ok_or("invalid_partition")?;
@@ -54,9 +54,9 @@ pub(super) fn fetch(state: &State, at: At, arguments: &Arguments) -> Said {
     Ok(reply)
 }
 
-pub(super) fn commit(state: &mut State, at: At, arguments: &Arguments) -> Said {
+pub(super) fn commit(state: &mut State, at: At, arguments: &Arguments) -> TextResult {
     const NAME: &str = "COMMIT_OFFSET";
-    let named = Named::read(arguments, NAME)?;
+    let named = MemberArguments::read(arguments, NAME)?;
     let number = partition(arguments.require("partition", NAME)?).ok_or("invalid_partition")?;
     let offset = unsigned(arguments.require("offset", NAME)?).ok_or("invalid_offset")?;
     let actual = find_group(state, at, named.group, named.topic)?.registration_epoch;
@@ -73,9 +73,9 @@ pub(super) fn commit(state: &mut State, at: At, arguments: &Arguments) -> Said {
     Ok("OK".to_owned())
 }
 
-pub(super) fn commit_batch(state: &mut State, at: At, arguments: &Arguments) -> Said {
+pub(super) fn commit_batch(state: &mut State, at: At, arguments: &Arguments) -> TextResult {
     const NAME: &str = "BATCH_COMMIT";
-    let named = Named::read(arguments, NAME)?;
+    let named = MemberArguments::read(arguments, NAME)?;
     let caller = named.caller(generation(arguments, NAME)?);
     check_group(state, at, named.group, named.topic)?;
     arguments.get("offsets").ok_or("invalid_batch_commit_format")?;
@@ -87,14 +87,14 @@ pub(super) fn commit_batch(state: &mut State, at: At, arguments: &Arguments) -> 
 }
 
 /// Stores all of the offsets or none.
-fn store(state: &mut State, at: At, named: Named<'_>, offsets: &[(u32, u64)]) -> Result<(), Refused> {
-    let Named { topic, group, .. } = named;
+fn store(state: &mut State, at: At, named: MemberArguments<'_>, offsets: &[(u32, u64)]) -> Result<(), Refused> {
+    let MemberArguments { topic, group, .. } = named;
     if state.groups.get(group).is_some_and(Group::has_pending_change) {
         let reason = format!("group {} lifecycle update in progress", quote(group));
         return Err(Refused::from(reason).because("coordinator_error"));
     }
     offsets.iter().try_for_each(|(number, _)| state.transactions.check_unreserved(group, topic, *number))?;
-    agree(state, UNAVAILABLE)?;
+    check_quorum(state, UNAVAILABLE)?;
     let stored = state.groups.commit(group, offsets, at.now, Duration::ZERO)?;
     stored.map_err(|Regression { partition, current, attempted }| {
         let place = format!("group={group} topic={topic} partition={partition}");

@@ -3,8 +3,8 @@
 use cursus_wire::reply::TransactionState;
 
 use crate::commands::arguments::{Arguments, unsigned};
-use crate::commands::context::{Refused, Said};
-use crate::commands::forwarding::lead;
+use crate::commands::context::{Refused, TextResult};
+use crate::commands::forwarding::check_raft_leader;
 use crate::commands::topics;
 use crate::quote::quote;
 use crate::state::topics::Topic;
@@ -19,7 +19,7 @@ fn versions(topic: &Topic) -> String {
 }
 
 /// On an existing topic, CREATE changes only the fields that it names.
-pub(super) fn create(state: &mut State, at: At, arguments: &Arguments) -> Said {
+pub(super) fn create(state: &mut State, at: At, arguments: &Arguments) -> TextResult {
     let definition = |topic: &Topic| format!("partitions={} {}", topic.count(), topic.policy);
     let name = arguments.get("topic").unwrap_or_default();
     let (before, revision) =
@@ -30,14 +30,14 @@ pub(super) fn create(state: &mut State, at: At, arguments: &Arguments) -> Said {
     Ok(format!("{reply} {} instance_id={:032x}", versions(topic), topic.id.0))
 }
 
-pub(super) fn metadata(state: &State, at: At, arguments: &Arguments) -> Said {
+pub(super) fn metadata(state: &State, at: At, arguments: &Arguments) -> TextResult {
     let reply = topics::metadata(state, at, arguments)?;
     let name = arguments.require("topic", "METADATA")?;
     Ok(format!("{reply} {}", versions(state.topics.get(name).ok_or_else(|| not_found(name))?)))
 }
 
 /// A restarted broker that knows the topic but has not recovered its partitions reports zeros, not an error.
-pub(super) fn list_offsets(state: &State, at: At, arguments: &Arguments) -> Said {
+pub(super) fn list_offsets(state: &State, at: At, arguments: &Arguments) -> TextResult {
     let name = arguments.require("topic", "LIST_OFFSETS")?;
     match state.led_topic(name, at).filter(|_| state.is_recovering(at)) {
         Some((topic, _)) => topics::format_offsets(name, topic, arguments, |_| (0, 0)),
@@ -45,7 +45,7 @@ pub(super) fn list_offsets(state: &State, at: At, arguments: &Arguments) -> Said
     }
 }
 
-pub(super) fn delete(state: &mut State, _: At, arguments: &Arguments) -> Said {
+pub(super) fn delete(state: &mut State, _: At, arguments: &Arguments) -> TextResult {
     let name = arguments.require("topic", "DELETE")?;
     let if_exists = arguments.get("if_exists").unwrap_or("false");
     let if_exists: bool = if_exists.parse().map_err(|_| format!("invalid_if_exists value={}", quote(if_exists)))?;
@@ -54,7 +54,7 @@ pub(super) fn delete(state: &mut State, _: At, arguments: &Arguments) -> Said {
     if deleted || if_exists { Ok(format!("OK topic={name} deleted={deleted}")) } else { Err(not_found(name).into()) }
 }
 
-pub(super) fn truncate(state: &mut State, _: At, arguments: &Arguments) -> Said {
+pub(super) fn truncate(state: &mut State, _: At, arguments: &Arguments) -> TextResult {
     let name = arguments.require("topic", "TRUNCATE")?;
     let text = arguments.require("expected_revision", "TRUNCATE")?;
     let expected = unsigned(text).filter(|revision| *revision > 0);
@@ -75,7 +75,7 @@ fn check_unused(state: &State, topic: &str, action: &str) -> Result<(), Refused>
     if topic == INTERNAL_TOPIC {
         return Err(format!("internal_topic_{action}_forbidden topic={topic}").into());
     }
-    lead(state)?;
+    check_raft_leader(state)?;
     let blocked = |reason: String| Err(Refused::from(reason).because(&format!("topic_{action}_blocked topic={topic}")));
     for (name, group) in state.groups.iter() {
         if group.topic == topic && !group.members.is_empty() {

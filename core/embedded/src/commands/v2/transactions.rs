@@ -6,28 +6,28 @@ use cursus_wire::reply::TransactionState;
 
 use super::offsets::pairs;
 use crate::commands::arguments::Arguments;
-use crate::commands::context::{Refused, Said};
-use crate::commands::forwarding::agree;
-use crate::commands::transactions::{self, NOT_CHANGED, owner, transactional_id};
+use crate::commands::context::{Refused, TextResult};
+use crate::commands::forwarding::check_quorum;
+use crate::commands::transactions::{self, REPLICATION_FAILED, owner, transactional_id};
 use crate::state::transactions::{StagedRecord, Transaction};
 use crate::state::{At, State};
 
 /// A new epoch aborts the open transaction of the previous one.
-pub(super) fn init(state: &mut State, at: At, arguments: &Arguments) -> Said {
+pub(super) fn init(state: &mut State, at: At, arguments: &Arguments) -> TextResult {
     let id = transactional_id(state, at, arguments, "INIT_PRODUCER_ID")?;
-    agree(state, NOT_CHANGED)?;
+    check_quorum(state, REPLICATION_FAILED)?;
     state.end_transaction(id, Outcome::Abort, at.now);
     transactions::init(state, at, arguments)
 }
 
-pub(super) fn begin(state: &mut State, at: At, arguments: &Arguments) -> Said {
+pub(super) fn begin(state: &mut State, at: At, arguments: &Arguments) -> TextResult {
     let reply = transactions::begin(state, at, arguments)?;
     let owner = owner(transactional_id(state, at, arguments, "BEGIN_TXN")?, arguments, "BEGIN_TXN")?;
     state.transactions.open(owner)?.deadline = Some(at.now + state.options.transaction_timeout);
     Ok(reply)
 }
 
-pub(super) fn publish(state: &mut State, at: At, arguments: &Arguments) -> Said {
+pub(super) fn publish(state: &mut State, at: At, arguments: &Arguments) -> TextResult {
     const FAILED: &str = "transaction_publish_failed";
     let (owner, StagedRecord { topic, partition, sequence, key, value }) =
         transactions::parse_publish(state, at, arguments)?;
@@ -41,23 +41,23 @@ pub(super) fn publish(state: &mut State, at: At, arguments: &Arguments) -> Said 
     Ok(format!("OK transactional_id={} appended=true topic={topic} partition={partition} state=open", owner.id))
 }
 
-pub(super) fn send_offsets(state: &mut State, at: At, arguments: &Arguments) -> Said {
+pub(super) fn send_offsets(state: &mut State, at: At, arguments: &Arguments) -> TextResult {
     transactions::stage_offsets(state, at, arguments, pairs(arguments))
 }
 
-pub(super) fn status(state: &State, at: At, arguments: &Arguments) -> Said {
+pub(super) fn status(state: &State, at: At, arguments: &Arguments) -> TextResult {
     let reply = transactions::status(state, at, arguments)?;
     let found = state.transactions.get(transactional_id(state, at, arguments, "TXN_STATUS")?)?;
     Ok(format!("{reply} mode=exactly_once participants={}", found.participants.len()))
 }
 
-pub(super) fn end(state: &mut State, at: At, arguments: &Arguments) -> Said {
+pub(super) fn end(state: &mut State, at: At, arguments: &Arguments) -> TextResult {
     let (id, found, outcome) = transactions::parse_end(state, at, arguments)?;
     if found.state == TransactionState::Open {
         if outcome == Outcome::Commit {
             check_commit(state, at, &found)?;
         }
-        agree(state, NOT_CHANGED)?;
+        check_quorum(state, REPLICATION_FAILED)?;
     }
     state.end_transaction(id, outcome, at.now);
     // The transaction is no longer open, so the shared handler only reports its state.

@@ -38,7 +38,7 @@ fn a_surplus_member_gets_nothing_and_stays() {
 }
 
 #[test]
-fn the_last_leave_leaves_a_dead_group_that_remembers() {
+fn empty_group_is_dead_and_keeps_its_offsets() {
     let (mut groups, now) = (groups(1), Instant::now());
     groups.join("g", "a", now).unwrap();
     groups.commit("g", &[(0, 7)], now, LAG).unwrap().unwrap();
@@ -61,7 +61,7 @@ fn a_stale_generation_is_refused_and_a_negative_one_passes() {
 }
 
 #[test]
-fn all_who_are_overdue_go_with_one_generation_and_only_a_good_heartbeat_saves() {
+fn overdue_members_expire_together_unless_a_heartbeat_succeeded() {
     let (mut groups, start) = (groups(3), Instant::now());
     for member in ["a", "b", "c", "d"] {
         groups.join("g", member, start).unwrap();
@@ -80,11 +80,11 @@ fn all_who_are_overdue_go_with_one_generation_and_only_a_good_heartbeat_saves() 
 }
 
 #[test]
-fn a_new_coordinator_is_patient_for_one_session() {
+fn new_coordinator_expires_no_member_for_one_session_timeout() {
     let (mut groups, start) = (groups(1), Instant::now());
     groups.join("g", "a", start).unwrap();
     let moved = start + TIMEOUT;
-    groups.taken_over(moved, TIMEOUT, |name| name == "g");
+    groups.on_coordinator_change(moved, TIMEOUT, |name| name == "g");
     assert!(!groups.expire(moved + TIMEOUT / 2, TIMEOUT, |_| true));
     assert!(groups.expire(moved + TIMEOUT, TIMEOUT, |_| true));
 }
@@ -109,7 +109,7 @@ fn a_batch_commits_all_or_nothing() {
 }
 
 #[test]
-fn with_a_lag_a_commit_is_seen_later_and_regressions_at_once() {
+fn commit_lag_delays_visibility_but_not_the_regression_check() {
     let (mut groups, now) = (groups(1), Instant::now());
     let (lag, ms) = (Duration::from_millis(100), Duration::from_millis);
     groups.commit("g", &[(0, 5)], now, lag).unwrap().unwrap();

@@ -16,19 +16,18 @@ use crate::clock::Clock;
 use crate::commands::Session;
 use crate::commands::incoming::{self, Incoming};
 
-/// After a pause this long inside a frame the broker forgets what it has read of it, and takes what comes next for the
-/// start of another.
+/// If a frame stays incomplete for this long, the broker discards it and treats the next bytes as a new frame.
 const SPLIT_FRAME: Duration = Duration::from_secs(5);
 
 /// Answers requests until either side closes the connection.
 pub(super) async fn serve(connection: &Connection, mut reader: Reader) -> io::Result<()> {
     let mut session = Session::default();
     let mut buffer = BytesMut::new();
-    let mut heard = connection.shared.clock.now();
+    let mut last_seen = connection.shared.clock.now();
     loop {
-        // The time runs from the last whole request, also while a long one is carried out: what was sent behind it
-        // is then lost unanswered.
-        let idle = heard + connection.shared.options.idle_timeout;
+        // The idle timer starts when a request arrives and keeps running while it executes. A slow request can
+        // therefore close the connection before pipelined requests are answered.
+        let idle = last_seen + connection.shared.options.idle_timeout;
         if connection.shared.clock.now() >= idle {
             return Ok(());
         }
@@ -44,7 +43,7 @@ pub(super) async fn serve(connection: &Connection, mut reader: Reader) -> io::Re
             Compression::None => body,
             compression => compression.decompress(&body)?.into(),
         };
-        heard = connection.shared.clock.now();
+        last_seen = connection.shared.clock.now();
         let request = Incoming::of(&body);
         let line = if request == Incoming::Batch { &[][..] } else { incoming::text(&body) };
         let Some(fault) = connection.admit(request.name(), line).await else { return Ok(()) };
@@ -53,12 +52,12 @@ pub(super) async fn serve(connection: &Connection, mut reader: Reader) -> io::Re
         match connection.reply(framing, answer, fault.reply).await? {
             Next::Request => {}
             Next::Close => return Ok(()),
-            Next::Stream(request, harm) => return stream::run(connection, reader, framing, request, harm).await,
+            Next::Stream(request, reply_fault) => return stream::run(connection, reader, framing, request, reply_fault).await,
         }
     }
 }
 
-/// The next frame's body; nothing where the other side is done, was silent for too long or sent too long a frame.
+/// Reads the next frame's body. Returns `None` on EOF, on the idle timeout or for an oversized frame.
 async fn next_frame(
     clock: &Clock,
     socket: &mut Reader,

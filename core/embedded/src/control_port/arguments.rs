@@ -1,17 +1,17 @@
-//! The arguments of a request, checked against what its command takes.
+//! Validates a control request's arguments against its command's signature.
 
 use std::fmt::Write as _;
 use std::time::Duration;
 
+use base64::prelude::{BASE64_STANDARD, BASE64_STANDARD_NO_PAD, Engine};
 use bytes::Bytes;
 use serde::de::DeserializeOwned;
 use serde_json::{Map, Value};
 
-use super::base64;
 use super::failure::Failure;
 use crate::cluster::NewRecord;
 
-/// What an argument is.
+/// The type of an argument.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Kind {
     /// A whole number below 2^32, counted from 0: a broker, a partition, a count.
@@ -24,7 +24,7 @@ pub enum Kind {
     Text,
     /// The path of a folder.
     Folder,
-    /// A list of objects with a `value` and, where there is one, a `key`.
+    /// A list of objects with a `value` and an optional `key`.
     Records,
 }
 
@@ -37,7 +37,7 @@ impl Kind {
             Self::Text => "a text",
             Self::Folder => "the path of a folder",
             Self::Records => {
-                "a list of objects with \"value\" or \"value_base64\" and, where there is a key, \"key\" or \"key_base64\""
+                "a list of objects with \"value\" or \"value_base64\", and optionally \"key\" or \"key_base64\""
             }
         }
     }
@@ -57,9 +57,9 @@ impl Kind {
 pub struct Argument {
     /// Its name.
     pub name: &'static str,
-    /// What it is.
+    /// Its type.
     pub kind: Kind,
-    /// What is taken where it is left out; empty where it must be given.
+    /// A description of the default, or empty if the argument is required.
     pub otherwise: &'static str,
 }
 
@@ -69,7 +69,7 @@ impl Argument {
         !self.otherwise.is_empty()
     }
 
-    /// The number that it is where it is left out.
+    /// Returns the default if it is a number.
     pub fn default(&self) -> Option<u64> {
         self.otherwise.parse().ok()
     }
@@ -81,8 +81,8 @@ pub(super) struct Signature {
     pub(super) arguments: &'static [Argument],
 }
 
-/// What is wrong with a request, and what its command takes.
-fn wrong(command: Signature, problem: &str) -> Failure {
+/// Creates an error that states the problem and lists the command's arguments.
+fn bad_argument(command: Signature, problem: &str) -> Failure {
     let mut message = format!("{problem}; ");
     if command.arguments.is_empty() {
         let _ = write!(message, "{} has no arguments", command.name);
@@ -91,7 +91,7 @@ fn wrong(command: Signature, problem: &str) -> Failure {
             .arguments
             .iter()
             .map(|Argument { name, kind, otherwise }| {
-                let optional = if otherwise.is_empty() { String::new() } else { format!(", {otherwise} without it") };
+                let optional = if otherwise.is_empty() { String::new() } else { format!(", default: {otherwise}") };
                 format!("{name} ({}{optional})", kind.words())
             })
             .collect();
@@ -100,48 +100,48 @@ fn wrong(command: Signature, problem: &str) -> Failure {
     Failure::new("bad_argument", message)
 }
 
-/// The arguments of a request. Those that must be there are, each is of its kind, and there is no other.
+/// A request's validated arguments: all are known and correctly typed, and none of the required ones is missing.
 #[derive(Debug)]
-pub(super) struct Given {
+pub(super) struct Arguments {
     command: Signature,
     values: Map<String, Value>,
 }
 
-impl Given {
-    /// Checks what was given. `null` is the same as leaving an argument out.
+impl Arguments {
+    /// Validates the arguments. `null` is the same as omitting one.
     pub(super) fn read(command: Signature, mut values: Map<String, Value>) -> Result<Self, Failure> {
         values.retain(|_, value| !value.is_null());
         for name in values.keys() {
             if !command.arguments.iter().any(|argument| argument.name == name) {
-                return Err(wrong(command, &format!("unknown argument {name:?}")));
+                return Err(bad_argument(command, &format!("unknown argument {name:?}")));
             }
         }
         for Argument { name, kind, otherwise } in command.arguments {
             match values.get(*name) {
                 Some(value) if !kind.fits(value) => {
-                    let mut given = value.to_string();
-                    if given.len() > 100 {
-                        given = format!("{}…", given.chars().take(100).collect::<String>());
+                    let mut args = value.to_string();
+                    if args.len() > 100 {
+                        args = format!("{}…", args.chars().take(100).collect::<String>());
                     }
-                    return Err(wrong(command, &format!("{name:?} must be {}, not {given}", kind.words())));
+                    return Err(bad_argument(command, &format!("{name:?} must be {}, not {args}", kind.words())));
                 }
-                None if otherwise.is_empty() => return Err(wrong(command, &format!("{name:?} is missing"))),
+                None if otherwise.is_empty() => return Err(bad_argument(command, &format!("{name:?} is missing"))),
                 _ => {}
             }
         }
         Ok(Self { command, values })
     }
 
-    /// An argument, or nothing where it was left out.
+    /// Returns an optional argument.
     pub(super) fn optional<T: DeserializeOwned>(&self, name: &str) -> Result<Option<T>, Failure> {
         let Some(value) = self.values.get(name) else { return Ok(None) };
         let read = serde_json::from_value(value.clone());
-        read.map(Some).map_err(|error| wrong(self.command, &format!("{name:?}: {error}")))
+        read.map(Some).map_err(|error| bad_argument(self.command, &format!("{name:?}: {error}")))
     }
 
-    /// An argument that must be there.
+    /// Returns a required argument.
     pub(super) fn get<T: DeserializeOwned>(&self, name: &str) -> Result<T, Failure> {
-        self.optional(name)?.ok_or_else(|| wrong(self.command, &format!("{name:?} is missing")))
+        self.optional(name)?.ok_or_else(|| bad_argument(self.command, &format!("{name:?} is missing")))
     }
 
     pub(super) fn text(&self, name: &str) -> Result<String, Failure> {
@@ -155,8 +155,8 @@ impl Given {
     pub(super) fn records(&self, name: &str) -> Result<Vec<NewRecord>, Failure> {
         let list = self.values.get(name).and_then(Value::as_array).map_or(&[][..], Vec::as_slice);
         let read = list.iter().enumerate().map(|(i, value)| {
-            let failed = |problem: String| wrong(self.command, &format!("record {i} {problem}"));
-            let fields = value.as_object().ok_or_else(|| failed("is no object".to_owned()))?;
+            let failed = |problem: String| bad_argument(self.command, &format!("record {i} {problem}"));
+            let fields = value.as_object().ok_or_else(|| failed("is not an object".to_owned()))?;
             let known = ["key", "key_base64", "value", "value_base64"];
             if let Some(name) = fields.keys().find(|name| !known.contains(&name.as_str())) {
                 return Err(failed(format!("has an unknown field {name:?}")));
@@ -173,16 +173,47 @@ impl Given {
 /// A field that is given as text or, under its name with `_base64`, as base64.
 fn bytes_of(fields: &Map<String, Value>, name: &str) -> Result<Option<Bytes>, String> {
     let encoded = format!("{name}_base64");
-    let given = |name: &str| fields.get(name).filter(|value| !value.is_null());
-    match (given(name), given(&encoded)) {
+    let args = |name: &str| fields.get(name).filter(|value| !value.is_null());
+    match (args(name), args(&encoded)) {
         (None, None) => Ok(None),
         (Some(_), Some(_)) => Err(format!("has both {name:?} and {encoded:?}")),
         (Some(Value::String(text)), None) => Ok(Some(Bytes::from(text.clone()))),
-        (None, Some(Value::String(text))) => match base64::decode(text) {
+        (None, Some(Value::String(text))) => match decode_base64(text) {
             Some(bytes) => Ok(Some(bytes.into())),
-            None => Err(format!("has {encoded:?}, which is no base64")),
+            None => Err(format!("has {encoded:?}, which is not base64")),
         },
-        (Some(_), None) => Err(format!("has {name:?}, which is no text")),
-        (None, Some(_)) => Err(format!("has {encoded:?}, which is no text")),
+        (Some(_), None) => Err(format!("has {name:?}, which is not a string")),
+        (None, Some(_)) => Err(format!("has {encoded:?}, which is not a string")),
+    }
+}
+
+fn decode_base64(text: &str) -> Option<Vec<u8>> {
+if text.ends_with('=') { BASE64_STANDARD.decode(text) } else { BASE64_STANDARD_NO_PAD.decode(text) }.ok()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn base64_padding_is_optional() {
+        for (text, bytes) in [
+            ("", &b""[..]),
+            ("Zg==", b"f"),
+            ("Zg", b"f"),
+            ("Zm8=", b"fo"),
+            ("Zm9v", b"foo"),
+            ("Zm9vYmFy", b"foobar"),
+            ("AP/+/w==", b"\0\xff\xfe\xff"),
+        ] {
+            assert_eq!(decode_base64(text).as_deref(), Some(bytes), "{text:?}");
+        }
+    }
+
+    #[test]
+    fn invalid_base64_is_rejected() {
+        for text in ["Z", "Zg=", "Zg===", "====", "Zm9v=", "Zm 9", "Zh==", "_w==", "Zm9vY"] {
+            assert_eq!(decode_base64(text), None, "{text:?}");
+        }
     }
 }

@@ -1,4 +1,4 @@
-//! One broker's life: listening, accepting, ending.
+//! A broker's lifecycle: listening, accepting connections and shutting down.
 
 use std::io;
 use std::net::SocketAddr;
@@ -13,26 +13,26 @@ use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
 use super::connection::Connection;
-use super::switch::unless;
+use super::switch::run_unless_suspended;
 use crate::shared::Shared;
-use crate::state::{ConnectionHandle, Door, Running};
+use crate::state::{ConnectionHandle, SharedListener, Running};
 use crate::watch;
 
-/// How many connections a broker serves. One more connects, and nothing answers it until another is closed.
-const MOST_CONNECTIONS: usize = 1_000;
+/// The connection limit per broker. Further clients can connect, but are served only when a slot becomes free.
+const MAX_CONNECTIONS: usize = 1_000;
 
 /// How many requests a Wire v2 broker runs at once. Further ones wait silently.
 const MAX_REQUESTS: usize = 256;
 
-/// How long a broker that is told to stop gives its connections to finish what they are at.
+/// How long a graceful shutdown waits for requests in progress.
 const GRACE: Duration = Duration::from_secs(1);
 
-/// Listens on an address, for which it waits where the port is taken: a cluster that has just been dropped may still hold it, or somebody's
-/// outgoing connection.
+/// Binds an address, retrying while the port is in use. A cluster that was just dropped, or an outgoing connection, may
+/// hold it briefly.
 pub(crate) async fn listen(
     network: &dyn Network,
     address: SocketAddr,
-    patience: Duration,
+    time_limit: Duration,
 ) -> io::Result<Box<dyn Listener>> {
     let listening = async {
         loop {
@@ -42,23 +42,23 @@ pub(crate) async fn listen(
             }
         }
     };
-    timeout(patience, listening).await.unwrap_or_else(|_| Err(io::ErrorKind::AddrInUse.into()))
+    timeout(time_limit, listening).await.unwrap_or_else(|_| Err(io::ErrorKind::AddrInUse.into()))
 }
 
-/// Starts a broker on a socket that listens already.
+/// Starts a broker on a bound listener.
 pub(crate) fn launch(shared: &Arc<Shared>, broker: usize, listener: Box<dyn Listener>) {
     let running = Running {
         cut: shared.root.child_token(),
         drain: CancellationToken::new(),
         paused: watch::Sender::new(false),
-        slots: Arc::new(Semaphore::new(MOST_CONNECTIONS)),
+        slots: Arc::new(Semaphore::new(MAX_CONNECTIONS)),
         requests: Arc::new(Semaphore::new(MAX_REQUESTS)),
         tasks: TaskTracker::new(),
     };
-    let (door, entered) = watch::channel(Door(Arc::from(listener)));
+    let (acceptor, entered) = watch::channel(SharedListener(Arc::from(listener)));
     shared.change(|state| {
         if let Some(found) = state.brokers.get_mut(broker) {
-            (found.running, found.door) = (Some(running.clone()), Some(door));
+            (found.running, found.acceptor) = (Some(running.clone()), Some(acceptor));
         }
     });
     let accepting = accept(shared.clone(), entered);
@@ -68,30 +68,30 @@ pub(crate) fn launch(shared: &Arc<Shared>, broker: usize, listener: Box<dyn List
             biased;
             () = cut.cancelled() => {}
             () = drain.cancelled() => {}
-            () = unless([paused.subscribe()], accepting) => {}
+            () = run_unless_suspended([paused.subscribe()], accepting) => {}
         }
     });
 }
 
-/// Takes a broker out of the cluster: it isn't running from here on, and what it ran is handed to the caller to end.
+/// Marks a broker as down, and returns its tasks for the caller to stop.
 pub(crate) fn take_down(shared: &Shared, broker: usize) -> Option<Running> {
     shared.change(|state| {
-        let remembered = state.topics.iter().map(|(name, topic)| (name.clone(), topic.leaders())).collect();
+        let leaders_at_shutdown = state.topics.iter().map(|(name, topic)| (name.clone(), topic.leaders())).collect();
         let found = state.brokers.get_mut(broker)?;
-        found.remembered = remembered;
-        // One that was paused has been away for longer.
-        if !found.is_away() {
-            found.away_since = shared.clock.now();
+        found.leaders_at_shutdown = leaders_at_shutdown;
+        // A paused broker has been unavailable since the pause began.
+        if !found.is_unavailable() {
+            found.unavailable_since = shared.clock.now();
         }
         found.paused = None;
-        found.door = None;
+        found.acceptor = None;
         let running = found.running.take();
         state.elect_raft_leader(shared.clock.now());
         running
     })
 }
 
-/// Ends what a broker ran, at once or once its connections have finished what they are at. Its socket is free after this.
+/// Stops a broker's tasks, immediately or after their current requests. The port is free on return.
 pub(crate) async fn end(running: Running, gracefully: bool) {
     running.tasks.close();
     if gracefully {
@@ -102,13 +102,13 @@ pub(crate) async fn end(running: Running, gracefully: bool) {
     running.tasks.wait().await;
 }
 
-/// Accepts until there is no door any more.
-async fn accept(shared: Arc<Shared>, mut door: watch::Receiver<Door>) {
+/// Accepts connections until the broker's listener is removed.
+async fn accept(shared: Arc<Shared>, mut acceptor: watch::Receiver<SharedListener>) {
     loop {
-        let Door(listener) = door.borrow_and_update().clone();
+        let SharedListener(listener) = acceptor.borrow_and_update().clone();
         let accepted = tokio::select! {
             biased;
-            changed = door.changed() => match changed {
+            changed = acceptor.changed() => match changed {
                 Ok(()) => continue,
                 Err(_) => return,
             },
@@ -116,18 +116,18 @@ async fn accept(shared: Arc<Shared>, mut door: watch::Receiver<Door>) {
         };
         match accepted {
             Ok((socket, _)) => {
-                if let Some((listed, running)) = Listed::enter(&shared, &*listener) {
+                if let Some((listed, running)) = Registration::enter(&shared, &*listener) {
                     running.tasks.spawn(serve(listed, running.clone(), socket));
                 }
             }
-            // Out of file descriptors, most likely: others must close first.
+            // The process is probably out of file descriptors. Retry after a delay.
             Err(_) => sleep(Duration::from_millis(20)).await,
         }
     }
 }
 
-/// A connection on its broker's list. It leaves that when its task ends, however that happens.
-struct Listed {
+/// Keeps a connection registered with its broker until it is dropped.
+struct Registration {
     shared: Arc<Shared>,
     broker: usize,
     id: u64,
@@ -136,9 +136,8 @@ struct Listed {
     delay: watch::Receiver<Duration>,
 }
 
-impl Listed {
-    /// Puts a connection on the list of the broker that is at this address, which may be another one since it was
-    /// accepted.
+impl Registration {
+    /// Registers a connection with the broker that now has the listener's address, which a swap may just have changed.
     fn enter(shared: &Arc<Shared>, listener: &dyn Listener) -> Option<(Self, Running)> {
         let address = listener.local_address().ok()?;
         shared.change(|state| {
@@ -154,7 +153,7 @@ impl Listed {
     }
 }
 
-impl Drop for Listed {
+impl Drop for Registration {
     fn drop(&mut self) {
         self.shared.change(|state| {
             if let Some(broker) = state.brokers.get_mut(self.broker) {
@@ -164,10 +163,10 @@ impl Drop for Listed {
     }
 }
 
-async fn serve(listed: Listed, running: Running, socket: Box<dyn Socket>) -> io::Result<()> {
+async fn serve(listed: Registration, running: Running, socket: Box<dyn Socket>) -> io::Result<()> {
     let (cut, mut frozen) = (listed.cut.clone(), listed.frozen.clone());
     let switches = [running.paused.subscribe(), frozen.clone()];
-    let (drain, told_to_end, slots) = (running.drain.clone(), running.drain.clone(), running.slots.clone());
+    let (drain, shutdown_signal, slots) = (running.drain.clone(), running.drain.clone(), running.slots.clone());
     let served = async {
         let _slot = tokio::select! {
             biased;
@@ -180,16 +179,16 @@ async fn serve(listed: Listed, running: Running, socket: Box<dyn Socket>) -> io:
         };
         Connection::serve(listed.shared.clone(), listed.broker, listed.id, running, listed.delay.clone(), socket).await
     };
-    // A frozen connection has nothing to finish.
+    // A graceful shutdown does not wait for frozen connections.
     let frozen_at_the_end = async {
-        // The switch is on the list for as long as the connection is.
+        // This cannot fail, because the registration keeps the sender alive.
         let _ = frozen.wait_for(|frozen| *frozen).await.is_ok();
-        told_to_end.cancelled().await;
+        shutdown_signal.cancelled().await;
     };
     tokio::select! {
         biased;
         () = cut.cancelled() => Ok(()),
         () = frozen_at_the_end => Ok(()),
-        ended = unless(switches, served) => ended,
+        ended = run_unless_suspended(switches, served) => ended,
     }
 }

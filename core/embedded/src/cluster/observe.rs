@@ -1,4 +1,4 @@
-//! What a test sees of requests, and how it waits.
+//! Exposes the request log, and waits for conditions on the cluster.
 
 use super::handle::Cluster;
 use crate::state::journal::Request;
@@ -9,33 +9,38 @@ impl Cluster {
         self.shared().read(|state| state.journal.requests())
     }
 
-    /// Forgets the requests so far.
+    /// Clears the request log.
     pub fn clear_requests(&self) {
         self.shared().change(|state| state.journal.clear());
     }
 
-    /// Waits until `condition` is true. It is looked at now and after every change: a request, a connection, a record, a
-    /// member, a commit, a broker. Nothing here ends the wait; put it into a timeout. `what` says what is waited for: the
-    /// cluster's `Debug` lists what was waited for in vain, where it has a name.
+    /// Waits until `condition` is true, checking it now and after every state change. It has no time limit, so wrap it
+    /// in a timeout.
+    ///
+    /// # Cancel safety
+    ///
+    /// If the future is dropped, a non-empty `what` is listed in the cluster's `Debug` output to explain the test
+    /// failure.
     pub async fn wait_for(&self, what: &str, mut condition: impl FnMut(&Self) -> bool) {
         let mut wait = Wait { cluster: self, what, over: false };
         let mut changes = self.shared().watch();
         loop {
-            // First the mark, then the look: a change in between is seen at the next turn.
+            // Mark the current version as seen before checking, so that no change is missed.
             drop(changes.borrow_and_update());
             if condition(self) {
                 wait.over = true;
                 return;
             }
-            // The sender lives in the cluster that `self` holds.
+            // This cannot fail, because the cluster owns the sender.
             let _ = changes.changed().await;
-            // A condition that changes the cluster would never let anybody else run, not even the timeout around this.
+            // Without this yield, a condition that changes the cluster would starve other tasks, including the caller's
+            // timeout.
             tokio::task::yield_now().await;
         }
     }
 }
 
-/// Notes what was waited for where the wait is given up.
+/// Records the description of a wait that is dropped before it completes.
 struct Wait<'a> {
     cluster: &'a Cluster,
     what: &'a str,
@@ -45,7 +50,7 @@ struct Wait<'a> {
 impl Drop for Wait<'_> {
     fn drop(&mut self) {
         if !self.over && !self.what.is_empty() {
-            self.cluster.shared().change(|state| state.waited_in_vain.push(self.what.to_owned()));
+            self.cluster.shared().change(|state| state.timed_out_waits.push(self.what.to_owned()));
         }
     }
 }

@@ -18,7 +18,7 @@ use super::framing::{Framing, Message};
 use super::stream;
 use crate::commands::incoming::Incoming;
 use crate::commands::{Answer, Session, v2};
-use crate::state::faults::Harm;
+use crate::state::faults::ReplyFault;
 
 struct Input {
     reader: Reader,
@@ -109,7 +109,7 @@ pub(super) async fn serve(connection: &Connection, reader: Reader) -> io::Result
         let handled = async {
             match execute(connection, &mut session, &request).await {
                 (Answer::Text(_), _) if is_unacknowledged => Ok(Next::Request),
-                (answer, harm) => connection.reply(framing, answer, harm).await,
+                (answer, reply_fault) => connection.reply(framing, answer, reply_fault).await,
             }
         };
         let can_cancel = !is_unacknowledged && request.envelope.command != CommandId::STREAM;
@@ -123,7 +123,7 @@ pub(super) async fn serve(connection: &Connection, reader: Reader) -> io::Result
         match next {
             Next::Request => {}
             Next::Close => return Ok(()),
-            Next::Stream(request, harm) => return stream::run(connection, input.reader, framing, request, harm).await,
+            Next::Stream(request, reply_fault) => return stream::run(connection, input.reader, framing, request, reply_fault).await,
         }
     }
 }
@@ -136,7 +136,7 @@ async fn negotiate(connection: &Connection, input: &mut Input) -> Option<Compres
     let compression = *negotiation::decode_request(&payload).ok()?.first()?;
     let line = format!("NEGOTIATE version=2 compression={}", compression.name());
     let fault = connection.admit("NEGOTIATE", line.as_bytes()).await?;
-    if fault.lose || fault.error.is_some() || fault.denial.is_some() {
+    if fault.lose || fault.error.is_some() || fault.error_after.is_some() {
         return None;
     }
     let response = Message::Raw(negotiation::encode_response(compression));
@@ -145,17 +145,17 @@ async fn negotiate(connection: &Connection, input: &mut Input) -> Option<Compres
 }
 
 /// Executes a request within the request timeout.
-async fn execute(connection: &Connection, session: &mut Session, request: &Request) -> (Answer, Harm) {
+async fn execute(connection: &Connection, session: &mut Session, request: &Request) -> (Answer, ReplyFault) {
     let (clock, incoming) = (&connection.shared.clock, request.incoming());
     let deadline = clock.now() + connection.shared.options.request_timeout;
-    let timed_out = |outcome| (Answer::Text(format!("ERROR: request_timeout outcome={outcome}")), Harm::default());
+    let timed_out = |outcome| (Answer::Text(format!("ERROR: request_timeout outcome={outcome}")), ReplyFault::default());
     let line = if incoming == Incoming::Batch { &[][..] } else { &request.body };
     let fault = tokio::select! {
         biased;
         fault = connection.admit(incoming.name(), line) => fault,
         () = clock.sleep_until(deadline) => return timed_out("not_accepted"),
     };
-    let Some(fault) = fault else { return (Answer::Hangup, Harm::default()) };
+    let Some(fault) = fault else { return (Answer::Hangup, ReplyFault::default()) };
     tokio::select! {
         biased;
         answer = connection.execute(session, incoming, &request.body, &fault) => (answer, fault.reply),

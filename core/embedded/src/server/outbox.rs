@@ -1,4 +1,4 @@
-//! What goes out on a connection: at once, or as much later as the broker is told to delay its replies.
+//! Writes a connection's replies, applying any injected delay.
 
 use std::collections::VecDeque;
 use std::convert::Infallible;
@@ -16,61 +16,61 @@ use tokio::time::Instant;
 
 use crate::shared::Shared;
 
-/// So many replies are on their way at most before the connection waits with the next.
-const MOST_LATE: usize = 10_000;
+/// The maximum number of delayed replies before `write` applies backpressure.
+const MAX_DELAYED: usize = 10_000;
 
-/// A reply that is on its way.
-struct Late {
+/// A reply that is waiting for its delay to pass.
+struct DelayedReply {
     due: Instant,
     frame: Vec<Bytes>,
 }
 
-/// The writing half of a connection. [`Outbox::deliver`] must run beside whoever writes.
+/// The write half of a connection. [`Outbox::deliver`] must run concurrently with any writer.
 pub(crate) struct Outbox {
     shared: Arc<Shared>,
     delay: watch::Receiver<Duration>,
     half: Mutex<WriteHalf<Box<dyn Socket>>>,
-    /// In the order in which they are to be written; each stays until it is.
-    late: watch::Sender<VecDeque<Late>>,
+    /// Delayed replies in order. Each stays queued until it is completely written.
+    delayed: watch::Sender<VecDeque<DelayedReply>>,
 }
 
 impl Outbox {
     pub(crate) fn new(shared: Arc<Shared>, delay: watch::Receiver<Duration>, half: WriteHalf<Box<dyn Socket>>) -> Self {
-        Self { shared, delay, half: Mutex::new(half), late: watch::Sender::default() }
+        Self { shared, delay, half: Mutex::new(half), delayed: watch::Sender::default() }
     }
 
     /// Writes a frame without joining its parts first.
     pub(crate) async fn write(&self, frame: Vec<Bytes>) -> io::Result<()> {
         let delay = *self.delay.borrow();
-        if delay.is_zero() && self.late.borrow().is_empty() {
+        if delay.is_zero() && self.delayed.borrow().is_empty() {
             return self.write_now(&frame).await;
         }
-        // The sender lives in `self`.
-        drop(self.late.subscribe().wait_for(|late| late.len() < MOST_LATE).await);
+        // This cannot fail, because `self` owns the sender.
+        drop(self.delayed.subscribe().wait_for(|delayed| delayed.len() < MAX_DELAYED).await);
         let due = self.shared.clock.now() + delay;
-        self.late.send_modify(|late| {
-            let due = late.back().map_or(due, |before| due.max(before.due));
-            late.push_back(Late { due, frame });
+        self.delayed.send_modify(|delayed| {
+            let due = delayed.back().map_or(due, |before| due.max(before.due));
+            delayed.push_back(DelayedReply { due, frame });
         });
         Ok(())
     }
 
-    /// Writes what is late when it is due, for ever.
+    /// Writes delayed replies as they become due. Returns only on an error.
     pub(crate) async fn deliver(&self) -> io::Result<Infallible> {
-        let mut late = self.late.subscribe();
+        let mut delayed = self.delayed.subscribe();
         loop {
-            let next = |late: &VecDeque<Late>| late.front().map(|it| (it.due, it.frame.clone()));
-            let next = late.wait_for(|late| !late.is_empty()).await.ok().and_then(|late| next(&late));
+            let next = |delayed: &VecDeque<DelayedReply>| delayed.front().map(|it| (it.due, it.frame.clone()));
+            let next = delayed.wait_for(|delayed| !delayed.is_empty()).await.ok().and_then(|delayed| next(&delayed));
             let Some((due, frame)) = next else { continue };
             self.shared.clock.sleep_until(due).await;
             self.write_now(&frame).await?;
-            self.late.send_modify(|late| drop(late.pop_front()));
+            self.delayed.send_modify(|delayed| drop(delayed.pop_front()));
         }
     }
 
-    /// Waits until nothing is on its way any more.
+    /// Waits until all delayed replies are written.
     pub(crate) async fn delivered(&self) {
-        drop(self.late.subscribe().wait_for(VecDeque::is_empty).await);
+        drop(self.delayed.subscribe().wait_for(VecDeque::is_empty).await);
     }
 
     /// A Wire v2 broker closes the connection if a write blocks for the request timeout.

@@ -1,4 +1,4 @@
-//! What of the brokers has to do with sockets: each listens, accepts, reads requests and writes replies.
+//! The brokers' network layer: accepts connections, reads requests and writes replies.
 
 mod binary;
 mod broker;

@@ -1,4 +1,4 @@
-//! The control port's connections: lines in, answers out.
+//! Accepts control connections and answers their requests.
 
 use std::fmt::Display;
 use std::io;
@@ -11,16 +11,19 @@ use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};
 
 use super::failure::{Failure, Outcome};
-use super::lines::{LONGEST_LINE, Line, Lines};
+use super::lines::{MAX_LINE_LENGTH, Line, Lines};
 use super::session::Session;
 use crate::cluster::Cluster;
 
-/// How long a connection that ends has to bring its last reply to the other side.
+/// How long a closing connection has to deliver its last reply.
 const GRACE: Duration = Duration::from_secs(5);
 
-/// Serves a cluster's control to whoever connects, until the cluster is stopped. Dropping the future ends it with all of
-/// its connections. It holds a handle of the cluster, which lives that long. There is no authentication: let nobody
-/// reach the listener who mayn't control the cluster.
+/// Serves the control port until the cluster is stopped, and keeps the cluster alive meanwhile. There is no
+/// authentication, so only trusted clients may be able to reach the listener.
+///
+/// # Cancel safety
+///
+/// Dropping the future closes the listener and all its connections.
 pub async fn serve(cluster: Cluster, listener: Box<dyn Listener>) {
     let stopped = cluster.shared().root.clone();
     let mut connections = JoinSet::new();
@@ -30,8 +33,8 @@ pub async fn serve(cluster: Cluster, listener: Box<dyn Listener>) {
             () = stopped.cancelled() => break,
             Some(_) = connections.join_next() => {}
             accepted = listener.accept() => match accepted {
-                Ok((socket, _)) => drop(connections.spawn(talk(cluster.clone(), socket))),
-                // Out of file descriptors, most likely: others must close first.
+                Ok((socket, _)) => drop(connections.spawn(serve_connection(cluster.clone(), socket))),
+                // The process is probably out of file descriptors. Retry after a delay.
                 Err(_) => sleep(Duration::from_millis(20)).await,
             },
         }
@@ -41,7 +44,7 @@ pub async fn serve(cluster: Cluster, listener: Box<dyn Listener>) {
 }
 
 /// Answers the requests of one connection, one after the other. When it ends its holds are released.
-async fn talk(cluster: Cluster, socket: Box<dyn Socket>) -> io::Result<()> {
+async fn serve_connection(cluster: Cluster, socket: Box<dyn Socket>) -> io::Result<()> {
     let stopped = cluster.shared().root.clone();
     let (half, mut out) = tokio::io::split(socket);
     let mut lines = Lines::new(half);
@@ -55,19 +58,19 @@ async fn talk(cluster: Cluster, socket: Box<dyn Socket>) -> io::Result<()> {
         let reply = match line {
             Line::End => return Ok(()),
             Line::TooLong => {
-                let message = format!("a line may have {LONGEST_LINE} bytes; the connection is closed");
+                let message = format!("the line exceeds {MAX_LINE_LENGTH} bytes; closing the connection");
                 let reply = reply(&Value::Null, Err(Failure::new("line_too_long", message)));
                 out.write_all(reply.as_bytes()).await?;
                 out.shutdown().await?;
-                // To close on what wasn't read would take the reply back.
+                // Drain the input: closing with unread data resets the connection, which can discard the reply.
                 let _ = timeout(GRACE, lines.skip()).await;
                 return Ok(());
             }
             Line::Whole(line) if line.trim_ascii().is_empty() => continue,
             Line::Whole(line) => {
-                let (id, asked) = read(&line);
-                let outcome = match asked {
-                    Ok((command, arguments)) => session.ask(&command, arguments, lines.closed()).await,
+                let (id, parsed) = read(&line);
+                let outcome = match parsed {
+                    Ok((command, arguments)) => session.request(&command, arguments, lines.closed()).await,
                     Err(failure) => Err(failure),
                 };
                 reply(&id, outcome)
@@ -89,10 +92,10 @@ fn reply(id: &Value, outcome: Outcome) -> String {
 }
 
 /// A command's name and its arguments.
-type Asked = Result<(String, Map<String, Value>), Failure>;
+type ParsedRequest = Result<(String, Map<String, Value>), Failure>;
 
-/// A request's id, and what it asks for.
-fn read(line: &[u8]) -> (Value, Asked) {
+/// Parses a line into the request's id, command and arguments.
+fn read(line: &[u8]) -> (Value, ParsedRequest) {
     let bad = |message: &dyn Display| {
         let message =
             format!("{message}; expected a line such as {{\"id\": 1, \"do\": \"kill_broker\", \"broker\": 0}}");
@@ -100,8 +103,8 @@ fn read(line: &[u8]) -> (Value, Asked) {
     };
     let mut fields = match serde_json::from_slice(line) {
         Ok(Value::Object(fields)) => fields,
-        Ok(_) => return (Value::Null, bad(&"the line is no JSON object")),
-        Err(error) => return (Value::Null, bad(&format_args!("the line is no JSON: {error}"))),
+        Ok(_) => return (Value::Null, bad(&"the line is not a JSON object")),
+        Err(error) => return (Value::Null, bad(&format_args!("the line is not JSON: {error}"))),
     };
     let id = fields.remove("id").unwrap_or_default();
     match fields.remove("do") {

@@ -19,7 +19,7 @@ use crate::commands::incoming::Incoming;
 use crate::commands::{self, Answer, Context, Session, StreamRequest};
 use crate::shared::Shared;
 use crate::state::Running;
-use crate::state::faults::{Fault, Harm};
+use crate::state::faults::{Fault, ReplyFault};
 use crate::watch;
 
 /// The free space in the input buffer before each read.
@@ -40,7 +40,7 @@ pub(super) enum Next {
     Request,
     Close,
     /// The fault applies to the stream's first batch.
-    Stream(StreamRequest, Harm),
+    Stream(StreamRequest, ReplyFault),
 }
 
 impl Connection {
@@ -104,35 +104,35 @@ impl Connection {
         if let Some(text) = &fault.error {
             return error(text);
         }
-        let answer = commands::carry_out(&self.context(), session, request, body).await;
-        if fault.lose { Answer::Hangup } else { fault.denial.as_ref().map_or(answer, error) }
+        let answer = commands::execute(&self.context(), session, request, body).await;
+        if fault.lose { Answer::Hangup } else { fault.error_after.as_ref().map_or(answer, error) }
     }
 
-    pub(super) async fn reply(&self, framing: Framing, answer: Answer, harm: Harm) -> io::Result<Next> {
+    pub(super) async fn reply(&self, framing: Framing, answer: Answer, reply_fault: ReplyFault) -> io::Result<Next> {
         let mut answers = VecDeque::from([answer]);
         while let Some(answer) = answers.pop_front() {
             match answer {
-                Answer::Text(text) => self.send(framing, Message::Text(text), harm).await?,
-                Answer::Records(head, slices) => self.send(framing, Message::Batch(head, slices.bytes), harm).await?,
+                Answer::Text(text) => self.send(framing, Message::Text(text), reply_fault).await?,
+                Answer::Records(head, slices) => self.send(framing, Message::Batch(head, slices.bytes), reply_fault).await?,
                 Answer::Several(several) => answers.extend(several),
-                Answer::Last(text) => return self.send(framing, Message::Text(text), harm).await.map(|()| Next::Close),
+                Answer::Last(text) => return self.send(framing, Message::Text(text), reply_fault).await.map(|()| Next::Close),
                 Answer::Hangup => return Ok(Next::Close),
-                Answer::Stream(request) => return Ok(Next::Stream(request, harm)),
+                Answer::Stream(request) => return Ok(Next::Stream(request, reply_fault)),
             }
         }
         Ok(Next::Request)
     }
 
-    pub(super) async fn send(&self, framing: Framing, message: Message, harm: Harm) -> io::Result<()> {
-        let frame = framing.encode(message, harm.corrupt)?;
-        if harm.repeat {
+    pub(super) async fn send(&self, framing: Framing, message: Message, reply_fault: ReplyFault) -> io::Result<()> {
+        let frame = framing.encode(message, reply_fault.corrupt)?;
+        if reply_fault.repeat {
             self.outgoing.write(frame.clone()).await?;
         }
         self.outgoing.write(frame).await
     }
 }
 
-/// Waits until the time or until the other side has closed, whatever it sends meanwhile. Whether it has closed.
+/// Discards input until the deadline or EOF. Returns true if the peer closed the connection.
 pub(crate) async fn closed_before(clock: &Clock, socket: &mut Reader, until: Instant) -> bool {
     let mut ignored = [0; 1024];
     let closed = async { while matches!(socket.read(&mut ignored).await, Ok(read) if read > 0) {} };

@@ -1,4 +1,4 @@
-//! STREAM: batches at once for as long as the connection lasts, and a sign of life between them.
+//! Serves STREAM: pushes batches as records arrive, and sends keep-alives.
 
 use std::io;
 use std::time::Duration;
@@ -7,10 +7,10 @@ use crate::watch;
 
 use super::connection::{Connection, Reader, closed_before};
 use super::framing::{Framing, Message};
-use crate::commands::{StreamEnd, StreamRequest, read_stream};
-use crate::state::faults::Harm;
+use crate::commands::{StreamEnd, StreamRequest, read_stream, v2};
+use crate::state::faults::ReplyFault;
 
-/// How often a frame of no length shows that the stream lives, whatever else flows.
+/// The interval between empty keep-alive frames, which are sent even while records flow.
 const KEEPALIVE: Duration = Duration::from_secs(5);
 
 /// The broker's polling interval. Wire v1 sends its first keep-alive after it, and Wire v2 repeats the coordinator lookup.
@@ -22,15 +22,15 @@ pub(super) async fn run(
     reader: Reader,
     framing: Framing,
     request: StreamRequest,
-    mut harm: Harm,
+    mut reply_fault: ReplyFault,
 ) -> io::Result<()> {
-    let (told, mut ended) = watch::channel(None);
+    let (close_sender, mut ended) = watch::channel(None);
     let key = (connection.broker, format!("{}:{}:{}", request.topic, request.partition, request.group));
-    let before = connection.shared.change(|state| state.streams.insert(key.clone(), (connection.id, told)));
+    let before = connection.shared.change(|state| state.streams.insert(key.clone(), (connection.id, close_sender)));
     if let Some((_, before)) = before {
         before.send_replace(Some("replaced".to_owned()));
     }
-    let done = flow(connection, reader, framing, &request, &mut ended, &mut harm).await;
+    let done = flow(connection, reader, framing, &request, &mut ended, &mut reply_fault).await;
     connection.shared.change(|state| {
         if state.streams.get(&key).is_some_and(|(id, _)| *id == connection.id) {
             state.streams.remove(&key);
@@ -45,16 +45,17 @@ async fn flow(
     framing: Framing,
     request: &StreamRequest,
     ended: &mut watch::Receiver<Option<String>>,
-    harm: &mut Harm,
+    reply_fault: &mut ReplyFault,
 ) -> io::Result<()> {
-    let StreamRequest { topic, partition, shelf, .. } = request;
+    let StreamRequest { topic, partition, log_handle, .. } = request;
     let mut position = request.start;
-    let mut end = shelf.watch_end();
+    let mut end = log_handle.watch_end();
     let context = connection.context();
-    let (first_keepalive, poll) = if connection.shared.options.is_v2() { (KEEPALIVE, TICK) } else { (TICK, KEEPALIVE) };
+    let is_v2 = connection.shared.options.is_v2();
+let (first_keepalive, poll) = if is_v2 { (KEEPALIVE, TICK) } else { (TICK, KEEPALIVE) };
     let close = |reason: String| {
         let text = format!("STREAM_CONTROL type=CLOSE reason={reason}");
-        connection.send(framing, Message::StreamEnd(text), Harm::default())
+        connection.send(framing, Message::StreamEnd(text), ReplyFault::default())
     };
     let mut keepalive = connection.shared.clock.now() + first_keepalive;
     let drain = connection.running.drain.clone();
@@ -63,19 +64,20 @@ async fn flow(
         if let Some(reason) = reason {
             return close(format!("{reason} offset={position}")).await;
         }
-        // A broker that is told to stop ends its streams without a word.
+        // A broker that shuts down ends its streams without a close frame.
         if drain.is_cancelled() {
             return Ok(());
         }
         let now = connection.shared.clock.now();
         if now >= keepalive {
-            // However long the clock was ahead or the broker paused: what was missed isn't caught up with.
+            // Skip the keep-alives that were missed during a pause or a clock advance.
             let missed = now >= keepalive + KEEPALIVE;
             keepalive = if missed { now } else { keepalive } + KEEPALIVE;
-            connection.send(framing, Message::Raw(Vec::new()), Harm::default()).await?;
+            connection.send(framing, Message::Raw(Vec::new()), ReplyFault::default()).await?;
         }
         drop(end.borrow_and_update());
-        let slices = match read_stream(&context, request, position).await {
+        let read = if is_v2 { v2::read_stream(&context, request, position).await } else { read_stream(request, position) };
+let slices = match read {
             Ok(slices) => slices,
             Err(StreamEnd::Error) => return close(format!("error offset={position}")).await,
             Err(StreamEnd::OutOfRange { requested, earliest, latest }) => {
@@ -86,17 +88,17 @@ async fn flow(
         position = slices.next;
         if slices.count > 0 {
             let Ok(head) = context.layout().batch_head(topic, *partition, &slices) else {
-                // It would never get past this batch.
+                // The batch exceeds the frame limit, so the stream can make no progress.
                 return close(format!("error offset={position}")).await;
             };
-            connection.send(framing, Message::Batch(head, slices.bytes), std::mem::take(harm)).await?;
+            connection.send(framing, Message::Batch(head, slices.bytes), std::mem::take(reply_fault)).await?;
             continue;
         }
         tokio::select! {
             biased;
             Ok(()) = ended.changed() => {}
             () = drain.cancelled() => {}
-            // The sender lives in the shelf.
+            // This cannot fail, because the partition log owns the sender.
             _ = end.changed() => {}
             closed = closed_before(&connection.shared.clock, &mut reader, keepalive.min(now + poll)) => {
                 if closed {

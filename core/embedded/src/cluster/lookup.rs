@@ -1,6 +1,6 @@
-//! Finding what a test has named, or saying what there is.
+//! Looks up brokers, topics and commands, with errors that list the valid choices.
 
-use crate::commands::incoming::WORDS;
+use crate::commands::incoming::COMMAND_NAMES;
 use crate::error::ControlError;
 use crate::state::topics::{Partition, Topic};
 use crate::state::{INTERNAL_TOPIC, State};
@@ -24,10 +24,10 @@ pub(super) fn partition<'a>(state: &'a State, name: &str, partition: u32) -> Res
     topic.partition(partition).ok_or_else(|| ControlError::NoPartition { topic: name.to_owned(), partition, count })
 }
 
-/// A command by its name, however that is spelt.
+/// Returns a command's canonical name, ignoring case.
 pub(crate) fn command(command: &str) -> Result<&'static str, ControlError> {
-    WORDS.into_iter().find(|word| word.eq_ignore_ascii_case(command)).ok_or_else(|| {
-        let existing = WORDS.iter().map(|word| (*word).to_owned()).collect();
+    COMMAND_NAMES.into_iter().find(|word| word.eq_ignore_ascii_case(command)).ok_or_else(|| {
+        let existing = COMMAND_NAMES.iter().map(|word| (*word).to_owned()).collect();
         ControlError::NoCommand { command: command.to_owned(), existing }
     })
 }

@@ -1,4 +1,4 @@
-//! What stops a broker's tasks without ending them.
+//! Suspends a broker's tasks, to simulate a stopped process or a frozen connection.
 
 use std::future::poll_fn;
 use std::pin::pin;
@@ -6,10 +6,11 @@ use std::task::Poll;
 
 use crate::watch;
 
-/// Runs a future except while one of the switches is on: it isn't polled then, so nothing of it moves, as nothing moves
-/// in a process that is stopped. The switches stay locked while it is polled: once one was turned on, the future does
-/// nothing more. So whoever turns one on must hold no lock that the future takes.
-pub(crate) async fn unless<T, const N: usize>(
+/// Polls a future only while all switches are off.
+///
+/// The switches are read-locked during each poll, so the future makes no progress once one has been turned on. To avoid
+/// a deadlock, never turn a switch on while holding a lock that the future takes.
+pub(crate) async fn run_unless_suspended<T, const N: usize>(
     mut switches: [watch::Receiver<bool>; N],
     future: impl Future<Output = T>,
 ) -> T {
@@ -27,7 +28,7 @@ pub(crate) async fn unless<T, const N: usize>(
         }
         for switch in &mut switches {
             if switch.wait_for(|on| !*on).await.is_err() {
-                // It is on, and nobody is left to turn it off.
+                // The sender was dropped with the switch on, so the future stays suspended.
                 std::future::pending::<()>().await;
             }
         }
@@ -44,7 +45,7 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn while_either_switch_is_on_nothing_moves() {
+    async fn future_is_not_polled_while_any_switch_is_on() {
         let (first, second) = (watch::Sender::new(false), watch::Sender::new(false));
         let steps = Arc::new(AtomicUsize::new(0));
         let counted = steps.clone();
@@ -54,7 +55,7 @@ mod tests {
                 yield_now().await;
             }
         };
-        let task = tokio::spawn(unless::<(), 2>([first.subscribe(), second.subscribe()], counting));
+        let task = tokio::spawn(run_unless_suspended::<(), 2>([first.subscribe(), second.subscribe()], counting));
         let moves = async || {
             let before = steps.load(Ordering::Relaxed);
             for _ in 0..10 {
@@ -77,8 +78,8 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn what_ends_gives_its_output() {
+    async fn output_of_the_future_is_returned() {
         let off = watch::Sender::new(false);
-        assert_eq!(unless([off.subscribe()], async { 7 }).await, 7);
+        assert_eq!(run_unless_suspended([off.subscribe()], async { 7 }).await, 7);
     }
 }
