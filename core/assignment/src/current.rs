@@ -1,71 +1,70 @@
-//! What a member holds, and how it comes from there to what it should hold, without two members ever holding the same.
+//! Moves a member's current assignment towards its target, without two members ever owning the same partition.
 //!
-//! A member first gives up what it shall not have any more, and says so; only then does it get something new, and only what
-//! nobody else holds. In between its subscription may change: what it holds is within it at every step, though the target was
-//! computed before the change.
+//! A member must first release its revoked partitions and acknowledge that. It then receives the new partitions that no
+//! other member owns. The assignment stays within the subscription at every step, even if the target predates a
+//! subscription change.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use crate::subscription::Subscribed;
 use crate::topics::{Partition, TopicId};
 
-/// Counts the versions of a group: each change of its members, of what they want or of their topics raises it.
+/// A version of a group. Each change of members, subscriptions or subscribed topics increments it.
 pub type Epoch = u64;
 
 /// Partitions that a member holds, each with the epoch that it was assigned under.
 pub type Held = BTreeMap<Partition, Epoch>;
 
-/// How far a member is on its way to the target assignment.
+/// A member's progress towards the target assignment.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
 pub enum MemberState {
-    /// It has all that it shall have.
+    /// The member owns all of its target partitions.
     #[default]
     Stable,
-    /// It hasn't said yet that it gave up what was taken away from it.
+    /// The member has not yet acknowledged releasing its revoked partitions.
     UnrevokedPartitions,
-    /// It has what was free, and waits for what others still hold.
+    /// The member is waiting for other members to release partitions.
     UnreleasedPartitions,
 }
 
-/// What a member holds.
+/// A member's current assignment.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub struct CurrentAssignment {
-    /// The target that it has reached. It never falls.
+    /// The epoch of the target that the member has reached. It never decreases.
     pub epoch: Epoch,
-    /// How far it is.
+    /// The reconciliation state.
     pub state: MemberState,
-    /// What it may read.
+    /// The partitions that the member may read.
     pub assigned: Held,
-    /// What it was told to give up and hasn't yet. Never empty where partitions are unrevoked, always empty elsewhere.
+    /// Revoked partitions that the member has not released. Non-empty exactly in [`MemberState::UnrevokedPartitions`].
     pub pending_revocation: Held,
 }
 
 impl CurrentAssignment {
-    /// Since when it holds a partition, be it to read or to give up.
+    /// Returns the epoch in which the member received a partition, if it is assigned or pending revocation.
     pub fn held_since(&self, partition: Partition) -> Option<Epoch> {
         self.assigned.get(&partition).or_else(|| self.pending_revocation.get(&partition)).copied()
     }
 }
 
-/// Where a member shall get to, and what it said.
+/// The inputs of one reconciliation step.
 pub struct Reconciliation<'a> {
     /// The epoch of the target assignment.
     pub target_epoch: Epoch,
-    /// The member's part of it.
+    /// The member's target partitions.
     pub target: &'a BTreeSet<Partition>,
-    /// The topics that the member wants now. The target may be older.
+    /// The currently subscribed topics. The target may predate them.
     pub subscribed: Subscribed<'a>,
-    /// What the member says that it holds; none where it didn't say, which counts as all.
+    /// The partitions that the member reports as owned. `None` means all that it was assigned.
     pub owned: Option<&'a BTreeSet<Partition>>,
-    /// Whether a partition can't be assigned to this member yet. What it is giving up itself doesn't keep it.
+    /// Whether a partition is still unavailable to this member. Its own pending revocations do not count.
     pub is_taken: &'a dyn Fn(Partition) -> bool,
-    /// Whether the assignment is held against the subscription even where the member is at its target. Without it
-    /// that is done only where the member moves anyway.
+    /// Whether to check the assignment against the subscription even if the member has reached its target.
     pub force_subscription_consistency: bool,
 }
 
 impl Reconciliation<'_> {
-    /// What the member holds next; none where that is what it holds already.
+    /// Returns the member's next assignment, or `None` if no step is needed.
     pub fn next(&self, current: &CurrentAssignment) -> Option<CurrentAssignment> {
         match current.state {
             MemberState::Stable if current.epoch != self.target_epoch => Some(self.compute_next_assignment(current)),
@@ -80,8 +79,7 @@ impl Reconciliation<'_> {
         }
     }
 
-    /// The next step towards the target. A topic that the member doesn't want any more counts as if the target had nothing of
-    /// it: it is neither kept nor waited for.
+    /// Takes one step towards the target, ignoring target partitions of topics that are no longer subscribed.
     fn compute_next_assignment(&self, current: &CurrentAssignment) -> CurrentAssignment {
         let mut is_subscribed = self.is_subscribed();
         let target = || self.target.iter().copied();
@@ -108,7 +106,7 @@ impl Reconciliation<'_> {
         CurrentAssignment { epoch: self.target_epoch, state, assigned, pending_revocation: Held::new() }
     }
 
-    /// What the member holds without the topics that it doesn't want any more. Nothing is added, and the epoch stays.
+    /// Revokes the partitions of unsubscribed topics, without adding any or changing the epoch.
     fn compute_current_assignment(&self, current: &CurrentAssignment) -> Option<CurrentAssignment> {
         let mut is_subscribed = self.is_subscribed();
         let mut next = CurrentAssignment { epoch: current.epoch, state: current.state, ..Default::default() };
@@ -123,7 +121,7 @@ impl Reconciliation<'_> {
         if self.owns_any(&next.pending_revocation) {
             next.state = MemberState::UnrevokedPartitions;
         } else {
-            // It never had them, or has given them up by itself: there is nothing to wait for.
+            // The member does not own these partitions, so no acknowledgement is needed.
             next.pending_revocation.clear();
         }
         Some(next)
@@ -136,7 +134,7 @@ impl Reconciliation<'_> {
         }
     }
 
-    /// Looks up each topic once where partitions come in their order.
+    /// Returns a subscription check that caches the last topic, so sorted partitions need one lookup per topic.
     fn is_subscribed(&self) -> impl FnMut(TopicId) -> bool {
         let mut last = None;
         move |topic| match last {

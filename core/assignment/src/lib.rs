@@ -1,10 +1,11 @@
-//! Who of a consumer group reads which partition.
+//! Partition assignment for subscription groups.
 //!
-//! A group has *members*, each with a [`Subscription`]: topics by name, and a [`Pattern`]. From all of them an assignor makes the
-//! *target assignment*. Each member comes there by steps of its own ([`Reconciliation`]): it gives up first, and then gets what
-//! others have given up. The coordinator's side of that is a [`Group`], the member's own a [`Subscriber`].
+//! Each member has a [`Subscription`] of topic names and an optional [`Pattern`]. An [`Assignor`] computes the group's
+//! *target assignment*, and each member converges to it independently ([`Reconciliation`]): it first releases
+//! partitions, then receives those that others have released. [`Group`] is the coordinator's side and [`Subscriber`]
+//! the member's.
 //!
-//! Pure functions and state: nothing here waits, sends, reads a clock or draws lots.
+//! The crate is deterministic, and uses no I/O, clock or randomness.
 #![forbid(unsafe_code)]
 
 mod assignor;

@@ -1,4 +1,4 @@
-//! Patterns that topics are subscribed by.
+//! Regular expressions for pattern subscriptions.
 
 use std::fmt;
 use std::hash::{Hash, Hasher};
@@ -7,22 +7,23 @@ use std::sync::Arc;
 use regex::Regex;
 use thiserror::Error;
 
-/// What a broker's own topics begin with. No pattern matches them; who wants one names it.
+/// The prefix of internal topics. Patterns never match them; they must be subscribed to by name.
 const INTERNAL: &str = "__";
 
-/// A pattern that isn't one.
+/// The error for an invalid regular expression.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 #[error(
-    "{pattern:?} is not a pattern for topics: {reason}. It is a regular expression without look-around and back references, of the whole name: 'orders\\..*'"
+    "{pattern:?} is not a pattern for topics: {reason}. Use a regular expression for the whole name, without \
+     look-around or back references: 'orders\\..*'"
 )]
 pub struct InvalidPattern {
-    /// What was given.
+    /// The rejected pattern.
     pub pattern: String,
-    /// What is wrong with it, and where.
+    /// Why it is invalid.
     pub reason: String,
 }
 
-/// A regular expression that matches whole names of topics, in time linear in their length whatever it is.
+/// A regular expression that matches whole topic names, in linear time.
 #[derive(Clone)]
 pub struct Pattern {
     source: Arc<str>,
@@ -30,34 +31,34 @@ pub struct Pattern {
 }
 
 impl Pattern {
-    /// Takes the syntax of the [`regex`] crate.
+    /// Compiles a pattern in the syntax of the [`regex`] crate.
     ///
     /// # Errors
     ///
-    /// [`InvalidPattern`] where it isn't in that syntax, or would take more than some megabytes.
+    /// The syntax is invalid, or the compiled pattern exceeds the size limit.
     pub fn new(pattern: &str) -> Result<Self, InvalidPattern> {
         let refuse = |error: &regex::Error| InvalidPattern { pattern: pattern.to_owned(), reason: reason(error) };
-        // Alone first: what isn't a pattern by itself may be one in parentheses, as `a)(b`.
+        // Validate it unwrapped first: an invalid pattern such as `a)(b` becomes valid inside parentheses.
         Regex::new(pattern).map_err(|error| refuse(&error))?;
         let whole = Regex::new(&format!(r"\A(?:{pattern})\z"))
-            // With `(?x)` it may end in a comment, which would take the parenthesis with it.
+            // With `(?x)`, a trailing comment would swallow the closing parenthesis, so end the line first.
             .or_else(|_| Regex::new(&format!("\\A(?:{pattern}\n)\\z")))
             .map_err(|error| refuse(&error))?;
         Ok(Self { source: pattern.into(), regex: whole })
     }
 
-    /// Whether it matches all of this name. Names that begin with two underscores are the broker's own, and never match.
+    /// Whether the pattern matches the whole name. Internal topics, which start with `__`, never match.
     pub fn matches(&self, topic: &str) -> bool {
         !topic.starts_with(INTERNAL) && self.regex.is_match(topic)
     }
 
-    /// As it was given.
+    /// Returns the pattern's source text.
     pub fn as_str(&self) -> &str {
         &self.source
     }
 }
 
-/// The last line of what the engine says, which is in words. Those above it draw where it is.
+/// Extracts the description from a regex error. Its earlier lines only mark the position.
 fn reason(error: &regex::Error) -> String {
     let text = error.to_string();
     let last = text.lines().last().unwrap_or_default().trim();
@@ -89,7 +90,7 @@ mod tests {
     use super::Pattern;
 
     #[test]
-    fn matches_whole_names_and_never_the_brokers_own() {
+    fn matches_whole_names_and_never_internal_topics() {
         let matches = |pattern: &str, name: &str| Pattern::new(pattern).expect(pattern).matches(name);
         for (pattern, name, expected) in [
             ("orders", "orders", true),
@@ -109,7 +110,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_pattern_is_told_with_the_reason() {
+    fn invalid_pattern_error_includes_the_reason() {
         for (pattern, reason) in [
             ("orders(", "unclosed group"),
             ("a)(b", "unopened group"),

@@ -1,7 +1,7 @@
-//! The member's own side: what it reads, and what it says of that.
+//! The member's side of the subscription group protocol.
 //!
-//! It never reads a topic that it doesn't want at that moment, whatever the coordinator has assigned. What it stops reading it
-//! goes on owning until whoever works on it is done; only then the coordinator hears that it is free.
+//! A member never reads a topic outside its current subscription, even if the coordinator assigns it. It keeps
+//! reporting a revoked partition as owned until the application has finished processing it.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -11,27 +11,27 @@ use crate::group::Heartbeat;
 use crate::subscription::Subscription;
 use crate::topics::{Partition, TopicId};
 
-/// What the coordinator says to a heartbeat: all that the member holds.
+/// A heartbeat response, with the member's full assignment.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub struct Answer {
     /// The member's epoch from now on.
     pub epoch: Epoch,
-    /// What it may read. What it has and doesn't find here it gives up.
+    /// The assigned partitions. The member must release any others.
     pub assigned: BTreeSet<Partition>,
-    /// The names of the topics there.
+    /// The names of the assigned topics.
     pub names: BTreeMap<TopicId, Arc<str>>,
 }
 
-/// What a member has to do.
+/// The actions that a heartbeat response requires.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Change {
-    /// Stop reading these, and say so with [`Subscriber::revoked`] once nobody works on them any more.
+    /// The partitions to stop reading. Call [`Subscriber::revoked`] once their processing has finished.
     pub revoke: BTreeSet<Partition>,
-    /// Begin to read these, from where the group has committed.
+    /// The partitions to start reading, at their committed offsets.
     pub install: BTreeSet<Partition>,
 }
 
-/// A member of a group, as it is to itself.
+/// The client-side state of a group member.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Subscriber {
     subscription: Subscription,
@@ -43,39 +43,39 @@ pub struct Subscriber {
 }
 
 impl Subscriber {
-    /// Somebody who isn't a member yet.
+    /// Creates a member that has not joined yet.
     pub fn new(subscription: Subscription) -> Self {
         Self { subscription, ..Self::default() }
     }
 
-    /// What it wants.
+    /// Returns the current subscription.
     pub fn subscription(&self) -> &Subscription {
         &self.subscription
     }
 
-    /// The epoch that its commits go under. 0 where it isn't a member.
+    /// Returns the member epoch to send with commits, or 0 before joining.
     pub fn epoch(&self) -> Epoch {
         self.epoch
     }
 
-    /// What it reads, or is about to.
+    /// Returns the partitions that the member is reading or starting.
     pub fn reading(&self) -> &BTreeSet<Partition> {
         &self.reading
     }
 
-    /// What it has stopped reading, and somebody may still work on.
+    /// Returns the revoked partitions that the application may still be processing.
     pub fn revoking(&self) -> &BTreeSet<Partition> {
         &self.revoking
     }
 
-    /// Takes another subscription. From now on nothing outside it is read; what is to be given up for that is returned.
+    /// Replaces the subscription, and returns the partitions that this revokes.
     pub fn subscribe(&mut self, subscription: Subscription) -> BTreeSet<Partition> {
         self.subscription = subscription;
         let unwanted = self.reading.iter().filter(|partition| !self.wants(**partition)).copied().collect();
         self.stop(unwanted)
     }
 
-    /// What it has to say now. None while it joins anew and hasn't given up everything yet.
+    /// Builds the next heartbeat. Returns `None` while a fenced member must still release partitions before rejoining.
     pub fn heartbeat(&mut self) -> Option<Heartbeat> {
         let owned: BTreeSet<_> = self.reading.union(&self.revoking).copied().collect();
         if self.epoch == 0 && !owned.is_empty() {
@@ -86,7 +86,7 @@ impl Subscriber {
         Some(Heartbeat { epoch, sequence, subscription, owned: Some(owned) })
     }
 
-    /// Hears the answer to a heartbeat. One to an older heartbeat than the last says nothing: it may have been taken back.
+    /// Applies a heartbeat response. A response to any but the latest heartbeat is ignored, since it may be obsolete.
     pub fn answered(&mut self, sequence: u64, answer: Answer) -> Change {
         if sequence != self.sequence {
             return Change::default();
@@ -94,7 +94,7 @@ impl Subscriber {
         self.epoch = answer.epoch;
         self.names.extend(answer.names);
         let revoke = self.stop(self.reading.difference(&answer.assigned).copied().collect());
-        // What comes back before it was given up is given up first.
+        // A partition that is reassigned during its revocation must be released first.
         let is_new = |partition: &Partition| !self.reading.contains(partition) && !self.revoking.contains(partition);
         let install = answer.assigned.into_iter().filter(|partition| is_new(partition) && self.wants(*partition));
         let install: BTreeSet<_> = install.collect();
@@ -103,15 +103,15 @@ impl Subscriber {
         Change { revoke, install }
     }
 
-    /// Hears that the group doesn't know it, or not like this. Everything is to be given up; then it joins anew.
+    /// Handles an unknown-member or fenced-epoch error. Returns the partitions to release before rejoining.
     pub fn fenced(&mut self) -> BTreeSet<Partition> {
         self.epoch = 0;
-        // An answer that is on its way speaks to who this was.
+        // Invalidate any in-flight response, which belongs to the old membership.
         self.sequence += 1;
         self.stop(self.reading.clone())
     }
 
-    /// Nobody works on these any more.
+    /// Marks revoked partitions as released.
     pub fn revoked(&mut self, partitions: &BTreeSet<Partition>) {
         self.revoking.retain(|partition| !partitions.contains(partition));
     }

@@ -1,4 +1,4 @@
-//! What a member wants to read, and which topics that is at a moment.
+//! Subscriptions, and the topics that they cover.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -6,60 +6,60 @@ use std::sync::Arc;
 use crate::pattern::Pattern;
 use crate::topics::{TopicId, Topics};
 
-/// The topics that a member names, and a pattern for further ones.
+/// A set of topic names and an optional pattern.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub struct Subscription {
-    /// By name. A topic of that name needn't exist yet.
+    /// The topic names. The topics need not exist yet.
     pub names: BTreeSet<Arc<str>>,
-    /// By pattern, beside the names.
+    /// A pattern that matches additional topics.
     pub pattern: Option<Pattern>,
 }
 
 impl Subscription {
-    /// The topics of these names.
+    /// Subscribes to topics by name.
     pub fn to<N: AsRef<str>>(names: impl IntoIterator<Item = N>) -> Self {
         Self { names: names.into_iter().map(|name| name.as_ref().into()).collect(), pattern: None }
     }
 
-    /// The topics that match.
+    /// Subscribes to the topics that match a pattern.
     pub fn matching(pattern: Pattern) -> Self {
         Self { names: BTreeSet::new(), pattern: Some(pattern) }
     }
 
-    /// Whether it means a topic of this name.
+    /// Whether the subscription covers this topic name.
     pub fn matches(&self, name: &str) -> bool {
         self.names.contains(name) || self.pattern.as_ref().is_some_and(|pattern| pattern.matches(name))
     }
 }
 
-/// What a pattern that isn't resolved yet counts as, where an assignment is held against the subscription.
+/// How an unresolved pattern is treated when an assignment is checked against the subscription.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
 pub enum UnresolvedPattern {
-    /// As every topic: nothing is taken away on a guess.
+    /// It matches every topic, so nothing is revoked prematurely.
     #[default]
     KeepAll,
-    /// As no topic: only what is named stays. What the pattern turns out to match is taken away and given back.
+    /// It matches no topic. Matching partitions are revoked, and reassigned after resolution.
     MatchNone,
 }
 
-/// Which topics a subscription means at a moment.
+/// The topics that a subscription currently covers.
 #[derive(Clone, Copy, Debug)]
 pub enum Subscribed<'a> {
-    /// It can't be said, or doesn't matter: every topic counts, those that were deleted too.
+    /// All topics, including deleted ones. Used if the pattern is unresolved or consistency checks are off.
     Everything,
-    /// These, as far as they exist.
+    /// The named and matched topics that exist.
     Topics {
-        /// In which names are looked up.
+        /// The metadata that maps topic ids to names.
         topics: &'a Topics,
-        /// By name.
+        /// The topics subscribed to by name.
         names: &'a BTreeSet<Arc<str>>,
-        /// What the pattern was resolved to.
+        /// The topics that the pattern matches.
         matched: Option<&'a BTreeSet<Arc<str>>>,
     },
 }
 
 impl<'a> Subscribed<'a> {
-    /// With a pattern, `matched` is what it was resolved to, or none while it isn't.
+    /// Evaluates a subscription. `matched` has its pattern's matches, or is `None` while the pattern is unresolved.
     pub fn new(
         topics: &'a Topics,
         subscription: &'a Subscription,
@@ -72,7 +72,7 @@ impl<'a> Subscribed<'a> {
         Self::Topics { topics, names: &subscription.names, matched }
     }
 
-    /// Whether a topic is among them. One that was deleted isn't, even if there is another of its name now.
+    /// Whether a topic is covered. A deleted topic's id is not, even if a topic of that name was recreated.
     pub fn contains(&self, topic: TopicId) -> bool {
         match self {
             Self::Everything => true,

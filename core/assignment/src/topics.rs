@@ -1,22 +1,22 @@
-//! The topics that there are: the image that subscriptions are looked up in.
+//! The topic metadata against which subscriptions are evaluated.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-/// A topic's identity. A topic that is deleted and made anew under the same name is another one, with another id.
+/// A topic's unique id. A recreated topic gets a new one.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct TopicId(pub u64);
 
 /// One partition of one topic.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Partition {
-    /// Of which topic.
+    /// The topic.
     pub topic: TopicId,
-    /// Its number there, from 0.
+    /// The partition number, from 0.
     pub number: u32,
 }
 
-/// What is known of a topic.
+/// A topic's metadata.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Topic {
     /// Its name.
@@ -25,7 +25,7 @@ pub struct Topic {
     pub partitions: u32,
 }
 
-/// All topics at one moment, found by name and by id.
+/// A snapshot of all topics, indexed by name and id.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub struct Topics {
     by_id: BTreeMap<TopicId, Topic>,
@@ -33,7 +33,7 @@ pub struct Topics {
 }
 
 impl Topics {
-    /// Adds a topic, or gives the one of this id a new number of partitions. Another topic of this name is forgotten.
+    /// Adds a topic or updates its partition count. Replaces any other topic with the same name.
     pub fn insert(&mut self, id: TopicId, name: &str, partitions: u32) {
         let name: Arc<str> = name.into();
         if let Some(before) = self.by_name.insert(name.clone(), id).filter(|before| *before != id) {
@@ -42,7 +42,7 @@ impl Topics {
         self.by_id.insert(id, Topic { name, partitions });
     }
 
-    /// Forgets a topic.
+    /// Removes a topic and returns its id.
     pub fn remove(&mut self, name: &str) -> Option<TopicId> {
         let id = self.by_name.remove(name)?;
         self.by_id.remove(&id);
@@ -54,12 +54,12 @@ impl Topics {
         self.by_id.get(&id)
     }
 
-    /// Which topic has this name now.
+    /// Returns the id of the topic with this name.
     pub fn id(&self, name: &str) -> Option<TopicId> {
         self.by_name.get(name).copied()
     }
 
-    /// The names, in their order.
+    /// Returns the topic names, sorted.
     pub fn names(&self) -> impl Iterator<Item = &Arc<str>> {
         self.by_name.keys()
     }
@@ -69,7 +69,7 @@ impl Topics {
         self.by_id.iter().map(|(id, topic)| (*id, topic))
     }
 
-    /// The partitions of a topic; none where it was deleted.
+    /// Returns a topic's partitions, or none if it was deleted.
     pub fn partitions(&self, topic: TopicId) -> impl Iterator<Item = Partition> + use<> {
         let count = self.get(topic).map_or(0, |topic| topic.partitions);
         (0..count).map(move |number| Partition { topic, number })

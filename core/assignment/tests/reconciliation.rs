@@ -1,5 +1,4 @@
-//! Worked cases: a member, what it shall have, what it said, and what it must hold next. Each is shown beside what comes of it
-//! where nobody holds assignments against subscriptions.
+//! Table-driven reconciliation tests. Each case runs with and without subscription consistency.
 
 #[path = "../examples/reconcile/world.rs"]
 mod world;
@@ -14,11 +13,11 @@ struct Case {
     why: String,
     world: World,
     expect: Outcome,
-    /// What comes of it without the rules, where that is something else.
+    /// The expected result without subscription consistency, if it differs.
     without_rules: Option<Outcome>,
 }
 
-#[expect(clippy::print_stdout, reason = "the two sides, for people")]
+#[expect(clippy::print_stdout, reason = "prints both results for comparison")]
 fn check(file: &str, cases: &str) {
     let cases: Vec<Case> = serde_json::from_str(cases).unwrap_or_else(|error| panic!("{file}: {error}"));
     for Case { name, why, world, expect, without_rules } in cases {
@@ -31,11 +30,11 @@ fn check(file: &str, cases: &str) {
 }
 
 #[test]
-fn members_hold_what_the_worked_cases_say() {
+fn worked_cases_give_the_expected_assignments() {
     check("worked.json", include_str!("cases/worked.json"));
 }
 
 #[test]
-fn what_members_hold_stays_within_what_they_subscribe_to() {
+fn assignments_stay_within_the_subscription() {
     check("subscriptions.json", include_str!("cases/subscriptions.json"));
 }

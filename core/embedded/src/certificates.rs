@@ -93,7 +93,9 @@ pub(crate) fn make(
             Certificate::Expired => authority.sign(hosts, "broker", (2020, 2021))?,
             Certificate::NotYetValid => authority.sign(hosts, "broker", (2100, 2200))?,
             Certificate::OtherHost => authority.sign(vec!["elsewhere.example".to_owned()], "broker", (2020, 2200))?,
-            Certificate::UnknownAuthority => Authority::new("Untrusted authority")?.sign(hosts, "broker", (2020, 2200))?,
+            Certificate::UnknownAuthority => {
+                Authority::new("Untrusted authority")?.sign(hosts, "broker", (2020, 2200))?
+            }
             Certificate::SelfSigned => {
                 let mut parameters = parameters(hosts, "broker", (2020, 2200))?;
                 parameters.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);

@@ -98,7 +98,8 @@ fn check(kind: &'static str, value: &str, rule: &'static str) -> Result<(), Inva
     check_length(kind, value, MAX_NAME)?;
     // Brokers echo the principal in replies, where a leading quote or bracket would open a quoted value or a list.
     let opening = || value.char_indices().next().filter(|(_, c)| matches!(c, '"' | '['));
-    let wrong = if rule == NAME_RULE { forbidden_in_name(value) } else { opening().or_else(|| forbidden_in_credential(value)) };
+    let wrong =
+        if rule == NAME_RULE { forbidden_in_name(value) } else { opening().or_else(|| forbidden_in_credential(value)) };
     wrong.map_or(Ok(()), |(at, character)| {
         Err(InvalidName::Character { kind, value: value.to_owned(), character, at, rule })
     })

@@ -1,11 +1,11 @@
-//! Says what a member of a group holds next: worlds as a JSON list on standard input, `[{"name": …, "world": {…}}]`, and on
-//! standard output what comes of each. What a world is made of is in `world.rs`; `tests/cases` beside has many to begin with.
+//! Computes a group member's next assignment. Reads scenarios from standard input as `[{"name": …, "world": {…}}]` and
+//! prints the result of each. `world.rs` defines the format, and `tests/cases` has examples.
 //!
 //! ```sh
 //! cargo run -p cursus-assignment --example reconcile < core/assignment/tests/cases/subscriptions.json
 //! ```
 //!
-//! With `--without-rules` it says what comes of them where nobody holds assignments against subscriptions.
+//! `--without-rules` turns off subscription consistency, for comparison.
 
 mod world;
 
@@ -43,7 +43,7 @@ fn run() -> Result<(), String> {
     let with_rules = match env::args().nth(1).as_deref() {
         None => true,
         Some("--without-rules") => false,
-        Some(other) => return Err(format!("{other:?} isn't known; there is only --without-rules")),
+        Some(other) => return Err(format!("unknown option {other:?}; the only option is --without-rules")),
     };
     let cases: Vec<Case> = serde_json::from_reader(io::stdin().lock())
         .map_err(|error| format!("standard input is not a list of {{\"name\", \"world\"}}: {error}"))?;

@@ -1,4 +1,4 @@
-//! One member, what it shall have and what it said, as JSON, and what it holds next.
+//! The JSON format of a reconciliation scenario and its result.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -9,9 +9,9 @@ use cursus_assignment::{
 };
 use serde::{Deserialize, Serialize};
 
-/// Numbers of partitions by topic, each with an epoch.
+/// Partition numbers by topic, each with an epoch.
 type Epochs = BTreeMap<String, BTreeMap<u32, Epoch>>;
-/// Numbers of partitions by topic.
+/// Partition numbers by topic.
 type Numbers = BTreeMap<String, BTreeSet<u32>>;
 
 #[derive(Clone, Debug, Deserialize)]
@@ -19,17 +19,17 @@ type Numbers = BTreeMap<String, BTreeSet<u32>>;
 pub(crate) struct World {
     topics: Vec<Topic>,
     member: Member,
-    /// What each pattern was resolved to. One that isn't here is unresolved.
+    /// The topics that each pattern matches. A pattern without an entry is unresolved.
     #[serde(default)]
     resolved_regexes: BTreeMap<String, BTreeSet<Arc<str>>>,
     target_epoch: Epoch,
     target: Numbers,
-    /// What the member says that it holds; null where it doesn't say.
+    /// The partitions that the member reports as owned, or null if it reports nothing.
     owned: Option<Numbers>,
-    /// What other members hold.
+    /// The partitions that other members own.
     #[serde(default)]
     partition_epochs: Epochs,
-    /// Whether a member that is at its target is held against its subscription too.
+    /// Whether to check the subscription even if the member has reached its target.
     #[serde(default)]
     force: bool,
     #[serde(default)]
@@ -41,7 +41,8 @@ pub(crate) struct World {
 struct Topic {
     name: String,
     partitions: u32,
-    /// By which the rest of the world calls it: its name, unless it was made anew and the rest means the one before.
+    /// The id by which the scenario refers to the topic. It defaults to the name; a different id models a recreated
+    /// topic.
     id: Option<String>,
 }
 
@@ -75,7 +76,7 @@ enum State {
     UnreleasedPartitions,
 }
 
-/// What the member holds next.
+/// The member's next assignment.
 #[derive(Clone, Debug, PartialEq, Eq, Deserialize, Serialize)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct Outcome {
@@ -85,7 +86,7 @@ pub(crate) struct Outcome {
     pending_revocation: Epochs,
 }
 
-/// Numbers for the ids that a world is written with.
+/// Maps the scenario's textual topic ids to numeric ones.
 #[derive(Default)]
 struct Ids(Vec<String>);
 
@@ -127,7 +128,7 @@ impl Ids {
 }
 
 impl World {
-    /// What the member holds next; without the rules, where nobody holds assignments against subscriptions.
+    /// Computes the member's next assignment. `with_rules` enables subscription consistency.
     pub(crate) fn outcome(&self, with_rules: bool) -> Result<Outcome, String> {
         let mut ids = Ids::default();
         let mut topics = Topics::default();

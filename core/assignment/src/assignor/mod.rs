@@ -1,4 +1,4 @@
-//! Target assignments: who of a group should read what.
+//! The strategies that compute a group's target assignment.
 
 mod balanced;
 mod range;
@@ -11,35 +11,36 @@ use crate::topics::{Partition, TopicId};
 /// A member's name in its group.
 pub type MemberId = Arc<str>;
 
-/// For each member the partitions that it should have. No partition is two members'.
+/// The partitions that each member should own. No partition appears twice.
 pub type TargetAssignment = BTreeMap<MemberId, BTreeSet<Partition>>;
 
-/// What an assignor makes a target assignment from.
+/// The input of an assignor.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub struct Assignable {
-    /// How many partitions each topic has that somebody subscribes to.
+    /// The partition count of each subscribed topic.
     pub partitions: BTreeMap<TopicId, u32>,
     /// Which topics each member subscribes to. They all are in `partitions`.
     pub members: BTreeMap<MemberId, Arc<BTreeSet<TopicId>>>,
-    /// The target assignment until now.
+    /// The previous target assignment.
     pub previous: TargetAssignment,
 }
 
-/// How partitions are shared out. Each way gives every partition that somebody subscribes to, and only to subscribers.
+/// An assignment strategy. Each assigns all partitions of the subscribed topics, and only to subscribers.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
 pub enum Assignor {
-    /// Topic by topic, to its subscribers in the order of their names, in one range each. Topics with the same subscribers and as
-    /// many partitions are cut alike, so that records of one key in both come to one member. Many small topics burden the first members.
+    /// Splits each topic into one range per subscriber, in member id order. Topics with the same subscribers and
+    /// partition count are co-partitioned. Many small topics overload the first members.
     Range,
-    /// As evenly as the subscriptions permit, over all topics together, and from nothing each time.
+    /// Balances across all topics, ignoring the previous assignment.
     Uniform,
-    /// As evenly as that, and members keep what they had. Among members that subscribe to the same nothing moves that needn't.
+    /// Balances like `Uniform`, but keeps existing assignments. Movement is minimal among members with equal
+    /// subscriptions.
     #[default]
     Sticky,
 }
 
 impl Assignor {
-    /// Makes the target assignment. The same input gives the same one.
+    /// Computes the target assignment deterministically.
     pub fn assign(self, assignable: &Assignable) -> TargetAssignment {
         match self {
             Self::Range => range::assign(assignable),
@@ -50,7 +51,7 @@ impl Assignor {
 }
 
 impl Assignable {
-    /// Who subscribes to each topic, by their place among the members.
+    /// Returns the member indices that subscribe to each topic.
     fn subscribers(&self) -> BTreeMap<TopicId, Vec<usize>> {
         let mut subscribers: BTreeMap<TopicId, Vec<usize>> = BTreeMap::new();
         for (at, topics) in self.members.values().enumerate() {
@@ -61,7 +62,7 @@ impl Assignable {
         subscribers
     }
 
-    /// The assignment of the members in their order.
+    /// Pairs partition sets, given in member order, with the member ids.
     fn named(&self, shares: impl IntoIterator<Item = BTreeSet<Partition>>) -> TargetAssignment {
         self.members.keys().cloned().zip(shares).collect()
     }

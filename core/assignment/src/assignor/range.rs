@@ -10,7 +10,7 @@ pub(super) fn assign(assignable: &Assignable) -> TargetAssignment {
     for (topic, subscribers) in assignable.subscribers() {
         let partitions = assignable.partitions.get(&topic).copied().unwrap_or_default() as usize;
         for number in 0..partitions {
-            // The first of them get one more where it doesn't come out even.
+            // The first subscribers each get one partition of the remainder.
             let (each, more) = (partitions / subscribers.len(), partitions % subscribers.len());
             let at = if number < more * (each + 1) { number / (each + 1) } else { (number - more) / each };
             let number = u32::try_from(number).expect("partitions are counted in 32 bits");

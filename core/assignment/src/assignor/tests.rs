@@ -18,8 +18,8 @@ fn assignable(partitions: &[u32], members: &[&[usize]]) -> Assignable {
     }
 }
 
-/// `a: 0-0 0-1, b: 1-0`.
-fn told(assignment: &TargetAssignment) -> String {
+/// Formats an assignment, such as `a: 0-0 0-1, b: 1-0`.
+fn describe(assignment: &TargetAssignment) -> String {
     let partitions = |share: &BTreeSet<Partition>| {
         share.iter().map(|partition| format!(" {}-{}", partition.topic.0, partition.number)).collect::<String>()
     };
@@ -31,18 +31,18 @@ fn counts(assignment: &TargetAssignment) -> Vec<usize> {
     assignment.values().map(BTreeSet::len).collect()
 }
 
-/// How uneven it is: the sum of the squares is least where it is most even.
+/// Measures imbalance as the sum of squares, which is lowest for the most even assignment.
 fn unevenness(counts: &[usize]) -> usize {
     counts.iter().map(|count| count * count).sum()
 }
 
 #[test]
-fn range_cuts_topics_of_the_same_size_alike() {
+fn range_co_partitions_topics_of_equal_size() {
     let both: &[usize] = &[0, 1];
     let assignment = Assignor::Range.assign(&assignable(&[4, 4], &[both, both, both]));
-    assert_eq!(told(&assignment), "a: 0-0 0-1 1-0 1-1, b: 0-2 1-2, c: 0-3 1-3");
+    assert_eq!(describe(&assignment), "a: 0-0 0-1 1-0 1-1, b: 0-2 1-2, c: 0-3 1-3");
     let assignment = Assignor::Range.assign(&assignable(&[4, 2], &[both, &[0], &[0, 1]]));
-    assert_eq!(told(&assignment), "a: 0-0 0-1 1-0, b: 0-2, c: 0-3 1-1");
+    assert_eq!(describe(&assignment), "a: 0-0 0-1 1-0, b: 0-2, c: 0-3 1-1");
 }
 
 #[test]
@@ -51,7 +51,7 @@ fn uniform_and_sticky_even_out_over_all_topics() {
     for assignor in [Assignor::Uniform, Assignor::Sticky] {
         assert_eq!(counts(&assignor.assign(&assignable(&[4, 4], &[both, both, both]))), [3, 3, 2]);
         // Only `b` can read topic 1, so the rest is for the others.
-        assert_eq!(told(&assignor.assign(&assignable(&[2, 2], &[&[0], both, &[0]]))), "a: 0-0, b: 1-0 1-1, c: 0-1");
+        assert_eq!(describe(&assignor.assign(&assignable(&[2, 2], &[&[0], both, &[0]]))), "a: 0-0, b: 1-0 1-1, c: 0-1");
     }
 }
 
@@ -63,20 +63,20 @@ fn sticky_moves_only_what_a_new_member_needs() {
     let after = Assignor::Sticky.assign(&with_a_third);
     assert_eq!(counts(&after), [3, 3, 3]);
     for member in ["a", "b"] {
-        assert!(after[member].is_subset(&before[member]), "{} became {}", told(&before), told(&after));
+        assert!(after[member].is_subset(&before[member]), "{} became {}", describe(&before), describe(&after));
     }
 }
 
 #[test]
-fn where_nobody_can_read_there_is_nothing_to_give() {
+fn no_subscribers_or_no_partitions_give_an_empty_assignment() {
     for assignor in ALL {
-        assert_eq!(told(&assignor.assign(&assignable(&[3], &[]))), "");
-        assert_eq!(told(&assignor.assign(&assignable(&[3], &[&[]]))), "a:");
-        assert_eq!(told(&assignor.assign(&assignable(&[0], &[&[0]]))), "a:");
+        assert_eq!(describe(&assignor.assign(&assignable(&[3], &[]))), "");
+        assert_eq!(describe(&assignor.assign(&assignable(&[3], &[&[]]))), "a:");
+        assert_eq!(describe(&assignor.assign(&assignable(&[0], &[&[0]]))), "a:");
     }
 }
 
-/// The least unevenness of all ways to share out, and the least that changes hands in those.
+/// Finds by brute force the lowest imbalance, and the fewest partition moves that achieve it.
 fn best(assignable: &Assignable) -> (usize, usize) {
     let members: Vec<_> = assignable.members.iter().collect();
     let mut ways = vec![(vec![0usize; members.len()], 0usize)];
@@ -124,14 +124,14 @@ fn worlds() -> impl Strategy<Value = Assignable> {
 
 proptest! {
     #[test]
-    fn everything_that_somebody_wants_is_given_once_and_to_who_wants_it(world in worlds()) {
+    fn each_subscribed_partition_is_assigned_once_to_a_subscriber(world in worlds()) {
         for assignor in ALL {
             let assignment = assignor.assign(&world);
             let wanted: BTreeSet<_> = world.members.values().flat_map(|topics| topics.iter().copied()).collect();
             let count: u32 = wanted.iter().map(|topic| world.partitions[topic]).sum();
             let given: BTreeSet<_> = assignment.values().flatten().collect();
-            prop_assert_eq!(given.len(), count as usize, "{}", told(&assignment));
-            prop_assert_eq!(counts(&assignment).iter().sum::<usize>(), count as usize, "{}", told(&assignment));
+            prop_assert_eq!(given.len(), count as usize, "{}", describe(&assignment));
+            prop_assert_eq!(counts(&assignment).iter().sum::<usize>(), count as usize, "{}", describe(&assignment));
             for (member, share) in &assignment {
                 prop_assert!(share.iter().all(|partition| world.members[member].contains(&partition.topic)));
             }
@@ -139,11 +139,11 @@ proptest! {
     }
 
     #[test]
-    fn nothing_is_more_even_than_uniform_and_sticky(world in worlds()) {
+    fn uniform_and_sticky_are_optimally_balanced(world in worlds()) {
         let (evenest, _) = best(&world);
         for assignor in [Assignor::Uniform, Assignor::Sticky] {
             let assignment = assignor.assign(&world);
-            prop_assert_eq!(unevenness(&counts(&assignment)), evenest, "{:?}: {}", assignor, told(&assignment));
+            prop_assert_eq!(unevenness(&counts(&assignment)), evenest, "{:?}: {}", assignor, describe(&assignment));
         }
     }
 
@@ -155,7 +155,7 @@ proptest! {
     }
 
     #[test]
-    fn among_equals_sticky_moves_as_little_as_possible(partitions in 0u32..12, before in 1usize..5, now in 1usize..5) {
+    fn sticky_minimizes_moves_for_equal_subscriptions(partitions in 0u32..12, before in 1usize..5, now in 1usize..5) {
         let all: &[usize] = &[0];
         let previous = Assignor::Uniform.assign(&assignable(&[partitions], &vec![all; before]));
         let world = Assignable { previous: previous.clone(), ..assignable(&[partitions], &vec![all; now]) };
@@ -164,6 +164,6 @@ proptest! {
             .iter()
             .filter_map(|(member, share)| assignment.get(member).map(|now| share.difference(now).count()))
             .sum::<usize>();
-        prop_assert_eq!(moved, best(&world).1, "{} became {}", told(&previous), told(&assignment));
+        prop_assert_eq!(moved, best(&world).1, "{} became {}", describe(&previous), describe(&assignment));
     }
 }

@@ -1,23 +1,23 @@
-//! Every order of events in small worlds: a group, its members, an assignor that takes its time, and a network that loses and
-//! delays. What must hold is in [`properties`]; a property that doesn't is told with the shortest way to where it breaks.
+//! Model checking of subscription groups: explores every order of events for a small group, an asynchronous assignor
+//! and a network that loses and delays messages. A violation of the [`properties`] is reported with its shortest trace.
 
-mod choices;
 mod properties;
 mod reader;
-mod sameness;
+mod state_hash;
 mod steps;
+mod transitions;
 mod world;
 
 use cursus_exploration::{Property as _, World as _, explore};
 use properties::{Ledger, Property};
 use proptest::prelude::*;
-use world::{Chances, World};
+use world::{EventBudget, World};
 
 use crate::group::GroupSettings;
 use crate::pattern::Pattern;
 use crate::subscription::{Subscription, UnresolvedPattern};
 
-/// Explores worlds and says what was found. Each property must have had its occasion in one of them.
+/// Explores the models and prints statistics. Fails if a property was never checked.
 fn explore_all(worlds: &[(&str, World)], most_states: usize) {
     let mut all = Ledger::new();
     for (name, world) in worlds {
@@ -28,39 +28,42 @@ fn explore_all(worlds: &[(&str, World)], most_states: usize) {
     }
     for property in Property::ALL {
         println!("  held {:>11} times: {}", all.held(*property), property.says());
-        assert!(all.held(*property) > 0, "{property:?} was never asked");
+        assert!(all.held(*property) > 0, "{property:?} was never checked");
     }
 }
 
-/// What members of small worlds begin with: both topics, the second, or a pattern that matches both.
+/// Indices of the initial subscriptions: both topics, only the second, or a pattern that matches both.
 const BOTH: usize = 0;
 const B: usize = 2;
 const ANY: usize = 3;
 
-fn joining(members: &[usize], chances: Chances) -> World {
-    World::new(members, GroupSettings::default(), chances)
+fn joining(members: &[usize], budget: EventBudget) -> World {
+    World::new(members, GroupSettings::default(), budget)
 }
 
-fn group(members: &[usize], chances: Chances) -> World {
-    joining(members, chances).settled()
+fn group(members: &[usize], budget: EventBudget) -> World {
+    joining(members, budget).settled()
 }
 
 #[test]
 fn in_every_order_of_events_in_small_worlds_each_property_holds() {
-    let none = Chances::default();
-    let slow = Chances { slow: true, ..none };
+    let none = EventBudget::default();
+    let slow = EventBudget { slow: true, ..none };
     explore_all(
         &[
-            ("two that join, slowly", joining(&[BOTH, B], slow)),
-            ("one that joins, two mishaps", joining(&[BOTH], Chances { mishaps: 2, commits: 1, ..none })),
-            ("one that changes its mind, slowly", group(&[BOTH], Chances { subscriptions: 2, commits: 1, ..slow })),
-            ("one for whom topics come and go", group(&[ANY], Chances { topics: 2, mishaps: 1, ..none })),
+            ("two joining members, interleaved", joining(&[BOTH, B], slow)),
+            ("one joining member, two faults", joining(&[BOTH], EventBudget { faults: 2, commits: 1, ..none })),
             (
-                "two, of whom one changes its mind",
-                group(&[BOTH, BOTH], Chances { subscriptions: 1, commits: 1, ..none }),
+                "one member resubscribing, interleaved",
+                group(&[BOTH], EventBudget { subscriptions: 2, commits: 1, ..slow }),
             ),
-            ("two, two mishaps", group(&[BOTH, BOTH], Chances { mishaps: 2, ..none })),
-            ("two, of whom one leaves", group(&[BOTH, BOTH], Chances { closes: 1, ..none })),
+            ("one member, topics recreated", group(&[ANY], EventBudget { topics: 2, faults: 1, ..none })),
+            (
+                "two members, one resubscribing",
+                group(&[BOTH, BOTH], EventBudget { subscriptions: 1, commits: 1, ..none }),
+            ),
+            ("two members, two faults", group(&[BOTH, BOTH], EventBudget { faults: 2, ..none })),
+            ("two members, one leaving", group(&[BOTH, BOTH], EventBudget { closes: 1, ..none })),
         ],
         100_000,
     );
@@ -68,22 +71,28 @@ fn in_every_order_of_events_in_small_worlds_each_property_holds() {
 
 #[test]
 #[ignore = "takes minutes: make explore"]
-fn in_larger_worlds_too() {
-    let none = Chances::default();
-    let slow = Chances { slow: true, ..none };
+fn properties_hold_in_larger_models() {
+    let none = EventBudget::default();
+    let slow = EventBudget { slow: true, ..none };
     let match_none = GroupSettings { unresolved_pattern: UnresolvedPattern::MatchNone, ..GroupSettings::default() };
-    let some = Chances { mishaps: 1, subscriptions: 1, commits: 1, ..none };
+    let some = EventBudget { faults: 1, subscriptions: 1, commits: 1, ..none };
     explore_all(
         &[
-            ("two, a bit of each", group(&[BOTH, BOTH], Chances { closes: 1, ..some })),
-            ("the same, reading patterns as nothing", World::new(&[BOTH, BOTH], match_none, some).settled()),
-            ("two, one commit, two mishaps", group(&[BOTH, BOTH], Chances { mishaps: 2, commits: 1, ..none })),
-            ("two that join, two mishaps", joining(&[BOTH, BOTH], Chances { mishaps: 2, commits: 1, ..none })),
-            ("two that change their minds", group(&[BOTH, BOTH], Chances { subscriptions: 3, commits: 1, ..none })),
-            ("two, and topics that come and go", group(&[BOTH, ANY], Chances { topics: 3, commits: 1, ..none })),
-            ("two, slowly", group(&[BOTH, BOTH], Chances { subscriptions: 1, ..slow })),
-            ("three, one mishap", group(&[BOTH, BOTH, BOTH], Chances { mishaps: 1, commits: 1, ..none })),
-            ("one, slowly, with everything", group(&[BOTH], Chances { topics: 1, ..Chances { slow: true, ..some } })),
+            ("two members, mixed events", group(&[BOTH, BOTH], EventBudget { closes: 1, ..some })),
+            ("unresolved patterns match nothing", World::new(&[BOTH, BOTH], match_none, some).settled()),
+            (
+                "two members, one commit, two faults",
+                group(&[BOTH, BOTH], EventBudget { faults: 2, commits: 1, ..none }),
+            ),
+            ("two joining members, two faults", joining(&[BOTH, BOTH], EventBudget { faults: 2, commits: 1, ..none })),
+            ("two members resubscribing", group(&[BOTH, BOTH], EventBudget { subscriptions: 3, commits: 1, ..none })),
+            ("two members, topics recreated", group(&[BOTH, ANY], EventBudget { topics: 3, commits: 1, ..none })),
+            ("two members, interleaved", group(&[BOTH, BOTH], EventBudget { subscriptions: 1, ..slow })),
+            ("three members, one fault", group(&[BOTH, BOTH, BOTH], EventBudget { faults: 1, commits: 1, ..none })),
+            (
+                "one member, all events, interleaved",
+                group(&[BOTH], EventBudget { topics: 1, ..EventBudget { slow: true, ..some } }),
+            ),
         ],
         10_000_000,
     );
@@ -91,7 +100,7 @@ fn in_larger_worlds_too() {
 
 fn large_world() -> World {
     let pattern = |pattern| Subscription::matching(Pattern::new(pattern).expect("a pattern"));
-    let wishes = [
+    let choices = [
         Subscription::to(["a", "b", "c", "d"]),
         Subscription::to(["a", "b"]),
         Subscription::to(["d", "none"]),
@@ -100,13 +109,13 @@ fn large_world() -> World {
         pattern(".*"),
         Subscription::default(),
     ];
-    let chances = Chances { mishaps: 60, closes: 3, subscriptions: 60, topics: 20, commits: 60, slow: true };
-    World::of(&[5, 3, 1, 2], wishes.into(), &[0, 1, 2, 3, 4, 5], GroupSettings::default(), chances)
+    let budget = EventBudget { faults: 60, closes: 3, subscriptions: 60, topics: 20, commits: 60, slow: true };
+    World::of(&[5, 3, 1, 2], choices.into(), &[0, 1, 2, 3, 4, 5], GroupSettings::default(), budget)
 }
 
 proptest! {
     #[test]
-    fn at_random_in_large_worlds_too(choices in prop::collection::vec(any::<prop::sample::Index>(), 400)) {
+    fn properties_hold_on_random_walks_in_a_large_model(choices in prop::collection::vec(any::<prop::sample::Index>(), 400)) {
         let (mut world, mut ledger) = (large_world(), Ledger::new());
         for choice in choices {
             let step = *choice.get(&world.steps());
@@ -115,6 +124,6 @@ proptest! {
             prop_assert!(ledger.broken.is_none(), "{:?} is broken by {:?}: {}", ledger.broken, step, world.summary());
         }
         let settled = world.settled();
-        prop_assert!(settled.is_home(), "doesn't come to rest: {}", settled.summary());
+        prop_assert!(settled.is_home(), "does not converge: {}", settled.summary());
     }
 }

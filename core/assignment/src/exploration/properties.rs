@@ -1,34 +1,34 @@
-//! What must hold.
+//! The safety and liveness properties that the model checker verifies.
 
 use cursus_exploration::properties;
 
 pub(super) type Ledger = cursus_exploration::Ledger<Property>;
 
 properties! {
-    /// No two members hold a partition, be it to read or to give up.
-    HoldersApart,
-    /// No two members that the group knows have a partition in their hands.
-    ReadersApart,
-    /// What a member is told to read is within what it subscribes to with that heartbeat, wherever its pattern is resolved.
+    /// The coordinator never has two owners for a partition, counting pending revocations.
+    SingleOwner,
+    /// No two live members process the same partition.
+    SingleReader,
+    /// A heartbeat's response is within that heartbeat's subscription, once its pattern is resolved.
     AssignedIsSubscribed,
-    /// A member never reads what it doesn't subscribe to at that moment.
+    /// A member never reads a topic outside its current subscription.
     ReadIsSubscribed,
-    /// A partition was assigned no later than its member's epoch, that is no later than the target's, nor that than the group's.
+    /// Partition epoch <= member epoch <= target epoch <= group epoch.
     EpochsInOrder,
-    /// A member's epoch never falls, unless it joins anew.
+    /// A member's epoch never decreases unless it rejoins.
     EpochNeverFalls,
-    /// Whoever gets a partition gets it under a higher epoch than whoever had it before.
+    /// Each new owner of a partition gets it in a higher epoch than the previous owner.
     EpochsGrowFromHolderToHolder,
-    /// There is something to give up exactly where partitions are unrevoked, and nothing is both to be read and to be given up.
+    /// Revocations are pending exactly in the unrevoked state, and never overlap the assignment.
     PendingWhereUnrevoked,
-    /// A member that is stable at the target has nothing beyond it.
+    /// A stable member at the target epoch owns only target partitions.
     StableIsTarget,
-    /// What was to be given up is assigned again only after a heartbeat that doesn't own it.
-    GivenUpBeforeGivenAgain,
-    /// A commit is taken only from whom has the partition still, and without having given it up in between.
-    CommitsOfNow,
-    /// Who did nothing wrong and wasn't taken for dead is never sent away, whatever was lost on the way.
-    InnocentStays,
-    /// When nothing more goes wrong, each member comes to read its part of the target.
-    FindsHome,
+    /// A revoked partition is reassigned only after a heartbeat has reported its release.
+    ReleasedBeforeReassigned,
+    /// A commit is accepted only if its member has owned the partition continuously since sending it.
+    CommitsFromOwner,
+    /// A member that has not expired is never fenced, regardless of message loss.
+    LiveMemberNotFenced,
+    /// Once faults stop, every member eventually reads its target partitions.
+    Converges,
 }

@@ -1,4 +1,4 @@
-//! A member with what is on the way between it and the coordinator.
+//! A modelled member and its in-flight heartbeat.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -7,10 +7,10 @@ use crate::subscriber::{Answer, Subscriber};
 use crate::subscription::Subscription;
 use crate::topics::Partition;
 
-/// Counts how often a partition was given to somebody. It tells apart what epochs might not.
+/// Counts a partition's ownership changes, independently of the epochs under test.
 pub(super) type Tenure = u32;
 
-/// A heartbeat or, once the coordinator has heard it, the answer.
+/// An in-flight heartbeat request or response.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(super) enum Exchange {
     Request(Heartbeat),
@@ -21,11 +21,11 @@ pub(super) enum Exchange {
 pub(super) struct Reader {
     pub(super) subscriber: Subscriber,
     pub(super) exchange: Option<Exchange>,
-    /// Under which tenure it has what it has.
+    /// The tenure in which the member received each of its partitions.
     pub(super) tenures: BTreeMap<Partition, Tenure>,
-    /// The group has taken it for dead, and it doesn't know that yet.
+    /// The coordinator has expired the member, which has not noticed yet.
     pub(super) expired: bool,
-    /// It has left, for good.
+    /// The member has left permanently.
     pub(super) closed: bool,
 }
 
@@ -35,12 +35,12 @@ impl Reader {
         Self { subscriber, exchange: None, tenures: BTreeMap::new(), expired: false, closed: false }
     }
 
-    pub(super) fn hands(&self) -> BTreeSet<Partition> {
+    pub(super) fn owned_partitions(&self) -> BTreeSet<Partition> {
         self.subscriber.reading().union(self.subscriber.revoking()).copied().collect()
     }
 
-    /// Hears an answer.
-    pub(super) fn hear(
+    /// Handles a heartbeat response.
+    pub(super) fn receive(
         &mut self,
         sequence: u64,
         answer: Result<Answer, Refusal>,
@@ -67,7 +67,7 @@ impl Reader {
     }
 
     fn forget_tenures(&mut self) {
-        let hands = self.hands();
-        self.tenures.retain(|partition, _| hands.contains(partition));
+        let owned_partitions = self.owned_partitions();
+        self.tenures.retain(|partition, _| owned_partitions.contains(partition));
     }
 }

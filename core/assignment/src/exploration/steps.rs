@@ -1,41 +1,41 @@
-//! What can happen.
+//! The events of the model.
 
 use crate::topics::{Partition, TopicId};
 
-/// What can happen. The first number says to which member.
+/// An event. In member events, the first field is the member's index.
 #[derive(Clone, Copy, Debug)]
 pub(super) enum Step {
-    /// A heartbeat is sent. Where nothing is slow it is answered before anything else happens.
+    /// A member sends a heartbeat. Unless `slow` is set, it is answered in the same step.
     Beat(usize),
-    /// The coordinator hears it.
+    /// The coordinator receives the heartbeat.
     Arrive(usize),
-    /// The member hears the answer.
+    /// The member receives the response.
     Answer(usize),
-    /// A heartbeat is lost, or its answer.
+    /// A heartbeat or its response is lost.
     Lose(usize),
-    /// A heartbeat is given up, and may arrive later.
+    /// A heartbeat times out, but may still arrive later.
     Delay(usize),
     ArriveLate(usize),
-    /// It subscribes to one of what there is to wish for.
+    /// A member switches to the subscription with this index.
     Subscribe(usize, usize),
-    /// It leaves, for good.
+    /// A member leaves permanently.
     Close(usize),
-    /// Nobody works any more on what the member has to give up.
+    /// A member finishes processing its revoked partitions.
     Revoked(usize),
     Commit(usize, Partition),
     ArriveCommit(usize),
-    /// The coordinator takes a member for dead.
+    /// The coordinator expires a member.
     Expire(usize),
-    /// A late heartbeat made somebody a member who has left. Nothing more comes of it.
+    /// The coordinator expires a stale member that a late heartbeat recreated after it left.
     Forget(usize),
-    /// Patterns are held against the topics, and the result is brought to the group.
+    /// The coordinator starts resolving patterns; `Resolved` applies the result.
     Resolve,
     Resolved,
     BeginAssignment,
-    /// A target assignment is made. Which one of all that are possible is the assignor's secret.
+    /// An assignment task completes. The fields select the task and one of its possible results.
     Assign(usize, usize),
     /// A topic is deleted.
     Delete(TopicId),
-    /// It is made anew.
+    /// A deleted topic is recreated.
     Create(TopicId),
 }

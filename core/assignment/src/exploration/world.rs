@@ -1,4 +1,4 @@
-//! A small world: a group, its members, and the network between them.
+//! The model's state: a group, its members and the network between them.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -14,24 +14,24 @@ use crate::subscriber::Answer;
 use crate::subscription::Subscription;
 use crate::topics::{Partition, TopicId, Topics};
 
-/// How much may happen that doesn't follow from anything.
+/// Limits on spontaneous events, which keep the state space finite.
 #[derive(Clone, Copy, Debug, Default, Hash)]
-pub(super) struct Chances {
-    /// How many things may go wrong: a heartbeat or its answer is lost, or comes late; a member is taken for dead.
-    pub(super) mishaps: u8,
-    /// How many members leave, for good.
+pub(super) struct EventBudget {
+    /// The number of faults: lost or late heartbeats, lost responses and expired members.
+    pub(super) faults: u8,
+    /// The number of members that leave permanently.
     pub(super) closes: u8,
-    /// How often somebody subscribes to something else.
+    /// The number of subscription changes.
     pub(super) subscriptions: u8,
-    /// How often topics come or go.
+    /// The number of topic creations and deletions.
     pub(super) topics: u8,
     /// How many commits are sent.
     pub(super) commits: u8,
-    /// Whether anything else may happen while a heartbeat, its answer, a resolution or an assignment is under way.
+    /// Whether other events can interleave with a heartbeat, pattern resolution or assignment in progress.
     pub(super) slow: bool,
 }
 
-/// An offset on its way to the coordinator, for as long as it likes.
+/// An in-flight commit, which can be delayed indefinitely.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct Commit {
     pub(super) member: usize,
@@ -40,35 +40,35 @@ pub(super) struct Commit {
     pub(super) tenure: Tenure,
 }
 
-/// How many topics there are at most. One that is made anew gets an id that is higher by as many.
-const MOST_TOPICS: u64 = 8;
+/// The maximum number of topics. Recreating a topic adds this to its id.
+const MAX_TOPICS: u64 = 8;
 
-/// `a` for the first topic, and for whatever is made in its place.
+/// Returns `a` for the first topic and its recreations, `b` for the second, and so on.
 pub(super) fn topic_name(topic: TopicId) -> String {
-    char::from(b'a' + u8::try_from(topic.0 % MOST_TOPICS).expect("a few topics")).to_string()
+    char::from(b'a' + u8::try_from(topic.0 % MAX_TOPICS).expect("a few topics")).to_string()
 }
 
 #[derive(Clone, Debug)]
 pub(super) struct World {
-    /// What somebody may subscribe to.
-    pub(super) wishes: Arc<[Subscription]>,
-    /// Whether every way to share out partitions is tried, instead of those that the assignors would choose.
+    /// The subscriptions that members can choose from.
+    pub(super) choices: Arc<[Subscription]>,
+    /// Whether to explore every possible target assignment, not only the real assignors' results.
     any_target: bool,
     pub(super) group: Group,
     pub(super) topics: Arc<Topics>,
-    /// What each topic was when it was made last.
+    /// The most recent id of each topic.
     pub(super) newest: Vec<TopicId>,
     pub(super) readers: Vec<Reader>,
-    /// Heartbeats that whoever sent them has given up, and that may still arrive.
+    /// Heartbeats that timed out but may still arrive.
     pub(super) late: Vec<(usize, Heartbeat)>,
     pub(super) commits: Vec<Commit>,
-    /// What patterns were resolved to, on its way back to the group.
+    /// A pattern resolution that has not been applied yet.
     pub(super) resolution: Option<ComputedResolution>,
-    /// Target assignments that are being made. One at a time would do; two show that the older can't undo the newer.
+    /// The assignment tasks in progress. Allowing two checks that an older result cannot overwrite a newer one.
     pub(super) assignments: Vec<AssignmentTask>,
-    /// Who has had each partition last: the how manieth holder it was, and since when.
+    /// Each partition's latest tenure, and the epoch in which it began.
     pub(super) tenures: BTreeMap<Partition, (Tenure, Epoch)>,
-    pub(super) chances: Chances,
+    pub(super) budget: EventBudget,
 }
 
 pub(super) fn name(member: usize) -> String {
@@ -76,21 +76,21 @@ pub(super) fn name(member: usize) -> String {
 }
 
 impl World {
-    /// Members that haven't joined yet, and two topics of one partition. Each member begins with one of the [`wishes`].
-    pub(super) fn new(members: &[usize], settings: GroupSettings, chances: Chances) -> Self {
+    /// Creates a model with two single-partition topics. `members` has each member's initial subscription index.
+    pub(super) fn new(members: &[usize], settings: GroupSettings, budget: EventBudget) -> Self {
         let any = Pattern::new("a|b").expect("a pattern");
-        let wishes = [Subscription::to(["a", "b"]), Subscription::to(["a"]), Subscription::to(["b"])];
-        let wishes: Vec<_> = wishes.into_iter().chain([Subscription::matching(any)]).collect();
-        Self { any_target: true, ..Self::of(&[1, 1], wishes.into(), members, settings, chances) }
+        let choices = [Subscription::to(["a", "b"]), Subscription::to(["a"]), Subscription::to(["b"])];
+        let choices: Vec<_> = choices.into_iter().chain([Subscription::matching(any)]).collect();
+        Self { any_target: true, ..Self::of(&[1, 1], choices.into(), members, settings, budget) }
     }
 
-    /// Members that haven't joined yet, and topics with so many partitions.
+    /// Creates a model with these partition counts, in which no member has joined yet.
     pub(super) fn of(
         partitions: &[u32],
-        wishes: Arc<[Subscription]>,
+        choices: Arc<[Subscription]>,
         members: &[usize],
         settings: GroupSettings,
-        chances: Chances,
+        budget: EventBudget,
     ) -> Self {
         let mut topics = Topics::default();
         for (topic, partitions) in (0..).map(TopicId).zip(partitions) {
@@ -102,23 +102,23 @@ impl World {
             any_target: false,
             group: Group::new(settings, topics.clone()),
             topics,
-            readers: members.iter().map(|wish| Reader::new(wishes[*wish].clone())).collect(),
-            wishes,
+            readers: members.iter().map(|choice| Reader::new(choices[*choice].clone())).collect(),
+            choices,
             late: Vec::new(),
             commits: Vec::new(),
             resolution: None,
             assignments: Vec::new(),
             tenures: BTreeMap::new(),
-            chances,
+            budget,
         }
     }
 
-    /// The same once nothing has gone wrong for a while.
+    /// Runs the model without faults until it is stable.
     pub(super) fn settled(mut self) -> Self {
-        let chances = std::mem::take(&mut self.chances);
+        let budget = std::mem::take(&mut self.budget);
         let mut ledger = Ledger::new();
         for _ in 0..12 {
-            // Of two members' targets the last but one gives something to each.
+            // With two members, the second to last target gives each of them a partition.
             let shared = self.targets(0).len().saturating_sub(2);
             let member = |at: usize| match self.readers[at].closed {
                 true => [Step::Forget(at), Step::Forget(at)],
@@ -129,17 +129,17 @@ impl World {
                 self.take(step, &mut ledger);
             }
         }
-        Self { chances, ..self }
+        Self { budget, ..self }
     }
 
-    /// What topics that were deleted would be if they were made anew.
+    /// Returns the ids that the deleted topics would get if recreated.
     pub(super) fn to_create(&self) -> impl Iterator<Item = TopicId> {
         let deleted = self.newest.iter().filter(|topic| self.topics.get(**topic).is_none());
-        deleted.map(|topic| TopicId(topic.0 + MOST_TOPICS))
+        deleted.map(|topic| TopicId(topic.0 + MAX_TOPICS))
     }
 
-    /// The coordinator hears a heartbeat.
-    pub(super) fn hear(&mut self, member: usize, heartbeat: Heartbeat, ledger: &mut Ledger) -> Exchange {
+    /// Delivers a heartbeat to the coordinator and checks the response.
+    pub(super) fn receive(&mut self, member: usize, heartbeat: Heartbeat, ledger: &mut Ledger) -> Exchange {
         let id = name(member);
         let (sequence, is_join) = (heartbeat.sequence, heartbeat.epoch == 0);
         let owned = heartbeat.owned.clone().unwrap_or_default();
@@ -153,7 +153,7 @@ impl World {
         for (partition, since) in &current.assigned {
             let given_up = is_join || !owned.contains(partition);
             if before.pending_revocation.contains_key(partition) {
-                ledger.check(Property::GivenUpBeforeGivenAgain, given_up);
+                ledger.check(Property::ReleasedBeforeReassigned, given_up);
             }
             if is_join || before.held_since(*partition) != Some(*since) {
                 let (tenure, last) = self.tenures.get(partition).copied().unwrap_or_default();
@@ -172,13 +172,13 @@ impl World {
         Exchange::Answer { sequence, answer: Ok(Answer { epoch: current.epoch, assigned, names }), tenures }
     }
 
-    /// An assignment that is being made, or where nothing is slow the one to make.
+    /// Returns an assignment task in progress or, unless `slow` is set, the one that is due.
     fn begun(&self, at: usize) -> Option<AssignmentTask> {
-        let due = || self.group.assignment_due().filter(|_| !self.chances.slow);
+        let due = || self.group.assignment_due().filter(|_| !self.budget.slow);
         self.assignments.get(at).cloned().or_else(due)
     }
 
-    /// What may come of an assignment that was begun.
+    /// Returns the possible results of an assignment task.
     pub(super) fn targets(&self, at: usize) -> Vec<TargetAssignment> {
         let Some(AssignmentTask { assignable, .. }) = self.begun(at) else { return Vec::new() };
         if !self.any_target {
@@ -211,12 +211,12 @@ impl World {
         let Commit { member, partition, epoch, tenure } = commit;
         if self.group.check_commit(&name(member), epoch, partition) == Ok(()) {
             let is_of_now = self.tenures.get(&partition).is_some_and(|(now, _)| *now == tenure);
-            ledger.check(Property::CommitsOfNow, is_of_now);
+            ledger.check(Property::CommitsFromOwner, is_of_now);
         }
     }
 
-    pub(super) fn check_sent_away(&self, member: usize, refusal: Option<Refusal>, ledger: &mut Ledger) {
-        ledger.check(Property::InnocentStays, self.readers[member].expired || refusal.is_none());
+    pub(super) fn check_fencing(&self, member: usize, refusal: Option<Refusal>, ledger: &mut Ledger) {
+        ledger.check(Property::LiveMemberNotFenced, self.readers[member].expired || refusal.is_none());
     }
 
     pub(super) fn check_group(&self, ledger: &mut Ledger) {
@@ -225,7 +225,7 @@ impl World {
             let current = member.current();
             let held = || current.assigned.iter().chain(&current.pending_revocation);
             for (partition, since) in held() {
-                ledger.check(Property::HoldersApart, holders.insert(*partition));
+                ledger.check(Property::SingleOwner, holders.insert(*partition));
                 let (target, group) = (self.group.target_epoch(), self.group.epoch());
                 let in_order = *since <= current.epoch && current.epoch <= target && target <= group;
                 ledger.check(Property::EpochsInOrder, in_order);
@@ -243,16 +243,16 @@ impl World {
     }
 
     pub(super) fn check_readers(&self, ledger: &mut Ledger) {
-        let mut hands = BTreeSet::new();
+        let mut owned_partitions = BTreeSet::new();
         for reader in self.readers.iter().filter(|reader| !reader.closed) {
             let subscription = reader.subscriber.subscription();
             let is_wanted = |partition: &Partition| subscription.matches(&topic_name(partition.topic));
             let within = reader.subscriber.reading().iter().all(is_wanted);
             ledger.check(Property::ReadIsSubscribed, within);
-            // Who was taken for dead may go on until it hears of it. So may who was sent away, until it is done.
+            // An expired member may keep reading until it notices, and a fenced one until it finishes revoking.
             if !reader.expired && reader.subscriber.epoch() > 0 {
-                for partition in reader.hands() {
-                    ledger.check(Property::ReadersApart, hands.insert(partition));
+                for partition in reader.owned_partitions() {
+                    ledger.check(Property::SingleReader, owned_partitions.insert(partition));
                 }
             }
         }

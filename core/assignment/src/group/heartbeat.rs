@@ -1,4 +1,4 @@
-//! What a member says and hears.
+//! The coordinator's heartbeat handling.
 
 use std::collections::BTreeSet;
 
@@ -10,39 +10,39 @@ use crate::current::{CurrentAssignment, Epoch, MemberState, Reconciliation};
 use crate::subscription::{Subscribed, Subscription};
 use crate::topics::Partition;
 
-/// What a member says. Every heartbeat says all of it: one that is lost takes nothing with it.
+/// A heartbeat request. Each carries the member's full state, so losing one is harmless.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Heartbeat {
-    /// The epoch that it was told last. With 0 it joins, or joins anew.
+    /// The last member epoch received, or 0 to join or rejoin.
     pub epoch: Epoch,
-    /// Grows with each of its heartbeats, also when it joins anew. An older one that arrives late is told by it.
+    /// Increases with every heartbeat, even across rejoins, so that late ones can be detected.
     pub sequence: u64,
-    /// What it wants.
+    /// The member's subscription.
     pub subscription: Subscription,
-    /// What it holds: what it reads, is about to read, or hasn't finished giving up. None where it doesn't say.
+    /// The partitions that the member is reading, starting or still releasing, if it reports them.
     pub owned: Option<BTreeSet<Partition>>,
 }
 
-/// Why a member isn't served.
+/// The reason why the coordinator rejects a member's request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Error)]
 pub enum Refusal {
-    /// It left, or wasn't heard of for too long. It drops what it holds, and joins anew.
+    /// The member has left or expired. It must drop its partitions and rejoin.
     #[error("the group doesn't know this member")]
     UnknownMember,
-    /// It isn't where the group believes it to be. It drops what it holds, and joins anew.
-    #[error("the member's epoch is not the group's")]
+    /// The member's state contradicts the coordinator's. It must drop its partitions and rejoin.
+    #[error("the member's epoch is fenced")]
     FencedEpoch,
-    /// It speaks of something that is over: a heartbeat that a later one has overtaken, or a partition that was taken away.
-    #[error("the epoch is over")]
+    /// The heartbeat was superseded by a later one, or the partition was revoked.
+    #[error("the member's epoch is stale")]
     StaleEpoch,
 }
 
 impl Group {
-    /// Hears a member, and moves it on. What it holds then is the answer, always in full.
+    /// Handles a heartbeat and advances the member's reconciliation. Returns the member with its full assignment.
     ///
     /// # Errors
     ///
-    /// See [`Refusal`]. Nothing is changed then.
+    /// See [`Refusal`]. A rejected heartbeat changes nothing.
     pub fn heartbeat(&mut self, id: &str, heartbeat: Heartbeat) -> Result<&Member, Refusal> {
         let is_join = heartbeat.epoch == 0;
         if !is_join {
@@ -55,7 +55,7 @@ impl Group {
 
         let (id, mut member) = self.members.remove_entry(id).unwrap_or_else(|| (MemberId::from(id), Member::default()));
         if is_join {
-            // Who joins anew holds nothing, whatever it held.
+            // A rejoining member loses its previous assignment.
             self.replace_assignment(&id, &mut member, CurrentAssignment::default());
             self.epoch += 1;
         }
@@ -66,8 +66,8 @@ impl Group {
         Ok(self.members.entry(id).or_insert(member))
     }
 
-    /// Takes what a member wants now. A pattern that isn't resolved yet says nothing about what should be assigned, so the
-    /// group's epoch waits for it.
+    /// Updates a member's subscription. For a new unresolved pattern, the group epoch increases only once it is
+    /// resolved.
     fn subscribe(&mut self, member: &mut Member, subscription: Subscription, is_join: bool) {
         if member.subscription == subscription {
             return;
@@ -90,7 +90,7 @@ impl Group {
     fn reconcile(&mut self, id: &MemberId, member: &mut Member, owned: Option<&BTreeSet<Partition>>) {
         let is_consistent = self.settings.subscription_consistency;
         let subscribed = if is_consistent { self.subscribed(&member.subscription) } else { Subscribed::Everything };
-        // A fact of now, not of what this heartbeat changed: topics come and go and patterns are resolved without it.
+        // Check even if this heartbeat changed nothing: topics and pattern matches change independently.
         let force_subscription_consistency = is_consistent
             && member.consistent_at != Some(self.facts)
             && member.current.assigned.keys().any(|partition| !subscribed.contains(partition.topic));
@@ -120,13 +120,13 @@ impl Group {
 }
 
 impl Member {
-    /// Whether a heartbeat fits to what the member was told: last, or before that, if the answer was lost.
+    /// Validates a heartbeat against the member's current epoch, or the previous one in case the response was lost.
     fn check(&self, heartbeat: &Heartbeat) -> Result<(), Refusal> {
         if heartbeat.sequence <= self.sequence {
             return Err(Refusal::StaleEpoch);
         }
         let is_known = heartbeat.epoch == self.current.epoch || heartbeat.epoch == self.confirmed_epoch;
-        // Who was taken for dead may be a member again by a heartbeat that came late, and not know of either.
+        // A late join can recreate an expired member without its knowledge, so validate the owned partitions too.
         let mut owned = heartbeat.owned.iter().flatten();
         let is_known = is_known && owned.all(|partition| self.current.held_since(*partition).is_some());
         if is_known { Ok(()) } else { Err(Refusal::FencedEpoch) }

@@ -3,39 +3,39 @@
 use crate::current::{CurrentAssignment, Epoch};
 use crate::subscription::Subscription;
 
-/// A member: what it wants and what it holds.
+/// A member's subscription and assignment.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Member {
     pub(super) subscription: Subscription,
     pub(super) current: CurrentAssignment,
     /// The epoch that its last heartbeat came with.
     pub(super) confirmed_epoch: Epoch,
-    /// The number of its last heartbeat.
+    /// The sequence number of its last heartbeat.
     pub(crate) sequence: u64,
-    /// How many times it was told to give something up.
+    /// The number of revocations started.
     pub(super) revocations: u64,
-    /// At which state of the group's facts what it holds was last found to be within its subscription.
+    /// The group's metadata version (`facts`) when the assignment was last checked against the subscription.
     pub(super) consistent_at: Option<u64>,
 }
 
 impl Member {
-    /// What it wants.
+    /// Returns the member's subscription.
     pub fn subscription(&self) -> &Subscription {
         &self.subscription
     }
 
-    /// What it holds.
+    /// Returns the member's current assignment.
     pub fn current(&self) -> &CurrentAssignment {
         &self.current
     }
 
-    /// The newest epoch that it is known to have heard of: the current one, or one before.
+    /// Returns the latest epoch that the member has acknowledged.
     pub fn confirmed_epoch(&self) -> Epoch {
         self.confirmed_epoch
     }
 
-    /// Grows whenever it has something new to give up, having given up what there was before. A deadline for giving up
-    /// begins anew with it.
+    /// Returns a counter that increases when a revocation starts after the previous one completed. Restart the
+    /// revocation timeout when it changes.
     pub fn revocations(&self) -> u64 {
         self.revocations
     }

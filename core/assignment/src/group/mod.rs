@@ -1,8 +1,8 @@
-//! A group as its coordinator sees it.
+//! The coordinator's state for one group.
 //!
-//! Time, sockets and offsets are whoever drives it: it says when a member is [expired](Group::remove), and does off the path of requests
-//! what takes long ([`Group::resolution_due`], [`Group::assignment_due`]). Only a member's own heartbeat or its removal changes what it
-//! holds.
+//! The caller provides timers, networking and offset storage. It [removes](Group::remove) expired members, and runs the
+//! slow tasks from [`Group::resolution_due`] and [`Group::assignment_due`] outside request handling. A member's
+//! assignment changes only on its own heartbeat or removal.
 
 mod heartbeat;
 mod member;
@@ -23,15 +23,15 @@ use crate::pattern::Pattern;
 use crate::subscription::{Subscribed, Subscription, UnresolvedPattern};
 use crate::topics::{Partition, Topics};
 
-/// How a group shares out its partitions.
+/// A group's assignment settings.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub struct GroupSettings {
-    /// How target assignments are made.
+    /// The assignment strategy.
     pub assignor: Assignor,
-    /// What a pattern counts as until it is resolved.
+    /// How a pattern is treated until it is resolved.
     pub unresolved_pattern: UnresolvedPattern,
-    /// Whether what a member holds is within its subscription at every step. Without it that is so only once a target
-    /// assignment has been made after the subscription changed, and reached.
+    /// Whether assignments stay within subscriptions at every step. Otherwise they do so only once the member reaches a
+    /// target computed after its subscription changed.
     pub subscription_consistency: bool,
 }
 
@@ -45,25 +45,25 @@ impl Default for GroupSettings {
     }
 }
 
-/// The members of a group, what they want, what they should have and what they hold.
+/// A group's members, with their subscriptions and their target and current assignments.
 #[derive(Clone, Debug)]
 pub struct Group {
     settings: GroupSettings,
     topics: Arc<Topics>,
     members: BTreeMap<MemberId, Member>,
-    /// What patterns were resolved to, by pattern.
+    /// The topic names that each resolved pattern matches.
     resolved: BTreeMap<Arc<str>, BTreeSet<Arc<str>>>,
-    /// Whether there are patterns to resolve, for the first time or against other topics.
+    /// Whether patterns need resolving, because one is new or the topics have changed.
     resolution_due: bool,
     epoch: Epoch,
     target_epoch: Epoch,
     target: TargetAssignment,
-    /// Who holds each partition, be it to read or to give up.
+    /// Each partition's owner, including pending revocations.
     holders: BTreeMap<Partition, MemberId>,
-    /// Partitions that were given up by members who had reached the target. Only the next target may assign them: under the
-    /// epoch of this one a late commit of before would pass for one of after.
+    /// Partitions released at the current target epoch. Only the next target may reassign them; otherwise a late commit
+    /// from the previous ownership would have a valid epoch.
     spent: BTreeSet<Partition>,
-    /// Counts the changes of topics and of what patterns were resolved to.
+    /// The metadata version, incremented when topics or pattern matches change.
     facts: u64,
 }
 
@@ -76,7 +76,7 @@ impl Group {
             members: BTreeMap::new(),
             resolved: BTreeMap::new(),
             resolution_due: false,
-            // The first target assignment is empty. A member's epoch of 0 says that it has none yet.
+            // Start at 1 with an empty target, because epoch 0 means that a member has not joined.
             epoch: 1,
             target_epoch: 1,
             target: TargetAssignment::new(),
@@ -86,17 +86,17 @@ impl Group {
         }
     }
 
-    /// Raised by each change of what should be assigned.
+    /// Returns the group epoch, which increases with each change that requires a new target assignment.
     pub fn epoch(&self) -> Epoch {
         self.epoch
     }
 
-    /// Of which epoch the target assignment is. It follows the group's.
+    /// Returns the group epoch for which the target assignment was computed.
     pub fn target_epoch(&self) -> Epoch {
         self.target_epoch
     }
 
-    /// Who should have what.
+    /// Returns the target assignment.
     pub fn target(&self) -> &TargetAssignment {
         &self.target
     }
@@ -106,13 +106,13 @@ impl Group {
         &self.members
     }
 
-    /// Which topics a member's subscription means now.
+    /// Returns the topics that a subscription currently covers.
     pub fn subscribed<'a>(&'a self, subscription: &'a Subscription) -> Subscribed<'a> {
         let matched = subscription.pattern.as_ref().and_then(|pattern| self.resolved.get(pattern.as_str()));
         Subscribed::new(&self.topics, subscription, matched, self.settings.unresolved_pattern)
     }
 
-    /// Takes the topics that there are now. Patterns are to be resolved anew; until then they mean what they meant.
+    /// Updates the topic metadata. Patterns keep their previous matches until they are resolved again.
     pub fn set_topics(&mut self, topics: Arc<Topics>) {
         if Arc::ptr_eq(&self.topics, &topics) {
             return;
@@ -144,7 +144,7 @@ impl Group {
         }
     }
 
-    /// Takes a member out: it left, or wasn't heard of for too long. Whether it was one.
+    /// Removes a member that left or expired. Returns whether it existed.
     pub fn remove(&mut self, member: &str) -> bool {
         let Some((id, mut removed)) = self.members.remove_entry(member) else { return false };
         self.replace_assignment(&id, &mut removed, CurrentAssignment::default());
@@ -154,12 +154,12 @@ impl Group {
         true
     }
 
-    /// Whether a member may commit an offset of a partition, under the epoch that it sent: it holds it, since no later than that.
+    /// Checks that a member may commit a partition: it must have owned the partition continuously since `epoch`.
     ///
     /// # Errors
     ///
-    /// [`Refusal::UnknownMember`]; [`Refusal::StaleEpoch`] where the partition was taken away since, even if it came back;
-    /// [`Refusal::FencedEpoch`] for an epoch that the member never had.
+    /// [`Refusal::UnknownMember`]; [`Refusal::StaleEpoch`] if the partition was revoked since then, even if it was
+    /// reassigned; [`Refusal::FencedEpoch`] if `epoch` is newer than the member's.
     pub fn check_commit(&self, member: &str, epoch: Epoch, partition: Partition) -> Result<(), Refusal> {
         let current = &self.members.get(member).ok_or(Refusal::UnknownMember)?.current;
         if epoch > current.epoch {
@@ -171,18 +171,18 @@ impl Group {
         }
     }
 
-    /// Whether a member may begin to read a partition from where the group has committed: it is assigned to it.
+    /// Checks that a member may fetch a partition's committed offset in order to start reading it.
     ///
     /// # Errors
     ///
-    /// As [`Self::check_commit`]; a partition that is to be given up is no longer begun.
+    /// As for [`Self::check_commit`]. A partition that is pending revocation is stale too.
     pub fn check_fetch(&self, member: &str, epoch: Epoch, partition: Partition) -> Result<(), Refusal> {
         self.check_commit(member, epoch, partition)?;
         let is_assigned = self.members[member].current.assigned.contains_key(&partition);
         if is_assigned { Ok(()) } else { Err(Refusal::StaleEpoch) }
     }
 
-    /// Gives a member what it holds next, and keeps account of who holds what.
+    /// Sets a member's assignment and updates the ownership index.
     fn replace_assignment(&mut self, id: &MemberId, member: &mut Member, next: CurrentAssignment) {
         let before = std::mem::replace(&mut member.current, next);
         for partition in before.assigned.keys().chain(before.pending_revocation.keys()) {
@@ -204,8 +204,7 @@ impl Group {
         self.resolved.contains_key(pattern.as_str())
     }
 
-    /// Forgets what a pattern was resolved to, unless somebody subscribes by it: nobody would resolve it anew when topics
-    /// come and go.
+    /// Drops the matches of a pattern that no member uses, since they would not be refreshed when topics change.
     fn forget_unless_used(&mut self, pattern: Option<&Pattern>) {
         if let Some(pattern) = pattern
             && !self.members.values().any(|member| member.subscription.pattern.as_ref() == Some(pattern))
@@ -215,7 +214,7 @@ impl Group {
     }
 }
 
-/// What the exploration of small worlds looks at.
+/// Accessors for the model checker.
 #[cfg(test)]
 impl Group {
     pub(crate) fn is_resolution_due(&self) -> bool {
@@ -226,7 +225,7 @@ impl Group {
         member.consistent_at == Some(self.facts)
     }
 
-    /// What is nobody's in particular.
+    /// Returns the state that does not belong to any member, for hashing.
     pub(crate) fn common(&self) -> impl std::hash::Hash + '_ {
         (&self.resolved, self.resolution_due, &self.spent)
     }

@@ -1,5 +1,5 @@
-//! What takes long, and so is done beside the requests: resolving patterns, and making target assignments. Whoever drives the group
-//! takes a task, carries it out wherever it likes, and brings back what came of it. One of each kind at a time.
+//! Slow work that runs outside request handling: resolving patterns and computing target assignments. The caller takes
+//! a task, runs it on any thread and passes the result back. Run at most one of each kind at a time.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -11,14 +11,14 @@ use crate::pattern::Pattern;
 use crate::subscription::Subscription;
 use crate::topics::{TopicId, Topics};
 
-/// Patterns to hold against the names of all topics.
+/// A task that matches patterns against all topic names.
 #[derive(Clone, Debug)]
 pub struct ResolutionTask {
     topics: Arc<Topics>,
     patterns: Vec<Pattern>,
 }
 
-/// What patterns match.
+/// The topic names that each pattern matches.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct ComputedResolution(BTreeMap<Arc<str>, BTreeSet<Arc<str>>>);
 
@@ -30,7 +30,7 @@ impl ResolutionTask {
     }
 }
 
-/// A target assignment to make.
+/// A task that computes a target assignment.
 #[derive(Clone, Debug)]
 pub struct AssignmentTask {
     pub(crate) epoch: Epoch,
@@ -38,7 +38,7 @@ pub struct AssignmentTask {
     pub(crate) assignable: Assignable,
 }
 
-/// A target assignment, and of which epoch of the group it is.
+/// A target assignment, with the group epoch that it was computed for.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct ComputedAssignment {
     pub(crate) epoch: Epoch,
@@ -46,14 +46,14 @@ pub struct ComputedAssignment {
 }
 
 impl AssignmentTask {
-    /// Lets the assignor share out the partitions.
+    /// Runs the assignor.
     pub fn compute(self) -> ComputedAssignment {
         ComputedAssignment { epoch: self.epoch, target: self.assignor.assign(&self.assignable) }
     }
 }
 
 impl Group {
-    /// The patterns to resolve: there are new ones, or the topics have changed. None where nothing has to be done.
+    /// Returns a task if a pattern is new or the topics have changed.
     pub fn resolution_due(&mut self) -> Option<ResolutionTask> {
         if !std::mem::take(&mut self.resolution_due) {
             return None;
@@ -64,7 +64,7 @@ impl Group {
         Some(ResolutionTask { topics: self.topics.clone(), patterns: patterns.into_values().collect() })
     }
 
-    /// Takes what patterns were resolved to. The group's epoch rises where that is anything new.
+    /// Applies a pattern resolution, and increments the group epoch if any matches changed.
     pub fn resolved(&mut self, resolution: ComputedResolution) {
         let patterns = self.members.values().filter_map(|member| member.subscription.pattern.as_ref());
         let used: BTreeSet<&str> = patterns.map(Pattern::as_str).collect();
@@ -79,13 +79,13 @@ impl Group {
         }
     }
 
-    /// The target assignment to make: the group has changed since the last one. None where nothing has to be done.
+    /// Returns a task if the group has changed since the last target assignment.
     pub fn assignment_due(&self) -> Option<AssignmentTask> {
         if self.target_epoch == self.epoch {
             return None;
         }
         let mut members = BTreeMap::new();
-        // Members of a group mostly want the same.
+        // Members usually have equal subscriptions, so reuse the previous member's topic set.
         let mut last: Option<(&Subscription, Arc<BTreeSet<TopicId>>)> = None;
         for (id, member) in &self.members {
             let topics = match &last {
@@ -102,7 +102,7 @@ impl Group {
         Some(AssignmentTask { epoch: self.epoch, assignor: self.settings.assignor, assignable })
     }
 
-    /// Takes a target assignment. It may be of an older epoch than the group has by now; another is due then.
+    /// Applies a target assignment. If the group has changed in the meantime, another task becomes due.
     pub fn assigned(&mut self, assignment: ComputedAssignment) {
         let ComputedAssignment { epoch, mut target } = assignment;
         if epoch > self.target_epoch {
@@ -113,7 +113,7 @@ impl Group {
         }
     }
 
-    /// What should be assigned of a subscription: a pattern that isn't resolved yet adds nothing.
+    /// Returns the topics to assign for a subscription. An unresolved pattern adds none.
     fn topics_of(&self, Subscription { names, pattern }: &Subscription) -> BTreeSet<TopicId> {
         let matched = pattern.as_ref().and_then(|pattern| self.resolved.get(pattern.as_str()));
         names.iter().chain(matched.into_iter().flatten()).filter_map(|name| self.topics.id(name)).collect()

@@ -17,18 +17,18 @@ fn topics() -> Topics {
     topics
 }
 
-/// A group, and how its members talk with it.
-struct Talk {
+/// A group, with helpers to send it heartbeats.
+struct Fixture {
     group: Group,
     sequence: u64,
 }
 
-impl Talk {
+impl Fixture {
     fn new() -> Self {
         Self { group: Group::new(GroupSettings::default(), Arc::new(topics())), sequence: 0 }
     }
 
-    /// What a member is told to read, after a heartbeat that says it owns these.
+    /// Sends a heartbeat, and returns the member's epoch and assignment.
     fn beat(
         &mut self,
         member: &str,
@@ -44,7 +44,7 @@ impl Talk {
         Ok((member.current().epoch, assigned.collect()))
     }
 
-    /// The member `a` joins and gets its part: its epoch then, and what it may read.
+    /// Joins member `a`, and returns its epoch and assignment once the target is computed.
     fn joined(&mut self, subscription: &Subscription) -> (Epoch, Vec<(TopicId, u32)>) {
         self.beat("a", 0, subscription, &[]).expect("it joins");
         self.settle();
@@ -62,94 +62,98 @@ impl Talk {
 }
 
 #[test]
-fn a_member_joins_without_anything_and_is_told_with_its_next_heartbeat() {
-    let (mut talk, both) = (Talk::new(), Subscription::to(["orders", "clicks"]));
-    assert_eq!(talk.beat("a", 0, &both, &[]), Ok((1, vec![])), "no target was made yet");
-    talk.settle();
+fn new_member_gets_its_assignment_on_the_next_heartbeat() {
+    let (mut fixture, both) = (Fixture::new(), Subscription::to(["orders", "clicks"]));
+    assert_eq!(fixture.beat("a", 0, &both, &[]), Ok((1, vec![])), "no target was made yet");
+    fixture.settle();
     let all = vec![(ORDERS, 0), (ORDERS, 1), (CLICKS, 0), (CLICKS, 1)];
-    assert_eq!(talk.beat("a", 1, &both, &[]), Ok((2, all)));
+    assert_eq!(fixture.beat("a", 1, &both, &[]), Ok((2, all)));
 }
 
 #[test]
-fn what_a_member_drops_is_not_in_the_answer_although_the_target_still_has_it() {
-    let (mut talk, both) = (Talk::new(), Subscription::to(["orders", "clicks"]));
-    let (epoch, all) = talk.joined(&both);
-    let answer = talk.beat("a", epoch, &Subscription::to(["orders"]), &all);
+fn unsubscribed_topic_is_revoked_before_the_target_changes() {
+    let (mut fixture, both) = (Fixture::new(), Subscription::to(["orders", "clicks"]));
+    let (epoch, all) = fixture.joined(&both);
+    let answer = fixture.beat("a", epoch, &Subscription::to(["orders"]), &all);
     assert_eq!(answer, Ok((epoch, vec![(ORDERS, 0), (ORDERS, 1)])));
-    let member = &talk.group.members()["a"];
+    let member = &fixture.group.members()["a"];
     assert_eq!(member.current().state, MemberState::UnrevokedPartitions);
-    assert_eq!(member.revocations(), 1, "a deadline begins");
+    assert_eq!(member.revocations(), 1, "a revocation must have started");
 }
 
 #[test]
 fn a_pattern_raises_the_epoch_once_it_is_resolved() {
-    let (mut talk, names) = (Talk::new(), Subscription::to(["orders"]));
-    let (epoch, owned) = talk.joined(&names);
+    let (mut fixture, names) = (Fixture::new(), Subscription::to(["orders"]));
+    let (epoch, owned) = fixture.joined(&names);
     let pattern = Subscription::matching(Pattern::new("cl.*").expect("a pattern"));
-    assert_eq!(talk.beat("a", epoch, &pattern, &owned), Ok((epoch, owned.clone())), "nothing is dropped on a guess");
-    assert_eq!(talk.group.epoch(), epoch);
-    let task = talk.group.resolution_due().expect("there is a pattern to resolve");
-    talk.group.resolved(task.compute());
-    assert_eq!(talk.group.epoch(), epoch + 1);
-    assert_eq!(talk.beat("a", epoch, &pattern, &owned), Ok((epoch, vec![])), "before there is a new target");
+    assert_eq!(
+        fixture.beat("a", epoch, &pattern, &owned),
+        Ok((epoch, owned.clone())),
+        "unresolved patterns revoke nothing"
+    );
+    assert_eq!(fixture.group.epoch(), epoch);
+    let task = fixture.group.resolution_due().expect("there is a pattern to resolve");
+    fixture.group.resolved(task.compute());
+    assert_eq!(fixture.group.epoch(), epoch + 1);
+    assert_eq!(fixture.beat("a", epoch, &pattern, &owned), Ok((epoch, vec![])), "before there is a new target");
 }
 
 #[test]
-fn topics_that_come_are_matched_and_those_that_go_are_given_up() {
-    let mut talk = Talk::new();
+fn pattern_follows_created_and_deleted_topics() {
+    let mut fixture = Fixture::new();
     let all = Subscription::matching(Pattern::new(".*").expect("a pattern"));
-    let (epoch, owned) = talk.joined(&all);
+    let (epoch, owned) = fixture.joined(&all);
     let mut topics = topics();
     topics.remove("clicks");
     topics.insert(TopicId(3), "audit", 1);
     topics.insert(TopicId(4), "__offsets", 1);
-    talk.group.set_topics(Arc::new(topics));
+    fixture.group.set_topics(Arc::new(topics));
     let orders = vec![(ORDERS, 0), (ORDERS, 1)];
-    assert_eq!(talk.beat("a", epoch, &all, &owned), Ok((epoch, orders.clone())));
-    talk.settle();
+    assert_eq!(fixture.beat("a", epoch, &all, &owned), Ok((epoch, orders.clone())));
+    fixture.settle();
     let audit = orders.iter().copied().chain([(TopicId(3), 0)]).collect();
-    assert_eq!(talk.beat("a", epoch, &all, &orders), Ok((talk.group.target_epoch(), audit)));
+    assert_eq!(fixture.beat("a", epoch, &all, &orders), Ok((fixture.group.target_epoch(), audit)));
 }
 
 #[test]
-fn who_was_taken_for_dead_is_not_taken_for_the_member_that_a_late_heartbeat_made() {
-    let (mut talk, both) = (Talk::new(), Subscription::to(["orders", "clicks"]));
-    let (epoch, owned) = talk.joined(&both);
-    assert!(talk.group.remove("a"));
-    assert_eq!(talk.beat("a", epoch, &both, &owned), Err(Refusal::UnknownMember));
-    talk.beat("a", 0, &both, &[]).expect("a heartbeat from before it was a member arrives late");
-    assert_eq!(talk.group.members()["a"].current().epoch, epoch);
-    assert_eq!(talk.beat("a", epoch, &both, &owned), Err(Refusal::FencedEpoch));
+fn expired_member_is_fenced_after_a_late_join_recreates_its_id() {
+    let (mut fixture, both) = (Fixture::new(), Subscription::to(["orders", "clicks"]));
+    let (epoch, owned) = fixture.joined(&both);
+    assert!(fixture.group.remove("a"));
+    assert_eq!(fixture.beat("a", epoch, &both, &owned), Err(Refusal::UnknownMember));
+    fixture.beat("a", 0, &both, &[]).expect("a heartbeat from before it was a member arrives late");
+    assert_eq!(fixture.group.members()["a"].current().epoch, epoch);
+    assert_eq!(fixture.beat("a", epoch, &both, &owned), Err(Refusal::FencedEpoch));
 }
 
 #[test]
-fn commits_are_taken_from_whom_holds_the_partition_under_an_epoch_of_that_time() {
-    let (mut talk, both) = (Talk::new(), Subscription::to(["orders", "clicks"]));
-    let (epoch, owned) = talk.joined(&both);
+fn commit_requires_ownership_since_its_epoch() {
+    let (mut fixture, both) = (Fixture::new(), Subscription::to(["orders", "clicks"]));
+    let (epoch, owned) = fixture.joined(&both);
     let partition = Partition { topic: ORDERS, number: 0 };
-    let check = |talk: &Talk, epoch| {
-        (talk.group.check_commit("a", epoch, partition), talk.group.check_fetch("a", epoch, partition))
+    let check = |fixture: &Fixture, epoch| {
+        (fixture.group.check_commit("a", epoch, partition), fixture.group.check_fetch("a", epoch, partition))
     };
-    assert_eq!(check(&talk, epoch), (Ok(()), Ok(())));
-    assert_eq!(check(&talk, epoch - 1), (Err(Refusal::StaleEpoch), Err(Refusal::StaleEpoch)));
-    assert_eq!(check(&talk, epoch + 1), (Err(Refusal::FencedEpoch), Err(Refusal::FencedEpoch)));
-    assert_eq!(talk.group.check_commit("b", epoch, partition), Err(Refusal::UnknownMember));
+    assert_eq!(check(&fixture, epoch), (Ok(()), Ok(())));
+    assert_eq!(check(&fixture, epoch - 1), (Err(Refusal::StaleEpoch), Err(Refusal::StaleEpoch)));
+    assert_eq!(check(&fixture, epoch + 1), (Err(Refusal::FencedEpoch), Err(Refusal::FencedEpoch)));
+    assert_eq!(fixture.group.check_commit("b", epoch, partition), Err(Refusal::UnknownMember));
 
     let clicks = Subscription::to(["clicks"]);
-    let (epoch, rest) = talk.beat("a", epoch, &clicks, &owned).expect("it shrinks");
-    assert_eq!(check(&talk, epoch), (Ok(()), Err(Refusal::StaleEpoch)), "it may commit until it has given up");
-    talk.beat("a", epoch, &clicks, &rest).expect("it has given up");
-    assert_eq!(check(&talk, epoch), (Err(Refusal::StaleEpoch), Err(Refusal::StaleEpoch)));
+    let (epoch, rest) = fixture.beat("a", epoch, &clicks, &owned).expect("it shrinks");
+    assert_eq!(check(&fixture, epoch), (Ok(()), Err(Refusal::StaleEpoch)), "commits are valid until the release");
+    fixture.beat("a", epoch, &clicks, &rest).expect("the release is accepted");
+    assert_eq!(check(&fixture, epoch), (Err(Refusal::StaleEpoch), Err(Refusal::StaleEpoch)));
 }
 
 #[test]
-fn without_the_rules_a_member_is_told_to_read_what_it_dropped() {
-    let mut talk = Talk::new();
+fn without_consistency_an_unsubscribed_topic_stays_assigned() {
+    let mut fixture = Fixture::new();
     let settings = GroupSettings { subscription_consistency: false, ..GroupSettings::default() };
-    talk.group = Group::new(settings, Arc::new(topics()));
+    fixture.group = Group::new(settings, Arc::new(topics()));
     let both = Subscription::to(["orders", "clicks"]);
-    let (epoch, all) = talk.joined(&both);
-    assert_eq!(talk.beat("a", epoch, &Subscription::to(["orders"]), &all), Ok((epoch, all.clone())));
+    let (epoch, all) = fixture.joined(&both);
+    assert_eq!(fixture.beat("a", epoch, &Subscription::to(["orders"]), &all), Ok((epoch, all.clone())));
     let dropped: BTreeSet<_> = all.iter().map(|(topic, _)| *topic).collect();
     assert!(dropped.contains(&CLICKS));
 }

@@ -5,8 +5,8 @@ use std::path::Path;
 
 use cursus_wire::compression::Compression;
 
-use super::lookup;
 use super::handle::Cluster;
+use super::lookup;
 use crate::certificates::{self, Certificate, Clients};
 use crate::error::ControlError;
 use crate::state::access::User;

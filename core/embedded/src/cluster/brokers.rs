@@ -3,8 +3,8 @@
 use std::net::SocketAddr;
 use std::time::Duration;
 
-use super::lookup::check_broker;
 use super::handle::Cluster;
+use super::lookup::check_broker;
 use crate::error::ControlError;
 use crate::server;
 use crate::state::{Pause, State};

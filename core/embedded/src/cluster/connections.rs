@@ -4,8 +4,8 @@ use std::time::Duration;
 
 use crate::watch;
 
-use super::lookup::check_broker;
 use super::handle::Cluster;
+use super::lookup::check_broker;
 use crate::error::ControlError;
 use crate::options::MAX_DURATION;
 use crate::state::{Broker, Endpoint, State};

@@ -1,7 +1,7 @@
 //! Injects faults into requests and streams.
 
-use super::lookup;
 use super::handle::Cluster;
+use super::lookup;
 use crate::error::ControlError;
 use crate::state::faults::Hold;
 

@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 
 use serde::Serialize;
 
-use super::lookup::check_broker;
 use super::handle::Cluster;
+use super::lookup::check_broker;
 use crate::error::ControlError;
 use crate::state::groups::Group;
 use crate::state::subscriptions::SubscriptionGroupView;

@@ -9,8 +9,8 @@ use cursus_wire::batch::{self, Record, RecordDetails};
 use cursus_wire::binary::record::Entry;
 use cursus_wire::command::Outcome;
 
-use super::lookup::{self, check_broker, topic};
 use super::handle::Cluster;
+use super::lookup::{self, check_broker, topic};
 use crate::error::ControlError;
 use crate::options::Options;
 use crate::state::layout::{Layout, to_record};
@@ -276,7 +276,10 @@ impl Cluster {
     pub fn end_offsets(&self, topic: &str) -> BTreeMap<u32, u64> {
         self.shared().read(|state| {
             let partitions = state.topics.get(topic).map(|topic| topic.partitions.iter());
-            (0..).zip(partitions.into_iter().flatten()).map(|(number, found)| (number, found.log_handle.end())).collect()
+            (0..)
+                .zip(partitions.into_iter().flatten())
+                .map(|(number, found)| (number, found.log_handle.end()))
+                .collect()
         })
     }
 

@@ -4,13 +4,13 @@ mod access;
 mod brokers;
 mod connections;
 mod faults;
-mod lookup;
 mod groups;
 mod handle;
 mod logs;
+mod lookup;
 mod observe;
 
-pub(crate) use lookup::command;
 pub use groups::GroupView;
 pub use handle::Cluster;
 pub use logs::NewRecord;
+pub(crate) use lookup::command;

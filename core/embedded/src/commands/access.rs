@@ -1,7 +1,7 @@
 //! AUTH, and the permission checks of all commands.
 
 use super::arguments::Arguments;
-use super::context::{TextResult, Session};
+use super::context::{Session, TextResult};
 use crate::state::State;
 
 const READ: &str = "topic.read";

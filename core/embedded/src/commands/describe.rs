@@ -5,8 +5,8 @@ use cursus_wire::reply::{Brokers, ListedBroker};
 use serde_json::{Value, json};
 
 use super::arguments::Arguments;
-use super::timestamp::rfc3339;
 use super::context::TextResult;
+use super::timestamp::rfc3339;
 use crate::state::{At, Leaderless, State};
 
 pub(super) fn topic(state: &State, at: At, arguments: &Arguments) -> TextResult {

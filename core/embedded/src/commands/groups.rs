@@ -13,9 +13,9 @@ use serde::Serialize;
 use tokio::time::Instant;
 
 use super::arguments::{Arguments, signed};
-use super::timestamp::rfc3339;
 use super::context::{Context, Refused, TextResult, check_coordinator, check_group};
 use super::forwarding::check_quorum;
+use super::timestamp::rfc3339;
 use crate::quote::quote;
 use crate::state::groups::Caller;
 use crate::state::transactions::coordinator_key;

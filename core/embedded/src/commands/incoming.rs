@@ -125,7 +125,9 @@ impl<'a> Incoming<'a> {
     pub(crate) fn named(name: &'static str, text: &'a [u8]) -> Self {
         match text[name.len()..].split_first() {
             // Only a space may separate the name from the arguments.
-            Some((b' ', rest)) if !WITHOUT_ARGUMENTS.contains(&name) || matches!(name, "LIST_OFFSETS" | "NEGOTIATE") => {
+            Some((b' ', rest))
+                if !WITHOUT_ARGUMENTS.contains(&name) || matches!(name, "LIST_OFFSETS" | "NEGOTIATE") =>
+            {
                 Self::Command(name, rest)
             }
             None if WITHOUT_ARGUMENTS.contains(&name) => Self::Command(name, &[]),

@@ -3,7 +3,6 @@
 
 mod access;
 mod arguments;
-mod timestamp;
 pub(crate) mod classes;
 mod consume;
 mod context;
@@ -15,6 +14,7 @@ mod offsets;
 mod protocol;
 mod publish;
 mod subscriptions;
+mod timestamp;
 mod topics;
 mod transactions;
 pub(crate) mod v2;
@@ -60,7 +60,9 @@ pub(crate) async fn execute(
     }
     match name {
         // A broker without subscription groups does not recognise their commands.
-        _ if subscriptions::is_subscription_command(name) && context.shared.options.subscription_groups.is_none() => malformed(),
+        _ if subscriptions::is_subscription_command(name) && context.shared.options.subscription_groups.is_none() => {
+            malformed()
+        }
         _ if subscriptions::is_subscription_command(name) => {
             context.execute(|state, at| subscriptions::execute(state, at, name, text)).await.into()
         }

@@ -7,7 +7,7 @@ use cursus_wire::command::SUBSCRIPTION_GROUPS;
 use cursus_wire::reply::{Negotiated, ProtocolInfo};
 
 use super::arguments::{Arguments, signed};
-use super::context::{TextResult, Session};
+use super::context::{Session, TextResult};
 use super::incoming::{COMMAND_NAMES, command_named};
 use super::subscriptions;
 use crate::options::Options;

@@ -117,7 +117,11 @@ pub(super) async fn text(context: &Context<'_>, arguments: &Arguments) -> TextRe
 }
 
 /// Appends records, skipping duplicates, and returns the end offset. Records before a failing one stay in the log.
-fn append<'a>(log_handle: &PartitionLog, idempotent: bool, entries: impl IntoIterator<Item = Entry<'a>>) -> Result<u64, String> {
+fn append<'a>(
+    log_handle: &PartitionLog,
+    idempotent: bool,
+    entries: impl IntoIterator<Item = Entry<'a>>,
+) -> Result<u64, String> {
     log_handle.write(|log, producers| {
         for entry in entries {
             let record = to_record(&entry);

@@ -12,7 +12,7 @@ use cursus_wire::reply::{AssignedTopic, Left, Offset, Subscribed};
 
 use super::context::{Refused, TextResult, check_coordinator};
 use super::forwarding::check_quorum;
-use super::groups::{REPLICATION_FAILED, MemberArguments};
+use super::groups::{MemberArguments, REPLICATION_FAILED};
 use crate::quote::quote;
 use crate::state::groups::Regression;
 use crate::state::{At, State};
@@ -51,7 +51,8 @@ fn subscribe(state: &mut State, at: At, command: Subscribe) -> TextResult {
     }
     let caller = (group.as_str(), member.as_str());
     state.catch_up_with(caller.0, at.now);
-    let (image, options, can_coordinate) = (state.topics.image().clone(), &state.options, state.can_coordinate(caller.0));
+    let (image, options, can_coordinate) =
+        (state.topics.image().clone(), &state.options, state.can_coordinate(caller.0));
     let result = state.subscriptions.heartbeat(caller, heartbeat, &image, (at.now, options, can_coordinate));
     let result = result.map_err(|refusal| refused(refusal, caller, epoch))?;
     let mut assigned: BTreeMap<TopicId, Vec<u32>> = BTreeMap::new();

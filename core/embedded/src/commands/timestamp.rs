@@ -7,11 +7,11 @@ use time::format_description::well_known::Rfc3339;
 
 /// Formats a time as RFC 3339 in UTC. `None`, or a time after the year 9999, gives Go's zero time.
 pub(crate) fn rfc3339(time: Option<SystemTime>) -> String {
-let format = |time: SystemTime| {
-let elapsed = time.duration_since(UNIX_EPOCH).unwrap_or_default();
-OffsetDateTime::UNIX_EPOCH.checked_add(elapsed.try_into().ok()?)?.format(&Rfc3339).ok()
-};
-time.and_then(format).unwrap_or_else(|| "0001-01-01T00:00:00Z".to_owned())
+    let format = |time: SystemTime| {
+        let elapsed = time.duration_since(UNIX_EPOCH).unwrap_or_default();
+        OffsetDateTime::UNIX_EPOCH.checked_add(elapsed.try_into().ok()?)?.format(&Rfc3339).ok()
+    };
+    time.and_then(format).unwrap_or_else(|| "0001-01-01T00:00:00Z".to_owned())
 }
 
 #[cfg(test)]

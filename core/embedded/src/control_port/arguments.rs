@@ -188,7 +188,7 @@ fn bytes_of(fields: &Map<String, Value>, name: &str) -> Result<Option<Bytes>, St
 }
 
 fn decode_base64(text: &str) -> Option<Vec<u8>> {
-if text.ends_with('=') { BASE64_STANDARD.decode(text) } else { BASE64_STANDARD_NO_PAD.decode(text) }.ok()
+    if text.ends_with('=') { BASE64_STANDARD.decode(text) } else { BASE64_STANDARD_NO_PAD.decode(text) }.ok()
 }
 
 #[cfg(test)]

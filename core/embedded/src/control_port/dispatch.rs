@@ -6,8 +6,8 @@ use std::time::Duration;
 use serde_json::{Map, Value};
 use tokio::time::timeout;
 
-use super::failure::{Failure, Outcome};
 use super::arguments::{Arguments, Signature};
+use super::failure::{Failure, Outcome};
 use super::session::Session;
 use super::table::{self, Run};
 use crate::error::ControlError;

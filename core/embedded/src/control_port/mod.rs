@@ -6,17 +6,17 @@
 //!
 //! Bindings in the cluster's own process run the same commands through a [`Session`].
 
+mod arguments;
 mod dispatch;
 mod failure;
-mod arguments;
 mod lines;
 mod record_fields;
 mod server;
 mod session;
 mod table;
 
-pub use failure::Failure;
 pub use arguments::{Argument, Kind};
+pub use failure::Failure;
 pub use server::serve;
 pub use session::Session;
 pub use table::{Answer, Command, TABLE};

@@ -11,7 +11,7 @@ use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};
 
 use super::failure::{Failure, Outcome};
-use super::lines::{MAX_LINE_LENGTH, Line, Lines};
+use super::lines::{Line, Lines, MAX_LINE_LENGTH};
 use super::session::Session;
 use crate::cluster::Cluster;
 

@@ -6,8 +6,8 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use cursus_net::BoxFuture;
 use serde_json::{Value, json};
 
-use super::failure::{Failure, Outcome};
 use super::arguments::Arguments;
+use super::failure::{Failure, Outcome};
 use crate::cluster::Cluster;
 use crate::error::ControlError;
 use crate::state::faults::Hold;

@@ -4,8 +4,8 @@ use cursus_net::BoxFuture;
 use serde::Serialize;
 use serde_json::{Map, Value, json};
 
-use super::failure::{Failure, Outcome};
 use super::arguments::{Argument, Arguments, Kind};
+use super::failure::{Failure, Outcome};
 use super::record_fields::RecordFields;
 use super::session::Session;
 use crate::cluster;
@@ -255,9 +255,7 @@ pub const TABLE: &[Command] = &[
         arguments: &[required("delay_ms", Kind::Millis), ANY_BROKER],
         about: "Delays every reply of one broker, or of all, in order, until set to 0.",
         answer: Answer::Nothing,
-        run: Run::Now(|session, args| {
-            done(session.cluster.delay(args.optional("broker")?, args.millis("delay_ms")?))
-        }),
+        run: Run::Now(|session, args| done(session.cluster.delay(args.optional("broker")?, args.millis("delay_ms")?))),
     },
     Command {
         name: "cut_connections",
@@ -355,9 +353,7 @@ pub const TABLE: &[Command] = &[
         arguments: &[required("name", Kind::Text), required("partitions", Kind::Number)],
         about: "Creates a topic, or adds partitions to an existing one.",
         answer: Answer::Nothing,
-        run: Run::Now(|session, args| {
-            done(session.cluster.create_topic(&args.text("name")?, args.get("partitions")?))
-        }),
+        run: Run::Now(|session, args| done(session.cluster.create_topic(&args.text("name")?, args.get("partitions")?))),
     },
     Command {
         name: "delete_topic",
@@ -485,9 +481,7 @@ pub const TABLE: &[Command] = &[
         arguments: &[GROUP, required("member", Kind::Text)],
         about: "Expires a member now, as if its session had ended.",
         answer: Answer::Nothing,
-        run: Run::Now(|session, args| {
-            done(session.cluster.expire_member(&args.text("group")?, &args.text("member")?))
-        }),
+        run: Run::Now(|session, args| done(session.cluster.expire_member(&args.text("group")?, &args.text("member")?))),
     },
     Command {
         name: "committed",
@@ -642,8 +636,7 @@ pub const TABLE: &[Command] = &[
         answer: Answer::Nothing,
         run: Run::Wait(|session, args| {
             let group = waiting!(args, args.text("group")?);
-            let ((topic, partition), offset) =
-                waiting!(args, (topic_and_partition(args)?, args.get::<u64>("offset")?));
+            let ((topic, partition), offset) = waiting!(args, (topic_and_partition(args)?, args.get::<u64>("offset")?));
             session.wait_for(move |cluster| {
                 cluster.committed(&group, &topic).get(&partition).is_some_and(|committed| *committed >= offset)
             })
@@ -655,8 +648,7 @@ pub const TABLE: &[Command] = &[
         about: "Waits until a partition's end is at least at this offset.",
         answer: Answer::Nothing,
         run: Run::Wait(|session, args| {
-            let ((topic, partition), offset) =
-                waiting!(args, (topic_and_partition(args)?, args.get::<u64>("offset")?));
+            let ((topic, partition), offset) = waiting!(args, (topic_and_partition(args)?, args.get::<u64>("offset")?));
             session
                 .wait_for(move |cluster| cluster.end_offsets(&topic).get(&partition).is_some_and(|end| *end >= offset))
         }),

@@ -123,7 +123,9 @@ pub(super) async fn serve(connection: &Connection, reader: Reader) -> io::Result
         match next {
             Next::Request => {}
             Next::Close => return Ok(()),
-            Next::Stream(request, reply_fault) => return stream::run(connection, input.reader, framing, request, reply_fault).await,
+            Next::Stream(request, reply_fault) => {
+                return stream::run(connection, input.reader, framing, request, reply_fault).await;
+            }
         }
     }
 }
@@ -148,7 +150,8 @@ async fn negotiate(connection: &Connection, input: &mut Input) -> Option<Compres
 async fn execute(connection: &Connection, session: &mut Session, request: &Request) -> (Answer, ReplyFault) {
     let (clock, incoming) = (&connection.shared.clock, request.incoming());
     let deadline = clock.now() + connection.shared.options.request_timeout;
-    let timed_out = |outcome| (Answer::Text(format!("ERROR: request_timeout outcome={outcome}")), ReplyFault::default());
+    let timed_out =
+        |outcome| (Answer::Text(format!("ERROR: request_timeout outcome={outcome}")), ReplyFault::default());
     let line = if incoming == Incoming::Batch { &[][..] } else { &request.body };
     let fault = tokio::select! {
         biased;

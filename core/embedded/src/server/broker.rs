@@ -14,8 +14,9 @@ use tokio_util::task::TaskTracker;
 
 use super::connection::Connection;
 use super::switch::run_unless_suspended;
+use super::{binary, text};
 use crate::shared::Shared;
-use crate::state::{ConnectionHandle, SharedListener, Running};
+use crate::state::{ConnectionHandle, Running, SharedListener};
 use crate::watch;
 
 /// The connection limit per broker. Further clients can connect, but are served only when a slot becomes free.
@@ -177,7 +178,13 @@ async fn serve(listed: Registration, running: Running, socket: Box<dyn Socket>) 
             Some(config) => Box::new(TlsAcceptor::from(config).accept(socket).await?),
             None => socket,
         };
-        Connection::serve(listed.shared.clone(), listed.broker, listed.id, running, listed.delay.clone(), socket).await
+        let (connection, reader) =
+            Connection::new(listed.shared.clone(), listed.broker, listed.id, running, listed.delay.clone(), socket);
+        if listed.shared.options.is_v2() {
+            connection.run(Box::pin(binary::serve(&connection, reader))).await
+        } else {
+            connection.run(Box::pin(text::serve(&connection, reader))).await
+        }
     };
     // A graceful shutdown does not wait for frozen connections.
     let frozen_at_the_end = async {

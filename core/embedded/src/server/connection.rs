@@ -7,13 +7,11 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use cursus_net::Socket;
-use cursus_wire::WireVersion;
 use tokio::io::{AsyncReadExt, ReadHalf};
 use tokio::time::Instant;
 
 use super::framing::{Framing, Message};
 use super::outbox::Outbox;
-use super::{binary, text};
 use crate::clock::Clock;
 use crate::commands::incoming::Incoming;
 use crate::commands::{self, Answer, Context, Session, StreamRequest};
@@ -44,30 +42,31 @@ pub(super) enum Next {
 }
 
 impl Connection {
-    /// Serves a socket until either side closes it. Dropping the future cuts the connection.
-    pub(super) async fn serve(
+    /// Returns the connection and the read half of its socket.
+    pub(super) fn new(
         shared: Arc<Shared>,
         broker: usize,
         id: u64,
         running: Running,
         delay: watch::Receiver<Duration>,
         socket: Box<dyn Socket>,
-    ) -> io::Result<()> {
+    ) -> (Self, Reader) {
         let (reader, half) = tokio::io::split(socket);
         let outgoing = Outbox::new(shared.clone(), delay, half);
-        let connection = Self { shared, broker, id, running, outgoing };
+        (Self { shared, broker, id, running, outgoing }, reader)
+    }
+
+    /// Runs a request loop while writing delayed replies, and flushes them when the loop ends.
+    pub(super) async fn run(&self, requests: impl Future<Output = io::Result<()>>) -> io::Result<()> {
         let served = async {
-            match connection.shared.options.wire_version {
-                WireVersion::V1 => text::serve(&connection, reader).await?,
-                WireVersion::V2 => binary::serve(&connection, reader).await?,
-            }
-            connection.outgoing.delivered().await;
+            requests.await?;
+            self.outgoing.delivered().await;
             Ok(())
         };
         tokio::select! {
             biased;
             ended = served => ended,
-            Err(error) = connection.outgoing.deliver() => Err(error),
+            Err(error) = self.outgoing.deliver() => Err(error),
         }
     }
 
@@ -113,9 +112,13 @@ impl Connection {
         while let Some(answer) = answers.pop_front() {
             match answer {
                 Answer::Text(text) => self.send(framing, Message::Text(text), reply_fault).await?,
-                Answer::Records(head, slices) => self.send(framing, Message::Batch(head, slices.bytes), reply_fault).await?,
+                Answer::Records(head, slices) => {
+                    self.send(framing, Message::Batch(head, slices.bytes), reply_fault).await?
+                }
                 Answer::Several(several) => answers.extend(several),
-                Answer::Last(text) => return self.send(framing, Message::Text(text), reply_fault).await.map(|()| Next::Close),
+                Answer::Last(text) => {
+                    return self.send(framing, Message::Text(text), reply_fault).await.map(|()| Next::Close);
+                }
                 Answer::Hangup => return Ok(Next::Close),
                 Answer::Stream(request) => return Ok(Next::Stream(request, reply_fault)),
             }

@@ -52,7 +52,7 @@ async fn flow(
     let mut end = log_handle.watch_end();
     let context = connection.context();
     let is_v2 = connection.shared.options.is_v2();
-let (first_keepalive, poll) = if is_v2 { (KEEPALIVE, TICK) } else { (TICK, KEEPALIVE) };
+    let (first_keepalive, poll) = if is_v2 { (KEEPALIVE, TICK) } else { (TICK, KEEPALIVE) };
     let close = |reason: String| {
         let text = format!("STREAM_CONTROL type=CLOSE reason={reason}");
         connection.send(framing, Message::StreamEnd(text), ReplyFault::default())
@@ -76,8 +76,9 @@ let (first_keepalive, poll) = if is_v2 { (KEEPALIVE, TICK) } else { (TICK, KEEPA
             connection.send(framing, Message::Raw(Vec::new()), ReplyFault::default()).await?;
         }
         drop(end.borrow_and_update());
-        let read = if is_v2 { v2::read_stream(&context, request, position).await } else { read_stream(request, position) };
-let slices = match read {
+        let read =
+            if is_v2 { v2::read_stream(&context, request, position).await } else { read_stream(request, position) };
+        let slices = match read {
             Ok(slices) => slices,
             Err(StreamEnd::Error) => return close(format!("error offset={position}")).await,
             Err(StreamEnd::OutOfRange { requested, earliest, latest }) => {

@@ -52,7 +52,9 @@ pub(super) async fn serve(connection: &Connection, mut reader: Reader) -> io::Re
         match connection.reply(framing, answer, fault.reply).await? {
             Next::Request => {}
             Next::Close => return Ok(()),
-            Next::Stream(request, reply_fault) => return stream::run(connection, reader, framing, request, reply_fault).await,
+            Next::Stream(request, reply_fault) => {
+                return stream::run(connection, reader, framing, request, reply_fault).await;
+            }
         }
     }
 }

@@ -90,7 +90,8 @@ impl State {
             found.state == TransactionState::Open && found.deadline.is_some_and(|deadline| deadline <= now)
         };
         let due = self.transactions.iter().filter(|(_, found)| found.is_prepared() || timed_out(found));
-        let due: Vec<String> = due.map(|(id, _)| id.clone()).filter(|id| self.can_coordinate(&coordinator_key(id))).collect();
+        let due: Vec<String> =
+            due.map(|(id, _)| id.clone()).filter(|id| self.can_coordinate(&coordinator_key(id))).collect();
         due.iter().fold(false, |changed, id| self.end_transaction(id, Outcome::Abort, now) | changed)
     }
 }

@@ -15,9 +15,9 @@ mod producers;
 mod raft;
 mod sticky;
 pub(crate) mod subscriptions;
+mod timers;
 pub(crate) mod topics;
 pub(crate) mod transactions;
-mod timers;
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -27,7 +27,7 @@ use std::time::{Duration, SystemTime};
 use cursus_assignment::Partition;
 use tokio::time::Instant;
 
-pub(crate) use brokers::{Broker, ConnectionHandle, SharedListener, Endpoint, Pause, Running, is_host};
+pub(crate) use brokers::{Broker, ConnectionHandle, Endpoint, Pause, Running, SharedListener, is_host};
 pub(crate) use raft::Leaderless;
 
 use crate::options::Options;

@@ -102,8 +102,11 @@ impl State {
     fn elect(&mut self, now: Instant) -> bool {
         let after = self.options.leader_election;
         let Ok(next) = self.raft_leader() else { return false };
-        let gone: Vec<bool> =
-            self.brokers.iter().map(|broker| broker.is_unavailable() && broker.unavailable_since + after <= now).collect();
+        let gone: Vec<bool> = self
+            .brokers
+            .iter()
+            .map(|broker| broker.is_unavailable() && broker.unavailable_since + after <= now)
+            .collect();
         let mut elected = self.options.is_v2() && self.fail_over_groups(&gone, next, now);
         for (_, topic) in self.topics.iter_mut() {
             for partition in &mut topic.partitions {

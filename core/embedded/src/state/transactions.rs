@@ -100,7 +100,7 @@ impl Transaction {
 
 /// Derives a producer id as the broker does, from the first eight bytes of the transactional id's SHA-256.
 fn producer_id(id: &str) -> String {
-format!("txn-{:016x}", digest(&SHA256, id.as_bytes()).as_ref().get_u64())
+    format!("txn-{:016x}", digest(&SHA256, id.as_bytes()).as_ref().get_u64())
 }
 
 fn fenced(what: &str, owner: Owner<'_>, current: i64) -> String {
@@ -155,7 +155,8 @@ impl Transactions {
 
     pub(crate) fn begin(&mut self, owner: Owner<'_>) -> Result<(), BeginError> {
         let Owner { id, epoch, .. } = owner;
-        let missing = || BeginError::Refused(format!("transaction {id} is not initialized; call INIT_PRODUCER_ID first"));
+        let missing =
+            || BeginError::Refused(format!("transaction {id} is not initialized; call INIT_PRODUCER_ID first"));
         let found = self.0.get_mut(id).ok_or_else(missing)?;
         if epoch > found.epoch && owner.producer == found.producer {
             return Err(BeginError::Refused(fenced("producer epoch not initialized", owner, found.epoch)));
@@ -232,8 +233,10 @@ impl Transactions {
 mod tests {
     use super::*;
 
-#[test]
-fn producer_id_is_a_sha256_prefix() { assert_eq!(producer_id("abc"), "txn-ba7816bf8f01cfea"); }
+    #[test]
+    fn producer_id_is_a_sha256_prefix() {
+        assert_eq!(producer_id("abc"), "txn-ba7816bf8f01cfea");
+    }
 
     #[test]
     fn an_epoch_has_one_transaction_and_a_newer_epoch_fences_it() {

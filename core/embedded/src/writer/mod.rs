@@ -25,7 +25,7 @@ use tokio::time::Instant;
 
 use connection::Address;
 pub(crate) use connection::send_line;
-use coordinator::{TransactionCoordinator, CallError};
+use coordinator::{CallError, TransactionCoordinator};
 pub use error::WriterError;
 
 /// The default timeout of each call.
@@ -215,8 +215,7 @@ impl TransactionalWriter {
             return Err(WriterError::InvalidArgument("brokers reject an empty value in a transaction".to_owned()));
         }
         if value.trim() != value || value.ends_with('\0') {
-            let message =
-                "brokers would trim this value: remove the surrounding white space or trailing NUL";
+            let message = "brokers would trim this value: remove the surrounding white space or trailing NUL";
             return Err(WriterError::InvalidArgument(message.to_owned()));
         }
         self.check_open()?;
@@ -380,7 +379,9 @@ impl TransactionalWriter {
             // The broker checks the transaction's state before its epoch, so this error can hide that the writer is
             // fenced.
             CallError::Refused { error, .. } if gone(error) => self.check_epoch(deadline).await?,
-            CallError::Refused { lost: false, .. } | CallError::TimedOut { lost: false, .. } => self.stage = Stage::Open,
+            CallError::Refused { lost: false, .. } | CallError::TimedOut { lost: false, .. } => {
+                self.stage = Stage::Open
+            }
             _ => {}
         }
         Err(self.failed(R::NAME, failure))

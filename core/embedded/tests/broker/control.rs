@@ -261,7 +261,7 @@ async fn waits_end_with_what_they_wait_for_or_in_time() {
     let (kind, said) =
         control.error(json!({"do": "wait_for_members", "group": "g", "count": 1, "timeout_ms": 50})).await;
     assert_eq!(kind, "timed_out");
-    assert!(said.starts_with("wait_for_members waited for 50 ms in vain; there is Cluster"), "{said}");
+    assert!(said.starts_with("wait_for_members timed out after 50 ms; current state: Cluster"), "{said}");
     let wait = |what: Value| async {
         let mut control = served.connect().await;
         control.ok(what).await

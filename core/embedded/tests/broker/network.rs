@@ -181,10 +181,10 @@ async fn what_is_no_address_is_not_advertised() {
         (":9000", "the host must be one word without commas and equals signs"),
         ("a b:9000", "the host must be one word without commas and equals signs"),
         ("a,b:9000", "the host must be one word without commas and equals signs"),
-        ("::1:9000", "an IPv6 address must stand in brackets"),
+        ("::1:9000", "an IPv6 address must be in brackets"),
     ] {
         let refused = cluster.advertise(0, Some(address)).unwrap_err().to_string();
-        assert_eq!(refused, format!("\"{address}\" is no address to advertise: {problem}"));
+        assert_eq!(refused, format!("cannot advertise \"{address}\": {problem}"));
         let options = Options { advertised: [(0, address.to_owned())].into(), ..piped(1) };
         let refused = Cluster::start(options).await.unwrap_err().to_string();
         assert!(refused.contains(problem), "{refused}");

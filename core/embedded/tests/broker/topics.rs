@@ -146,8 +146,11 @@ async fn the_control_refuses_what_cannot_be_and_names_what_is() {
         "a topic can't be named \"a b\": topic name \"a b\" contains unsupported characters"
     );
     assert_eq!(said(cluster.create_topic("", 1)), "a topic can't be named \"\": topic name is empty");
-    assert_eq!(said(cluster.create_topic("u", 0)), "topic \"u\" can't have 0 partitions: there can be 1 to 10000");
-    assert_eq!(said(cluster.create_topic("t", 1)), "topic \"t\" can't have 1 partitions: it has 2 and can't lose any");
+    assert_eq!(said(cluster.create_topic("u", 0)), "topic \"u\" can't have 0 partitions: the count must be 1 to 10000");
+    assert_eq!(
+        said(cluster.create_topic("t", 1)),
+        "topic \"t\" can't have 1 partitions: it has 2, and partitions cannot be removed"
+    );
     assert_eq!(said(cluster.fill("x", 1, 1)), "no topic \"x\"; there are: t");
     assert_eq!(said(cluster.delete_topic("x")), "no topic \"x\"; there are: t");
     assert_eq!(said(cluster.delete_records("t", 5, 1)), "no partition 5 in topic \"t\"; it has 2, counted from 0");

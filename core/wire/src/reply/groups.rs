@@ -2,7 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
-use super::lists::{parse_entries, in_json, list};
+use super::lists::{in_json, list, parse_entries};
 use super::{TextReply, json, name, ok, status_ok, to_json};
 use crate::address;
 use crate::fields::{FieldError, invalid, number};

@@ -2,7 +2,7 @@
 
 use std::fmt::Write as _;
 
-use super::lists::{parse_entries, count_entries, list, words};
+use super::lists::{count_entries, list, parse_entries, words};
 use super::{TextReply, name, ok};
 use crate::address::endpoint;
 use crate::fields::{FieldError, invalid, number};

@@ -9,7 +9,7 @@ use cursus_wire::command::Isolation;
 
 use super::groups::{RECOVERING, UNAVAILABLE};
 use crate::commands::arguments::{Arguments, signed};
-use crate::commands::consume::{StreamEnd, FetchArguments, failed};
+use crate::commands::consume::{FetchArguments, StreamEnd, failed};
 use crate::commands::context::{Answer, Context, Refused, Session, StreamRequest};
 use crate::commands::forwarding::reach;
 use crate::state::layout::MAX_PAGE_BYTES;

@@ -16,7 +16,6 @@ pub(crate) use errors::structured_error;
 use super::arguments::Arguments;
 use super::context::{Answer, Context, Session};
 
-
 /// The commands that a broker refuses while it replays the offsets topic.
 const NEED_GROUP_STATE: [&str; 12] = [
     "BATCH_COMMIT",

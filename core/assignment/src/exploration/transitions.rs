@@ -1,4 +1,4 @@
-//! Which steps a world can take next, and what each of them does there.
+//! The model's transitions: which steps are enabled in a state, and their effects.
 
 use std::sync::Arc;
 
@@ -18,8 +18,8 @@ impl World {
                 Some(Exchange::Request(_)) => Step::Arrive(member),
                 Some(Exchange::Answer { .. }) => Step::Answer(member),
             });
-            if self.chances.mishaps > 0 {
-                if reader.exchange.is_some() || !self.chances.slow {
+            if self.budget.faults > 0 {
+                if reader.exchange.is_some() || !self.budget.slow {
                     steps.push(Step::Lose(member));
                 }
                 if !matches!(reader.exchange, Some(Exchange::Answer { .. })) {
@@ -29,19 +29,19 @@ impl World {
                     steps.push(Step::Expire(member));
                 }
             }
-            if self.chances.closes > 0 {
+            if self.budget.closes > 0 {
                 steps.push(Step::Close(member));
             }
-            if self.chances.subscriptions > 0 {
-                let is_other = |wish: &usize| self.wishes[*wish] != *reader.subscriber.subscription();
-                let others = (0..self.wishes.len()).filter(is_other);
-                steps.extend(others.map(|wish| Step::Subscribe(member, wish)));
+            if self.budget.subscriptions > 0 {
+                let is_other = |choice: &usize| self.choices[*choice] != *reader.subscriber.subscription();
+                let others = (0..self.choices.len()).filter(is_other);
+                steps.extend(others.map(|choice| Step::Subscribe(member, choice)));
             }
             if !reader.subscriber.revoking().is_empty() {
                 steps.push(Step::Revoked(member));
             }
-            if self.chances.commits > 0 && reader.subscriber.epoch() > 0 {
-                steps.extend(reader.hands().into_iter().map(|partition| Step::Commit(member, partition)));
+            if self.budget.commits > 0 && reader.subscriber.epoch() > 0 {
+                steps.extend(reader.owned_partitions().into_iter().map(|partition| Step::Commit(member, partition)));
             }
         }
     }
@@ -53,14 +53,14 @@ impl World {
 
     fn arrive(&mut self, member: usize, ledger: &mut Ledger) {
         if let Some(Exchange::Request(heartbeat)) = self.readers[member].exchange.take() {
-            self.readers[member].exchange = Some(self.hear(member, heartbeat, ledger));
+            self.readers[member].exchange = Some(self.receive(member, heartbeat, ledger));
         }
     }
 
     fn answer(&mut self, member: usize, ledger: &mut Ledger) {
         if let Some(Exchange::Answer { sequence, answer, tenures }) = self.readers[member].exchange.take() {
-            self.check_sent_away(member, answer.as_ref().err().copied(), ledger);
-            self.readers[member].hear(sequence, answer, &tenures);
+            self.check_fencing(member, answer.as_ref().err().copied(), ledger);
+            self.readers[member].receive(sequence, answer, &tenures);
         }
     }
 
@@ -74,7 +74,7 @@ impl World {
         match step {
             Step::Beat(member) => {
                 self.beat(member);
-                if !self.chances.slow {
+                if !self.budget.slow {
                     self.arrive(member, ledger);
                     self.answer(member, ledger);
                 }
@@ -82,7 +82,7 @@ impl World {
             Step::Arrive(member) => self.arrive(member, ledger),
             Step::Answer(member) => self.answer(member, ledger),
             Step::Lose(member) => {
-                self.chances.mishaps -= 1;
+                self.budget.faults -= 1;
                 if self.readers[member].exchange.is_none() {
                     self.beat(member);
                     self.arrive(member, ledger);
@@ -90,7 +90,7 @@ impl World {
                 self.readers[member].exchange = None;
             }
             Step::Delay(member) => {
-                self.chances.mishaps -= 1;
+                self.budget.faults -= 1;
                 if self.readers[member].exchange.is_none() {
                     self.beat(member);
                 }
@@ -100,15 +100,15 @@ impl World {
             }
             Step::ArriveLate(at) => {
                 let (member, heartbeat) = self.late.remove(at);
-                self.hear(member, heartbeat, ledger);
+                self.receive(member, heartbeat, ledger);
             }
-            Step::Subscribe(member, wish) => {
-                self.chances.subscriptions -= 1;
-                self.readers[member].subscriber.subscribe(self.wishes[wish].clone());
+            Step::Subscribe(member, choice) => {
+                self.budget.subscriptions -= 1;
+                self.readers[member].subscriber.subscribe(self.choices[choice].clone());
             }
             Step::Revoked(member) => self.readers[member].revoked(),
             Step::Commit(member, partition) => {
-                self.chances.commits -= 1;
+                self.budget.commits -= 1;
                 let reader = &self.readers[member];
                 let (epoch, tenure) = (reader.subscriber.epoch(), reader.tenures[&partition]);
                 self.commits.push(Commit { member, partition, epoch, tenure });
@@ -118,12 +118,12 @@ impl World {
                 self.commit(commit, ledger);
             }
             Step::Expire(member) => {
-                self.chances.mishaps -= 1;
+                self.budget.faults -= 1;
                 self.group.remove(&name(member));
                 self.readers[member].expired = true;
             }
             Step::Close(member) => {
-                self.chances.closes -= 1;
+                self.budget.closes -= 1;
                 self.group.remove(&name(member));
                 self.readers[member] = Reader { closed: true, ..Reader::new(Subscription::default()) };
             }
@@ -132,7 +132,7 @@ impl World {
             }
             Step::Resolve => {
                 self.resolution = self.group.resolution_due().map(|task| task.compute());
-                if !self.chances.slow {
+                if !self.budget.slow {
                     self.resolved();
                 }
             }
@@ -140,12 +140,12 @@ impl World {
             Step::BeginAssignment => self.assignments.extend(self.group.assignment_due()),
             Step::Assign(at, target) => self.assign(at, target),
             Step::Delete(topic) => {
-                self.chances.topics -= 1;
+                self.budget.topics -= 1;
                 Arc::make_mut(&mut self.topics).remove(&topic_name(topic));
                 self.group.set_topics(self.topics.clone());
             }
             Step::Create(topic) => {
-                self.chances.topics -= 1;
+                self.budget.topics -= 1;
                 Arc::make_mut(&mut self.topics).insert(topic, &topic_name(topic), 1);
                 for newest in self.newest.iter_mut().filter(|newest| topic_name(**newest) == topic_name(topic)) {
                     *newest = topic;
@@ -160,13 +160,13 @@ impl cursus_exploration::World for World {
     type Step = Step;
     type Property = Property;
 
-    const FINDS_HOME: Property = Property::FindsHome;
+    const FINDS_HOME: Property = Property::Converges;
 
     fn steps(&self) -> Vec<Step> {
         let mut steps = Vec::new();
         self.steps_of_members(&mut steps);
-        let is_ghost = |at: &usize| self.readers[*at].closed && self.group.members().contains_key(&*name(*at));
-        steps.extend((0..self.readers.len()).filter(is_ghost).map(Step::Forget));
+        let is_stale = |at: &usize| self.readers[*at].closed && self.group.members().contains_key(&*name(*at));
+        steps.extend((0..self.readers.len()).filter(is_stale).map(Step::Forget));
         steps.extend((0..self.late.len()).map(Step::ArriveLate));
         steps.extend((0..self.commits.len()).map(Step::ArriveCommit));
         if self.resolution.is_some() {
@@ -174,15 +174,15 @@ impl cursus_exploration::World for World {
         } else if self.group.is_resolution_due() {
             steps.push(Step::Resolve);
         }
-        let under_way = if self.chances.slow { self.assignments.len() } else { 1 };
+        let under_way = if self.budget.slow { self.assignments.len() } else { 1 };
         for at in 0..under_way {
             steps.extend((0..self.targets(at).len()).map(|target| Step::Assign(at, target)));
         }
         let is_begun = self.assignments.last().is_some_and(|task| task.epoch == self.group.epoch());
-        if self.chances.slow && under_way < 2 && !is_begun && self.group.target_epoch() < self.group.epoch() {
+        if self.budget.slow && under_way < 2 && !is_begun && self.group.target_epoch() < self.group.epoch() {
             steps.push(Step::BeginAssignment);
         }
-        if self.chances.topics > 0 {
+        if self.budget.topics > 0 {
             steps.extend(self.topics.iter().map(|(topic, _)| Step::Delete(topic)));
             steps.extend(self.to_create().map(Step::Create));
         }
@@ -203,7 +203,7 @@ impl cursus_exploration::World for World {
     fn is_home(&self) -> bool {
         let is_settled = self.group.target_epoch() == self.group.epoch() && !self.group.is_resolution_due();
         let open = || self.readers.iter().enumerate().filter(|(_, reader)| !reader.closed);
-        // Whatever somebody wants somebody reads.
+        // Every partition of a subscribed topic must have a reader.
         let is_read = |topic: TopicId, partitions: u32| {
             let wants = |reader: &Reader| reader.subscriber.subscription().matches(&topic_name(topic));
             let read = open().flat_map(|(_, reader)| reader.subscriber.reading());
@@ -244,11 +244,14 @@ impl cursus_exploration::World for World {
         let readers: Vec<_> = (0..self.readers.len())
             .map(|at| {
                 let reader = &self.readers[at].subscriber;
-                let told = |partition: &Partition| topic_name(partition.topic);
-                let reading: Vec<_> = reader.reading().iter().map(told).collect();
-                let revoking: Vec<_> = reader.revoking().iter().map(told).collect();
+                let describe = |partition: &Partition| topic_name(partition.topic);
+                let reading: Vec<_> = reader.reading().iter().map(describe).collect();
+                let revoking: Vec<_> = reader.revoking().iter().map(describe).collect();
                 let known = self.group.members().get(&*name(at)).map(|member| member.current());
-                format!("m{at}@{} reads {reading:?} gives up {revoking:?}, known as {known:?}", reader.epoch())
+                format!(
+                    "m{at}@{} reads {reading:?}, is revoking {revoking:?}, coordinator has {known:?}",
+                    reader.epoch()
+                )
             })
             .collect();
         format!("group at {}, target {}; {}", self.group.epoch(), self.group.target_epoch(), readers.join("; "))
