@@ -54,7 +54,7 @@ pub use cursus_assignment::{Assignor, UnresolvedPattern};
 pub use cursus_wire::compression::Compression;
 pub use cursus_wire::{BrokerError, GroupMetadata, Meaning, RecordDetails, WireVersion, partition_of};
 pub use error::ControlError;
-pub use options::{Options, SubscriptionGroups};
+pub use options::{ClusterConfig, Options, SubscriptionGroups};
 pub use state::faults::Hold;
 pub use state::journal::Request;
 pub use state::subscriptions::{SubscriptionGroupView, SubscriptionMemberView};

@@ -115,8 +115,6 @@ async fn run(arguments: Arguments) -> ExitCode {
     let usual = if arguments.realistic { Options::realistic() } else { Options::default() };
     let options = Options {
         brokers: arguments.brokers,
-        wire_version: arguments.wire_version,
-        record_version: arguments.record_version,
         host: arguments.host,
         port: arguments.port,
         advertised_host: arguments.advertised_host.clone(),
@@ -127,12 +125,14 @@ async fn run(arguments: Arguments) -> ExitCode {
         subscription_groups: arguments.subscription_groups.then(SubscriptionGroups::default),
         ..usual
     };
+    let mut config = options.with_wire_version(arguments.wire_version);
+    config.record_version = arguments.record_version;
     // Install the signal handlers before printing the ready line, since the parent may send a signal right after it.
     let shutdown_signal = match shutdown_signal() {
         Ok(signal) => signal,
         Err(error) => return refuse(&error),
     };
-    let cluster = match Cluster::start(options).await {
+    let cluster = match Cluster::start_with(config).await {
         Ok(cluster) => cluster,
         Err(error) => return refuse(&error),
     };

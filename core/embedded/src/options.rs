@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::fmt;
 use std::net::{IpAddr, Ipv4Addr};
+use std::ops::{Deref, DerefMut};
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
@@ -16,14 +17,6 @@ use cursus_wire::WireVersion;
 pub struct Options {
     /// The number of brokers. A single broker runs standalone, and answers a few commands differently. Default: 3.
     pub brokers: usize,
-    /// The wire protocol, which also selects the broker behaviour that belongs to it. Version 1.
-    pub wire_version: WireVersion,
-    /// Wire v2: the record version in replies. 3; early v2 brokers send 2, which has no event id or payload digest.
-    pub record_version: u16,
-    /// Wire v2: the time limit for a request, the negotiation and a blocked write. 30 s.
-    pub request_timeout: Duration,
-    /// Wire v2: how long a transaction may stay open before the brokers abort it. 60 s.
-    pub transaction_timeout: Duration,
     /// The time after which a silent member expires. HEARTBEAT, SYNC_GROUP and a resumed join reset it; commits do not.
     /// Default: 10 s.
     pub session_timeout: Duration,
@@ -72,10 +65,6 @@ impl Default for Options {
     fn default() -> Self {
         Self {
             brokers: 3,
-            wire_version: WireVersion::V1,
-            record_version: 3,
-            request_timeout: Duration::from_secs(30),
-            transaction_timeout: Duration::from_secs(60),
             session_timeout: Duration::from_secs(10),
             expiry_check: Duration::from_secs(5),
             leader_election: Duration::from_millis(500),
@@ -154,12 +143,13 @@ impl Options {
         self.brokers > 1
     }
 
-    pub(crate) fn is_v2(&self) -> bool {
-        self.wire_version == WireVersion::V2
+    /// Selects the wire protocol. Pass the result to [`Cluster::start_with`](crate::Cluster::start_with).
+    pub fn with_wire_version(self, wire_version: WireVersion) -> ClusterConfig {
+        ClusterConfig { wire_version, ..self.into() }
     }
 
     /// Returns the durations with the names that the control port and the packages use.
-    pub fn times(&mut self) -> [(&'static str, &mut Duration); 11] {
+    pub fn times(&mut self) -> [(&'static str, &mut Duration); 9] {
         [
             ("session_timeout_ms", &mut self.session_timeout),
             ("expiry_check_ms", &mut self.expiry_check),
@@ -170,8 +160,6 @@ impl Options {
             ("follower_lag_ms", &mut self.follower_lag),
             ("recovery_ms", &mut self.recovery),
             ("idle_timeout_ms", &mut self.idle_timeout),
-            ("request_timeout_ms", &mut self.request_timeout),
-            ("transaction_timeout_ms", &mut self.transaction_timeout),
         ]
     }
 
@@ -179,6 +167,79 @@ impl Options {
     pub fn set_time(&mut self, name: &str, ms: u64) -> bool {
         let found = self.times().into_iter().find(|(known, _)| *known == name);
         found.map(|(_, time)| *time = Duration::from_millis(ms)).is_some()
+    }
+}
+
+/// [`Options`] plus the wire protocol and its settings. It dereferences to its `options`.
+///
+/// # Examples
+///
+/// ```
+/// use cursus_embedded::{Options, WireVersion};
+///
+/// let mut config = Options { brokers: 1, ..Options::default() }.with_wire_version(WireVersion::V2);
+/// config.record_version = 2;
+/// assert_eq!(config.brokers, 1);
+/// ```
+#[derive(Debug, Clone)]
+#[non_exhaustive]
+pub struct ClusterConfig {
+    /// The options that apply to both wire versions.
+    pub options: Options,
+    /// The wire protocol, which also selects the matching broker behaviour. Default: v1.
+    pub wire_version: WireVersion,
+    /// Wire v2: the record version in replies. Default: 3. Early v2 brokers send 2, which has no event id or payload digest.
+    pub record_version: u16,
+    /// Wire v2: the time limit for a request, the negotiation and a blocked write. Default: 30 s.
+    pub request_timeout: Duration,
+    /// Wire v2: how long a transaction may stay open before the brokers abort it. Default: 60 s.
+    pub transaction_timeout: Duration,
+}
+
+impl From<Options> for ClusterConfig {
+    fn from(options: Options) -> Self {
+        let (request_timeout, transaction_timeout) = (Duration::from_secs(30), Duration::from_secs(60));
+        Self { options, wire_version: WireVersion::V1, record_version: 3, request_timeout, transaction_timeout }
+    }
+}
+
+impl Default for ClusterConfig {
+    fn default() -> Self {
+        Options::default().into()
+    }
+}
+
+impl Deref for ClusterConfig {
+    type Target = Options;
+
+    fn deref(&self) -> &Options {
+        &self.options
+    }
+}
+
+impl DerefMut for ClusterConfig {
+    fn deref_mut(&mut self) -> &mut Options {
+        &mut self.options
+    }
+}
+
+impl ClusterConfig {
+    /// Like [`Options::times`], including the Wire v2 timeouts.
+    pub fn times(&mut self) -> Vec<(&'static str, &mut Duration)> {
+        let mut times = Vec::from(self.options.times());
+        times.push(("request_timeout_ms", &mut self.request_timeout));
+        times.push(("transaction_timeout_ms", &mut self.transaction_timeout));
+        times
+    }
+
+    /// Like [`Options::set_time`], including the Wire v2 timeouts.
+    pub fn set_time(&mut self, name: &str, ms: u64) -> bool {
+        let found = self.times().into_iter().find(|(known, _)| *known == name);
+        found.map(|(_, time)| *time = Duration::from_millis(ms)).is_some()
+    }
+
+    pub(crate) fn is_v2(&self) -> bool {
+        self.wire_version == WireVersion::V2
     }
 
     /// Caps all durations, so that callers can pass [`Duration::MAX`] for "never".
@@ -198,10 +259,6 @@ impl fmt::Debug for Options {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Options")
             .field("brokers", &self.brokers)
-            .field("wire_version", &self.wire_version)
-            .field("record_version", &self.record_version)
-            .field("request_timeout", &self.request_timeout)
-            .field("transaction_timeout", &self.transaction_timeout)
             .field("session_timeout", &self.session_timeout)
             .field("expiry_check", &self.expiry_check)
             .field("leader_election", &self.leader_election)

@@ -13,6 +13,7 @@ pub mod binary;
 pub mod command;
 pub mod compression;
 pub mod error;
+pub mod extended;
 mod fields;
 pub mod frame;
 mod hash;

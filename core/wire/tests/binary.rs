@@ -4,9 +4,11 @@ use bytes::{Bytes, BytesMut};
 use cursus_wire::binary::frame::{self, Envelope, HEADER, Header, Status};
 use cursus_wire::binary::record::{Entry, RecordVersion};
 use cursus_wire::binary::request::Arguments;
-use cursus_wire::binary::{CommandId, batch, error, negotiation};
+use cursus_wire::binary::{CommandId, batch, error, negotiation, request};
 use cursus_wire::compression::Compression;
-use cursus_wire::{BrokerError, ErrorClass, Meaning, RecordBatch, RecordDetails};
+use cursus_wire::extended::{AnyCommand, BrowseMessages, DetailedMetadata, Help};
+use cursus_wire::reply::{self, TransactionState, TransactionStatus};
+use cursus_wire::{BrokerError, ErrorClass, Meaning, RecordBatch, RecordDetails, TextReply, Topic};
 use proptest::collection::{btree_map, vec};
 use proptest::prelude::*;
 use proptest::sample::{Index, select};
@@ -73,7 +75,7 @@ proptest! {
             for (i, expected) in expected.iter().enumerate() {
                 let (payload, details) = (parsed.payload(i), parsed.details(i));
                 prop_assert_eq!(Entry { offset: parsed.offset(i), key: payload.key, value: payload.value, details }, *expected);
-                prop_assert_eq!(payload.is_control(), details.transaction_marker.or(details.control_type).is_some());
+                prop_assert_eq!(parsed.marked_payload(i).is_control(), details.transaction_marker.or(details.control_type).is_some());
                 let frame = parsed.frame().as_ptr_range();
                 prop_assert!((frame.start..=frame.end).contains(&payload.key.as_ptr()), "the key is not in the frame");
             }
@@ -201,5 +203,48 @@ fn every_record_must_repeat_the_topic_and_partition_of_its_batch() {
             bytes[position] ^= 1;
             assert!(RecordBatch::parse(bytes.into()).unwrap_err().problem.contains("another topic"));
         }
+    }
+}
+
+#[test]
+fn extended_requests_encode_to_their_command_lines() {
+    let topic = Topic::new("t").unwrap();
+    let browse = BrowseMessages {
+        topic: topic.clone(),
+        partition: 1,
+        from_offset: 2,
+        to_offset: Some(3),
+        max_records: Some(4),
+        max_bytes: Some(5),
+    };
+    for (command, line) in [
+        (AnyCommand::from(Help {}), "HELP"),
+        (DetailedMetadata { topic }.into(), "METADATA topic=t"),
+        (browse.into(), "BROWSE_MESSAGES topic=t partition=1 from_offset=2 to_offset=3 max_records=4 max_bytes=5"),
+    ] {
+        let encoded = request::encode(&command, 1, Compression::None).unwrap();
+        let (envelope, payload) = frame::take(&mut encoded.into()).unwrap().unwrap();
+        assert_eq!(envelope.command.name(), command.name());
+        assert_eq!(Arguments::decode(&payload).unwrap().to_line(envelope.command), line.as_bytes());
+    }
+}
+
+#[test]
+fn detailed_metadata_has_the_optional_lifecycle_epoch() {
+    for (field, epoch) in [("", None), ("lifecycle_epoch=7", Some(7))] {
+        let parsed =
+            reply::DetailedMetadata::from_text(&format!("OK topic=t partitions=1 leaders=h:1 {field}")).unwrap();
+        assert_eq!((parsed.lifecycle_epoch, parsed.metadata.leaders.len()), (epoch, 1));
+        assert_eq!(reply::DetailedMetadata::from_text(&parsed.to_text()), Ok(parsed));
+    }
+}
+
+#[test]
+fn prepared_transactions_report_their_decided_outcome() {
+    for (name, state) in
+        [("prepare_commit", TransactionState::Committing), ("prepare_abort", TransactionState::Aborted)]
+    {
+        let text = format!("OK transactional_id=t state={name} messages=0 offsets=0");
+        assert_eq!(TransactionStatus::from_text(&text).unwrap().state, state);
     }
 }

@@ -189,7 +189,6 @@ fn again(command: &Command, body: &Bytes) -> Result<Bytes, ReplyError> {
     macro_rules! by_type {
         ($($name:ident)*) => {
             match command {
-                Command::BrowseMessages(_) => unreachable!("Wire v1 has no such command"),
                 $(Command::$name(_) => text_again::<<$name as Request>::Reply>(body),)*
                 Command::Consume(_) => Records::parse(body).map(|records| batch_again(&records.0)),
                 Command::Stream(_) => StreamFrame::parse(body).map(|frame| match frame {
@@ -203,7 +202,7 @@ fn again(command: &Command, body: &Bytes) -> Result<Bytes, ReplyError> {
     by_type! {
         Auth Negotiate ProtocolInfo Create Delete List ListCluster Metadata ListOffsets FindCoordinator JoinGroup SyncGroup Heartbeat
         LeaveGroup FetchOffset CommitOffset BatchCommit GroupStatus ListGroups Publish InitProducerId BeginTxn TxnPublish
-        SendOffsetsToTxn EndTxn TxnStatus FindTransactionCoordinator Subscribe Unsubscribe Help
+        SendOffsetsToTxn EndTxn TxnStatus FindTransactionCoordinator Subscribe Unsubscribe
     }
 }
 

@@ -71,17 +71,6 @@ fn commands() -> Vec<BoxedStrategy<Command>> {
         of((any::<u32>(), option::of(vec(name(), 1..4)), any::<Option<bool>>())
             .prop_map(|(version, features, require_features)| Negotiate { version, features, require_features })),
         of(Just(ProtocolInfo {})),
-        of(Just(Help {})),
-        of((name(), any::<(u32, u64, Option<u64>, Option<u32>, Option<u32>)>()).prop_map(
-            |(topic, (partition, from_offset, to_offset, max_records, max_bytes))| BrowseMessages {
-                topic,
-                partition,
-                from_offset,
-                to_offset,
-                max_records,
-                max_bytes,
-            },
-        )),
         of((name(), any::<Option<u32>>()).prop_map(|(topic, partitions)| Create { topic, partitions })),
         of(name().prop_map(|topic| Delete { topic })),
         of(Just(List {})),
@@ -217,7 +206,7 @@ proptest! {
 
     #[test]
     fn a_command_survives_wire_v2(command in Union::new(commands()), id in 1u64..) {
-        let encoded = binary::request::encode(&command, id, Default::default());
+        let encoded = binary::request::encode(&cursus_wire::extended::AnyCommand::Base(command.clone()), id, Default::default());
         let is_v1_only = ["NEGOTIATE", "PROTOCOL_INFO", "SUBSCRIBE", "UNSUBSCRIBE"].contains(&command.name());
         prop_assert_eq!(encoded.is_err(), is_v1_only);
         if let Ok(encoded) = encoded {
@@ -292,7 +281,7 @@ proptest! {
         survives(&Deleted { topic: topic.clone() })?;
         survives(&Topics { topics })?;
         let (leaders, epochs) = led.into_iter().map(|(leader, epoch)| (leader.unwrap_or_default(), epoch)).unzip();
-        survives(&reply::Metadata { topic: topic.clone(), leaders, epochs, lifecycle_epoch: Some(7) })?;
+        survives(&reply::Metadata { topic: topic.clone(), leaders, epochs })?;
         survives(&Offsets { topic, partitions: bounds })?;
     }
 

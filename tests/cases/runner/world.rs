@@ -147,11 +147,11 @@ impl World {
         let options = merged(&DEFAULTS.cluster, &case.cluster);
         let given: ClusterOptions = serde_json::from_value(options).map_err(|error| format!("cluster: {error}"))?;
         let subscription_groups = given.subscription_groups.then(SubscriptionGroups::default);
-        let mut options = Options { brokers: given.brokers, wire_version, subscription_groups, ..Options::default() };
+        let mut options = Options { brokers: given.brokers, subscription_groups, ..Options::default() }.with_wire_version(wire_version);
         if let Some((unknown, _)) = given.times.iter().find(|(name, ms)| !options.set_time(name, **ms)) {
             return Err(format!("cluster: there is no option {unknown}"));
         }
-        let cluster = Cluster::start(options).await.map_err(|error| error.to_string())?;
+        let cluster = Cluster::start_with(options).await.map_err(|error| error.to_string())?;
         for (topic, partitions) in &case.topics {
             cluster.create_topic(topic, *partitions).map_err(|error| error.to_string())?;
         }

@@ -349,7 +349,14 @@ impl Network for Full {
 #[tokio::test]
 async fn who_has_caught_up_goes_on_where_it_was_if_the_broker_takes_no_more_connections() {
     let cluster = cluster_with(1, 1, 100).await;
-    let settings = settings(&cluster, &[("mode", "auto".into()), ("expected_session_timeout_ms", 3_000u64.into()), ("heartbeat_interval_ms", 1_000u64.into())]);
+    let settings = settings(
+        &cluster,
+        &[
+            ("mode", "auto".into()),
+            ("expected_session_timeout_ms", 3_000u64.into()),
+            ("heartbeat_interval_ms", 1_000u64.into()),
+        ],
+    );
     // One each for the group, for questions and for reading; and one to the address that it was given first.
     let network = Arc::new(Full { left: AtomicUsize::new(4), refused: Notify::new() });
     let environment = Environment::current().with_network(Arc::clone(&network) as _);

@@ -8,7 +8,7 @@ use cursus_wire::command::Isolation;
 use super::arguments::{Arguments, signed, unsigned};
 use super::context::{Answer, Context, Session, StreamRequest};
 use crate::quote::quote;
-use crate::state::log::Slices;
+use crate::state::layout::Slices;
 use crate::state::patterns;
 use crate::state::topics::PartitionLog;
 use crate::state::{DEFAULT_GROUP, State};

@@ -12,8 +12,7 @@ use tokio_util::sync::CancellationToken;
 
 use crate::quote::quote;
 use crate::shared::Shared;
-use crate::state::layout::Layout;
-use crate::state::log::Slices;
+use crate::state::layout::{Layout, Slices};
 use crate::state::topics::PartitionLog;
 use crate::state::{At, Endpoint, State};
 

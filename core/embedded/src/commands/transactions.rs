@@ -4,7 +4,6 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use cursus_wire::batch::Record;
 use cursus_wire::command::Outcome;
-use cursus_wire::reply::TransactionState;
 
 use super::arguments::{Arguments, signed, unsigned};
 use super::context::{Refused, TextResult, check_coordinator};
@@ -19,7 +18,9 @@ use crate::state::log::TransactionKey;
 use crate::state::markers::marker;
 use crate::state::patterns;
 use crate::state::topics::Partition;
-use crate::state::transactions::{BeginError, Owner, Scope, StagedRecord, Transaction, coordinator_key};
+use crate::state::transactions::{
+    BeginError, Owner, Scope, StagedRecord, Transaction, TransactionState, coordinator_key,
+};
 use crate::state::{At, State};
 
 /// The error code for a transaction change that cannot be replicated.

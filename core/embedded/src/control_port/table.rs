@@ -159,7 +159,7 @@ pub const TABLE: &[Command] = &[
         about: "The cluster's options: `brokers`, `wire_version`, `record_version` and the durations, in milliseconds.",
         answer: Answer::Other,
         run: Run::Now(|session, _| {
-            let mut options = session.cluster.options().clone();
+            let mut options = session.cluster.config().clone();
             let mut shown = Map::from_iter([
                 ("brokers".to_owned(), json!(options.brokers)),
                 ("wire_version".to_owned(), json!(options.wire_version)),
@@ -511,7 +511,7 @@ pub const TABLE: &[Command] = &[
         answer: Answer::Other,
         run: Run::Later(|session, args| {
             Box::pin(async {
-                let (options, broker) = (session.cluster.options(), session.broker(args)?);
+                let (options, broker) = (session.cluster.config(), session.broker(args)?);
                 let address = &session.cluster.brokers()[broker];
                 let reply = send_line(&*options.network, address, options.wire_version, &args.text("text")?).await;
                 ok(reply

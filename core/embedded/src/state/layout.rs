@@ -1,12 +1,11 @@
 //! The encoding of records and batches in each wire version.
 
-use bytes::BytesMut;
+use bytes::{Bytes, BytesMut};
 use cursus_wire::batch::{self, Head, Record};
 use cursus_wire::binary::record::{Entry, RecordVersion};
 use cursus_wire::{MAX_BODY, binary};
 
-use super::log::Slices;
-use crate::options::Options;
+use crate::options::ClusterConfig;
 
 /// The most record bytes in a Wire v2 reply: the frame limit, less room for the batch's head.
 pub(crate) const MAX_PAGE_BYTES: usize = binary::frame::MAX_PAYLOAD - 512;
@@ -19,7 +18,7 @@ pub(crate) enum Layout {
 }
 
 impl Layout {
-    pub(crate) fn of(options: &Options) -> Self {
+    pub(crate) fn of(options: &ClusterConfig) -> Self {
         RecordVersion::from_number(options.record_version).filter(|_| options.is_v2()).map_or(Self::V1, Self::V2)
     }
 
@@ -73,5 +72,37 @@ pub(crate) fn to_record<'a>(entry: &Entry<'a>) -> Record<'a> {
         schema_version: details.schema_version.unwrap_or_default(),
         aggregate_version: details.aggregate_version.unwrap_or_default(),
         metadata: details.metadata.unwrap_or_default(),
+    }
+}
+
+/// The result of a read: encoded records, ready to follow a batch header.
+#[derive(Debug, Default, Clone, PartialEq, Eq)]
+pub(crate) struct Slices {
+    /// The records' bytes, in order.
+    pub(crate) bytes: Vec<Bytes>,
+    /// How many records.
+    pub(crate) count: u32,
+    /// The producer's sequence numbers of the first and the last record, which a batch's head repeats.
+    pub(crate) sequences: (u64, u64),
+    /// The offset at which the next read continues.
+    pub(crate) next: u64,
+}
+
+impl Slices {
+    /// Appends the records of a later read.
+    pub(crate) fn extend(&mut self, later: Self) {
+        if later.count == 0 {
+            return;
+        }
+        let first = if self.count == 0 { later.sequences.0 } else { self.sequences.0 };
+        self.sequences = (first, later.sequences.1);
+        self.count += later.count;
+        self.next = later.next;
+        self.bytes.extend(later.bytes);
+    }
+
+    /// The records' size in bytes.
+    pub(crate) fn len(&self) -> usize {
+        self.bytes.iter().map(Bytes::len).sum()
     }
 }

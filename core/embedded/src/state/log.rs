@@ -11,7 +11,7 @@ use cursus_wire::batch::Record;
 use cursus_wire::binary::record::Entry;
 use cursus_wire::command::Isolation;
 
-use super::layout::{Layout, to_entry};
+use super::layout::{Layout, Slices, to_entry};
 
 /// The size at which a chunk is closed and becomes shareable. It also bounds how much a read copies.
 const CHUNK: usize = 1 << 20;
@@ -36,38 +36,6 @@ impl Index {
     fn range(&self, from: u64, to: u64, length: usize) -> Range<usize> {
         let at = |offset: u64| self.starts.get((offset - self.base) as usize).map_or(length, |start| *start as usize);
         at(from)..at(to)
-    }
-}
-
-/// The result of a read: encoded records, ready to follow a batch header.
-#[derive(Debug, Default, Clone, PartialEq, Eq)]
-pub(crate) struct Slices {
-    /// The records' bytes, in order.
-    pub(crate) bytes: Vec<Bytes>,
-    /// How many records.
-    pub(crate) count: u32,
-    /// The producer's sequence numbers of the first and the last record, which a batch's head repeats.
-    pub(crate) sequences: (u64, u64),
-    /// The offset at which the next read continues.
-    pub(crate) next: u64,
-}
-
-impl Slices {
-    /// Appends the records of a later read.
-    pub(crate) fn extend(&mut self, later: Self) {
-        if later.count == 0 {
-            return;
-        }
-        let first = if self.count == 0 { later.sequences.0 } else { self.sequences.0 };
-        self.sequences = (first, later.sequences.1);
-        self.count += later.count;
-        self.next = later.next;
-        self.bytes.extend(later.bytes);
-    }
-
-    /// The records' size in bytes.
-    pub(crate) fn len(&self) -> usize {
-        self.bytes.iter().map(Bytes::len).sum()
     }
 }
 

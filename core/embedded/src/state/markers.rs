@@ -4,13 +4,12 @@ use std::time::Duration;
 
 use cursus_wire::batch::Record;
 use cursus_wire::command::Outcome;
-use cursus_wire::reply::TransactionState;
 use tokio::time::Instant;
 
 use super::State;
 use super::layout::{Layout, to_entry};
 use super::log::{Log, TransactionKey};
-use super::transactions::{Transaction, coordinator_key};
+use super::transactions::{Transaction, TransactionState, coordinator_key};
 
 /// Transaction coordinators never change their epoch here.
 const COORDINATOR_EPOCH: u8 = 1;

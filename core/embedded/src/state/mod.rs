@@ -30,7 +30,7 @@ use tokio::time::Instant;
 pub(crate) use brokers::{Broker, ConnectionHandle, Endpoint, Pause, Running, SharedListener, is_host};
 pub(crate) use raft::Leaderless;
 
-use crate::options::Options;
+use crate::options::ClusterConfig;
 use crate::watch;
 use access::Access;
 use faults::Faults;
@@ -60,7 +60,7 @@ pub(crate) struct At {
 
 #[derive(Debug)]
 pub(crate) struct State {
-    pub(crate) options: Arc<Options>,
+    pub(crate) options: Arc<ClusterConfig>,
     started: Instant,
     /// The wall-clock time at startup.
     date: SystemTime,
@@ -96,7 +96,7 @@ fn today() -> SystemTime {
 impl State {
     /// A cluster whose brokers are all down.
     pub(crate) fn new(
-        options: Arc<Options>,
+        options: Arc<ClusterConfig>,
         addresses: Vec<SocketAddr>,
         mut advertised: BTreeMap<usize, Endpoint>,
         started: Instant,
@@ -244,7 +244,7 @@ impl State {
 }
 
 /// Returns the default advertised host.
-fn advertised_host(options: &Options) -> String {
+fn advertised_host(options: &ClusterConfig) -> String {
     match &options.advertised_host {
         Some(host) => host.clone(),
         None if options.brokers > 1 => options.host.to_string(),

@@ -78,7 +78,11 @@ impl State {
 
     /// Describes a subscription group at `now`.
     pub(crate) fn subscription_group(&self, group: &str, now: Instant) -> Option<SubscriptionGroupView> {
-        self.subscriptions.view(group, self.topics.image(), self.can_coordinate(group).then_some((now, &*self.options)))
+        self.subscriptions.view(
+            group,
+            self.topics.image(),
+            self.can_coordinate(group).then_some((now, &self.options.options)),
+        )
     }
 
     /// Returns the time of the next partition leader election. There is none without a Raft leader.

@@ -41,8 +41,16 @@ pub struct CorruptBatch {
     pub length: usize,
     /// A description of the problem.
     pub problem: String,
-    /// The record version, if the problem is that this client does not know it. Fetching again cannot help.
-    pub unknown_version: Option<u16>,
+}
+
+/// The start of [`CorruptBatch::problem`] for an unknown record version. The version number follows.
+pub(crate) const UNKNOWN_VERSION: &str = "unknown record version ";
+
+impl CorruptBatch {
+    /// Returns the record version, if the problem is that this client does not know it. Fetching again cannot help.
+    pub fn unknown_version(&self) -> Option<u16> {
+        self.problem.strip_prefix(UNKNOWN_VERSION)?.parse().ok()
+    }
 }
 
 /// One record, borrowed from its frame.
@@ -81,6 +89,13 @@ pub struct Payload<'a> {
     pub key: &'a [u8],
     /// The payload.
     pub value: &'a [u8],
+}
+
+/// A [`Payload`] that also knows whether Wire v2's fields mark it as a control record.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct MarkedPayload<'a> {
+    /// The record's common fields.
+    pub payload: Payload<'a>,
     /// Whether Wire v2's marker fields are set. Wire v1 marks control records by producer id and value.
     pub(crate) has_control_fields: bool,
 }
@@ -96,10 +111,18 @@ impl Record<'_> {
 }
 
 impl Payload<'_> {
+    /// Whether the producer id and value are those of a control record. See also [`MarkedPayload::is_control`].
+    #[inline]
+    pub fn is_control(&self) -> bool {
+        is_control(self.producer_id, self.value)
+    }
+}
+
+impl MarkedPayload<'_> {
     /// Whether this is a transaction's control record, which only `read_uncommitted` shows.
     #[inline]
     pub fn is_control(&self) -> bool {
-        self.has_control_fields || is_control(self.producer_id, self.value)
+        self.has_control_fields || self.payload.is_control()
     }
 }
 
@@ -230,7 +253,7 @@ impl RecordBatch {
     /// Decodes record `i`. Panics if `i` is out of range.
     pub fn record(&self, i: usize) -> Record<'_> {
         if self.layout == WireVersion::V2 {
-            let (Payload { offset, producer_id, key, value, .. }, details) = (self.payload(i), self.details(i));
+            let (Payload { offset, producer_id, key, value }, details) = (self.payload(i), self.details(i));
             return Record {
                 offset,
                 sequence: details.sequence.unwrap_or_default(),
@@ -268,6 +291,12 @@ impl RecordBatch {
     /// range.
     #[inline(always)]
     pub fn payload(&self, i: usize) -> Payload<'_> {
+        self.marked_payload(i).payload
+    }
+
+    /// Like [`payload`](Self::payload), but keeps Wire v2's control flag.
+    #[inline(always)]
+    pub fn marked_payload(&self, i: usize) -> MarkedPayload<'_> {
         if self.layout == WireVersion::V2 {
             return self.indexed(i).payload();
         }
@@ -275,7 +304,10 @@ impl RecordBatch {
         let (producer_id, rest) = short(&record[16..]);
         let (key, rest) = short(rest);
         let (value, _) = long(&rest[8..]);
-        Payload { offset: be_u64(record, 0), producer_id, key, value, has_control_fields: false }
+        MarkedPayload {
+            payload: Payload { offset: be_u64(record, 0), producer_id, key, value },
+            has_control_fields: false,
+        }
     }
 
     /// The optional fields of record `i`. Panics if `i` is out of range.

@@ -28,12 +28,7 @@ struct Missing {
 impl From<Missing> for CorruptBatch {
     #[cold]
     fn from(Missing { what, needed, at, length }: Missing) -> Self {
-        Self {
-            at,
-            length,
-            problem: format!("{what} needs {needed} bytes, {} are left", length - at),
-            unknown_version: None,
-        }
+        Self { at, length, problem: format!("{what} needs {needed} bytes, {} are left", length - at) }
     }
 }
 
@@ -90,7 +85,7 @@ impl<'a> Cursor<'a> {
 
     #[cold]
     fn corrupt(&self, at: usize, problem: String) -> CorruptBatch {
-        CorruptBatch { at, length: self.frame.len(), problem, unknown_version: None }
+        CorruptBatch { at, length: self.frame.len(), problem }
     }
 }
 

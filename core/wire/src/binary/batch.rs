@@ -12,7 +12,7 @@ use super::primitives::{Reader, ensure, put_str};
 use super::record::{self, Entry, Indexed, RecordVersion};
 use super::{CodecError, VERSION};
 use crate::WireVersion;
-use crate::batch::{CorruptBatch, Head, RecordBatch, RecordDetails};
+use crate::batch::{CorruptBatch, Head, RecordBatch, RecordDetails, UNKNOWN_VERSION};
 
 /// The first four bytes of a batch.
 pub const MAGIC: [u8; 4] = *b"CBV2";
@@ -56,7 +56,7 @@ pub fn encode(
 /// Validates and indexes a batch that starts with [`MAGIC`]. A fetched batch must have rising offsets. A published one has
 /// no offsets yet, and must use only the transaction states that brokers accept.
 pub(crate) fn scan(frame: &Bytes, is_fetched: bool) -> Result<RecordBatch, CorruptBatch> {
-    let mut location = CorruptBatch { at: 0, length: frame.len(), problem: String::new(), unknown_version: None };
+    let mut location = CorruptBatch { at: 0, length: frame.len(), problem: String::new() };
     index(frame, is_fetched, &mut location).map_err(|CodecError(problem)| CorruptBatch { problem, ..location })
 }
 
@@ -92,8 +92,7 @@ fn index(frame: &Bytes, is_fetched: bool, location: &mut CorruptBatch) -> Result
         let mut fields = Reader(reader.str()?);
         let number = fields.u16()?;
         let Some(version) = RecordVersion::from_number(number) else {
-            location.unknown_version = Some(number);
-            return Err(CodecError(format!("record version {number} is unknown")));
+            return Err(CodecError(format!("{UNKNOWN_VERSION}{number}")));
         };
         let bits = fields.u64()?;
         ensure!(bits <= version.known_bits(), "the record has unknown fields {:#x}", bits & !version.known_bits());

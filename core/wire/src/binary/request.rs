@@ -17,6 +17,7 @@ use super::primitives::{Reader, ensure, put_str};
 use super::{CodecError, CommandId, VERSION};
 use crate::Command;
 use crate::compression::Compression;
+use crate::extended::AnyCommand;
 
 const MAGIC: [u8; 4] = *b"CRQ2";
 
@@ -123,14 +124,14 @@ impl<'a> Arguments<'a> {
 ///
 /// # Errors
 /// The command exists only in v1, or it exceeds the frame limit.
-pub fn encode(command: &Command, request_id: u64, compression: Compression) -> Result<Bytes, CodecError> {
+pub fn encode(command: &AnyCommand, request_id: u64, compression: Compression) -> Result<Bytes, CodecError> {
     let line = Zeroizing::new(command.text());
     let (id, mut arguments) = Arguments::from_line(&line)?;
     match command {
-        Command::BatchCommit(_) | Command::SendOffsetsToTxn(_) => {
+        AnyCommand::Base(Command::BatchCommit(_) | Command::SendOffsetsToTxn(_)) => {
             arguments.fields.push((b"offsets", arguments.positionals.pop().unwrap_or_default()));
         }
-        Command::FetchOffset(_) => arguments.fields.push((b"include_found", b"true")),
+        AnyCommand::Base(Command::FetchOffset(_)) => arguments.fields.push((b"include_found", b"true")),
         _ => {}
     }
     Envelope::request(id, request_id, compression).encode(&arguments.encode()?)

@@ -9,7 +9,7 @@ use crate::fields::{FieldError, excerpt, invalid as invalid_field, number};
 use crate::name::{Group, Member, Principal, Secret, Text, Topic};
 
 /// A type that can be a command argument.
-pub(super) trait Argument: Sized {
+pub(crate) trait Argument: Sized {
     fn write(&self, key: &str, out: &mut String);
     fn read(command: &'static str, key: &'static str, value: Option<&str>) -> Result<Self, CommandError>;
 }

@@ -1,7 +1,7 @@
 //! Commands, both directions: a client encodes them, a broker parses them.
 //!
-//! Each command is a type, and [`Request`] ties it to the type of its reply. `table.rs` is the list of all of them; a new
-//! command is an entry there.
+//! Each command is a type, and [`Request`] ties it to the type of its reply. New commands belong in
+//! [`extended`](crate::extended).
 
 mod argument;
 mod table;
@@ -15,6 +15,7 @@ use crate::frame::{self, FrameError};
 use crate::name::InvalidName;
 use crate::reply;
 
+pub(crate) use argument::Argument;
 pub use argument::{Commits, Escaped, Message, Partitions};
 pub use table::*;
 

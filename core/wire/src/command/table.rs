@@ -1,4 +1,4 @@
-//! The list of all commands. A new one is an entry in the table at the end.
+//! The table that defines [`Command`] and its request types.
 
 use super::argument::{Argument, Commits, Escaped, Message, Partitions};
 use super::{Arguments, CommandError, Isolation, Outcome, PAIRS, Request};
@@ -88,8 +88,6 @@ commands! {
     }
     /// Lists the protocol versions and features that a broker supports.
     ProtocolInfo = "PROTOCOL_INFO" -> reply::ProtocolInfo {}
-    /// Lists a broker's commands and optional features.
-    Help = "HELP" -> reply::Capabilities {}
     /// Creates a topic.
     Create = "CREATE" -> reply::Created {
         /// Its name.
@@ -285,21 +283,6 @@ commands! {
         batch: Option<u32> = "batch",
         /// The start offset, used if the group has no committed offset.
         offset: Option<u64> = "offset",
-    }
-    /// Reads committed records without a group or a cursor. Wire v2 only, and only if HELP lists it.
-    BrowseMessages = "BROWSE_MESSAGES" -> reply::BrowsePage {
-        /// The topic.
-        topic: Topic = "topic",
-        /// The partition.
-        partition: u32 = "partition",
-        /// The first offset to read.
-        from_offset: u64 = "from_offset",
-        /// The offset to stop before.
-        to_offset: Option<u64> = "to_offset",
-        /// At most this many records: 1 to 1,000.
-        max_records: Option<u32> = "max_records",
-        /// At most this many bytes, up to 4 MiB. A larger first record fails with `record_too_large`.
-        max_bytes: Option<u32> = "max_bytes",
     }
     /// Writes one record whose value is text.
     Publish = "PUBLISH" -> reply::Published {

@@ -33,7 +33,7 @@ pub use lists::MOST_ENTRIES;
 pub use offsets::{BatchCommitted, Done, Offset};
 pub use records::{Published, Records, StreamClose, StreamFrame};
 pub use session::{Authenticated, Capabilities, Negotiated, ProtocolInfo};
-pub use topics::{Bounds, Created, Deleted, Metadata, Offsets, Topics};
+pub use topics::{Bounds, Created, Deleted, DetailedMetadata, Metadata, Offsets, Topics};
 pub use transactions::{
     OffsetsStaged, ProducerEpoch, RecordStaged, TransactionBegun, TransactionEnded, TransactionState, TransactionStatus,
 };

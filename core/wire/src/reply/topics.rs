@@ -74,8 +74,28 @@ pub struct Metadata {
     pub leaders: Vec<String>,
     /// The leader's epoch by partition.
     pub epochs: Vec<u64>,
+}
+
+/// [`Metadata`] with the fields that Wire v2 adds.
+#[derive(Debug, Clone, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct DetailedMetadata {
+    /// The fields that both wire versions have.
+    pub metadata: Metadata,
     /// Grows when the topic is truncated and its offsets restart at 0. Wire v2 only.
     pub lifecycle_epoch: Option<u64>,
+}
+
+impl TextReply for DetailedMetadata {
+    const OF: &'static str = Metadata::OF;
+    fn from_text(text: &str) -> Result<Self, FieldError> {
+        let epoch = ok(text)?.get("lifecycle_epoch").map(|epoch| number("lifecycle_epoch", &epoch));
+        Ok(Self { metadata: Metadata::from_text(text)?, lifecycle_epoch: epoch.transpose()? })
+    }
+    fn to_text(&self) -> String {
+        let epoch = self.lifecycle_epoch.map(|epoch| format!(" lifecycle_epoch={epoch}"));
+        self.metadata.to_text() + &epoch.unwrap_or_default()
+    }
 }
 
 impl TextReply for Metadata {
@@ -97,18 +117,13 @@ impl TextReply for Metadata {
             topic: name(&fields, "topic")?,
             leaders: parse_entries("leaders", entries, |leader| Ok(endpoint(leader).into_owned()))?,
             epochs: parse_entries("epochs", words(&epochs), |epoch| number("epochs", epoch))?,
-            lifecycle_epoch: fields
-                .get("lifecycle_epoch")
-                .map(|epoch| number("lifecycle_epoch", &epoch))
-                .transpose()?,
         })
     }
     fn to_text(&self) -> String {
         let epochs: Vec<String> = self.epochs.iter().map(u64::to_string).collect();
         let (partitions, leaders) = (self.leaders.len(), self.leaders.join(","));
-        let lifecycle = self.lifecycle_epoch.map(|epoch| format!(" lifecycle_epoch={epoch}")).unwrap_or_default();
         format!(
-            "OK topic={} partitions={partitions} leaders={leaders} epochs={}{lifecycle} {POLICY}",
+            "OK topic={} partitions={partitions} leaders={leaders} epochs={} {POLICY}",
             self.topic,
             epochs.join(",")
         )

@@ -161,16 +161,11 @@ pub enum TransactionState {
     Committed,
     /// The transaction was aborted, or none has begun since INIT_PRODUCER_ID. Includes Wire v2's `prepare_abort`.
     Aborted,
-    /// Wire v2: the commit is decided, and its markers are being written.
-    PrepareCommit,
-    /// Wire v2: the abort is decided, and its markers are being written.
-    PrepareAbort,
 }
 
 impl TransactionState {
     /// All states.
-    pub const ALL: [Self; 6] =
-        [Self::Open, Self::Committing, Self::Committed, Self::Aborted, Self::PrepareCommit, Self::PrepareAbort];
+    pub const ALL: [Self; 4] = [Self::Open, Self::Committing, Self::Committed, Self::Aborted];
 
     /// The name on the wire.
     pub fn name(self) -> &'static str {
@@ -179,17 +174,16 @@ impl TransactionState {
             Self::Committing => "committing",
             Self::Committed => "committed",
             Self::Aborted => "aborted",
-            Self::PrepareCommit => "prepare_commit",
-            Self::PrepareAbort => "prepare_abort",
         }
     }
 }
 
 fn state(fields: &Fields<'_>) -> Result<TransactionState, FieldError> {
     let value = fields.require("state")?;
-    TransactionState::ALL.into_iter().find(|state| state.name() == value).ok_or_else(|| {
-        invalid("state", &value, "open, committing, prepare_commit, prepare_abort, committed or aborted")
-    })
+    TransactionState::ALL
+        .into_iter()
+        .find(|state| state.name() == value)
+        .ok_or_else(|| invalid("state", &value, "open, committing, committed or aborted"))
 }
 
 fn expect_state(fields: &Fields<'_>, expected: TransactionState) -> Result<(), FieldError> {
@@ -216,7 +210,11 @@ impl TextReply for TransactionStatus {
         let fields = ok(text)?;
         Ok(Self {
             transactional_id: name(&fields, "transactional_id")?,
-            state: state(&fields)?,
+            state: match fields.get("state").as_deref() {
+                Some("prepare_commit") => TransactionState::Committing,
+                Some("prepare_abort") => TransactionState::Aborted,
+                _ => state(&fields)?,
+            },
             messages: fields.number("messages")?,
             offsets: fields.number("offsets")?,
         })

@@ -7,7 +7,7 @@ use std::sync::{Arc, Mutex};
 
 use cursus_consumer::net::{BoxFuture, Listener, Network, Socket, Tcp};
 use cursus_consumer::{Consumer, Environment, ErrorKind};
-use cursus_embedded::{Certificate, Clients, Cluster, Compression, Options, WireVersion};
+use cursus_embedded::{Certificate, Clients, Cluster, Compression, WireVersion};
 
 use super::support::*;
 use crate::common::*;
@@ -43,8 +43,10 @@ impl Network for Balancer {
 #[tokio::test]
 async fn detection_costs_one_connection_and_no_retry() {
     for (wire_version, extra) in [(WireVersion::V1, 0), (WireVersion::V2, 1)] {
-        let (cluster, network) =
-            (start(Options { wire_version, ..options() }, 1, 5).await, Arc::new(Balancer::default()));
+        let (cluster, network) = (
+            start(options_with(|config| config.wire_version = wire_version), 1, 5).await,
+            Arc::new(Balancer::default()),
+        );
         network.route_to(&cluster);
         let consumer = Consumer::new(settings(&cluster, &[]), Environment::current().with_network(network.clone()));
         assert_eq!(consumer.statistics().wire_version, None);
@@ -63,8 +65,8 @@ async fn detection_costs_one_connection_and_no_retry() {
 #[tokio::test]
 async fn a_replaced_cluster_is_detected_and_read_from_its_start() {
     for [old, new] in [[WireVersion::V1, WireVersion::V2], [WireVersion::V2, WireVersion::V1]] {
-        let old = start(Options { wire_version: old, ..options() }, 1, 5).await;
-        let replacement = start(Options { wire_version: new, ..options() }, 1, 9).await;
+        let old = start(options_with(|config| config.wire_version = old), 1, 5).await;
+        let replacement = start(options_with(|config| config.wire_version = new), 1, 9).await;
         let network = Arc::new(Balancer::default());
         network.route_to(&old);
         let settings = settings(&old, &[("enable_auto_commit", true.into())]);
@@ -84,7 +86,7 @@ async fn a_replaced_cluster_is_detected_and_read_from_its_start() {
 #[tokio::test]
 async fn a_wrong_pinned_version_names_the_other_one() {
     for (wire_version, pinned) in [(WireVersion::V1, 2u64), (WireVersion::V2, 1)] {
-        let cluster = start(Options { wire_version, ..options() }, 1, 0).await;
+        let cluster = start(options_with(|config| config.wire_version = wire_version), 1, 0).await;
         let consumer = consumer_with(&cluster, &[("wire_version", pinned.into())]);
         consumer.begin().unwrap();
         until("a failure", &consumer, |consumer| consumer.statistics().last_error.is_some()).await;
@@ -102,8 +104,10 @@ async fn a_wrong_pinned_version_names_the_other_one() {
 #[tokio::test]
 async fn detection_works_with_tls_each_compression_and_the_shortest_credentials() {
     for record_version in [2, 3] {
-        let (cluster, folder) =
-            (start(Options { record_version, ..options() }, 1, 20).await, tempfile::tempdir().unwrap());
+        let (cluster, folder) = (
+            start(options_with(|config| config.record_version = record_version), 1, 20).await,
+            tempfile::tempdir().unwrap(),
+        );
         cluster.use_tls(folder.path(), Certificate::Valid, Clients::Anyone).unwrap();
         cluster.set_user("a", "b", ["*"]).unwrap();
         let connect = |token: &str, compression: Compression, mode: &str| {

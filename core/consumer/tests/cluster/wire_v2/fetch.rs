@@ -3,7 +3,6 @@
 use std::time::Duration;
 
 use cursus_consumer::ErrorKind;
-use cursus_embedded::Options;
 
 use super::support::*;
 use crate::common::*;
@@ -115,7 +114,7 @@ async fn after_a_stream_error_an_idle_partition_is_streamed_again_with_full_batc
 
 #[tokio::test]
 async fn a_disconnect_during_backpressure_is_not_a_failure() {
-    let cluster = start(Options { request_timeout: Duration::from_secs(2), ..options() }, 1, 0).await;
+    let cluster = start(options_with(|config| config.request_timeout = Duration::from_secs(2)), 1, 0).await;
     cluster.fill("t", 64, 1 << 20).unwrap();
     let given = [("mode", "streaming".into()), ("max_buffered_bytes", 1u64.into()), ("fetch_batch_size", 1u64.into())];
     let consumer = consumer_with(&cluster, &given);

@@ -3,22 +3,24 @@
 use std::time::Duration;
 
 use cursus_consumer::{Consumer, Environment, Error, Settings, State};
-use cursus_embedded::{Cluster, Options, WireVersion};
+use cursus_embedded::{Cluster, ClusterConfig, Options, WireVersion};
 
 use crate::common::*;
 
-pub(super) fn options() -> Options {
-    Options {
-        brokers: 1,
-        wire_version: WireVersion::V2,
-        session_timeout: Duration::from_secs(60),
-        ..Options::default()
-    }
+pub(super) fn options() -> ClusterConfig {
+    Options { brokers: 1, session_timeout: Duration::from_secs(60), ..Options::default() }
+        .with_wire_version(WireVersion::V2)
+}
+
+pub(super) fn options_with(change: impl FnOnce(&mut ClusterConfig)) -> ClusterConfig {
+    let mut config = options();
+    change(&mut config);
+    config
 }
 
 /// Starts a cluster whose topic `t` has `count` records.
-pub(super) async fn start(options: Options, partitions: u32, count: u64) -> Cluster {
-    let cluster = Cluster::start(options).await.unwrap();
+pub(super) async fn start(config: ClusterConfig, partitions: u32, count: u64) -> Cluster {
+    let cluster = Cluster::start_with(config).await.unwrap();
     cluster.create_topic("t", partitions).unwrap();
     cluster.fill("t", count, 100).unwrap();
     cluster

@@ -1,13 +1,12 @@
 //! CREATE, DELETE, TRUNCATE, METADATA and LIST_OFFSETS.
 
-use cursus_wire::reply::TransactionState;
-
 use crate::commands::arguments::{Arguments, unsigned};
 use crate::commands::context::{Refused, TextResult};
 use crate::commands::forwarding::check_raft_leader;
 use crate::commands::topics;
 use crate::quote::quote;
 use crate::state::topics::Topic;
+use crate::state::transactions::TransactionState;
 use crate::state::{At, INTERNAL_TOPIC, State};
 
 fn not_found(name: &str) -> String {

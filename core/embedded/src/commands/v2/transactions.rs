@@ -2,14 +2,13 @@
 
 use cursus_wire::batch::Record;
 use cursus_wire::command::Outcome;
-use cursus_wire::reply::TransactionState;
 
 use super::offsets::pairs;
 use crate::commands::arguments::Arguments;
 use crate::commands::context::{Refused, TextResult};
 use crate::commands::forwarding::check_quorum;
 use crate::commands::transactions::{self, REPLICATION_FAILED, owner, transactional_id};
-use crate::state::transactions::{StagedRecord, Transaction};
+use crate::state::transactions::{StagedRecord, Transaction, TransactionState};
 use crate::state::{At, State};
 
 /// A new epoch aborts the open transaction of the previous one.

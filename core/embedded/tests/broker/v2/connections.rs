@@ -16,12 +16,12 @@ const LONG_POLL: &str = "CONSUME topic=t partition=0 offset=10 member=m wait_ms=
 
 #[tokio::test(start_paused = true)]
 async fn invalid_option_combinations_are_rejected() {
-    let v2 = Options { wire_version: WireVersion::V2, ..piped(1) };
-    for (options, remedy) in [
-        (Options { subscription_groups: Some(SubscriptionGroups::default()), ..v2.clone() }, "use wire_version 1"),
-        (Options { record_version: 4, ..v2 }, "use 2 or 3"),
-    ] {
-        assert!(Cluster::start(options).await.unwrap_err().to_string().contains(remedy));
+    for (subscription_groups, record_version, remedy) in
+        [(Some(SubscriptionGroups::default()), 3, "use wire_version 1"), (None, 4, "use 2 or 3")]
+    {
+        let mut config = Options { subscription_groups, ..piped(1) }.with_wire_version(WireVersion::V2);
+        config.record_version = record_version;
+        assert!(Cluster::start_with(config).await.unwrap_err().to_string().contains(remedy));
     }
 }
 

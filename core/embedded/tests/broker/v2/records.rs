@@ -1,7 +1,7 @@
 //! Publishing, record versions and optional fields.
 
 use cursus_embedded::control_port::Session;
-use cursus_embedded::{Compression, Options};
+use cursus_embedded::{ClusterConfig, Compression};
 use cursus_wire::binary::frame::Envelope;
 use cursus_wire::binary::record::{Entry, RecordVersion};
 use cursus_wire::binary::{CommandId, batch};
@@ -13,7 +13,9 @@ use crate::client::piped;
 #[tokio::test(start_paused = true)]
 async fn a_record_has_the_optional_fields_of_its_version() {
     for (record_version, event_id) in [(2, None), (3, Some(&b"e"[..]))] {
-        let cluster = start_with(Options { record_version, ..piped(1) }).await;
+        let mut config = ClusterConfig::from(piped(1));
+        config.record_version = record_version;
+        let cluster = start_with(config).await;
         let session = Session::new(cluster.clone());
         let produce = async |fields: &str| {
             let arguments = json!({ "topic": "t", "partition": 1, "value": "v", "fields": fields });

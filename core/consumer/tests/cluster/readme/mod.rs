@@ -1,0 +1,67 @@
+//! Runs the README's Rust program in a child process, and stops it with SIGINT as a user would.
+#![cfg(unix)]
+#![allow(clippy::print_stdout)]
+
+use std::process::Stdio;
+
+use cursus_embedded::{Cluster, Options, WireVersion};
+use tokio::io::{AsyncBufReadExt, BufReader};
+use tokio::process::Command;
+
+use crate::common::soon;
+
+include!("program.rs");
+
+/// The broker addresses, which are set only in the child process.
+fn brokers() -> Option<String> {
+    std::env::var("README_BROKERS").ok()
+}
+
+#[test]
+fn program_matches_the_readme_except_for_its_address() {
+    let program = include_str!("program.rs").replace("brokers()", "\"127.0.0.1:9000\"");
+    let readme = include_str!("../../../../../README.md");
+    assert!(readme.contains(&format!("\n{program}```")), "copy the README's Rust program to readme/program.rs");
+}
+
+#[test]
+fn program_runs_on_both_wire_versions() {
+    if brokers().is_some() {
+        // End the line on which the test harness may have printed the test's name.
+        println!();
+        return main().unwrap();
+    }
+    let runtime = tokio::runtime::Runtime::new().unwrap();
+    for version in WireVersion::ALL {
+        runtime.block_on(soon("the program to finish", run(version)));
+    }
+}
+
+async fn run(version: WireVersion) {
+    let cluster = Cluster::start_with(Options::default().with_wire_version(version)).await.unwrap();
+    cluster.create_topic("orders", 1).unwrap();
+    cluster.fill("orders", 5, 30).unwrap();
+    let mut child = Command::new(std::env::current_exe().unwrap())
+        .args(["--exact", "readme::program_runs_on_both_wire_versions", "--nocapture"])
+        .env("README_BROKERS", cluster.brokers().join(","))
+        .stdout(Stdio::piped())
+        .kill_on_drop(true)
+        .spawn()
+        .unwrap();
+    let mut lines = BufReader::new(child.stdout.take().unwrap()).lines();
+    let mut offset = 0;
+    while offset < 5 {
+        let line = lines.next_line().await.unwrap().expect("the program exited early");
+        if line.starts_with("orders") {
+            assert_eq!(line, format!("orders-0@{offset}: 30 bytes"));
+            offset += 1;
+        }
+    }
+
+    let interrupt = format!("kill -INT {}", child.id().unwrap());
+    assert!(Command::new("sh").args(["-c", &interrupt]).status().await.unwrap().success());
+    assert!(child.wait().await.unwrap().success());
+    // The signal can arrive before the loop marks the last record as processed.
+    assert!(matches!(cluster.committed("billing", "orders")[&0], 4 | 5), "{cluster:?}");
+    assert!(cluster.group("billing").unwrap().members.is_empty(), "{cluster:?}");
+}
