@@ -1,4 +1,4 @@
-//! What reading costs, counted: allocations, and reads from sockets. Time is for `make bench`, where there are others to hold it against.
+//! Counts the allocations and socket calls of reading. `make bench` measures time.
 
 use std::io;
 use std::net::SocketAddr;
@@ -14,7 +14,7 @@ use cursus_net::{BoxFuture, Listener, Network, Socket, Tcp};
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::runtime::Builder;
 
-/// The network, and how often anything was read from it or written to it: each time is a call to the operating system.
+/// A network that counts socket reads and writes, each of which is a system call.
 #[derive(Clone, Default)]
 struct Counted(Arc<AtomicU64>);
 
@@ -62,7 +62,7 @@ impl AsyncWrite for CountedSocket {
 const RECORDS: usize = 200_000;
 
 #[test]
-fn no_record_costs_an_allocation_or_a_call_of_its_own() {
+fn no_allocation_or_system_call_is_made_per_record() {
     for (mode, partitions) in [("polling", 1), ("polling", 50), ("streaming", 1), ("streaming", 50)] {
         // The cluster has threads of its own, whose work isn't counted.
         let theirs = Builder::new_multi_thread().worker_threads(1).enable_all().build().unwrap();
@@ -90,7 +90,7 @@ fn no_record_costs_an_allocation_or_a_call_of_its_own() {
         });
         let (calls, allocations) = (calls.0.load(Ordering::Relaxed) - before, allocated.count_total);
         let what = format!("{mode}, {partitions} partitions: {allocations} allocations, {calls} calls, {polls} polls");
-        // A poll has a batch to make, and frames come in large pieces: neither grows with the records in them.
+        // Allocations scale with polls and system calls with frames, not with records.
         assert!(allocations < 30 * polls && calls < RECORDS as u64 / 100, "{what}");
         ours.block_on(consumer.close(None));
         theirs.block_on(cluster.stop());

@@ -1,5 +1,5 @@
-//! Brokers that mean harm, or whoever stands before them: whatever they send, a consumer neither crashes nor hangs, takes a bounded amount of
-//! memory, and once they are honest again every record is read, in order and once.
+//! Malicious brokers. Whatever they send, a consumer must not crash, hang or use unbounded memory. Once the attack
+//! stops, it must read every record once and in order.
 
 #[path = "hostile/peer.rs"]
 mod peer;
@@ -15,11 +15,11 @@ use cursus_embedded::Cluster;
 use peer::{Act, between, framed};
 use tokio::time::{Instant, timeout};
 
-/// A frame and what is read ahead of it, twice: there are two partitions. The cluster is in the same process, and counted too.
-const MOST_MEMORY: u64 = 48 << 20;
+/// The memory limit: a frame plus read-ahead for each of two partitions, and the in-process cluster.
+const MAX_MEMORY: u64 = 48 << 20;
 
-/// What harm is done, to the replies of which command, and whether all is well once it isn't done any more. Some lies can't be told from the truth:
-/// a group that has committed the last offset there is has nothing left to read.
+/// A way to tamper with the replies to some commands. `heals` says whether the consumer must recover afterwards; it
+/// cannot if the forged reply is plausible, such as a very high committed offset.
 struct Attack {
     name: &'static str,
     on: &'static [&'static str],
@@ -31,12 +31,12 @@ fn text(body: impl AsRef<[u8]>) -> Act {
     Act::Send(framed(body))
 }
 
-/// The reply with something done to its text.
+/// Sends the reply with its text transformed.
 fn altered(reply: &Bytes, alter: impl Fn(&str) -> String) -> Act {
     text(alter(&String::from_utf8_lossy(reply)))
 }
 
-/// With every number replaced.
+/// Sends the reply with every number replaced.
 fn numbered(reply: &Bytes, number: &str) -> Act {
     altered(reply, |text| {
         let (mut out, mut in_number) = (String::new(), false);
@@ -52,7 +52,7 @@ fn numbered(reply: &Bytes, number: &str) -> Act {
     })
 }
 
-/// All that a consumer asks on its way from the first connection to the last commit.
+/// Every command that a consumer sends between connecting and committing.
 const ALL: &[&str] = &[
     "NEGOTIATE",
     "METADATA",
@@ -70,7 +70,7 @@ const READS: &[&str] = &["CONSUME", "STREAM"];
 const JOINS: &[&str] = &["JOIN_GROUP", "SYNC_GROUP"];
 
 const ATTACKS: &[Attack] = &[
-    Attack { name: "a length beyond any frame's", on: ALL, heals: true, act: |_| Act::Send(vec![0xff; 8]) },
+    Attack { name: "an oversized frame length", on: ALL, heals: true, act: |_| Act::Send(vec![0xff; 8]) },
     Attack {
         name: "a frame that ends early",
         on: ALL,
@@ -78,7 +78,7 @@ const ATTACKS: &[Attack] = &[
         act: |_| Act::Send(b"\0\xff\xff\xff\xba\x7c".to_vec()),
     },
     Attack {
-        name: "nothing in a frame",
+        name: "an empty frame",
         on: ALL,
         heals: true,
         act: |reply| Act::Send([framed(""), framed(reply)].concat()),
@@ -92,7 +92,7 @@ const ATTACKS: &[Attack] = &[
         heals: true,
         act: |reply| Act::Send([framed("OK"), framed(reply)].concat()),
     },
-    Attack { name: "signs of life without end", on: &["STREAM"], heals: false, act: |_| Act::Flood(framed("")) },
+    Attack { name: "endless keep-alives", on: &["STREAM"], heals: false, act: |_| Act::Flood(framed("")) },
     Attack { name: "a text instead of records", on: READS, heals: true, act: |_| text("OK") },
     Attack {
         name: "records instead of a text",
@@ -102,7 +102,7 @@ const ATTACKS: &[Attack] = &[
     },
     Attack { name: "a text that begins like records", on: READS, heals: true, act: |_| text(b"\xba\x7cERROR: no") },
     Attack {
-        name: "records that count more than there are",
+        name: "an excessive record count",
         on: READS,
         heals: true,
         act: |reply| {
@@ -113,13 +113,13 @@ const ATTACKS: &[Attack] = &[
         },
     },
     Attack {
-        name: "a leader that is always another",
+        name: "endless leader redirects",
         on: READS,
         heals: true,
         act: |_| text("ERROR: NOT_LEADER LEADER_IS 127.0.0.1:1"),
     },
     Attack {
-        name: "a coordinator that is always another",
+        name: "endless coordinator redirects",
         on: JOINS,
         heals: true,
         act: |_| text("ERROR: NOT_COORDINATOR host=127.0.0.1 port=1"),
@@ -148,22 +148,22 @@ const ATTACKS: &[Attack] = &[
         heals: true,
         act: |reply| numbered(reply, "18446744073709551616"),
     },
-    Attack { name: "what is no text", on: ALL, heals: true, act: |reply| text([&reply[..], b" x=\xff\xfe"].concat()) },
-    Attack { name: "an error that is no text", on: ALL, heals: true, act: |_| text(b"ERROR: \xff\xfe\xfd") },
+    Attack { name: "invalid UTF-8", on: ALL, heals: true, act: |reply| text([&reply[..], b" x=\xff\xfe"].concat()) },
+    Attack { name: "a non-UTF-8 error", on: ALL, heals: true, act: |_| text(b"ERROR: \xff\xfe\xfd") },
     Attack {
-        name: "an error that clears the screen",
+        name: "terminal escapes in an error",
         on: ALL,
         heals: true,
         act: |_| text("ERROR: \x1b[2J k\x07=\x1b[2J"),
     },
     Attack {
-        name: "a stream that ends by clearing the screen",
+        name: "terminal escapes in a close reason",
         on: &["STREAM"],
         heals: true,
         act: |_| text(format!("STREAM_CONTROL type=CLOSE reason=\"\\x1b[2J{}\"", "x".repeat(100_000))),
     },
     Attack {
-        name: "names that clear the screen",
+        name: "terminal escapes in names",
         on: ALL,
         heals: true,
         act: |reply| altered(reply, |text| text.replace("127.0.0.1", "\x1b[2J").replace("member=", "member=\x1b[2J")),
@@ -179,13 +179,13 @@ const ATTACKS: &[Attack] = &[
 fn consumer(broker: &str, mode: &str) -> Consumer {
     let settings = Settings::builder().brokers(broker).topic("t").group_id("g").mode(mode).enable_auto_commit(false);
     let settings = settings.heartbeat_interval_ms(50u64).retry_backoff_ms(10u64).retry_backoff_max_ms(100u64);
-    // What is never answered isn't waited for for long.
+    // Use a short timeout, since some attacks leave requests unanswered.
     let settings = settings.request_timeout_ms(500u64).fetch_wait_ms(50u64).max_buffered_bytes(1u64 << 20);
     Consumer::new(settings.build().unwrap(), Environment::current())
 }
 
-/// What goes to logs and screens is short, and text alone.
-fn is_tidy(name: &str, consumer: &Consumer) {
+/// Asserts that the reported errors are short and free of control characters.
+fn assert_printable(name: &str, consumer: &Consumer) {
     let statistics = consumer.statistics();
     let mut texts = statistics.given_up;
     texts.extend([statistics.last_error, statistics.member, statistics.coordinator].into_iter().flatten());
@@ -196,16 +196,16 @@ fn is_tidy(name: &str, consumer: &Consumer) {
     }
 }
 
-/// Runs on this thread alone, and looks at what memory that takes.
+/// Runs `work` on this thread and checks its peak memory use.
 fn bounded(name: &str, work: impl Future<Output = ()>) {
     let taken = allocation_counter::measure(|| {
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
         runtime.block_on(work);
     });
-    assert!(taken.bytes_max < MOST_MEMORY, "{name}: {} bytes", taken.bytes_max);
+    assert!(taken.bytes_max < MAX_MEMORY, "{name}: {} bytes", taken.bytes_max);
 }
 
-/// Every record, each once and in order, whatever was tried before.
+/// Reads all records, and asserts that they arrive once and in order.
 async fn read_all(name: &str, consumer: &Consumer) {
     let mut next = [0, 0];
     let reading = async {
@@ -218,7 +218,7 @@ async fn read_all(name: &str, consumer: &Consumer) {
                         next[partition] += 1;
                     }
                 }
-                // What was read before is void, and comes again.
+                // After a rebalance, the uncommitted records are redelivered.
                 Err(error) if error.kind() == ErrorKind::Rebalancing => next = [0, 0],
                 Err(error) => panic!("{name}: {error:?}"),
             }
@@ -228,13 +228,13 @@ async fn read_all(name: &str, consumer: &Consumer) {
     assert!(read.is_ok(), "{name}: read up to {next:?}; {:#?}", consumer.statistics());
 }
 
-/// It says that it has committed once it has, and can be tried until then.
+/// Retries a commit until it succeeds, and checks that the cluster has stored it.
 async fn commit_all(name: &str, cluster: &Cluster, consumer: &Consumer) {
     let committing = async {
         loop {
             match consumer.commit(Commit::All, Some(Duration::from_secs(1))).await {
                 Ok(()) => break,
-                // What was read is void, and comes again.
+                // After a rebalance, the uncommitted records are redelivered.
                 Err(error) if error.kind() == ErrorKind::Rebalancing => read_all(name, consumer).await,
                 Err(_) => {}
             }
@@ -244,14 +244,14 @@ async fn commit_all(name: &str, cluster: &Cluster, consumer: &Consumer) {
     assert_eq!(cluster.committed("g", "t"), BTreeMap::from([(0, 50), (1, 50)]), "{name}");
 }
 
-/// Each attack on its own, several at a time: most of it is waiting.
+/// Runs each attack separately. Several run in parallel, because they mostly wait.
 fn each(mode: &'static str, run: impl AsyncFn(&'static Attack, &'static str, &'static str) + Sync) {
     let is_read = |command: &str| READS.contains(&command);
     let cases = ATTACKS.iter().flat_map(|attack| attack.on.iter().map(move |command| (attack, *command)));
     let is_asked = |command: &str| match mode {
         "polling" => command != "STREAM",
         "streaming" => command != "CONSUME",
-        // What doesn't read is the same in every mode.
+        // Commands other than fetches do not depend on the mode, so one mode covers them.
         _ => is_read(command),
     };
     let cases = Mutex::new(cases.filter(|(_, command)| is_asked(command)));
@@ -284,7 +284,7 @@ fn heals(mode: &'static str) {
         let consumer = consumer(&broker, mode);
         read_all(name, &consumer).await;
         commit_all(name, &cluster, &consumer).await;
-        is_tidy(name, &consumer);
+        assert_printable(name, &consumer);
         consumer.close(None).await;
         cluster.stop().await;
     });
@@ -299,7 +299,7 @@ fn lasts(mode: &'static str) {
         for _ in 0..5 {
             let polled = timeout(Duration::from_secs(5), consumer.poll(Some(Duration::from_millis(100)))).await;
             assert!(polled.is_ok(), "{name}: a poll of 100 ms took over 5 s");
-            is_tidy(name, &consumer);
+            assert_printable(name, &consumer);
         }
         let asked = cluster.requests().len();
         assert!(asked < 2_000, "{name}: {asked} requests in {:?}", begun.elapsed());
@@ -310,32 +310,32 @@ fn lasts(mode: &'static str) {
 }
 
 #[test]
-fn a_consumer_recovers_from_whatever_a_broker_said_while_polling() {
+fn consumer_recovers_from_attacks_in_polling_mode() {
     heals("polling");
 }
 
 #[test]
-fn a_consumer_recovers_from_whatever_a_broker_said_while_streaming() {
+fn consumer_recovers_from_attacks_in_streaming_mode() {
     heals("streaming");
 }
 
 #[test]
-fn a_consumer_recovers_from_whatever_a_broker_said_while_it_changed_its_way_of_reading() {
+fn consumer_recovers_from_attacks_in_auto_mode() {
     heals("auto");
 }
 
 #[test]
-fn harm_without_end_keeps_neither_a_poll_nor_close_while_polling() {
+fn endless_attacks_block_neither_poll_nor_close_in_polling_mode() {
     lasts("polling");
 }
 
 #[test]
-fn harm_without_end_keeps_neither_a_poll_nor_close_while_streaming() {
+fn endless_attacks_block_neither_poll_nor_close_in_streaming_mode() {
     lasts("streaming");
 }
 
 #[test]
-fn harm_without_end_keeps_neither_a_poll_nor_close_while_it_changes_its_way_of_reading() {
+fn endless_attacks_block_neither_poll_nor_close_in_auto_mode() {
     lasts("auto");
 }
 
@@ -363,7 +363,7 @@ fn old_records(mode: &'static str) {
                 offsets.extend(batch.iter().map(|record| (record.partition().partition, record.offset())));
             }
         };
-        timeout(Duration::from_secs(30), reading).await.expect("what is new");
+        timeout(Duration::from_secs(30), reading).await.expect("the new records");
         offsets.sort_unstable();
         assert_eq!(offsets, (0..2).flat_map(|p| (50..60).map(move |offset| (p, offset))).collect::<Vec<_>>());
         consumer.close(None).await;

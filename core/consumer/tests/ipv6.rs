@@ -1,4 +1,4 @@
-//! Brokers on IPv6: their addresses are full of what separates words, lists and ports elsewhere.
+//! Brokers on IPv6, whose addresses contain colons and brackets that are separators elsewhere in the protocol.
 
 #[path = "cluster/common.rs"]
 mod common;
@@ -22,13 +22,13 @@ async fn cluster_on_ipv6(brokers: usize, advertised_host: Option<&str>) -> Clust
 }
 
 fn consumer_in(mode: &str, cluster: &Cluster) -> Consumer {
-    // A stream isn't told that its leader has changed: METADATA is. A poll is redirected, and has to do with that.
+    // Streams detect a leader change only by a metadata refresh. Polling must manage with redirects alone.
     let refresh: u64 = if mode != "polling" { 100 } else { 600_000 };
     let settings = settings(cluster, &[("mode", mode.into()), ("metadata_refresh_ms", refresh.into())]);
     Consumer::new(settings, Environment::current())
 }
 
-/// Whether everybody is known by the address at which it is now.
+/// Whether the consumer has the current addresses of the coordinator and all leaders.
 fn is_found(cluster: &Cluster, consumer: &Consumer) -> bool {
     let (brokers, now) = (cluster.brokers(), consumer.statistics());
     now.coordinator.as_ref() == Some(&brokers[cluster.coordinator("g")])
@@ -43,7 +43,7 @@ async fn read_moved_committed_and_closed(mode: &'static str, advertised_host: Op
     let consumer = consumer_in(mode, &cluster);
     let mut seen = Seen::default();
     read(&consumer, &mut seen, 60).await;
-    until("leaders and coordinator to be found", &consumer, |c| is_found(&cluster, c)).await;
+    wait_until("leaders and coordinator to be found", &consumer, |c| is_found(&cluster, c)).await;
     let before = consumer.statistics();
     for partition in 0..6 {
         let next = (cluster.leader("t", partition).unwrap() + 1) % 3;
@@ -53,9 +53,9 @@ async fn read_moved_committed_and_closed(mode: &'static str, advertised_host: Op
     cluster.fill("t", 60, 10).unwrap();
     read(&consumer, &mut seen, 120).await;
     seen.assert_exactly_in_order();
-    soon("a commit", consumer.commit(Commit::All, Some(PATIENCE))).await.unwrap();
+    within_timeout("a commit", consumer.commit(Commit::All, Some(TIMEOUT))).await.unwrap();
     assert_eq!(cluster.committed("g", "t"), cluster.end_offsets("t"));
-    until("everybody to be found anew", &consumer, |c| is_found(&cluster, c)).await;
+    wait_until("the new leaders and coordinator", &consumer, |c| is_found(&cluster, c)).await;
     let after = consumer.statistics();
     assert_eq!((&after.member, after.rebalances), (&before.member, 0), "a redirect is no reason to join again");
     closed(&consumer).await;
@@ -66,7 +66,7 @@ async fn one_that_calls_itself_localhost(mode: &'static str) {
     let cluster = cluster_on_ipv6(1, None).await;
     let consumer = consumer_in(mode, &cluster);
     read(&consumer, &mut Seen::default(), 60).await;
-    soon("a commit", consumer.commit(Commit::All, Some(PATIENCE))).await.unwrap();
+    within_timeout("a commit", consumer.commit(Commit::All, Some(TIMEOUT))).await.unwrap();
     assert_eq!(cluster.committed("g", "t"), cluster.end_offsets("t"));
     closed(&consumer).await;
 }

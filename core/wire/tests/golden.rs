@@ -1,4 +1,4 @@
-//! The recorded exchanges of a real broker, through the types and back: the bytes must be the same.
+//! Parses and re-encodes exchanges recorded from a real broker. The bytes must be identical.
 
 use std::collections::BTreeSet;
 
@@ -19,7 +19,7 @@ struct Exchange {
     frames: Vec<(f64, String)>,
 }
 
-/// Every exchange, its name behind the file's: some names are in both.
+/// Loads all exchanges. Each name is prefixed with its file's, since names repeat across files.
 fn exchanges() -> Vec<Exchange> {
     let read = |file: &'static str| {
         let path = format!("{}/../../tests/golden/{file}.jsonl", env!("CARGO_MANIFEST_DIR"));
@@ -41,7 +41,7 @@ fn unhex(text: &str) -> Bytes {
 /// Commands that this project has no use for.
 const FOREIGN: &[&str] = &["cluster/cluster_status", "standalone/describe"];
 
-/// Commands that were wrong on purpose, and what our own parser says to them.
+/// Deliberately invalid commands, with the expected parse errors.
 const MALFORMED: &[(&str, &str)] = &[
     ("standalone/consume_missing_member", "CONSUME: member= is missing"),
     ("standalone/consume_bad_isolation", "CONSUME: isolation=\"bogus\" is not read_committed or read_uncommitted"),
@@ -65,7 +65,7 @@ const MALFORMED: &[(&str, &str)] = &[
     ("transactions/negotiated_no_offsets", "\"generation=1\" is not P<partition>:<offset>"),
 ];
 
-/// What each recorded error means to a client.
+/// The expected classification of each recorded error.
 fn meanings() -> Vec<(&'static str, Meaning)> {
     let mismatch = |current| Meaning::GenerationMismatch { current };
     let leader = |address: &str| Meaning::NotLeader(Some(address.to_owned()));
@@ -173,7 +173,7 @@ fn meanings() -> Vec<(&'static str, Meaning)> {
     ]
 }
 
-/// A text reply through its type and back.
+/// Parses and re-encodes a text reply.
 fn text_again<T: TextReply>(body: &Bytes) -> Result<Bytes, ReplyError> {
     T::parse(body).map(|reply| reply.to_text().into())
 }
@@ -184,7 +184,7 @@ fn batch_again(batch: &RecordBatch) -> Bytes {
     batch::encode(batch.topic(), batch.partition(), acks, batch.idempotent(), &records)
 }
 
-/// A reply through the type that its command has for it, and back.
+/// Parses and re-encodes a reply as its command's reply type.
 fn again(command: &Command, body: &Bytes) -> Result<Bytes, ReplyError> {
     macro_rules! by_type {
         ($($name:ident)*) => {
@@ -228,11 +228,11 @@ fn every_request_is_rebuilt_byte_for_byte() {
             }
         }
     }
-    assert_eq!(excused.len(), FOREIGN.len() + MALFORMED.len(), "every excuse is of a recorded exchange");
+    assert_eq!(excused.len(), FOREIGN.len() + MALFORMED.len(), "every exemption must match a recorded exchange");
 }
 
 #[test]
-fn every_reply_goes_through_its_type_and_back() {
+fn every_reply_round_trips() {
     let mut checked = 0;
     for Exchange { name, request, response, response_text, frames, .. } in exchanges() {
         let Ok(command) = Command::parse(&request) else { continue };
@@ -261,7 +261,7 @@ fn every_error_has_its_meaning() {
         let at = meanings.iter().position(|(of, _)| *of == name).unwrap_or_else(|| panic!("{name} has no meaning"));
         assert_eq!(error.meaning(), meanings.swap_remove(at).1, "{name}");
     }
-    assert!(meanings.is_empty(), "{meanings:?} are of no recorded error");
+    assert!(meanings.is_empty(), "{meanings:?} match no recorded error");
 }
 
 #[test]

@@ -1,27 +1,27 @@
-//! Bytes that mean harm: nothing panics, nothing takes memory beyond what the frame's length justifies, and the error says
-//! what was wrong and where.
+//! Malicious input. Parsers must not panic or allocate more than the frame's length justifies, and their errors must
+//! locate the problem.
 
 mod memory;
 
 use bytes::{Bytes, BytesMut};
 use cursus_wire::reply::*;
 use cursus_wire::{BrokerError, Command, Record, RecordBatch, Reply, ReplyError, batch, frame};
-use memory::{fair_for_text, most_allocated};
+use memory::{peak_allocation, text_memory_limit};
 use proptest::collection::vec;
 use proptest::prelude::*;
 use proptest::sample::{Index, select};
 
-/// A batch is kept as its frame and four bytes a record, of which none has fewer than 48.
-fn fair_for_batch(length: usize) -> usize {
+/// The memory limit for a batch's index: four bytes per record, where a record has at least 48 bytes.
+fn batch_memory_limit(length: usize) -> usize {
     length / batch::SMALLEST_RECORD * 4 + 1024
 }
 
-/// Reads a body as everything that it could be, and asserts of each that it took a fair amount of memory.
+/// Parses a body as every reply and command type, and checks the memory use of each.
 fn read_as_everything(body: &Bytes) {
     macro_rules! replies {
         ($($reply:ident)*) => {$({
-            let most = most_allocated(|| $reply::parse(body));
-            let fair = fair_for_text(body.len());
+            let most = peak_allocation(|| $reply::parse(body));
+            let fair = text_memory_limit(body.len());
             assert!(most <= fair, "{} took {most} bytes for {}: {:?}", stringify!($reply), body.len(), start_of(body));
         })*};
     }
@@ -31,16 +31,16 @@ fn read_as_everything(body: &Bytes) {
         RecordStaged OffsetsStaged TransactionEnded TransactionStatus Capabilities BrowsePage
     }
     if RecordBatch::is_batch(body) {
-        let most = most_allocated(|| (RecordBatch::parse(body.clone()), RecordBatch::parse_published(body.clone())));
-        assert!(most <= 2 * fair_for_batch(body.len()), "a batch took {most} bytes for {}", body.len());
+        let most = peak_allocation(|| (RecordBatch::parse(body.clone()), RecordBatch::parse_published(body.clone())));
+        assert!(most <= 2 * batch_memory_limit(body.len()), "a batch took {most} bytes for {}", body.len());
     }
-    let most = most_allocated(|| {
+    let most = peak_allocation(|| {
         let _ = frame::take(&mut BytesMut::from(&body[..]));
         let _ = frame::open_envelope(body).map(|(_, text)| Command::parse(text).map(drop));
         let text = String::from_utf8_lossy(body);
         let _ = (Command::parse(&text), BrokerError::parse(&text).map(|error| error.map(|e| e.meaning())));
     });
-    assert!(most <= fair_for_text(body.len()), "a command took {most} bytes for {}", body.len());
+    assert!(most <= text_memory_limit(body.len()), "a command took {most} bytes for {}", body.len());
 }
 
 fn start_of(body: &[u8]) -> String {
@@ -92,13 +92,13 @@ fn every_truncation_of_a_batch_is_an_error_that_says_where() {
 }
 
 #[test]
-fn truncations_of_texts_are_read_without_harm() {
+fn truncated_texts_are_parsed_safely() {
     for body in recorded().iter().filter(|body| !RecordBatch::is_batch(body)) {
         (0..=body.len()).step_by(1 + body.len() / 50).for_each(|end| read_as_everything(&body.slice(..end)));
     }
 }
 
-/// A batch of two records and where its numbers stand.
+/// Returns a batch of two records, with the positions of its count and its first value length.
 fn two_records() -> (Vec<u8>, usize, usize) {
     let record = |offset| Record { offset, producer_id: b"p", key: b"key", value: b"value", ..Record::default() };
     let body = batch::encode("topic", 3, "1", false, &[record(7), record(8)]);
@@ -108,7 +108,7 @@ fn two_records() -> (Vec<u8>, usize, usize) {
 }
 
 #[test]
-fn a_lying_number_is_an_error_that_says_what_and_where() {
+fn invalid_batch_field_is_reported_with_its_position() {
     let says = |change: &dyn Fn(&mut Vec<u8>), problem: &str| {
         let (mut body, ..) = two_records();
         change(&mut body);
@@ -146,7 +146,7 @@ fn a_batch_over_the_frame_limit_is_refused_before_it_is_read() {
     assert_eq!(RecordBatch::parse(of(&value[1..])).unwrap().frame().len(), frame::MAX_BODY);
     let body = of(&value);
     let mut error = None;
-    let most = most_allocated(|| error = RecordBatch::parse(body).err());
+    let most = peak_allocation(|| error = RecordBatch::parse(body).err());
     assert!(error.expect("over the limit").problem.contains("over the limit"));
     assert!(most < 1024, "{most}");
 }
@@ -185,15 +185,15 @@ fn long_texts_of_short_words_cost_a_small_multiple() {
 }
 
 #[test]
-fn a_full_batch_of_the_smallest_records_costs_a_twelfth() {
+fn batch_index_is_at_most_a_twelfth_of_the_frame() {
     let records: Vec<Record<'_>> = (0..20_000).map(|offset| Record { offset, ..Record::default() }).collect();
     let body = batch::encode("t", 0, "1", false, &records);
-    let most = most_allocated(|| RecordBatch::parse(body.clone()).expect("a batch").len());
-    assert!(most <= fair_for_batch(body.len()), "{most} for {}", body.len());
+    let most = peak_allocation(|| RecordBatch::parse(body.clone()).expect("a batch").len());
+    assert!(most <= batch_memory_limit(body.len()), "{most} for {}", body.len());
 }
 
 #[test]
-fn a_reply_that_makes_no_sense_is_named_with_its_problem() {
+fn malformed_reply_is_quoted_with_its_problem() {
     let says = |error: ReplyError| error.to_string();
     let body = |text: &str| Bytes::copy_from_slice(text.as_bytes());
     assert_eq!(
@@ -237,7 +237,7 @@ proptest! {
     }
 
     #[test]
-    fn random_bytes_behind_a_batch_s_first_two_do_no_harm(body in vec(any::<u8>(), 0..300)) {
+    fn random_bytes_after_the_batch_magic_are_parsed_safely(body in vec(any::<u8>(), 0..300)) {
         read_as_everything(&batch::MAGIC.into_iter().chain(body).collect());
     }
 

@@ -1,4 +1,4 @@
-//! What is written is what is read back: every command, every reply, errors and batches.
+//! Round-trip property tests for all commands, replies, errors and batches.
 
 use std::fmt::Debug;
 
@@ -218,9 +218,9 @@ proptest! {
         }
     }
 
-    /// Whatever a name is made from, a command of it has the words it should have, or there is no name.
+    /// Any input is either rejected as a name or yields a command with the expected arguments.
     #[test]
-    fn a_name_never_becomes_another_word(evil in "(?s).{0,12}|[ =\"'\\[,]|m\\s+generation=9|x\nLEAVE_GROUP topic=t|x message=y") {
+    fn name_cannot_inject_an_argument(evil in "(?s).{0,12}|[ =\"'\\[,]|m\\s+generation=9|x\nLEAVE_GROUP topic=t|x message=y") {
         let (Ok(topic), Ok(group), Ok(member)) = (Topic::new(&evil), Group::new(&evil), Member::new(&evil)) else {
             prop_assert!(Topic::new(&evil).is_err() && Group::new(&evil).is_err() && Member::new(&evil).is_err());
             return Ok(());
@@ -393,7 +393,7 @@ proptest! {
         (topic, partition, idempotent) in (name::<Topic>(), 0..=i32::MAX as u32, any::<bool>()),
         mut owned in vec(owned(), 0..12),
     ) {
-        // As drawn, the offsets are steps: made to rise.
+        // Treat the generated offsets as increments, so that they increase.
         owned.iter_mut().fold(0, |sum, record| { record.0 += sum; record.0 });
         let records: Vec<Record<'_>> = owned.iter().map(borrowed).collect();
         let frame = batch::encode(topic.as_str(), partition, "1", idempotent, &records);
@@ -416,7 +416,7 @@ proptest! {
             prop_assert_eq!(parsed.position_of(record.offset), i);
             prop_assert_eq!(parsed.position_of(record.offset + 1), i + 1);
         }
-        // A broker serves records as it keeps them: a head, then their bytes.
+        // A broker builds a reply from a header and the stored record bytes.
         let mut served = BytesMut::new();
         let head = batch::Head {
             topic: topic.as_str(),

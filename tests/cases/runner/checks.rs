@@ -1,4 +1,4 @@
-//! How what is there is compared with what should be, and waited for.
+//! Compares actual and expected values, and waits for them to match.
 
 use std::time::Duration;
 
@@ -16,7 +16,7 @@ pub(crate) fn numbers(partitions: &[TopicPartition]) -> Vec<u32> {
     numbers
 }
 
-/// Looks at a consumer until what is found is right.
+/// Repeats a check on a consumer until it passes or times out.
 pub(crate) async fn becomes(
     consumer: &Consumer,
     within: Duration,
@@ -27,7 +27,7 @@ pub(crate) async fn becomes(
         let changed = consumer.driver().changed();
         match look() {
             Err(problem) if Instant::now() >= deadline => return Err(problem),
-            // Not every statistic wakes pollers: the time limit only bounds how late it is seen.
+            // Also recheck periodically, because not every statistics change sends a notification.
             Err(_) => drop(timeout(Duration::from_millis(10), changed).await),
             Ok(()) => return Ok(()),
         }
@@ -35,14 +35,14 @@ pub(crate) async fn becomes(
 }
 
 impl World {
-    /// The same of the cluster.
+    /// Repeats a check on the cluster until it passes or times out.
     pub(crate) async fn cluster_becomes(
         &self,
         within: Duration,
         mut look: impl FnMut(&Self) -> Result<(), String>,
     ) -> Result<(), String> {
         let mut last = Ok(());
-        let right = self.cluster.wait_for("what a step expects", |_| {
+        let right = self.cluster.wait_for("the step's condition", |_| {
             last = look(self);
             last.is_ok()
         });
@@ -50,16 +50,16 @@ impl World {
         last
     }
 
-    /// Whether an error is the one that was to come, or none.
+    /// Checks a result against the expected error, or against success if none is expected.
     pub(crate) fn outcome(&self, result: Result<(), &Error>, expected: Option<&Failure>) -> Result<(), String> {
         let (error, expected) = match (result, expected) {
             (Ok(()), None) => return Ok(()),
             (Err(error), None) => return Err(format!("it failed with {error:?}")),
-            (Ok(()), Some(expected)) => return Err(format!("it went well, and {} was to come", expected.code)),
+            (Ok(()), Some(expected)) => return Err(format!("expected {}, but the call succeeded", expected.code)),
             (Err(error), Some(expected)) => (error, expected),
         };
         if error.kind().row().name != expected.code {
-            return Err(format!("{} was to come, and it was {error:?}", expected.code));
+            return Err(format!("expected {}, but got {error:?}", expected.code));
         }
         let lists = [("stale", &expected.stale, error.stale()), ("owned", &expected.owned, error.still_owned())];
         for (what, expected, found) in lists {
@@ -75,14 +75,14 @@ impl World {
         }
     }
 
-    /// Whether a value is right.
+    /// Applies a check to a value.
     pub(crate) fn check(&self, what: &str, found: &Value, check: &Check) -> Result<(), String> {
         let remembered = |name: &str| {
             let value = locked(&self.remembered).get(name).cloned();
             value.ok_or_else(|| format!("nothing was remembered as {name:?}"))
         };
         let number = found.as_f64();
-        #[expect(clippy::cast_precision_loss, reason = "no case counts that far")]
+        #[expect(clippy::cast_precision_loss, reason = "values in cases are small")]
         let right = match check {
             Check::Equal(value) => found == value,
             Check::AtLeast(least) => number.is_some_and(|number| number >= *least as f64),
@@ -96,7 +96,7 @@ impl World {
     }
 }
 
-/// The same for a plain value.
+/// Checks two values for equality.
 pub(crate) fn equal(what: &str, found: &Value, expected: &Value) -> Result<(), String> {
     if found == expected { Ok(()) } else { Err(format!("{what} is {found}, and should be {expected}")) }
 }

@@ -1,4 +1,4 @@
-//! The steps that are about the cluster.
+//! Steps that control or inspect the cluster.
 
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -11,7 +11,7 @@ use serde_json::Value;
 use crate::format::{GroupCommitted, Produce, Requests, Step};
 use crate::world::{World, locked, within};
 
-/// The value of a record: its place, so that it can be told whether it is the right one, and dots up to a size.
+/// Builds a record value that encodes its topic, partition and offset, padded with dots to `size`.
 pub(crate) fn value(topic: &str, partition: u32, offset: u64, size: usize) -> Vec<u8> {
     let mut value = format!("{topic}-{partition}@{offset}").into_bytes();
     value.resize(value.len().max(size), b'.');
@@ -29,7 +29,7 @@ pub(crate) fn records(
 }
 
 impl World {
-    /// Does a step of the cluster; nothing where it is none.
+    /// Runs a cluster step. Returns `None` for any other step.
     pub(crate) async fn cluster_step(self: &Arc<Self>, step: &Step) -> Option<Result<(), String>> {
         let cluster = &self.cluster;
         let done = |result: Result<(), ControlError>| result.map_err(|error| error.to_string());
@@ -62,7 +62,7 @@ impl World {
                 Ok(())
             }
             Step::Hold(step) => {
-                // Failing it no times changes nothing, and tells whether there is such a command.
+                // Injecting zero failures only validates the command name.
                 if let Err(error) = cluster.fail_next(&step.command, 0, "") {
                     return Some(Err(error.to_string()));
                 }
@@ -76,7 +76,7 @@ impl World {
                 let hold = locked(&self.holds).get(&step.hold).cloned();
                 let Some(hold) = hold else { return Some(Err(format!("there is no hold {:?}", step.hold))) };
                 let reached = tokio::time::timeout(within(step.within_ms), hold.reached()).await;
-                reached.map_err(|_| "no request has come to be held".to_owned())
+                reached.map_err(|_| "no request reached the hold".to_owned())
             }
             Step::Release(step) => match locked(&self.holds).remove(&step.hold) {
                 Some(_) => Ok(()),
@@ -114,7 +114,7 @@ impl World {
 
     fn expire(&self, consumer: &str) -> Result<(), String> {
         let reader = self.reader(consumer)?;
-        let member = reader.consumer.statistics().member.ok_or_else(|| format!("{consumer:?} is no member yet"))?;
+        let member = reader.consumer.statistics().member.ok_or_else(|| format!("{consumer:?} has not joined yet"))?;
         self.cluster.expire_member(&reader.group, &member).map_err(|error| error.to_string())
     }
 
@@ -132,7 +132,7 @@ impl World {
     }
 
     async fn requests(&self, step: &Requests) -> Result<(), String> {
-        // A word that is no command's name would never be counted.
+        // Validate the command name, since a misspelled one would always count zero requests.
         self.cluster.fail_next(&step.command, 0, "").map_err(|error| error.to_string())?;
         self.cluster_becomes(within(step.within_ms), |world| {
             let requests = world.cluster.requests();

@@ -1,4 +1,4 @@
-//! The steps that are about consumers.
+//! Steps that start, poll, commit, close and inspect consumers.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
@@ -14,11 +14,11 @@ use crate::cluster::value;
 use crate::format::{Assigned, PollUntilError, Read, ReadTogether, Statistics, Step};
 use crate::world::{Reader, World, locked, within};
 
-/// How long one of several consumers that are read in turn may wait.
+/// The poll timeout when several consumers are polled in turn.
 pub(crate) const TURN: Duration = Duration::from_millis(50);
 
 impl World {
-    /// Does a step of a consumer.
+    /// Runs a consumer step.
     pub(crate) async fn consumer_step(self: &Arc<Self>, step: &Step) -> Result<(), String> {
         match step {
             Step::Create(step) => match (self.make(&step.consumer)?, &step.error) {
@@ -53,10 +53,10 @@ impl World {
             Step::Close(step) => {
                 let reader = self.reader(&step.consumer)?;
                 reader.consumer.close(step.timeout_ms.map(Duration::from_millis)).await;
-                reader.hear();
+                reader.collect_events();
                 match reader.consumer.state() {
                     cursus_consumer::State::Closed => Ok(()),
-                    other => Err(format!("it is {other}")),
+                    other => Err(format!("the state is {other}")),
                 }
             }
             Step::Save(step) => {
@@ -73,14 +73,14 @@ impl World {
                 locked(&self.remembered).insert(step.r#as.clone(), found);
                 Ok(())
             }
-            step => match self.moving_step(step).await {
+            step => match self.control_step(step).await {
                 Some(outcome) => outcome,
                 None => self.expectation(step).await,
             },
         }
     }
 
-    /// What a consumer says of itself.
+    /// Runs a step that checks a consumer's state.
     async fn expectation(self: &Arc<Self>, step: &Step) -> Result<(), String> {
         match step {
             Step::State(step) => {
@@ -121,7 +121,7 @@ impl World {
                 let reader = self.reader(&step.consumer)?;
                 let partition = reader.partition(step.partition)?;
                 let found = reader.consumer.committed(&partition, Some(within(step.within_ms))).await;
-                equal("what is committed", &found.map_err(|error| format!("{error:?}"))?.into(), &step.is)
+                equal("the committed offset", &found.map_err(|error| format!("{error:?}"))?.into(), &step.is)
             }
             Step::FatalError(step) => {
                 let reader = self.reader(&step.consumer)?;
@@ -131,7 +131,7 @@ impl World {
                 };
                 becomes(&reader.consumer, within(step.within_ms), look).await
             }
-            step => self.asking_step(step).await,
+            step => self.query_step(step).await,
         }
     }
 
@@ -147,7 +147,7 @@ impl World {
             let batch = reader.poll(left).await;
             let batch = batch.map_err(|error| format!("poll failed before {:?}: {error:?}", next()))?;
             if batch.is_empty() {
-                return Err(format!("what hasn't come begins with {:?}", next()));
+                return Err(format!("records are missing, starting at {:?}", next()));
             }
             for record in batch.iter() {
                 let (partition, offset) = (record.partition().partition, record.offset());
@@ -162,9 +162,9 @@ impl World {
                 match missing.get_mut(&partition).and_then(VecDeque::pop_front) {
                     Some(expected) if expected == offset => {}
                     Some(expected) => {
-                        return Err(format!("{}@{offset} has come instead of {expected}", record.partition()));
+                        return Err(format!("got {}@{offset} instead of {expected}", record.partition()));
                     }
-                    None => return Err(format!("{}@{offset} has come as well", record.partition())),
+                    None => return Err(format!("unexpected extra record {}@{offset}", record.partition())),
                 }
             }
             locked(&reader.read).push(batch.clone());
@@ -173,8 +173,8 @@ impl World {
         Ok(())
     }
 
-    /// Polls several consumers of a group in turn, through any rebalance, until each record of the ranges has come at one of
-    /// them, in this step or one like it before.
+    /// Polls a group's consumers in turn, across rebalances, until each expected record has reached one of them in this
+    /// or an earlier `read_together` step.
     async fn read_together(&self, step: &ReadTogether) -> Result<(), String> {
         let deadline = Instant::now() + within(step.within_ms);
         let readers = step.consumers.iter().map(|name| self.reader(name)).collect::<Result<Vec<_>, _>>()?;
@@ -203,18 +203,14 @@ impl World {
                     intact(reader, record.partition(), record.offset(), record.key(), record.value())?;
                     let before = next.insert(record.partition().partition, record.offset() + 1);
                     if before.is_some_and(|next| next != record.offset()) {
-                        return Err(format!(
-                            "{}@{} has come instead of {before:?}",
-                            record.partition(),
-                            record.offset()
-                        ));
+                        return Err(format!("got {}@{} instead of {before:?}", record.partition(), record.offset()));
                     }
                 }
                 *locked(&reader.last) = batch.clone();
                 if step.commit {
                     match reader.consumer.commit(&batch, Some(within(step.within_ms))).await {
                         Ok(()) => {}
-                        // What couldn't be committed comes again.
+                        // The uncommitted records will be redelivered.
                         Err(error) if error.kind() == ErrorKind::Rebalancing => continue,
                         Err(error) => return Err(format!("commit failed: {error:?}")),
                     }
@@ -235,7 +231,7 @@ impl World {
             let left = deadline.saturating_duration_since(Instant::now());
             match reader.poll(left).await {
                 Err(error) => return self.outcome(Err(&error), Some(&step.error)),
-                Ok(_) if left.is_zero() => return Err(format!("{} hasn't come", step.error.code)),
+                Ok(_) if left.is_zero() => return Err(format!("poll did not return {}", step.error.code)),
                 Ok(batch) if batch.is_empty() => {}
                 Ok(batch) => *locked(&reader.last) = batch,
             }
@@ -249,7 +245,7 @@ impl World {
     }
 }
 
-/// A record's key and value tell where it was written.
+/// Checks that a record's key and value match its partition and offset.
 fn intact(reader: &Reader, place: &TopicPartition, offset: u64, key: &[u8], found: &[u8]) -> Result<(), String> {
     let expected = value(place.topic.as_str(), place.partition, offset, found.len());
     if reader.consumer.topics().contains(&place.topic) && key == offset.to_string().as_bytes() && found == expected {
@@ -259,7 +255,7 @@ fn intact(reader: &Reader, place: &TopicPartition, offset: u64, key: &[u8], foun
     Err(format!("{place}@{offset} came with the key {key:?} and the value {found:?}"))
 }
 
-/// A statistic's value as JSON; nothing is null.
+/// Returns a statistic as JSON, with null if it is absent.
 fn statistic(reader: &Reader, name: &str, partition: Option<u32>) -> Result<Value, String> {
     let statistics = reader.consumer.statistics();
     let value = match partition {

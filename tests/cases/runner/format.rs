@@ -1,4 +1,4 @@
-//! What a case is made of. A key that isn't here is refused; `schema.json` says the same to the other languages.
+//! The format of a case. Unknown keys are rejected. `schema.json` describes the same format for the other languages.
 
 use std::collections::BTreeMap;
 
@@ -6,12 +6,12 @@ use cursus_embedded::WireVersion;
 use serde::Deserialize;
 use serde_json::{Map, Value};
 
-/// A file of `data`.
+/// A case from the `data` directory.
 #[derive(Debug, Clone, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct Case {
     pub(crate) name: String,
-    /// For the reader of the file.
+    /// The rationale, which the runner ignores.
     #[serde(rename = "why")]
     pub(crate) _why: String,
     #[serde(default = "auto")]
@@ -26,15 +26,15 @@ pub(crate) struct Case {
     pub(crate) steps: Vec<Step>,
 }
 
-/// A file of `wrong`: a case that a runner has to refuse, or to find fault with.
+/// A case from the `wrong` directory, which a correct runner must reject or fail.
 #[derive(Debug, Clone, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct Wrong {
     #[serde(rename = "why")]
     pub(crate) _why: String,
-    /// The step that fails, from 1; without it the case is refused when it is read.
+    /// The number of the failing step, from 1. If absent, the case must fail to parse.
     pub(crate) fails_at: Option<usize>,
-    /// Words that the failure's message has.
+    /// Substrings that the failure message must contain.
     pub(crate) says: Vec<String>,
     pub(crate) case: Value,
 }
@@ -48,7 +48,7 @@ pub(crate) struct Defaults {
     pub(crate) consumer: Map<String, Value>,
 }
 
-/// The cluster's options, once the defaults are in.
+/// The cluster's options, with the defaults applied.
 #[derive(Debug, Clone, Deserialize)]
 pub(crate) struct ClusterOptions {
     pub(crate) brokers: usize,
@@ -97,10 +97,10 @@ fn writer() -> String {
     "writer".to_owned()
 }
 
-/// By partition the offsets that are meant.
+/// The expected offsets by partition.
 pub(crate) type Ranges = BTreeMap<u32, Range>;
 
-/// From and to behind the last one, and again behind each gap.
+/// One or more half-open offset ranges, as alternating start and end offsets.
 #[derive(Debug, Clone, Deserialize)]
 #[serde(try_from = "Vec<u64>")]
 pub(crate) struct Range(Vec<u64>);
@@ -116,7 +116,7 @@ impl TryFrom<Vec<u64>> for Range {
     fn try_from(ends: Vec<u64>) -> Result<Self, String> {
         if ends.is_empty() || ends.len() % 2 == 1 {
             return Err(format!(
-                "{ends:?} is no range: it has an offset and the one behind the last, and again behind a gap"
+                "{ends:?} is not a range: expected pairs of a start offset and an exclusive end offset"
             ));
         }
         Ok(Self(ends))
@@ -125,7 +125,7 @@ impl TryFrom<Vec<u64>> for Range {
 
 macro_rules! steps {
     ($($step:ident { $($(#[$attribute:meta])* $field:ident: $type:ty,)* })*) => {
-        /// One thing to do or to expect.
+        /// An action or an assertion.
         #[derive(Debug, Clone, Deserialize)]
         #[serde(rename_all = "snake_case")]
         pub(crate) enum Step { $($step($step),)* }
@@ -207,7 +207,7 @@ steps! {
     End { step: String, within_ms: Option<u64>, }
 }
 
-/// An error that is to come.
+/// An expected error.
 #[derive(Debug, Clone, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct Failure {
@@ -218,7 +218,7 @@ pub(crate) struct Failure {
     pub(crate) says: Vec<String>,
 }
 
-/// What to commit.
+/// Selects the offsets to commit.
 #[derive(Debug, Clone, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub(crate) enum What {
@@ -228,7 +228,7 @@ pub(crate) enum What {
     Offsets(BTreeMap<u32, u64>),
 }
 
-/// What a value is compared with.
+/// An assertion on a value.
 #[derive(Debug, Clone, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub(crate) enum Check {
@@ -241,7 +241,7 @@ pub(crate) enum Check {
     DiffersFrom(String),
 }
 
-/// What an assignment is compared with.
+/// An assertion on an assignment.
 #[derive(Debug, Clone, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub(crate) enum Assigned {
@@ -249,12 +249,12 @@ pub(crate) enum Assigned {
     Count(usize),
 }
 
-/// What to assign: partitions, or where to begin in each.
+/// A manual assignment: a list of partitions, or a start offset for each.
 #[derive(Debug, Clone, Deserialize)]
 #[serde(untagged)]
 pub(crate) enum Starts {
     Partitions(Vec<u32>),
-    /// By the partition's number, which stays a text where it isn't known beforehand what comes.
+    /// The keys are strings, because serde cannot parse integer keys inside an untagged enum.
     Offsets(BTreeMap<String, Option<u64>>),
 }
 
@@ -266,13 +266,13 @@ pub(crate) enum Change {
     Revoked(Assigned),
 }
 
-/// What a group's description is compared with, as far as it is given.
+/// The expected fields of a group description. Omitted fields are not checked.
 #[derive(Debug, Clone, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct Described {
     pub(crate) state: Option<String>,
     pub(crate) members: Option<usize>,
-    /// What members read, of all of them.
+    /// The partitions assigned to any member.
     pub(crate) read: Option<Vec<u32>>,
     pub(crate) committed: Option<BTreeMap<u32, Option<u64>>>,
     pub(crate) lag: Option<BTreeMap<u32, Option<u64>>>,

@@ -1,12 +1,12 @@
-//! Runs the cases of `data` on the engine and the embedded cluster, each as a test of its own, and shows with those of
-//! `wrong` that it can fail.
+//! Runs each case in `data` as a test against the embedded cluster. The cases in `wrong` check that the runner detects
+//! failures.
 
-mod asking;
 mod checks;
 mod cluster;
 mod consumer;
+mod control;
 mod format;
-mod moving;
+mod queries;
 mod transactions;
 mod world;
 
@@ -37,7 +37,7 @@ fn read<T: serde::de::DeserializeOwned>(path: &Path) -> Result<T, String> {
     serde_json::from_slice(&text).map_err(|error| error.to_string())
 }
 
-/// Everything that lies in a folder, by name.
+/// Lists a directory's files, sorted by name.
 fn files(name: &str) -> Vec<PathBuf> {
     let entries = fs::read_dir(folder(name)).unwrap_or_else(|error| panic!("{name}: {error}"));
     let mut paths: Vec<PathBuf> = entries.map(|entry| entry.expect("a readable folder").path()).collect();
@@ -59,7 +59,7 @@ fn run(case: Case, mode: Mode, version: WireVersion) -> Result<(), world::Failur
     runtime.block_on(world::run(Arc::new(case), mode, version))
 }
 
-/// A file's trials, one for each mode and wire version; one that fails where the file can't be read.
+/// Returns a file's trials, one per mode and wire version, or one failing trial if the file is invalid.
 fn trials(path: &Path) -> Vec<Trial> {
     let name = stem(path);
     let case: Result<Case, String> = if path.extension().is_some_and(|end| end == "json") {
@@ -89,8 +89,8 @@ fn refused(name: String, problem: &str) -> Trial {
     Trial::test(name, move || Err(Failed::from(problem)))
 }
 
-/// A runner that lets something wrong pass shows nothing about what is right.
-fn finds_fault(path: &Path) -> Result<(), Failed> {
+/// Checks that the runner fails a deliberately wrong case in the expected way.
+fn expect_failure(path: &Path) -> Result<(), Failed> {
     let wrong: Wrong = read(path)?;
     let message = match (serde_json::from_value::<Case>(wrong.case), wrong.fails_at) {
         (Err(refusal), None) => refusal.to_string(),
@@ -119,7 +119,7 @@ fn main() {
     let expected = all.len();
     for path in files("wrong") {
         let name = format!("wrong: {}", stem(&path));
-        all.push(Trial::test(name, move || finds_fault(&path)));
+        all.push(Trial::test(name, move || expect_failure(&path)));
     }
     assert!(cases.len() >= 25 && expected >= cases.len(), "{} cases in {} tests", cases.len(), expected);
     let arguments = Arguments::from_args();
@@ -133,7 +133,7 @@ fn main() {
     conclusion.exit();
 }
 
-#[expect(clippy::print_stderr, reason = "what the harness itself finds has no test to be reported by")]
+#[expect(clippy::print_stderr, reason = "a harness failure belongs to no single test")]
 fn conclusion_is_wrong(expected: usize, passed: usize) -> ! {
     eprintln!("{expected} cases should have run, and {passed} did");
     process::exit(1)

@@ -1,4 +1,4 @@
-//! The steps that write transactions, and the one that sends what any client may.
+//! Steps that write transactions or send raw commands.
 
 use std::sync::Arc;
 
@@ -12,7 +12,7 @@ use crate::format::{Send, Step, Transact};
 use crate::world::{World, locked, within};
 
 impl World {
-    /// Does a step of these; nothing where it is none.
+    /// Runs a step of this module. Returns `None` for any other step.
     pub(crate) async fn transaction_step(self: &Arc<Self>, step: &Step) -> Option<Result<(), String>> {
         let text = |error: cursus_embedded::ControlError| error.to_string();
         Some(match step {
@@ -73,7 +73,7 @@ impl World {
         }
     }
 
-    /// The offsets of a batch, where there is one, and the commit.
+    /// Stages the batch's offsets, if a batch is given, and commits the transaction.
     async fn committed_with(
         &self,
         writer: &mut TransactionalWriter,
@@ -81,7 +81,7 @@ impl World {
     ) -> Result<Result<(), WriterError>, String> {
         if let Some(name) = &step.offsets_of {
             let batch = self.saved(name)?;
-            let metadata = batch.group_metadata().ok_or("the batch is of no member")?;
+            let metadata = batch.group_metadata().ok_or("the batch has no group metadata")?;
             let offsets = batch.next_offsets().into_iter().map(|(partition, next)| (partition.partition, next));
             if let Err(refusal) = writer.send_offsets(metadata, offsets).await {
                 return Ok(Err(refusal));
@@ -101,10 +101,10 @@ impl World {
         if reply.contains(&step.says) { Ok(()) } else { Err(format!("the reply to {text:?} is {reply:?}")) }
     }
 
-    /// A text in which `$name` stands for what was remembered by that name.
+    /// Replaces each `$name` with the value remembered under that name.
     fn with_remembered(&self, text: &str) -> String {
         let mut text = self.filled_in(text);
-        // From the last one: `$a` is also how `$ab` begins.
+        // Iterate in reverse, so that `$ab` is replaced before its prefix `$a`.
         for (name, found) in locked(&self.remembered).iter().rev() {
             let shown = found.as_str().map_or_else(|| Value::to_string(found), str::to_owned);
             text = text.replace(&format!("${name}"), &shown);

@@ -1,4 +1,4 @@
-//! What a case runs in: its cluster, its consumers, and what its steps have put aside.
+//! The state of a running case: its cluster, consumers and saved values.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
@@ -23,10 +23,10 @@ const GRACE: Duration = Duration::from_secs(15);
 /// How many requests the message of a failure shows.
 const LAST_REQUESTS: usize = 20;
 
-/// Where a case failed, and at what.
+/// A case's failure.
 #[derive(Debug)]
 pub(crate) struct Failure {
-    /// The step, from 1; nothing where the case failed before or behind them.
+    /// The step number, from 1, or `None` for a failure during setup or cleanup.
     pub(crate) step: Option<usize>,
     message: String,
 }
@@ -43,18 +43,18 @@ impl fmt::Display for Failure {
     }
 }
 
-/// A consumer and what was read last by it.
+/// A consumer and its most recent results.
 pub(crate) struct Reader {
     pub(crate) consumer: Arc<Consumer>,
     pub(crate) topic: String,
-    /// Empty where it has none.
+    /// Empty if the consumer has no group.
     pub(crate) group: String,
     /// The last batch with records in it.
     pub(crate) last: Mutex<Batch>,
-    /// What the last step that reads has read.
+    /// The batches from the last `read` step.
     pub(crate) read: Mutex<Vec<Batch>>,
     pub(crate) listening: AtomicBool,
-    /// The changes of the assignment that polls and close have told of.
+    /// The rebalance events received so far.
     pub(crate) told: Mutex<Vec<Rebalance>>,
 }
 
@@ -68,19 +68,19 @@ impl Reader {
         numbers.iter().map(|number| self.partition(*number)).collect()
     }
 
-    /// Polls, and hears on the way what callbacks of other languages are called with.
+    /// Polls, and collects the rebalance events that the bindings would pass to callbacks.
     pub(crate) async fn poll(&self, time: Duration) -> cursus_consumer::Result<Batch> {
         if !self.listening.load(Ordering::Relaxed) {
             return self.consumer.poll(Some(time)).await;
         }
         let deadline = Instant::now() + time;
-        self.hear();
+        self.collect_events();
         let poll = self.consumer.driver().begin_poll(None)?;
         loop {
             let changed = self.consumer.driver().changed();
-            self.hear();
+            self.collect_events();
             let found = poll.take();
-            self.hear();
+            self.collect_events();
             if let Some(batch) = found? {
                 return Ok(batch);
             }
@@ -90,7 +90,7 @@ impl Reader {
         }
     }
 
-    pub(crate) fn hear(&self) {
+    pub(crate) fn collect_events(&self) {
         locked(&self.told).extend(std::iter::from_fn(|| self.consumer.driver().next_rebalance().map(Telling::done)));
     }
 }
@@ -103,14 +103,14 @@ pub(crate) struct World {
     pub(crate) holds: Mutex<BTreeMap<String, Arc<Hold>>>,
     pub(crate) batches: Mutex<BTreeMap<String, Batch>>,
     pub(crate) remembered: Mutex<BTreeMap<String, Value>>,
-    /// Group, partition and offset of what members have read together.
+    /// The group, partition and offset of each record seen by `read_together`.
     pub(crate) seen: Mutex<BTreeSet<(String, u32, u64)>>,
     begun: Mutex<BTreeMap<String, JoinHandle<Result<(), String>>>>,
     pub(crate) commits: Mutex<BTreeMap<String, Pending>>,
     pub(crate) writers: Mutex<BTreeMap<String, TransactionalWriter>>,
 }
 
-/// The outcome of a commit that was handed over.
+/// The result of an asynchronous commit.
 pub(crate) type Pending = Pin<Box<dyn Future<Output = cursus_consumer::Result<()>> + Send>>;
 
 pub(crate) fn locked<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
@@ -129,14 +129,14 @@ pub(crate) async fn run(case: Arc<Case>, mode: Mode, version: WireVersion) -> Re
     for (index, step) in case.steps.iter().enumerate() {
         if let Err(what) = world.watched(step).await {
             let (number, count) = (index + 1, case.steps.len());
-            let message = format!("step {number} of {count}, {}: {what}\n{}", shown(step), world.picture());
+            let message = format!("step {number} of {count}, {}: {what}\n{}", shown(step), world.describe_state());
             return Err(Failure { step: Some(number), ..about(message) });
         }
     }
     world.end().await.map_err(about)
 }
 
-/// A step's name, and what was given.
+/// Formats a step's name and arguments.
 fn shown(step: &Step) -> String {
     let text = format!("{step:?}");
     text.split_once('(').map_or(&*text, |(_, inner)| inner.strip_suffix(')').unwrap_or(inner)).to_owned()
@@ -147,7 +147,8 @@ impl World {
         let options = merged(&DEFAULTS.cluster, &case.cluster);
         let given: ClusterOptions = serde_json::from_value(options).map_err(|error| format!("cluster: {error}"))?;
         let subscription_groups = given.subscription_groups.then(SubscriptionGroups::default);
-        let mut options = Options { brokers: given.brokers, subscription_groups, ..Options::default() }.with_wire_version(wire_version);
+        let mut options = Options { brokers: given.brokers, subscription_groups, ..Options::default() }
+            .with_wire_version(wire_version);
         if let Some((unknown, _)) = given.times.iter().find(|(name, ms)| !options.set_time(name, **ms)) {
             return Err(format!("cluster: there is no option {unknown}"));
         }
@@ -170,7 +171,7 @@ impl World {
         }))
     }
 
-    /// A step hangs nobody: what the library should end by itself is given up a while later.
+    /// Runs a step with a watchdog timeout, in case the library misses its own deadline.
     async fn watched(self: &Arc<Self>, step: &Step) -> Result<(), String> {
         let limit = within(None).max(own_deadline(step)) + GRACE;
         match timeout(limit, self.step(step)).await {
@@ -208,12 +209,12 @@ impl World {
         }
     }
 
-    /// A step in a step: boxed, since its type would have itself in it.
+    /// Runs a nested step. The future is boxed because it is recursive.
     fn begun_step(self: Arc<Self>, step: Step) -> Pin<Box<dyn Future<Output = Result<(), String>> + Send>> {
         Box::pin(async move { self.watched(&step).await })
     }
 
-    /// Behind the last step.
+    /// Checks for unfinished steps and closes the consumers.
     async fn end(self: &Arc<Self>) -> Result<(), String> {
         if let Some(name) = locked(&self.begun).keys().next() {
             return Err(format!("the step {name:?} was begun and never ended"));
@@ -228,8 +229,8 @@ impl World {
         Ok(())
     }
 
-    /// What there is, for the message of a failure.
-    fn picture(&self) -> String {
+    /// Describes the consumers, the cluster and the last requests, for a failure message.
+    fn describe_state(&self) -> String {
         let statistics =
             |(name, reader): (&String, &Arc<Reader>)| format!("{name}: {:?}", reader.consumer.statistics());
         let consumers: Vec<String> = locked(&self.readers).iter().map(statistics).collect();
@@ -240,7 +241,7 @@ impl World {
         format!("{}\n{:?}\nlast requests:\n{}", consumers.join("\n"), self.cluster, requests.join("\n"))
     }
 
-    /// A consumer by its name; made at the first step that names it.
+    /// Returns a consumer by name, creating it on first use.
     pub(crate) fn reader(&self, name: &str) -> Result<Arc<Reader>, String> {
         let mut readers = locked(&self.readers);
         if let Some(reader) = readers.get(name) {
@@ -262,13 +263,13 @@ impl World {
         Ok(reader)
     }
 
-    /// Makes a consumer, which its settings may not allow.
+    /// Creates a consumer. The inner error reports invalid settings.
     pub(crate) fn make(&self, name: &str) -> Result<cursus_consumer::Result<Consumer>, String> {
         let given = self.case.consumers.get(name).ok_or_else(|| format!("the case has no consumer {name:?}"))?;
         let Value::Object(mut settings) = merged(&DEFAULTS.consumer, given) else { unreachable!("an object") };
         settings.entry("brokers").or_insert_with(|| self.cluster.brokers().into());
         settings.entry("mode").or_insert_with(|| self.mode.name().into());
-        // Null takes a default away.
+        // Null removes a default.
         settings.retain(|_, value| !value.is_null());
         let settings = settings.into_iter().map(|(name, value)| (name, self.setting(value)));
         let settings = Settings::from_values(settings);
@@ -289,15 +290,15 @@ impl World {
         }
     }
 
-    /// A batch that was put aside.
+    /// Returns a saved batch.
     pub(crate) fn saved(&self, name: &str) -> Result<Batch, String> {
         locked(&self.batches).get(name).cloned().ok_or_else(|| format!("no batch was saved as {name:?}"))
     }
 
-    /// A text in which `$address0` and `$port0` stand for where broker 0 listens.
+    /// Replaces `$address0`, `$port0` and so on with the brokers' addresses and ports.
     pub(crate) fn filled_in(&self, text: &str) -> String {
         let mut text = text.to_owned();
-        // From the last one: `$port1` is also how `$port10` begins.
+        // Iterate in reverse, so that `$port10` is replaced before its prefix `$port1`.
         for (index, address) in self.cluster.brokers().iter().enumerate().rev() {
             let port = address.rsplit_once(':').map_or("", |(_, port)| port);
             text = text.replace(&format!("$address{index}"), address).replace(&format!("$port{index}"), port);
@@ -312,7 +313,7 @@ fn merged(defaults: &Map<String, Value>, given: &Map<String, Value>) -> Value {
     Value::Object(all)
 }
 
-/// The deadline that a step names, where it names one.
+/// Returns the timeout that a step specifies, if any.
 fn own_deadline(step: &Step) -> Duration {
     let text = match step {
         Step::Begin(begin) => return own_deadline(&begin.step),

@@ -1,4 +1,4 @@
-//! Brokers that want to know who is there, and consumers that want to know who answers.
+//! TLS, authentication, authorization and handshake options.
 
 use std::time::Duration;
 
@@ -12,30 +12,31 @@ fn folder() -> TempDir {
 }
 
 fn file(folder: &TempDir, name: &str) -> Value {
-    folder.path().join(name).to_str().expect("a path that is text").into()
+    folder.path().join(name).to_str().expect("a UTF-8 path").into()
 }
 
-/// Reads all there is, commits it, and closes.
+/// Reads all records, commits them and closes the consumer.
 async fn consume(cluster: &Cluster, more: &[(&str, Value)]) {
     let consumer = consumer_with(cluster, more);
     let mut seen = Seen::default();
     read(&consumer, &mut seen, 20).await;
     seen.assert_exactly_in_order();
-    soon("the commit", consumer.commit(Commit::All, None)).await.unwrap();
+    within_timeout("the commit", consumer.commit(Commit::All, None)).await.unwrap();
     assert_eq!(cluster.committed("g", "t").values().sum::<u64>(), 20);
     closed(&consumer).await;
 }
 
-/// Waits until this is what is wrong, for as long as it lasts.
+/// Starts the consumer and waits until its current error contains `why`.
 async fn fails(consumer: &Consumer, why: &str) {
-    consumer.begin().unwrap();
-    until(why, consumer, |consumer| consumer.statistics().last_error.is_some_and(|error| error.contains(why))).await;
+    consumer.start_nowait().unwrap();
+    wait_until(why, consumer, |consumer| consumer.statistics().last_error.is_some_and(|error| error.contains(why)))
+        .await;
 }
 
-/// What a poll that waits is ended by.
+/// Polls until a fatal error closes the consumer, and returns that error.
 async fn refused(consumer: &Consumer) -> Error {
-    let error = soon("the poll to fail", consumer.poll(None)).await.expect_err("the brokers should refuse");
-    until("the consumer to close", consumer, |consumer| consumer.state() == State::Closed).await;
+    let error = within_timeout("the poll to fail", consumer.poll(None)).await.expect_err("the brokers should refuse");
+    wait_until("the consumer to close", consumer, |consumer| consumer.state() == State::Closed).await;
     assert_eq!(consumer.fatal_error().map(|error| error.kind()), Some(error.kind()));
     assert!(error.is_fatal(), "{error:?}");
     error
@@ -64,7 +65,7 @@ async fn a_group_is_read_and_committed_over_tls() {
 }
 
 #[tokio::test]
-async fn a_certificate_that_is_not_right_ends_the_poll_and_says_what_is_wrong() {
+async fn invalid_certificate_is_fatal_and_reports_its_defect() {
     for (shown, clients, what) in [
         (Certificate::Expired, Clients::Anyone, "certificate expired "),
         (Certificate::NotYetValid, Clients::Anyone, "certificate is valid only in "),
@@ -83,7 +84,7 @@ async fn a_certificate_that_is_not_right_ends_the_poll_and_says_what_is_wrong() 
 }
 
 #[tokio::test]
-async fn the_name_in_a_certificate_may_be_another_than_the_host_where_that_is_said() {
+async fn tls_server_name_overrides_the_verified_host() {
     let (cluster, folder) = (cluster_with(1, 2, 20).await, folder());
     cluster.use_tls(folder.path(), Certificate::OtherHost, Clients::Anyone).unwrap();
     let name = ("tls_server_name", "elsewhere.example.".into());
@@ -92,7 +93,7 @@ async fn the_name_in_a_certificate_may_be_another_than_the_host_where_that_is_sa
 }
 
 #[tokio::test]
-async fn who_speaks_tls_to_a_broker_that_does_not_or_the_other_way_round_is_told() {
+async fn tls_mismatch_between_client_and_broker_is_diagnosed() {
     let (cluster, folder) = (cluster_with(1, 1, 0).await, folder());
     let start = async |more: &[(&str, Value)], expected: &str| {
         let consumer = consumer_with(&cluster, more);
@@ -108,7 +109,7 @@ async fn who_speaks_tls_to_a_broker_that_does_not_or_the_other_way_round_is_told
 }
 
 #[tokio::test]
-async fn a_renewed_certificate_is_read_again_under_a_consumer_that_runs() {
+async fn renewed_certificates_are_reloaded_on_reconnect() {
     let (cluster, folder) = (cluster_with(1, 2, 10).await, folder());
     cluster.use_tls(folder.path(), Certificate::Valid, Clients::Known).unwrap();
     let consumer = consumer_with(
@@ -122,7 +123,7 @@ async fn a_renewed_certificate_is_read_again_under_a_consumer_that_runs() {
     );
     let mut seen = Seen::default();
     read(&consumer, &mut seen, 10).await;
-    // Another authority, which signs all anew.
+    // Generate a new authority and new certificates.
     cluster.use_tls(folder.path(), Certificate::Valid, Clients::Known).unwrap();
     cluster.cut_connections(None).unwrap();
     cluster.fill("t", 10, 10).unwrap();
@@ -136,7 +137,7 @@ fn alice(token: &str) -> [(&'static str, Value); 2] {
 }
 
 #[tokio::test]
-async fn who_proves_who_it_is_before_anything_else_is_let_in() {
+async fn auth_is_the_first_command_on_every_connection() {
     let cluster = cluster_with(3, 6, 20).await;
     cluster.set_user("alice", "hunter2", ["topic.read", "group"]).unwrap();
     cluster.restrict_topic("t", "bob,alice", "nobody").unwrap();
@@ -151,9 +152,9 @@ async fn who_proves_who_it_is_before_anything_else_is_let_in() {
 }
 
 #[tokio::test]
-async fn wrong_and_missing_credentials_end_the_poll_and_are_not_repeated() {
+async fn wrong_or_missing_credentials_are_fatal_and_redacted() {
     let cluster = cluster_with(3, 1, 0).await;
-    // Nobody can prove anything to brokers that don't ask.
+    // A broker with authentication off rejects all credentials.
     let error = refused(&consumer_with(&cluster, &alice("hunter2"))).await;
     assert!(error.message().contains("has authentication off"), "{error}");
     cluster.set_user("alice", "hunter2", [""; 0]).unwrap();
@@ -166,7 +167,7 @@ async fn wrong_and_missing_credentials_end_the_poll_and_are_not_repeated() {
         let shown = format!("{error:?} {error} {:?} {:?} {consumer:?}", consumer.statistics(), consumer.settings());
         assert!(!shown.contains("hunter"), "{shown}");
     }
-    // A reader without a group hears of it, too.
+    // A consumer without a group gets the error too.
     let alone = Settings::builder().brokers(cluster.brokers()).topic("t").build().unwrap();
     let alone = Consumer::new(alone, cursus_consumer::Environment::current());
     alone.assign([(tp(0), None)]).unwrap();
@@ -175,7 +176,7 @@ async fn wrong_and_missing_credentials_end_the_poll_and_are_not_repeated() {
 }
 
 #[tokio::test]
-async fn what_somebody_may_not_do_ends_the_poll() {
+async fn missing_permission_is_fatal() {
     for (permissions, readers, what) in [
         (&["topic.read"][..], "*", "permission=group"),
         (&["group"], "*", "permission=topic.read"),
@@ -192,7 +193,7 @@ async fn what_somebody_may_not_do_ends_the_poll() {
 }
 
 #[tokio::test]
-async fn a_token_is_exchanged_under_a_consumer_that_runs() {
+async fn token_can_be_rotated_while_running() {
     let (cluster, folder) = (cluster_with(3, 2, 10).await, folder());
     cluster.set_user("alice", "first", [""; 0]).unwrap();
     let path = folder.path().join("token");
@@ -206,7 +207,7 @@ async fn a_token_is_exchanged_under_a_consumer_that_runs() {
     read(&read_again, &mut seen[1], 10).await;
     let error = read_again.set_auth_token("x").unwrap_err();
     assert_eq!(error.kind(), ErrorKind::InvalidState, "{error}");
-    // The brokers know it first, and refuse the one of before.
+    // The brokers switch to the new token first, and reject the old one.
     cluster.set_user("alice", "second", [""; 0]).unwrap();
     cluster.cut_connections(None).unwrap();
     for consumer in [&given, &read_again] {
@@ -242,14 +243,14 @@ async fn requests_are_compressed_as_the_brokers_expect_it() {
 }
 
 #[tokio::test]
-async fn a_feature_that_is_required_and_missing_ends_the_poll() {
+async fn missing_required_feature_is_fatal() {
     let cluster = cluster_with(3, 6, 20).await;
     consume(&cluster, &[("required_features", "stream_control_v1, offset_resume_v1".into())]).await;
     let error =
         refused(&consumer_with(&cluster, &[("required_features", "stream_control_v1,time_travel_v1".into())])).await;
     assert_eq!(error.kind(), ErrorKind::Unsupported);
     assert!(error.message().contains("has no time_travel_v1, which required_features asks for"), "{error}");
-    // Nor does one have any that doesn't know the question.
+    // A broker without NEGOTIATE has no features.
     cluster.fail_next("NEGOTIATE", 100, "unknown_command").unwrap();
     let error = refused(&consumer_with(&cluster, &[("required_features", "stream_control_v1".into())])).await;
     assert_eq!(error.kind(), ErrorKind::Unsupported);

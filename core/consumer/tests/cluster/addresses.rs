@@ -10,7 +10,7 @@ use crate::common::*;
 use cursus_consumer::{Consumer, Environment};
 use cursus_net::{BoxFuture, Listener, Network, Socket, Tcp};
 
-/// Names that lead to brokers for a while. Whoever asks for another one is refused, and both are written down.
+/// A resolver with changeable entries. It logs every lookup, and fails those of unknown names.
 #[derive(Clone, Default)]
 struct Names {
     leading: Arc<Mutex<BTreeMap<String, SocketAddr>>>,
@@ -31,7 +31,7 @@ impl Network for Names {
     fn resolve<'a>(&'a self, host: &'a str, _: u16) -> BoxFuture<'a, io::Result<Vec<SocketAddr>>> {
         self.asked.lock().unwrap().push(host.to_owned());
         let found = self.leading.lock().unwrap().get(host).copied();
-        Box::pin(async move { found.map(|address| vec![address]).ok_or_else(|| io::Error::other("nobody is there")) })
+        Box::pin(async move { found.map(|address| vec![address]).ok_or_else(|| io::Error::other("unknown host")) })
     }
 
     fn connect(&self, address: SocketAddr) -> BoxFuture<'_, io::Result<Box<dyn Socket>>> {
@@ -44,7 +44,7 @@ impl Network for Names {
 }
 
 #[tokio::test]
-async fn a_hundred_changes_of_address_leave_no_trail_of_dead_brokers_to_ask() {
+async fn stale_broker_addresses_are_forgotten() {
     let cluster = cluster_with(3, 3, 0).await;
     let (names, real) = (Names::default(), cluster.brokers());
     let mut current: Vec<String> = (0..3).map(|broker| format!("broker-{broker}")).collect();
@@ -55,8 +55,8 @@ async fn a_hundred_changes_of_address_leave_no_trail_of_dead_brokers_to_ask() {
     let given: Vec<String> = current.iter().map(|name| format!("{name}:9000")).collect();
     let settings = settings(&cluster, &[("brokers", cursus_consumer::Value::List(given))]);
     let consumer = Consumer::new(settings, Environment::current().with_network(Arc::new(names.clone())));
-    let question = async || consumer.end_offsets(&[tp(0), tp(1), tp(2)], Some(PATIENCE)).await;
-    question().await.expect("the ends");
+    let question = async || consumer.end_offsets(&[tp(0), tp(1), tp(2)], Some(TIMEOUT)).await;
+    question().await.expect("end offsets");
     let mut most = Vec::new();
     for change in 0..100 {
         let broker = change % 3;
@@ -72,19 +72,19 @@ async fn a_hundred_changes_of_address_leave_no_trail_of_dead_brokers_to_ask() {
             most = asked;
         }
     }
-    assert!(most.len() <= 6, "one question took {} connections: {most:?}", most.len());
-    // With nobody there, all that are known are asked: what the application named among them.
+    assert!(most.len() <= 6, "one query took {} connections: {most:?}", most.len());
+    // With all brokers unreachable, the consumer tries every known address, including the bootstrap list.
     names.leading.lock().unwrap().clear();
     cluster.cut_connections(None).unwrap();
     names.take_asked();
-    consumer.end_offsets(&[tp(0)], Some(Duration::from_millis(500))).await.expect_err("nobody is there");
+    consumer.end_offsets(&[tp(0)], Some(Duration::from_millis(500))).await.expect_err("the broker is down");
     let known: std::collections::BTreeSet<_> = names.take_asked().into_iter().collect();
     assert!(known.len() <= 6 && known.contains("broker-0"), "{} are known: {known:?}", known.len());
-    // A name that was given leads somewhere again.
+    // Make a bootstrap name resolve again.
     names.lead("broker-1", &real[1]);
     names.lead(&current[0], &real[0]);
     names.lead(&current[2], &real[2]);
     cluster.advertise(1, Some("broker-1:9000")).unwrap();
-    question().await.expect("the ends, found by a name from the beginning");
+    question().await.expect("end offsets through a bootstrap name");
     closed(&consumer).await;
 }

@@ -1,4 +1,4 @@
-//! What the engine's tests have in common: a cluster, consumers on it, and waiting with an end.
+//! Shared fixtures: clusters, consumers and waits with a timeout.
 #![allow(dead_code, unreachable_pub)] // Each test file uses its part.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -9,8 +9,8 @@ use cursus_consumer::{Batch, Consumer, Environment, ErrorKind, Settings, State, 
 use cursus_embedded::{Cluster, Options, SubscriptionGroups};
 use tokio::time::timeout;
 
-/// How long a test waits for what should happen. Long, because machines are slow and noisy; nothing takes this long.
-pub const PATIENCE: Duration = Duration::from_secs(30);
+/// The timeout for expected events. It is generous so that slow machines do not cause failures.
+pub const TIMEOUT: Duration = Duration::from_secs(30);
 
 /// A cluster whose sessions are long enough that nothing expires by itself.
 pub async fn cluster(brokers: usize) -> Cluster {
@@ -25,7 +25,7 @@ pub async fn cluster(brokers: usize) -> Cluster {
 }
 
 /// A cluster with subscription groups.
-pub async fn sharing(groups: SubscriptionGroups) -> Cluster {
+pub async fn subscription_cluster(groups: SubscriptionGroups) -> Cluster {
     let options = Options {
         subscription_groups: Some(groups),
         session_timeout: Duration::from_secs(60),
@@ -45,7 +45,7 @@ pub async fn cluster_with(brokers: usize, partitions: u32, count: u64) -> Cluste
     cluster
 }
 
-/// Settings for topic `t` and group `g`, quick enough for tests, and changed as given.
+/// Returns settings for topic `t` and group `g` with short intervals, overridden by `more`.
 pub fn settings(cluster: &Cluster, more: &[(&str, Value)]) -> Settings {
     let mut all: BTreeMap<String, Value> = BTreeMap::from([
         ("brokers".into(), Value::List(cluster.brokers())),
@@ -79,31 +79,31 @@ pub fn named(topic: &str, partition: u32) -> TopicPartition {
     TopicPartition::new(Topic::new(topic).unwrap(), partition)
 }
 
-/// Whether a consumer runs with so many partitions.
+/// Returns a predicate for a running consumer with `count` assigned partitions.
 pub fn has(count: usize) -> impl Fn(&Consumer) -> bool {
     move |consumer| consumer.state() == State::Running && consumer.assignment().len() == count
 }
 
-/// Waits for something that should happen soon, and says what it was where it doesn't.
-pub async fn soon<T>(what: &str, future: impl Future<Output = T>) -> T {
-    match timeout(PATIENCE, future).await {
+/// Awaits a future, and panics with `what` if it times out.
+pub async fn within_timeout<T>(what: &str, future: impl Future<Output = T>) -> T {
+    match timeout(TIMEOUT, future).await {
         Ok(value) => value,
-        Err(_) => panic!("still waiting after {PATIENCE:?}: {what}"),
+        Err(_) => panic!("still waiting after {TIMEOUT:?}: {what}"),
     }
 }
 
-/// Waits until a consumer's own picture fulfils a condition, looked at on each of its changes and a little later.
-pub async fn until(what: &str, consumer: &Consumer, mut condition: impl FnMut(&Consumer) -> bool) {
-    soon(what, async {
+/// Waits until a condition on the consumer holds. Panics with `what` if it times out.
+pub async fn wait_until(what: &str, consumer: &Consumer, mut condition: impl FnMut(&Consumer) -> bool) {
+    within_timeout(what, async {
         while !condition(consumer) {
-            // Not every statistic wakes pollers: the time limit only bounds how late it is seen.
+            // Also recheck periodically, because not every statistics change sends a notification.
             let _ = timeout(Duration::from_millis(10), consumer.driver().changed()).await;
         }
     })
     .await;
 }
 
-/// What was read: per partition, the offsets in the order in which they came.
+/// The offsets received per partition, in delivery order.
 #[derive(Default, Debug)]
 pub struct Seen(pub BTreeMap<TopicPartition, Vec<u64>>);
 
@@ -122,7 +122,7 @@ impl Seen {
         self.0.values().map(|offsets| offsets.len() as u64).sum()
     }
 
-    /// Every partition's offsets rise by one from what it began at, each once.
+    /// Asserts that each partition's offsets are consecutive, without duplicates.
     pub fn assert_exactly_in_order(&self) {
         for (partition, offsets) in &self.0 {
             let first = offsets.first().copied().unwrap_or(0);
@@ -132,9 +132,9 @@ impl Seen {
     }
 }
 
-/// Polls until so many distinct records were seen. A rebalance on the way is gone through.
+/// Polls until `count` distinct records were seen, ignoring rebalancing errors.
 pub async fn read(consumer: &Consumer, seen: &mut Seen, count: u64) {
-    soon(&format!("{count} records"), async {
+    within_timeout(&format!("{count} records"), async {
         while seen.distinct() < count {
             match consumer.poll(Some(Duration::from_secs(5))).await {
                 Ok(batch) => seen.add(&batch),
@@ -146,26 +146,25 @@ pub async fn read(consumer: &Consumer, seen: &mut Seen, count: u64) {
     .await;
 }
 
-/// Starts a consumer and waits until it has fetched, and not yet returned, all there is.
+/// Starts a consumer and waits until it has buffered all records of `t`.
 pub async fn fetched(cluster: &Cluster, consumer: &Consumer) {
     started(consumer).await;
     let ends = cluster.end_offsets("t");
-    until("everything to be fetched", consumer, |consumer| {
+    wait_until("everything to be fetched", consumer, |consumer| {
         consumer.statistics().partitions.iter().all(|(p, partition)| partition.fetched == ends[&p.partition])
     })
     .await;
 }
 
-/// Everything is fetched of the topic's only partition; 50 more records come, and the first 40 of all are deleted before it is
-/// read on.
-pub async fn overtaken(cluster: &Cluster, consumer: &Consumer) {
+/// Makes retention overtake the fetcher: once partition 0 is buffered, appends 50 records and deletes offsets below 40.
+pub async fn overtake_by_retention(cluster: &Cluster, consumer: &Consumer) {
     fetched(cluster, consumer).await;
     cluster.pause_broker(0).unwrap();
     cluster.fill("t", 50, 10).unwrap();
     cluster.delete_records("t", 0, 40).unwrap();
     cluster.resume_broker(0).unwrap();
     let moved = |c: &Consumer| c.statistics().partitions[&tp(0)].fetched >= 40;
-    until("the reset policy to go on behind what was deleted", consumer, moved).await;
+    wait_until("the offset reset", consumer, moved).await;
 }
 
 /// The fetch mode under test, from `CURSUS_TEST_MODE`. `make test` runs all three.
@@ -178,24 +177,24 @@ pub fn mode() -> &'static str {
     }
 }
 
-/// Whether what comes after all was read comes by streams.
+/// Whether the fetch mode under test uses streams once it has caught up.
 pub fn streams() -> bool {
     mode() != "polling"
 }
 
 /// The command that reads in this mode.
-pub fn reading() -> &'static str {
+pub fn fetch_command() -> &'static str {
     if streams() { "STREAM" } else { "CONSUME" }
 }
 
 pub async fn started(consumer: &Consumer) {
-    let result = soon("the first assignment", consumer.start(Some(PATIENCE))).await;
+    let result = within_timeout("the first assignment", consumer.start(Some(TIMEOUT))).await;
     result.unwrap_or_else(|error| panic!("start failed: {error:?}"));
     assert_eq!(consumer.state(), State::Running);
 }
 
 pub async fn closed(consumer: &Consumer) {
-    soon("close", consumer.close(None)).await;
+    within_timeout("close", consumer.close(None)).await;
     assert_eq!(consumer.state(), State::Closed);
 }
 
@@ -204,8 +203,8 @@ pub fn received(cluster: &Cluster, command: &str) -> usize {
     cluster.requests().iter().filter(|request| request.command == command).count()
 }
 
-/// An address where nobody listens. A port that was free a moment ago could be another test's broker by now; the first one
-/// is never given out.
-pub fn nowhere() -> String {
+/// Returns an address that refuses connections. Port 1 is never allocated dynamically, so no other test's broker can
+/// have it.
+pub fn dead_address() -> String {
     "127.0.0.1:1".to_owned()
 }

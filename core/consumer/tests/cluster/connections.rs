@@ -1,4 +1,4 @@
-//! Connections break, stay silent, or can't be made where a name says: reading goes on, and nothing is lost.
+//! Reading continues without loss when connections break, hang or cannot be opened.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -15,14 +15,14 @@ use cursus_embedded::{Cluster, Options};
 use cursus_net::{BoxFuture, Listener, Network, Socket, Tcp};
 use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt, ReadBuf};
 
-/// The loopback network, where `broker.example` is the only name, of one or several addresses.
-struct Several {
+/// A loopback network that resolves only `broker.example`, to one or more addresses.
+struct MultiAddressNetwork {
     addresses: Vec<SocketAddr>,
-    /// Nobody refuses a connection to this one, and nobody takes it.
+    /// An address at which connection attempts hang.
     silent: Option<SocketAddr>,
 }
 
-impl Network for Several {
+impl Network for MultiAddressNetwork {
     fn resolve<'a>(&'a self, host: &'a str, port: u16) -> BoxFuture<'a, io::Result<Vec<SocketAddr>>> {
         Box::pin(async move {
             match host {
@@ -49,9 +49,9 @@ async fn a_name_with_a_dead_address_is_reached_at_its_other_one() {
     for (refuses, dead_first) in [(true, true), (true, false), (false, true), (false, false)] {
         let cluster = cluster_with(1, 2, 20).await;
         let alive: SocketAddr = cluster.brokers()[0].parse().unwrap();
-        let dead: SocketAddr = nowhere().parse().unwrap();
+        let dead: SocketAddr = dead_address().parse().unwrap();
         let addresses = if dead_first { vec![dead, alive] } else { vec![alive, dead] };
-        let network = Several { addresses, silent: (!refuses).then_some(dead) };
+        let network = MultiAddressNetwork { addresses, silent: (!refuses).then_some(dead) };
         let broker = format!("broker.example:{}", alive.port());
         let settings =
             settings(&cluster, &[("brokers", broker.as_str().into()), ("connect_timeout_ms", 200u64.into())]);
@@ -59,9 +59,9 @@ async fn a_name_with_a_dead_address_is_reached_at_its_other_one() {
         let consumer = Consumer::new(settings, environment);
         let mut seen = Seen::default();
         read(&consumer, &mut seen, 20).await;
-        consumer.commit(Commit::All, Some(PATIENCE)).await.unwrap();
+        consumer.commit(Commit::All, Some(TIMEOUT)).await.unwrap();
         assert_eq!(cluster.committed("g", "t"), cluster.end_offsets("t"));
-        // Each new connection has to find the right one again.
+        // Each reconnect must find the working address again.
         cluster.cut_connections(None).unwrap();
         cluster.fill("t", 20, 10).unwrap();
         read(&consumer, &mut seen, 40).await;
@@ -71,7 +71,7 @@ async fn a_name_with_a_dead_address_is_reached_at_its_other_one() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn cut_connections_are_made_anew_and_the_membership_resumes() {
+async fn consumer_reconnects_and_resumes_its_membership() {
     let cluster = cluster_with(3, 6, 6_000).await;
     let consumer = consumer_with(&cluster, &[("max_poll_records", 100u64.into())]);
     started(&consumer).await;
@@ -95,14 +95,14 @@ async fn lost_and_damaged_replies_skip_no_record() {
     let mut seen = Seen::default();
     for part in 1..=5 {
         read(&consumer, &mut seen, part * 1000).await;
-        // The connection's own cursor has moved past what these replies would have brought.
+        // The broker's per-connection cursor moves past the records in the lost replies.
         for command in ["CONSUME", "STREAM"] {
-            // In the mode that has no such command they wait for nobody.
+            // Faults for the command that this mode does not use are never triggered.
             cluster.lose_reply(command, 2).unwrap();
             cluster.corrupt_next(command, 2).unwrap();
         }
         if streams() {
-            // Only what opens a stream meets these, and the first records that it brings.
+            // Stream faults apply only to a new stream's first batch, so force a reconnect.
             cluster.cut_connections(None).unwrap();
         }
     }
@@ -115,7 +115,7 @@ async fn lost_and_damaged_replies_skip_no_record() {
 }
 
 #[tokio::test]
-async fn a_broker_that_knows_no_negotiation_is_served_without() {
+async fn broker_without_negotiate_is_supported() {
     let cluster = cluster_with(1, 1, 10).await;
     cluster.fail_next("NEGOTIATE", 1000, "malformed_input reason=missing_topic_or_payload").unwrap();
     let consumer = consumer(&cluster);
@@ -127,7 +127,7 @@ async fn a_broker_that_knows_no_negotiation_is_served_without() {
 #[tokio::test]
 async fn structured_errors_are_asked_for_on_every_connection() {
     let cluster = cluster_with(3, 3, 30).await;
-    // Neither of these is what an older broker says.
+    // Neither failure may be mistaken for an old broker without NEGOTIATE.
     cluster.corrupt_next("NEGOTIATE", 2).unwrap();
     cluster.fail_next("NEGOTIATE", 2, "cluster_not_available").unwrap();
     let consumer = consumer(&cluster);
@@ -143,9 +143,9 @@ async fn structured_errors_are_asked_for_on_every_connection() {
 }
 
 #[tokio::test]
-async fn dead_bootstrap_addresses_are_passed_over() {
+async fn dead_bootstrap_addresses_are_skipped() {
     let cluster = cluster_with(1, 1, 10).await;
-    let brokers = vec![nowhere(), "nowhere.invalid:9000".to_owned(), cluster.brokers()[0].clone()];
+    let brokers = vec![dead_address(), "nowhere.invalid:9000".to_owned(), cluster.brokers()[0].clone()];
     let consumer = consumer_with(&cluster, &[("brokers", brokers.into())]);
     let mut seen = Seen::default();
     read(&consumer, &mut seen, 10).await;
@@ -153,7 +153,7 @@ async fn dead_bootstrap_addresses_are_passed_over() {
 }
 
 #[tokio::test]
-async fn who_answers_and_is_no_broker_is_called_that() {
+async fn peer_that_is_not_a_broker_is_diagnosed() {
     let web = Tcp.listen("127.0.0.1:0".parse().unwrap()).await.unwrap();
     let address = web.local_address().unwrap().to_string();
     let serving = tokio::spawn(async move {
@@ -163,19 +163,19 @@ async fn who_answers_and_is_no_broker_is_called_that() {
     });
     let cluster = cluster(1).await;
     let consumer = consumer_with(&cluster, &[("brokers", address.into())]);
-    consumer.begin().unwrap();
+    consumer.start_nowait().unwrap();
     let says = |c: &Consumer| c.statistics().last_error.is_some_and(|error| error.contains("is no Cursus broker"));
-    until("the reason", &consumer, says).await;
+    wait_until("the reason", &consumer, says).await;
     closed(&consumer).await;
     serving.abort();
 }
 
 #[tokio::test]
-async fn a_remote_broker_that_calls_itself_localhost_is_read_under_the_name_it_was_reached_by() {
+async fn advertised_localhost_is_replaced_by_the_bootstrap_host() {
     let cluster = cluster_with(1, 2, 20).await;
     let broker = cluster.brokers()[0].replace("127.0.0.1", "broker.example");
     let settings = settings(&cluster, &[("brokers", broker.as_str().into())]);
-    let network = Several { addresses: vec![cluster.brokers()[0].parse().unwrap()], silent: None };
+    let network = MultiAddressNetwork { addresses: vec![cluster.brokers()[0].parse().unwrap()], silent: None };
     let environment = Environment::current().with_network(Arc::new(network));
     let consumer = Consumer::new(settings, environment);
     let mut seen = Seen::default();
@@ -184,23 +184,24 @@ async fn a_remote_broker_that_calls_itself_localhost_is_read_under_the_name_it_w
 }
 
 #[tokio::test]
-async fn readers_that_begin_anew_do_not_pile_up_connections() {
+async fn restarted_fetchers_do_not_leak_connections() {
     let cluster = cluster_with(1, 8, 80).await;
     let consumer = consumer_with(&cluster, &[("max_connections_per_broker", 2u64.into())]);
     let mut seen = Seen::default();
     for round in 1..=20 {
-        cluster.fail_next(reading(), 3, "broker_error reason=\"try again\"").unwrap();
+        cluster.fail_next(fetch_command(), 3, "broker_error reason=\"try again\"").unwrap();
         cluster.fill("t", 80, 10).unwrap();
         read(&consumer, &mut seen, 80 * (round + 1)).await;
     }
-    // Two to read, or one for each stream, and three for the rest; what makes way goes as soon as its readers have moved.
+    // Two fetch connections (or one per stream) and three others. Replaced connections close once their fetchers have
+    // moved.
     let most = if streams() { 8 + 3 } else { 2 + 3 };
-    soon("connections to go", cluster.wait_for("few connections", |c| c.connections(0) <= most)).await;
+    within_timeout("connections to close", cluster.wait_for("few connections", |c| c.connections(0) <= most)).await;
     closed(&consumer).await;
 }
 
 #[tokio::test]
-async fn a_member_that_is_in_the_way_of_nothing_says_nothing_fails_while_its_buffer_is_full() {
+async fn idle_disconnect_during_backpressure_is_not_a_failure() {
     let options = Options { brokers: 1, idle_timeout: Duration::from_millis(300), ..Default::default() };
     let cluster = Cluster::start(options).await.unwrap();
     cluster.create_topic("t", 1).unwrap();
@@ -208,11 +209,11 @@ async fn a_member_that_is_in_the_way_of_nothing_says_nothing_fails_while_its_buf
     let consumer =
         consumer_with(&cluster, &[("max_buffered_bytes", 100_000u64.into()), ("max_poll_records", 50u64.into())]);
     started(&consumer).await;
-    // The buffer fills, nothing is asked for, and the broker closes the connection that it finds idle.
-    until("a full buffer", &consumer, |c| c.statistics().buffered_bytes > 50_000).await;
-    // What is left is the one with the heartbeats, and a stream.
+    // A full buffer stops the fetches, so the broker closes the idle connection.
+    wait_until("a full buffer", &consumer, |c| c.statistics().buffered_bytes > 50_000).await;
+    // Only the heartbeat connection and any stream remain.
     let rest = if streams() { 2 } else { 1 };
-    soon("the idle connections to go", cluster.wait_for("closed", |c| c.connections(0) == rest)).await;
+    within_timeout("the idle connections to close", cluster.wait_for("closed", |c| c.connections(0) == rest)).await;
     let mut seen = Seen::default();
     read(&consumer, &mut seen, 2_000).await;
     seen.assert_exactly_in_order();
@@ -221,27 +222,27 @@ async fn a_member_that_is_in_the_way_of_nothing_says_nothing_fails_while_its_buf
     closed(&consumer).await;
 }
 
-/// The loopback network. Connections can be forgotten on the way, as by a router that restarts: they stay open, and
-/// nothing comes through any more. New ones work.
+/// A loopback network that can make all existing connections half-open, as a restarting router does. New connections
+/// work.
 #[derive(Default, Clone)]
-struct Forgetful {
+struct HalfOpenNetwork {
     age: Arc<AtomicU64>,
 }
 
-/// A connection, and at which age of the network it was made.
-struct Forgettable {
+/// A connection, with the network generation in which it was opened.
+struct HalfOpenSocket {
     inner: Box<dyn Socket>,
-    network: Forgetful,
+    network: HalfOpenNetwork,
     age: u64,
 }
 
-impl Forgettable {
-    fn is_forgotten(&self) -> bool {
+impl HalfOpenSocket {
+    fn is_half_open(&self) -> bool {
         self.age < self.network.age.load(Ordering::SeqCst)
     }
 }
 
-impl Network for Forgetful {
+impl Network for HalfOpenNetwork {
     fn resolve<'a>(&'a self, host: &'a str, port: u16) -> BoxFuture<'a, io::Result<Vec<SocketAddr>>> {
         Tcp.resolve(host, port)
     }
@@ -249,7 +250,7 @@ impl Network for Forgetful {
     fn connect(&self, address: SocketAddr) -> BoxFuture<'_, io::Result<Box<dyn Socket>>> {
         Box::pin(async move {
             let (inner, age) = (Tcp.connect(address).await?, self.age.load(Ordering::SeqCst));
-            Ok(Box::new(Forgettable { inner, network: self.clone(), age }) as Box<dyn Socket>)
+            Ok(Box::new(HalfOpenSocket { inner, network: self.clone(), age }) as Box<dyn Socket>)
         })
     }
 
@@ -258,16 +259,16 @@ impl Network for Forgetful {
     }
 }
 
-impl AsyncRead for Forgettable {
+impl AsyncRead for HalfOpenSocket {
     fn poll_read(mut self: Pin<&mut Self>, cx: &mut Context<'_>, buffer: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
-        if self.is_forgotten() { Poll::Pending } else { Pin::new(&mut self.inner).poll_read(cx, buffer) }
+        if self.is_half_open() { Poll::Pending } else { Pin::new(&mut self.inner).poll_read(cx, buffer) }
     }
 }
 
-impl AsyncWrite for Forgettable {
+impl AsyncWrite for HalfOpenSocket {
     fn poll_write(mut self: Pin<&mut Self>, cx: &mut Context<'_>, bytes: &[u8]) -> Poll<io::Result<usize>> {
-        // The kernel takes it, and it goes nowhere.
-        if self.is_forgotten() { Poll::Ready(Ok(bytes.len())) } else { Pin::new(&mut self.inner).poll_write(cx, bytes) }
+        // On a half-open connection, writes succeed but are never delivered.
+        if self.is_half_open() { Poll::Ready(Ok(bytes.len())) } else { Pin::new(&mut self.inner).poll_write(cx, bytes) }
     }
 
     fn poll_flush(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
@@ -280,9 +281,9 @@ impl AsyncWrite for Forgettable {
 }
 
 #[tokio::test]
-async fn connections_on_which_nothing_comes_through_any_more_are_given_up() {
+async fn half_open_connections_are_replaced() {
     let cluster = cluster_with(3, 3, 30).await;
-    let network = Forgetful::default();
+    let network = HalfOpenNetwork::default();
     let environment = Environment::current().with_network(Arc::new(network.clone()));
     let consumer = Consumer::new(settings(&cluster, &[("request_timeout_ms", 500u64.into())]), environment);
     let mut seen = Seen::default();
@@ -291,13 +292,13 @@ async fn connections_on_which_nothing_comes_through_any_more_are_given_up() {
     network.age.fetch_add(1, Ordering::SeqCst);
     cluster.fill("t", 30, 10).unwrap();
     if streams() {
-        // The silence after which a stream is given up goes by in no time.
+        // Skip ahead past the stream's silence timeout.
         tokio::time::pause();
         tokio::time::advance(Duration::from_secs(16)).await;
         tokio::time::resume();
     }
     read(&consumer, &mut seen, 60).await;
-    consumer.commit(Commit::All, Some(PATIENCE)).await.unwrap();
+    consumer.commit(Commit::All, Some(TIMEOUT)).await.unwrap();
     assert_eq!(cluster.committed("g", "t"), cluster.end_offsets("t"));
     let after = consumer.statistics();
     assert_eq!((after.member, after.generation, after.rebalances), (before.member, before.generation, 0));
@@ -306,20 +307,20 @@ async fn connections_on_which_nothing_comes_through_any_more_are_given_up() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn addresses_that_another_broker_has_taken_over_lead_to_the_right_one() {
+async fn swapped_broker_addresses_are_followed() {
     let cluster = cluster_with(3, 3, 30).await;
     let consumer = consumer(&cluster);
     let mut seen = Seen::default();
     read(&consumer, &mut seen, 30).await;
     let before = consumer.statistics();
-    // As after a restart in which addresses were dealt out anew: who leads and coordinates answers where somebody else did.
+    // Simulate a restart after which the brokers have each other's addresses.
     let coordinator = cluster.coordinator("g");
     for (a, b) in [(coordinator, (coordinator + 1) % 3), ((coordinator + 1) % 3, (coordinator + 2) % 3)] {
         cluster.swap_addresses(a, b).unwrap();
         cluster.fill("t", 30, 10).unwrap();
         let so_far = seen.total();
         read(&consumer, &mut seen, so_far + 30).await;
-        consumer.commit(Commit::All, Some(PATIENCE)).await.unwrap();
+        consumer.commit(Commit::All, Some(TIMEOUT)).await.unwrap();
     }
     seen.assert_exactly_in_order();
     assert_eq!(cluster.committed("g", "t").values().collect::<Vec<_>>(), [&30, &30, &30]);
@@ -328,19 +329,19 @@ async fn addresses_that_another_broker_has_taken_over_lead_to_the_right_one() {
     closed(&consumer).await;
 }
 
-/// The loopback network, over which a coordinator says so many times that of two offsets it took one.
+/// A loopback network that rewrites `times` commit replies to confirm only one of two offsets.
 #[derive(Clone)]
-struct Understating {
+struct PartialCommitNetwork {
     times: u64,
     done: Arc<AtomicU64>,
 }
 
 struct Understated {
     inner: Box<dyn Socket>,
-    network: Understating,
+    network: PartialCommitNetwork,
 }
 
-impl Network for Understating {
+impl Network for PartialCommitNetwork {
     fn resolve<'a>(&'a self, host: &'a str, port: u16) -> BoxFuture<'a, io::Result<Vec<SocketAddr>>> {
         Tcp.resolve(host, port)
     }
@@ -386,38 +387,38 @@ impl AsyncWrite for Understated {
     }
 }
 
-fn understated(cluster: &Cluster, times: u64) -> (Consumer, Understating) {
-    let network = Understating { times, done: Arc::default() };
+fn understated(cluster: &Cluster, times: u64) -> (Consumer, PartialCommitNetwork) {
+    let network = PartialCommitNetwork { times, done: Arc::default() };
     let environment = Environment::current().with_network(Arc::new(network.clone()));
     (Consumer::new(settings(cluster, &[]), environment), network)
 }
 
 #[tokio::test]
-async fn a_coordinator_that_always_takes_fewer_offsets_than_it_is_sent_is_told_of() {
+async fn persistently_partial_commit_is_reported() {
     let cluster = cluster_with(1, 2, 20).await;
     let (consumer, network) = understated(&cluster, u64::MAX);
     let mut seen = Seen::default();
     read(&consumer, &mut seen, 20).await;
-    let error = soon("the commit's end", consumer.commit(Commit::All, None)).await.unwrap_err();
+    let error = within_timeout("the commit's end", consumer.commit(Commit::All, None)).await.unwrap_err();
     assert_eq!(error.kind(), ErrorKind::CommitOutcomeUnknown);
     assert!(error.message().contains("of 2 offsets the coordinator took 1"), "{error}");
-    assert!(network.done.load(Ordering::SeqCst) <= 10, "it isn't sent for ever");
+    assert!(network.done.load(Ordering::SeqCst) <= 10, "retries must be limited");
     assert_eq!(
         (consumer.statistics().rebalances, received(&cluster, "JOIN_GROUP")),
         (0, 1),
-        "nor joined anew for that"
+        "a partial commit must not cause a rejoin"
     );
     closed(&consumer).await;
 }
 
 #[tokio::test]
-async fn a_coordinator_that_took_fewer_offsets_than_it_was_sent_is_sent_them_again() {
+async fn partial_commit_is_retried() {
     let cluster = cluster_with(1, 2, 20).await;
     let (consumer, network) = understated(&cluster, 1);
     let mut seen = Seen::default();
     read(&consumer, &mut seen, 20).await;
     cluster.clear_requests();
-    consumer.commit(Commit::All, Some(PATIENCE)).await.unwrap();
+    consumer.commit(Commit::All, Some(TIMEOUT)).await.unwrap();
     assert_eq!((received(&cluster, "BATCH_COMMIT"), network.done.load(Ordering::SeqCst)), (2, 2));
     closed(&consumer).await;
 }

@@ -1,4 +1,4 @@
-//! What an application does to a consumer beside polling and committing: seek, pause, acknowledge, ask, assign, be away.
+//! Seek, pause, acknowledgements, queries, the poll interval and manual assignment.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -11,7 +11,7 @@ fn offsets(seen: &Seen, partition: u32) -> Vec<u64> {
     seen.0.get(&tp(partition)).cloned().unwrap_or_default()
 }
 
-// ---- Seek ------------------------------------------------------------------------------------------------------------------
+// Seek
 
 #[tokio::test]
 async fn a_seek_goes_back_and_forward_whatever_is_committed() {
@@ -19,7 +19,7 @@ async fn a_seek_goes_back_and_forward_whatever_is_committed() {
     let consumer = consumer(&cluster);
     let mut seen = Seen::default();
     read(&consumer, &mut seen, 100).await;
-    consumer.commit(Commit::All, Some(PATIENCE)).await.unwrap();
+    consumer.commit(Commit::All, Some(TIMEOUT)).await.unwrap();
     consumer.seek(&tp(0), 20).unwrap();
     assert_eq!(consumer.position(&tp(0)), Some(20));
     let mut again = Seen::default();
@@ -54,7 +54,7 @@ async fn below_the_committed_offset_nothing_is_committed_automatically_until_it_
     let mut seen = Seen::default();
     read(&consumer, &mut seen, 100).await;
     let _ = consumer.poll(Some(Duration::ZERO)).await.unwrap();
-    soon("the commit", cluster.wait_for("100", |c| c.committed("g", "t").get(&0) == Some(&100))).await;
+    within_timeout("the commit", cluster.wait_for("100", |c| c.committed("g", "t").get(&0) == Some(&100))).await;
     consumer.seek(&tp(0), 10).unwrap();
     cluster.clear_requests();
     let mut again = Seen::default();
@@ -64,12 +64,12 @@ async fn below_the_committed_offset_nothing_is_committed_automatically_until_it_
     cluster.fill("t", 1, 10).unwrap();
     read(&consumer, &mut again, 91).await;
     let _ = consumer.poll(Some(Duration::ZERO)).await.unwrap();
-    soon("the commit", cluster.wait_for("101", |c| c.committed("g", "t").get(&0) == Some(&101))).await;
+    within_timeout("the commit", cluster.wait_for("101", |c| c.committed("g", "t").get(&0) == Some(&101))).await;
     closed(&consumer).await;
 }
 
 #[tokio::test]
-async fn before_an_assignment_a_seek_is_refused_and_a_rebalance_forgets_it() {
+async fn seek_needs_an_assignment_and_is_reset_by_a_rebalance() {
     let cluster = cluster_with(1, 2, 100).await;
     let first = consumer(&cluster);
     for refused in [first.seek(&tp(0), 0), first.pause(&[tp(0)]), first.resume(&[tp(0)])] {
@@ -82,28 +82,31 @@ async fn before_an_assignment_a_seek_is_refused_and_a_rebalance_forgets_it() {
     first.pause(&[tp(0)]).unwrap();
     let second = consumer(&cluster);
     started(&second).await;
-    until("the rebalance", &first, |c| c.state() == State::Running && c.assignment().len() == 1).await;
+    wait_until("the rebalance", &first, |c| c.state() == State::Running && c.assignment().len() == 1).await;
     let kept = first.assignment().pop().unwrap();
     assert_eq!((first.position(&kept), first.paused()), (Some(0), vec![]), "the committed offset counts");
     let lost = tp(1 - kept.partition);
-    assert_eq!(first.seek(&lost, 0).expect_err("it is the other's").kind(), ErrorKind::Rebalancing);
-    assert_eq!(first.poll(None).await.expect_err("told once").kind(), ErrorKind::Rebalancing);
-    assert_eq!(first.seek(&lost, 0).expect_err("it is the other's").kind(), ErrorKind::InvalidState);
+    assert_eq!(first.seek(&lost, 0).expect_err("another member owns it").kind(), ErrorKind::Rebalancing);
+    assert_eq!(first.poll(None).await.expect_err("reported once").kind(), ErrorKind::Rebalancing);
+    assert_eq!(first.seek(&lost, 0).expect_err("another member owns it").kind(), ErrorKind::InvalidState);
     closed(&first).await;
     assert_eq!(first.seek(&kept, 0).expect_err("closed").kind(), ErrorKind::Closed);
     closed(&second).await;
 }
 
 #[tokio::test]
-async fn a_seek_to_where_the_group_was_thought_to_be_is_law_though_it_is_further() {
+async fn seek_is_honoured_below_an_unconfirmed_committed_offset() {
     let cluster = cluster_with(1, 1, 20).await;
     let consumer = consumer(&cluster);
-    let batch = soon("records", consumer.poll(None)).await.unwrap();
-    // The commit counts and its answer is lost: this consumer doesn't know how far the group is.
+    let batch = within_timeout("records", consumer.poll(None)).await.unwrap();
+    // The commit is applied but its reply is lost, so the consumer's committed offset is stale.
     cluster.lose_reply("BATCH_COMMIT", 1).unwrap();
     let hold = cluster.hold("JOIN_GROUP");
-    let commit = consumer.begin_commit((&batch).into(), Some(Duration::from_millis(200))).unwrap();
-    assert_eq!(soon("the commit", commit).await.expect_err("unanswered").kind(), ErrorKind::CommitOutcomeUnknown);
+    let commit = consumer.commit_async((&batch).into(), Some(Duration::from_millis(200))).unwrap();
+    assert_eq!(
+        within_timeout("the commit", commit).await.expect_err("unanswered").kind(),
+        ErrorKind::CommitOutcomeUnknown
+    );
     assert_eq!(cluster.committed("g", "t")[&0], batch.len() as u64);
     drop(hold);
     consumer.seek(&tp(0), 0).unwrap();
@@ -114,18 +117,18 @@ async fn a_seek_to_where_the_group_was_thought_to_be_is_law_though_it_is_further
 }
 
 #[tokio::test]
-async fn a_commit_of_all_commits_what_was_returned_and_not_where_was_sought() {
+async fn commit_all_uses_returned_records_not_the_seek_position() {
     let cluster = cluster_with(1, 2, 40).await;
     let consumer = consumer(&cluster);
     let mut seen = Seen::default();
     read(&consumer, &mut seen, 40).await;
     consumer.seek(&tp(0), 1_000).unwrap();
-    consumer.commit(Commit::All, Some(PATIENCE)).await.unwrap();
+    consumer.commit(Commit::All, Some(TIMEOUT)).await.unwrap();
     assert_eq!(cluster.committed("g", "t"), BTreeMap::from([(1, 20)]));
     closed(&consumer).await;
 }
 
-// ---- Pause -----------------------------------------------------------------------------------------------------------------
+// Pause
 
 #[tokio::test]
 async fn a_paused_partition_returns_nothing_and_the_membership_goes_on() {
@@ -139,7 +142,7 @@ async fn a_paused_partition_returns_nothing_and_the_membership_goes_on() {
     assert_eq!((offsets(&seen, 0).len(), offsets(&seen, 1).len()), (0, 100));
     assert!(consumer.poll(Some(Duration::from_millis(30))).await.unwrap().is_empty());
     let heartbeats = received(&cluster, "HEARTBEAT");
-    soon("heartbeats", cluster.wait_for("more", |c| received(c, "HEARTBEAT") > heartbeats + 2)).await;
+    within_timeout("heartbeats", cluster.wait_for("more", |c| received(c, "HEARTBEAT") > heartbeats + 2)).await;
     consumer.resume(&[tp(0)]).unwrap();
     read(&consumer, &mut seen, 200).await;
     seen.assert_exactly_in_order();
@@ -147,7 +150,7 @@ async fn a_paused_partition_returns_nothing_and_the_membership_goes_on() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_paused_partition_that_filled_the_buffer_starves_nobody_and_loses_nothing() {
+async fn paused_partition_with_a_full_buffer_does_not_starve_others() {
     let cluster = cluster_with(1, 2, 0).await;
     for partition in 0..2 {
         cluster.produce("t", partition, (0..400).map(|i| (i.to_string(), vec![0; 1_000]))).unwrap();
@@ -155,14 +158,14 @@ async fn a_paused_partition_that_filled_the_buffer_starves_nobody_and_loses_noth
     let small = [("max_buffered_bytes", 50_000u64.into()), ("max_poll_records", 10u64.into())];
     let consumer = consumer_with(&cluster, &small);
     started(&consumer).await;
-    until("something", &consumer, |c| c.statistics().buffered_bytes > 0).await;
+    wait_until("something", &consumer, |c| c.statistics().buffered_bytes > 0).await;
     let buffered = |c: &Consumer, p: u32| c.statistics().partitions[&tp(p)].buffered_bytes > 0;
     let (paused, other) = if buffered(&consumer, 0) { (0, 1) } else { (1, 0) };
     consumer.pause(&[tp(paused)]).unwrap();
     let mut seen = Seen::default();
-    soon("all of the other", async {
+    within_timeout("all of the other", async {
         while offsets(&seen, other).len() < 400 {
-            seen.add(&consumer.poll(Some(PATIENCE)).await.unwrap());
+            seen.add(&consumer.poll(Some(TIMEOUT)).await.unwrap());
         }
     })
     .await;
@@ -173,7 +176,7 @@ async fn a_paused_partition_that_filled_the_buffer_starves_nobody_and_loses_noth
     closed(&consumer).await;
 }
 
-// ---- Acknowledgements ------------------------------------------------------------------------------------------------------
+// Acknowledgements
 
 #[tokio::test]
 async fn acknowledged_records_are_committed_up_to_the_first_that_is_missing() {
@@ -181,12 +184,12 @@ async fn acknowledged_records_are_committed_up_to_the_first_that_is_missing() {
     let consumer = consumer_with(&cluster, &[("auto_commit_interval_ms", 20u64.into())]);
     let (mut records, mut next) = (Vec::new(), consumer.records());
     while records.len() < 10 {
-        records.push(soon("a record", next.next()).await.unwrap().unwrap());
+        records.push(within_timeout("a record", next.next()).await.unwrap().unwrap());
     }
     for index in [4, 0, 2, 1] {
         consumer.ack(&records[index]).unwrap();
     }
-    soon("the prefix", cluster.wait_for("3", |c| c.committed("g", "t").get(&0) == Some(&3))).await;
+    within_timeout("the prefix", cluster.wait_for("3", |c| c.committed("g", "t").get(&0) == Some(&3))).await;
     for index in [9, 8, 7, 6, 5] {
         consumer.ack(&records[index]).unwrap();
     }
@@ -198,50 +201,50 @@ async fn acknowledged_records_are_committed_up_to_the_first_that_is_missing() {
 }
 
 #[tokio::test]
-async fn an_acknowledgement_is_fenced_and_refused_where_polls_prove() {
+async fn ack_is_rejected_with_auto_commit_and_after_a_rebalance() {
     let cluster = cluster_with(1, 2, 20).await;
     let auto = consumer_with(&cluster, &[("enable_auto_commit", true.into()), ("group_id", "other".into())]);
-    let record = soon("a record", auto.records().next()).await.unwrap().unwrap();
-    let error = auto.ack(&record).expect_err("polls prove");
+    let record = within_timeout("a record", auto.records().next()).await.unwrap().unwrap();
+    let error = auto.ack(&record).expect_err("auto-commit forbids ack");
     assert_eq!(error.kind(), ErrorKind::InvalidState);
     assert!(error.to_string().contains("enable_auto_commit"), "{error}");
     closed(&auto).await;
     let first = consumer(&cluster);
     assert_eq!(first.ack(&record).expect_err("another's").kind(), ErrorKind::InvalidArgument);
-    let own = soon("a record", first.records().next()).await.unwrap().unwrap();
+    let own = within_timeout("a record", first.records().next()).await.unwrap().unwrap();
     let second = consumer(&cluster);
     started(&second).await;
-    until("the rebalance", &first, |c| c.statistics().rebalances == 1).await;
+    wait_until("the rebalance", &first, |c| c.statistics().rebalances == 1).await;
     assert_eq!(first.ack(&own).expect_err("of an ended assignment").kind(), ErrorKind::Rebalancing);
     closed(&first).await;
     closed(&second).await;
 }
 
-// ---- Questions -------------------------------------------------------------------------------------------------------------
+// Queries
 
 #[tokio::test]
-async fn bounds_lag_and_subscription_are_told() {
+async fn offsets_lag_and_subscription_can_be_queried() {
     let cluster = cluster_with(3, 3, 300).await;
     cluster.delete_records("t", 1, 40).unwrap();
     let consumer = consumer_with(&cluster, &[("max_poll_records", 10u64.into())]);
     assert_eq!(consumer.subscription(), ["t"]);
     started(&consumer).await;
     let asked = [tp(0), tp(1), tp(7)];
-    let begins = consumer.begin_offsets(&asked, Some(PATIENCE)).await.unwrap();
+    let begins = consumer.begin_offsets(&asked, Some(TIMEOUT)).await.unwrap();
     assert_eq!(begins, BTreeMap::from([(tp(0), 0), (tp(1), 40)]), "a partition that doesn't exist is left out");
-    let ends = consumer.end_offsets(&asked, Some(PATIENCE)).await.unwrap();
+    let ends = consumer.end_offsets(&asked, Some(TIMEOUT)).await.unwrap();
     assert_eq!(ends, BTreeMap::from([(tp(0), 100), (tp(1), 100)]));
-    let lag = consumer.lag(Some(PATIENCE)).await.unwrap();
+    let lag = consumer.lag(Some(TIMEOUT)).await.unwrap();
     assert_eq!(lag, BTreeMap::from([(tp(0), 100), (tp(1), 60), (tp(2), 100)]));
     let mut seen = Seen::default();
     read(&consumer, &mut seen, 260).await;
-    assert!(consumer.lag(Some(PATIENCE)).await.unwrap().values().all(|lag| *lag == 0));
+    assert!(consumer.lag(Some(TIMEOUT)).await.unwrap().values().all(|lag| *lag == 0));
     let other = cursus_consumer::TopicPartition::new(cursus_consumer::Topic::new("u").unwrap(), 0);
     assert_eq!(consumer.end_offsets(&[other], None).await.unwrap_err().kind(), ErrorKind::InvalidArgument);
     for broker in 0..3 {
         cluster.kill_broker(broker).await.unwrap();
     }
-    let late = consumer.lag(Some(Duration::from_millis(50))).await.expect_err("nobody is there");
+    let late = consumer.lag(Some(Duration::from_millis(50))).await.expect_err("the broker is down");
     assert_eq!(late.kind(), ErrorKind::TimedOut, "{late}");
     closed(&consumer).await;
 }
@@ -252,17 +255,17 @@ async fn a_group_is_described_with_members_owners_and_lag() {
     let first = consumer_with(&cluster, &[("consumer_id", "one".into())]);
     let mut seen = Seen::default();
     read(&first, &mut seen, 300).await;
-    first.commit(Commit::All, Some(PATIENCE)).await.unwrap();
+    first.commit(Commit::All, Some(TIMEOUT)).await.unwrap();
     cluster.fill("t", 30, 10).unwrap();
-    let group = first.describe_group(Some(PATIENCE)).await.unwrap();
+    let group = first.describe_group(Some(TIMEOUT)).await.unwrap();
     assert_eq!((group.group.as_str(), group.topic.as_str(), group.state.as_str()), ("g", "t", "Stable"));
     assert_eq!(Some(group.generation), first.statistics().generation);
     let [member] = &group.members[..] else { panic!("{group:?}") };
     assert_eq!(Some(&member.member), first.statistics().member.as_ref());
     assert_eq!(member.partitions, [tp(0), tp(1), tp(2)]);
-    for (partition, told) in &group.partitions {
+    for (partition, reported) in &group.partitions {
         assert_eq!(
-            (told.committed, told.lag, &told.member),
+            (reported.committed, reported.lag, &reported.member),
             (Some(100), Some(10), &first.statistics().member),
             "{partition}"
         );
@@ -275,47 +278,47 @@ async fn group_metadata_names_the_member_and_a_batch_its_own_generation() {
     let cluster = cluster_with(1, 2, 20).await;
     let first = consumer(&cluster);
     assert_eq!(first.group_metadata().expect_err("not yet").kind(), ErrorKind::InvalidState);
-    let batch = soon("records", first.poll(None)).await.unwrap();
+    let batch = within_timeout("records", first.poll(None)).await.unwrap();
     let metadata = first.group_metadata().unwrap();
     assert_eq!((metadata.group.as_str(), metadata.topic.as_str()), ("g", "t"));
     assert_eq!(Some(&metadata.member), first.statistics().member.as_ref());
     assert_eq!(batch.group_metadata(), Some(&metadata));
     let second = consumer(&cluster);
     started(&second).await;
-    until("the rebalance", &first, |c| c.state() == State::Running && c.statistics().rebalances == 1).await;
+    wait_until("the rebalance", &first, |c| c.state() == State::Running && c.statistics().rebalances == 1).await;
     let now = first.group_metadata().unwrap();
     assert!(now.generation > metadata.generation);
-    assert_eq!(batch.group_metadata(), Some(&metadata), "records keep what they were read under");
+    assert_eq!(batch.group_metadata(), Some(&metadata), "a batch keeps its original generation");
     closed(&first).await;
     assert_eq!(first.group_metadata().expect_err("closed").kind(), ErrorKind::Closed);
     closed(&second).await;
 }
 
 #[tokio::test]
-async fn who_listens_hears_of_every_assignment_in_order_and_of_the_end() {
+async fn listener_receives_all_assignment_changes_in_order() {
     let cluster = cluster_with(1, 2, 20).await;
     let first = consumer(&cluster);
     first.driver().listen();
     let next = async |what: &str| {
-        soon(what, async {
+        within_timeout(what, async {
             loop {
                 let changed = first.driver().changed();
                 match first.driver().next_rebalance() {
-                    Some(telling) => break telling.done(),
+                    Some(event) => break event.done(),
                     None => changed.await,
                 }
             }
         })
         .await
     };
-    first.begin().unwrap();
+    first.start_nowait().unwrap();
     assert_eq!(next("the first assignment").await, Rebalance::Assigned(vec![tp(0), tp(1)]));
     let second = consumer(&cluster);
     started(&second).await;
     assert_eq!(next("the revocation").await, Rebalance::Revoked(vec![tp(0), tp(1)]));
-    until("another assignment", &first, |first| first.state() == State::Running).await;
-    assert!(first.driver().next_rebalance().is_none(), "first a poll tells what has ended");
-    assert_eq!(first.poll(None).await.expect_err("told once").kind(), ErrorKind::Rebalancing);
+    wait_until("another assignment", &first, |first| first.state() == State::Running).await;
+    assert!(first.driver().next_rebalance().is_none(), "a poll must report the rebalance first");
+    assert_eq!(first.poll(None).await.expect_err("reported once").kind(), ErrorKind::Rebalancing);
     let Rebalance::Assigned(kept) = next("the new assignment").await else { panic!("revoked twice") };
     assert_eq!(kept.len(), 1);
     closed(&first).await;
@@ -324,20 +327,20 @@ async fn who_listens_hears_of_every_assignment_in_order_and_of_the_end() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn an_application_that_seeks_without_end_costs_the_brokers_few_connections() {
+async fn repeated_seeks_open_a_bounded_number_of_connections() {
     let cluster = cluster_with(1, 1, 200).await;
     let consumer = consumer(&cluster);
     started(&consumer).await;
     for _ in 0..50_000 {
         consumer.seek(&tp(0), 100).unwrap();
     }
-    let batch = soon("a record", consumer.poll(None)).await.unwrap();
+    let batch = within_timeout("a record", consumer.poll(None)).await.unwrap();
     assert_eq!(batch.view(0).map(|record| record.offset()), Some(100));
     closed(&consumer).await;
-    assert!(received(&cluster, "NEGOTIATE") < 2_000, "each begins a connection");
+    assert!(received(&cluster, "NEGOTIATE") < 2_000, "too many connections were opened");
 }
 
-// ---- Spare members ---------------------------------------------------------------------------------------------------------
+// Spare members
 
 #[tokio::test]
 async fn a_spare_member_idles_without_an_error_and_takes_over() {
@@ -345,14 +348,15 @@ async fn a_spare_member_idles_without_an_error_and_takes_over() {
     let (first, second) = (consumer(&cluster), consumer(&cluster));
     started(&first).await;
     started(&second).await;
-    until("one of them to be spare", &first, |first| first.assignment().len() + second.assignment().len() == 1).await;
+    wait_until("one of them to be spare", &first, |first| first.assignment().len() + second.assignment().len() == 1)
+        .await;
     let (owner, spare) = if first.assignment().is_empty() { (second, first) } else { (first, second) };
     // It may have owned the partition until the other joined.
     match spare.poll(Some(Duration::from_millis(20))).await {
         Ok(batch) => assert!(batch.is_empty()),
         Err(error) => assert_eq!(error.kind(), ErrorKind::Rebalancing),
     }
-    until("it to idle in peace", &spare, |spare| {
+    wait_until("the spare member to be idle without errors", &spare, |spare| {
         spare.state() == State::Running && spare.statistics().failing_seconds.is_none()
     })
     .await;
@@ -363,16 +367,20 @@ async fn a_spare_member_idles_without_an_error_and_takes_over() {
     closed(&spare).await;
 }
 
-// ---- Nobody polls ----------------------------------------------------------------------------------------------------------
+// Poll interval
 
 #[tokio::test]
-async fn a_member_that_nobody_polls_leaves_is_told_once_and_joins_again() {
+async fn poll_timeout_leaves_the_group_reports_once_and_rejoins() {
     let cluster = cluster_with(1, 1, 20).await;
     let consumer = consumer_with(&cluster, &[("max_poll_interval_ms", 200u64.into())]);
-    let batch = soon("records", consumer.poll(None)).await.unwrap();
-    soon("it to leave", cluster.wait_for("no member", |c| c.group("g").is_some_and(|g| g.members.is_empty()))).await;
+    let batch = within_timeout("records", consumer.poll(None)).await.unwrap();
+    within_timeout(
+        "the member to leave",
+        cluster.wait_for("no member", |c| c.group("g").is_some_and(|g| g.members.is_empty())),
+    )
+    .await;
     assert_eq!(consumer.commit(&batch, None).await.expect_err("stale").kind(), ErrorKind::Rebalancing);
-    let error = consumer.poll(Some(Duration::ZERO)).await.expect_err("told once");
+    let error = consumer.poll(Some(Duration::ZERO)).await.expect_err("reported once");
     assert_eq!((error.kind(), error.stale()), (ErrorKind::MaxPollInterval, &[tp(0)][..]));
     assert!(error.to_string().contains("max_poll_interval_ms=200"), "{error}");
     let mut seen = Seen::default();
@@ -389,26 +397,30 @@ async fn a_poll_that_waits_and_a_slow_handler_that_polls_in_time_keep_the_member
     let member = consumer.statistics().member;
     assert!(consumer.poll(Some(Duration::from_millis(400))).await.unwrap().is_empty(), "an open poll never expires");
     let waiting = tokio::time::timeout(Duration::from_millis(300), consumer.records().next()).await;
-    assert!(waiting.is_err(), "nor does an iterator that waits");
+    assert!(waiting.is_err(), "a waiting iterator never expires");
     cluster.fill("t", 1, 10).unwrap();
-    assert_eq!(soon("the record", consumer.poll(None)).await.unwrap().len(), 1);
+    assert_eq!(within_timeout("the record", consumer.poll(None)).await.unwrap().len(), 1);
     assert_eq!((consumer.statistics().member, consumer.statistics().rebalances), (member, 0));
     closed(&consumer).await;
 }
 
 #[tokio::test]
-async fn a_start_after_that_tells_it_too_and_joins_again() {
+async fn start_after_a_poll_timeout_reports_it_and_rejoins() {
     let cluster = cluster_with(1, 1, 20).await;
     let consumer = consumer_with(&cluster, &[("max_poll_interval_ms", 100u64.into())]);
     started(&consumer).await;
-    soon("it to leave", cluster.wait_for("no member", |c| c.group("g").is_some_and(|g| g.members.is_empty()))).await;
-    until("the statistics to say so", &consumer, |c| {
+    within_timeout(
+        "the member to leave",
+        cluster.wait_for("no member", |c| c.group("g").is_some_and(|g| g.members.is_empty())),
+    )
+    .await;
+    wait_until("the statistics to say so", &consumer, |c| {
         let statistics = c.statistics();
         statistics.failing_seconds.is_some()
             && statistics.last_error.is_some_and(|e| e.contains("max_poll_interval_ms"))
     })
     .await;
-    let error = consumer.start(Some(PATIENCE)).await.expect_err("told once");
+    let error = consumer.start(Some(TIMEOUT)).await.expect_err("reported once");
     assert_eq!(error.kind(), ErrorKind::MaxPollInterval);
     started(&consumer).await;
     assert_eq!(consumer.statistics().failing_seconds, None);
@@ -416,7 +428,7 @@ async fn a_start_after_that_tells_it_too_and_joins_again() {
 }
 
 #[tokio::test]
-async fn a_member_that_leaves_because_nobody_polls_has_committed_what_was_processed() {
+async fn poll_timeout_commits_processed_records_before_leaving() {
     let cluster = cluster_with(1, 2, 40).await;
     let consumer = consumer_with(
         &cluster,
@@ -429,24 +441,32 @@ async fn a_member_that_leaves_because_nobody_polls_has_committed_what_was_proces
     );
     fetched(&cluster, &consumer).await;
     for _ in 0..3 {
-        soon("records", consumer.poll(None)).await.unwrap();
+        within_timeout("records", consumer.poll(None)).await.unwrap();
     }
-    soon("it to leave", cluster.wait_for("no member", |c| c.group("g").is_some_and(|g| g.members.is_empty()))).await;
-    assert_eq!(cluster.committed("g", "t").values().sum::<u64>(), 20, "the third batch may not be");
+    within_timeout(
+        "the member to leave",
+        cluster.wait_for("no member", |c| c.group("g").is_some_and(|g| g.members.is_empty())),
+    )
+    .await;
+    assert_eq!(cluster.committed("g", "t").values().sum::<u64>(), 20, "the third batch is not marked as processed");
     closed(&consumer).await;
 }
 
 #[tokio::test]
-async fn close_of_a_member_that_has_left_because_nobody_polled_ends() {
+async fn close_completes_after_a_poll_timeout() {
     let cluster = cluster_with(1, 1, 20).await;
     let consumer = consumer_with(&cluster, &[("max_poll_interval_ms", 100u64.into())]);
     started(&consumer).await;
-    soon("it to leave", cluster.wait_for("no member", |c| c.group("g").is_some_and(|g| g.members.is_empty()))).await;
+    within_timeout(
+        "the member to leave",
+        cluster.wait_for("no member", |c| c.group("g").is_some_and(|g| g.members.is_empty())),
+    )
+    .await;
     closed(&consumer).await;
     assert!(consumer.statistics().given_up.is_empty());
 }
 
-// ---- Without a group -------------------------------------------------------------------------------------------------------
+// Manual assignment
 
 fn alone(cluster: &cursus_embedded::Cluster, more: &[(&str, Value)]) -> Arc<Consumer> {
     let base = [
@@ -461,7 +481,7 @@ fn alone(cluster: &cursus_embedded::Cluster, more: &[(&str, Value)]) -> Arc<Cons
 }
 
 #[tokio::test]
-async fn without_a_group_what_is_assigned_is_read_and_nothing_is_asked_of_a_coordinator() {
+async fn manual_assignment_reads_without_a_coordinator() {
     let cluster = cluster_with(3, 3, 300).await;
     let consumer = alone(&cluster, &[]);
     assert_eq!(consumer.poll(None).await.expect_err("nothing to read").kind(), ErrorKind::InvalidState);
@@ -471,15 +491,15 @@ async fn without_a_group_what_is_assigned_is_read_and_nothing_is_asked_of_a_coor
     read(&consumer, &mut seen, 110).await;
     assert_eq!(offsets(&seen, 0), (90..100).collect::<Vec<_>>());
     assert_eq!(offsets(&seen, 2), (0..100).collect::<Vec<_>>());
-    // Another assignment replaces it, and no poll makes a fuss.
+    // Replacing the assignment causes no rebalancing error.
     consumer.assign([(tp(1), None)]).unwrap();
     let mut other = Seen::default();
     read(&consumer, &mut other, 100).await;
     other.assert_exactly_in_order();
-    assert_eq!(offsets(&other, 1).len(), 100, "from the moment of the call on nothing else comes");
+    assert_eq!(offsets(&other, 1).len(), 100, "only the new assignment is delivered");
     consumer.seek(&tp(1), 99).unwrap();
-    assert_eq!(soon("the last", consumer.poll(None)).await.unwrap().iter().next().unwrap().offset(), 99);
-    assert_eq!(consumer.lag(Some(PATIENCE)).await.unwrap(), BTreeMap::from([(tp(1), 0)]));
+    assert_eq!(within_timeout("the last", consumer.poll(None)).await.unwrap().iter().next().unwrap().offset(), 99);
+    assert_eq!(consumer.lag(Some(TIMEOUT)).await.unwrap(), BTreeMap::from([(tp(1), 0)]));
     for error in [
         consumer.commit(Commit::All, None).await.unwrap_err(),
         consumer.committed(&tp(0), None).await.unwrap_err(),
@@ -514,22 +534,23 @@ async fn without_a_group_a_killed_leader_is_survived_and_latest_begins_at_the_en
 }
 
 #[tokio::test]
-async fn a_partition_that_does_not_exist_yet_is_waited_for_and_said_so() {
+async fn missing_assigned_partition_is_awaited_and_reported() {
     let cluster = cluster_with(1, 1, 10).await;
     let consumer = alone(&cluster, &[]);
     consumer.assign([(tp(0), None), (tp(1), None)]).unwrap();
     let mut seen = Seen::default();
     read(&consumer, &mut seen, 10).await;
-    until("it to be said", &consumer, |c| c.statistics().last_error.is_some_and(|e| e.contains("t-1"))).await;
+    wait_until("the error to be reported", &consumer, |c| c.statistics().last_error.is_some_and(|e| e.contains("t-1")))
+        .await;
     cluster.create_topic("t", 2).unwrap();
     cluster.produce("t", 1, [("k", "v")]).unwrap();
     read(&consumer, &mut seen, 11).await;
-    until("it to be over", &consumer, |c| c.statistics().failing_seconds.is_none()).await;
+    wait_until("the failure to clear", &consumer, |c| c.statistics().failing_seconds.is_none()).await;
     closed(&consumer).await;
 }
 
 #[tokio::test]
-async fn a_group_hands_partitions_out_itself() {
+async fn assign_is_rejected_in_a_group() {
     let cluster = cluster_with(1, 1, 10).await;
     let consumer = consumer(&cluster);
     let error = consumer.assign([(tp(0), None)]).expect_err("it has a group");
@@ -537,7 +558,7 @@ async fn a_group_hands_partitions_out_itself() {
     assert!(error.to_string().contains("group_id"), "{error}");
 }
 
-// ---- From outside ----------------------------------------------------------------------------------------------------------
+// Inspecting a group without joining it
 
 #[tokio::test]
 async fn asking_about_a_group_does_not_join_it() {
@@ -545,12 +566,12 @@ async fn asking_about_a_group_does_not_join_it() {
     let member = consumer(&cluster);
     let mut seen = Seen::default();
     read(&member, &mut seen, 20).await;
-    member.commit(Commit::All, Some(PATIENCE)).await.unwrap();
+    member.commit(Commit::All, Some(TIMEOUT)).await.unwrap();
     let outside = consumer(&cluster);
-    let group = outside.describe_group(Some(PATIENCE)).await.unwrap();
+    let group = outside.describe_group(Some(TIMEOUT)).await.unwrap();
     assert_eq!((group.members.len(), group.partitions[&tp(0)].lag), (1, Some(0)));
-    assert_eq!(outside.committed(&tp(1), Some(PATIENCE)).await.unwrap(), Some(10));
-    assert_eq!(outside.end_offsets(&[tp(0)], Some(PATIENCE)).await.unwrap()[&tp(0)], 10);
+    assert_eq!(outside.committed(&tp(1), Some(TIMEOUT)).await.unwrap(), Some(10));
+    assert_eq!(outside.end_offsets(&[tp(0)], Some(TIMEOUT)).await.unwrap()[&tp(0)], 10);
     assert_eq!(outside.state(), State::New);
     closed(&outside).await;
     assert_eq!((member.statistics().rebalances, received(&cluster, "JOIN_GROUP")), (0, 1));
@@ -558,27 +579,27 @@ async fn asking_about_a_group_does_not_join_it() {
 }
 
 #[tokio::test]
-async fn a_group_that_nobody_has_joined_is_described_as_one_without_members() {
+async fn unknown_group_is_described_as_empty() {
     let cluster = cluster_with(1, 1, 20).await;
     let outside = consumer(&cluster);
-    let group = outside.describe_group(Some(PATIENCE)).await.unwrap();
+    let group = outside.describe_group(Some(TIMEOUT)).await.unwrap();
     assert_eq!((group.state.as_str(), group.members.len(), group.generation), ("Dead", 0, 0));
     assert_eq!((group.partitions[&tp(0)].committed, group.partitions[&tp(0)].lag), (None, Some(20)));
-    assert!(cluster.group("g").is_none(), "it was not made by asking");
+    assert!(cluster.group("g").is_none(), "a query must not create the group");
     closed(&outside).await;
 }
 
 #[tokio::test]
-async fn a_commit_of_all_takes_only_what_is_acknowledged_where_records_are() {
+async fn commit_all_covers_only_acknowledged_records_once_ack_is_used() {
     let cluster = cluster_with(1, 1, 20).await;
     let consumer = consumer_with(&cluster, &[("auto_commit_interval_ms", 3_600_000u64.into())]);
     let (mut records, mut next) = (Vec::new(), consumer.records());
     while records.len() < 5 {
-        records.push(soon("a record", next.next()).await.unwrap().unwrap());
+        records.push(within_timeout("a record", next.next()).await.unwrap().unwrap());
     }
     consumer.ack(&records[0]).unwrap();
     consumer.ack(&records[3]).unwrap();
-    consumer.commit(Commit::All, Some(PATIENCE)).await.unwrap();
+    consumer.commit(Commit::All, Some(TIMEOUT)).await.unwrap();
     assert_eq!(cluster.committed("g", "t")[&0], 1);
     closed(&consumer).await;
 }

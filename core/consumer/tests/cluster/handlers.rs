@@ -1,4 +1,4 @@
-//! Handlers: a worker per partition, in order, committed after success, fenced.
+//! Record handlers: ordering, commits, cancellation and failures.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -44,9 +44,9 @@ async fn every_record_is_handled_once_in_order_and_committed_at_close() {
             note(&noting, &record);
             async { Ok(()) }
         });
-        until("all to be handled", &consumer, |_| total(&handled) == 6_000).await;
+        wait_until("all to be handled", &consumer, |_| total(&handled) == 6_000).await;
         closed(&consumer).await;
-        soon("run to end", running).await.unwrap().unwrap();
+        within_timeout("run to end", running).await.unwrap().unwrap();
         for (partition, offsets) in &*handled.lock().unwrap() {
             assert_eq!(offsets, &(0..1000).collect::<Vec<_>>(), "partition {partition}");
             assert_eq!(cluster.committed("g", "t")[partition], 1000);
@@ -70,14 +70,14 @@ async fn partitions_do_not_wait_for_each_other_and_only_what_is_handled_is_commi
             Ok(())
         }
     });
-    soon(
-        "all that can be",
+    within_timeout(
+        "the unblocked partitions to be committed",
         cluster.wait_for("commits", |cluster| cluster.committed("g", "t") == BTreeMap::from([(0, 3), (1, 100)])),
     )
     .await;
-    // What is at work when the consumer closes ends at its await, and counts for nothing.
+    // Close cancels the running handler at its await, so its record is not committed.
     closed(&consumer).await;
-    soon("run to end", running).await.unwrap().unwrap();
+    within_timeout("run to end", running).await.unwrap().unwrap();
     assert_eq!(cluster.committed("g", "t")[&0], 3);
     assert_eq!(handled.lock().unwrap()[&0], [0, 1, 2, 3]);
 }
@@ -103,15 +103,15 @@ async fn handlers_go_on_when_another_topic_is_rebalanced() {
             Ok(())
         }
     });
-    until("both partitions to be at work", &consumer, |_| begun.load(Ordering::SeqCst) == 2).await;
+    wait_until("both partitions to be running", &consumer, |_| begun.load(Ordering::SeqCst) == 2).await;
     other.subscribe(["u"]).unwrap();
     started(&other).await;
-    until("one of u to be left", &consumer, |c| c.state() == State::Running && c.assignment().len() == 3).await;
+    wait_until("the rebalance of u", &consumer, |c| c.state() == State::Running && c.assignment().len() == 3).await;
     go.notify_waiters();
-    until("all of t to be handled", &consumer, |_| total(&handled) >= 100).await;
+    wait_until("all of t to be handled", &consumer, |_| total(&handled) >= 100).await;
     closed(&consumer).await;
-    soon("run to end", running).await.unwrap().unwrap();
-    assert_eq!(begun.load(Ordering::SeqCst), 2, "no handler began anew");
+    within_timeout("run to end", running).await.unwrap().unwrap();
+    assert_eq!(begun.load(Ordering::SeqCst), 2, "no handler was restarted");
     for partition in 0..2 {
         assert_eq!(handled.lock().unwrap()[&partition], (0..50).collect::<Vec<_>>(), "partition {partition}");
     }
@@ -120,7 +120,7 @@ async fn handlers_go_on_when_another_topic_is_rebalanced() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_handler_that_fails_stops_its_partition_there_and_another_run_goes_on() {
+async fn failed_handler_stops_the_run_and_the_next_run_retries_its_record() {
     let cluster = cluster_with(1, 2, 200).await;
     let consumer = consumer(&cluster);
     let handled = Handled::default();
@@ -132,7 +132,7 @@ async fn a_handler_that_fails_stops_its_partition_there_and_another_run_goes_on(
         }
         async move { if fails { Err("no".to_owned()) } else { Ok(()) } }
     });
-    let error = soon("the failure", running).await.unwrap().expect_err("it failed");
+    let error = within_timeout("the failure", running).await.unwrap().expect_err("it failed");
     assert_eq!(error.to_string(), "the handler failed at offset 42 of t-1: no");
     let RunError::Handler { partition, offset, error } = error else { panic!("{error}") };
     assert_eq!((partition, offset, error.as_str()), (tp(1), 42, "no"));
@@ -143,9 +143,9 @@ async fn a_handler_that_fails_stops_its_partition_there_and_another_run_goes_on(
         note(&noting, &record);
         async { Ok(()) }
     });
-    until("the rest", &consumer, |_| total(&handled) >= 200).await;
+    wait_until("the rest", &consumer, |_| total(&handled) >= 200).await;
     closed(&consumer).await;
-    soon("run to end", running).await.unwrap().unwrap();
+    within_timeout("run to end", running).await.unwrap().unwrap();
     for offsets in handled.lock().unwrap().values() {
         assert_eq!(offsets, &(0..100).collect::<Vec<_>>(), "none was skipped, none came twice");
     }
@@ -177,20 +177,23 @@ async fn a_rebalance_ends_the_old_handlers_before_a_record_of_the_new_assignment
             std::future::pending::<Result<(), String>>().await
         }
     });
-    until("both to be at work", &first, |_| at_work.load(Ordering::SeqCst) == 2).await;
+    wait_until("both to be running", &first, |_| at_work.load(Ordering::SeqCst) == 2).await;
     let second = consumer(&cluster);
     started(&second).await;
-    until("one to be at work", &first, |c| c.assignment().len() == 1 && at_work.load(Ordering::SeqCst) == 1).await;
+    wait_until("one handler to be running", &first, |c| {
+        c.assignment().len() == 1 && at_work.load(Ordering::SeqCst) == 1
+    })
+    .await;
     assert_eq!(most.load(Ordering::SeqCst), 2, "the old ones had ended before the new one began");
     assert!(cluster.committed("g", "t").is_empty());
     closed(&first).await;
-    soon("run to end", running).await.unwrap().unwrap();
-    assert_eq!(at_work.load(Ordering::SeqCst), 0, "close waits for nothing, and leaves nothing");
+    within_timeout("run to end", running).await.unwrap().unwrap();
+    assert_eq!(at_work.load(Ordering::SeqCst), 0, "no handler may outlive close");
     closed(&second).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_handler_that_takes_too_long_costs_the_membership_and_joins_again() {
+async fn slow_handler_exceeds_the_poll_interval_and_rejoins() {
     let cluster = cluster_with(1, 1, 3).await;
     let consumer = consumer_with(&cluster, &[("max_poll_interval_ms", 200u64.into())]);
     let tries = Arc::new(AtomicUsize::new(0));
@@ -204,28 +207,29 @@ async fn a_handler_that_takes_too_long_costs_the_membership_and_joins_again() {
             Ok(())
         }
     });
-    until("the second try", &consumer, |c| tries.load(Ordering::SeqCst) == 2 && c.position(&tp(0)) == Some(3)).await;
+    wait_until("the second try", &consumer, |c| tries.load(Ordering::SeqCst) == 2 && c.position(&tp(0)) == Some(3))
+        .await;
     closed(&consumer).await;
-    soon("run to end", running).await.unwrap().unwrap();
+    within_timeout("run to end", running).await.unwrap().unwrap();
     assert_eq!(cluster.committed("g", "t")[&0], 3);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_panic_of_a_handler_goes_on_in_the_caller_and_a_fatal_error_ends_the_run() {
+async fn handler_panic_propagates_and_fatal_error_ends_the_run() {
     let cluster = cluster_with(1, 1, 3).await;
     let consumer = consumer(&cluster);
     let running = run(&consumer, |_| async { panic!("a defect of the handler") });
-    assert!(soon("the panic", running).await.expect_err("it panicked").is_panic());
+    assert!(within_timeout("the panic", running).await.expect_err("it panicked").is_panic());
     closed(&consumer).await;
     let lost = consumer_with(&cluster, &[("topic", "nowhere".into()), ("topic_missing_timeout_ms", 50u64.into())]);
     let running = run(&lost, |_| async { Ok(()) });
-    let error = soon("the error", running).await.unwrap().expect_err("there is no such topic");
+    let error = within_timeout("the error", running).await.unwrap().expect_err("there is no such topic");
     let RunError::Consumer(error) = error else { panic!("{error}") };
     assert_eq!(error.kind(), ErrorKind::UnknownTopic);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_slow_handler_holds_back_its_partition_and_no_more_than_it_was_given_is_in_memory() {
+async fn slow_handler_throttles_only_its_partition_and_bounds_memory() {
     let cluster = cluster_with(1, 2, 0).await;
     for partition in 0..2 {
         cluster.produce("t", partition, (0..2_000).map(|i| (i.to_string(), vec![0; 1_000]))).unwrap();
@@ -246,15 +250,17 @@ async fn a_slow_handler_holds_back_its_partition_and_no_more_than_it_was_given_i
             Ok(())
         }
     });
-    until("the other to be done", &consumer, |_| handled.lock().unwrap().get(&1).is_some_and(|o| o.len() == 2_000))
-        .await;
+    wait_until("the other to be done", &consumer, |_| {
+        handled.lock().unwrap().get(&1).is_some_and(|o| o.len() == 2_000)
+    })
+    .await;
     assert_eq!(handled.lock().unwrap()[&0], [0], "in order, so nothing overtakes");
     let statistics = consumer.statistics();
-    assert!(statistics.held_bytes < 1_000_000, "{} bytes are held for a worker that has enough", statistics.held_bytes);
+    assert!(statistics.held_bytes < 1_000_000, "{} bytes are held for a throttled worker", statistics.held_bytes);
     go.notify_one();
-    until("everything", &consumer, |_| total(&handled) == 4_000).await;
+    wait_until("everything", &consumer, |_| total(&handled) == 4_000).await;
     closed(&consumer).await;
-    soon("run to end", running).await.unwrap().unwrap();
+    within_timeout("run to end", running).await.unwrap().unwrap();
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -278,7 +284,7 @@ async fn a_run_that_is_dropped_leaves_its_partitions_at_the_first_records_that_w
     });
     tokio::select! {
         ended = run => panic!("{ended:?}"),
-        () = until("both to be stuck", &consumer, |_| total(&handled) == 6) => {}
+        () = wait_until("both to be stuck", &consumer, |_| total(&handled) == 6) => {}
     }
     assert_eq!((consumer.position(&tp(0)), consumer.position(&tp(1)), consumer.paused()), (Some(3), Some(3), vec![]));
     let mut seen = Seen::default();
@@ -290,11 +296,11 @@ async fn a_run_that_is_dropped_leaves_its_partitions_at_the_first_records_that_w
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn nobody_takes_records_beside_handlers() {
+async fn polls_and_a_second_run_are_rejected_while_handlers_run() {
     let cluster = cluster_with(1, 1, 10).await;
     let consumer = consumer(&cluster);
     let running = run(&consumer, |_| std::future::pending());
-    until("the run", &consumer, |c| c.driver().begin_poll(None).is_err()).await;
+    wait_until("the run", &consumer, |c| c.driver().begin_poll(None).is_err()).await;
     for error in [
         consumer.poll(Some(Duration::ZERO)).await.map(drop).unwrap_err(),
         consumer.driver().try_next_record(&Iterating::default()).map(drop).unwrap_err(),
@@ -305,12 +311,12 @@ async fn nobody_takes_records_beside_handlers() {
     let second = consumer.run(|_| async { Ok::<(), String>(()) }).await.expect_err("one at a time");
     assert!(matches!(second, RunError::Consumer(error) if error.kind() == ErrorKind::InvalidState));
     closed(&consumer).await;
-    soon("run to end", running).await.unwrap().unwrap();
+    within_timeout("run to end", running).await.unwrap().unwrap();
     assert!(cluster.committed("g", "t").is_empty());
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_handler_pauses_its_own_partition_and_that_holds() {
+async fn handler_can_pause_its_own_partition() {
     let cluster = cluster_with(1, 1, 400).await;
     let consumer = consumer_with(&cluster, &[("max_poll_records", 40u64.into())]);
     let handled = Handled::default();
@@ -322,19 +328,19 @@ async fn a_handler_pauses_its_own_partition_and_that_holds() {
         }
         async { Ok(()) }
     });
-    until("what was handed out to be handled", &consumer, |c| {
+    wait_until("the dispatched records to be handled", &consumer, |c| {
         c.paused() == [tp(0)] && c.position(&tp(0)) == Some(total(&handled) as u64)
     })
     .await;
     assert!(total(&handled) < 400, "the pause was undone");
     consumer.resume(&[tp(0)]).unwrap();
-    until("the rest", &consumer, |_| total(&handled) == 400).await;
+    wait_until("the rest", &consumer, |_| total(&handled) == 400).await;
     closed(&consumer).await;
-    soon("run to end", running).await.unwrap().unwrap();
+    within_timeout("run to end", running).await.unwrap().unwrap();
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_handler_that_hangs_beside_one_that_failed_keeps_nobody_from_closing() {
+async fn hung_handler_does_not_block_close_after_another_failed() {
     let cluster = cluster_with(1, 2, 20).await;
     let consumer = consumer(&cluster);
     let stuck = Arc::new(AtomicUsize::new(0));
@@ -355,13 +361,13 @@ async fn a_handler_that_hangs_beside_one_that_failed_keeps_nobody_from_closing()
             Err("no".to_owned())
         }
     });
-    until("one to hang", &consumer, |_| stuck.load(Ordering::SeqCst) == 1).await;
+    wait_until("a handler to hang", &consumer, |_| stuck.load(Ordering::SeqCst) == 1).await;
     closed(&consumer).await;
-    let _ = soon("run to end", running).await.unwrap();
+    let _ = within_timeout("run to end", running).await.unwrap();
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_seek_beside_handlers_is_obeyed_by_what_is_handed_out_already() {
+async fn seek_discards_records_already_queued_for_a_handler() {
     let cluster = cluster_with(1, 1, 400).await;
     let consumer = consumer_with(&cluster, &[("auto_commit_interval_ms", 100u64.into())]);
     let handled = Handled::default();
@@ -373,19 +379,19 @@ async fn a_seek_beside_handlers_is_obeyed_by_what_is_handed_out_already() {
         }
         async { Ok(()) }
     });
-    until("all from there", &consumer, |_| total(&handled) == 111).await;
+    wait_until("all from there", &consumer, |_| total(&handled) == 111).await;
     assert_eq!(handled.lock().unwrap()[&0], (0..=10).chain(300..400).collect::<Vec<_>>());
-    soon(
-        "what was left behind to hold up no commit",
+    within_timeout(
+        "the commit to pass the discarded records",
         cluster.wait_for("400", |c| c.committed("g", "t").get(&0) == Some(&400)),
     )
     .await;
     closed(&consumer).await;
-    soon("run to end", running).await.unwrap().unwrap();
+    within_timeout("run to end", running).await.unwrap().unwrap();
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn handlers_keep_what_they_were_given_where_retention_overtakes_them() {
+async fn queued_records_are_handled_after_retention_resets_the_position() {
     let cluster = cluster_with(1, 1, 10).await;
     let consumer = consumer_with(&cluster, &[("auto_commit_interval_ms", 100u64.into())]);
     let (handled, gate) = (Handled::default(), Arc::new(Notify::new()));
@@ -400,18 +406,18 @@ async fn handlers_keep_what_they_were_given_where_retention_overtakes_them() {
             Ok(())
         }
     });
-    until("the first record", &consumer, |_| total(&handled) == 1).await;
-    overtaken(&cluster, &consumer).await;
+    wait_until("the first record", &consumer, |_| total(&handled) == 1).await;
+    overtake_by_retention(&cluster, &consumer).await;
     gate.notify_one();
-    until("all that was handed out, and what is left", &consumer, |_| total(&handled) == 30).await;
+    wait_until("the dispatched and the retained records", &consumer, |_| total(&handled) == 30).await;
     assert_eq!(handled.lock().unwrap()[&0], (0..10).chain(40..60).collect::<Vec<_>>());
-    soon("the commit", cluster.wait_for("60", |c| c.committed("g", "t").get(&0) == Some(&60))).await;
+    within_timeout("the commit", cluster.wait_for("60", |c| c.committed("g", "t").get(&0) == Some(&60))).await;
     closed(&consumer).await;
-    soon("run to end", running).await.unwrap().unwrap();
+    within_timeout("run to end", running).await.unwrap().unwrap();
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 3)]
-async fn close_waits_for_a_handler_that_is_at_work() {
+async fn close_waits_for_a_running_handler() {
     let cluster = cluster_with(1, 1, 10).await;
     let consumer = consumer(&cluster);
     let (release, waits) = std::sync::mpsc::channel::<()>();
@@ -419,13 +425,13 @@ async fn close_waits_for_a_handler_that_is_at_work() {
     let begins = Arc::clone(&begun);
     let running = run(&consumer, move |_| {
         begins.notify_one();
-        // It never comes to an await in between.
+        // Block without an await point, so that the handler cannot be cancelled.
         let _ = waits.lock().unwrap().recv();
         async { Ok(()) }
     });
-    soon("the handler", begun.notified()).await;
+    within_timeout("the handler", begun.notified()).await;
     let mut ended = std::pin::pin!(consumer.close(None));
-    soon("the rest to end", async {
+    within_timeout("the rest to end", async {
         while consumer.state() != State::Closed {
             let changed = consumer.driver().changed();
             assert!(futures_util::poll!(&mut ended).is_pending());
@@ -435,12 +441,12 @@ async fn close_waits_for_a_handler_that_is_at_work() {
     .await;
     assert!(futures_util::poll!(&mut ended).is_pending(), "the handler still works");
     drop(release);
-    soon("close", ended).await;
-    soon("run to end", running).await.unwrap().unwrap();
+    within_timeout("close", ended).await;
+    within_timeout("run to end", running).await.unwrap().unwrap();
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_commit_of_all_beside_handlers_and_after_them_is_of_what_they_have_finished() {
+async fn commit_all_covers_only_handled_records() {
     let cluster = cluster_with(1, 1, 100).await;
     let consumer = consumer_with(&cluster, &[("auto_commit_interval_ms", 3_600_000u64.into())]);
     for last in [0, 7] {
@@ -453,84 +459,84 @@ async fn a_commit_of_all_beside_handlers_and_after_them_is_of_what_they_have_fin
                     return Ok(());
                 }
                 waiting.notified().await;
-                Err("as planned".to_owned())
+                Err("injected failure".to_owned())
             }
         });
         let handed = |c: &Consumer| c.position(&tp(0)) == Some(100);
-        until("all to be handed out", &consumer, handed).await;
+        wait_until("all to be dispatched", &consumer, handed).await;
         if last == 0 {
-            consumer.commit(Commit::All, Some(PATIENCE)).await.unwrap();
+            consumer.commit(Commit::All, Some(TIMEOUT)).await.unwrap();
         }
         gate.notify_one();
-        soon("run to end", running).await.unwrap().expect_err("a handler failed");
-        consumer.commit(Commit::All, Some(PATIENCE)).await.unwrap();
+        within_timeout("run to end", running).await.unwrap().expect_err("a handler failed");
+        consumer.commit(Commit::All, Some(TIMEOUT)).await.unwrap();
         assert_eq!(cluster.committed("g", "t").get(&0), (last > 0).then_some(&last), "{last} records were handled");
     }
     closed(&consumer).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn seeks_back_and_forth_beside_handlers_hold_up_no_commit() {
+async fn seeks_during_a_run_do_not_block_commits() {
     let cluster = cluster_with(1, 1, 100).await;
     let consumer = consumer_with(&cluster, &[("auto_commit_interval_ms", 20u64.into())]);
     let running = run(&consumer, |_| async { Ok(()) });
     let mut end = 100;
     let committed = |end| cluster.wait_for("the end", move |c| c.committed("g", "t").get(&0) == Some(&end));
-    soon("the first commit", committed(end)).await;
+    within_timeout("the first commit", committed(end)).await;
     for _ in 0..30 {
         consumer.seek(&tp(0), end - 10).unwrap();
-        // At once, or when what lies there has just been handed out.
+        // Alternate between seeking again immediately and after the records are dispatched.
         if end % 2 == 0 {
-            until("that to be handed out", &consumer, |c| c.position(&tp(0)) == Some(end)).await;
+            wait_until("the records to be dispatched", &consumer, |c| c.position(&tp(0)) == Some(end)).await;
         }
         consumer.seek(&tp(0), end).unwrap();
         cluster.fill("t", 5, 10).unwrap();
         end += 5;
-        soon("a commit of the end", committed(end)).await;
+        within_timeout("a commit of the end", committed(end)).await;
     }
     closed(&consumer).await;
-    soon("run to end", running).await.unwrap().unwrap();
+    within_timeout("run to end", running).await.unwrap().unwrap();
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_seek_counts_also_where_the_handler_fails_or_the_run_is_dropped_afterwards() {
+async fn seek_survives_a_handler_failure_or_a_dropped_run() {
     for (fails, seeks) in [(true, vec![300]), (true, vec![5, 300]), (true, vec![5]), (false, vec![300])] {
         let cluster = cluster_with(1, 1, 400).await;
         let consumer = consumer(&cluster);
         let (at_ten, gate) = (Arc::new(Notify::new()), Arc::new(Notify::new()));
-        let (told, waiting) = (Arc::clone(&at_ten), Arc::clone(&gate));
+        let (reported, waiting) = (Arc::clone(&at_ten), Arc::clone(&gate));
         let running = run(&consumer, move |record| {
-            let (told, waiting) = (Arc::clone(&told), Arc::clone(&waiting));
+            let (reported, waiting) = (Arc::clone(&reported), Arc::clone(&waiting));
             async move {
                 if record.offset() < 10 {
                     return Ok(());
                 }
-                told.notify_one();
+                reported.notify_one();
                 waiting.notified().await;
-                Err("as planned".to_owned())
+                Err("injected failure".to_owned())
             }
         });
-        soon("the eleventh record", at_ten.notified()).await;
+        within_timeout("the eleventh record", at_ten.notified()).await;
         for seek in &seeks {
             consumer.seek(&tp(0), *seek).unwrap();
         }
         if fails {
             gate.notify_one();
-            soon("run to end", running).await.unwrap().expect_err("a handler failed");
+            within_timeout("run to end", running).await.unwrap().expect_err("a handler failed");
         } else {
             running.abort();
-            let _ = soon("run to end", running).await;
+            let _ = within_timeout("run to end", running).await;
         }
         let there = seeks.last().copied();
         assert_eq!(consumer.position(&tp(0)), there, "fails: {fails}, seeks: {seeks:?}");
-        let batch = soon("what lies there", consumer.poll(None)).await.unwrap();
+        let batch = within_timeout("records at the seek position", consumer.poll(None)).await.unwrap();
         assert_eq!(batch.get(0).map(|record| record.offset()), there);
         closed(&consumer).await;
     }
 }
 
 #[test]
-fn handlers_that_block_the_application_s_threads_hold_up_no_heartbeat() {
+fn blocking_handlers_on_another_runtime_do_not_delay_heartbeats() {
     let runtime = || tokio::runtime::Builder::new_multi_thread().worker_threads(2).enable_all().build().unwrap();
     let (engine, application) = (runtime(), runtime());
     let cluster = engine.block_on(cluster_with(1, 2, 2));
@@ -538,7 +544,7 @@ fn handlers_that_block_the_application_s_threads_hold_up_no_heartbeat() {
         settings(&cluster, &[("auto_commit_interval_ms", 20u64.into())]),
         Environment::on(engine.handle().clone()),
     ));
-    // Both threads of the application's runtime are blocked once each partition's handler is.
+    // The two partitions' handlers block both threads of the application's runtime.
     let (blocked, blocks) = std::sync::mpsc::channel();
     let (go, wait) = std::sync::mpsc::channel::<()>();
     let wait = Arc::new(Mutex::new(wait));
@@ -554,20 +560,20 @@ fn handlers_that_block_the_application_s_threads_hold_up_no_heartbeat() {
         })
     };
     for _ in 0..2 {
-        blocks.recv_timeout(PATIENCE).expect("both partitions are handled side by side");
+        blocks.recv_timeout(TIMEOUT).expect("both partitions are handled side by side");
     }
     let before = received(&cluster, "HEARTBEAT");
     let more = |cluster: &Cluster| received(cluster, "HEARTBEAT") > before + 3;
-    engine.block_on(soon("heartbeats beside handlers that block", cluster.wait_for("heartbeats", more)));
+    engine.block_on(within_timeout("heartbeats while handlers block", cluster.wait_for("heartbeats", more)));
     drop(go);
     let handled = |cluster: &Cluster| cluster.committed("g", "t") == BTreeMap::from([(0, 1), (1, 1)]);
-    engine.block_on(soon("both to be committed", cluster.wait_for("the commits", handled)));
+    engine.block_on(within_timeout("both to be committed", cluster.wait_for("the commits", handled)));
     engine.block_on(closed(&consumer));
-    engine.block_on(soon("run to end", running)).unwrap().unwrap();
+    engine.block_on(within_timeout("run to end", running)).unwrap().unwrap();
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn workers_run_where_the_application_has_them_run() {
+async fn run_on_uses_the_given_executor() {
     let cluster = cluster_with(1, 3, 30).await;
     let consumer = consumer(&cluster);
     let (handled, places) = (Handled::default(), Arc::new(Mutex::new(BTreeMap::<u32, String>::new())));
@@ -578,7 +584,7 @@ async fn workers_run_where_the_application_has_them_run() {
         note(&noting, &record);
         async { Ok::<(), String>(()) }
     };
-    // A thread for each partition, as a language does whose handlers block.
+    // Use one thread per partition, as a binding with blocking handlers does.
     let (hired, runtime) = (AtomicUsize::new(0), tokio::runtime::Handle::current());
     let spawn = move |worker: Worker| {
         let name = format!("worker-{}", hired.fetch_add(1, Ordering::Relaxed));
@@ -589,9 +595,9 @@ async fn workers_run_where_the_application_has_them_run() {
         let consumer = Arc::clone(&consumer);
         async move { consumer.run_on(spawn, handler).await }
     });
-    until("all to be handled", &consumer, |_| total(&handled) == 30).await;
+    wait_until("all to be handled", &consumer, |_| total(&handled) == 30).await;
     closed(&consumer).await;
-    soon("run to end", running).await.unwrap().unwrap();
+    within_timeout("run to end", running).await.unwrap().unwrap();
     let names: std::collections::BTreeSet<_> = places.lock().unwrap().values().cloned().collect();
     assert_eq!(names, ["worker-0", "worker-1", "worker-2"].map(String::from).into());
 }
@@ -601,27 +607,29 @@ async fn a_worker_that_is_never_run_ends_the_run_with_an_error() {
     let cluster = cluster_with(1, 1, 3).await;
     let consumer = consumer_with(&cluster, &[("auto_commit_interval_ms", 20u64.into())]);
     let run = consumer.run_on(drop, |_| async { Ok::<(), String>(()) });
-    let Err(RunError::Consumer(error)) = soon("the run to end", run).await else { panic!("nobody handles anything") };
+    let Err(RunError::Consumer(error)) = within_timeout("the run to end", run).await else {
+        panic!("expected a consumer error")
+    };
     assert!(error.kind() == ErrorKind::InvalidState && error.message().contains("dropped before its end"), "{error}");
     let running = self::run(&consumer, |_| async { Ok(()) });
     let handled = |cluster: &Cluster| cluster.committed("g", "t").get(&0) == Some(&3);
-    soon("what nobody has handled to be handled", cluster.wait_for("the commit", handled)).await;
+    within_timeout("the remaining records to be handled", cluster.wait_for("the commit", handled)).await;
     closed(&consumer).await;
-    soon("run to end", running).await.unwrap().unwrap();
+    within_timeout("run to end", running).await.unwrap().unwrap();
 }
 
 #[test]
-fn outside_of_a_runtime_handlers_are_told_what_to_do() {
+fn run_outside_a_runtime_suggests_run_on() {
     let runtime = tokio::runtime::Runtime::new().unwrap();
     let cluster = runtime.block_on(cluster_with(1, 1, 0));
     let consumer = Consumer::new(settings(&cluster, &[]), Environment::on(runtime.handle().clone()));
     let ended = futures_util::FutureExt::now_or_never(consumer.run(|_| async { Ok::<(), String>(()) }));
-    let Some(Err(RunError::Consumer(error))) = ended else { panic!("it can't run") };
+    let Some(Err(RunError::Consumer(error))) = ended else { panic!("expected a consumer error") };
     assert!(error.kind() == ErrorKind::InvalidState && error.message().contains("run_on"), "{error}");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn who_listens_beside_handlers_is_told_before_they_get_anything() {
+async fn assignment_event_precedes_handler_calls() {
     let cluster = cluster_with(1, 1, 10).await;
     let consumer = consumer(&cluster);
     let steps = consumer.driver();
@@ -632,22 +640,22 @@ async fn who_listens_beside_handlers_is_told_before_they_get_anything() {
         note(&noting, &record);
         async { Ok(()) }
     });
-    let telling = soon("the assignment", async {
+    let event = within_timeout("the assignment", async {
         loop {
             let changed = steps.changed();
             match steps.next_rebalance() {
-                Some(telling) => break telling,
+                Some(event) => break event,
                 None => changed.await,
             }
         }
     })
     .await;
-    // Who is told of it begins elsewhere, and takes its time.
-    until("all to be fetched", &consumer, |c| c.statistics().partitions[&tp(0)].fetched == 10).await;
+    // Simulate a slow assignment callback that seeks.
+    wait_until("all to be fetched", &consumer, |c| c.statistics().partitions[&tp(0)].fetched == 10).await;
     consumer.seek(&tp(0), 4).unwrap();
-    telling.done();
-    until("the rest to be handled", &consumer, |_| total(&handled) == 6).await;
+    event.done();
+    wait_until("the rest to be handled", &consumer, |_| total(&handled) == 6).await;
     closed(&consumer).await;
-    soon("run to end", running).await.unwrap().unwrap();
+    within_timeout("run to end", running).await.unwrap().unwrap();
     assert_eq!(handled.lock().unwrap()[&0], [4, 5, 6, 7, 8, 9]);
 }

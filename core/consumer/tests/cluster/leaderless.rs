@@ -1,4 +1,4 @@
-//! Partitions that have no leader when they are assigned: the others don't wait for them.
+//! A partition that has no leader when it is assigned must not delay the others.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -7,8 +7,8 @@ use crate::common::*;
 use cursus_consumer::{Commit, Consumer, Environment, ErrorKind, Settings, Value};
 use cursus_embedded::{Cluster, Options};
 
-/// A cluster in which nobody takes over from a broker that is gone, and a partition led by one that neither coordinates the
-/// group nor leads the cluster, as broker 0 does.
+/// Starts a cluster without leader failover. Also returns a partition and its leader, which is neither the coordinator
+/// nor the Raft leader.
 async fn cluster_and_leaderless() -> (Cluster, u32, usize) {
     let options = Options {
         session_timeout: Duration::from_secs(60),
@@ -24,7 +24,7 @@ async fn cluster_and_leaderless() -> (Cluster, u32, usize) {
 }
 
 #[tokio::test]
-async fn a_partition_without_a_leader_holds_back_no_other_and_begins_at_its_end_with_latest() {
+async fn leaderless_partition_delays_no_other_and_starts_at_its_end_with_latest() {
     for grouped in [true, false] {
         let (cluster, lost, broker) = cluster_and_leaderless().await;
         cluster.kill_broker(broker).await.unwrap();
@@ -47,7 +47,7 @@ async fn a_partition_without_a_leader_holds_back_no_other_and_begins_at_its_end_
         read(&consumer, &mut seen, 20).await;
         assert!(!seen.0.contains_key(&tp(lost)), "grouped {grouped}: {seen:?}");
         cluster.restart_broker(broker).await.unwrap();
-        until("the last one to be placed", &consumer, |c| c.position(&tp(lost)) == Some(100)).await;
+        wait_until("the last partition's start offset", &consumer, |c| c.position(&tp(lost)) == Some(100)).await;
         cluster.produce("t", lost, (0..10).map(|i| (i.to_string(), vec![0; 10]))).unwrap();
         read(&consumer, &mut seen, 30).await;
         assert_eq!(seen.0[&tp(lost)], (100..110).collect::<Vec<_>>(), "grouped {grouped}");
@@ -56,20 +56,20 @@ async fn a_partition_without_a_leader_holds_back_no_other_and_begins_at_its_end_
 }
 
 #[tokio::test]
-async fn with_error_a_partition_without_a_leader_is_judged_once_it_has_one() {
+async fn reset_error_is_deferred_until_the_partition_has_a_leader() {
     let (cluster, lost, broker) = cluster_and_leaderless().await;
     let before = consumer(&cluster);
     let mut seen = Seen::default();
     read(&before, &mut seen, 300).await;
     let others: BTreeMap<_, _> = (0..3).filter(|other| *other != lost).map(|other| (tp(other), 90)).collect();
-    before.commit(Commit::Offsets(&others), Some(PATIENCE)).await.unwrap();
+    before.commit(Commit::Offsets(&others), Some(TIMEOUT)).await.unwrap();
     closed(&before).await;
     cluster.kill_broker(broker).await.unwrap();
     let consumer = consumer_with(&cluster, &[("auto_offset_reset", "error".into())]);
     read(&consumer, &mut Seen::default(), 20).await;
     assert!(consumer.fatal_error().is_none(), "{:?}", consumer.fatal_error());
     cluster.restart_broker(broker).await.unwrap();
-    until("the error", &consumer, |c| c.fatal_error().is_some()).await;
+    wait_until("the error", &consumer, |c| c.fatal_error().is_some()).await;
     let error = consumer.fatal_error().unwrap();
     assert_eq!(error.kind(), ErrorKind::OffsetGap, "{error}");
     assert!(error.to_string().contains(&tp(lost).to_string()), "{error}");

@@ -1,38 +1,38 @@
-//! The leaders of partitions move and die, and brokers name the wrong ones: reading goes on, and nothing is lost.
+//! Reading continues without loss when partition leaders move, fail or are reported wrongly.
 
 use crate::common::*;
 use cursus_consumer::Commit;
 use cursus_embedded::Cluster;
 
-/// Fails the next questions for records. A stream that is open asks none: it is cut, to begin anew.
+/// Fails the next fetch requests. Open streams send none, so their connections are cut.
 fn fail_reads(cluster: &Cluster, times: usize, error: &str) {
-    cluster.fail_next(reading(), times, error).unwrap();
+    cluster.fail_next(fetch_command(), times, error).unwrap();
     if streams() {
         cluster.cut_connections(Some(0)).unwrap();
     }
 }
 
-/// How often a broker was asked for records.
+/// Counts the fetch or stream requests that a broker has received.
 fn reads_at(cluster: &Cluster, broker: usize) -> usize {
-    cluster.requests().iter().filter(|request| request.command == reading() && request.broker == broker).count()
+    cluster.requests().iter().filter(|request| request.command == fetch_command() && request.broker == broker).count()
 }
 
 #[tokio::test]
-async fn a_redirect_to_another_leader_is_followed_in_either_form_without_asking_around() {
+async fn leader_redirect_is_followed_without_a_metadata_request() {
     for form in ["NOT_LEADER LEADER_IS", "NOT_LEADER leader=", "NOT_PARTITION_LEADER leader="] {
         let cluster = cluster_with(3, 1, 10).await;
-        // Nobody looks around meanwhile.
+        // Disable the periodic metadata refresh.
         let consumer = consumer_with(&cluster, &[("metadata_refresh_ms", 600_000u64.into())]);
         let mut seen = Seen::default();
         read(&consumer, &mut seen, 10).await;
         cluster.clear_requests();
         let separator = if form.ends_with('=') { "" } else { " " };
         fail_reads(&cluster, 1, &format!("{form}{separator}{}", cluster.brokers()[1]));
-        // Broker 1 knows better, and sends it back.
-        soon("a read at broker 1", cluster.wait_for("a read", |c| reads_at(c, 1) == 1)).await;
+        // Broker 1 is not the leader, and redirects the consumer back.
+        within_timeout("a read at broker 1", cluster.wait_for("a read", |c| reads_at(c, 1) == 1)).await;
         cluster.fill("t", 10, 10).unwrap();
         read(&consumer, &mut seen, 20).await;
-        // A stream that was cut asks first.
+        // A disconnected stream refreshes the metadata once before it reopens.
         let most = usize::from(streams());
         assert!(received(&cluster, "METADATA") <= most, "{form}");
         seen.assert_exactly_in_order();
@@ -41,12 +41,12 @@ async fn a_redirect_to_another_leader_is_followed_in_either_form_without_asking_
 }
 
 #[tokio::test]
-async fn a_redirect_to_where_it_comes_from_or_to_nowhere_is_no_end() {
+async fn redirect_to_itself_or_without_an_address_triggers_a_metadata_refresh() {
     let cluster = cluster_with(3, 1, 10).await;
     let consumer = consumer(&cluster);
     let mut seen = Seen::default();
     read(&consumer, &mut seen, 10).await;
-    let (itself, dead) = (cluster.brokers()[0].clone(), nowhere());
+    let (itself, dead) = (cluster.brokers()[0].clone(), dead_address());
     let mut count = 10;
     for redirect in [
         format!("NOT_LEADER LEADER_IS {itself}"),
@@ -58,11 +58,11 @@ async fn a_redirect_to_where_it_comes_from_or_to_nowhere_is_no_end() {
     ] {
         cluster.clear_requests();
         fail_reads(&cluster, 6, &redirect);
-        soon("the redirects", cluster.wait_for("redirects", |c| received(c, reading()) > 6)).await;
+        within_timeout("the redirects", cluster.wait_for("redirects", |c| received(c, fetch_command()) > 6)).await;
         cluster.fill("t", 10, 10).unwrap();
         count += 10;
         read(&consumer, &mut seen, count).await;
-        assert!(received(&cluster, "METADATA") > 0, "{redirect}: the others are asked");
+        assert!(received(&cluster, "METADATA") > 0, "{redirect}: metadata must be refreshed");
     }
     assert_eq!(consumer.statistics().rebalances, 0);
     seen.assert_exactly_in_order();
@@ -70,7 +70,7 @@ async fn a_redirect_to_where_it_comes_from_or_to_nowhere_is_no_end() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn all_brokers_gone_at_once_and_back_lose_nothing() {
+async fn full_cluster_restart_loses_no_records() {
     let cluster = cluster_with(3, 6, 600).await;
     let consumer = consumer(&cluster);
     let mut seen = Seen::default();
@@ -79,14 +79,14 @@ async fn all_brokers_gone_at_once_and_back_lose_nothing() {
     for broker in 0..3 {
         cluster.kill_broker(broker).await.unwrap();
     }
-    until("it to be noticed", &consumer, |c| c.statistics().failing_seconds.is_some()).await;
+    wait_until("the consumer to notice", &consumer, |c| c.statistics().failing_seconds.is_some()).await;
     cluster.fill("t", 600, 10).unwrap();
     for broker in 0..3 {
         cluster.restart_broker(broker).await.unwrap();
     }
     read(&consumer, &mut seen, 1200).await;
     seen.assert_exactly_in_order();
-    consumer.commit(Commit::All, Some(PATIENCE)).await.unwrap();
+    consumer.commit(Commit::All, Some(TIMEOUT)).await.unwrap();
     let after = consumer.statistics();
     assert_eq!((after.member, after.rebalances), (before.member, 0));
     closed(&consumer).await;
@@ -140,20 +140,20 @@ async fn a_rolling_restart_loses_nothing() {
 }
 
 #[tokio::test]
-async fn redirects_in_circles_are_not_followed_for_ever() {
+async fn redirect_loops_are_bounded() {
     let cluster = cluster_with(3, 1, 10).await;
     let brokers = cluster.brokers();
-    cluster.fail_next(reading(), 20, &format!("NOT_LEADER LEADER_IS {}", brokers[1])).unwrap();
+    cluster.fail_next(fetch_command(), 20, &format!("NOT_LEADER LEADER_IS {}", brokers[1])).unwrap();
     cluster.fail_next("JOIN_GROUP", 6, "NOT_COORDINATOR").unwrap();
     let consumer = consumer(&cluster);
     let mut seen = Seen::default();
     read(&consumer, &mut seen, 10).await;
-    assert!(received(&cluster, reading()) < 60, "{}", received(&cluster, reading()));
+    assert!(received(&cluster, fetch_command()) < 60, "{}", received(&cluster, fetch_command()));
     closed(&consumer).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_dead_leader_behind_a_full_buffer_is_noticed_and_left() {
+async fn dead_leader_is_replaced_while_the_buffer_is_full() {
     let cluster = cluster_with(3, 2, 0).await;
     for _ in 0..200 {
         cluster.produce("t", 0, [("k", vec![0; 20_000])]).unwrap();
@@ -165,16 +165,16 @@ async fn a_dead_leader_behind_a_full_buffer_is_noticed_and_left() {
     ];
     let consumer = consumer_with(&cluster, &more);
     started(&consumer).await;
-    until("a full buffer", &consumer, |c| c.statistics().buffered_bytes > 150_000).await;
+    wait_until("a full buffer", &consumer, |c| c.statistics().buffered_bytes > 150_000).await;
     let dead = cluster.leader("t", 1).unwrap();
     assert_ne!(dead, cluster.leader("t", 0).unwrap());
     cluster.kill_broker(dead).await.unwrap();
-    soon("another leader", cluster.wait_for("it", |c| c.leader("t", 1).unwrap() != dead)).await;
+    within_timeout("another leader", cluster.wait_for("it", |c| c.leader("t", 1).unwrap() != dead)).await;
     cluster.produce("t", 1, [("k", "v")]).unwrap();
-    // One record at a time, so that the buffer stays full and every request waits for room.
-    soon("the other partition's record", async {
+    // Poll one record at a time, so that the buffer stays full and every fetch waits for memory.
+    within_timeout("the other partition's record", async {
         loop {
-            let batch = consumer.poll(Some(PATIENCE)).await.unwrap();
+            let batch = consumer.poll(Some(TIMEOUT)).await.unwrap();
             if batch.iter().any(|record| record.partition().partition == 1) {
                 break;
             }

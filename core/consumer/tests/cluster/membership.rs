@@ -1,4 +1,4 @@
-//! Memberships are resumed where they can be, and begun anew where the coordinator has forgotten them.
+//! A consumer resumes its membership if possible, and rejoins if the coordinator has lost it.
 
 use std::time::Duration;
 
@@ -20,7 +20,7 @@ fn member_word(consumer: &Consumer) -> String {
 }
 
 #[tokio::test]
-async fn a_lost_connection_is_resumed_by_id_and_generation_and_what_was_read_may_still_be_committed() {
+async fn membership_resumes_after_a_disconnect_and_earlier_records_can_be_committed() {
     let cluster = cluster_with(3, 2, 20).await;
     let consumer = consumer(&cluster);
     let mut seen = Seen::default();
@@ -30,8 +30,8 @@ async fn a_lost_connection_is_resumed_by_id_and_generation_and_what_was_read_may
     cluster.lose_reply("HEARTBEAT", 1).unwrap();
     let (member, generation) = (member_word(&consumer), format!("generation={}", before.generation.unwrap()));
     let resume = cluster.wait_for("the resume", |c| asked(c, "JOIN_GROUP", &[&member, &generation]));
-    soon("the resume", resume).await;
-    consumer.commit(Commit::All, Some(PATIENCE)).await.expect("the fences go on");
+    within_timeout("the resume", resume).await;
+    consumer.commit(Commit::All, Some(TIMEOUT)).await.expect("the assignment is still valid");
     assert_eq!(cluster.committed("g", "t"), cluster.end_offsets("t"));
     let after = consumer.statistics();
     assert_eq!((after.member, after.generation, after.rebalances), (before.member, before.generation, 0));
@@ -40,7 +40,7 @@ async fn a_lost_connection_is_resumed_by_id_and_generation_and_what_was_read_may
 }
 
 #[tokio::test]
-async fn a_member_whose_group_has_moved_on_synchronises_and_does_not_join_again() {
+async fn new_generation_causes_a_sync_without_a_rejoin() {
     let cluster = cluster_with(3, 4, 40).await;
     let first = consumer(&cluster);
     let mut seen = Seen::default();
@@ -48,31 +48,31 @@ async fn a_member_whose_group_has_moved_on_synchronises_and_does_not_join_again(
     let member = first.statistics().member;
     let second = consumer(&cluster);
     started(&second).await;
-    until("the new assignment", &first, |c| c.assignment().len() == 2).await;
+    wait_until("the new assignment", &first, |c| c.assignment().len() == 2).await;
     let generation = format!("generation={}", second.statistics().generation.unwrap());
     assert!(asked(&cluster, "SYNC_GROUP", &[&member_word(&first), &generation]));
     assert_eq!(first.statistics().member, member);
-    assert_eq!(received(&cluster, "JOIN_GROUP"), 2, "one for each");
+    assert_eq!(received(&cluster, "JOIN_GROUP"), 2, "one join per member");
     closed(&first).await;
     closed(&second).await;
 }
 
 #[tokio::test]
-async fn a_resume_that_finds_the_group_moved_on_synchronises() {
+async fn resume_with_a_stale_generation_causes_a_sync() {
     let cluster = cluster_with(1, 4, 40).await;
     let first = consumer(&cluster);
     let mut seen = Seen::default();
     read(&first, &mut seen, 40).await;
-    first.commit(Commit::All, Some(PATIENCE)).await.unwrap();
+    first.commit(Commit::All, Some(TIMEOUT)).await.unwrap();
     let member = first.statistics().member;
-    // While its heartbeat isn't answered the first one learns nothing.
+    // Hold the first member's heartbeat, so that it misses the new generation.
     let hold = cluster.hold("HEARTBEAT");
-    soon("a heartbeat", hold.reached()).await;
+    within_timeout("a heartbeat", hold.reached()).await;
     let second = consumer(&cluster);
     started(&second).await;
     cluster.clear_requests();
     cluster.cut_connections(None).unwrap();
-    until("the new assignment", &first, |c| c.assignment().len() == 2 && c.state() == State::Running).await;
+    wait_until("the new assignment", &first, |c| c.assignment().len() == 2 && c.state() == State::Running).await;
     assert!(asked(&cluster, "JOIN_GROUP", &[&member_word(&first), "generation=1"]));
     assert!(asked(&cluster, "SYNC_GROUP", &[&member_word(&first), "generation=2"]));
     assert_eq!((first.statistics().member, first.statistics().rebalances), (member, 1));
@@ -82,7 +82,7 @@ async fn a_resume_that_finds_the_group_moved_on_synchronises() {
 }
 
 #[tokio::test]
-async fn a_ghost_left_by_a_lost_join_reply_expires_and_every_partition_is_read() {
+async fn stale_member_from_a_lost_join_reply_expires() {
     let options = Options {
         brokers: 1,
         session_timeout: Duration::from_millis(500),
@@ -106,20 +106,20 @@ async fn a_standalone_broker_that_lost_its_members_is_joined_afresh() {
     let consumer = consumer(&cluster);
     let mut seen = Seen::default();
     read(&consumer, &mut seen, 100).await;
-    consumer.commit(Commit::All, Some(PATIENCE)).await.unwrap();
+    consumer.commit(Commit::All, Some(TIMEOUT)).await.unwrap();
     let member = consumer.statistics().member;
     cluster.kill_broker(0).await.unwrap();
     cluster.restart_broker(0).await.unwrap();
     cluster.fill("t", 100, 10).unwrap();
     read(&consumer, &mut seen, 200).await;
     seen.assert_exactly_in_order();
-    until("another member", &consumer, |c| c.state() == State::Running && c.statistics().member != member).await;
+    wait_until("another member", &consumer, |c| c.state() == State::Running && c.statistics().member != member).await;
     assert_eq!(consumer.statistics().rebalances, 1);
     closed(&consumer).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_coordinator_that_denies_the_group_until_it_has_read_its_log_ends_no_fence() {
+async fn recovering_coordinator_does_not_revoke_the_assignment() {
     let cluster = cluster_with(3, 2, 20).await;
     let consumer = consumer(&cluster);
     let mut seen = Seen::default();
@@ -128,14 +128,14 @@ async fn a_coordinator_that_denies_the_group_until_it_has_read_its_log_ends_no_f
     let denial = "group_not_found class=not_found retryable=false group=g";
     cluster.fail_next("JOIN_GROUP", 4, denial).unwrap();
     cluster.fail_next("BATCH_COMMIT", 1, denial).unwrap();
-    // The commit is denied, and so is the resume that it leads to; both are tried until the coordinator knows better.
-    consumer.commit(Commit::All, Some(PATIENCE)).await.unwrap();
+    // Both the commit and the resulting resume get `group_not_found`, and are retried until the coordinator recovers.
+    consumer.commit(Commit::All, Some(TIMEOUT)).await.unwrap();
     cluster.fail_next("JOIN_GROUP", 4, denial).unwrap();
     cluster.fail_next("HEARTBEAT", 1, denial).unwrap();
-    until("the denial to be seen", &consumer, |c| c.statistics().failing_seconds.is_some()).await;
+    wait_until("the denial to be seen", &consumer, |c| c.statistics().failing_seconds.is_some()).await;
     cluster.fill("t", 20, 10).unwrap();
     read(&consumer, &mut seen, 40).await;
-    until("it to be over", &consumer, |c| c.statistics().failing_seconds.is_none()).await;
+    wait_until("the failure to clear", &consumer, |c| c.statistics().failing_seconds.is_none()).await;
     let after = consumer.statistics();
     assert_eq!((after.rebalances, after.member, after.generation), (0, before.member, before.generation));
     seen.assert_exactly_in_order();
@@ -143,7 +143,7 @@ async fn a_coordinator_that_denies_the_group_until_it_has_read_its_log_ends_no_f
 }
 
 #[tokio::test]
-async fn a_member_that_a_coordinator_without_its_log_has_taken_in_is_not_left_behind_as_a_ghost() {
+async fn join_at_a_recovering_coordinator_leaves_no_stale_member() {
     let cluster = cluster_with(3, 2, 20).await;
     cluster.fail_next("SYNC_GROUP", 3, "group_not_found group=g").unwrap();
     cluster.fail_next("FETCH_OFFSET", 1, "group_not_found group=g").unwrap();
@@ -154,12 +154,12 @@ async fn a_member_that_a_coordinator_without_its_log_has_taken_in_is_not_left_be
     closed(&consumer).await;
 }
 
-/// The coordinator answers all the time, and denies the group. It goes by in no time.
+/// Skips ahead by half a minute while the coordinator keeps replying `group_not_found`.
 async fn denied_for_half_a_minute(cluster: &Cluster) {
     for _ in 0..5 {
         let tries = received(cluster, "JOIN_GROUP");
-        // The second try says that the answer to the first was heard.
-        soon("a denial", cluster.wait_for("two joins", |c| received(c, "JOIN_GROUP") > tries + 1)).await;
+        // A second attempt shows that the consumer has handled the first reply.
+        within_timeout("a denial", cluster.wait_for("two joins", |c| received(c, "JOIN_GROUP") > tries + 1)).await;
         tokio::time::pause();
         tokio::time::advance(Duration::from_secs(7)).await;
         tokio::time::resume();
@@ -167,7 +167,7 @@ async fn denied_for_half_a_minute(cluster: &Cluster) {
 }
 
 #[tokio::test]
-async fn a_group_that_is_denied_for_long_is_joined_afresh() {
+async fn persistently_unknown_group_is_rejoined() {
     let cluster = cluster_with(1, 2, 20).await;
     let consumer = consumer(&cluster);
     started(&consumer).await;
@@ -175,9 +175,9 @@ async fn a_group_that_is_denied_for_long_is_joined_afresh() {
     cluster.fail_next("HEARTBEAT", 1, "group_not_found group=g").unwrap();
     cluster.fail_next("JOIN_GROUP", 100_000, "group_not_found group=g").unwrap();
     denied_for_half_a_minute(&cluster).await;
-    until("it to be believed", &consumer, |c| c.state() == State::Rebalancing).await;
+    wait_until("the membership to be abandoned", &consumer, |c| c.state() == State::Rebalancing).await;
     cluster.clear_faults();
-    until("another member to be joined as", &consumer, |c| {
+    wait_until("a new member id", &consumer, |c| {
         c.statistics().rebalances == 1 && c.state() == State::Running && c.statistics().member != member
     })
     .await;
@@ -185,13 +185,13 @@ async fn a_group_that_is_denied_for_long_is_joined_afresh() {
 }
 
 #[tokio::test]
-async fn a_broker_that_comes_back_without_its_data_is_believed_about_what_is_committed() {
+async fn committed_offsets_are_reset_after_a_broker_loses_its_data() {
     let cluster = cluster_with(1, 1, 100).await;
     let consumer = consumer(&cluster);
     let mut seen = Seen::default();
     read(&consumer, &mut seen, 100).await;
-    consumer.commit(Commit::All, Some(PATIENCE)).await.unwrap();
-    // Another cluster takes over its address: without the group, and with another log under the topic's name.
+    consumer.commit(Commit::All, Some(TIMEOUT)).await.unwrap();
+    // Start a new cluster on the same address, without the group and with different records.
     let port = cluster.brokers()[0].rsplit_once(':').unwrap().1.parse().unwrap();
     cluster.stop().await;
     let options = Options { brokers: 1, port: Some(port), ..Default::default() };
@@ -218,16 +218,16 @@ async fn a_heartbeat_or_a_commit_without_an_answer_does_not_cost_the_membership(
     cluster.fill("t", 10, 10).unwrap();
     let consumer = consumer_with(&cluster, &[("expected_session_timeout_ms", 3_000u64.into())]);
     fetched(&cluster, &consumer).await;
-    let batch = soon("records", consumer.poll(None)).await.unwrap();
+    let batch = within_timeout("records", consumer.poll(None)).await.unwrap();
     let member = consumer.statistics().member;
     let holds = [cluster.hold("HEARTBEAT"), cluster.hold("BATCH_COMMIT")];
-    let commit = consumer.begin_commit((&batch).into(), None).unwrap();
+    let commit = consumer.commit_async((&batch).into(), None).unwrap();
     for hold in &holds {
-        soon("what is never answered", hold.reached()).await;
+        within_timeout("the held request", hold.reached()).await;
     }
     cluster.clear_requests();
-    // A member that is kept alive goes on for two sessions' time.
-    soon(
+    // Check that the member survives for two session timeouts.
+    within_timeout(
         "heartbeats for two sessions",
         cluster.wait_for("heartbeats", |c| {
             c.requests().iter().filter(|request| request.command == "HEARTBEAT").count() > 60
@@ -238,24 +238,24 @@ async fn a_heartbeat_or_a_commit_without_an_answer_does_not_cost_the_membership(
     for hold in holds {
         hold.release();
     }
-    soon("the commit", commit).await.unwrap();
+    within_timeout("the commit", commit).await.unwrap();
     closed(&consumer).await;
 }
 
 #[tokio::test]
-async fn who_may_not_join_or_read_is_told_so() {
-    for command in ["JOIN_GROUP", reading()] {
+async fn unauthorized_join_or_fetch_is_reported() {
+    for command in ["JOIN_GROUP", fetch_command()] {
         let cluster = cluster_with(1, 1, 10).await;
         cluster.fail_next(command, 1000, &format!("NOT_AUTHORIZED_FOR_OPERATION command={command}")).unwrap();
         let consumer = consumer(&cluster);
         let refused = async {
             loop {
-                if let Err(error) = consumer.poll(Some(PATIENCE)).await {
+                if let Err(error) = consumer.poll(Some(TIMEOUT)).await {
                     return error;
                 }
             }
         };
-        let error = soon("a refusal", refused).await;
+        let error = within_timeout("a refusal", refused).await;
         assert_eq!(error.kind(), ErrorKind::Authorization, "{command}: {error}");
     }
 }

@@ -29,7 +29,7 @@ fn ids(batch: &Batch) -> BTreeSet<(u32, u64)> {
 }
 
 async fn poll(consumer: &Consumer) -> Batch {
-    soon("records", consumer.poll(None)).await.unwrap()
+    within_timeout("records", consumer.poll(None)).await.unwrap()
 }
 
 async fn committed_at_close(cluster: Cluster, consumer: &Consumer) -> u64 {
@@ -82,7 +82,7 @@ async fn nack_of_a_forgotten_batch_redelivers_everything_uncommitted() {
     let old = poll(&consumer).await;
     cluster.fill("t", 4_200, 1).unwrap();
     for _ in 0..4_200 {
-        soon("a record", consumer.poll_at_most(1, None)).await.unwrap();
+        within_timeout("a record", consumer.poll_at_most(1, None)).await.unwrap();
     }
     consumer.nack(&old.get(0).unwrap()).unwrap();
     assert_eq!([0, 1, 2].map(|partition| consumer.position(&tp(partition))), [Some(0); 3]);
@@ -128,10 +128,10 @@ async fn in_ack_mode_a_new_loop_takes_over_from_one_that_read_ahead_and_still_wa
     while old.next().now_or_never().is_some() {}
     assert!(new.next().now_or_never().is_none());
     // Like a destroyed stream, the old loop takes one more record before it ends.
-    soon("a record", old.next()).await.unwrap();
+    within_timeout("a record", old.next()).await.unwrap();
     drop(old);
     for _ in 0..30 {
-        consumer.ack(&soon("a record", new.next()).await.unwrap().unwrap()).unwrap();
+        consumer.ack(&within_timeout("a record", new.next()).await.unwrap().unwrap()).unwrap();
     }
     assert_eq!(committed_at_close(cluster, &consumer).await, 30);
 }
@@ -180,7 +180,7 @@ async fn in_ack_mode_a_new_loop_starts_with_the_failed_record() {
     let (cluster, consumer) = buffered("ack").await;
     for _ in 0..30 {
         let failed = consumer.records().next().await.unwrap().unwrap();
-        let retried = soon("the retry", consumer.records().next()).await.unwrap().unwrap();
+        let retried = within_timeout("the retry", consumer.records().next()).await.unwrap().unwrap();
         assert_eq!(id(&retried), id(&failed));
         consumer.ack(&retried).unwrap();
     }
@@ -194,13 +194,13 @@ async fn in_ack_mode_a_new_loop_gets_every_record_that_the_last_one_left() {
     consumer.ack_batch(&batch.select((0..30).step_by(2))).unwrap();
     let (mut records, mut left) = (consumer.records(), BTreeSet::new());
     for _ in 0..15 {
-        left.insert(id(&soon("a record", records.next()).await.unwrap().unwrap()));
+        left.insert(id(&within_timeout("a record", records.next()).await.unwrap().unwrap()));
     }
     assert_eq!(left, ids(&batch.select((1..30).step_by(2))));
     drop(records);
     let mut records = consumer.records();
     while !left.is_empty() {
-        let record = soon("a record", records.next()).await.unwrap().unwrap();
+        let record = within_timeout("a record", records.next()).await.unwrap().unwrap();
         left.remove(&id(&record));
         consumer.ack(&record).unwrap();
     }
@@ -244,7 +244,7 @@ async fn the_front_example_survives_a_failing_record_and_a_rebalance() {
         }
         if calls == 12 {
             cluster.expire_member("g", &consumer.statistics().member.unwrap()).unwrap();
-            let rebalanced = until("the rebalance", &consumer, |consumer| consumer.statistics().rebalances > 0);
+            let rebalanced = wait_until("the rebalance", &consumer, |consumer| consumer.statistics().rebalances > 0);
             tokio::task::block_in_place(|| tokio::runtime::Handle::current().block_on(rebalanced));
         }
         processed.insert(id(record));

@@ -135,9 +135,9 @@ async fn original_method_names_still_work() {
     driver.leave(&iterator);
     assert_eq!(take().len(), 3);
 
-    soon("the commit", consumer.begin_commit(Commit::Record(&record), None).unwrap()).await.unwrap();
+    within_timeout("the commit", consumer.begin_commit(Commit::Record(&record), None).unwrap()).await.unwrap();
     assert_eq!(cluster.committed("g", "t")[&0], 1);
-    soon("the commit", driver.begin_commit_without(&[], None).unwrap()).await.unwrap();
+    within_timeout("the commit", driver.begin_commit_without(&[], None).unwrap()).await.unwrap();
     assert_eq!(cluster.committed("g", "t")[&0], 3);
     closed(&consumer).await;
 }

@@ -1,4 +1,4 @@
-//! What only streams meet: how they end, who else reads, and brokers that no longer lead.
+//! Behaviour specific to streams: closing, replacement by other readers, and leader changes.
 
 use std::future::pending;
 use std::io;
@@ -25,9 +25,9 @@ fn streams(cluster: &Cluster) -> Vec<String> {
     cluster.requests().into_iter().filter(|request| request.command == "STREAM").map(|request| request.text).collect()
 }
 
-/// A reader that isn't ours: a stream of its own under the group's name.
+/// Opens a raw stream under the group's name, as another client would.
 async fn foreign_stream(cluster: &Cluster, partition: u32) -> TcpStream {
-    #[allow(clippy::disallowed_methods)] // Not the engine's.
+    #[allow(clippy::disallowed_methods)] // The test needs a real socket.
     let mut socket = TcpStream::connect(&cluster.brokers()[0]).await.unwrap();
     let request = cursus_wire::command::Stream {
         topic: cursus_wire::Topic::new("t").unwrap(),
@@ -43,16 +43,17 @@ async fn foreign_stream(cluster: &Cluster, partition: u32) -> TcpStream {
     socket
 }
 
-/// Commits, and has the streams opened anew: where the position is the committed one they have the group's own name.
+/// Commits and reopens the streams. A stream uses the real group name only if its position is the committed offset.
 async fn committed_and_under_the_groups_name(cluster: &Cluster, consumer: &Consumer, count: usize) {
-    consumer.commit(cursus_consumer::Commit::All, Some(PATIENCE)).await.unwrap();
+    consumer.commit(cursus_consumer::Commit::All, Some(TIMEOUT)).await.unwrap();
     cluster.clear_requests();
     cluster.cut_connections(None).unwrap();
     let named = |cluster: &Cluster| streams(cluster).iter().filter(|text| text.contains(" group=g ")).count();
-    soon("streams of the group", cluster.wait_for("the group's name", |cluster| named(cluster) >= count)).await;
+    within_timeout("streams of the group", cluster.wait_for("the group's name", |cluster| named(cluster) >= count))
+        .await;
 }
 
-/// The next frame's body; nothing where the connection has ended.
+/// Reads the next frame's body, or `None` at EOF.
 async fn next_frame(socket: &mut TcpStream) -> Option<Vec<u8>> {
     let mut header = [0; frame::HEADER];
     socket.read_exact(&mut header).await.ok()?;
@@ -62,7 +63,7 @@ async fn next_frame(socket: &mut TcpStream) -> Option<Vec<u8>> {
 }
 
 #[tokio::test]
-async fn a_stream_asks_once_and_records_come_as_they_are_written() {
+async fn one_stream_request_delivers_records_as_they_are_written() {
     let cluster = cluster_with(3, 3, 300).await;
     let consumer = streaming(&cluster, &[]);
     let mut seen = Seen::default();
@@ -75,15 +76,15 @@ async fn a_stream_asks_once_and_records_come_as_they_are_written() {
     assert_eq!((received(&cluster, "CONSUME"), consumer.statistics().reconnects), (0, 0));
     assert!(
         streams(&cluster).len() <= 6,
-        "one each, and one more where the first asked for too few: {:#?}",
+        "expected one stream per partition, plus one reopened for larger batches: {:#?}",
         streams(&cluster)
     );
     closed(&consumer).await;
-    soon("the streams to end", cluster.wait_for("none", |c| (0..3).all(|b| c.connections(b) == 0))).await;
+    within_timeout("the streams to end", cluster.wait_for("none", |c| (0..3).all(|b| c.connections(b) == 0))).await;
 }
 
 #[tokio::test]
-async fn a_stream_that_is_silent_for_three_keepalives_is_opened_anew() {
+async fn stream_is_reopened_after_three_missed_keepalives() {
     let cluster = cluster_with(1, 1, 10).await;
     let consumer = streaming(&cluster, &[("request_timeout_ms", 1_000u64.into())]);
     let mut seen = Seen::default();
@@ -102,9 +103,9 @@ async fn a_stream_that_is_silent_for_three_keepalives_is_opened_anew() {
 }
 
 #[tokio::test]
-async fn a_stream_that_another_member_takes_over_tells_of_the_rebalance_at_once() {
+async fn replaced_stream_reveals_a_rebalance_immediately() {
     let cluster = cluster_with(1, 2, 200).await;
-    // Heartbeats alone would tell in a minute.
+    // A heartbeat would detect the rebalance only after a minute.
     let slow = [("heartbeat_interval_ms", 60_000u64.into()), ("expected_session_timeout_ms", 600_000u64.into())];
     let first = streaming(&cluster, &slow);
     let mut seen = Seen::default();
@@ -112,8 +113,11 @@ async fn a_stream_that_another_member_takes_over_tells_of_the_rebalance_at_once(
     committed_and_under_the_groups_name(&cluster, &first, 2).await;
     let second = streaming(&cluster, &slow);
     started(&second).await;
-    until("the first to learn of it", &first, |c| c.statistics().rebalances == 1 && c.state() == State::Running).await;
-    until("the second to have its half", &second, |c| c.assignment().len() == 1).await;
+    wait_until("the first member to rebalance", &first, |c| {
+        c.statistics().rebalances == 1 && c.state() == State::Running
+    })
+    .await;
+    wait_until("the second to have its half", &second, |c| c.assignment().len() == 1).await;
     cluster.fill("t", 20, 10).unwrap();
     let (mut one, mut other) = (Seen::default(), Seen::default());
     tokio::join!(read(&first, &mut one, 10), read(&second, &mut other, 10));
@@ -129,9 +133,9 @@ async fn two_readers_of_one_group_do_not_fight_over_a_stream() {
     let mut seen = Seen::default();
     read(&consumer, &mut seen, 10).await;
     committed_and_under_the_groups_name(&cluster, &consumer, 1).await;
-    // Somebody outside of the group streams under its name, and is left in peace.
+    // Another client streams under the group's name, and the consumer must not displace it.
     let mut foreign = foreign_stream(&cluster, 0).await;
-    soon(
+    within_timeout(
         "ours to be opened again",
         cluster.wait_for("a stream of our own", |cluster| {
             streams(cluster).last().is_some_and(|text| text.contains(" group=g~"))
@@ -143,7 +147,7 @@ async fn two_readers_of_one_group_do_not_fight_over_a_stream() {
         cluster.fill("t", 10, 10).unwrap();
         read(&consumer, &mut seen, 10 + round * 10).await;
         let body = loop {
-            let body = soon("the other's records", next_frame(&mut foreign)).await.expect("it is still open");
+            let body = within_timeout("the other's records", next_frame(&mut foreign)).await.expect("it is still open");
             if !body.is_empty() {
                 break body;
             }
@@ -151,21 +155,21 @@ async fn two_readers_of_one_group_do_not_fight_over_a_stream() {
         assert!(!body.starts_with(b"STREAM_CONTROL"), "{}", String::from_utf8_lossy(&body));
     }
     seen.assert_exactly_in_order();
-    assert_eq!(streams(&cluster).len(), opened, "nobody took turns");
+    assert_eq!(streams(&cluster).len(), opened, "the readers must not keep replacing each other");
     assert_eq!(consumer.statistics().rebalances, 0);
     closed(&consumer).await;
 }
 
 #[tokio::test]
-async fn a_lost_stream_asks_what_is_committed_and_goes_on_at_its_own_position() {
+async fn lost_stream_rechecks_the_committed_offset_and_resumes_at_its_position() {
     let cluster = cluster_with(1, 1, 100).await;
     let consumer = streaming(&cluster, &[("max_poll_records", 40u64.into())]);
     fetched(&cluster, &consumer).await;
-    let batch = soon("records", consumer.poll(None)).await.unwrap();
-    consumer.commit(&batch, Some(PATIENCE)).await.unwrap();
+    let batch = within_timeout("records", consumer.poll(None)).await.unwrap();
+    consumer.commit(&batch, Some(TIMEOUT)).await.unwrap();
     cluster.clear_requests();
     cluster.cut_connections(None).unwrap();
-    soon("another stream", cluster.wait_for("a stream", |cluster| !streams(cluster).is_empty())).await;
+    within_timeout("another stream", cluster.wait_for("a stream", |cluster| !streams(cluster).is_empty())).await;
     let requests = cluster.requests();
     let at = |command: &str| requests.iter().position(|request| request.command == command);
     assert!(at("FETCH_OFFSET").unwrap() < at("STREAM").unwrap(), "{requests:#?}");
@@ -187,7 +191,7 @@ async fn a_leader_that_was_demoted_under_a_stream_is_noticed() {
     let before = cluster.leader("t", 0).unwrap();
     let to = (before + 1) % 3;
     cluster.move_leader("t", 0, to).unwrap();
-    soon(
+    within_timeout(
         "a stream from the new leader",
         cluster.wait_for("it", |cluster| {
             cluster.requests().iter().any(|request| request.command == "STREAM" && request.broker == to)
@@ -202,7 +206,7 @@ async fn a_leader_that_was_demoted_under_a_stream_is_noticed() {
 }
 
 #[tokio::test]
-async fn a_stream_below_what_is_kept_is_closed_by_the_broker_and_goes_on_by_the_policy() {
+async fn out_of_range_stream_resumes_by_the_reset_policy() {
     let cluster = cluster_with(1, 1, 100).await;
     let consumer = streaming(&cluster, &[]);
     let mut seen = Seen::default();
@@ -214,12 +218,12 @@ async fn a_stream_below_what_is_kept_is_closed_by_the_broker_and_goes_on_by_the_
     consumer.resume(&[tp(0)]).unwrap();
     read(&consumer, &mut seen, 150).await;
     assert_eq!(seen.0[&tp(0)][100..], (150..200).collect::<Vec<_>>());
-    assert_eq!(consumer.statistics().failing_seconds, None, "it is no fault once it goes on");
+    assert_eq!(consumer.statistics().failing_seconds, None, "the reset must clear the failure");
     closed(&consumer).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_record_close_to_the_limit_passes_a_stream_and_one_at_the_limit_is_told() {
+async fn record_near_the_frame_limit_streams_and_an_oversized_one_is_reported() {
     let cluster = cluster_with(1, 1, 0).await;
     let most = 16 << 20;
     cluster.produce("t", 0, [("small", vec![1; 10])]).unwrap();
@@ -229,9 +233,9 @@ async fn a_record_close_to_the_limit_passes_a_stream_and_one_at_the_limit_is_tol
     read(&consumer, &mut seen, 3).await;
     seen.assert_exactly_in_order();
     cluster.produce("t", 0, [("too large", vec![4; most])]).unwrap();
-    let error = soon("the error", async {
+    let error = within_timeout("the error", async {
         loop {
-            match consumer.poll(Some(PATIENCE)).await {
+            match consumer.poll(Some(TIMEOUT)).await {
                 Ok(batch) => assert!(batch.is_empty()),
                 Err(error) => break error,
             }
@@ -243,7 +247,7 @@ async fn a_record_close_to_the_limit_passes_a_stream_and_one_at_the_limit_is_tol
 }
 
 #[tokio::test]
-async fn a_stream_that_the_broker_ends_with_a_word_is_opened_again_and_is_no_fault() {
+async fn stream_closed_with_a_reason_is_reopened_without_a_failure() {
     for reason in ["timeout", "stopped", "removed", "error", "something_new"] {
         let cluster = cluster_with(1, 1, 10).await;
         let consumer = streaming(&cluster, &[]);
@@ -253,14 +257,14 @@ async fn a_stream_that_the_broker_ends_with_a_word_is_opened_again_and_is_no_fau
         cluster.fill("t", 10, 10).unwrap();
         read(&consumer, &mut seen, 20).await;
         seen.assert_exactly_in_order();
-        until("peace", &consumer, |c| c.statistics().failing_seconds.is_none()).await;
+        wait_until("peace", &consumer, |c| c.statistics().failing_seconds.is_none()).await;
         assert_eq!(consumer.statistics().rebalances, 0, "{reason}");
         closed(&consumer).await;
     }
 }
 
 #[tokio::test]
-async fn a_full_buffer_holds_a_stream_up_and_nothing_is_lost() {
+async fn full_buffer_applies_backpressure_to_a_stream_without_loss() {
     let cluster = cluster_with(1, 4, 0).await;
     for partition in 0..4 {
         cluster.produce("t", partition, (0..500).map(|i| (i.to_string(), vec![0; 2_000]))).unwrap();
@@ -269,10 +273,10 @@ async fn a_full_buffer_holds_a_stream_up_and_nothing_is_lost() {
     let consumer = streaming(&cluster, &[("max_buffered_bytes", limit.into()), ("max_poll_records", 10u64.into())]);
     started(&consumer).await;
     let (mut seen, mut most) = (Seen::default(), 0);
-    soon("all of 4 MB", async {
+    within_timeout("all of 4 MB", async {
         while seen.distinct() < 2_000 {
             most = most.max(consumer.statistics().buffered_bytes);
-            seen.add(&consumer.poll(Some(PATIENCE)).await.unwrap());
+            seen.add(&consumer.poll(Some(TIMEOUT)).await.unwrap());
         }
     })
     .await;
@@ -282,7 +286,7 @@ async fn a_full_buffer_holds_a_stream_up_and_nothing_is_lost() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_stream_open_for_long_lives_on_keepalives() {
+async fn keepalives_keep_an_idle_stream_open() {
     let options = Options { brokers: 1, idle_timeout: Duration::from_secs(60), ..Options::default() };
     let cluster = Cluster::start(options).await.unwrap();
     cluster.create_topic("t", 1).unwrap();
@@ -292,10 +296,10 @@ async fn a_stream_open_for_long_lives_on_keepalives() {
     read(&consumer, &mut seen, 10).await;
     let opened = streams(&cluster).len();
     for _ in 0..10 {
-        // A minute and more of the broker's time, in steps that a session survives.
+        // Advance the broker's clock by over a minute, in steps shorter than the session timeout.
         cluster.advance(Duration::from_secs(7));
         let heard = received(&cluster, "HEARTBEAT");
-        soon("heartbeats", cluster.wait_for("two", |c| received(c, "HEARTBEAT") > heard + 1)).await;
+        within_timeout("heartbeats", cluster.wait_for("two", |c| received(c, "HEARTBEAT") > heard + 1)).await;
     }
     cluster.fill("t", 10, 10).unwrap();
     read(&consumer, &mut seen, 20).await;
@@ -305,7 +309,7 @@ async fn a_stream_open_for_long_lives_on_keepalives() {
 }
 
 #[tokio::test]
-async fn where_a_broker_has_no_stream_left_it_is_asked() {
+async fn stream_limit_falls_back_to_fetch_requests() {
     for mode in ["streaming", "auto"] {
         let cluster = cluster_with(2, 4, 400).await;
         cluster.fail_next("STREAM", 1_000, "command_failed reason=\"maximum connections (1000) reached\"").unwrap();
@@ -313,7 +317,8 @@ async fn where_a_broker_has_no_stream_left_it_is_asked() {
         let mut seen = Seen::default();
         for round in 1..=3 {
             read(&consumer, &mut seen, 400 * round).await;
-            soon("all to try", cluster.wait_for("four attempts", |cluster| streams(cluster).len() >= 4)).await;
+            within_timeout("all to try", cluster.wait_for("four attempts", |cluster| streams(cluster).len() >= 4))
+                .await;
             cluster.fill("t", 400, 10).unwrap();
         }
         seen.assert_exactly_in_order();
@@ -322,7 +327,7 @@ async fn where_a_broker_has_no_stream_left_it_is_asked() {
     }
 }
 
-/// A network on which brokers take so many connections and leave all others waiting, as real ones do.
+/// A network with a connection limit. As with real brokers, further connections hang.
 struct Full {
     left: AtomicUsize,
     refused: Notify,
@@ -347,7 +352,7 @@ impl Network for Full {
 }
 
 #[tokio::test]
-async fn who_has_caught_up_goes_on_where_it_was_if_the_broker_takes_no_more_connections() {
+async fn auto_mode_keeps_polling_if_no_connection_is_available_for_a_stream() {
     let cluster = cluster_with(1, 1, 100).await;
     let settings = settings(
         &cluster,
@@ -357,18 +362,18 @@ async fn who_has_caught_up_goes_on_where_it_was_if_the_broker_takes_no_more_conn
             ("heartbeat_interval_ms", 1_000u64.into()),
         ],
     );
-    // One each for the group, for questions and for reading; and one to the address that it was given first.
+    // One connection each for the group, queries, fetches and the bootstrap address.
     let network = Arc::new(Full { left: AtomicUsize::new(4), refused: Notify::new() });
     let environment = Environment::current().with_network(Arc::clone(&network) as _);
     let consumer = Arc::new(Consumer::new(settings, environment));
     let mut seen = Seen::default();
     read(&consumer, &mut seen, 100).await;
-    soon("a connection more", network.refused.notified()).await;
+    within_timeout("a connection more", network.refused.notified()).await;
     for round in 2..=4 {
         cluster.fill("t", 100, 10).unwrap();
         read(&consumer, &mut seen, 100 * round).await;
     }
     seen.assert_exactly_in_order();
-    assert_eq!(streams(&cluster).len(), 0, "there was no connection for one");
+    assert_eq!(streams(&cluster).len(), 0, "no connection is available for a stream");
     closed(&consumer).await;
 }

@@ -1,4 +1,4 @@
-//! One group for all topics, where the brokers offer that: partitions come and go one by one.
+//! Subscription groups: one group for several topics, with incremental rebalances.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex};
@@ -11,7 +11,7 @@ use tokio::sync::{Notify, Semaphore};
 
 /// A cluster with subscription groups and these topics, of two partitions and 100 records each.
 async fn with_topics(topics: &[&str], groups: SubscriptionGroups) -> Cluster {
-    let cluster = sharing(groups).await;
+    let cluster = subscription_cluster(groups).await;
     for topic in topics {
         cluster.create_topic(topic, 2).unwrap();
         cluster.fill(topic, 100, 20).unwrap();
@@ -34,13 +34,13 @@ async fn one_group_reads_and_commits_several_topics() {
     let mut seen = Seen::default();
     read(&consumer, &mut seen, 200).await;
     seen.assert_exactly_in_order();
-    soon("the commit", consumer.commit(Commit::All, None)).await.unwrap();
+    within_timeout("the commit", consumer.commit(Commit::All, None)).await.unwrap();
     for topic in ["t", "u"] {
         assert_eq!(cluster.committed("g", topic), BTreeMap::from([(0, 50), (1, 50)]));
-        assert_eq!(soon("the answer", consumer.committed(&named(topic, 1), None)).await.unwrap(), Some(50));
+        assert_eq!(within_timeout("the answer", consumer.committed(&named(topic, 1), None)).await.unwrap(), Some(50));
     }
     closed(&consumer).await;
-    assert!(cluster.subscription_group("g").unwrap().members.is_empty(), "it has left");
+    assert!(cluster.subscription_group("g").unwrap().members.is_empty(), "the member must have left");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -49,51 +49,54 @@ async fn a_second_member_takes_only_its_part_and_the_first_goes_on_with_the_rest
     let first = subscriber(&cluster, &["t", "u"], &[]).await;
     let mut seen = Seen::default();
     read(&first, &mut seen, 200).await;
-    soon("the commit", first.commit(Commit::All, None)).await.unwrap();
+    within_timeout("the commit", first.commit(Commit::All, None)).await.unwrap();
     let generation = first.statistics().local_generation;
     let second = subscriber(&cluster, &["t", "u"], &[]).await;
-    until("the first to have two", &first, |c| c.state() == State::Running && c.assignment().len() == 2).await;
-    until("the second to have two", &second, |c| c.state() == State::Running && c.assignment().len() == 2).await;
-    assert_eq!(first.statistics().local_generation, generation, "what it kept it was not given anew");
+    wait_until("the first to have two", &first, |c| c.state() == State::Running && c.assignment().len() == 2).await;
+    wait_until("the second to have two", &second, |c| c.state() == State::Running && c.assignment().len() == 2).await;
+    assert_eq!(first.statistics().local_generation, generation, "retained partitions must not be reassigned");
     let mut all = first.assignment();
     all.extend(second.assignment());
     all.sort();
     assert_eq!(all, [named("t", 0), named("t", 1), named("u", 0), named("u", 1)]);
     closed(&first).await;
-    until("the second to have all", &second, |c| c.state() == State::Running && c.assignment().len() == 4).await;
+    wait_until("the second to have all", &second, |c| c.state() == State::Running && c.assignment().len() == 4).await;
     closed(&second).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_topic_that_is_dropped_is_not_delivered_any_more_and_no_poll_raises_for_it() {
+async fn unsubscribed_topic_stops_without_a_rebalancing_error() {
     let cluster = with_topics(&["t", "u"], SubscriptionGroups::default()).await;
     let consumer = subscriber(&cluster, &["t", "u"], &[("max_poll_records", 10u64.into())]).await;
-    let mut first = soon("records", consumer.poll(None)).await.unwrap();
+    let mut first = within_timeout("records", consumer.poll(None)).await.unwrap();
     while first.iter().all(|record| record.partition().topic.as_str() == "u") {
-        first = soon("records", consumer.poll(None)).await.unwrap();
+        first = within_timeout("records", consumer.poll(None)).await.unwrap();
     }
     consumer.subscribe(["u"]).unwrap();
     assert_eq!(consumer.assignment(), [named("u", 0), named("u", 1)]);
-    soon("the commit of what is in hand", consumer.commit(&first, None)).await.unwrap();
-    // Who came first before may have had all of it.
+    within_timeout("the commit of the batch in progress", consumer.commit(&first, None)).await.unwrap();
+    // Add records, since the first poll may have drained `u`.
     cluster.fill("u", 100, 20).unwrap();
     for _ in 0..5 {
-        let batch = soon("records", consumer.poll(None)).await.unwrap();
+        let batch = within_timeout("records", consumer.poll(None)).await.unwrap();
         assert!(batch.iter().all(|record| record.partition().topic.as_str() == "u"));
     }
     let is_given_up = |c: &Cluster| {
         let view = c.subscription_group("g").unwrap();
         view.members.values().all(|member| member.state == "Stable" && !member.assigned.contains_key("t"))
     };
-    soon("the group to know", cluster.wait_for("t to be free", is_given_up)).await;
-    assert_eq!(soon("the refusal", consumer.commit(&first, None)).await.unwrap_err().kind(), ErrorKind::Rebalancing);
+    within_timeout("the group to know", cluster.wait_for("t to be free", is_given_up)).await;
+    assert_eq!(
+        within_timeout("the error", consumer.commit(&first, None)).await.unwrap_err().kind(),
+        ErrorKind::Rebalancing
+    );
     consumer.subscribe(["t", "u"]).unwrap();
-    until("t to come back", &consumer, has(4)).await;
+    wait_until("t to come back", &consumer, has(4)).await;
     closed(&consumer).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_pattern_is_matched_by_the_group_and_topics_come_and_go() {
+async fn pattern_follows_created_and_deleted_topics() {
     let cluster = with_topics(&["orders.eu", "other"], SubscriptionGroups::default()).await;
     let consumer = consumer_with(&cluster, &[]);
     consumer.subscribe_pattern(r"orders\..*").unwrap();
@@ -104,8 +107,8 @@ async fn a_pattern_is_matched_by_the_group_and_topics_come_and_go() {
     let mut seen = Seen::default();
     read(&consumer, &mut seen, 110).await;
     cluster.delete_topic("orders.eu").unwrap();
-    until("the deleted one to go", &consumer, |c| c.assignment() == [named("orders.us", 0)]).await;
-    // One of the same name is another topic, and begins at its beginning.
+    wait_until("the deleted topic to be removed", &consumer, |c| c.assignment() == [named("orders.us", 0)]).await;
+    // A recreated topic is a new topic, and is read from its start.
     cluster.create_topic("orders.eu", 1).unwrap();
     cluster.fill("orders.eu", 5, 20).unwrap();
     let mut anew = Seen::default();
@@ -115,31 +118,31 @@ async fn a_pattern_is_matched_by_the_group_and_topics_come_and_go() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_member_that_was_taken_for_dead_drops_everything_and_joins_anew() {
+async fn expired_member_drops_its_partitions_and_rejoins() {
     let cluster = with_topics(&["t", "u"], SubscriptionGroups::default()).await;
     let consumer = subscriber(&cluster, &["t", "u"], &[]).await;
     let mut seen = Seen::default();
     read(&consumer, &mut seen, 200).await;
-    soon("the commit", consumer.commit(Commit::All, None)).await.unwrap();
+    within_timeout("the commit", consumer.commit(Commit::All, None)).await.unwrap();
     let member = cluster.subscription_group("g").unwrap().members.into_keys().next().unwrap();
     cluster.expire_member("g", &member).unwrap();
-    let error = soon("the error", consumer.poll(None)).await.unwrap_err();
+    let error = within_timeout("the error", consumer.poll(None)).await.unwrap_err();
     assert_eq!((error.kind(), error.stale().len()), (ErrorKind::Rebalancing, 4), "{error}");
-    until("all again", &consumer, has(4)).await;
+    wait_until("all again", &consumer, has(4)).await;
     cluster.fill("t", 10, 20).unwrap();
     let mut more = Seen::default();
     read(&consumer, &mut more, 10).await;
-    assert_eq!(more.total(), 10, "nothing of before comes again");
+    assert_eq!(more.total(), 10, "no record may be redelivered");
     closed(&consumer).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn who_does_not_poll_leaves_the_group_and_joins_with_the_next_poll() {
+async fn poll_timeout_leaves_the_group_and_the_next_poll_rejoins() {
     let cluster = with_topics(&["t", "u"], SubscriptionGroups::default()).await;
     let consumer = subscriber(&cluster, &["t", "u"], &[("max_poll_interval_ms", 300u64.into())]).await;
     let left = |c: &Cluster| c.subscription_group("g").unwrap().members.is_empty();
-    soon("the member to leave", cluster.wait_for("nobody to be in the group", left)).await;
-    let error = soon("the error", consumer.poll(None)).await.unwrap_err();
+    within_timeout("the member to leave", cluster.wait_for("an empty group", left)).await;
+    let error = within_timeout("the error", consumer.poll(None)).await.unwrap_err();
     assert_eq!((error.kind(), error.stale().len()), (ErrorKind::MaxPollInterval, 4), "{error}");
     let mut seen = Seen::default();
     read(&consumer, &mut seen, 200).await;
@@ -147,14 +150,14 @@ async fn who_does_not_poll_leaves_the_group_and_joins_with_the_next_poll() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_group_of_before_stays_what_it_is_and_one_that_must_not_says_so() {
+async fn existing_group_keeps_its_protocol_and_a_mismatch_is_reported() {
     let cluster = with_topics(&["t", "u"], SubscriptionGroups::default()).await;
     let before = consumer_with(&cluster, &[("group_protocol", "classic".into())]);
     started(&before).await;
     let beside = subscriber(&cluster, &["t"], &[]).await;
     assert_eq!(cluster.group("g").unwrap().members.len(), 2);
     let strict = consumer_with(&cluster, &[("group_protocol", "subscription".into())]);
-    let error = soon("the refusal", strict.poll(None)).await.unwrap_err();
+    let error = within_timeout("the error", strict.poll(None)).await.unwrap_err();
     assert_eq!(error.kind(), ErrorKind::GroupTopicMismatch);
     assert!(error.to_string().contains("group_protocol"), "{error}");
     for consumer in [before, beside, strict] {
@@ -164,52 +167,59 @@ async fn a_group_of_before_stays_what_it_is_and_one_that_must_not_says_so() {
     let other = [("group_id", "h".into())];
     let new = subscriber(&cluster, &["t", "u"], &other).await;
     let classic = consumer_with(&cluster, &[&other[..], &[("group_protocol", "classic".into())]].concat());
-    let error = soon("the refusal", classic.poll(None)).await.unwrap_err();
+    let error = within_timeout("the error", classic.poll(None)).await.unwrap_err();
     assert_eq!(error.kind(), ErrorKind::GroupTopicMismatch, "{error}");
     closed(&classic).await;
     closed(&new).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn who_listens_hears_what_comes_and_goes_and_commits_until_then() {
+async fn revoked_partition_can_be_committed_until_the_listener_finishes() {
     let cluster = with_topics(&["t"], SubscriptionGroups::default()).await;
     let first = consumer_with(&cluster, &[]);
     first.driver().listen();
     first.subscribe(["t"]).unwrap();
-    first.begin().unwrap();
-    let told = async || {
+    first.start_nowait().unwrap();
+    let reported = async || {
         loop {
             let changed = first.driver().changed();
-            if let Some(telling) = first.driver().next_rebalance() {
-                return telling;
+            if let Some(event) = first.driver().next_rebalance() {
+                return event;
             }
             changed.await;
         }
     };
-    assert_eq!(soon("it all", told()).await.done(), Rebalance::Assigned(vec![named("t", 0), named("t", 1)]));
+    assert_eq!(
+        within_timeout("the assignment", reported()).await.done(),
+        Rebalance::Assigned(vec![named("t", 0), named("t", 1)])
+    );
     let mut seen = Seen::default();
     read(&first, &mut seen, 100).await;
     let second = consumer_with(&cluster, &[]);
     second.subscribe(["t"]).unwrap();
-    second.begin().unwrap();
-    let telling = soon("one to go", told()).await;
-    let Rebalance::Revoked(revoked) = telling.rebalance().clone() else { panic!("{telling:?}") };
+    second.start_nowait().unwrap();
+    let event = within_timeout("a revocation", reported()).await;
+    let Rebalance::Revoked(revoked) = event.rebalance().clone() else { panic!("{event:?}") };
     assert_eq!(revoked.len(), 1);
     let heartbeats = received(&cluster, "SUBSCRIBE");
-    soon("more heartbeats", cluster.wait_for("ten heartbeats", |c| received(c, "SUBSCRIBE") > heartbeats + 10)).await;
-    assert_eq!(second.assignment(), [], "it isn't given up yet");
-    soon("the commit", first.commit(Commit::All, None)).await.unwrap();
+    within_timeout(
+        "more heartbeats",
+        cluster.wait_for("ten heartbeats", |c| received(c, "SUBSCRIBE") > heartbeats + 10),
+    )
+    .await;
+    assert_eq!(second.assignment(), [], "the partition is not released yet");
+    within_timeout("the commit", first.commit(Commit::All, None)).await.unwrap();
     assert_eq!(cluster.committed("g", "t"), BTreeMap::from([(0, 50), (1, 50)]));
-    telling.done();
-    until("the other to have it", &second, |c| c.assignment() == revoked).await;
-    let error = soon("the error", first.poll(None)).await.unwrap_err();
+    event.done();
+    wait_until("the handover", &second, |c| c.assignment() == revoked).await;
+    let error = within_timeout("the error", first.poll(None)).await.unwrap_err();
     assert_eq!((error.kind(), error.stale()), (ErrorKind::Rebalancing, &revoked[..]));
     closed(&first).await;
     closed(&second).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn handlers_of_what_stays_go_on_and_of_what_goes_finish_their_record() {
+async fn revocation_waits_for_its_handler_while_other_handlers_continue() {
     let cluster = with_topics(&["t"], SubscriptionGroups::default()).await;
     let first = subscriber(&cluster, &["t"], &[]).await;
     let (began, go, finished) = (Arc::new(Notify::new()), Arc::new(Notify::new()), Arc::new(Mutex::new(Vec::new())));
@@ -232,32 +242,36 @@ async fn handlers_of_what_stays_go_on_and_of_what_goes_finish_their_record() {
         }
     });
     for _ in 0..2 {
-        soon("a handler to begin", began.notified()).await;
+        within_timeout("a handler to begin", began.notified()).await;
     }
     let second = consumer_with(&cluster, &[]);
     second.subscribe(["t"]).unwrap();
-    second.begin().unwrap();
+    second.start_nowait().unwrap();
     let goes = |c: &Cluster| {
         c.subscription_group("g").unwrap().members.values().any(|member| !member.pending_revocation.is_empty())
     };
-    soon("one to be taken away", cluster.wait_for("one to be pending", goes)).await;
-    until("the first to have one", &first, |c| c.assignment().len() == 1).await;
+    within_timeout("a revocation", cluster.wait_for("a pending revocation", goes)).await;
+    wait_until("the first to have one", &first, |c| c.assignment().len() == 1).await;
     let kept = first.assignment()[0].partition;
     let heartbeats = received(&cluster, "SUBSCRIBE");
-    soon("more heartbeats", cluster.wait_for("ten heartbeats", |c| received(c, "SUBSCRIBE") > heartbeats + 10)).await;
+    within_timeout(
+        "more heartbeats",
+        cluster.wait_for("ten heartbeats", |c| received(c, "SUBSCRIBE") > heartbeats + 10),
+    )
+    .await;
     assert_eq!(second.assignment(), [], "its handler is still at work");
     go.notify_one();
     go.notify_one();
-    // Both waited; a permit is one's only.
-    until("both to go on", &first, |_| {
+    // Both handlers are waiting, and each notification wakes only one.
+    wait_until("both handlers to continue", &first, |_| {
         go.notify_one();
         finished.lock().unwrap().len() > 50
     })
     .await;
-    until("the second to have the other", &second, |c| c.assignment().len() == 1).await;
+    wait_until("the second to have the other", &second, |c| c.assignment().len() == 1).await;
     let gone = second.assignment()[0].partition;
     assert_ne!(gone, kept);
-    assert_eq!(cluster.committed("g", "t")[&gone], 1, "the record that its handler was at");
+    assert_eq!(cluster.committed("g", "t")[&gone], 1, "the record in progress must be committed");
     let mut of_both: BTreeMap<u32, Vec<u64>> = BTreeMap::new();
     finished
         .lock()
@@ -269,13 +283,13 @@ async fn handlers_of_what_stays_go_on_and_of_what_goes_finish_their_record() {
     read(&second, &mut rest, 49).await;
     assert_eq!(rest.0, BTreeMap::from([(named("t", gone), (1..50).collect())]));
     closed(&first).await;
-    soon("run to end", running).await.unwrap().unwrap();
+    within_timeout("run to end", running).await.unwrap().unwrap();
     closed(&second).await;
 }
 
-/// Members come and go, and subscribe to this and that. Each polls, and closes in order: so nothing is done twice, or never.
+/// Members join, change subscriptions and close cleanly, so no record may be duplicated or lost.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn whoever_comes_and_goes_every_record_is_read_once() {
+async fn clean_membership_changes_deliver_every_record_once() {
     let topics = ["t", "u", "v"];
     let delay = Duration::from_millis(20);
     let cluster =
@@ -309,7 +323,7 @@ async fn whoever_comes_and_goes_every_record_is_read_once() {
                     }
                 }
             }
-            // Each poll says that what the one before returned is processed.
+            // Each poll marks the previous batch as processed.
             while let Ok(false) | Err(_) = consumer.poll(Some(Duration::ZERO)).await.map(|batch| {
                 let mut read = read.lock().unwrap();
                 batch.iter().for_each(|r| *read.entry((r.partition().clone(), r.offset())).or_default() += 1);
@@ -321,13 +335,17 @@ async fn whoever_comes_and_goes_every_record_is_read_once() {
     let producer = async {
         for _ in 0..20 {
             topics.iter().for_each(|topic| cluster.fill(topic, 30, 20).unwrap());
-            // All through their lives: they poll 360 times at least.
+            // Spread the writes over the whole run, in which the members poll at least 360 times.
             polled.acquire_many(15).await.unwrap().forget();
         }
     };
-    soon("all lives", futures_util::future::join(producer, futures_util::future::join_all((0..4).map(member)))).await;
+    within_timeout(
+        "all members to finish",
+        futures_util::future::join(producer, futures_util::future::join_all((0..4).map(member))),
+    )
+    .await;
     let last = subscriber(&cluster, &topics, &[]).await;
-    soon("the rest", async {
+    within_timeout("the rest", async {
         while read.lock().unwrap().len() < all {
             let batch = last.poll(Some(Duration::from_secs(5))).await.unwrap();
             let mut read = read.lock().unwrap();

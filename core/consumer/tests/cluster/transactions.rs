@@ -1,4 +1,4 @@
-//! A consumer's offsets committed by a transactional writer, together with what was made of the records.
+//! Consume-transform-produce: a transaction commits a consumer's offsets together with its output.
 
 use crate::common::*;
 use cursus_consumer::Batch;
@@ -8,20 +8,20 @@ use cursus_embedded::{Cluster, Meaning, TransactionalWriter};
 async fn stage(writer: &mut TransactionalWriter, batch: &Batch) {
     for record in batch.iter() {
         let place = format!("{}:{}", record.partition().partition, record.offset());
-        soon("a record", writer.publish("out", "", &place, None)).await.unwrap();
+        within_timeout("a record", writer.publish("out", "", &place, None)).await.unwrap();
     }
     let metadata = batch.group_metadata().expect("a batch of a member");
     let offsets = batch.next_offsets().into_iter().map(|(partition, next)| (partition.partition, next));
-    soon("the offsets", writer.send_offsets(metadata, offsets)).await.unwrap();
+    within_timeout("the offsets", writer.send_offsets(metadata, offsets)).await.unwrap();
 }
 
-/// What committed readers find in `out`.
+/// Reads `count` committed values from the topic `out`.
 async fn written(cluster: &Cluster, count: u64) -> Vec<String> {
     let more = [("topic", "out".into()), ("group_id", "reader".into()), ("mode", "polling".into())];
     let reader = consumer_with(cluster, &more);
     let mut values = Vec::new();
     while (values.len() as u64) < count {
-        let batch = soon("what was written", reader.poll(None)).await.unwrap();
+        let batch = within_timeout("the output records", reader.poll(None)).await.unwrap();
         values.extend(batch.iter().map(|record| String::from_utf8(record.value().to_vec()).unwrap()));
     }
     closed(&reader).await;
@@ -30,20 +30,20 @@ async fn written(cluster: &Cluster, count: u64) -> Vec<String> {
 }
 
 #[tokio::test]
-async fn what_was_aborted_is_read_again_and_everything_is_written_once() {
+async fn aborted_input_is_reread_and_output_is_written_once() {
     let cluster = cluster_with(3, 2, 60).await;
     cluster.create_topic("out", 2).unwrap();
     let mut writer = TransactionalWriter::new(cluster.brokers(), "worker").unwrap();
     let mut taken = 0;
     for round in 0.. {
         let consumer = consumer_with(&cluster, &[("max_poll_records", 10u64.into())]);
-        let batch = soon("records", consumer.poll(None)).await.unwrap();
-        soon("a transaction", writer.begin()).await.unwrap();
+        let batch = within_timeout("records", consumer.poll(None)).await.unwrap();
+        within_timeout("a transaction", writer.begin()).await.unwrap();
         stage(&mut writer, &batch).await;
         if round % 2 == 0 {
-            soon("the abort", writer.abort()).await.unwrap();
+            within_timeout("the abort", writer.abort()).await.unwrap();
         } else {
-            soon("the commit", writer.commit()).await.unwrap();
+            within_timeout("the commit", writer.commit()).await.unwrap();
             taken += batch.len();
         }
         closed(&consumer).await;
@@ -58,19 +58,19 @@ async fn what_was_aborted_is_read_again_and_everything_is_written_once() {
 }
 
 #[tokio::test]
-async fn a_rebalance_keeps_a_transaction_of_before_it_out() {
+async fn rebalance_fences_a_transaction_from_the_previous_generation() {
     let cluster = cluster_with(3, 2, 20).await;
     cluster.create_topic("out", 1).unwrap();
     let first = consumer(&cluster);
-    let batch = soon("records", first.poll(None)).await.unwrap();
+    let batch = within_timeout("records", first.poll(None)).await.unwrap();
     let mut writer = TransactionalWriter::new(cluster.brokers(), "worker").unwrap();
-    soon("a transaction", writer.begin()).await.unwrap();
+    within_timeout("a transaction", writer.begin()).await.unwrap();
     stage(&mut writer, &batch).await;
     let second = consumer(&cluster);
     started(&second).await;
-    let error = soon("the commit", writer.commit()).await.unwrap_err();
+    let error = within_timeout("the commit", writer.commit()).await.unwrap_err();
     assert!(matches!(error.meaning(), Some(Meaning::GenerationMismatch { .. })), "{error}");
-    soon("the abort", writer.abort()).await.unwrap();
+    within_timeout("the abort", writer.abort()).await.unwrap();
     assert_eq!((cluster.end_offsets("out")[&0], cluster.committed("g", "t").len()), (0, 0));
     closed(&first).await;
     closed(&second).await;

@@ -1,5 +1,5 @@
-//! Somebody between a consumer and its broker, who changes what the broker says.
-// It isn't the engine's, and needs none of its seams.
+//! A proxy that tampers with a broker's replies.
+// The proxy uses real sockets, not the engine's injected network.
 #![allow(clippy::disallowed_methods)]
 
 use std::collections::VecDeque;
@@ -13,16 +13,16 @@ use tokio::io::{AsyncRead, AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::task::JoinSet;
 
-/// What goes to the consumer instead of a reply, byte for byte; nothing where that is as it was. It gets the request's text and the reply's body.
-pub(crate) type Harm = dyn Fn(&str, &Bytes) -> Option<Act> + Send + Sync;
+/// Receives a request's text and its reply's body. Returns a replacement, or `None` to forward the reply.
+pub(crate) type Tamper = dyn Fn(&str, &Bytes) -> Option<Act> + Send + Sync;
 
-/// What is done with a reply.
+/// A replacement for a reply.
 pub(crate) enum Act {
-    /// These bytes go out instead.
+    /// Sends these bytes.
     Send(Vec<u8>),
-    /// These, one by one, with a pause after each.
+    /// Sends these bytes one at a time, with delays.
     Drip(Vec<u8>),
-    /// These for as long as the consumer takes them.
+    /// Repeats these bytes until the consumer disconnects.
     Flood(Vec<u8>),
 }
 
@@ -31,9 +31,9 @@ pub(crate) fn framed(body: impl AsRef<[u8]>) -> Vec<u8> {
     frame::encode(body.as_ref()).unwrap().to_vec()
 }
 
-/// A broker with 100 records in the two partitions of topic `t`, and this before it. What it names to clients leads here too.
-pub(crate) async fn between(harm: impl Fn(&str, &Bytes) -> Option<Act> + Send + Sync + 'static) -> (Cluster, String) {
-    // Who was let in and never heard of it expires soon.
+/// Starts a broker behind a proxy, whose address it advertises. Topic `t` has 100 records in two partitions.
+pub(crate) async fn between(tamper: impl Fn(&str, &Bytes) -> Option<Act> + Send + Sync + 'static) -> (Cluster, String) {
+    // A short session expires the stale members left by corrupted join replies.
     let (session_timeout, expiry_check) = (Duration::from_secs(1), Duration::from_millis(100));
     let options = Options { brokers: 1, session_timeout, expiry_check, ..Options::default() };
     let cluster = Cluster::start(options).await.unwrap();
@@ -42,12 +42,12 @@ pub(crate) async fn between(harm: impl Fn(&str, &Bytes) -> Option<Act> + Send + 
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let (address, broker) = (listener.local_addr().unwrap().to_string(), cluster.brokers()[0].clone());
     cluster.advertise(0, Some(&address)).unwrap();
-    let harm: Arc<Harm> = Arc::new(harm);
+    let tamper: Arc<Tamper> = Arc::new(tamper);
     tokio::spawn(async move {
         let mut connections = JoinSet::new();
         loop {
             let (client, _) = listener.accept().await.unwrap();
-            connections.spawn(connect(client, broker.clone(), Arc::clone(&harm)));
+            connections.spawn(connect(client, broker.clone(), Arc::clone(&tamper)));
         }
     });
     (cluster, address)
@@ -64,7 +64,7 @@ async fn next(from: &mut (impl AsyncRead + Unpin), buffer: &mut BytesMut) -> Opt
     }
 }
 
-async fn connect(client: TcpStream, broker: String, harm: Arc<Harm>) -> Option<()> {
+async fn connect(client: TcpStream, broker: String, tamper: Arc<Tamper>) -> Option<()> {
     let (mut asks, mut hears) = client.into_split();
     let (mut answers, mut takes) = TcpStream::connect(broker).await.ok()?.into_split();
     let asked = Mutex::new(VecDeque::new());
@@ -79,15 +79,15 @@ async fn connect(client: TcpStream, broker: String, harm: Arc<Harm>) -> Option<(
     let replies = async {
         let (mut buffer, mut request) = (BytesMut::new(), String::new());
         while let Some(body) = next(&mut answers, &mut buffer).await {
-            // A stream goes on answering the last.
+            // Stream frames all belong to the last request.
             request = asked.lock().unwrap().pop_front().unwrap_or(request);
-            match harm(&request, &body) {
+            match tamper(&request, &body) {
                 None => hears.write_all(&framed(&body)).await.ok()?,
                 Some(Act::Send(bytes)) => hears.write_all(&bytes).await.ok()?,
                 Some(Act::Drip(bytes)) => {
                     for byte in bytes {
                         hears.write_all(&[byte]).await.ok()?;
-                        // Not a wait for anything: being slow is the harm.
+                        // This delay is the attack itself, not synchronization.
                         tokio::time::sleep(Duration::from_millis(5)).await;
                     }
                 }

@@ -39,7 +39,7 @@ impl Cluster {
         self.take_down(broker, true).await
     }
 
-    /// Kills a broker: its connections are cut at once, requests in flight may or may not have been carried out, and
+    /// Kills a broker: its connections are cut at once, requests in flight may or may not have been executed, and
     /// their replies are lost. Otherwise like [`Cluster::stop_broker`].
     ///
     /// # Errors

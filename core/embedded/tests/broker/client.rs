@@ -1,4 +1,4 @@
-//! A client that does what it is told, one frame at a time.
+//! A raw Wire v1 client, and shared fixtures.
 
 use std::future::Future;
 use std::io;
@@ -14,7 +14,7 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
 use crate::pipes::Pipes;
 
-/// Options of a cluster on pipes, for tests with a paused clock.
+/// Returns options for a cluster on an in-memory network, for tests with a paused clock.
 pub(crate) fn piped(brokers: usize) -> Options {
     Options {
         brokers,
@@ -24,25 +24,25 @@ pub(crate) fn piped(brokers: usize) -> Options {
     }
 }
 
-/// A cluster on pipes.
+/// Starts a cluster on an in-memory network.
 pub(crate) async fn cluster(brokers: usize) -> Cluster {
     Cluster::start(piped(brokers)).await.unwrap()
 }
 
-/// A cluster on pipes with a topic `t`.
+/// Starts an in-memory cluster with a topic `t`.
 pub(crate) async fn with_topic(brokers: usize, partitions: u32) -> Cluster {
     let cluster = cluster(brokers).await;
     cluster.create_topic("t", partitions).unwrap();
     cluster
 }
 
-/// What must happen within two minutes, or the test fails instead of hanging. On a paused clock that is no time.
-pub(crate) async fn soon<T>(what: impl Future<Output = T>) -> T {
-    tokio::time::timeout(Duration::from_secs(120), what).await.expect("this should have happened by now")
+/// Awaits a future with a two-minute timeout, which expires instantly on a paused clock.
+pub(crate) async fn within_timeout<T>(what: impl Future<Output = T>) -> T {
+    tokio::time::timeout(Duration::from_secs(120), what).await.expect("timed out")
 }
 
-/// Waits for a change of the cluster.
-pub(crate) async fn until(cluster: &Cluster, what: &str, condition: impl FnMut(&Cluster) -> bool) {
+/// Waits until a condition on the cluster holds.
+pub(crate) async fn wait_until(cluster: &Cluster, what: &str, condition: impl FnMut(&Cluster) -> bool) {
     let waiting = tokio::time::timeout(Duration::from_secs(600), cluster.wait_for(what, condition));
     assert!(waiting.await.is_ok(), "{cluster:?}");
 }
@@ -70,9 +70,9 @@ impl Client {
         self.socket.write_all(bytes).await.unwrap();
     }
 
-    /// The next frame's body; nothing where the broker has closed the connection.
+    /// Reads the next frame's body, or `None` if the broker has closed the connection.
     pub(crate) async fn receive(&mut self) -> Option<Bytes> {
-        soon(async {
+        within_timeout(async {
             loop {
                 if let Some(body) = frame::take(&mut self.buffer).unwrap() {
                     return Some(body);
@@ -87,25 +87,25 @@ impl Client {
     }
 
     pub(crate) async fn receive_text(&mut self) -> String {
-        let body = self.receive().await.expect("a reply, and the connection was closed");
+        let body = self.receive().await.expect("the connection closed before the reply");
         String::from_utf8(body.to_vec()).expect("a text")
     }
 
     /// Sends a command without waiting for the reply.
-    pub(crate) async fn tell(&mut self, command: &str) {
+    pub(crate) async fn send_request(&mut self, command: &str) {
         self.send(&frame::encode_text(command).unwrap()).await;
     }
 
     /// The reply to a command, as text.
-    pub(crate) async fn ask(&mut self, command: &str) -> String {
-        self.tell(command).await;
+    pub(crate) async fn call(&mut self, command: &str) -> String {
+        self.send_request(command).await;
         self.receive_text().await
     }
 
-    /// The reply to a command that reads.
+    /// Sends a command and parses the reply as a batch.
     pub(crate) async fn read(&mut self, command: &str) -> RecordBatch {
-        self.tell(command).await;
-        let body = self.receive().await.expect("a batch, and the connection was closed");
+        self.send_request(command).await;
+        let body = self.receive().await.expect("the connection closed before the batch");
         batch(body)
     }
 
@@ -115,16 +115,16 @@ impl Client {
         batch.iter().map(|record| record.offset).collect()
     }
 
-    /// The reply to a body that is no text.
-    pub(crate) async fn ask_body(&mut self, body: &[u8]) -> Option<String> {
+    /// Sends a raw frame body and returns the reply as text.
+    pub(crate) async fn call_raw(&mut self, body: &[u8]) -> Option<String> {
         self.send(&frame::encode(body).unwrap()).await;
         let reply = self.receive().await?;
         Some(String::from_utf8(reply.to_vec()).expect("a text"))
     }
 
-    /// Joins a group on `t`: the member's id.
+    /// Joins a group on `t` and returns the member id.
     pub(crate) async fn join(&mut self, group: &str, base: &str) -> String {
-        let reply = self.ask(&format!("JOIN_GROUP topic=t group={group} member={base}")).await;
+        let reply = self.call(&format!("JOIN_GROUP topic=t group={group} member={base}")).await;
         field(&reply, "member").to_owned()
     }
 }

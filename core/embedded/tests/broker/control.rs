@@ -12,7 +12,7 @@ use serde_json::{Value, json};
 use tokio::io::{AsyncBufReadExt, AsyncWriteExt, BufStream};
 use tokio::task::JoinHandle;
 
-use crate::client::{Client, cluster, soon, until};
+use crate::client::{Client, cluster, wait_until, within_timeout};
 
 pub(crate) struct Control {
     stream: BufStream<Box<dyn Socket>>,
@@ -29,21 +29,21 @@ impl Control {
         self.stream.flush().await.unwrap();
     }
 
-    /// The next reply; nothing where the connection was closed.
+    /// Reads the next reply, or `None` if the connection was closed.
     async fn receive(&mut self) -> Option<Value> {
         let mut line = String::new();
-        match soon(self.stream.read_line(&mut line)).await {
+        match within_timeout(self.stream.read_line(&mut line)).await {
             Ok(0) | Err(_) => None,
             Ok(_) => Some(serde_json::from_str(&line).unwrap()),
         }
     }
 
-    async fn tell(&mut self, request: &Value) {
+    async fn send_request(&mut self, request: &Value) {
         self.send(request.to_string().as_bytes()).await;
     }
 
     pub(crate) async fn reply(&mut self, request: Value) -> Value {
-        self.tell(&request).await;
+        self.send_request(&request).await;
         self.receive().await.expect("a reply")
     }
 
@@ -126,27 +126,27 @@ async fn records_are_given_as_text_or_base64() {
     assert_eq!(read, [(&b""[..], &b"plain"[..]), (b"k", b"\xff"), (b"\0\x01", b"")]);
     for (record, problem) in [
         (json!({"key": "k"}), "record 0 has no value"),
-        (json!({"value": 1}), "record 0 has \"value\", which is no text"),
+        (json!({"value": 1}), "record 0 has \"value\", which is not a string"),
         (json!({"value": "a", "value_base64": "YQ=="}), "record 0 has both \"value\" and \"value_base64\""),
-        (json!({"value_base64": "?"}), "record 0 has \"value_base64\", which is no base64"),
+        (json!({"value_base64": "?"}), "record 0 has \"value_base64\", which is not base64"),
         (json!({"value": "a", "offset": 1}), "record 0 has an unknown field \"offset\""),
-        (json!("a"), "record 0 is no object"),
+        (json!("a"), "record 0 is not an object"),
     ] {
-        let (kind, said) =
+        let (kind, output) =
             control.error(json!({"do": "produce", "topic": "t", "partition": 0, "records": [record]})).await;
-        assert!(kind == "bad_argument" && said.starts_with(problem), "{said}");
+        assert!(kind == "bad_argument" && output.starts_with(problem), "{output}");
     }
     assert_eq!(served.cluster.end_offsets("t")[&0], 3);
 }
 
 #[tokio::test(start_paused = true)]
-async fn what_is_wrong_with_a_request_is_told_with_what_is_right() {
+async fn invalid_request_errors_list_the_valid_choices() {
     let served = Served::new(1).await;
     let mut control = served.connect().await;
-    let (kind, said) = control.error(json!({"do": "kill_brokr", "broker": 0})).await;
+    let (kind, output) = control.error(json!({"do": "kill_brokr", "broker": 0})).await;
     assert_eq!(kind, "unknown_command");
-    assert!(said.starts_with("no command \"kill_brokr\"; there are: commands, "), "{said}");
-    assert!(said.contains(", kill_broker, "), "{said}");
+    assert!(output.starts_with("no command \"kill_brokr\"; there are: commands, "), "{output}");
+    assert!(output.contains(", kill_broker, "), "{output}");
     let takes = "the arguments of kill_broker are: broker (a whole number from 0 to 4294967295)";
     for (request, problem) in [
         (json!({"do": "kill_broker"}), "\"broker\" is missing"),
@@ -160,10 +160,10 @@ async fn what_is_wrong_with_a_request_is_told_with_what_is_right() {
     ] {
         assert_eq!(control.error(request).await, ("bad_argument".to_owned(), format!("{problem}; {takes}")));
     }
-    let (_, said) = control.error(json!({"do": "stop", "now": true})).await;
-    assert_eq!(said, "unknown argument \"now\"; stop has no arguments");
-    let (_, said) = control.error(json!({"do": "delay"})).await;
-    assert!(said.ends_with("delay_ms (a whole number of milliseconds), broker (a whole number from 0 to 4294967295, all brokers without it)"), "{said}");
+    let (_, output) = control.error(json!({"do": "stop", "now": true})).await;
+    assert_eq!(output, "unknown argument \"now\"; stop has no arguments");
+    let (_, output) = control.error(json!({"do": "delay"})).await;
+    assert!(output.ends_with("delay_ms (a whole number of milliseconds), broker (a whole number from 0 to 4294967295, default: all brokers)"), "{output}");
     assert_eq!(control.error(json!({"do": "connections", "broker": 7})).await.0, "no_broker");
     for line in ["nonsense", "[]", "{\"id\": 1}", "{\"do\": 7}"] {
         control.send(line.as_bytes()).await;
@@ -171,7 +171,7 @@ async fn what_is_wrong_with_a_request_is_told_with_what_is_right() {
         assert_eq!(reply["error"]["kind"], "bad_request", "{reply}");
         assert!(reply["error"]["message"].as_str().unwrap().contains("expected a line such as"), "{reply}");
     }
-    // All of that on one connection, which still works; empty lines are nothing.
+    // The connection still works after these errors, and ignores empty lines.
     control.send(b"").await;
     assert_eq!(control.reply(json!({"id": "x", "do": "brokers"})).await["id"], "x");
 }
@@ -196,36 +196,38 @@ async fn over_tcp_the_reply_to_a_line_that_is_too_long_arrives_too() {
 async fn write_too_long_a_line(mut long: Control) {
     let chunk = vec![b'x'; 1 << 20];
     let mut sent = 0;
-    while sent < (25 << 20) && soon(long.stream.write_all(&chunk)).await.is_ok() {
+    while sent < (25 << 20) && within_timeout(long.stream.write_all(&chunk)).await.is_ok() {
         sent += chunk.len();
     }
-    let _ = soon(long.stream.flush()).await;
+    let _ = within_timeout(long.stream.flush()).await;
     assert_eq!(long.receive().await.unwrap()["error"]["kind"], "line_too_long");
     assert_eq!(long.receive().await, None);
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_hold_is_a_number_and_is_released_with_its_connection() {
+async fn holds_are_numbered_and_released_on_disconnect() {
     let served = Served::new(1).await;
     let mut control = served.connect().await;
     let hold = control.ok(json!({"do": "hold", "command": "list"})).await;
     assert_eq!(control.ok(json!({"do": "is_held", "hold": hold})).await, false);
     let mut client = Client::connect(&served.cluster, 0).await;
-    client.tell("LIST").await;
+    client.send_request("LIST").await;
     assert_eq!(control.ok(json!({"do": "wait_held", "hold": hold})).await, true);
     assert_eq!(control.ok(json!({"do": "is_held", "hold": hold})).await, true);
     let mut stranger = served.connect().await;
-    let (kind, said) = stranger.error(json!({"do": "release", "hold": hold})).await;
-    assert_eq!((kind.as_str(), said.as_str()), ("no_hold", "no hold 1 of this connection; there are: none"));
+    let (kind, output) = stranger.error(json!({"do": "release", "hold": hold})).await;
+    assert_eq!((kind.as_str(), output.as_str()), ("no_hold", "no hold 1 of this connection; there are: none"));
     control.ok(json!({"do": "release", "hold": hold})).await;
     assert!(client.receive_text().await.starts_with("OK"));
     assert_eq!(control.error(json!({"do": "release", "hold": hold})).await.0, "no_hold");
     assert_eq!(control.error(json!({"do": "hold", "command": "NOPE"})).await.0, "no_command");
     let hold = control.ok(json!({"do": "hold", "command": "LIST"})).await;
-    client.tell("LIST").await;
+    client.send_request("LIST").await;
     control.ok(json!({"do": "wait_held", "hold": hold})).await;
-    // It goes away while it waits for something else.
-    control.tell(&json!({"do": "wait_for_members", "group": "g", "count": 1, "timeout_ms": 4_000_000_000_u32})).await;
+    // The client disconnects in the middle of a wait.
+    control
+        .send_request(&json!({"do": "wait_for_members", "group": "g", "count": 1, "timeout_ms": 4_000_000_000_u32}))
+        .await;
     drop(control);
     assert!(client.receive_text().await.starts_with("OK"));
 }
@@ -234,34 +236,34 @@ async fn a_hold_is_a_number_and_is_released_with_its_connection() {
 async fn a_session_in_the_process_answers_others_while_one_waits() {
     let cluster = cluster(1).await;
     let session = Session::new(cluster.clone());
-    let ask =
+    let call =
         |command: &'static str, arguments: Value| session.call(command, serde_json::from_value(arguments).unwrap());
-    let hold = ask("hold", json!({"command": "LIST"})).await.unwrap();
+    let hold = call("hold", json!({"command": "LIST"})).await.unwrap();
     let mut client = Client::connect(&cluster, 0).await;
     let others = async {
-        client.tell("LIST").await;
-        until(&cluster, "the request", |cluster| !cluster.requests().is_empty()).await;
-        ask("release", json!({"hold": hold})).await.unwrap();
-        assert!(client.receive_text().await.starts_with("OK"), "it goes on, though one still waits for the hold");
-        ask("wait_for_members", json!({"group": "g", "count": 1, "timeout_ms": 1})).await.unwrap_err().kind()
+        client.send_request("LIST").await;
+        wait_until(&cluster, "the request", |cluster| !cluster.requests().is_empty()).await;
+        call("release", json!({"hold": hold})).await.unwrap();
+        assert!(client.receive_text().await.starts_with("OK"), "the release must work during a wait");
+        call("wait_for_members", json!({"group": "g", "count": 1, "timeout_ms": 1})).await.unwrap_err().kind()
     };
-    let (held, waited) = tokio::join!(ask("wait_held", json!({"hold": hold})), others);
+    let (held, waited) = tokio::join!(call("wait_held", json!({"hold": hold})), others);
     assert_eq!((held.unwrap(), waited), (json!(true), "timed_out"));
-    let failure = ask("kill_broker", json!({"broker": 1})).await.unwrap_err();
+    let failure = call("kill_broker", json!({"broker": 1})).await.unwrap_err();
     assert!(matches!(failure, Failure::Refused(ControlError::NoBroker { broker: 1, count: 1 })), "{failure:?}");
-    assert_eq!(ask("kill_broker", json!({})).await.unwrap_err().kind(), "bad_argument");
+    assert_eq!(call("kill_broker", json!({})).await.unwrap_err().kind(), "bad_argument");
 }
 
 #[tokio::test(start_paused = true)]
-async fn waits_end_with_what_they_wait_for_or_in_time() {
+async fn waits_end_on_their_condition_or_timeout() {
     let served = Served::new(2).await;
     let cluster = &served.cluster;
     cluster.create_topic("t", 2).unwrap();
     let mut control = served.connect().await;
-    let (kind, said) =
+    let (kind, output) =
         control.error(json!({"do": "wait_for_members", "group": "g", "count": 1, "timeout_ms": 50})).await;
     assert_eq!(kind, "timed_out");
-    assert!(said.starts_with("wait_for_members timed out after 50 ms; current state: Cluster"), "{said}");
+    assert!(output.starts_with("wait_for_members timed out after 50 ms; current state: Cluster"), "{output}");
     let wait = |what: Value| async {
         let mut control = served.connect().await;
         control.ok(what).await
@@ -270,9 +272,9 @@ async fn waits_end_with_what_they_wait_for_or_in_time() {
     let member = client.join("g", "m").await;
     let commit = format!("COMMIT_OFFSET topic=t partition=1 group=g member={member} generation=1 offset=5");
     let changes = async {
-        // The clock is paused: it goes on once nobody has anything to do, which is when all of them wait.
+        // On a paused clock, this sleep ends only when all tasks are idle, so all the waits have started.
         tokio::time::sleep(Duration::from_millis(1)).await;
-        client.ask(&commit).await;
+        client.call(&commit).await;
         cluster.produce("t", 0, [("k", "v")]).unwrap();
         cluster.move_leader("t", 0, 1).unwrap();
         client.join("g", "n").await;
@@ -296,27 +298,27 @@ async fn waits_end_with_what_they_wait_for_or_in_time() {
 async fn stop_is_answered_and_ends_the_port() {
     let served = Served::new(2).await;
     let (mut control, mut waiting) = (served.connect().await, served.connect().await);
-    waiting.tell(&json!({"do": "wait_for_members", "group": "g", "count": 1})).await;
+    waiting.send_request(&json!({"do": "wait_for_members", "group": "g", "count": 1})).await;
     control.ok(json!({"do": "brokers"})).await;
     assert_eq!(control.ok(json!({"do": "stop"})).await, true);
     assert_eq!(waiting.receive().await.unwrap()["error"]["kind"], "stopped");
     assert_eq!(control.receive().await, None);
-    soon(served.task).await.unwrap();
+    within_timeout(served.task).await.unwrap();
     assert!(served.cluster.options().network.connect(served.address).await.is_err());
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_dropped_port_takes_its_connections_along() {
+async fn dropping_the_server_closes_its_connections() {
     let served = Served::new(1).await;
     let mut control = served.connect().await;
     control.ok(json!({"do": "hold", "command": "LIST"})).await;
     served.task.abort();
     assert_eq!(control.receive().await, None);
     let mut client = Client::connect(&served.cluster, 0).await;
-    assert!(client.ask("LIST").await.starts_with("OK"), "its holds are gone too");
+    assert!(client.call("LIST").await.starts_with("OK"), "its holds are gone too");
 }
 
-/// A request for each command of the table that is carried out on a cluster of two brokers, in this order.
+/// One request per control command, valid in this order on a cluster of two brokers.
 fn requests(folder: &Path) -> Vec<Value> {
     vec![
         json!({"do": "commands"}),
@@ -385,7 +387,7 @@ fn requests(folder: &Path) -> Vec<Value> {
 }
 
 #[tokio::test(start_paused = true)]
-async fn every_command_of_the_table_is_carried_out_and_refuses_what_it_does_not_take() {
+async fn every_command_runs_and_validates_its_arguments() {
     let served = Served::new(2).await;
     let mut control = served.connect().await;
     let table = control.ok(json!({"do": "commands"})).await;
@@ -395,36 +397,39 @@ async fn every_command_of_the_table_is_carried_out_and_refuses_what_it_does_not_
     let mut asked: Vec<&str> = requests.iter().map(|request| request["do"].as_str().unwrap()).collect();
     names.sort_unstable();
     asked.sort_unstable();
-    assert_eq!(asked, names, "a command of the table isn't walked here, or one that is walked isn't in the table");
+    assert_eq!(asked, names, "the test requests must match the command table");
     for command in table.as_array().unwrap() {
         let arguments = command["arguments"].as_array().unwrap();
         for argument in arguments {
             let mut request = requests.iter().find(|request| request["do"] == command["name"]).unwrap().clone();
             let name = argument["name"].as_str().unwrap();
             request[name] = json!({"a": "b"});
-            let (kind, said) = control.error(request.clone()).await;
-            assert!(kind == "bad_argument" && said.contains(&format!("{name:?} must be ")), "{request}: {said}");
+            let (kind, output) = control.error(request.clone()).await;
+            assert!(kind == "bad_argument" && output.contains(&format!("{name:?} must be ")), "{request}: {output}");
             request.as_object_mut().unwrap().remove(name);
             if argument["optional"] == false {
-                let (kind, said) = control.error(request.clone()).await;
-                assert!(kind == "bad_argument" && said.contains(&format!("{name:?} is missing")), "{request}: {said}");
+                let (kind, output) = control.error(request.clone()).await;
+                assert!(
+                    kind == "bad_argument" && output.contains(&format!("{name:?} is missing")),
+                    "{request}: {output}"
+                );
             }
         }
     }
     let mut client = None;
     for mut request in requests {
         if request["do"] == "group" {
-            // From here on there is a member with a commit, and later a request to hold.
+            // The remaining commands need a member with a commit, and a request to hold.
             let mut joined = Client::connect(&served.cluster, 0).await;
             let member = joined.join("g", "m").await;
             joined
-                .ask(&format!("COMMIT_OFFSET topic=t partition=0 group=g member={member} generation=1 offset=0"))
+                .call(&format!("COMMIT_OFFSET topic=t partition=0 group=g member={member} generation=1 offset=0"))
                 .await;
             client = Some((joined, member));
         }
         match (&mut client, request["do"].as_str().unwrap()) {
             (Some((_, member)), "expire_member") => request["member"] = json!(member),
-            (Some((joined, _)), "wait_held") => joined.tell("LIST").await,
+            (Some((joined, _)), "wait_held") => joined.send_request("LIST").await,
             _ => {}
         }
         control.ok(request).await;
@@ -432,7 +437,7 @@ async fn every_command_of_the_table_is_carried_out_and_refuses_what_it_does_not_
 }
 
 #[tokio::test(start_paused = true)]
-async fn the_page_about_it_has_the_whole_table() {
+async fn documentation_lists_every_command() {
     let served = Served::new(1).await;
     let mut table = String::from("| `do` | Arguments | |\n|---|---|---|\n");
     for command in served.connect().await.ok(json!({"do": "commands"})).await.as_array().unwrap() {
@@ -450,13 +455,13 @@ async fn the_page_about_it_has_the_whole_table() {
 }
 
 #[tokio::test]
-async fn it_works_over_tcp() {
+async fn control_port_works_over_tcp() {
     let cluster = Cluster::start(Options { brokers: 1, ..Options::default() }).await.unwrap();
     let listener = Tcp.listen(SocketAddr::from((Ipv4Addr::LOCALHOST, 0))).await.unwrap();
     let address = listener.local_address().unwrap();
     let task = tokio::spawn(control_port::serve(cluster.clone(), listener));
     let mut control = Control::to(&Tcp, address).await;
-    // Two requests in one write, the second one not ended but by the close.
+    // Send two requests in one write. The second is terminated by EOF instead of a newline.
     control
         .stream
         .write_all(b"{\"do\":\"create_topic\",\"name\":\"t\",\"partitions\":1}\r\n{\"do\":\"brokers\"}")
@@ -467,12 +472,12 @@ async fn it_works_over_tcp() {
     assert_eq!(control.receive().await.unwrap(), json!({"id": null, "ok": true}));
     assert_eq!(control.receive().await.unwrap(), json!({"id": null, "ok": cluster.brokers()}));
     assert_eq!(control.receive().await, None);
-    until(&cluster, "the topic", |cluster| !cluster.end_offsets("t").is_empty()).await;
+    wait_until(&cluster, "the topic", |cluster| !cluster.end_offsets("t").is_empty()).await;
     cluster.stop().await;
-    soon(task).await.unwrap();
+    within_timeout(task).await.unwrap();
 }
 
-/// The methods of `impl Cluster` blocks in the crate's sources that control it or ask something of it.
+/// Extracts the names of `Cluster`'s public methods from the sources.
 fn methods() -> Vec<String> {
     let mut found = Vec::new();
     for entry in std::fs::read_dir(Path::new(env!("CARGO_MANIFEST_DIR")).join("src/cluster")).unwrap() {
@@ -496,12 +501,13 @@ async fn every_method_of_the_cluster_is_in_the_table() {
     let table = served.connect().await.ok(json!({"do": "commands"})).await;
     let names: Vec<&str> = table.as_array().unwrap().iter().map(|it| it["name"].as_str().unwrap()).collect();
     let methods = methods();
-    assert!(methods.len() > 30, "{methods:?} can't be all");
+    assert!(methods.len() > 30, "too few methods found: {methods:?}");
     for method in methods {
         let at_the_port = match method.as_str() {
-            // Whoever is connected has one that is started.
-            "start" => continue,
-            // A closure can't be sent; there is a command for each thing that is commonly waited for.
+            // The control port exists only for a cluster that has already started.
+            "start" | "start_with" => continue,
+            "config" => "options",
+            // A closure cannot be sent, so the common conditions have their own commands.
             "wait_for" => "wait_for_committed",
             other => other,
         };

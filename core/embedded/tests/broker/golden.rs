@@ -1,4 +1,4 @@
-//! What a real broker was asked and answered, asked of this one: the same frames, and byte for byte the same replies.
+//! Replays requests recorded from a real broker, and compares the replies byte for byte.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -11,7 +11,7 @@ use serde_json::Value;
 
 use crate::client::{Client, piped};
 
-/// Draws the numbers that the recording's member ids end with.
+/// Yields the member id suffixes of the recording.
 struct Scripted(&'static [u64], AtomicUsize);
 
 impl Randomness for Scripted {
@@ -43,7 +43,7 @@ fn hex(bytes: &[u8]) -> String {
     bytes.iter().map(|byte| format!("{byte:02x}")).collect()
 }
 
-/// A reply without what is different each time: times, and what else the recorded broker had in it.
+/// Removes the parts of a reply that vary between runs: timestamps, and unrelated topics and groups.
 fn comparable(name: &str, text: &str) -> String {
     match name {
         "group_status" => {
@@ -62,7 +62,7 @@ fn comparable(name: &str, text: &str) -> String {
             names.sort_unstable();
             names.join(",")
         }
-        // Leaders were moved to where the recording has them, which counts their epochs up.
+        // Ignore the epochs, which increased when the leaders were moved to match the recording.
         "metadata" if text.contains("ct0965") => {
             let (before, after) = text.split_once("epochs=").unwrap();
             format!("{before}{}", after.split_once(' ').unwrap().1)
@@ -102,7 +102,7 @@ async fn a_standalone_broker_answers_as_recorded() {
         if name.starts_with("stream_") {
             continue;
         }
-        // These were asked on connections of their own: a connection's cursor would have beaten them.
+        // These were recorded on new connections, since an existing cursor would override their start offset.
         let fresh = name.starts_with("consume_commit_wins")
             || matches!(name, "consume_dummy_group_offset_is_law" | "consume_beyond_end_uncommitted")
             || matches!(name, "consume_read_committed_gap" | "consume_read_uncommitted_marker")
@@ -128,7 +128,7 @@ async fn transactions_are_answered_as_recorded() {
     let exchanges = recording("transactions");
     for exchange in &exchanges {
         let name = exchange["name"].as_str().unwrap();
-        // These were asked on connections of their own: a connection's cursor would have beaten them.
+        // These were recorded on new connections, since an existing cursor would override their start offset.
         let mut fresh = Client::connect(&cluster, 0).await;
         let client = match name.split('_').next().unwrap() {
             "cursor" => &mut with_cursor,
@@ -152,7 +152,7 @@ async fn streams_flow_and_close_as_recorded() {
     }
     let frames = &exchanges["stream_frames"];
     let mut stream = Client::connect(&cluster, 0).await;
-    stream.tell(frames["request"].as_str().unwrap()).await;
+    stream.send_request(frames["request"].as_str().unwrap()).await;
     let mut at = tokio::time::Instant::now();
     for frame in frames["frames"].as_array().unwrap() {
         assert_eq!(hex(&stream.receive().await.unwrap()), frame[1].as_str().unwrap());
@@ -162,12 +162,12 @@ async fn streams_flow_and_close_as_recorded() {
     }
     let closes = &exchanges["stream_out_of_range"];
     let mut stream = Client::connect(&cluster, 0).await;
-    stream.tell(closes["request"].as_str().unwrap()).await;
+    stream.send_request(closes["request"].as_str().unwrap()).await;
     assert_eq!(stream.receive_text().await, closes["response_text"].as_str().unwrap());
     assert_eq!(stream.receive().await, None);
 }
 
-/// The recorded brokers' addresses, as they are here: three ports of one host instead of three hosts.
+/// Maps the three recorded hosts to this cluster's three ports.
 fn here(text: &str) -> String {
     let mut text = text.to_owned();
     for broker in 1..=3 {
@@ -198,7 +198,7 @@ async fn three_brokers_answer_as_recorded() {
             "join" | "batch_commit" | "batch_commit_regression" | "commit_regression" | "join_missing_topic" => 1,
             // The leader of partition 0.
             "consume_on_leader" => 2,
-            // Numbers of a Raft log that isn't here.
+            // This reply contains Raft log indices, which are not modelled.
             "cluster_status" => continue,
             _ => 0,
         };
@@ -214,7 +214,7 @@ async fn three_brokers_answer_as_recorded() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn an_unknown_word_in_an_envelope_is_answered_before_the_connection_closes() {
+async fn unknown_command_gets_an_error_before_the_connection_closes() {
     let exchanges = recording("standalone");
     let exchange = exchanges.iter().find(|e| e["name"] == "unknown_command_enveloped").unwrap();
     let cluster = Cluster::start(options(1, &[])).await.unwrap();

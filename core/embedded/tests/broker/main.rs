@@ -1,26 +1,26 @@
 //! The brokers over sockets, as a client sees them.
 
 #[cfg(feature = "cli")]
-mod binary;
+mod cli;
 mod client;
 mod clock;
 mod control;
 mod faults;
+mod fetch;
 mod golden;
 mod groups;
-mod late;
-mod leading;
 mod lifecycle;
 mod network;
 mod offsets;
-mod pausing;
+mod pause;
 mod pipes;
 mod protocol;
-mod publishing;
-mod reading;
-mod remaking;
+mod publish;
+mod raft;
+mod replication_lag;
 mod streams;
 mod subscriptions;
+mod topic_changes;
 mod topics;
 mod transactions;
 mod v2;

@@ -1,4 +1,4 @@
-//! Slow and half-open connections, and addresses that aren't what they were.
+//! Delayed and half-open connections, and address changes.
 
 use std::net::SocketAddr;
 use std::time::Duration;
@@ -6,12 +6,12 @@ use std::time::Duration;
 use cursus_embedded::{Cluster, ControlError, Options};
 use tokio::time::{Instant, timeout};
 
-use crate::client::{Client, batch, cluster, field, numbered, piped, until, with_topic};
+use crate::client::{Client, batch, cluster, field, numbered, piped, wait_until, with_topic};
 
 const SECOND: Duration = Duration::from_secs(1);
 
 #[tokio::test]
-async fn port_0_is_any_that_is_free() {
+async fn port_0_selects_free_ports() {
     let cluster = Cluster::start(Options { port: Some(0), ..Options::default() }).await.unwrap();
     let ports =
         cluster.brokers().iter().map(|address| address.parse::<SocketAddr>().unwrap().port()).collect::<Vec<_>>();
@@ -28,30 +28,30 @@ async fn an_advertised_host_has_no_port() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn delayed_replies_come_late_in_order_and_don_t_add_up() {
+async fn delayed_replies_stay_in_order_and_delays_do_not_accumulate() {
     let cluster = with_topic(2, 2).await;
     let (mut slow, mut quick) = (Client::connect(&cluster, 0).await, Client::connect(&cluster, 1).await);
     cluster.delay(Some(0), SECOND).unwrap();
     let start = Instant::now();
-    quick.ask("LIST").await;
+    quick.call("LIST").await;
     assert_eq!(start.elapsed(), Duration::ZERO);
     for command in ["LIST", "METADATA topic=t", "PUBLISH topic=t producerId=p partition=0 message=x"] {
-        slow.tell(command).await;
+        slow.send_request(command).await;
     }
-    until(&cluster, "the record", |cluster| cluster.end_offsets("t")[&0] == 1).await;
-    assert_eq!(start.elapsed(), Duration::ZERO, "what is asked is done at once");
+    wait_until(&cluster, "the record", |cluster| cluster.end_offsets("t")[&0] == 1).await;
+    assert_eq!(start.elapsed(), Duration::ZERO, "requests execute without delay");
     assert!(slow.receive_text().await.starts_with("OK count="));
     assert!(slow.receive_text().await.starts_with("OK topic=t"));
     assert!(slow.receive_text().await.starts_with('{'));
     assert_eq!(start.elapsed(), SECOND);
-    // What is on its way stays so, and what follows doesn't overtake it.
-    slow.tell("LIST").await;
-    until(&cluster, "the request", |cluster| cluster.requests().len() == 5).await;
+    // A delayed reply keeps its delay, and later replies do not overtake it.
+    slow.send_request("LIST").await;
+    wait_until(&cluster, "the request", |cluster| cluster.requests().len() == 5).await;
     cluster.delay(None, Duration::ZERO).unwrap();
-    assert!(slow.ask("METADATA topic=t").await.starts_with("OK count="));
+    assert!(slow.call("METADATA topic=t").await.starts_with("OK count="));
     assert!(slow.receive_text().await.starts_with("OK topic=t"));
     assert_eq!(start.elapsed(), 2 * SECOND);
-    slow.ask("LIST").await;
+    slow.call("LIST").await;
     assert_eq!(start.elapsed(), 2 * SECOND);
 }
 
@@ -62,7 +62,7 @@ async fn a_delay_ends_with_the_clusters_clock_and_outlives_a_restart() {
     cluster.kill_broker(0).await.unwrap();
     cluster.restart_broker(0).await.unwrap();
     let mut client = Client::connect(&cluster, 0).await;
-    client.tell("LIST").await;
+    client.send_request("LIST").await;
     assert!(timeout(60 * SECOND, client.receive()).await.is_err());
     cluster.advance(11 * 365 * 24 * 3_600 * SECOND);
     assert!(client.receive_text().await.starts_with("OK"));
@@ -80,12 +80,12 @@ async fn a_last_reply_is_still_written_before_the_connection_closes() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_stream_is_late_and_loses_nothing() {
+async fn delayed_stream_loses_no_records() {
     let cluster = with_topic(1, 1).await;
     cluster.delay(Some(0), SECOND).unwrap();
     let mut stream = Client::connect(&cluster, 0).await;
-    stream.tell("STREAM topic=t partition=0 group=s offset=0").await;
-    until(&cluster, "the request", |cluster| !cluster.requests().is_empty()).await;
+    stream.send_request("STREAM topic=t partition=0 group=s offset=0").await;
+    wait_until(&cluster, "the request", |cluster| !cluster.requests().is_empty()).await;
     let start = Instant::now();
     let mut seen = Vec::new();
     for _ in 0..3 {
@@ -106,16 +106,16 @@ async fn a_stream_is_late_and_loses_nothing() {
 async fn a_frozen_connection_is_neither_answered_nor_closed_and_new_ones_work() {
     let cluster = with_topic(2, 1).await;
     let mut frozen = Client::connect(&cluster, 0).await;
-    frozen.ask("LIST").await;
+    frozen.call("LIST").await;
     let mut waiting = Client::connect(&cluster, 0).await;
-    waiting.tell("CONSUME topic=t partition=0 offset=0 member=m wait_ms=60000").await;
+    waiting.send_request("CONSUME topic=t partition=0 offset=0 member=m wait_ms=60000").await;
     let mut elsewhere = Client::connect(&cluster, 1).await;
-    until(&cluster, "the requests", |cluster| cluster.requests().len() == 2 && cluster.connections(1) == 1).await;
+    wait_until(&cluster, "the requests", |cluster| cluster.requests().len() == 2 && cluster.connections(1) == 1).await;
     cluster.freeze_connections(Some(0)).unwrap();
     cluster.clear_requests();
-    frozen.tell("LIST").await;
+    frozen.send_request("LIST").await;
     cluster.produce("t", 0, numbered(1)).unwrap();
-    assert!(elsewhere.ask("PROTOCOL_INFO").await.starts_with("OK"), "another broker's go on");
+    assert!(elsewhere.call("PROTOCOL_INFO").await.starts_with("OK"), "other brokers are not affected");
     cluster.clear_requests();
     for client in [&mut frozen, &mut waiting] {
         assert!(timeout(100 * SECOND, client.receive()).await.is_err(), "not even closed as idle");
@@ -123,7 +123,7 @@ async fn a_frozen_connection_is_neither_answered_nor_closed_and_new_ones_work() 
     assert!(cluster.requests().is_empty());
     let mut fresh = Client::connect(&cluster, 0).await;
     assert_eq!(fresh.offsets("partition=0 offset=0").await, [0]);
-    assert_eq!(cluster.connections(0), 3, "the broker takes the frozen ones for open");
+    assert_eq!(cluster.connections(0), 3, "frozen connections still count as open");
     cluster.cut_connections(Some(0)).unwrap();
     assert_eq!(frozen.receive().await, None);
     assert!(matches!(cluster.freeze_connections(Some(7)), Err(ControlError::NoBroker { .. })));
@@ -133,7 +133,7 @@ async fn a_frozen_connection_is_neither_answered_nor_closed_and_new_ones_work() 
 async fn a_broker_with_frozen_connections_stops_without_waiting_for_them() {
     let cluster = with_topic(1, 1).await;
     let mut client = Client::connect(&cluster, 0).await;
-    client.ask("LIST").await;
+    client.call("LIST").await;
     cluster.freeze_connections(None).unwrap();
     let start = Instant::now();
     cluster.stop_broker(0).await.unwrap();
@@ -142,36 +142,36 @@ async fn a_broker_with_frozen_connections_stops_without_waiting_for_them() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn brokers_name_the_addresses_that_they_are_told_to() {
+async fn brokers_report_their_advertised_addresses() {
     let options = Options { advertised: [(1, "kafka.example:9001".to_owned())].into(), ..piped(3) };
     let cluster = Cluster::start(options).await.unwrap();
     cluster.create_topic("t", 3).unwrap();
     cluster.move_coordinator("g", 1).unwrap();
     let own = cluster.brokers();
     let mut client = Client::connect(&cluster, 0).await;
-    let metadata = client.ask("METADATA topic=t").await;
+    let metadata = client.call("METADATA topic=t").await;
     assert_eq!(field(&metadata, "leaders"), [&own[0], "kafka.example:9001", &own[2]].join(","));
-    let coordinator = client.ask("FIND_COORDINATOR group=g").await;
+    let coordinator = client.call("FIND_COORDINATOR group=g").await;
     assert_eq!((field(&coordinator, "host"), field(&coordinator, "port")), ("kafka.example", "9001"));
     assert_eq!(
-        client.ask("CONSUME topic=t partition=1 offset=0 member=m").await,
+        client.call("CONSUME topic=t partition=1 offset=0 member=m").await,
         "ERROR: NOT_LEADER LEADER_IS kafka.example:9001"
     );
-    assert_eq!(client.ask("GROUP_STATUS group=g").await, "ERROR: NOT_COORDINATOR host=kafka.example port=9001");
+    assert_eq!(client.call("GROUP_STATUS group=g").await, "ERROR: NOT_COORDINATOR host=kafka.example port=9001");
     // It still listens where it did.
-    assert!(Client::connect(&cluster, 1).await.ask("PROTOCOL_INFO").await.starts_with("OK"));
+    assert!(Client::connect(&cluster, 1).await.call("PROTOCOL_INFO").await.starts_with("OK"));
     cluster.advertise(1, Some("[::1]:7")).unwrap();
     cluster.advertise(2, Some(&own[0])).unwrap();
-    let metadata = client.ask("METADATA topic=t").await;
+    let metadata = client.call("METADATA topic=t").await;
     assert_eq!(field(&metadata, "leaders"), [&own[0], "[::1]:7", &own[0]].join(","));
-    assert_eq!(client.ask("GROUP_STATUS group=g").await, "ERROR: NOT_COORDINATOR host=::1 port=7");
+    assert_eq!(client.call("GROUP_STATUS group=g").await, "ERROR: NOT_COORDINATOR host=::1 port=7");
     cluster.advertise(1, None).unwrap();
     cluster.advertise(2, None).unwrap();
-    assert_eq!(field(&client.ask("METADATA topic=t").await, "leaders"), own.join(","));
+    assert_eq!(field(&client.call("METADATA topic=t").await, "leaders"), own.join(","));
 }
 
 #[tokio::test(start_paused = true)]
-async fn what_is_no_address_is_not_advertised() {
+async fn invalid_advertised_address_is_rejected() {
     let cluster = cluster(1).await;
     for (address, problem) in [
         ("localhost", "expected HOST:PORT"),
@@ -202,9 +202,9 @@ async fn swap(options: Options) {
         cluster.produce("t", partition, numbered(1 + partition as usize)).unwrap();
     }
     let before = cluster.brokers();
-    let ids = Client::connect(&cluster, 0).await.ask("LIST_CLUSTER").await;
+    let ids = Client::connect(&cluster, 0).await.call("LIST_CLUSTER").await;
     let mut client = Client::connect(&cluster, 0).await;
-    client.ask("LIST").await;
+    client.call("LIST").await;
     cluster.swap_addresses(0, 1).unwrap();
     assert_eq!(client.receive().await, None);
     assert_eq!(cluster.brokers(), [before[1].clone(), before[0].clone()]);
@@ -213,19 +213,19 @@ async fn swap(options: Options) {
     let mut reused = Client::to(&*network, address).await.unwrap();
     cluster.clear_requests();
     assert_eq!(
-        reused.ask("CONSUME topic=t partition=0 offset=0 member=m").await,
+        reused.call("CONSUME topic=t partition=0 offset=0 member=m").await,
         format!("ERROR: NOT_LEADER LEADER_IS {}", before[1]),
-        "who leads partition 0 is elsewhere now"
+        "the leader of partition 0 has a new address"
     );
     assert_eq!(cluster.requests()[0].broker, 1, "and broker 1 answers here");
     assert_eq!(reused.offsets("partition=1 offset=0").await, [0, 1]);
-    let swapped = reused.ask("LIST_CLUSTER").await;
+    let swapped = reused.call("LIST_CLUSTER").await;
     let id = |reply: &str, broker: usize| {
         let brokers: serde_json::Value = serde_json::from_str(reply.split_once('=').unwrap().1).unwrap();
         brokers[broker]["id"].as_str().unwrap().to_owned()
     };
     assert_eq!([id(&swapped, 0), id(&swapped, 1)], [id(&ids, 0), id(&ids, 1)], "a broker keeps its id");
-    // Each comes back where it is now.
+    // A broker restarts on its new address.
     cluster.kill_broker(1).await.unwrap();
     assert_eq!(reused.receive().await, None);
     assert!(Client::to(&*network, address).await.is_err());
@@ -241,11 +241,11 @@ async fn swap(options: Options) {
 }
 
 #[tokio::test(start_paused = true)]
-async fn brokers_swap_their_addresses_and_stay_who_they_are() {
+async fn swapped_brokers_keep_their_ids() {
     swap(piped(2)).await;
 }
 
 #[tokio::test]
-async fn they_do_so_on_real_sockets() {
+async fn address_swap_works_over_tcp() {
     swap(Options { brokers: 2, ..Options::default() }).await;
 }

@@ -1,4 +1,4 @@
-//! Commits and what is seen of them.
+//! Commit validation and visibility.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -8,7 +8,7 @@ use cursus_embedded::{Cluster, Options};
 use crate::client::{Client, numbered, piped, with_topic};
 
 #[tokio::test(start_paused = true)]
-async fn commits_are_checked_in_the_brokers_order_and_words() {
+async fn commits_are_checked_like_the_real_broker() {
     let cluster = with_topic(1, 2).await;
     cluster.create_topic("u", 1).unwrap();
     let mut client = Client::connect(&cluster, 0).await;
@@ -48,12 +48,12 @@ async fn commits_are_checked_in_the_brokers_order_and_words() {
         ("FETCH_OFFSET topic=t partition=0 group=x".into(), "group_not_found group=x".into()),
         ("FETCH_OFFSET topic=u partition=0 group=g".into(), "topic_not_assigned_to_group expected=t actual=u".into()),
     ] {
-        assert_eq!(client.ask(&command).await, format!("ERROR: {error}"), "{command}");
+        assert_eq!(client.call(&command).await, format!("ERROR: {error}"), "{command}");
     }
-    assert_eq!(cluster.committed("g", "t"), BTreeMap::new(), "nothing of a refused batch is taken");
-    assert_eq!(client.ask(&format!("{commit} partition=0 offset=1 validate_only=true")).await, "OK validated=true");
-    assert_eq!(client.ask("FETCH_OFFSET topic=t partition=-1 group=g").await, "OK offset=0");
-    assert_eq!(client.ask("FETCH_OFFSET topic=t partition=99 group=g").await, "OK offset=0");
+    assert_eq!(cluster.committed("g", "t"), BTreeMap::new(), "a rejected batch commits nothing");
+    assert_eq!(client.call(&format!("{commit} partition=0 offset=1 validate_only=true")).await, "OK validated=true");
+    assert_eq!(client.call("FETCH_OFFSET topic=t partition=-1 group=g").await, "OK offset=0");
+    assert_eq!(client.call("FETCH_OFFSET topic=t partition=99 group=g").await, "OK offset=0");
 }
 
 #[tokio::test(start_paused = true)]
@@ -62,30 +62,30 @@ async fn a_space_between_the_pairs_silently_loses_all_but_the_last() {
     let mut client = Client::connect(&cluster, 0).await;
     let member = client.join("g", "m").await;
     let batch = format!("BATCH_COMMIT topic=t group=g member={member} generation=1");
-    assert_eq!(client.ask(&format!("{batch} P0:1, P1:2")).await, "OK batched=1");
+    assert_eq!(client.call(&format!("{batch} P0:1, P1:2")).await, "OK batched=1");
     assert_eq!(cluster.committed("g", "t"), BTreeMap::from([(1, 2)]));
-    assert_eq!(client.ask(&format!("{batch} P0:1,P1:3 ")).await, "OK batched=2");
+    assert_eq!(client.call(&format!("{batch} P0:1,P1:3 ")).await, "OK batched=2");
     assert_eq!(cluster.committed("g", "t"), BTreeMap::from([(0, 1), (1, 3)]));
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_regression_is_refused_and_a_cluster_words_that_of_a_batch_differently() {
+async fn regression_is_rejected_and_wrapped_in_a_cluster_batch_commit() {
     for (brokers, code) in [(1, "offset_regression"), (3, "raft_apply_failed")] {
         let cluster = with_topic(brokers, 2).await;
         let mut client = Client::connect(&cluster, cluster.coordinator("g")).await;
         let member = client.join("g", "m").await;
         let batch = format!("BATCH_COMMIT topic=t group=g member={member} generation=1");
-        assert_eq!(client.ask(&format!("{batch} P0:5,P1:5")).await, "OK batched=2");
-        assert_eq!(client.ask(&format!("{batch} P0:5,P1:5")).await, "OK batched=2", "the same again is fine");
+        assert_eq!(client.call(&format!("{batch} P0:5,P1:5")).await, "OK batched=2");
+        assert_eq!(client.call(&format!("{batch} P0:5,P1:5")).await, "OK batched=2", "the same again is fine");
         assert_eq!(
-            client.ask(&format!("{batch} P0:9,P1:4")).await,
+            client.call(&format!("{batch} P0:9,P1:4")).await,
             format!(
                 "ERROR: {code} reason=\"offset regression for group=g topic=t partition=1: current=5 attempted=4\""
             )
         );
         let commit = format!("COMMIT_OFFSET topic=t partition=1 group=g member={member} generation=1 offset=4");
         assert_eq!(
-            client.ask(&commit).await,
+            client.call(&commit).await,
             "ERROR: offset_regression reason=\"offset regression group=g topic=t partition=1 current=5 got=4\""
         );
         assert_eq!(cluster.committed("g", "t"), BTreeMap::from([(0, 5), (1, 5)]));
@@ -93,19 +93,19 @@ async fn a_regression_is_refused_and_a_cluster_words_that_of_a_batch_differently
 }
 
 #[tokio::test(start_paused = true)]
-async fn commits_beyond_the_end_are_taken_and_a_new_topic_keeps_the_old_ones() {
+async fn commits_past_the_end_are_accepted_and_survive_topic_recreation() {
     let cluster = with_topic(1, 1).await;
     let mut client = Client::connect(&cluster, 0).await;
     let member = client.join("g", "m").await;
-    client.ask(&format!("COMMIT_OFFSET topic=t partition=0 group=g member={member} generation=1 offset=500")).await;
-    client.ask("DELETE topic=t").await;
+    client.call(&format!("COMMIT_OFFSET topic=t partition=0 group=g member={member} generation=1 offset=500")).await;
+    client.call("DELETE topic=t").await;
     let heartbeat = format!("HEARTBEAT topic=t group=g member={member} generation=1");
-    assert!(client.ask(&heartbeat).await.starts_with("OK"), "a group outlives its topic");
+    assert!(client.call(&heartbeat).await.starts_with("OK"), "a group outlives its topic");
     cluster.create_topic("t", 1).unwrap();
     cluster.produce("t", 0, numbered(3)).unwrap();
-    assert_eq!(client.ask("FETCH_OFFSET topic=t partition=0 group=g").await, "OK offset=500");
-    assert_eq!(client.offsets("partition=0 offset=0 group=g").await, [0; 0], "silence for ever");
-    let beyond = client.ask("CONSUME topic=t partition=0 offset=0 member=m group=g isolation=read_uncommitted").await;
+    assert_eq!(client.call("FETCH_OFFSET topic=t partition=0 group=g").await, "OK offset=500");
+    assert_eq!(client.offsets("the old commit is past the end").await, [0; 0], "silence for ever");
+    let beyond = client.call("CONSUME topic=t partition=0 offset=0 member=m group=g isolation=read_uncommitted").await;
     assert_eq!(beyond, "ERROR: OFFSET_OUT_OF_RANGE requested=500 earliest=0 latest=3");
 }
 
@@ -120,13 +120,13 @@ async fn a_lagging_cluster_shows_a_commit_later() {
         let mut client = Client::connect(&cluster, 0).await;
         let member = client.join("g", "m").await;
         let commit = format!("COMMIT_OFFSET topic=t partition=0 group=g member={member} generation=1 offset=2");
-        assert_eq!(client.ask(&commit).await, "OK");
+        assert_eq!(client.call(&commit).await, "OK");
         let fetch = "FETCH_OFFSET topic=t partition=0 group=g";
-        assert_eq!(client.ask(fetch).await, format!("OK offset={before}"));
+        assert_eq!(client.call(fetch).await, format!("OK offset={before}"));
         let mut reader = Client::connect(&cluster, 0).await;
         assert_eq!(reader.offsets("partition=0 offset=0 group=g batch=1").await, [before]);
         assert_eq!(cluster.committed("g", "t"), BTreeMap::from([(0, 2)]));
         cluster.advance(coordinator_commit_lag);
-        assert_eq!(client.ask(fetch).await, "OK offset=2");
+        assert_eq!(client.call(fetch).await, "OK offset=2");
     }
 }

@@ -1,5 +1,5 @@
-//! A network of pipes within the process. With it and a paused clock nothing depends on how fast the machine is, and
-//! ports can be what a recording has.
+//! An in-memory network. With a paused clock it makes tests independent of machine speed, and it allows any port
+//! number.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -10,8 +10,8 @@ use cursus_net::{BoxFuture, Listener, Network, Socket};
 use tokio::io::{DuplexStream, duplex};
 use tokio::sync::mpsc::{UnboundedReceiver, UnboundedSender, unbounded_channel};
 
-/// How many bytes are on their way before a writer waits.
-const ROOM: usize = 64 << 10;
+/// The number of bytes that a pipe buffers before writes block.
+const CAPACITY: usize = 64 << 10;
 
 type Listeners = Arc<Mutex<BTreeMap<SocketAddr, UnboundedSender<DuplexStream>>>>;
 
@@ -28,14 +28,14 @@ struct Pipe {
 
 impl Network for Pipes {
     fn resolve<'a>(&'a self, host: &'a str, port: u16) -> BoxFuture<'a, io::Result<Vec<SocketAddr>>> {
-        // A broker that stands alone calls itself localhost.
+        // A standalone broker advertises `localhost`.
         let host = if host == "localhost" { "127.0.0.1" } else { host };
         Box::pin(async move { Ok(vec![SocketAddr::new(host.parse().map_err(io::Error::other)?, port)]) })
     }
 
     fn connect(&self, address: SocketAddr) -> BoxFuture<'_, io::Result<Box<dyn Socket>>> {
         Box::pin(async move {
-            let (here, there) = duplex(ROOM);
+            let (here, there) = duplex(CAPACITY);
             let listeners = self.listeners.lock().unwrap();
             let listener = listeners.get(&address).ok_or(io::ErrorKind::ConnectionRefused)?;
             listener.send(there).map_err(|_| io::ErrorKind::ConnectionRefused)?;

@@ -10,7 +10,7 @@ use tokio::time::{Instant, advance, sleep};
 use crate::client::{Client, cluster, numbered, piped, with_topic};
 
 #[tokio::test(start_paused = true)]
-async fn only_an_envelope_without_a_known_word_closes_the_connection() {
+async fn only_an_unknown_enveloped_command_closes_the_connection() {
     let cluster = cluster(1).await;
     let mut client = Client::connect(&cluster, 0).await;
     for (body, reply) in [
@@ -24,18 +24,18 @@ async fn only_an_envelope_without_a_known_word_closes_the_connection() {
         (b"\0\x03any\0METADATA topic=nope\0\r\n", "ERROR: topic_not_found topic=nope"),
         (b"METADATA topic=nope", "ERROR: topic_not_found topic=nope"),
     ] {
-        assert_eq!(client.ask_body(body).await.as_deref(), Some(reply), "{}", String::from_utf8_lossy(body));
+        assert_eq!(client.call_raw(body).await.as_deref(), Some(reply), "{}", String::from_utf8_lossy(body));
     }
     for body in [&b"\0\0"[..], b"\0\0EXIT", b"\0\0BOGUS x=1"] {
         let mut client = Client::connect(&cluster, 0).await;
-        let reply = client.ask_body(body).await;
+        let reply = client.call_raw(body).await;
         assert_eq!(reply.as_deref(), Some("ERROR: malformed_input reason=missing_topic_or_payload"));
         assert_eq!(client.receive().await, None);
     }
 }
 
 #[tokio::test(start_paused = true)]
-async fn too_long_a_frame_closes_the_connection_without_a_word() {
+async fn oversized_frame_closes_the_connection_silently() {
     let cluster = cluster(1).await;
     let mut client = Client::connect(&cluster, 0).await;
     client.send(&(16u32 << 20).wrapping_add(1).to_be_bytes()).await;
@@ -65,7 +65,7 @@ async fn an_idle_connection_is_closed_silently() {
     let cluster = cluster(1).await;
     let mut client = Client::connect(&cluster, 0).await;
     sleep(Duration::from_secs(59)).await;
-    client.ask("LIST").await;
+    client.call("LIST").await;
     let start = Instant::now();
     assert_eq!(client.receive().await, None);
     assert_eq!(start.elapsed().as_secs(), 60);
@@ -73,12 +73,12 @@ async fn an_idle_connection_is_closed_silently() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_wait_as_long_as_the_idle_time_is_answered_and_what_follows_it_is_lost() {
+async fn long_poll_reaching_the_idle_timeout_loses_pipelined_requests() {
     let cluster = Cluster::start(Options { idle_timeout: Duration::from_secs(3), ..piped(1) }).await.unwrap();
     cluster.create_topic("t", 1).unwrap();
     let mut client = Client::connect(&cluster, 0).await;
-    client.tell("CONSUME topic=t partition=0 offset=0 member=m wait_ms=3000").await;
-    client.tell("LIST").await;
+    client.send_request("CONSUME topic=t partition=0 offset=0 member=m wait_ms=3000").await;
+    client.send_request("LIST").await;
     assert!(client.receive().await.unwrap().starts_with(b"\xba\x7c"));
     assert_eq!(client.receive().await, None);
 }
@@ -94,7 +94,7 @@ async fn a_frame_split_by_more_than_five_seconds_is_lost() {
     assert_eq!(client.receive_text().await, "ERROR: topic_not_found topic=nope");
     client.send(&whole[..7]).await;
     sleep(Duration::from_secs(6)).await;
-    // The rest is taken for a frame of its own, and its first four letters for a length: much too long.
+    // The broker reads the rest as a new frame, whose first four letters give an oversized length.
     client.send(&whole[7..]).await;
     assert_eq!(client.receive().await, None);
 }
@@ -120,28 +120,28 @@ async fn negotiate_is_checked_and_each_success_replaces_the_one_before() {
             "OK protocol_version=1 enabled=structured_errors_v1 unsupported=zz",
         ),
     ] {
-        assert_eq!(client.ask(&format!("NEGOTIATE {arguments}")).await, reply);
+        assert_eq!(client.call(&format!("NEGOTIATE {arguments}")).await, reply);
     }
     let structured = "ERROR: topic_not_found class=not_found retryable=false topic=x";
-    assert_eq!(client.ask("METADATA topic=x").await, structured);
-    client.ask("NEGOTIATE version=1 features=zz require_features=true").await;
-    assert_eq!(client.ask("METADATA topic=x").await, structured, "a failure changes nothing");
-    assert_eq!(client.ask("NEGOTIATE version=1").await, "OK protocol_version=1 enabled= unsupported=");
-    assert_eq!(client.ask("METADATA topic=x").await, "ERROR: topic_not_found topic=x");
+    assert_eq!(client.call("METADATA topic=x").await, structured);
+    client.call("NEGOTIATE version=1 features=zz require_features=true").await;
+    assert_eq!(client.call("METADATA topic=x").await, structured, "a failure changes nothing");
+    assert_eq!(client.call("NEGOTIATE version=1").await, "OK protocol_version=1 enabled= unsupported=");
+    assert_eq!(client.call("METADATA topic=x").await, "ERROR: topic_not_found topic=x");
 }
 
 #[tokio::test(start_paused = true)]
-async fn the_errors_of_readers_never_carry_a_class() {
+async fn fetch_errors_never_have_a_class() {
     let cluster = with_topic(3, 3).await;
     cluster.move_coordinator("g", 1).unwrap();
     let mut client = Client::connect(&cluster, 0).await;
-    client.ask("NEGOTIATE version=1 features=*").await;
+    client.call("NEGOTIATE version=1 features=*").await;
     let leader = &cluster.brokers()[1];
-    let redirect = client.ask("CONSUME topic=t partition=1 offset=0 member=m").await;
+    let redirect = client.call("CONSUME topic=t partition=1 offset=0 member=m").await;
     assert_eq!(redirect, format!("ERROR: NOT_LEADER LEADER_IS {leader}"));
-    let far = client.ask("CONSUME topic=t partition=0 offset=9 member=m isolation=read_uncommitted").await;
+    let far = client.call("CONSUME topic=t partition=0 offset=9 member=m isolation=read_uncommitted").await;
     assert_eq!(far, "ERROR: OFFSET_OUT_OF_RANGE requested=9 earliest=0 latest=0");
-    let elsewhere = client.ask("HEARTBEAT topic=t group=g member=m generation=1").await;
+    let elsewhere = client.call("HEARTBEAT topic=t group=g member=m generation=1").await;
     let port = leader.rsplit(':').next().unwrap();
     assert_eq!(elsewhere, format!("ERROR: NOT_COORDINATOR class=routing retryable=true host=127.0.0.1 port={port}"));
 }
@@ -150,21 +150,21 @@ async fn the_errors_of_readers_never_carry_a_class() {
 async fn credentials_are_refused_as_long_as_authentication_is_off() {
     let cluster = with_topic(1, 1).await;
     let mut client = Client::connect(&cluster, 0).await;
-    assert_eq!(client.ask("AUTH principal=a").await, "ERROR: invalid_auth command=AUTH");
-    assert_eq!(client.ask("AUTH principal=a token=b").await, "ERROR: authentication_failed mechanism=PLAIN");
+    assert_eq!(client.call("AUTH principal=a").await, "ERROR: invalid_auth command=AUTH");
+    assert_eq!(client.call("AUTH principal=a token=b").await, "ERROR: authentication_failed mechanism=PLAIN");
     assert_eq!(
-        client.ask("METADATA topic=t principal=a").await,
+        client.call("METADATA topic=t principal=a").await,
         "ERROR: invalid_auth reason=principal_and_auth_token_required"
     );
     assert_eq!(
-        client.ask("METADATA topic=t principal=a auth_token=b").await,
+        client.call("METADATA topic=t principal=a auth_token=b").await,
         "ERROR: authentication_failed mechanism=PLAIN"
     );
 }
 
-/// Commands put together at random from words that are each likely to hurt: every one is answered.
+/// Builds random commands from edge-case arguments, and checks that each gets a reply.
 #[tokio::test(start_paused = true)]
-async fn no_command_is_too_strange_to_be_answered() {
+async fn random_commands_always_get_a_reply() {
     const COMMANDS: [&str; 24] = [
         "AUTH",
         "BATCH_COMMIT",
@@ -247,21 +247,21 @@ async fn no_command_is_too_strange_to_be_answered() {
                 command.push_str(&format!(" {}={}", pick(&KEYS), pick(&VALUES)));
             }
             command.push_str(pick(&["", "", " P0:1", " P0:1,P1:9", " P99999999999:1", " :", "\t"]));
-            client.tell(&command).await;
+            client.send_request(&command).await;
             assert!(client.receive().await.is_some(), "{command:?} closed the connection");
         }
     }
 }
 
 #[tokio::test(start_paused = true)]
-async fn what_is_not_carried_out_says_so() {
+async fn unimplemented_command_returns_an_error() {
     let cluster = cluster(1).await;
     let mut client = Client::connect(&cluster, 0).await;
     assert_eq!(
-        client.ask("READ_STREAM topic=t").await,
-        "ERROR: command_failed reason=\"the embedded cluster doesn't carry out READ_STREAM\""
+        client.call("READ_STREAM topic=t").await,
+        "ERROR: command_failed reason=\"the embedded cluster does not implement READ_STREAM\""
     );
-    assert!(client.ask("HELP").await.starts_with("OK commands="));
+    assert!(client.call("HELP").await.starts_with("OK commands="));
 }
 
 #[tokio::test]

@@ -1,4 +1,4 @@
-//! Subscription groups, word by word.
+//! The subscription group protocol at the wire level.
 
 use std::time::Duration;
 
@@ -17,8 +17,8 @@ async fn subscribing(settings: SubscriptionGroups) -> Cluster {
     cluster
 }
 
-/// A member that says what it is told to say, and notes what it hears.
-struct Speaker {
+/// A scripted group member that keeps a transcript of its exchanges.
+struct ScriptedMember {
     client: Client,
     name: &'static str,
     heartbeats: u64,
@@ -26,68 +26,68 @@ struct Speaker {
     exchanges: Vec<String>,
 }
 
-impl Speaker {
+impl ScriptedMember {
     async fn new(cluster: &Cluster, name: &'static str) -> Self {
         let client = Client::connect(cluster, 0).await;
         Self { client, name, heartbeats: 0, epoch: 0, exchanges: Vec::new() }
     }
 
-    async fn try_say(&mut self, rest: &str) -> String {
+    async fn try_subscribe(&mut self, rest: &str) -> String {
         self.heartbeats += 1;
         let Self { name, epoch, heartbeats, .. } = self;
         let command = format!("SUBSCRIBE group=g member={name} epoch={epoch} heartbeat={heartbeats} {rest}");
-        let reply = self.client.ask(&command).await;
+        let reply = self.client.call(&command).await;
         self.exchanges.push(format!("{command}\n    {reply}"));
         reply
     }
 
-    /// Says what it wants and holds; what it may read, as `clicks[0, 1] orders[2]`.
-    async fn say(&mut self, topics: &str, owned: &str) -> String {
-        let reply = self.try_say(&format!("topics={topics} owned={owned}")).await;
+    /// Sends a heartbeat, and returns the assignment formatted like `clicks[0, 1] orders[2]`.
+    async fn subscribe(&mut self, topics: &str, owned: &str) -> String {
+        let reply = self.try_subscribe(&format!("topics={topics} owned={owned}")).await;
         let Subscribed { epoch, mut assigned, .. } = Subscribed::from_text(&reply).expect(&reply);
         self.epoch = epoch;
         assigned.sort_by(|a, b| a.topic.cmp(&b.topic));
-        let told: Vec<_> = assigned.iter().map(|topic| format!("{}{:?}", topic.topic, topic.partitions)).collect();
-        told.join(" ")
+        let reported: Vec<_> = assigned.iter().map(|topic| format!("{}{:?}", topic.topic, topic.partitions)).collect();
+        reported.join(" ")
     }
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_broker_of_today_has_no_subscription_groups() {
+async fn subscription_groups_are_off_by_default() {
     let cluster = with_topic(1, 1).await;
     let mut client = Client::connect(&cluster, 0).await;
-    assert!(!client.ask("PROTOCOL_INFO").await.contains("subscription_groups_v1"));
-    assert!(!client.ask("HELP").await.contains("SUBSCRIBE"));
-    let reply = client.ask("SUBSCRIBE group=g member=m epoch=0 heartbeat=1 topics=t owned=-").await;
+    assert!(!client.call("PROTOCOL_INFO").await.contains("subscription_groups_v1"));
+    assert!(!client.call("HELP").await.contains("SUBSCRIBE"));
+    let reply = client.call("SUBSCRIBE group=g member=m epoch=0 heartbeat=1 topics=t owned=-").await;
     assert_eq!(reply, "ERROR: malformed_input reason=missing_topic_or_payload");
-    assert_eq!(client.receive().await, None, "as after any word that it doesn't know");
+    assert_eq!(client.receive().await, None, "an unknown command closes the connection");
 }
 
 #[tokio::test(start_paused = true)]
 async fn a_member_subscribes_commits_and_leaves() {
     let cluster = subscribing(SubscriptionGroups::default()).await;
-    let mut one = Speaker::new(&cluster, "one").await;
-    assert!(one.client.ask("PROTOCOL_INFO").await.contains("subscription_groups_v1"));
-    assert_eq!(one.say("clicks", "-").await, "");
-    assert_eq!(one.say("clicks", "-").await, "clicks[0, 1, 2]");
+    let mut one = ScriptedMember::new(&cluster, "one").await;
+    assert!(one.client.call("PROTOCOL_INFO").await.contains("subscription_groups_v1"));
+    assert_eq!(one.subscribe("clicks", "-").await, "");
+    assert_eq!(one.subscribe("clicks", "-").await, "clicks[0, 1, 2]");
     let epoch = one.epoch;
 
     let fetch = format!("FETCH_OFFSET topic=clicks partition=1 group=g member=one generation={epoch}");
-    assert_eq!(one.client.ask(&fetch).await, "OK offset=0 committed=false");
+    assert_eq!(one.client.call(&fetch).await, "OK offset=0 committed=false");
     let commit = format!("BATCH_COMMIT topic=clicks group=g member=one generation={epoch} P0:0,P1:7");
-    assert_eq!(one.client.ask(&commit).await, "OK batched=2");
-    assert_eq!(one.client.ask(&fetch).await, "OK offset=7 committed=true");
+    assert_eq!(one.client.call(&commit).await, "OK batched=2");
+    assert_eq!(one.client.call(&fetch).await, "OK offset=7 committed=true");
     assert_eq!(cluster.committed("g", "clicks").into_iter().collect::<Vec<_>>(), [(0, 0), (1, 7)]);
     let back = commit.replace("P1:7", "P1:6");
-    assert!(one.client.ask(&back).await.starts_with("ERROR: offset_regression"));
+    assert!(one.client.call(&back).await.starts_with("ERROR: offset_regression"));
 
-    assert_eq!(one.client.ask("UNSUBSCRIBE group=g member=one").await, "OK group=g member=one left=true");
-    assert_eq!(one.client.ask(&commit).await, "ERROR: member_not_found member=one group=g");
-    assert_eq!(one.try_say("topics=clicks owned=-").await, "ERROR: member_not_found member=one group=g");
+    assert_eq!(one.client.call("UNSUBSCRIBE group=g member=one").await, "OK group=g member=one left=true");
+    assert_eq!(one.client.call(&commit).await, "ERROR: member_not_found member=one group=g");
+    assert_eq!(one.try_subscribe("topics=clicks owned=-").await, "ERROR: member_not_found member=one group=g");
 }
 
 #[tokio::test(start_paused = true)]
-async fn who_says_what_cannot_be_is_told_why() {
+async fn invalid_requests_report_their_reason() {
     let cluster = subscribing(SubscriptionGroups::default()).await;
     let mut client = Client::connect(&cluster, 0).await;
     for (command, error) in [
@@ -97,175 +97,187 @@ async fn who_says_what_cannot_be_is_told_why() {
         ("SUBSCRIBE group=g member=m epoch=3 heartbeat=1 topics=t owned=-", "member_not_found member=m group=g"),
         ("UNSUBSCRIBE group=x member=m", "member_not_found member=m group=x"),
     ] {
-        let reply = client.ask(command).await;
+        let reply = client.call(command).await;
         assert!(reply.starts_with(&format!("ERROR: {error}")), "{command}: {reply}");
     }
 
-    let mut one = Speaker::new(&cluster, "one").await;
-    one.say("orders", "-").await;
-    assert_eq!(one.say("orders", "-").await, "orders[0, 1, 2]");
+    let mut one = ScriptedMember::new(&cluster, "one").await;
+    one.subscribe("orders", "-").await;
+    assert_eq!(one.subscribe("orders", "-").await, "orders[0, 1, 2]");
     let member = |command: &str, epoch| format!("{command} topic=orders group=g member=one generation={epoch} P0:1");
     let (old, new) = (member("BATCH_COMMIT", one.epoch - 1), member("BATCH_COMMIT", one.epoch + 1));
     assert_eq!(
-        one.client.ask(&old).await,
+        one.client.call(&old).await,
         format!("ERROR: STALE_EPOCH requested={} group=g member=one", one.epoch - 1)
     );
     assert_eq!(
-        one.client.ask(&new).await,
+        one.client.call(&new).await,
         format!("ERROR: FENCED_EPOCH requested={} group=g member=one", one.epoch + 1)
     );
 
     let mismatch = "ERROR: group_protocol_mismatch group=g expected=subscription_groups_v1 actual=classic";
-    assert_eq!(client.ask("JOIN_GROUP topic=orders group=g member=m").await, mismatch);
-    client.ask("JOIN_GROUP topic=orders group=classic member=m").await;
-    let reply = client.ask("SUBSCRIBE group=classic member=m epoch=0 heartbeat=1 topics=orders owned=-").await;
+    assert_eq!(client.call("JOIN_GROUP topic=orders group=g member=m").await, mismatch);
+    client.call("JOIN_GROUP topic=orders group=classic member=m").await;
+    let reply = client.call("SUBSCRIBE group=classic member=m epoch=0 heartbeat=1 topics=orders owned=-").await;
     assert_eq!(reply, "ERROR: group_protocol_mismatch group=classic expected=classic actual=subscription_groups_v1");
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_refused_heartbeat_makes_no_group_and_a_group_stays_of_its_kind() {
+async fn rejected_heartbeat_creates_no_group_and_protocols_cannot_be_mixed() {
     let cluster = subscribing(SubscriptionGroups::default()).await;
     let mut client = Client::connect(&cluster, 0).await;
-    client.ask("SUBSCRIBE group=g member=m epoch=0 heartbeat=1 topics=orders owned=2:0").await;
-    assert_eq!(client.ask("LIST_GROUPS").await, "OK count=0 groups=", "{cluster:#?}");
-    Speaker::new(&cluster, "one").await.say("orders", "-").await;
-    let reply = client.ask("REGISTER_GROUP topic=orders group=g").await;
+    client.call("SUBSCRIBE group=g member=m epoch=0 heartbeat=1 topics=orders owned=2:0").await;
+    assert_eq!(client.call("LIST_GROUPS").await, "OK count=0 groups=", "{cluster:#?}");
+    ScriptedMember::new(&cluster, "one").await.subscribe("orders", "-").await;
+    let reply = client.call("REGISTER_GROUP topic=orders group=g").await;
     assert_eq!(reply, "ERROR: group_protocol_mismatch group=g expected=subscription_groups_v1 actual=classic");
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_commit_is_whole_or_nothing_and_may_be_tried_dry() {
+async fn commit_is_atomic_and_supports_validate_only() {
     let cluster = subscribing(SubscriptionGroups::default()).await;
-    let mut one = Speaker::new(&cluster, "one").await;
-    one.say("orders", "-").await;
-    one.say("orders", "-").await;
+    let mut one = ScriptedMember::new(&cluster, "one").await;
+    one.subscribe("orders", "-").await;
+    one.subscribe("orders", "-").await;
     let named = format!("topic=orders group=g member=one generation={}", one.epoch);
-    let reply = one.client.ask(&format!("BATCH_COMMIT {named} P0:1,P1:1,P0:2")).await;
+    let reply = one.client.call(&format!("BATCH_COMMIT {named} P0:1,P1:1,P0:2")).await;
     assert_eq!(reply, "ERROR: duplicate_partition partition=0 group=g topic=orders");
     let dry = format!("COMMIT_OFFSET {named} partition=0 offset=1 validate_only=true");
-    assert_eq!(one.client.ask(&dry).await, "OK validated=true");
+    assert_eq!(one.client.call(&dry).await, "OK validated=true");
     assert!(cluster.committed("g", "orders").is_empty());
 }
 
 #[tokio::test(start_paused = true)]
-async fn the_feature_can_be_negotiated_where_there_is_it() {
-    let ask = "NEGOTIATE version=1 features=subscription_groups_v1 require_features=true";
+async fn feature_can_be_negotiated_if_enabled() {
+    let call = "NEGOTIATE version=1 features=subscription_groups_v1 require_features=true";
     let cluster = subscribing(SubscriptionGroups::default()).await;
-    let reply = Client::connect(&cluster, 0).await.ask(ask).await;
+    let reply = Client::connect(&cluster, 0).await.call(call).await;
     assert!(reply.starts_with("OK") && reply.contains("subscription_groups_v1"), "{reply}");
     let today = with_topic(1, 1).await;
-    let reply = Client::connect(&today, 0).await.ask(ask).await;
+    let reply = Client::connect(&today, 0).await.call(call).await;
     assert!(reply.starts_with("ERROR: UNSUPPORTED_FEATURE"), "{reply}");
 }
 
-/// Three members share two topics. The first is asked to give up half, and while it still works on that the application drops
-/// `orders`. What the first was told to read after that, and all that was said.
-async fn shrink_while_giving_up(subscription_consistency: bool) -> (String, Vec<String>) {
+/// Three members share two topics. The first unsubscribes from `orders` while it is still releasing partitions. Returns
+/// its next assignment and the transcript.
+async fn unsubscribe_during_revocation(subscription_consistency: bool) -> (String, Vec<String>) {
     let cluster = subscribing(SubscriptionGroups { subscription_consistency, ..SubscriptionGroups::default() }).await;
-    let mut one = Speaker::new(&cluster, "one").await;
-    one.say("orders,clicks", "-").await;
-    assert_eq!(one.say("orders,clicks", "-").await, "clicks[0, 1, 2] orders[0, 1, 2]");
+    let mut one = ScriptedMember::new(&cluster, "one").await;
+    one.subscribe("orders,clicks", "-").await;
+    assert_eq!(one.subscribe("orders,clicks", "-").await, "clicks[0, 1, 2] orders[0, 1, 2]");
     // `__consumer_offsets` has the first id.
     let all = "2:0,2:1,2:2,3:0,3:1,3:2";
     for name in ["two", "three"] {
-        Speaker::new(&cluster, name).await.say("orders,clicks", "-").await;
+        ScriptedMember::new(&cluster, name).await.subscribe("orders,clicks", "-").await;
     }
     one.exchanges.clear();
-    let kept = one.say("orders,clicks", all).await;
+    let kept = one.subscribe("orders,clicks", all).await;
     assert!(kept.contains("orders") && kept != "clicks[0, 1, 2] orders[0, 1, 2]", "{kept}");
-    let told = one.say("clicks", all).await;
-    (told, one.exchanges)
+    let reported = one.subscribe("clicks", all).await;
+    (reported, one.exchanges)
 }
 
 #[tokio::test(start_paused = true)]
-async fn who_drops_a_topic_while_it_gives_up_others_is_not_told_to_read_it() {
-    let (with, said) = shrink_while_giving_up(true).await;
-    let (without, said_without) = shrink_while_giving_up(false).await;
-    println!("with the rules:\n{}\n\nwithout the rules:\n{}", said.join("\n"), said_without.join("\n"));
+async fn topic_unsubscribed_during_a_revocation_is_not_assigned() {
+    let (with, output) = unsubscribe_during_revocation(true).await;
+    let (without, said_without) = unsubscribe_during_revocation(false).await;
+    println!("with the rules:\n{}\n\nwithout the rules:\n{}", output.join("\n"), said_without.join("\n"));
     assert!(!with.contains("orders"), "{with}");
     assert!(without.contains("orders"), "{without}");
 }
 
 #[tokio::test(start_paused = true)]
-async fn who_takes_too_long_to_give_up_is_taken_for_dead() {
+async fn member_is_removed_after_the_revocation_timeout() {
     let cluster = subscribing(SubscriptionGroups::default()).await;
-    let mut one = Speaker::new(&cluster, "one").await;
-    one.say("orders", "-").await;
-    one.say("orders", "-").await;
-    assert_eq!(one.say("clicks", "2:0,2:1,2:2").await, "");
+    let mut one = ScriptedMember::new(&cluster, "one").await;
+    one.subscribe("orders", "-").await;
+    one.subscribe("orders", "-").await;
+    assert_eq!(one.subscribe("clicks", "2:0,2:1,2:2").await, "");
     for _ in 0..5 {
         cluster.advance(Duration::from_secs(6));
-        assert_eq!(one.say("clicks", "2:0,2:1,2:2").await, "", "it has until 30 s");
+        assert_eq!(one.subscribe("clicks", "2:0,2:1,2:2").await, "", "the revocation timeout is 30 s");
     }
     cluster.advance(Duration::from_secs(1));
-    assert_eq!(one.try_say("topics=clicks owned=2:0").await, "ERROR: member_not_found member=one group=g");
+    assert_eq!(one.try_subscribe("topics=clicks owned=2:0").await, "ERROR: member_not_found member=one group=g");
     assert_eq!(cluster.subscription_group("g").unwrap().members.len(), 0);
 }
 
 #[tokio::test(start_paused = true)]
-async fn an_assignor_may_take_its_time_and_works_at_one_thing_at_once() {
+async fn slow_assignor_computes_one_assignment_at_a_time() {
     let settings = SubscriptionGroups { assignor_delay: Duration::from_secs(3), ..SubscriptionGroups::default() };
     let cluster = subscribing(settings).await;
-    let (mut one, mut two) = (Speaker::new(&cluster, "one").await, Speaker::new(&cluster, "two").await);
-    one.say("orders", "-").await;
+    let (mut one, mut two) = (ScriptedMember::new(&cluster, "one").await, ScriptedMember::new(&cluster, "two").await);
+    one.subscribe("orders", "-").await;
     cluster.advance(Duration::from_secs(2));
-    two.say("orders", "-").await;
-    assert_eq!(one.say("orders", "-").await, "");
+    two.subscribe("orders", "-").await;
+    assert_eq!(one.subscribe("orders", "-").await, "");
     cluster.advance(Duration::from_secs(1));
-    assert_eq!(one.say("orders", "-").await, "orders[0, 1, 2]", "begun before the other one joined");
+    assert_eq!(one.subscribe("orders", "-").await, "orders[0, 1, 2]", "the computation started before the second join");
     cluster.advance(Duration::from_secs(3));
-    assert_eq!(one.say("orders", "2:0,2:1,2:2").await.matches(',').count(), 1);
-    assert_eq!(two.say("orders", "-").await, "", "the other one hasn't given it up yet");
+    assert_eq!(one.subscribe("orders", "2:0,2:1,2:2").await.matches(',').count(), 1);
+    assert_eq!(two.subscribe("orders", "-").await, "", "the first member has not released them yet");
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_pattern_finds_topics_that_are_made_later_and_loses_those_that_go() {
+async fn pattern_follows_created_and_deleted_topics() {
     let cluster = subscribing(SubscriptionGroups::default()).await;
-    let mut one = Speaker::new(&cluster, "one").await;
-    // `clicks|new.*`, and names besides it.
+    let mut one = ScriptedMember::new(&cluster, "one").await;
+    // Subscribe to `orders` by name and to the pattern `clicks|new.*`.
     let wanted = "orders pattern=clicks%7Cnew.*";
-    one.say(wanted, "-").await;
-    assert_eq!(one.say(wanted, "-").await, "clicks[0, 1, 2] orders[0, 1, 2]");
+    one.subscribe(wanted, "-").await;
+    assert_eq!(one.subscribe(wanted, "-").await, "clicks[0, 1, 2] orders[0, 1, 2]");
     cluster.create_topic("news", 1).unwrap();
     cluster.create_topic("olds", 1).unwrap();
     let all = "2:0,2:1,2:2,3:0,3:1,3:2";
-    one.say(wanted, all).await;
-    assert_eq!(one.say(wanted, all).await, "clicks[0, 1, 2] news[0] orders[0, 1, 2]");
+    one.subscribe(wanted, all).await;
+    assert_eq!(one.subscribe(wanted, all).await, "clicks[0, 1, 2] news[0] orders[0, 1, 2]");
     cluster.delete_topic("orders").unwrap();
-    assert_eq!(one.say(wanted, &format!("{all},4:0")).await, "clicks[0, 1, 2] news[0]");
+    assert_eq!(one.subscribe(wanted, &format!("{all},4:0")).await, "clicks[0, 1, 2] news[0]");
     cluster.create_topic("orders", 1).unwrap();
-    assert_eq!(one.say(wanted, &format!("{all},4:0")).await, "clicks[0, 1, 2] news[0]", "the old one is still owned");
-    assert_eq!(one.say(wanted, "3:0,3:1,3:2,4:0").await, "clicks[0, 1, 2] news[0] orders[0]", "it is another topic");
+    assert_eq!(
+        one.subscribe(wanted, &format!("{all},4:0")).await,
+        "clicks[0, 1, 2] news[0]",
+        "the old one is still owned"
+    );
+    assert_eq!(
+        one.subscribe(wanted, "3:0,3:1,3:2,4:0").await,
+        "clicks[0, 1, 2] news[0] orders[0]",
+        "a recreated topic has a new id"
+    );
 }
 
 #[tokio::test(start_paused = true)]
 async fn groups_of_both_kinds_are_listed() {
     let cluster = subscribing(SubscriptionGroups::default()).await;
-    let mut one = Speaker::new(&cluster, "one").await;
-    one.say("orders", "-").await;
-    one.client.ask("JOIN_GROUP topic=orders group=classic member=m").await;
-    assert_eq!(one.client.ask("LIST_GROUPS").await, "OK count=2 groups=classic,g");
+    let mut one = ScriptedMember::new(&cluster, "one").await;
+    one.subscribe("orders", "-").await;
+    one.client.call("JOIN_GROUP topic=orders group=classic member=m").await;
+    assert_eq!(one.client.call("LIST_GROUPS").await, "OK count=2 groups=classic,g");
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_cluster_remembers_members_over_a_restart_and_a_broker_that_stands_alone_only_offsets() {
+async fn restart_keeps_members_in_a_cluster_but_only_offsets_if_standalone() {
     for (brokers, remembers) in [(1, false), (3, true)] {
         let options = Options { subscription_groups: Some(SubscriptionGroups::default()), ..piped(brokers) };
         let cluster = Cluster::start(options).await.unwrap();
         cluster.create_topic("orders", 1).unwrap();
         let coordinator = cluster.coordinator("g");
-        let mut one = Speaker::new(&cluster, "one").await;
+        let mut one = ScriptedMember::new(&cluster, "one").await;
         one.client = Client::connect(&cluster, coordinator).await;
-        one.say("orders", "-").await;
-        assert_eq!(one.say("orders", "-").await, "orders[0]");
-        one.client.ask(&format!("BATCH_COMMIT topic=orders group=g member=one generation={} P0:5", one.epoch)).await;
+        one.subscribe("orders", "-").await;
+        assert_eq!(one.subscribe("orders", "-").await, "orders[0]");
+        one.client.call(&format!("BATCH_COMMIT topic=orders group=g member=one generation={} P0:5", one.epoch)).await;
 
         cluster.kill_broker(coordinator).await.unwrap();
         cluster.advance(Duration::from_secs(60));
-        assert_eq!(cluster.subscription_group("g").unwrap().members.len(), 1, "nobody is there to expire anybody");
+        assert_eq!(
+            cluster.subscription_group("g").unwrap().members.len(),
+            1,
+            "a stopped coordinator expires no member"
+        );
         cluster.restart_broker(coordinator).await.unwrap();
         one.client = Client::connect(&cluster, coordinator).await;
-        let reply = one.try_say("topics=orders owned=2:0").await;
+        let reply = one.try_subscribe("topics=orders owned=2:0").await;
         assert_eq!(reply.starts_with("{\"status\":\"OK\""), remembers, "{brokers} brokers: {reply}");
         assert_eq!(cluster.committed("g", "orders").into_iter().collect::<Vec<_>>(), [(0, 5)]);
     }
@@ -277,18 +289,18 @@ async fn without_a_majority_nobody_joins_leaves_or_expires() {
     let cluster = Cluster::start(options).await.unwrap();
     cluster.create_topic("orders", 1).unwrap();
     cluster.move_coordinator("g", 0).unwrap();
-    let (mut one, mut two) = (Speaker::new(&cluster, "one").await, Speaker::new(&cluster, "two").await);
-    one.say("orders", "-").await;
-    assert_eq!(one.say("orders", "-").await, "orders[0]");
+    let (mut one, mut two) = (ScriptedMember::new(&cluster, "one").await, ScriptedMember::new(&cluster, "two").await);
+    one.subscribe("orders", "-").await;
+    assert_eq!(one.subscribe("orders", "-").await, "orders[0]");
     for broker in [1, 2] {
         cluster.kill_broker(broker).await.unwrap();
     }
     let refused = "ERROR: register_group_failed reason=\"forward raft apply to leader: ";
-    let joined = two.try_say("topics=orders owned=-").await;
+    let joined = two.try_subscribe("topics=orders owned=-").await;
     assert!(joined.starts_with(refused), "{joined}");
-    let left = one.client.ask("UNSUBSCRIBE group=g member=one").await;
+    let left = one.client.call("UNSUBSCRIBE group=g member=one").await;
     assert!(left.starts_with(refused), "{left}");
     cluster.advance(Duration::from_secs(60));
-    assert_eq!(one.say("orders", "2:0").await, "orders[0]");
+    assert_eq!(one.subscribe("orders", "2:0").await, "orders[0]");
     assert_eq!(cluster.subscription_group("g").unwrap().members.len(), 1);
 }

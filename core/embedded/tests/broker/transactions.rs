@@ -1,10 +1,10 @@
-//! Transactions, beyond what was recorded: in a cluster, through failures, and as readers see them.
+//! Transaction behaviour that the recordings do not cover: clusters, failures and visibility to readers.
 
 use cursus_embedded::Cluster;
 
-use crate::client::{Client, batch, cluster, field, soon, until, with_topic};
+use crate::client::{Client, batch, cluster, field, wait_until, with_topic, within_timeout};
 
-/// A client of the broker that coordinates `x`, with a transaction of it open: the arguments that prove it.
+/// Opens a transaction for the id `x`. Returns the coordinator's client and the arguments that identify the producer.
 async fn begun(cluster: &Cluster) -> (Client, String) {
     let mut client = Client::connect(cluster, cluster.coordinator("txn:x")).await;
     let owner = begin(&mut client).await;
@@ -12,17 +12,17 @@ async fn begun(cluster: &Cluster) -> (Client, String) {
 }
 
 async fn begin(client: &mut Client) -> String {
-    let reply = client.ask("INIT_PRODUCER_ID transactional_id=x").await;
+    let reply = client.call("INIT_PRODUCER_ID transactional_id=x").await;
     let (producer, epoch) = (field(&reply, "producerId"), field(&reply, "epoch"));
     let owner = format!("transactional_id=x producerId={producer} epoch={epoch}");
-    let reply = client.ask(&format!("BEGIN_TXN {owner}")).await;
+    let reply = client.call(&format!("BEGIN_TXN {owner}")).await;
     assert_eq!(reply, format!("OK transactional_id=x state=open producerId={producer} epoch={epoch}"));
     owner
 }
 
 async fn publish(client: &mut Client, owner: &str, partition: u32, sequence: u64, value: &str) {
     let reply = client
-        .ask(&format!("TXN_PUBLISH {owner} topic=t partition={partition} seqNum={sequence} message={value}"))
+        .call(&format!("TXN_PUBLISH {owner} topic=t partition={partition} seqNum={sequence} message={value}"))
         .await;
     assert_eq!(reply, format!("OK transactional_id=x staged_messages=1 topic=t partition={partition}"));
 }
@@ -34,31 +34,31 @@ async fn only_the_coordinator_of_a_transactional_id_takes_its_commands() {
     let mut other = Client::connect(&cluster, 0).await;
     let port = cluster.brokers()[2].rsplit(':').next().unwrap().to_owned();
     assert_eq!(
-        other.ask("FIND_COORDINATOR transactional_id=x").await,
+        other.call("FIND_COORDINATOR transactional_id=x").await,
         format!("OK coordinator_id=127.0.0.1-{port} coordinator_type=transaction host=127.0.0.1 port={port}")
     );
     let elsewhere = format!("ERROR: NOT_COORDINATOR host=127.0.0.1 port={port}");
     let owner = "transactional_id=x producerId=p epoch=0";
     for command in ["INIT_PRODUCER_ID", "BEGIN_TXN", "TXN_PUBLISH", "SEND_OFFSETS_TO_TXN", "END_TXN", "TXN_STATUS"] {
-        assert_eq!(other.ask(&format!("{command} {owner}")).await, elsewhere, "{command}");
-        // An id that is missing is said by everybody.
+        assert_eq!(other.call(&format!("{command} {owner}")).await, elsewhere, "{command}");
+        // Any broker reports a missing id, without a redirect.
         let missing = format!("ERROR: missing_transactional_id command={command}");
-        assert_eq!(other.ask(&format!("{command} transactional_id=")).await, missing);
+        assert_eq!(other.call(&format!("{command} transactional_id=")).await, missing);
     }
     let (mut client, owner) = begun(&cluster).await;
     publish(&mut client, &owner, 0, 1, "v").await;
-    let reply = client.ask(&format!("END_TXN {owner}")).await;
-    assert_eq!(reply, "OK transactional_id=x state=committed messages=1 offsets=0", "commit is what nothing means");
+    let reply = client.call(&format!("END_TXN {owner}")).await;
+    assert_eq!(reply, "the default result is commit", "commit is what nothing means");
 }
 
 #[tokio::test(start_paused = true)]
 async fn a_stream_gets_a_transactions_records_when_it_is_committed() {
     let cluster = with_topic(1, 1).await;
     let mut committed = Client::connect(&cluster, 0).await;
-    committed.tell("STREAM topic=t partition=0 group=g").await;
+    committed.send_request("STREAM topic=t partition=0 group=g").await;
     let mut all = Client::connect(&cluster, 0).await;
-    all.tell("STREAM topic=t partition=0 group=h isolation=read_uncommitted").await;
-    // The first look finds nothing and says so.
+    all.send_request("STREAM topic=t partition=0 group=h isolation=read_uncommitted").await;
+    // An empty stream starts with a keep-alive.
     for stream in [&mut committed, &mut all] {
         assert!(stream.receive().await.unwrap().is_empty());
     }
@@ -66,7 +66,7 @@ async fn a_stream_gets_a_transactions_records_when_it_is_committed() {
     publish(&mut client, &owner, 0, 1, "one").await;
     publish(&mut client, &owner, 0, 2, "two").await;
     assert_eq!(cluster.end_offsets("t")[&0], 0, "nothing is written while it is open");
-    client.ask(&format!("END_TXN {owner}")).await;
+    client.call(&format!("END_TXN {owner}")).await;
     cluster.produce("t", 0, [("", "three")]).unwrap();
 
     let mut seen = Vec::new();
@@ -97,7 +97,7 @@ async fn a_gap_can_be_made_without_a_transaction() {
     assert_eq!(client.offsets("partition=0 offset=0").await, [0]);
     assert_eq!(client.offsets("partition=0 offset=0").await, [0; 0], "the cursor waits before the gap");
     cluster.produce("t", 0, [("", "b"), ("", "c")]).unwrap();
-    assert_eq!(client.offsets("partition=0 offset=0 batch=1").await, [5], "a batch counts what is seen");
+    assert_eq!(client.offsets("partition=0 offset=0 batch=1").await, [5], "the limit counts visible records");
     assert_eq!(client.offsets("partition=0 offset=0").await, [6]);
 
     let mut client = Client::connect(&cluster, 0).await;
@@ -106,7 +106,7 @@ async fn a_gap_can_be_made_without_a_transaction() {
     assert_eq!(control, [false, true, false, false, true, false, false]);
     assert_eq!(raw.record(1).producer_id, b"txn-marker:embedded:commit");
     assert_eq!(raw.record(4).producer_id, b"txn-marker:embedded:abort");
-    assert!(client.ask("LIST_OFFSETS topic=t").await.ends_with("P0:earliest=0:latest=7:leo=7:hwm=7"));
+    assert!(client.call("LIST_OFFSETS topic=t").await.ends_with("P0:earliest=0:latest=7:leo=7:hwm=7"));
 
     assert!(cluster.append_marker("t", 9).is_err());
     assert!(cluster.append_aborted("t", 0, [(vec![0; 70_000], Vec::new())]).is_err());
@@ -114,28 +114,28 @@ async fn a_gap_can_be_made_without_a_transaction() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_commit_that_finds_a_leader_down_goes_on_once_there_is_another() {
+async fn commit_resumes_after_a_leader_failover() {
     let cluster = with_topic(3, 3).await;
     cluster.move_coordinator("txn:x", 0).unwrap();
     let (mut client, owner) = begun(&cluster).await;
     publish(&mut client, &owner, 0, 1, "here").await;
     publish(&mut client, &owner, 1, 1, "there").await;
     cluster.kill_broker(1).await.unwrap();
-    let reply = client.ask(&format!("END_TXN {owner} result=commit")).await;
+    let reply = client.call(&format!("END_TXN {owner} result=commit")).await;
     assert!(
         reply.starts_with(
             "ERROR: transaction_commit_failed state=committing reason=\"ERROR: forward_to_partition_leader_failed"
         ),
         "{reply}"
     );
-    assert!(client.ask("TXN_STATUS transactional_id=x").await.ends_with("state=committing messages=2 offsets=0"));
-    assert!(client.ask("INIT_PRODUCER_ID transactional_id=x").await.starts_with("ERROR: init_producer_failed"));
-    // What is written already stays hidden until all of it is.
+    assert!(client.call("TXN_STATUS transactional_id=x").await.ends_with("state=committing messages=2 offsets=0"));
+    assert!(client.call("INIT_PRODUCER_ID transactional_id=x").await.starts_with("ERROR: init_producer_failed"));
+    // The records written so far stay hidden until the commit completes.
     assert_eq!(cluster.end_offsets("t")[&0], 1);
     assert_eq!(client.offsets("partition=0 offset=0").await, [0; 0]);
 
-    until(&cluster, "another leader", |cluster| cluster.leader("t", 1).unwrap() != 1).await;
-    let reply = client.ask(&format!("END_TXN {owner} result=commit")).await;
+    wait_until(&cluster, "another leader", |cluster| cluster.leader("t", 1).unwrap() != 1).await;
+    let reply = client.call(&format!("END_TXN {owner} result=commit")).await;
     assert_eq!(reply, "OK transactional_id=x state=committed messages=2 offsets=0");
     assert_eq!(client.offsets("partition=0 offset=0").await, [0]);
     assert_eq!(cluster.end_offsets("t"), [(0, 2), (1, 2), (2, 0)].into(), "each record once, and a marker");
@@ -150,7 +150,7 @@ async fn a_transaction_outlives_its_coordinator() {
     cluster.kill_broker(1).await.unwrap();
     cluster.restart_broker(1).await.unwrap();
     let mut client = Client::connect(&cluster, 1).await;
-    let reply = client.ask(&format!("END_TXN {owner} result=commit")).await;
+    let reply = client.call(&format!("END_TXN {owner} result=commit")).await;
     assert_eq!(reply, "OK transactional_id=x state=committed messages=1 offsets=0");
 }
 
@@ -162,13 +162,13 @@ async fn offsets_are_committed_with_the_records_or_not_at_all() {
     let mut group = Client::connect(&cluster, 1).await;
     let member = group.join("g", "m").await;
     let (mut client, owner) = begun(&cluster).await;
-    // The transaction's coordinator asks the group's for whom the partitions are.
+    // The transaction coordinator checks partition ownership with the group coordinator.
     let offsets = format!("SEND_OFFSETS_TO_TXN {owner} topic=t group=g member={member} generation=1 P0:5,P1:6");
-    assert_eq!(client.ask(&offsets).await, "OK transactional_id=x staged_offsets=2");
+    assert_eq!(client.call(&offsets).await, "OK transactional_id=x staged_offsets=2");
     publish(&mut client, &owner, 0, 1, "v").await;
     assert!(cluster.committed("g", "t").is_empty());
     assert_eq!(
-        client.ask(&format!("END_TXN {owner}")).await,
+        client.call(&format!("END_TXN {owner}")).await,
         "OK transactional_id=x state=committed messages=1 offsets=2"
     );
     assert_eq!(cluster.committed("g", "t"), [(0, 5), (1, 6)].into());
@@ -177,12 +177,12 @@ async fn offsets_are_committed_with_the_records_or_not_at_all() {
     publish(&mut client, &owner, 0, 1, "w").await;
     let back = format!("SEND_OFFSETS_TO_TXN {owner} topic=t group=g member={member} generation=1 P1:4");
     assert_eq!(
-        client.ask(&back).await,
+        client.call(&back).await,
         "OK transactional_id=x staged_offsets=1",
-        "a step back is found out at the end"
+        "a regression is detected only at commit"
     );
     assert_eq!(
-        client.ask(&format!("END_TXN {owner}")).await,
+        client.call(&format!("END_TXN {owner}")).await,
         "ERROR: transaction_commit_failed state=open reason=\"ERROR: offset_regression reason=\\\"offset regression \
          group=g topic=t partition=1 current=6 got=4\\\"\""
     );
@@ -190,17 +190,17 @@ async fn offsets_are_committed_with_the_records_or_not_at_all() {
     let owner = begin(&mut client).await;
     publish(&mut client, &owner, 0, 1, "w").await;
     let stale = format!("SEND_OFFSETS_TO_TXN {owner} topic=t group=g member={member} generation=1 P0:9");
-    assert_eq!(client.ask(&stale).await, "OK transactional_id=x staged_offsets=1");
+    assert_eq!(client.call(&stale).await, "OK transactional_id=x staged_offsets=1");
     group.join("g", "n").await;
     assert_eq!(
-        client.ask(&format!("END_TXN {owner}")).await,
+        client.call(&format!("END_TXN {owner}")).await,
         format!(
             "ERROR: transaction_commit_failed state=open reason=\"ERROR: GEN_MISMATCH current=2 requested=1 group=g \
              member={member}\""
         )
     );
     assert_eq!(cluster.committed("g", "t"), [(0, 5), (1, 6)].into());
-    assert_eq!(cluster.end_offsets("t")[&0], 2, "of the refused ones nothing was written");
+    assert_eq!(cluster.end_offsets("t")[&0], 2, "rejected transactions write nothing");
 }
 
 #[tokio::test(start_paused = true)]
@@ -212,44 +212,44 @@ async fn a_gap_in_the_sequence_numbers_leaves_a_transaction_stuck() {
     let producer = field(&owner, "producerId");
     for _ in 0..2 {
         assert_eq!(
-            client.ask(&format!("END_TXN {owner}")).await,
+            client.call(&format!("END_TXN {owner}")).await,
             format!(
                 "ERROR: transaction_commit_failed state=committing reason=\"ERROR: broker_error reason=\\\"failed to \
                  append locally: idempotency gap for producer {producer}: expected 2, got 3\\\"\""
             )
         );
     }
-    assert_eq!(cluster.end_offsets("t")[&0], 1, "what came before it is written once");
+    assert_eq!(cluster.end_offsets("t")[&0], 1, "records before the gap are written once");
     assert_eq!(
-        client.ask(&format!("END_TXN {owner} result=abort")).await,
+        client.call(&format!("END_TXN {owner} result=abort")).await,
         "ERROR: transaction_not_abortable transactional_id=x state=committing"
     );
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_topic_that_goes_away_keeps_a_transaction_from_its_commit() {
+async fn deleted_topic_fails_the_commit() {
     let cluster = with_topic(1, 1).await;
     let (mut client, owner) = begun(&cluster).await;
     publish(&mut client, &owner, 0, 1, "v").await;
     cluster.delete_topic("t").unwrap();
     assert_eq!(
-        client.ask(&format!("END_TXN {owner}")).await,
+        client.call(&format!("END_TXN {owner}")).await,
         "ERROR: transaction_commit_failed state=open reason=\"topic t not found\""
     );
-    assert_eq!(client.ask(&format!("END_TXN {owner} result=ABORT")).await, "OK transactional_id=x state=aborted");
+    assert_eq!(client.call(&format!("END_TXN {owner} result=ABORT")).await, "OK transactional_id=x state=aborted");
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_transactions_epoch_is_the_producers_where_the_topic_checks_them() {
+async fn idempotent_topic_checks_the_transactions_epoch() {
     let cluster = cluster(1).await;
     let mut client = Client::connect(&cluster, 0).await;
-    client.ask("CREATE topic=t partitions=1 idempotent=true").await;
+    client.call("CREATE topic=t partitions=1 idempotent=true").await;
     for end in [2, 4] {
         let owner = begin(&mut client).await;
         publish(&mut client, &owner, 0, 1, "v").await;
         // A repetition, as after a lost reply, is staged twice and written once.
         publish(&mut client, &owner, 0, 1, "v").await;
-        let reply = client.ask(&format!("END_TXN {owner}")).await;
+        let reply = client.call(&format!("END_TXN {owner}")).await;
         assert_eq!(reply, "OK transactional_id=x state=committed messages=2 offsets=0");
         assert_eq!(cluster.end_offsets("t")[&0], end);
     }
@@ -260,10 +260,10 @@ async fn a_transactions_epoch_is_the_producers_where_the_topic_checks_them() {
 async fn a_consume_that_waits_is_answered_by_the_commit() {
     let cluster = with_topic(1, 1).await;
     let mut reader = Client::connect(&cluster, 0).await;
-    reader.tell("CONSUME topic=t partition=0 offset=0 member=m wait_ms=30000").await;
+    reader.send_request("CONSUME topic=t partition=0 offset=0 member=m wait_ms=30000").await;
     let (mut client, owner) = begun(&cluster).await;
     publish(&mut client, &owner, 0, 1, "v").await;
-    client.ask(&format!("END_TXN {owner}")).await;
-    let body = soon(reader.receive()).await.unwrap();
+    client.call(&format!("END_TXN {owner}")).await;
+    let body = within_timeout(reader.receive()).await.unwrap();
     assert_eq!(batch(body).record(0).value, b"v");
 }

@@ -1,11 +1,11 @@
-//! The transactional writer, through everything that can be in its way.
+//! The transactional writer, including retries, fencing and lost replies.
 
 use std::time::Duration;
 
 use cursus_embedded::{Cluster, GroupMetadata, TransactionalWriter, WriterError};
 use cursus_wire::Meaning;
 
-use crate::client::{Client, soon, with_topic};
+use crate::client::{Client, with_topic, within_timeout};
 
 /// A writer on the cluster's pipes.
 fn writer(cluster: &Cluster) -> TransactionalWriter {
@@ -70,13 +70,13 @@ async fn records_and_offsets_are_written_at_the_commit_and_only_then() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_key_goes_where_the_broker_puts_it_and_the_rest_is_dealt_out() {
+async fn keys_use_the_brokers_hash_and_other_records_go_round_robin() {
     let cluster = with_topic(3, 5).await;
     let mut client = Client::connect(&cluster, 0).await;
     let mut writer = begun(&cluster).await;
     for key in ["a", "customer-17", "žluťoučký"] {
         let before = cluster.end_offsets("t");
-        client.ask(&format!("PUBLISH topic=t producerId=p key={key} message=v")).await;
+        client.call(&format!("PUBLISH topic=t producerId=p key={key} message=v")).await;
         let after = cluster.end_offsets("t");
         let place = (0..5).find(|partition| before[partition] != after[partition]).unwrap();
         assert_eq!(writer.publish("t", key, "v", None).await, Ok(place), "{key}");
@@ -110,7 +110,7 @@ async fn whichever_answer_is_lost_the_record_is_written_once() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_newer_writer_fences_the_older_one_wherever_that_one_is() {
+async fn newer_writer_fences_the_older_one_in_every_state() {
     let cluster = with_topic(3, 1).await;
     let metadata = joined(&cluster).await;
     for at in ["publish", "publish while the newer one writes", "send_offsets", "commit", "abort", "begin"] {
@@ -137,7 +137,7 @@ async fn a_newer_writer_fences_the_older_one_wherever_that_one_is() {
             "begin" => assert_eq!(old.begin().await, fenced),
             _ => assert_eq!(old.publish("t", "", "never", Some(0)).await.map(drop), fenced),
         }
-        // For good, and the newer one has taken no harm.
+        // Fencing is permanent, and does not affect the newer writer.
         assert_eq!(old.begin().await, fenced, "{at}");
         assert_eq!(old.commit().await, fenced, "{at}");
         if at != "publish while the newer one writes" {
@@ -163,7 +163,7 @@ async fn a_moved_coordinator_is_followed() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn what_passes_is_tried_again_and_what_doesnt_is_not() {
+async fn only_transient_errors_are_retried() {
     let cluster = with_topic(3, 1).await;
     for command in ["FIND_COORDINATOR", "INIT_PRODUCER_ID", "BEGIN_TXN", "TXN_PUBLISH", "END_TXN"] {
         cluster.fail_next(command, 2, "coordinator_not_available").unwrap();
@@ -178,14 +178,14 @@ async fn what_passes_is_tried_again_and_what_doesnt_is_not() {
     let error = writer.publish("t", "", "v", Some(9)).await.unwrap_err();
     assert_eq!(error.to_string(), "TXN_PUBLISH was refused: ERROR: partition_not_found partition=9");
     assert_eq!(received(&cluster, "TXN_PUBLISH"), 1);
-    // What was refused isn't in the transaction, and the rest still is.
+    // The transaction excludes the rejected record and keeps the others.
     writer.publish("t", "", "w", Some(0)).await.unwrap();
     writer.commit().await.unwrap();
     assert_eq!(values(&cluster, 0).await, ["v", "w"]);
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_topic_that_was_just_made_may_be_denied_for_a_moment() {
+async fn new_topic_is_retried_while_unknown() {
     let cluster = with_topic(3, 1).await;
     cluster.fail_next("METADATA", 2, "topic_not_found topic=t").unwrap();
     cluster.fail_next("TXN_PUBLISH", 2, "topic_not_found topic=t").unwrap();
@@ -204,11 +204,11 @@ async fn a_commit_waits_for_its_coordinator_to_come_back() {
     writer.publish("t", "", "v", Some(0)).await.unwrap();
     let hold = cluster.hold("END_TXN");
     let committing = tokio::spawn(async move { writer.commit().await });
-    soon(hold.reached()).await;
+    within_timeout(hold.reached()).await;
     cluster.kill_broker(1).await.unwrap();
     drop(hold);
     cluster.restart_broker(1).await.unwrap();
-    soon(committing).await.unwrap().unwrap();
+    within_timeout(committing).await.unwrap().unwrap();
     assert_eq!(values(&cluster, 0).await, ["v"]);
 }
 
@@ -220,10 +220,10 @@ async fn offsets_and_commits_wait_for_the_groups_coordinator_and_for_a_leader() 
     let member = joined(&cluster).await;
     for (offset, dead, is_late) in [(7, 0, false), (8, 2, false), (9, 2, true)] {
         let mut writer = begun(&cluster).await;
-        soon(writer.publish("t", "k", "v", Some(1))).await.unwrap();
+        within_timeout(writer.publish("t", "k", "v", Some(1))).await.unwrap();
         if is_late {
-            // Then it is the commit that can't reach it.
-            soon(writer.send_offsets(&member, [(0, offset)])).await.unwrap();
+            // Stage the offsets first, so that the outage hits the commit.
+            within_timeout(writer.send_offsets(&member, [(0, offset)])).await.unwrap();
         }
         cluster.kill_broker(dead).await.unwrap();
         let restarting = async {
@@ -236,7 +236,7 @@ async fn offsets_and_commits_wait_for_the_groups_coordinator_and_for_a_leader() 
             }
             writer.commit().await.unwrap();
         };
-        soon(async { tokio::join!(restarting, writing) }).await;
+        within_timeout(async { tokio::join!(restarting, writing) }).await;
         assert_eq!(cluster.committed("g", "t")[&0], offset);
     }
 }
@@ -259,7 +259,7 @@ async fn a_commit_that_never_reached_the_groups_coordinator_can_be_aborted() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_coordinator_that_has_just_started_is_not_believed_at_once() {
+async fn errors_of_a_recovering_coordinator_are_retried() {
     let cluster = with_topic(3, 1).await;
     let mut writer = begun(&cluster).await;
     let denied = "reason=\"transaction x not found\"";
@@ -276,22 +276,22 @@ async fn a_coordinator_that_has_just_started_is_not_believed_at_once() {
     }
     assert_eq!(values(&cluster, 0).await, ["v", "v"]);
 
-    // It doesn't know of a commit whose answer was lost, and that it was aborted is not what is said then.
+    // If the coordinator does not know a commit whose reply was lost, the writer must not report it as aborted.
     writer.begin().await.unwrap();
     writer.publish("t", "", "w", Some(0)).await.unwrap();
     cluster.lose_reply("END_TXN", 1).unwrap();
     let first = cluster.hold("END_TXN");
     let committing = tokio::spawn(async move { writer.commit().await });
-    soon(first.reached()).await;
+    within_timeout(first.reached()).await;
     cluster.fail_next("END_TXN", 1000, "transaction_aborted transactional_id=x").unwrap();
     first.release();
-    let outcome = soon(committing).await.unwrap();
+    let outcome = within_timeout(committing).await.unwrap();
     assert!(matches!(outcome, Err(WriterError::OutcomeUnknown { .. })), "{outcome:?}");
     assert_eq!(values(&cluster, 0).await, ["v", "v", "w"]);
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_call_ends_with_its_time_and_says_what_is_known() {
+async fn timeout_reports_whether_the_outcome_is_known() {
     let cluster = with_topic(3, 1).await;
     cluster.move_coordinator("txn:x", 1).unwrap();
     cluster.move_leader("t", 0, 0).unwrap();
@@ -308,12 +308,12 @@ async fn a_call_ends_with_its_time_and_says_what_is_known() {
     assert!(last.contains("127.0.0.1"), "{last}");
     cluster.restart_broker(1).await.unwrap();
 
-    // The connection was lost with that request, which may have been read: such a transaction is only good for an abort.
+    // The broker may have read that request before the connection broke, so the transaction can only be aborted.
     let error = writer.commit().await.unwrap_err();
     assert!(matches!(&error, WriterError::InvalidState(why) if why.contains("abort it")), "{error}");
     writer.abort().await.unwrap();
 
-    // The commit's answer is lost, and nobody can be asked: unknown, until somebody can.
+    // The commit's reply is lost and the coordinator is down, so the outcome is unknown until it returns.
     writer.begin().await.unwrap();
     writer.publish("t", "", "v", Some(0)).await.unwrap();
     cluster.lose_reply("END_TXN", 1).unwrap();
@@ -324,7 +324,7 @@ async fn a_call_ends_with_its_time_and_says_what_is_known() {
         watched.kill_broker(1).await.unwrap();
     });
     let error = writer.commit().await.unwrap_err();
-    soon(killed).await.unwrap();
+    within_timeout(killed).await.unwrap();
     assert!(matches!(error, WriterError::OutcomeUnknown { .. }), "{error}");
     assert!(matches!(writer.abort().await, Err(WriterError::InvalidState(_))));
     cluster.restart_broker(1).await.unwrap();
@@ -342,18 +342,18 @@ async fn a_commit_whose_outcome_is_lost_to_a_newer_writer_is_unknown() {
     let first = cluster.hold("END_TXN");
     let second = cluster.hold("END_TXN");
     let committing = tokio::spawn(async move { old.commit().await });
-    soon(first.reached()).await;
+    within_timeout(first.reached()).await;
     first.release();
-    soon(second.reached()).await;
+    within_timeout(second.reached()).await;
     let _new = begun(&cluster).await;
     second.release();
-    let error = soon(committing).await.unwrap().unwrap_err();
+    let error = within_timeout(committing).await.unwrap().unwrap_err();
     assert!(matches!(error, WriterError::OutcomeUnknown { .. }), "{error}");
     assert_eq!(values(&cluster, 0).await, ["v"]);
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_writer_doesnt_take_its_own_lost_epoch_for_anothers() {
+async fn lost_init_reply_does_not_fence_the_writer_itself() {
     let cluster = with_topic(1, 1).await;
     let mut writer = begun(&cluster).await.with_timeout(Duration::from_secs(1));
     writer.commit().await.unwrap();
@@ -361,26 +361,26 @@ async fn a_writer_doesnt_take_its_own_lost_epoch_for_anothers() {
     assert!(matches!(writer.begin().await, Err(WriterError::Unavailable { .. })));
     let lost = received(&cluster, "INIT_PRODUCER_ID");
     assert!(lost > 2, "{lost}");
-    // As many of them are left to lose as there are tries left; the writer has to get through to the last.
+    // Retry until all injected losses are used up.
     let mut outcome = writer.begin().await;
     while matches!(outcome, Err(WriterError::Unavailable { .. })) {
         outcome = writer.begin().await;
     }
-    assert_eq!(outcome, Ok(()), "and not fenced");
+    assert_eq!(outcome, Ok(()), "the writer must not fence itself");
     writer.publish("t", "", "v", Some(0)).await.unwrap();
     writer.commit().await.unwrap();
     assert_eq!(values(&cluster, 0).await, ["v"]);
 }
 
 #[tokio::test(start_paused = true)]
-async fn offsets_of_a_generation_that_is_over_are_refused_and_nothing_is_written() {
+async fn offsets_of_a_stale_generation_fail_the_transaction() {
     let cluster = with_topic(3, 1).await;
     let metadata = joined(&cluster).await;
     let mut writer = begun(&cluster).await;
     writer.publish("t", "", "v", Some(0)).await.unwrap();
     writer.send_offsets(&metadata, [(0, 1)]).await.unwrap();
     joined(&cluster).await;
-    // At the commit it is looked at again.
+    // The commit checks the generation again.
     let error = writer.commit().await.unwrap_err();
     assert_eq!(error.meaning(), Some(Meaning::GenerationMismatch { current: 2 }), "{error}");
     writer.abort().await.unwrap();
@@ -404,7 +404,7 @@ async fn a_call_that_is_dropped_leaves_a_transaction_that_can_only_be_aborted() 
     }
     hold.release();
     assert!(matches!(writer.publish("t", "", "w", Some(0)).await, Err(WriterError::InvalidState(_))));
-    // The next one drops it too.
+    // Beginning a new transaction also aborts it.
     writer.begin().await.unwrap();
     writer.publish("t", "", "x", Some(0)).await.unwrap();
 
@@ -419,7 +419,7 @@ async fn a_call_that_is_dropped_leaves_a_transaction_that_can_only_be_aborted() 
 }
 
 #[tokio::test(start_paused = true)]
-async fn what_cannot_be_sent_is_refused_before_anything_is() {
+async fn invalid_arguments_are_rejected_before_sending() {
     let cluster = with_topic(1, 1).await;
     let none: [&str; 0] = [];
     for (brokers, id) in [(&none[..], "x"), (&["broker"], "x"), (&["broker:1"], "a b"), (&["broker:1"], "")] {

@@ -8,7 +8,7 @@ use cursus_embedded::{Cluster, Options, WireVersion};
 use tokio::io::{AsyncBufReadExt, BufReader};
 use tokio::process::Command;
 
-use crate::common::soon;
+use crate::common::within_timeout;
 
 include!("program.rs");
 
@@ -33,7 +33,7 @@ fn program_runs_on_both_wire_versions() {
     }
     let runtime = tokio::runtime::Runtime::new().unwrap();
     for version in WireVersion::ALL {
-        runtime.block_on(soon("the program to finish", run(version)));
+        runtime.block_on(within_timeout("the program to finish", run(version)));
     }
 }
 

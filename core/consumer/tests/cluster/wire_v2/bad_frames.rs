@@ -45,7 +45,7 @@ async fn survives(command: &'static str, compression: &str, (name, damage): (&st
         consumer_with(&cluster, &[brokers.await, ("mode", mode.into()), ("compression", compression.into())]);
     let case = format!("wrong {name} in {command} with {compression}");
     assert_eq!(offsets(&consumer, 50).await, Vec::from_iter(0..50), "{case}");
-    soon("the commit", consumer.commit(Commit::All, None)).await.unwrap();
+    within_timeout("the commit", consumer.commit(Commit::All, None)).await.unwrap();
     assert_eq!((cluster.committed("g", "t")[&0], consumer.statistics().corrupt_frames), (50, 1), "{case}");
     closed(&consumer).await;
     cluster.stop().await;
@@ -96,7 +96,7 @@ async fn reordered_responses_reach_their_own_requests() {
     let cluster = start(options(), 2, 5).await;
     let first = consumer(&cluster);
     offsets(&first, 5).await;
-    soon("the commit", first.commit(Commit::All, None)).await.unwrap();
+    within_timeout("the commit", first.commit(Commit::All, None)).await.unwrap();
     closed(&first).await;
     let held = Mutex::new(Vec::new());
     let brokers = proxy(&cluster, move |envelope: Envelope, payload: &Bytes| {

@@ -89,7 +89,7 @@ async fn a_wrong_pinned_version_names_the_other_one() {
         let cluster = start(options_with(|config| config.wire_version = wire_version), 1, 0).await;
         let consumer = consumer_with(&cluster, &[("wire_version", pinned.into())]);
         consumer.begin().unwrap();
-        until("a failure", &consumer, |consumer| consumer.statistics().last_error.is_some()).await;
+        wait_until("a failure", &consumer, |consumer| consumer.statistics().last_error.is_some()).await;
         let error = consumer.start(Some(Default::default())).await.unwrap_err();
         assert!(
             error.message().contains(&format!("may speak Wire v{wire_version}: set wire_version to auto")),

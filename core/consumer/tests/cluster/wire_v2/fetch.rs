@@ -42,7 +42,7 @@ async fn a_fetch_reads_a_response_above_16_mib_and_a_stream_reopens_for_smaller_
     cluster.fill("t", 3, 7 << 20).unwrap();
     for (mode, mebibytes) in [("polling", 21), ("streaming", 7)] {
         let consumer = consumer_with(&cluster, &[("mode", mode.into())]);
-        let batch = soon("records", consumer.poll(None)).await.unwrap();
+        let batch = within_timeout("records", consumer.poll(None)).await.unwrap();
         assert_eq!((batch.get(0).unwrap().offset(), batch.bytes() >> 20), (0, mebibytes));
         closed(&consumer).await;
     }
@@ -58,9 +58,9 @@ async fn decompressed_bytes_count_against_the_buffer() {
             [("mode", mode), ("compression", "snappy"), ("max_buffered_bytes", "2000000"), ("max_poll_records", "1")];
         let consumer = consumer_with(&cluster, &given.map(|(name, value)| (name, value.into())));
         for _ in 0..16 {
-            assert_eq!(soon("a record", consumer.poll(None)).await.unwrap().len(), 1);
+            assert_eq!(within_timeout("a record", consumer.poll(None)).await.unwrap().len(), 1);
             // A round trip gives the fetchers time to fill the buffer.
-            soon("an offset", consumer.committed(&tp(0), None)).await.unwrap();
+            within_timeout("an offset", consumer.committed(&tp(0), None)).await.unwrap();
             assert!(consumer.statistics().buffered_bytes <= 2_000_000);
         }
         closed(&consumer).await;

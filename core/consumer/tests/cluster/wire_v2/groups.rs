@@ -14,7 +14,7 @@ async fn a_commit_is_split_at_1024_partitions() {
     let consumer = consumer_with(&cluster, &[("fetch_wait_ms", 5_000u64.into())]);
     offsets(&consumer, 1_030).await;
     cluster.clear_requests();
-    soon("the commit", consumer.commit(Commit::All, None)).await.unwrap();
+    within_timeout("the commit", consumer.commit(Commit::All, None)).await.unwrap();
     assert_eq!(received(&cluster, "BATCH_COMMIT"), 2);
     assert_eq!(cluster.committed("g", "t").values().sum::<u64>(), 1_030);
     closed(&consumer).await;
@@ -36,7 +36,7 @@ async fn a_failed_commit_is_unknown_only_if_it_may_have_been_appended() {
         cluster.fail_next("BATCH_COMMIT", 1, error).unwrap();
         cluster.fail_next("BATCH_COMMIT", 1, "NOT_OWNER").unwrap();
         assert_eq!(
-            soon("the commit", consumer.commit(Commit::All, None)).await.unwrap_err().kind(),
+            within_timeout("the commit", consumer.commit(Commit::All, None)).await.unwrap_err().kind(),
             expected,
             "{error}"
         );

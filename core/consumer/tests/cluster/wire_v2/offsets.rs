@@ -62,8 +62,8 @@ async fn a_reserved_offset_delays_only_its_partition() {
     let cluster = start(options(), 2, 0).await;
     cluster.produce("t", 0, [("", "committed")]).unwrap();
     let first = consumer(&cluster);
-    let batch = soon("a record", first.poll(None)).await.unwrap();
-    soon("the commit", first.commit(&batch, None)).await.unwrap();
+    let batch = within_timeout("a record", first.poll(None)).await.unwrap();
+    within_timeout("the commit", first.commit(&batch, None)).await.unwrap();
     closed(&first).await;
     cluster.fill("t", 4, 1).unwrap();
     let (release, released) = tokio::sync::watch::channel(false);
@@ -86,7 +86,8 @@ async fn lag_sees_past_aborted_records_and_browses_only_if_help_lists_it() {
         let cluster = start(options(), 1, 0).await;
         let brokers = editing(&cluster, &["HELP"], move |text| text.replace("BROWSE_MESSAGES", listed));
         let consumer = consumer_with(&cluster, &[brokers.await]);
-        let lag = async || soon("the group", consumer.describe_group(None)).await.unwrap().partitions[&tp(0)].lag;
+        let lag =
+            async || within_timeout("the group", consumer.describe_group(None)).await.unwrap().partitions[&tp(0)].lag;
         cluster.append_aborted("t", 0, [("", "aborted"); 5]).unwrap();
         assert_eq!(lag().await, Some(0));
         cluster.fill("t", 1, 1).unwrap();

@@ -43,8 +43,8 @@ pub(super) async fn offsets(consumer: &Consumer, count: u64) -> Vec<u64> {
 }
 
 pub(super) async fn fatal_error(consumer: &Consumer) -> Error {
-    let error = soon("a fatal error", consumer.poll(None)).await.unwrap_err();
-    until("the consumer to close", consumer, |consumer| consumer.state() == State::Closed).await;
+    let error = within_timeout("a fatal error", consumer.poll(None)).await.unwrap_err();
+    wait_until("the consumer to close", consumer, |consumer| consumer.state() == State::Closed).await;
     assert!(error.is_fatal(), "{error:?}");
     error
 }

@@ -9,7 +9,7 @@ use cursus_wire::binary::{CodecError, error, negotiation};
 use cursus_wire::{BrokerError, RecordBatch};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
-use crate::client::{batch, field, numbered, piped, soon};
+use crate::client::{batch, field, numbered, piped, within_timeout};
 
 /// Starts a Wire v2 cluster. Its topic `t` has 6 partitions, with 10 records in partition 0. Broker 0 coordinates `g`.
 pub(super) async fn start_with(config: impl Into<ClusterConfig>) -> Cluster {
@@ -78,7 +78,7 @@ impl Client {
     pub(super) async fn frame(&mut self) -> Result<Option<(Envelope, Bytes)>, CodecError> {
         loop {
             let frame = frame::take(&mut self.buffer)?;
-            if frame.is_some() || soon(self.socket.read_buf(&mut self.buffer)).await.unwrap_or(0) == 0 {
+            if frame.is_some() || within_timeout(self.socket.read_buf(&mut self.buffer)).await.unwrap_or(0) == 0 {
                 return Ok(frame);
             }
         }

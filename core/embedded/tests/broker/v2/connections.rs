@@ -10,7 +10,7 @@ use tokio::io::AsyncWriteExt;
 use tokio::time::{Instant, timeout};
 
 use super::client::{Client, offer, request, start};
-use crate::client::{cluster, piped, until};
+use crate::client::{cluster, piped, wait_until};
 
 const LONG_POLL: &str = "CONSUME topic=t partition=0 offset=10 member=m wait_ms=20000";
 
@@ -123,7 +123,7 @@ async fn long_polls_count_against_the_request_limit_and_streams_do_not() {
         polling.send(LONG_POLL).await;
         clients.push(polling);
     }
-    until(&cluster, "the last poll", |cluster| cluster.requests().last().unwrap().command == "CONSUME").await;
+    wait_until(&cluster, "the last poll", |cluster| cluster.requests().last().unwrap().command == "CONSUME").await;
     assert!(timeout(Duration::from_secs(5), client.ok("HELP")).await.is_err());
     clients.pop();
     timeout(Duration::from_secs(1), client.receive(Status::Ok)).await.unwrap();
@@ -135,7 +135,7 @@ async fn a_blocked_write_closes_the_connection() {
         let ((cluster, mut client), began) = (start(1).await, Instant::now());
         cluster.produce("t", 0, [("", vec![0; 8 << 20])]).unwrap();
         client.send(&format!("{command} topic=t partition=0 group=g member=m offset=0")).await;
-        until(&cluster, "the disconnect", |cluster| cluster.connections(0) == 0).await;
+        wait_until(&cluster, "the disconnect", |cluster| cluster.connections(0) == 0).await;
         assert_eq!(began.elapsed().as_secs(), 30);
     }
 }

@@ -5,7 +5,7 @@ use std::time::Duration;
 use cursus_embedded::Options;
 
 use super::client::{Client, start, start_with};
-use crate::client::{piped, until};
+use crate::client::{piped, wait_until};
 
 const FETCH_OFFSET: &str = "FETCH_OFFSET topic=t partition=0 group=g include_found=true";
 
@@ -32,7 +32,7 @@ async fn the_coordinator_fails_over_with_members_offsets_and_a_grace_period() {
         client.ok(&format!("BATCH_COMMIT {member} offsets=P0:4")).await;
         cluster.advance(Duration::from_secs(9));
         cluster.kill_broker(old).await.unwrap();
-        until(&cluster, "the failover", |cluster| cluster.coordinator(group) != old).await;
+        wait_until(&cluster, "the failover", |cluster| cluster.coordinator(group) != old).await;
         cluster.advance(Duration::from_secs(9));
         let mut client = Client::connect(&cluster, cluster.coordinator(group)).await;
         client.ok(&format!("HEARTBEAT {member}")).await;
@@ -103,7 +103,7 @@ async fn commits_fail_while_a_join_is_being_stored() {
     let commit = format!("BATCH_COMMIT {} offsets=P0:1", client.join("g", "m").await);
     cluster.clear_requests();
     other.send("JOIN_GROUP topic=t group=g member=n").await;
-    until(&cluster, "the join", |cluster| !cluster.requests().is_empty()).await;
+    wait_until(&cluster, "the join", |cluster| !cluster.requests().is_empty()).await;
     let error = client.send(&commit).await.error().await;
     assert_eq!((&*error.code, error.retryable), ("coordinator_error", Some(false)));
     assert!(error.field("reason").unwrap().contains("lifecycle update in progress"));

@@ -5,7 +5,7 @@ use std::time::Duration;
 use cursus_embedded::{Cluster, GroupMetadata, TransactionalWriter, WriterError};
 
 use super::client::{Client, start};
-use crate::client::{field, numbered, until};
+use crate::client::{field, numbered, wait_until};
 
 fn writer(cluster: &Cluster) -> TransactionalWriter {
     cluster.move_coordinator("txn:x", 0).unwrap();
@@ -75,7 +75,7 @@ async fn a_prepared_commit_reserves_its_offsets_and_survives_a_rebalance() {
     }
     client.ok("FETCH_OFFSET topic=t partition=3 group=g").await;
     client.join("g", "other").await;
-    until(&cluster, "the commit", |cluster| cluster.committed("g", "t") == [(0, 7)].into()).await;
+    wait_until(&cluster, "the commit", |cluster| cluster.committed("g", "t") == [(0, 7)].into()).await;
     assert_eq!(client.fetch("group=g member=m offset=0").await, [7, 8, 9]);
     writer.commit().await.unwrap();
 }

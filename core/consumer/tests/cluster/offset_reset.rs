@@ -1,0 +1,327 @@
+//! The `auto_offset_reset` policies, for partitions without a committed offset and for positions out of range.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use crate::common::*;
+use cursus_consumer::{Commit, ErrorKind, State};
+use cursus_embedded::{Cluster, Options};
+
+const RESET: &str = "auto_offset_reset";
+
+fn offsets(seen: &Seen, partition: u32) -> Vec<u64> {
+    seen.0.get(&tp(partition)).cloned().unwrap_or_default()
+}
+
+#[tokio::test]
+async fn earliest_asks_the_leader_where_the_log_begins_before_it_reads() {
+    let cluster = cluster_with(3, 3, 300).await;
+    cluster.delete_records("t", 1, 60).unwrap();
+    let consumer = consumer(&cluster);
+    started(&consumer).await;
+    assert_eq!(consumer.position(&tp(1)), Some(60));
+    let mut seen = Seen::default();
+    read(&consumer, &mut seen, 240).await;
+    seen.assert_exactly_in_order();
+    let statistics = consumer.statistics();
+    assert_eq!((statistics.skipped_offsets, statistics.last_error), (0, None), "no out-of-range fetch is needed");
+    closed(&consumer).await;
+}
+
+#[tokio::test]
+async fn latest_begins_at_the_end_and_commits_that_before_the_first_read() {
+    let cluster = cluster_with(3, 3, 300).await;
+    let consumer = consumer_with(&cluster, &[(RESET, "latest".into())]);
+    started(&consumer).await;
+    assert_eq!(cluster.committed("g", "t"), BTreeMap::from([(0, 100), (1, 100), (2, 100)]));
+    assert!(consumer.statistics().partitions.values().all(|partition| partition.committed == Some(100)));
+    let requests = cluster.requests();
+    let last_commit = requests.iter().rposition(|request| request.command == "COMMIT_OFFSET").expect("three commits");
+    let probe = |text: &str| text.contains(" batch=1") && text.starts_with("CONSUME");
+    let reads = requests.iter().position(|request| request.command == fetch_command() && !probe(&request.text));
+    assert!(reads.is_none_or(|first| last_commit < first), "committed before anything is read: {requests:#?}");
+    cluster.fill("t", 30, 10).unwrap();
+    let mut seen = Seen::default();
+    read(&consumer, &mut seen, 30).await;
+    for partition in 0..3 {
+        assert_eq!(offsets(&seen, partition), (100..110).collect::<Vec<_>>());
+    }
+    closed(&consumer).await;
+}
+
+#[tokio::test]
+async fn latest_loses_no_records_written_during_a_handover() {
+    for written_before in [0, 40] {
+        let cluster = cluster_with(3, 1, written_before).await;
+        let first = consumer_with(&cluster, &[(RESET, "latest".into())]);
+        started(&first).await;
+        let committed = (written_before > 0).then_some(written_before);
+        assert_eq!(
+            first.statistics().partitions[&tp(0)].committed,
+            committed,
+            "Wire v1 reports offset 0 as uncommitted"
+        );
+        // The first member closes without reading. The records written next must reach its successor.
+        closed(&first).await;
+        cluster.fill("t", 25, 10).unwrap();
+        let second = consumer_with(&cluster, &[(RESET, "latest".into())]);
+        let mut seen = Seen::default();
+        read(&second, &mut seen, 25).await;
+        assert_eq!(offsets(&seen, 0), (written_before..written_before + 25).collect::<Vec<_>>());
+        closed(&second).await;
+    }
+}
+
+#[tokio::test]
+async fn committed_zero_is_honoured_by_latest_and_error() {
+    for reset in ["latest", "error"] {
+        let cluster = cluster_with(1, 1, 50).await;
+        let before = consumer(&cluster);
+        started(&before).await;
+        before.commit(Commit::Offsets(&BTreeMap::from([(tp(0), 0)])), Some(TIMEOUT)).await.unwrap();
+        closed(&before).await;
+        if cluster.committed("g", "t").is_empty() {
+            panic!("the commit of offset 0 was not sent");
+        }
+        let consumer = consumer_with(&cluster, &[(RESET, reset.into())]);
+        let mut seen = Seen::default();
+        read(&consumer, &mut seen, 50).await;
+        assert_eq!(offsets(&seen, 0), (0..50).collect::<Vec<_>>(), "{reset}");
+        closed(&consumer).await;
+    }
+}
+
+#[tokio::test]
+async fn latest_resumes_at_the_committed_offset() {
+    let cluster = cluster_with(1, 1, 100).await;
+    let before = consumer_with(&cluster, &[("max_poll_records", 30u64.into())]);
+    let batch = within_timeout("records", before.poll(None)).await.unwrap();
+    before.commit(&batch, Some(TIMEOUT)).await.unwrap();
+    closed(&before).await;
+    let consumer = consumer_with(&cluster, &[(RESET, "latest".into())]);
+    let mut seen = Seen::default();
+    let left = 100 - batch.len() as u64;
+    read(&consumer, &mut seen, left).await;
+    assert_eq!(offsets(&seen, 0), (batch.len() as u64..100).collect::<Vec<_>>());
+    closed(&consumer).await;
+}
+
+#[tokio::test]
+async fn error_closes_the_consumer_where_nothing_is_committed() {
+    let cluster = cluster_with(1, 2, 20).await;
+    let consumer = consumer_with(&cluster, &[(RESET, "error".into())]);
+    let error = within_timeout("the error", consumer.poll(None)).await.expect_err("nothing is committed");
+    assert_eq!(error.kind(), ErrorKind::OffsetGap, "{error}");
+    assert!(error.to_string().contains("t-") && error.to_string().contains("auto_offset_reset"), "{error}");
+    wait_until("the consumer to close", &consumer, |c| c.state() == State::Closed).await;
+    assert_eq!(consumer.fatal_error().unwrap().kind(), ErrorKind::OffsetGap, "the error must remain available");
+    assert_eq!(cluster.group("g").unwrap().members.len(), 0, "the group is left");
+}
+
+#[tokio::test]
+async fn commit_all_includes_records_returned_before_an_offset_reset() {
+    let cluster = cluster_with(1, 1, 10).await;
+    let consumer = consumer(&cluster);
+    let mut seen = Seen::default();
+    read(&consumer, &mut seen, 10).await;
+    overtake_by_retention(&cluster, &consumer).await;
+    consumer.commit(Commit::All, Some(TIMEOUT)).await.unwrap();
+    assert_eq!(cluster.committed("g", "t")[&0], 10);
+    closed(&consumer).await;
+}
+
+#[tokio::test]
+async fn deleted_unread_records_trigger_the_reset_policy() {
+    for (reset, isolation) in
+        [("earliest", "read_committed"), ("earliest", "read_uncommitted"), ("latest", "read_committed")]
+    {
+        let cluster = cluster_with(1, 1, 100).await;
+        let first = consumer_with(&cluster, &[("max_poll_records", 10u64.into())]);
+        let batch = within_timeout("records", first.poll(None)).await.unwrap();
+        first.commit(&batch, Some(TIMEOUT)).await.unwrap();
+        closed(&first).await;
+        cluster.delete_records("t", 0, 60).unwrap();
+        let consumer = consumer_with(&cluster, &[(RESET, reset.into()), ("read_isolation", isolation.into())]);
+        started(&consumer).await;
+        let begin = if reset == "earliest" { 60 } else { 100 };
+        wait_until("the offset reset", &consumer, |c| c.statistics().partitions[&tp(0)].fetched >= begin).await;
+        if reset == "latest" {
+            assert_eq!(cluster.committed("g", "t")[&0], 100, "the resolved start is committed");
+        }
+        cluster.fill("t", 10, 10).unwrap();
+        let mut seen = Seen::default();
+        read(&consumer, &mut seen, 110 - begin).await;
+        assert_eq!(offsets(&seen, 0), (begin..110).collect::<Vec<_>>(), "{reset} {isolation}");
+        closed(&consumer).await;
+    }
+}
+
+#[tokio::test]
+async fn records_deleted_before_they_were_read_close_the_consumer_with_error() {
+    let cluster = cluster_with(1, 1, 100).await;
+    let first = consumer_with(&cluster, &[("max_poll_records", 10u64.into())]);
+    let batch = within_timeout("records", first.poll(None)).await.unwrap();
+    first.commit(&batch, Some(TIMEOUT)).await.unwrap();
+    closed(&first).await;
+    cluster.delete_records("t", 0, 60).unwrap();
+    let consumer = consumer_with(&cluster, &[(RESET, "error".into())]);
+    let error = within_timeout("the error", consumer.poll(None)).await.expect_err("there is a gap");
+    assert_eq!(error.kind(), ErrorKind::OffsetGap);
+    assert!(error.to_string().contains("keeps 60 to 100"), "{error}");
+}
+
+#[tokio::test]
+async fn a_position_beyond_the_end_is_reset_by_the_policy_only_after_bounded_retries() {
+    let cluster = cluster_with(1, 1, 100).await;
+    let more = [("read_isolation", "read_uncommitted".into()), (RESET, "latest".into())];
+    let consumer = consumer_with(&cluster, &more);
+    started(&consumer).await;
+    consumer.seek(&tp(0), 500).unwrap();
+    wait_until("the offset reset", &consumer, |c| c.statistics().partitions[&tp(0)].fetched == 100).await;
+    let refused = cluster.requests().iter().filter(|request| request.text.contains("offset=500")).count();
+    assert!((5..10).contains(&refused), "{refused} tries");
+    cluster.fill("t", 10, 10).unwrap();
+    let mut seen = Seen::default();
+    read(&consumer, &mut seen, 10).await;
+    assert_eq!(offsets(&seen, 0), (100..110).collect::<Vec<_>>());
+    closed(&consumer).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn stale_committed_offsets_from_a_lagging_broker_are_ignored() {
+    let options = Options {
+        brokers: 3,
+        session_timeout: Duration::from_secs(60),
+        coordinator_commit_lag: Duration::from_millis(100),
+        ..Options::default()
+    };
+    let cluster = Cluster::start(options).await.unwrap();
+    cluster.create_topic("t", 2).unwrap();
+    cluster.fill("t", 200, 10).unwrap();
+    let first = consumer(&cluster);
+    let mut seen = Seen::default();
+    read(&first, &mut seen, 200).await;
+    first.commit(Commit::All, Some(TIMEOUT)).await.unwrap();
+    // A second member joins before the commit is visible, which makes the first fetch its offsets again.
+    let second = consumer(&cluster);
+    started(&second).await;
+    wait_until("the rebalance", &first, |c| c.statistics().rebalances == 1 && c.assignment().len() == 1).await;
+    let partition = first.assignment().pop().unwrap();
+    assert_eq!(first.position(&partition), Some(100), "an old answer would read everything again");
+    closed(&first).await;
+    closed(&second).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn start_offset_probes_use_few_concurrent_connections() {
+    let cluster = cluster_with(1, 200, 400).await;
+    let consumer = consumer_with(&cluster, &[(RESET, "latest".into()), ("mode", "polling".into())]);
+    let most = std::cell::Cell::new(0);
+    let watching = cluster.wait_for("a condition that only samples connections", |cluster| {
+        most.set(most.get().max(cluster.connections(0)));
+        false
+    });
+    tokio::select! {
+        () = watching => {}
+        () = started(&consumer) => {}
+    }
+    assert!(most.get() < 30, "{} connections at once", most.get());
+    assert_eq!(cluster.committed("g", "t").len(), 200);
+    closed(&consumer).await;
+}
+
+#[tokio::test]
+async fn reset_error_accepts_an_empty_partition() {
+    let cluster = cluster_with(1, 2, 0).await;
+    let consumer = consumer_with(&cluster, &[(RESET, "error".into())]);
+    started(&consumer).await;
+    cluster.fill("t", 20, 10).unwrap();
+    let mut seen = Seen::default();
+    read(&consumer, &mut seen, 20).await;
+    seen.assert_exactly_in_order();
+    closed(&consumer).await;
+}
+
+#[tokio::test]
+async fn latest_resumes_a_deleted_committed_zero_at_the_log_start() {
+    let cluster = cluster_with(1, 1, 100).await;
+    let before = consumer(&cluster);
+    started(&before).await;
+    before.commit(Commit::Offsets(&BTreeMap::from([(tp(0), 0)])), Some(TIMEOUT)).await.unwrap();
+    closed(&before).await;
+    cluster.delete_records("t", 0, 60).unwrap();
+    let consumer = consumer_with(&cluster, &[(RESET, "latest".into())]);
+    let mut seen = Seen::default();
+    read(&consumer, &mut seen, 40).await;
+    assert_eq!(offsets(&seen, 0), (60..100).collect::<Vec<_>>(), "retained records must not be skipped");
+    closed(&consumer).await;
+}
+
+#[tokio::test]
+async fn next_member_starts_at_a_commit_that_is_not_yet_visible() {
+    for reset in ["latest", "error"] {
+        let options = Options {
+            brokers: 3,
+            session_timeout: Duration::from_secs(60),
+            coordinator_commit_lag: Duration::from_millis(190),
+            ..Options::default()
+        };
+        let cluster = Cluster::start(options).await.unwrap();
+        cluster.create_topic("t", 1).unwrap();
+        cluster.fill("t", 100, 10).unwrap();
+        let before = consumer_with(&cluster, &[("max_poll_records", 30u64.into())]);
+        let batch = within_timeout("records", before.poll(None)).await.unwrap();
+        before.commit(&batch, Some(TIMEOUT)).await.unwrap();
+        closed(&before).await;
+        let consumer = consumer_with(&cluster, &[(RESET, reset.into())]);
+        started(&consumer).await;
+        assert_eq!(consumer.position(&tp(0)), Some(batch.len() as u64), "{reset}");
+        assert_eq!(consumer.statistics().last_error, None, "{reset}: nothing had to be tried twice");
+        closed(&consumer).await;
+    }
+}
+
+#[tokio::test]
+async fn latest_does_not_rewind_during_a_coordinator_outage() {
+    let cluster = cluster_with(1, 1, 100).await;
+    cluster.fail_next("COMMIT_OFFSET", 1, "coordinator_not_available").unwrap();
+    let consumer = consumer_with(&cluster, &[(RESET, "latest".into())]);
+    started(&consumer).await;
+    assert_eq!(consumer.position(&tp(0)), Some(100));
+    closed(&consumer).await;
+}
+
+#[tokio::test]
+async fn latest_does_not_mistake_a_concurrent_write_for_a_commit() {
+    let cluster = cluster_with(1, 1, 100).await;
+    let consumer = consumer_with(&cluster, &[(RESET, "latest".into())]);
+    let hold = cluster.hold("CONSUME");
+    consumer.start_nowait().unwrap();
+    within_timeout("the probe", hold.reached()).await;
+    cluster.fill("t", 1, 10).unwrap();
+    hold.release();
+    started(&consumer).await;
+    assert_eq!(consumer.position(&tp(0)), Some(100));
+    closed(&consumer).await;
+}
+
+#[tokio::test]
+async fn fenced_start_offset_commit_revokes_the_assignment_immediately() {
+    let cluster = cluster_with(1, 1, 100).await;
+    cluster.delete_records("t", 0, 60).unwrap();
+    // Use a long heartbeat interval, so that the commit detects the rebalance first.
+    let slow = [
+        (RESET, "latest".into()),
+        ("heartbeat_interval_ms", 60_000u64.into()),
+        ("expected_session_timeout_ms", 600_000u64.into()),
+    ];
+    let consumer = consumer_with(&cluster, &slow);
+    started(&consumer).await;
+    let other = consumer_with(&cluster, &slow);
+    started(&other).await;
+    consumer.seek(&tp(0), 10).unwrap();
+    wait_until("the next assignment", &consumer, |c| c.statistics().rebalances == 1 && c.state() == State::Running)
+        .await;
+    closed(&consumer).await;
+    closed(&other).await;
+}
