@@ -47,7 +47,7 @@ async fn a_recreated_topic_is_reported_and_a_seek_recovers() {
     started(&consumer).await;
     // Wire v2 deletes the offsets with the topic, so the consumer starts at 0 by itself.
     if !fixture.is_v2() {
-        reports(&consumer, &["is read from 50", "ends at 10", "made anew"]).await;
+        reports(&consumer, &["is read from 50", "ends at 10", "recreated"]).await;
         consumer.seek(&fixture.tp(0), 0).unwrap();
     }
     let mut again = Seen::default();
@@ -67,7 +67,7 @@ async fn unassigned_new_partitions_are_reported() {
     let mut seen = Seen::default();
     read(&consumer, &mut seen, 20).await;
     fixture.create(4).await;
-    reports(&consumer, &["has 4 partitions", "shares out the 2"]).await;
+    reports(&consumer, &["has 4 partitions", "assigns only the 2"]).await;
     // The assigned partitions are still read.
     fixture.fill(2, 10..20, 50).await;
     read(&consumer, &mut seen, 40).await;

@@ -150,7 +150,7 @@ impl Error {
     }
 
     /// Creates the error for an exceeded `max_poll_interval_ms`.
-    pub(crate) fn overdue(message: impl Into<String>, stale: Vec<TopicPartition>) -> Self {
+    pub(crate) fn poll_timeout(message: impl Into<String>, stale: Vec<TopicPartition>) -> Self {
         let message = message.into();
         Self(Arc::new(Inner { kind: ErrorKind::MaxPollInterval, message, broker: None, stale, owned: Vec::new() }))
     }

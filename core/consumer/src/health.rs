@@ -1,4 +1,4 @@
-//! What is failing, since when and why. Written by the engine, read by `stats()`; each change is logged once.
+//! Counters and ongoing failures. The engine writes them and `stats()` reads them. Each change is logged once.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -10,68 +10,64 @@ use tokio::time::Instant;
 use crate::outage::Outage;
 use crate::types::TopicPartition;
 
-/// What can be failing on its own.
+/// An operation whose failures are tracked separately.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) enum Part {
-    /// The group's coordinator: joining, heartbeats, commits.
+pub(crate) enum Operation {
+    /// Any request to the group's coordinator.
     Coordinator(Group),
-    /// Getting on with joining, synchronising or preparing: the coordinator may answer, and still not with what is needed.
+    /// Joining, syncing or resolving start offsets. This can fail while the coordinator is reachable.
     Membership(Group),
-    /// Finding out about the topic.
+    /// Fetching a topic's metadata.
     Topic(Topic),
-    /// Finding out which topics there are, for a pattern.
+    /// Listing topics for a pattern.
     Topics,
-    /// Reading a partition.
     Partition(TopicPartition),
-    /// Where a partition is read: beyond its log's end nothing comes.
+    /// A position beyond the end of the log.
     Position(TopicPartition),
-    /// Commits: the coordinator may take everything else.
     Commits(Topic),
-    /// Finding out where to begin with what a subscription group gave.
-    Beginning(Topic),
-    /// A question of the application.
-    Question,
-    /// Partitions that the group doesn't know of.
-    Growth(Topic),
+    /// Resolving start offsets in a subscription group.
+    StartOffsets(Topic),
+    /// An offset or group query by the application.
+    Query,
+    /// The topic has partitions that the group does not assign.
+    UnassignedPartitions(Topic),
 }
 
-/// As the log names it.
-impl fmt::Display for Part {
+impl fmt::Display for Operation {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Self::Coordinator(_) => f.write_str("the coordinator"),
+            Self::Coordinator(_) => f.write_str("coordinator request"),
             Self::Membership(_) => f.write_str("joining the group"),
-            Self::Topic(_) => f.write_str("looking for the topic"),
-            Self::Topics => f.write_str("looking for topics"),
-            Self::Partition(partition) => write!(f, "reading {partition}"),
-            Self::Position(partition) => write!(f, "the position in {partition}"),
-            Self::Commits(_) => f.write_str("committing"),
-            Self::Beginning(topic) => write!(f, "beginning with {topic}"),
-            Self::Question => f.write_str("a question"),
-            Self::Growth(_) => f.write_str("partitions that nobody reads"),
+            Self::Topic(_) => f.write_str("metadata request"),
+            Self::Topics => f.write_str("listing topics"),
+            Self::Partition(partition) => write!(f, "fetching {partition}"),
+            Self::Position(partition) => write!(f, "position check of {partition}"),
+            Self::Commits(_) => f.write_str("offset commit"),
+            Self::StartOffsets(topic) => write!(f, "start offset lookup for {topic}"),
+            Self::Query => f.write_str("query"),
+            Self::UnassignedPartitions(_) => f.write_str("partition coverage check"),
         }
     }
 }
 
-/// What fails, since when, and whether that is for want of anybody to talk to.
 #[derive(Debug, Clone)]
-pub(crate) struct Trouble {
-    pub(crate) why: String,
+pub(crate) struct OngoingFailure {
+    pub(crate) reason: String,
     pub(crate) since: Instant,
     pub(crate) unreachable: bool,
-    /// Since when nobody answers. What fails may have failed before, with an answer.
-    pub(crate) away_since: Option<Instant>,
+    /// Since when there has been no response. This is later than `since` if the failure began with error responses.
+    pub(crate) unreachable_since: Option<Instant>,
 }
 
 #[derive(Default)]
 pub(crate) struct Health {
-    facts: Mutex<Facts>,
+    status: Mutex<Status>,
     pub(crate) outage: Outage,
 }
 
 #[derive(Default, Clone)]
-pub(crate) struct Facts {
-    /// Who this is in each of its groups, at which generation.
+pub(crate) struct Status {
+    /// The member id and generation in each group.
     pub(crate) members: BTreeMap<Group, (String, u64)>,
     pub(crate) coordinators: BTreeMap<Group, String>,
     pub(crate) leaders: BTreeMap<TopicPartition, String>,
@@ -80,104 +76,106 @@ pub(crate) struct Facts {
     pub(crate) rebalances: u64,
     pub(crate) reconnects: u64,
     pub(crate) corrupt_frames: u64,
-    /// When a connection that had worked was lost.
-    lost: Option<Instant>,
+    /// When an established connection was last lost.
+    last_disconnect: Option<Instant>,
     pub(crate) commits: u64,
     pub(crate) overtaken_commits: u64,
     pub(crate) last_error: Option<String>,
-    pub(crate) troubles: BTreeMap<Part, Trouble>,
+    pub(crate) failures: BTreeMap<Operation, OngoingFailure>,
     pub(crate) given_up: Vec<String>,
 }
 
 impl Health {
-    pub(crate) fn facts(&self) -> MutexGuard<'_, Facts> {
-        self.facts.lock().unwrap_or_else(PoisonError::into_inner)
+    pub(crate) fn status(&self) -> MutexGuard<'_, Status> {
+        self.status.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Closing leaves these undone. Nobody may look at the statistics any more.
-    pub(crate) fn give_up(&self, notes: impl IntoIterator<Item = String>) {
+    /// Records work that `close` abandoned. It is logged too, because applications rarely read statistics after
+    /// closing.
+    pub(crate) fn abandon(&self, notes: impl IntoIterator<Item = String>) {
         for note in notes {
-            tracing::warn!(target: "cursus_consumer::group", "close gives up {note}");
-            self.facts().given_up.push(note);
+            tracing::warn!(target: "cursus_consumer::group", "close abandoned {note}");
+            self.status().given_up.push(note);
         }
     }
 
-    /// A connection was lost with requests open, or couldn't be made.
+    /// Counts a connection that could not be opened, or was lost with requests in flight.
     pub(crate) fn reconnect(&self) {
-        self.facts().reconnects += 1;
+        self.status().reconnects += 1;
     }
 
-    /// A connection that had worked was lost, with or without requests open.
+    /// Records the loss of an established connection.
     pub(crate) fn connection_lost(&self) {
-        self.facts().lost = Some(Instant::now());
+        self.status().last_disconnect = Some(Instant::now());
     }
 
-    /// From when a denial counts that has lasted since then. A broker whose connections are lost may restart, and then denies for some
-    /// seconds what it will know again.
-    pub(crate) fn counts_from(&self, denied_since: Instant) -> Instant {
-        self.facts().lost.map_or(denied_since, |lost| lost.max(denied_since))
+    /// Returns the later of `start` and the last lost connection. A restarted broker reports existing topics as missing
+    /// for a few seconds, so a disconnect restarts the missing-topic timeout.
+    pub(crate) fn since_last_disconnect(&self, start: Instant) -> Instant {
+        self.status().last_disconnect.map_or(start, |last_disconnect| last_disconnect.max(start))
     }
 
-    /// A reply couldn't be decoded, which ends its connection.
+    /// Counts a malformed response, which also closes its connection.
     pub(crate) fn corrupt_frame(&self) {
-        let mut facts = self.facts();
-        facts.corrupt_frames += 1;
-        facts.reconnects += 1;
+        let mut status = self.status();
+        status.corrupt_frames += 1;
+        status.reconnects += 1;
     }
 
-    /// A broker said what nobody had asked for, which ends its connection: there is nobody to tell but the user.
-    pub(crate) fn unasked(&self, why: &str) {
+    /// Counts and logs a response that matches no request.
+    pub(crate) fn unsolicited(&self, reason: &str) {
         self.corrupt_frame();
-        let mut facts = self.facts();
-        if facts.last_error.as_deref() != Some(why) {
-            tracing::warn!(target: "cursus_consumer::brokers", "{why}");
-            facts.last_error = Some(why.to_owned());
+        let mut status = self.status();
+        if status.last_error.as_deref() != Some(reason) {
+            tracing::warn!(target: "cursus_consumer::brokers", "{reason}");
+            status.last_error = Some(reason.to_owned());
         }
     }
 
-    /// Nobody answers. See [`trouble`](Self::trouble).
-    pub(crate) fn unreachable(&self, part: Part, why: &str) {
-        self.note(part, why, true);
+    /// Like [`failed`](Self::failed), for a failure without a response.
+    pub(crate) fn unreachable(&self, operation: Operation, reason: &str) {
+        self.note(operation, reason, true);
     }
 
-    /// Something fails. How long is counted from the first time; the log has a line per change, not per attempt.
-    pub(crate) fn trouble(&self, part: Part, why: &str) {
-        self.note(part, why, false);
+    /// Records a failure. It is logged only if its reason has changed.
+    pub(crate) fn failed(&self, operation: Operation, reason: &str) {
+        self.note(operation, reason, false);
     }
 
-    fn note(&self, part: Part, why: &str, unreachable: bool) {
-        let mut facts = self.facts();
-        facts.last_error = Some(why.to_owned());
-        let known = facts.troubles.get(&part).map(|trouble| (trouble.why == why, trouble.since));
+    fn note(&self, operation: Operation, reason: &str, unreachable: bool) {
+        let mut status = self.status();
+        status.last_error = Some(reason.to_owned());
+        let known = status.failures.get(&operation).map(|failure| (failure.reason == reason, failure.since));
         if !matches!(known, Some((true, _))) {
-            tracing::warn!(target: "cursus_consumer::brokers", "{part} fails: {why}");
+            tracing::warn!(target: "cursus_consumer::brokers", "{operation} failed: {reason}");
         }
         let since = known.map_or_else(Instant::now, |(_, since)| since);
-        let unreachable =
-            unreachable || facts.troubles.get(&part).is_some_and(|trouble| trouble.unreachable && trouble.why == why);
-        let away_since = facts.troubles.get(&part).and_then(|trouble| trouble.away_since);
-        let away_since = unreachable.then(|| away_since.unwrap_or_else(Instant::now));
-        facts.troubles.insert(part, Trouble { why: why.to_owned(), since, unreachable, away_since });
+        let unreachable = unreachable
+            || status.failures.get(&operation).is_some_and(|failure| failure.unreachable && failure.reason == reason);
+        let unreachable_since = status.failures.get(&operation).and_then(|failure| failure.unreachable_since);
+        let unreachable_since = unreachable.then(|| unreachable_since.unwrap_or_else(Instant::now));
+        status
+            .failures
+            .insert(operation, OngoingFailure { reason: reason.to_owned(), since, unreachable, unreachable_since });
     }
 
-    /// It answers, whatever it says.
-    pub(crate) fn reached(&self, part: &Part) {
-        if let Some(trouble) = self.facts().troubles.get_mut(part) {
-            (trouble.unreachable, trouble.away_since) = (false, None);
+    /// Records that a failing operation got a response, even if it was an error.
+    pub(crate) fn reached(&self, operation: &Operation) {
+        if let Some(failure) = self.status().failures.get_mut(operation) {
+            (failure.unreachable, failure.unreachable_since) = (false, None);
         }
     }
 
-    /// It works again.
-    pub(crate) fn recovered(&self, part: &Part) {
-        if self.facts().troubles.remove(part).is_some() {
-            tracing::info!(target: "cursus_consumer::brokers", "{part} works again");
+    pub(crate) fn recovered(&self, operation: &Operation) {
+        if self.status().failures.remove(operation).is_some() {
+            tracing::info!(target: "cursus_consumer::brokers", "{operation} works again");
         }
     }
 
-    /// Nobody needs it any more, whether it works or not.
-    pub(crate) fn dropped(&self, part: &Part) {
-        if self.facts().troubles.remove(part).is_some() {
-            tracing::info!(target: "cursus_consumer::brokers", "{part} is no longer tried");
+    /// Clears the failure of an operation that is no longer needed.
+    pub(crate) fn cancelled(&self, operation: &Operation) {
+        if self.status().failures.remove(operation).is_some() {
+            tracing::info!(target: "cursus_consumer::brokers", "{operation} is no longer retried");
         }
     }
 }

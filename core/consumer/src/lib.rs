@@ -14,32 +14,39 @@
 //! # }
 //! ```
 //!
-//! A record passes through these modules: a connection (`brokers`) reads a frame, the adapter of its wire version (`protocol`)
-//! decodes it, and the partition's fetcher (`engine`) adds it to the buffer (`delivery`), from which [`Consumer::poll`] takes
-//! it. The group state machine (`membership`) decides which partitions are fetched.
+//! A record passes through these modules: a connection (`transport`) reads a frame, the adapter of its wire version (`protocol`)
+//! decodes it, and the partition's fetcher (`fetch`) adds it to the buffer (`delivery`), from which [`Consumer::poll`] takes
+//! it. `group` decides which partitions are fetched, `metadata` from which brokers, and `offsets` from which offsets. The
+//! `engine` routes events between them.
 #![forbid(unsafe_code)]
 
+mod address;
 mod backoff;
 mod batch;
-mod brokers;
 mod consumer;
+mod context;
 mod delivery;
 mod engine;
+mod environment;
 pub mod error;
+mod fetch;
+mod group;
 mod health;
-mod membership;
+mod metadata;
+mod offsets;
 mod outage;
 mod protocol;
 pub mod settings;
 mod shared;
 pub mod statistics;
+mod transport;
 mod types;
 
 pub use batch::{Batch, Record, RecordRef, RecordView};
 pub use consumer::{Batches, Commit, Consumer, Records, RunError, Worker, driver};
+pub use environment::Environment;
 pub use error::{Error, ErrorKind, Result};
 pub use settings::{Settings, SettingsBuilder, Value};
-pub use shared::Environment;
 pub use statistics::{PartitionStatistics, Statistics};
 pub use types::{GroupDescription, GroupMember, Iteration, PartitionDescription, Rebalance, State, TopicPartition};
 

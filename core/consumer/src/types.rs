@@ -4,6 +4,13 @@ use std::ops::RangeInclusive;
 
 use cursus_wire::Topic;
 
+pub(crate) type OffsetMap = BTreeMap<TopicPartition, u64>;
+
+/// Removes and returns the entries of one topic.
+pub(crate) fn take_topic<V>(map: &mut BTreeMap<TopicPartition, V>, topic: &Topic) -> BTreeMap<TopicPartition, V> {
+    map.extract_if(TopicPartition::all_of(topic), |_, _| true).collect()
+}
+
 /// Identifies one partition of a topic.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct TopicPartition {

@@ -12,8 +12,11 @@ use crate::types::TopicPartition;
 
 /// A partition's assignment epoch, which increases each time the partition is assigned. Fetches and commits carry the
 /// epoch they started in, and are rejected once it has ended.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub(crate) struct Fence(pub(crate) u64);
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Default)]
+pub(crate) struct AssignmentEpoch(pub(crate) u64);
+
+/// Offsets to commit, each with the epoch under which its records were fetched.
+pub(crate) type FencedOffsets = BTreeMap<TopicPartition, (AssignmentEpoch, u64)>;
 
 /// An indexed frame. Once delivered, it counts towards the `held_bytes` statistic.
 pub(crate) struct Frame {
@@ -54,9 +57,9 @@ impl Drop for Frame {
 #[derive(Clone)]
 pub(crate) struct Slice {
     pub(crate) partition: TopicPartition,
-    pub(crate) fence: Fence,
+    pub(crate) epoch: AssignmentEpoch,
     /// The partition's seek epoch at fetch time. A slice cannot be requeued after a later seek.
-    pub(crate) placed: u64,
+    pub(crate) seek_epoch: u64,
     pub(crate) frame: Arc<Frame>,
     pub(crate) records: Range<usize>,
 }
@@ -69,18 +72,22 @@ impl fmt::Debug for Slice {
 
 impl Slice {
     /// Returns, per partition, the oldest assignment epoch of these slices and the offset after their last record.
-    pub(crate) fn claims(slices: &[Self]) -> BTreeMap<TopicPartition, (Fence, u64)> {
-        let mut claims = BTreeMap::new();
+    pub(crate) fn fenced_offsets(slices: &[Self]) -> FencedOffsets {
+        let mut fenced_offsets = BTreeMap::new();
         for slice in slices {
-            let claim = claims.entry(slice.partition.clone()).or_insert((slice.fence, 0));
-            *claim = (slice.fence.min(claim.0), slice.next_offset().max(claim.1));
+            let entry = fenced_offsets.entry(slice.partition.clone()).or_insert((slice.epoch, 0));
+            *entry = (slice.epoch.min(entry.0), slice.next_offset().max(entry.1));
         }
-        claims
+        fenced_offsets
     }
 
     /// Copies only these records into a new buffer.
     pub(super) fn copy_records(&self) -> RecordBatch {
         RecordBatch::parse(self.frame.batch.copy_range(self.records.clone())).expect("a part of a valid batch is valid")
+    }
+
+    pub(crate) fn record_offsets(&self) -> impl Iterator<Item = u64> {
+        self.records.clone().map(|i| self.frame.batch.offset(i))
     }
 
     pub(crate) fn first_offset(&self) -> u64 {
@@ -93,13 +100,13 @@ impl Slice {
     }
 
     /// Whether both slices have the same frame, assignment epoch and seek epoch.
-    pub(crate) fn is_beside(&self, other: &Self) -> bool {
-        Arc::ptr_eq(&self.frame, &other.frame) && (self.fence, self.placed) == (other.fence, other.placed)
+    pub(crate) fn shares_frame(&self, other: &Self) -> bool {
+        Arc::ptr_eq(&self.frame, &other.frame) && (self.epoch, self.seek_epoch) == (other.epoch, other.seek_epoch)
     }
 
     /// Whether `other` covers the same records in the same epochs, possibly as a copy.
     pub(crate) fn is_same(&self, other: &Self) -> bool {
-        let place = |slice: &Self| (slice.fence, slice.placed, slice.first_offset(), slice.next_offset());
+        let place = |slice: &Self| (slice.epoch, slice.seek_epoch, slice.first_offset(), slice.next_offset());
         self.partition == other.partition && place(self) == place(other)
     }
 }

@@ -16,7 +16,7 @@ use cursus_wire::GroupMetadata;
 use crate::error::{Error, ErrorKind, Result};
 use crate::types::TopicPartition;
 
-pub(crate) use frame::{Fence, Frame, Slice};
+pub(crate) use frame::{AssignmentEpoch, FencedOffsets, Frame, Slice};
 pub use part::{FramePart, Origin, RecordLayout};
 pub(crate) use record::check_offset;
 pub use record::{Record, RecordRef, RecordView};
@@ -135,7 +135,7 @@ impl Batch {
     /// Returns the offsets that [`Consumer::commit`](crate::Consumer::commit) would commit: each partition's highest
     /// offset plus one.
     pub fn next_offsets(&self) -> BTreeMap<TopicPartition, u64> {
-        self.claims().into_iter().map(|(partition, (_, next))| (partition, next)).collect()
+        self.fenced_offsets().into_iter().map(|(partition, (_, next))| (partition, next)).collect()
     }
 
     /// Returns the group, member id and generation that these records were read under, for committing their offsets in
@@ -152,12 +152,12 @@ impl Batch {
     }
 
     /// Returns, per partition, the oldest assignment epoch and the offset to commit.
-    pub(crate) fn claims(&self) -> BTreeMap<TopicPartition, (Fence, u64)> {
-        Slice::claims(&self.slices)
+    pub(crate) fn fenced_offsets(&self) -> FencedOffsets {
+        Slice::fenced_offsets(&self.slices)
     }
 
-    pub(crate) fn filtered(&self, keep: impl Fn(&TopicPartition, Fence) -> bool) -> Self {
-        let slices = self.slices.iter().filter(|slice| keep(&slice.partition, slice.fence)).cloned();
+    pub(crate) fn filtered(&self, keep: impl Fn(&TopicPartition, AssignmentEpoch) -> bool) -> Self {
+        let slices = self.slices.iter().filter(|slice| keep(&slice.partition, slice.epoch)).cloned();
         Self::new(self.consumer, self.member.clone(), slices.collect())
     }
 }
@@ -190,7 +190,7 @@ fn merge_slices<'a>(records: impl IntoIterator<Item = (&'a Slice, usize)>) -> Ve
     let mut slices: Vec<Slice> = Vec::new();
     for (slice, index) in records {
         match slices.last_mut() {
-            Some(last) if last.is_beside(slice) && last.records.end == index => last.records.end += 1,
+            Some(last) if last.shares_frame(slice) && last.records.end == index => last.records.end += 1,
             _ => slices.push(Slice { records: index..index + 1, ..slice.clone() }),
         }
     }

@@ -16,7 +16,7 @@ use std::sync::Arc;
 use bytes::{Buf, BufMut, Bytes, TryGetError};
 use cursus_wire::{GroupMetadata, RecordBatch, Topic, fnv1a};
 
-use super::frame::{Fence, Frame, Slice};
+use super::frame::{AssignmentEpoch, Frame, Slice};
 use super::record::check_offset;
 use super::{Batch, Record, invalid_argument};
 use crate::error::Result;
@@ -62,7 +62,7 @@ impl Batch {
         let member = member(&mut rest).map_err(ends)?;
         let mut slices = Vec::new();
         while !rest.is_empty() {
-            let (fence, placed) = (rest.try_get_u64().map_err(ends)?, rest.try_get_u64().map_err(ends)?);
+            let (epoch, seek_epoch) = (rest.try_get_u64().map_err(ends)?, rest.try_get_u64().map_err(ends)?);
             let batch = RecordBatch::parse(part(&mut rest).map_err(ends)?);
             let batch = batch.map_err(|error| invalid(packed, &error.to_string()))?;
             let records = 0..batch.len();
@@ -71,7 +71,7 @@ impl Batch {
             let topic = Topic::new(batch.topic()).map_err(|error| invalid(packed, &error.to_string()))?;
             let partition = TopicPartition::new(topic, batch.partition());
             let frame = Arc::new(Frame::new(batch, Arc::default()));
-            slices.push(Slice { partition, fence: Fence(fence), placed, frame, records });
+            slices.push(Slice { partition, epoch: AssignmentEpoch(epoch), seek_epoch, frame, records });
         }
         Ok(Self::new(consumer, member.map(Arc::new), slices))
     }
@@ -92,8 +92,8 @@ fn pack(consumer: u64, member: Option<&GroupMetadata>, slices: &[Slice]) -> Vec<
         [group, topic, member].into_iter().for_each(|text| put_part(&mut packed, text.as_bytes()));
     }
     for slice in slices {
-        packed.put_u64(slice.fence.0);
-        packed.put_u64(slice.placed);
+        packed.put_u64(slice.epoch.0);
+        packed.put_u64(slice.seek_epoch);
         put_part(&mut packed, slice.copy_records().frame());
     }
     let checksum = fnv1a(&packed[BODY_START..]);

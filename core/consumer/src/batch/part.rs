@@ -1,7 +1,7 @@
 use std::fmt;
 use std::ops::Range;
 
-use super::frame::{Fence, Slice};
+use super::frame::{AssignmentEpoch, Slice};
 use super::{BY_HAND, Batch, Record, RecordView};
 use crate::types::TopicPartition;
 
@@ -23,24 +23,24 @@ pub struct FramePart {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Origin {
     pub(super) consumer: u64,
-    pub(super) fence: Fence,
-    pub(super) placed: u64,
+    pub(super) epoch: AssignmentEpoch,
+    pub(super) seek_epoch: u64,
 }
 
 impl Origin {
     /// The origin of records that the application constructs.
-    pub const BY_HAND: Self = Self { consumer: BY_HAND, fence: Fence(0), placed: 0 };
+    pub const BY_HAND: Self = Self { consumer: BY_HAND, epoch: AssignmentEpoch(0), seek_epoch: 0 };
 }
 
 impl From<[u64; 3]> for Origin {
-    fn from([consumer, fence, placed]: [u64; 3]) -> Self {
-        Self { consumer, fence: Fence(fence), placed }
+    fn from([consumer, epoch, seek_epoch]: [u64; 3]) -> Self {
+        Self { consumer, epoch: AssignmentEpoch(epoch), seek_epoch }
     }
 }
 
 impl From<Origin> for [u64; 3] {
-    fn from(Origin { consumer, fence, placed }: Origin) -> Self {
-        [consumer, fence.0, placed]
+    fn from(Origin { consumer, epoch, seek_epoch }: Origin) -> Self {
+        [consumer, epoch.0, seek_epoch]
     }
 }
 
@@ -83,19 +83,24 @@ impl FramePart {
     /// Returns the index of `record` in this part. Returns `None` if it is outside the part, or if a rebalance or seek
     /// separates the two.
     pub fn find(&self, record: &Record) -> Option<usize> {
-        let found = self.slice.is_beside(&record.slice) && self.slice.records.contains(&record.index);
+        let found = self.slice.shares_frame(&record.slice) && self.slice.records.contains(&record.index);
         found.then(|| record.index - self.slice.records.start)
     }
 
     /// Returns the origin, which is needed to commit copies of these records.
     pub fn origin(&self) -> Origin {
-        Origin { consumer: self.consumer, fence: self.slice.fence, placed: self.slice.placed }
+        Origin { consumer: self.consumer, epoch: self.slice.epoch, seek_epoch: self.slice.seek_epoch }
     }
 
     /// Returns the first offset if the partition, assignment epoch and seek epoch all match.
-    pub(crate) fn first_under(&self, partition: &TopicPartition, fence: Fence, placed: u64) -> Option<u64> {
-        let this = (&self.slice.partition, self.slice.fence, self.slice.placed);
-        (this == (partition, fence, placed)).then(|| self.slice.first_offset())
+    pub(crate) fn first_offset_in(
+        &self,
+        partition: &TopicPartition,
+        epoch: AssignmentEpoch,
+        seek_epoch: u64,
+    ) -> Option<u64> {
+        let this = (&self.slice.partition, self.slice.epoch, self.slice.seek_epoch);
+        (this == (partition, epoch, seek_epoch)).then(|| self.slice.first_offset())
     }
 
     /// Returns the records' partition.

@@ -3,7 +3,7 @@
 use std::fmt;
 use std::sync::Arc;
 
-use cursus_wire::batch::{CorruptBatch, Head, Payload};
+use cursus_wire::batch::{CorruptBatch, Head, MarkedPayload};
 use cursus_wire::{RecordBatch, RecordDetails, WireVersion};
 
 use super::frame::{Frame, Slice};
@@ -16,7 +16,7 @@ use crate::types::TopicPartition;
 pub struct RecordView<'a> {
     slice: &'a Slice,
     index: usize,
-    record: Payload<'a>,
+    record: MarkedPayload<'a>,
 }
 
 /// An earlier name of [`RecordView`].
@@ -25,7 +25,7 @@ pub type RecordRef<'a> = RecordView<'a>;
 impl<'a> RecordView<'a> {
     #[inline(always)]
     pub(super) fn new(slice: &'a Slice, index: usize) -> Self {
-        Self { slice, index, record: slice.frame.batch.payload(index) }
+        Self { slice, index, record: slice.frame.batch.marked_payload(index) }
     }
 
     /// Returns the record's topic and partition.
@@ -35,17 +35,17 @@ impl<'a> RecordView<'a> {
 
     /// Returns the record's offset.
     pub fn offset(&self) -> u64 {
-        self.record.offset
+        self.record.payload.offset
     }
 
     /// Returns the key. The protocol does not distinguish a missing key from an empty one.
     pub fn key(&self) -> &'a [u8] {
-        self.record.key
+        self.record.payload.key
     }
 
     /// Returns the value.
     pub fn value(&self) -> &'a [u8] {
-        self.record.value
+        self.record.payload.value
     }
 
     /// Whether it is a transaction's control record, which only `read_uncommitted` shows.
@@ -126,8 +126,8 @@ impl Record {
 
     fn only_record(origin: Origin, partition: TopicPartition, batch: RecordBatch) -> Self {
         let frame = Arc::new(Frame::new(batch, Arc::default()));
-        let Origin { consumer, fence, placed } = origin;
-        Self::first_of(consumer, Slice { partition, fence, placed, frame, records: 0..1 })
+        let Origin { consumer, epoch, seek_epoch } = origin;
+        Self::first_of(consumer, Slice { partition, epoch, seek_epoch, frame, records: 0..1 })
     }
 
     pub(crate) fn first_of(consumer: u64, slice: Slice) -> Self {

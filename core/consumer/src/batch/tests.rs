@@ -21,7 +21,13 @@ fn batch(held: &Arc<AtomicU64>) -> Batch {
         let batch = frame("t", partition, offsets);
         let records = 0..batch.len();
         let partition = TopicPartition::new(Topic::new("t").unwrap(), partition);
-        Slice { partition, fence: Fence(1), placed: 0, frame: Arc::new(Frame::new(batch, Arc::clone(held))), records }
+        Slice {
+            partition,
+            epoch: AssignmentEpoch(1),
+            seek_epoch: 0,
+            frame: Arc::new(Frame::new(batch, Arc::clone(held))),
+            records,
+        }
     };
     Batch::new(7, None, vec![slice(0, 10..13), slice(1, 0..2), slice(0, 13..14)])
 }
@@ -97,8 +103,8 @@ fn rebuilt_record_commits_like_the_original() {
     let origin = FramePart::from(&read).origin();
     let numbers: [u64; 3] = origin.into();
     let anew = Record::of(numbers.into(), read.partition().clone(), read.offset(), b"", b"").unwrap();
-    let claims = |record| Batch::from_records([record]).unwrap().claims();
-    assert_eq!(claims(&anew), claims(&read));
+    let fenced_offsets = |record| Batch::from_records([record]).unwrap().fenced_offsets();
+    assert_eq!(fenced_offsets(&anew), fenced_offsets(&read));
     assert_eq!(anew.consumer, read.consumer);
     assert!(FramePart::from(&anew).find(&read).is_none(), "it is in a frame of its own");
     let by_hand = Record::new(read.partition().clone(), read.offset(), b"", b"").unwrap();
@@ -113,7 +119,7 @@ fn frame_part_finds_later_records_of_its_frame() {
     let found: Vec<_> = (0..batch.len()).map(|i| part.find(&batch.get(i).unwrap())).collect();
     assert_eq!(found, [None, Some(0), Some(1), None, None, None]);
     let mut moved = batch.get(2).unwrap();
-    moved.slice.placed += 1;
+    moved.slice.seek_epoch += 1;
     assert_eq!(part.find(&moved), None, "a seek has come between");
 }
 
@@ -140,11 +146,11 @@ fn from_records_uses_oldest_epoch_and_rejects_mixed_consumers() {
     let whole = batch(&Arc::default());
     let records: Vec<_> = (0..6).map(|i| whole.get(i).unwrap()).collect();
     let again = Batch::from_records(&records).unwrap();
-    assert_eq!((again.claims(), again.slices.len()), (whole.claims(), 3));
+    assert_eq!((again.fenced_offsets(), again.slices.len()), (whole.fenced_offsets(), 3));
     let mut later = records[5].clone();
-    later.slice.fence = Fence(2);
+    later.slice.epoch = AssignmentEpoch(2);
     let mixed = Batch::from_records([&later, &records[0]]).unwrap();
-    assert_eq!(mixed.claims().into_values().collect::<Vec<_>>(), [(Fence(1), 14)]);
+    assert_eq!(mixed.fenced_offsets().into_values().collect::<Vec<_>>(), [(AssignmentEpoch(1), 14)]);
     let other = Record { consumer: 8, ..records[0].clone() };
     let error = Batch::from_records([&records[0], &other]).unwrap_err();
     assert!(error.kind() == ErrorKind::InvalidArgument && error.to_string().contains("several consumers"), "{error}");
@@ -188,13 +194,13 @@ fn packed_record_round_trips_with_its_epochs() {
     let whole = batch(&held);
     for record in [whole.get(1).unwrap(), whole.get(1).unwrap().detach(), whole.get(5).unwrap()] {
         let mut record = record;
-        (record.slice.fence, record.slice.placed) = (Fence(9), 4);
+        (record.slice.epoch, record.slice.seek_epoch) = (AssignmentEpoch(9), 4);
         let again = Record::unpack(&record.pack()).unwrap();
         assert_eq!(
             (again.partition(), again.offset(), again.value()),
             (record.partition(), record.offset(), record.value())
         );
-        assert_eq!((again.consumer, again.slice.fence, again.slice.placed), (7, Fence(9), 4));
+        assert_eq!((again.consumer, again.slice.epoch, again.slice.seek_epoch), (7, AssignmentEpoch(9), 4));
     }
     let packed = whole.get(0).unwrap().pack();
     for end in 0..packed.len() {
@@ -225,7 +231,7 @@ fn packed_batch_round_trips_with_its_group_metadata() {
             each.collect::<Vec<_>>()
         };
         assert_eq!(all(&again), all(&batch));
-        assert_eq!((again.claims(), again.consumer), (batch.claims(), batch.consumer));
+        assert_eq!((again.fenced_offsets(), again.consumer), (batch.fenced_offsets(), batch.consumer));
         assert_eq!(again.group_metadata(), batch.group_metadata());
     }
     let packed = whole.pack();

@@ -7,8 +7,8 @@ use std::time::Duration;
 use tokio::sync::oneshot;
 
 use super::{Consumer, deadline};
-use crate::batch::{BY_HAND, Batch, Fence, FramePart, Record};
-use crate::engine::Message;
+use crate::batch::{BY_HAND, Batch, FencedOffsets, FramePart, Record};
+use crate::engine::{CommitRequest, Message};
 use crate::error::{Error, ErrorKind, Result};
 use crate::types::{State, TopicPartition};
 
@@ -99,7 +99,7 @@ impl Consumer {
         timeout: Option<Duration>,
     ) -> Result<impl Future<Output = Result<()>> + Send + 'static + use<>> {
         let all = matches!(what, Commit::All);
-        self.queue_commit(self.claims(what)?, all, timeout)
+        self.queue_commit(self.fenced_offsets(what)?, all, timeout)
     }
 
     /// Commits all returned records except `undelivered`, which have not reached the application yet.
@@ -109,27 +109,32 @@ impl Consumer {
         timeout: Option<Duration>,
     ) -> Result<impl Future<Output = Result<()>> + Send + 'static + use<>> {
         self.check_can_commit()?;
-        self.queue_commit(self.0.shared.delivery.claim_all(undelivered)?, true, timeout)
+        self.queue_commit(self.0.shared.delivery.offsets.of_all(undelivered)?, true, timeout)
     }
 
     fn queue_commit(
         &self,
-        claims: BTreeMap<TopicPartition, (Fence, u64)>,
+        fenced_offsets: FencedOffsets,
         all: bool,
         timeout: Option<Duration>,
     ) -> Result<impl Future<Output = Result<()>> + Send + 'static + use<>> {
-        let (answer, receiver) = oneshot::channel();
-        let receiver = if claims.is_empty() {
-            let _ = answer.send(Ok(()));
+        let (responder, receiver) = oneshot::channel();
+        let receiver = if fenced_offsets.is_empty() {
+            let _ = responder.send(Ok(()));
             receiver
         } else {
-            self.0.shared.delivery.check_claims(&claims)?;
-            let message = Message::Commit { claims, all, deadline: deadline(timeout), answer };
+            self.0.shared.delivery.offsets.submit(&fenced_offsets)?;
+            let message = Message::Commit(CommitRequest {
+                offsets: fenced_offsets,
+                is_all: all,
+                deadline: deadline(timeout),
+                responder,
+            });
             self.send(message)?;
             receiver
         };
         let shared = Arc::clone(self.shared());
-        Ok(async move { receiver.await.unwrap_or_else(|_| Err(shared.delivery.ended())) })
+        Ok(async move { receiver.await.unwrap_or_else(|_| Err(shared.delivery.lifecycle.closed_error())) })
     }
 
     fn check_can_commit(&self) -> Result<()> {
@@ -137,17 +142,19 @@ impl Consumer {
         if matches!(self.state(), State::Closing | State::Closed) { Err(self.ended()) } else { Ok(()) }
     }
 
-    fn claims(&self, what: Commit<'_>) -> Result<BTreeMap<TopicPartition, (Fence, u64)>> {
+    fn fenced_offsets(&self, what: Commit<'_>) -> Result<FencedOffsets> {
         let delivery = &self.0.shared.delivery;
         self.check_can_commit()?;
         match what {
-            Commit::All => delivery.claim_all(&[]),
-            Commit::Offsets(offsets) => delivery.claim_offsets(offsets),
-            Commit::Batch(batch) => self.check_own_batch(batch).and_then(|()| delivery.claim_records(batch.slices())),
-            Commit::Record(record) => {
-                self.check_own(record.consumer).and_then(|()| delivery.claim_records(&[record.to_slice()]))
+            Commit::All => delivery.offsets.of_all(&[]),
+            Commit::Offsets(offsets) => delivery.offsets.of_explicit(offsets),
+            Commit::Batch(batch) => {
+                self.check_own_batch(batch).and_then(|()| delivery.offsets.of_records(batch.slices()))
             }
-            Commit::Records(records) => self.claims(Commit::Batch(&Batch::from_records(records)?)),
+            Commit::Record(record) => {
+                self.check_own(record.consumer).and_then(|()| delivery.offsets.of_records(&[record.to_slice()]))
+            }
+            Commit::Records(records) => self.fenced_offsets(Commit::Batch(&Batch::from_records(records)?)),
         }
     }
 
@@ -156,7 +163,7 @@ impl Consumer {
     }
 
     fn check_own(&self, consumer: u64) -> Result<()> {
-        if consumer == self.0.shared.delivery.identity {
+        if consumer == self.0.shared.delivery.consumer_id {
             return Ok(());
         }
         let message = match consumer {
@@ -179,7 +186,7 @@ impl Consumer {
     pub fn ack(&self, record: &Record) -> Result<()> {
         self.check_group("an acknowledgement")?;
         self.check_own(record.consumer)?;
-        self.0.shared.delivery.acknowledge(&[record.to_slice()])
+        self.0.shared.delivery.offsets.acknowledge(&[record.to_slice()])
     }
 
     /// Acknowledges every record of a batch. For a list of records, use [`Batch::from_records`].
@@ -189,7 +196,7 @@ impl Consumer {
     pub fn ack_batch(&self, batch: &Batch) -> Result<()> {
         self.check_group("an acknowledgement")?;
         self.check_own_batch(batch)?;
-        self.0.shared.delivery.acknowledge(batch.slices())
+        self.0.shared.delivery.offsets.acknowledge(batch.slices())
     }
 
     /// Reports that a record failed. That record and all later ones of its batch, in every partition, are delivered again.
@@ -203,7 +210,7 @@ impl Consumer {
     /// [`ErrorKind::Closed`].
     pub fn nack(&self, record: &Record) -> Result<()> {
         self.check_own(record.consumer)?;
-        self.0.shared.delivery.nack(&[record.to_slice()]).map(|rewound| self.refetch(rewound))
+        self.0.shared.delivery.redelivery.nack(&[record.to_slice()]).map(|rewound| self.refetch(rewound))
     }
 
     /// Like [`nack`](Self::nack) for each record, so a whole batch is delivered again.
@@ -212,13 +219,14 @@ impl Consumer {
     /// As for [`nack`](Self::nack).
     pub fn nack_batch(&self, batch: &Batch) -> Result<()> {
         self.check_own_batch(batch)?;
-        self.0.shared.delivery.nack(batch.slices()).map(|rewound| self.refetch(rewound))
+        self.0.shared.delivery.redelivery.nack(batch.slices()).map(|rewound| self.refetch(rewound))
     }
 
     /// Returns the records of a batch that can still be committed, because their partitions have not been revoked.
     pub fn owned(&self, batch: &Batch) -> Batch {
-        batch.filtered(|partition, fence| {
-            batch.consumer == self.0.shared.delivery.identity && self.0.shared.delivery.is_current(partition, fence)
+        batch.filtered(|partition, epoch| {
+            batch.consumer == self.0.shared.delivery.consumer_id
+                && self.0.shared.delivery.offsets.is_current(partition, epoch)
         })
     }
 }

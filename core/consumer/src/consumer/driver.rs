@@ -10,12 +10,14 @@ use std::time::Duration;
 
 use super::Consumer;
 use crate::batch::{Batch, Record};
-use crate::delivery::Polling;
+use crate::delivery::PollGuard;
 use crate::error::{Error, ErrorKind, Result};
 use crate::types::Iteration;
 
 pub use crate::batch::{FramePart, Origin, RecordLayout};
-pub use crate::delivery::{Changed, Iterating, Iterating as IteratorState, Telling, Telling as RebalanceEvent, WakeUp};
+pub use crate::delivery::{
+    Changed, IteratorState, IteratorState as Iterating, RebalanceEvent, RebalanceEvent as Telling, WakeUp,
+};
 pub use WaitGuard as Attending;
 pub use cursus_wire::batch::SMALLEST_RECORD;
 
@@ -87,30 +89,30 @@ impl Driver {
         let max = max_records.map_or(max, |wanted| wanted.min(max));
         self.0.start_nowait()?;
         self.restart_after_loop(None);
-        let polling = self.0.0.shared.delivery.begin_poll()?;
+        let polling = self.0.0.shared.delivery.polls.begin()?;
         Ok(Poll { consumer: self.0.clone(), max, _polling: polling })
     }
 
     /// Returns a future that completes when the result of a poll may have changed. Create it before checking for
     /// records, so that no change is missed.
     pub fn changed(&self) -> Changed {
-        self.0.0.shared.delivery.changed()
+        self.0.0.shared.delivery.lifecycle.changed()
     }
 
     /// Creates a [`WakeUp`] that invokes `call`, for event loops that cannot await a future.
     pub fn wake_up(&self, call: impl Fn() + Send + Sync + 'static) -> WakeUp {
-        self.0.0.shared.delivery.wake_up(call)
+        self.0.0.shared.delivery.notifications.wake_up(call)
     }
 
     /// Suspends the `max_poll_interval_ms` timer until the guard is dropped. Hold it while you wait for records.
     pub fn begin_wait(&self) -> WaitGuard {
-        WaitGuard(self.0.0.shared.delivery.attend())
+        WaitGuard(self.0.0.shared.delivery.polls.begin_wait())
     }
 
     /// Starts queueing assignment changes for [`next_rebalance`](Self::next_rebalance), to implement rebalance
     /// callbacks. No record is delivered while an event is pending.
     pub fn listen(&self) {
-        self.0.0.shared.delivery.listen();
+        self.0.0.shared.delivery.notifications.listen();
     }
 
     /// Returns the next assignment change since [`listen`](Self::listen), in order and one at a time.
@@ -119,7 +121,7 @@ impl Driver {
     /// Otherwise they are already lost. A new assignment is reported only after a poll has returned the rebalancing
     /// error for the previous one, or an iterator has moved past it.
     pub fn next_rebalance(&self) -> Option<RebalanceEvent> {
-        self.0.0.shared.delivery.next_rebalance()
+        self.0.0.shared.delivery.notifications.next_rebalance()
     }
 
     /// Returns an iterator's next record if one is buffered. With auto-commit, this marks the previous record as
@@ -130,7 +132,7 @@ impl Driver {
     /// As for [`Records::next`](crate::Records::next).
     pub fn try_next_record(&self, iteration: &IteratorState) -> Result<Iteration<Record>> {
         self.restart_after_loop(Some(iteration));
-        let found = self.0.rejoin_if_expired(self.0.0.shared.delivery.next_record(iteration));
+        let found = self.0.rejoin_if_expired(self.0.0.shared.delivery.polls.next_record(iteration));
         // A buffered record implies that the consumer has started, so the hot path skips this check.
         if !matches!(found, Ok(Iteration::Item(_))) {
             self.begin_iteration()?;
@@ -146,24 +148,24 @@ impl Driver {
     pub fn try_next_batch(&self, iteration: &IteratorState) -> Result<Iteration<Batch>> {
         self.begin_iteration()?;
         self.restart_after_loop(Some(iteration));
-        self.0.rejoin_if_expired(self.0.0.shared.delivery.next_batch(iteration, self.0.max_poll_records()))
+        self.0.rejoin_if_expired(self.0.0.shared.delivery.polls.next_batch(iteration, self.0.max_poll_records()))
     }
 
     /// Marks an iterator's last item as processed without dequeuing another. Call it before running a rebalance
     /// callback.
     pub fn advance(&self, iteration: &IteratorState) {
-        self.0.0.shared.delivery.go_on(iteration);
+        self.0.0.shared.delivery.polls.advance(iteration);
     }
 
     /// Reports that the application has left its loop. Unfinished records are delivered again;
     /// [`position`](Consumer::position), [`lag`](Consumer::lag) and [`Commit::All`](crate::Commit::All) treat them as
     /// unread.
     pub fn end_iteration(&self, iteration: &IteratorState) {
-        self.0.0.shared.delivery.leave(iteration);
+        self.0.0.shared.delivery.polls.end_iteration(iteration);
     }
 
     fn restart_after_loop(&self, iteration: Option<&IteratorState>) {
-        self.0.refetch(self.0.0.shared.delivery.restart_after_loop(iteration));
+        self.0.refetch(self.0.0.shared.delivery.redelivery.restart_after_loop(iteration));
     }
 
     /// Starts the consumer. A closed consumer ends the iteration normally, while a failed one returns its error.
@@ -177,7 +179,7 @@ impl Driver {
     /// Returns a batch to the buffer because an interrupt kept it from the application. Ignores records that are
     /// already requeued, belong to another consumer or were read before a seek.
     pub fn requeue(&self, batch: &Batch) {
-        self.0.0.shared.delivery.give_back(batch);
+        self.0.0.shared.delivery.polls.requeue(batch);
     }
 
     /// Like [`requeue`](Self::requeue), for one record.
@@ -204,7 +206,7 @@ impl Driver {
 pub struct Poll {
     consumer: Consumer,
     max: usize,
-    _polling: Polling,
+    _polling: PollGuard,
 }
 
 impl Poll {
@@ -214,7 +216,7 @@ impl Poll {
     ///
     /// As for [`Consumer::poll`].
     pub fn try_next(&self) -> Result<Option<Batch>> {
-        self.consumer.rejoin_if_expired(self.consumer.0.shared.delivery.take(self.max))
+        self.consumer.rejoin_if_expired(self.consumer.0.shared.delivery.polls.try_next(self.max))
     }
 }
 
@@ -225,7 +227,7 @@ impl fmt::Debug for Poll {
 }
 
 /// Suspends the `max_poll_interval_ms` timer until it is dropped. See [`Driver::begin_wait`].
-pub struct WaitGuard(#[allow(dead_code)] Polling);
+pub struct WaitGuard(#[allow(dead_code)] PollGuard);
 
 impl fmt::Debug for WaitGuard {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {

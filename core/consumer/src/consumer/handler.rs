@@ -9,7 +9,6 @@ use tokio::runtime::Handle;
 use super::Consumer;
 use super::workers::{Worker, WorkerEvent, Workers};
 use crate::batch::Record;
-use crate::delivery::Proof;
 use crate::engine::Message;
 use crate::error::{Error, ErrorKind, Result};
 use crate::types::TopicPartition;
@@ -152,7 +151,7 @@ impl Consumer {
 
     /// Rewinds each partition to its first unhandled record.
     fn rewind(&self) {
-        self.refetch(self.shared().delivery.rewind());
+        self.refetch(self.shared().delivery.handlers.rewind());
     }
 
     /// Dispatches buffered records to the workers, or waits for the next event.
@@ -164,12 +163,12 @@ impl Consumer {
         E: Send + 'static,
     {
         let delivery = &self.shared().delivery;
-        let _wait_guard = delivery.attend();
-        let changed = delivery.changed();
-        if let Some(batch) = self.rejoin_if_expired(delivery.take(self.max_poll_records()))? {
+        let _wait_guard = delivery.polls.begin_wait();
+        let changed = delivery.lifecycle.changed();
+        if let Some(batch) = self.rejoin_if_expired(delivery.polls.try_next(self.max_poll_records()))? {
             for slice in batch.slices() {
                 if workers.dispatch(batch.consumer, slice) {
-                    delivery.throttle(&slice.partition, slice.fence);
+                    delivery.handlers.throttle(&slice.partition, slice.epoch);
                 }
             }
             return Ok(None);
@@ -178,9 +177,9 @@ impl Consumer {
             biased;
             () = changed => {}
             Some(event) = workers.events.recv() => match event {
-                WorkerEvent::Handled(partition, fence) => {
-                    if workers.handled(&partition, fence) && delivery.unthrottle(&partition, fence) {
-                        self.send(Message::Moved { partition, fence })?;
+                WorkerEvent::Handled(partition, epoch) => {
+                    if workers.handled(&partition, epoch) && delivery.handlers.unthrottle(&partition, epoch) {
+                        self.send(Message::Moved(partition, epoch))?;
                     }
                 }
                 WorkerEvent::Failed { partition, offset, error } => {
@@ -198,11 +197,11 @@ impl Consumer {
 }
 
 /// Reserves the consumer for handlers. Dropping it rewinds each partition to its first unhandled record.
-struct HandlerModeGuard<'a>(&'a Consumer, Proof);
+struct HandlerModeGuard<'a>(&'a Consumer);
 
 impl<'a> HandlerModeGuard<'a> {
     fn begin(consumer: &'a Consumer) -> Result<Self> {
-        let handling = Self(consumer, consumer.shared().delivery.begin_handling()?);
+        let handling = consumer.shared().delivery.handlers.attach().map(|()| Self(consumer))?;
         consumer.rewind();
         Ok(handling)
     }
@@ -211,6 +210,6 @@ impl<'a> HandlerModeGuard<'a> {
 impl Drop for HandlerModeGuard<'_> {
     fn drop(&mut self) {
         self.0.rewind();
-        self.0.shared().delivery.end_handling(self.1);
+        self.0.shared().delivery.handlers.detach();
     }
 }

@@ -11,12 +11,12 @@ use tokio::time::{Instant, timeout_at};
 use tracing::Instrument;
 
 use crate::batch::check_offset;
-use crate::delivery::Rewound;
+use crate::delivery::Refetch;
 use crate::engine::{Engine, Message};
 use crate::error::{Error, ErrorKind, Result};
 use crate::settings::Settings;
-use crate::shared::{Environment, Shared};
 use crate::types::{State, TopicPartition, listed};
+use crate::{environment::Environment, shared::Shared};
 
 mod aliases;
 mod commit;
@@ -72,12 +72,12 @@ impl Consumer {
 
     /// Returns the lifecycle state.
     pub fn state(&self) -> State {
-        self.0.shared.delivery.state()
+        self.0.shared.delivery.lifecycle.state()
     }
 
     /// Returns the error that closed the consumer, if any.
     pub fn fatal_error(&self) -> Option<Error> {
-        self.0.shared.delivery.fatal()
+        self.0.shared.delivery.lifecycle.fatal()
     }
 
     /// Returns the consumer's settings.
@@ -120,7 +120,7 @@ impl Consumer {
         self.spawn_engine();
         match self.state() {
             State::New => {
-                self.0.shared.begin();
+                self.0.shared.on_start();
                 self.send(Message::Start)
             }
             State::Closing | State::Closed => Err(self.ended()),
@@ -170,7 +170,7 @@ impl Consumer {
         self.0.has_source.store(true, Ordering::Relaxed);
         self.start_nowait()?;
         // Stop delivering the previous assignment now, before the engine handles the message.
-        self.0.shared.settings.topic().into_iter().for_each(|topic| self.0.shared.delivery.end_fences_quietly(topic));
+        self.0.shared.settings.topic().into_iter().for_each(|topic| self.0.shared.delivery.assignment.clear(topic));
         self.send(Message::Assign(partitions))
     }
 
@@ -190,11 +190,11 @@ impl Consumer {
         let deadline = deadline(timeout);
         self.start_nowait()?;
         loop {
-            let changed = self.0.shared.delivery.changed();
-            if let Some(error) = self.0.shared.delivery.fatal() {
+            let changed = self.0.shared.delivery.lifecycle.changed();
+            if let Some(error) = self.0.shared.delivery.lifecycle.fatal() {
                 return Err(error);
             }
-            if let Some(error) = self.0.shared.delivery.take_raised() {
+            if let Some(error) = self.0.shared.delivery.polls.take_timeout() {
                 // The member left the group after a poll timeout. The application is active again, so rejoin.
                 return self.rejoin_if_expired(Err(error));
             }
@@ -214,15 +214,15 @@ impl Consumer {
             Some(time) if !time.is_zero() => format!("no assignment in {time:?}"),
             _ => "no assignment yet".to_owned(),
         };
-        let facts = self.0.shared.health.facts();
+        let status = self.0.shared.health.status();
         let brokers = self.0.shared.settings.brokers().join(", ");
-        match facts.troubles.values().next() {
-            Some(trouble) => {
-                let kind = if trouble.unreachable { ErrorKind::Unreachable } else { ErrorKind::TimedOut };
-                Error::new(kind, format!("{waited} from {brokers}: {}. Still trying", trouble.why))
+        match status.failures.values().next() {
+            Some(failure) => {
+                let kind = if failure.unreachable { ErrorKind::Unreachable } else { ErrorKind::TimedOut };
+                Error::new(kind, format!("{waited} from {brokers}: {}. Still trying", failure.reason))
             }
             // Only in a subscription group does a member wait for other members.
-            None if !facts.members.is_empty() && !self.0.shared.reads_one() => {
+            None if !status.members.is_empty() && !self.0.shared.is_single_topic() => {
                 let message = format!("{waited}: other members may not release their partitions until they poll again");
                 Error::new(ErrorKind::TimedOut, message)
             }
@@ -232,7 +232,7 @@ impl Consumer {
 
     /// Returns the error for calls on a closed or failed consumer.
     fn ended(&self) -> Error {
-        self.0.shared.delivery.ended()
+        self.0.shared.delivery.lifecycle.closed_error()
     }
 
     fn send(&self, message: Message) -> Result<()> {
@@ -241,16 +241,17 @@ impl Consumer {
 
     /// Restarts the fetchers of these partitions at their positions.
     #[inline]
-    fn refetch(&self, rewound: Rewound) {
-        for (partition, fence) in rewound {
+    fn refetch(&self, rewound: Refetch) {
+        for (partition, epoch) in rewound {
             // This fails only if the engine has ended, and then nothing needs to be fetched.
-            let _ = self.send(Message::Moved { partition, fence });
+            let _ = self.send(Message::Moved(partition, epoch));
         }
     }
 
     fn check_topic<'a>(&self, partitions: impl IntoIterator<Item = &'a TopicPartition>) -> Result<()> {
         let delivery = &self.0.shared.delivery;
-        let others: Vec<_> = partitions.into_iter().filter(|partition| !delivery.knows(&partition.topic)).collect();
+        let others: Vec<_> =
+            partitions.into_iter().filter(|partition| !delivery.subscription.ever_included(&partition.topic)).collect();
         if others.is_empty() {
             return Ok(());
         }
@@ -283,8 +284,8 @@ impl Consumer {
     pub fn seek(&self, partition: &TopicPartition, offset: u64) -> Result<()> {
         self.check_topic([partition])?;
         check_offset(offset)?;
-        let fence = self.0.shared.delivery.seek(partition, offset)?;
-        self.send(Message::Moved { partition: partition.clone(), fence })
+        let epoch = self.0.shared.delivery.flow.seek(partition, offset)?;
+        self.send(Message::Moved(partition.clone(), epoch))
     }
 
     /// Stops fetching and delivering these partitions until [`resume`](Self::resume) or a rebalance. Keep polling to
@@ -295,7 +296,7 @@ impl Consumer {
     /// As for [`seek`](Self::seek). After an error, no partition has changed.
     pub fn pause(&self, partitions: &[TopicPartition]) -> Result<()> {
         self.check_topic(partitions)?;
-        self.0.shared.delivery.pause(partitions)
+        self.0.shared.delivery.flow.pause(partitions)
     }
 
     /// Resumes [paused](Self::pause) partitions. It has no effect on the others.
@@ -305,8 +306,8 @@ impl Consumer {
     /// As for [`seek`](Self::seek). After an error, no partition has changed.
     pub fn resume(&self, partitions: &[TopicPartition]) -> Result<()> {
         self.check_topic(partitions)?;
-        for (partition, fence) in self.0.shared.delivery.resume(partitions)? {
-            self.send(Message::Moved { partition, fence })?;
+        for (partition, epoch) in self.0.shared.delivery.flow.resume(partitions)? {
+            self.send(Message::Moved(partition, epoch))?;
         }
         Ok(())
     }
@@ -326,9 +327,9 @@ impl Consumer {
         self.begin_close(deadline);
         self.until_closed().await;
         // Handlers are cancelled at their next await. The deadline bounds the wait for one that never yields.
-        while self.0.shared.delivery.is_handling() {
-            let changed = self.0.shared.delivery.changed();
-            if !self.0.shared.delivery.is_handling() || timeout_at(deadline, changed).await.is_err() {
+        while self.0.shared.delivery.handlers.are_attached() {
+            let changed = self.0.shared.delivery.lifecycle.changed();
+            if !self.0.shared.delivery.handlers.are_attached() || timeout_at(deadline, changed).await.is_err() {
                 break;
             }
         }
@@ -337,7 +338,7 @@ impl Consumer {
     /// Waits until the consumer is closed, without initiating the close.
     async fn until_closed(&self) {
         loop {
-            let changed = self.0.shared.delivery.changed();
+            let changed = self.0.shared.delivery.lifecycle.changed();
             if self.state() == State::Closed {
                 return;
             }
@@ -348,12 +349,12 @@ impl Consumer {
     fn begin_close(&self, deadline: Instant) {
         let never_started = self.0.idle.lock().unwrap_or_else(PoisonError::into_inner).take().is_some();
         if never_started {
-            self.0.shared.delivery.enter(State::Closed);
+            self.0.shared.delivery.lifecycle.enter(State::Closed);
         } else {
             // End waiting polls now, before the engine handles the message.
-            self.0.shared.delivery.enter(State::Closing);
-            if self.0.messages.send(Message::Close { deadline }).is_err() {
-                self.0.shared.delivery.enter(State::Closed);
+            self.0.shared.delivery.lifecycle.enter(State::Closing);
+            if self.0.messages.send(Message::Close(deadline)).is_err() {
+                self.0.shared.delivery.lifecycle.enter(State::Closed);
             }
         }
     }
@@ -364,10 +365,10 @@ struct EngineExitGuard(Arc<Shared>);
 
 impl Drop for EngineExitGuard {
     fn drop(&mut self) {
-        if self.0.delivery.state() != State::Closed {
+        if self.0.delivery.lifecycle.state() != State::Closed {
             let message = "the engine ended without being closed: its runtime was shut down, or it panicked";
-            self.0.delivery.fail(Error::new(ErrorKind::Internal, message));
-            self.0.delivery.enter(State::Closed);
+            self.0.delivery.lifecycle.fail(Error::new(ErrorKind::Internal, message));
+            self.0.delivery.lifecycle.enter(State::Closed);
         }
     }
 }

@@ -124,7 +124,7 @@ pub struct Records {
 
 impl Drop for Records {
     fn drop(&mut self) {
-        self.consumer.0.shared.delivery.leave(&self.iteration);
+        self.consumer.0.shared.delivery.polls.end_iteration(&self.iteration);
     }
 }
 
@@ -152,7 +152,7 @@ pub struct Batches {
 
 impl Drop for Batches {
     fn drop(&mut self) {
-        self.consumer.0.shared.delivery.leave(&self.iteration);
+        self.consumer.0.shared.delivery.polls.end_iteration(&self.iteration);
     }
 }
 

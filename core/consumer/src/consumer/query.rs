@@ -8,22 +8,23 @@ use tokio::sync::oneshot;
 use tokio::time::{Instant, timeout_at};
 
 use super::{Consumer, deadline};
-use crate::delivery::Owned;
-use crate::engine::{Answer, Message, Position, Question};
+use crate::delivery::PartitionSnapshot;
+use crate::engine::{Message, Query, Responder};
 use crate::error::{Error, ErrorKind, Result};
-use crate::health::Part;
+use crate::health::Operation;
+use crate::offsets::Position;
 use crate::statistics::{PartitionStatistics, Statistics};
 use crate::types::{GroupDescription, LogBounds, State, TopicPartition};
 
 impl Consumer {
     /// Returns the partitions currently assigned to this consumer.
     pub fn assignment(&self) -> Vec<TopicPartition> {
-        self.0.shared.delivery.assignment().into_keys().collect()
+        self.0.shared.delivery.assignment.active().into_keys().collect()
     }
 
     /// Returns the paused partitions.
     pub fn paused(&self) -> Vec<TopicPartition> {
-        self.0.shared.delivery.paused()
+        self.0.shared.delivery.flow.paused()
     }
 
     /// Returns the group, member id and generation, for a transaction that commits offsets for this consumer. Prefer
@@ -44,12 +45,12 @@ impl Consumer {
             );
             return Err(Error::new(ErrorKind::InvalidState, message));
         }
-        if let Some(member) = self.0.shared.delivery.member() {
+        if let Some(member) = self.0.shared.delivery.assignment.member() {
             return Ok((*member).clone());
         }
         Err(match self.state() {
             State::Closing | State::Closed => self.ended(),
-            State::Rebalancing if self.0.shared.delivery.local_generation() > 0 => {
+            State::Rebalancing if self.0.shared.delivery.assignment.local_generation() > 0 => {
                 Error::rebalancing("group metadata is unavailable during a rebalance: poll again", vec![], vec![])
             }
             _ => Error::new(ErrorKind::InvalidState, "there is no assignment yet: call start or poll first"),
@@ -58,7 +59,7 @@ impl Consumer {
 
     /// Returns the next offset that poll will return from a partition, or `None` if the partition is not assigned.
     pub fn position(&self, partition: &TopicPartition) -> Option<u64> {
-        self.0.shared.delivery.partition(partition).filter(|owned| !owned.revoking).map(|owned| owned.position)
+        self.0.shared.delivery.assignment.get(partition).filter(|owned| !owned.revoking).map(|owned| owned.position)
     }
 
     /// Fetches the group's committed offset for a partition from the coordinator. Returns `None` if there is none. With
@@ -71,8 +72,8 @@ impl Consumer {
     pub async fn committed(&self, partition: &TopicPartition, timeout: Option<Duration>) -> Result<Option<u64>> {
         self.check_group("a committed offset")?;
         self.check_topic([partition])?;
-        let ask = |answer| Question::Committed { partition: partition.clone(), answer };
-        self.query(ask, timeout, &format!("the coordinator did not return the offset of {partition}")).await
+        let query = |responder| Query::Committed(partition.clone(), responder);
+        self.query(query, timeout, &format!("the coordinator did not return the offset of {partition}")).await
     }
 
     /// Fetches the earliest retained offset of each partition from its leader. Partitions that do not exist are
@@ -109,8 +110,8 @@ impl Consumer {
     /// # Errors
     /// [`ErrorKind::Broker`] if the topic does not exist; [`ErrorKind::TimedOut`]; [`ErrorKind::Closed`].
     pub async fn partitions_for(&self, topic: &Topic, timeout: Option<Duration>) -> Result<Vec<TopicPartition>> {
-        let ask = |answer| Question::Partitions { topic: topic.clone(), answer };
-        self.query(ask, timeout, &format!("no broker listed the partitions of {topic}")).await
+        let query = |responder| Query::Partitions(topic.clone(), responder);
+        self.query(query, timeout, &format!("no broker listed the partitions of {topic}")).await
     }
 
     pub(super) async fn bounds(
@@ -121,8 +122,8 @@ impl Consumer {
     ) -> Result<BTreeMap<TopicPartition, u64>> {
         self.check_topic(partitions)?;
         let partitions = partitions.iter().cloned().collect();
-        let ask = |answer| Question::Bounds { partitions, answer };
-        let found = self.query(ask, timeout, "the leaders did not return their start and end offsets").await?;
+        let query = |responder| Query::Bounds(partitions, responder);
+        let found = self.query(query, timeout, "the leaders did not return their start and end offsets").await?;
         Ok(found.into_iter().map(|(partition, bounds)| (partition, bound(bounds))).collect())
     }
 
@@ -136,11 +137,11 @@ impl Consumer {
     ///
     /// [`ErrorKind::TimedOut`]; [`ErrorKind::Closed`].
     pub async fn lag(&self, timeout: Option<Duration>) -> Result<BTreeMap<TopicPartition, u64>> {
-        let owned = self.0.shared.delivery.assignment();
-        let position = |owned: Owned| Position { offset: owned.position, more: owned.buffered > 0 };
+        let owned = self.0.shared.delivery.assignment.active();
+        let position = |owned: PartitionSnapshot| Position { offset: owned.position, more: owned.buffered > 0 };
         let positions = owned.into_iter().map(|(partition, owned)| (partition, position(owned))).collect();
-        let ask = |answer| Question::Lag { positions, answer };
-        self.query(ask, timeout, "the leaders did not return their end offsets").await
+        let query = |responder| Query::Lag(positions, responder);
+        self.query(query, timeout, "the leaders did not return their end offsets").await
     }
 
     /// Fetches the group's members, assignments, committed offsets and lag. A timeout of `None` waits indefinitely.
@@ -150,20 +151,26 @@ impl Consumer {
     /// [`ErrorKind::InvalidState`] without a group; [`ErrorKind::TimedOut`]; [`ErrorKind::Closed`].
     pub async fn describe_group(&self, timeout: Option<Duration>) -> Result<GroupDescription> {
         self.check_group("a group description")?;
-        let ask = |answer| Question::Group { answer };
-        self.query(ask, timeout, "the coordinator did not describe the group").await
+        let query = |responder| Query::Group(responder);
+        self.query(query, timeout, "the coordinator did not describe the group").await
     }
 
     fn query_timeout(&self, timeout_message: &str) -> Error {
-        let why =
-            self.0.shared.health.facts().troubles.get(&Part::Question).map(|trouble| format!(": {}", trouble.why));
+        let why = self
+            .0
+            .shared
+            .health
+            .status()
+            .failures
+            .get(&Operation::Query)
+            .map(|failure| format!(": {}", failure.reason));
         Error::new(ErrorKind::TimedOut, format!("{timeout_message} in time{}", why.unwrap_or_default()))
     }
 
     /// Sends a query to the engine and waits for the result.
     async fn query<T>(
         &self,
-        ask: impl FnOnce(Answer<T>) -> Question,
+        query: impl FnOnce(Responder<T>) -> Query,
         timeout: Option<Duration>,
         timeout_message: &str,
     ) -> Result<T> {
@@ -171,22 +178,22 @@ impl Consumer {
             return Err(self.ended());
         }
         self.spawn_engine();
-        let (answer, receiver) = oneshot::channel();
-        self.send(Message::Ask(ask(answer)))?;
-        let answer = match deadline(timeout) {
+        let (responder, receiver) = oneshot::channel();
+        self.send(Message::Query(query(responder)))?;
+        let responder = match deadline(timeout) {
             Some(deadline) => timeout_at(deadline, receiver).await.map_err(|_| self.query_timeout(timeout_message))?,
             None => receiver.await,
         };
-        answer.unwrap_or_else(|_| Err(self.ended()))
+        responder.unwrap_or_else(|_| Err(self.ended()))
     }
 
     /// Returns a snapshot of the consumer's statistics.
     pub fn statistics(&self) -> Statistics {
         let delivery = &self.0.shared.delivery;
-        let (counts, facts) = (delivery.counts(), self.0.shared.health.facts().clone());
-        let unacknowledged = delivery.unacknowledged();
-        let partition = |(partition, owned): (TopicPartition, Owned)| {
-            let leader = facts.leaders.get(&partition).cloned();
+        let (counts, status) = (delivery.intake.counts(), self.0.shared.health.status().clone());
+        let unacknowledged = delivery.offsets.unacknowledged();
+        let partition = |(partition, owned): (TopicPartition, PartitionSnapshot)| {
+            let leader = status.leaders.get(&partition).cloned();
             let unacknowledged_offset = unacknowledged.get(&partition).map(|(offset, _)| *offset);
             (
                 partition,
@@ -201,33 +208,33 @@ impl Consumer {
             )
         };
         let age = |since: Instant| since.elapsed().as_secs_f64();
-        let away = facts.troubles.iter().filter(|(part, _)| matches!(part, Part::Coordinator(_)));
-        let unreachable = away.filter_map(|(_, trouble)| trouble.away_since).map(age).reduce(f64::max);
-        let failing = facts.troubles.values().map(|trouble| age(trouble.since)).reduce(f64::max);
+        let away = status.failures.iter().filter(|(part, _)| matches!(part, Operation::Coordinator(_)));
+        let unreachable = away.filter_map(|(_, failure)| failure.unreachable_since).map(age).reduce(f64::max);
+        let failing = status.failures.values().map(|failure| age(failure.since)).reduce(f64::max);
         // A consumer in several groups has no single member id.
-        let member = only_value(&facts.members);
+        let member = only_value(&status.members);
         Statistics {
             state: self.state(),
             member: member.map(|(member, _)| member.clone()),
             generation: member.map(|(_, generation)| *generation),
-            local_generation: delivery.local_generation(),
-            coordinator: only_value(&facts.coordinators).cloned(),
+            local_generation: delivery.assignment.local_generation(),
+            coordinator: only_value(&status.coordinators).cloned(),
             coordinator_unreachable_seconds: unreachable,
-            partitions: delivery.assignment().into_iter().map(partition).collect(),
-            rebalances: facts.rebalances,
-            reconnects: facts.reconnects,
-            corrupt_frames: facts.corrupt_frames,
+            partitions: delivery.assignment.active().into_iter().map(partition).collect(),
+            rebalances: status.rebalances,
+            reconnects: status.reconnects,
+            corrupt_frames: status.corrupt_frames,
             records: counts.records,
             dropped_records: counts.dropped,
             skipped_offsets: counts.skipped,
-            commits: facts.commits,
-            overtaken_commits: facts.overtaken_commits,
-            buffered_bytes: delivery.buffered(),
-            held_bytes: delivery.held(),
-            last_error: self.fatal_error().map(|error| error.to_string()).or_else(|| facts.last_error.clone()),
+            commits: status.commits,
+            overtaken_commits: status.overtaken_commits,
+            buffered_bytes: counts.buffered_bytes,
+            held_bytes: counts.held_bytes,
+            last_error: self.fatal_error().map(|error| error.to_string()).or_else(|| status.last_error.clone()),
             failing_seconds: failing,
-            given_up: facts.given_up,
-            wire_version: facts.wire_version.map(u64::from),
+            given_up: status.given_up,
+            wire_version: status.wire_version.map(u64::from),
             oldest_unacknowledged_seconds: unacknowledged.values().map(|(_, age)| age.as_secs_f64()).reduce(f64::max),
         }
     }

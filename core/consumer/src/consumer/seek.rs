@@ -45,7 +45,7 @@ impl Consumer {
         let partitions = partitions.map_or_else(|| self.assignment(), <[_]>::to_vec);
         let remaining = timeout.map(|timeout| timeout.saturating_sub(started.elapsed()));
         let offsets = self.bounds(&partitions, remaining, bound).await?;
-        self.shared().delivery.check_seekable(&partitions)?;
+        self.shared().delivery.flow.check_seekable(&partitions)?;
         let unknown: Vec<_> = partitions.iter().filter(|partition| !offsets.contains_key(partition)).collect();
         if !unknown.is_empty() {
             let message =

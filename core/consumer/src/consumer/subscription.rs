@@ -42,7 +42,7 @@ impl Consumer {
         }
         self.0.shared.check_topics(topics.first().filter(|_| topics.len() == 1))?;
         topics.iter().try_for_each(|topic| settings.group_of(topic).map(drop))?;
-        self.0.shared.delivery.subscribe(&topics);
+        self.0.shared.delivery.subscription.set(&topics);
         self.subscribed()
     }
 
@@ -65,7 +65,7 @@ impl Consumer {
         };
         let pattern = Pattern::new(pattern).map_err(invalid)?;
         self.0.shared.check_topics(None)?;
-        self.0.shared.delivery.subscribe_pattern(pattern);
+        self.0.shared.delivery.subscription.set_pattern(pattern);
         self.subscribed()
     }
 
@@ -76,7 +76,7 @@ impl Consumer {
 
     /// Like [`subscription`](Self::subscription), but returns [`Topic`] values.
     pub fn topics(&self) -> Vec<Topic> {
-        self.0.shared.delivery.subscription().into_iter().collect()
+        self.0.shared.delivery.subscription.topics().into_iter().collect()
     }
 
     fn subscribed(&self) -> Result<()> {

@@ -12,7 +12,7 @@ use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
 use super::Consumer;
-use crate::batch::{Fence, Record, Slice};
+use crate::batch::{AssignmentEpoch, Record, Slice};
 use crate::shared::Shared;
 use crate::types::{State, TopicPartition};
 
@@ -20,7 +20,7 @@ use crate::types::{State, TopicPartition};
 pub type Worker = Pin<Box<dyn Future<Output = ()> + Send>>;
 
 pub(super) enum WorkerEvent<E> {
-    Handled(TopicPartition, Fence),
+    Handled(TopicPartition, AssignmentEpoch),
     Failed {
         partition: TopicPartition,
         offset: u64,
@@ -47,7 +47,7 @@ pub(super) struct Workers<S, H, E> {
 
 /// The dispatcher's handle to one partition's worker.
 struct WorkerHandle {
-    fence: Fence,
+    epoch: AssignmentEpoch,
     records: mpsc::UnboundedSender<(u64, Slice)>,
     /// The number of records dispatched but not yet handled.
     pending: usize,
@@ -84,9 +84,9 @@ where
 
     /// Queues records for their partition's worker. Returns true if the partition must now be throttled.
     pub(super) fn dispatch(&mut self, consumer: u64, slice: &Slice) -> bool {
-        let fresh = |worker: &WorkerHandle| worker.fence == slice.fence;
+        let fresh = |worker: &WorkerHandle| worker.epoch == slice.epoch;
         if !self.by_partition.get(&slice.partition).is_some_and(fresh) {
-            let worker = self.spawn_worker(slice.fence);
+            let worker = self.spawn_worker(slice.epoch);
             self.by_partition.insert(slice.partition.clone(), worker);
         }
         let Some(worker) = self.by_partition.get_mut(&slice.partition) else { return false };
@@ -98,7 +98,7 @@ where
         throttle
     }
 
-    fn spawn_worker(&mut self, fence: Fence) -> WorkerHandle {
+    fn spawn_worker(&mut self, epoch: AssignmentEpoch) -> WorkerHandle {
         let (records, incoming) = mpsc::unbounded_channel();
         let (shared, handler) = (Arc::clone(&self.shared), Arc::clone(&self.handler));
         let work = work(shared, handler, incoming, self.stop.clone(), self.event_sender.clone());
@@ -118,12 +118,12 @@ where
             }
         };
         (self.spawn)(Box::pin(self.tasks.track_future(task.track_future(worker))));
-        WorkerHandle { fence, records, pending: 0, paused: false, cancel, task }
+        WorkerHandle { epoch, records, pending: 0, paused: false, cancel, task }
     }
 
     /// Counts a handled record. Returns true if the partition no longer needs to be throttled.
-    pub(super) fn handled(&mut self, partition: &TopicPartition, fence: Fence) -> bool {
-        let Some(worker) = self.by_partition.get_mut(partition).filter(|worker| worker.fence == fence) else {
+    pub(super) fn handled(&mut self, partition: &TopicPartition, epoch: AssignmentEpoch) -> bool {
+        let Some(worker) = self.by_partition.get_mut(partition).filter(|worker| worker.epoch == epoch) else {
             return false;
         };
         worker.pending -= 1;
@@ -138,12 +138,12 @@ where
         // Close the channels so that idle workers exit.
         self.by_partition.values_mut().for_each(|worker| worker.records = mpsc::unbounded_channel().0);
         while !self.tasks.is_empty() {
-            let changed = self.shared.delivery.changed();
+            let changed = self.shared.delivery.lifecycle.changed();
             if matches!(consumer.state(), State::Closing | State::Closed) {
                 break;
             }
             let ended = |(partition, worker): (&TopicPartition, &WorkerHandle)| {
-                (!self.shared.delivery.is_current(partition, worker.fence)).then(|| partition.clone())
+                (!self.shared.delivery.offsets.is_current(partition, worker.epoch)).then(|| partition.clone())
             };
             let ended: Vec<_> = self.by_partition.iter().filter_map(ended).collect();
             self.cancel_partitions(&ended).await;
@@ -215,21 +215,21 @@ async fn work<H, F, E>(
             }
             let Some(handling) = HandlerCall::begin(&shared, &slice) else {
                 // A seek has made this record obsolete.
-                let _ = event_sender.send(WorkerEvent::Handled(partition, slice.fence));
+                let _ = event_sender.send(WorkerEvent::Handled(partition, slice.epoch));
                 continue;
             };
             if let Err(error) = handler(record.clone()).await {
                 let _ = event_sender.send(WorkerEvent::Failed { partition, offset, error });
                 return;
             }
-            let still_assigned = shared.delivery.finish(&record);
+            let still_assigned = shared.delivery.handlers.complete(&record);
             // Drop the guard only after storing the offset: a revocation waits for the guard and then commits.
             drop(handling);
             if !still_assigned {
                 // The partition was revoked. The dispatcher learns that on its next dequeue.
                 return;
             }
-            let _ = event_sender.send(WorkerEvent::Handled(partition, slice.fence));
+            let _ = event_sender.send(WorkerEvent::Handled(partition, slice.epoch));
         }
     }
 }
@@ -243,12 +243,12 @@ struct HandlerCall<'a> {
 impl<'a> HandlerCall<'a> {
     /// Returns `None` if the records are obsolete and must be skipped.
     fn begin(shared: &'a Shared, slice: &'a Slice) -> Option<Self> {
-        shared.delivery.handle(slice).then(|| Self { shared, slice })
+        shared.delivery.handlers.begin_call(slice).then(|| Self { shared, slice })
     }
 }
 
 impl Drop for HandlerCall<'_> {
     fn drop(&mut self) {
-        self.shared.delivery.handled(&self.slice.partition, self.slice.fence);
+        self.shared.delivery.handlers.end_call(&self.slice.partition, self.slice.epoch);
     }
 }

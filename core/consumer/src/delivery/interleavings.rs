@@ -1,32 +1,30 @@
-//! The queue between threads: every order in which the engine, a reader, a polling thread and the application can come to it.
+//! Runs every interleaving of calls by the engine, fetchers and the application.
 //!
-//! Each call here is one critical section of one lock, after which at most waiters are woken, and the crate has no unsafe code.
-//! So threads can only meet between calls, and all that they can do to each other is an order of calls: those are taken one by
-//! one, without threads. What a waiting poll would miss is asked of its own future. Whether each call still is one critical
-//! section no order shows; the last test looks for that with threads, and finds it by chance.
+//! Each call is one critical section, so every possible race is an order of calls, and can be replayed without threads.
+//! The last test uses real threads to check that assumption.
 
 use std::pin::Pin;
-use std::sync::atomic::AtomicBool;
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
 use futures_util::FutureExt;
 
-use super::queue::share;
+use super::state::buffer::share;
 use super::tests::{delivery, install, topic, tp};
 use super::*;
-use crate::batch::Fence;
+use crate::batch::AssignmentEpoch;
 use crate::batch::tests::frame;
 use crate::error::ErrorKind;
 
 /// One call of one of the threads.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Call {
-    /// The reader of this number is started: with fence, turn and offset as they are then.
+    /// Starts this fetcher with the partition's current epochs and offset.
     Start(usize),
     Reserve(usize),
     Push(usize),
-    /// The reader is cancelled, whatever it has or waits for.
-    GiveUp(usize),
-    EndFences,
+    /// Cancels the fetcher, including its reservation.
+    Cancel(usize),
+    LoseAssignment,
     Install,
     Seal,
     BeginPoll,
@@ -39,36 +37,35 @@ enum Call {
     Commit,
 }
 
-const READER: &[Call] = &[Call::Start(0), Call::Reserve(0), Call::Push(0), Call::Reserve(0), Call::Push(0)];
+const FETCHER: &[Call] = &[Call::Start(0), Call::Reserve(0), Call::Push(0), Call::Reserve(0), Call::Push(0)];
 const POLLER: &[Call] = &[Call::BeginPoll, Call::Take, Call::EndPoll, Call::BeginPoll, Call::Take];
 
 const ESTIMATE: u64 = 100;
 const AMPLE: u64 = 1 << 20;
 
-type Reservation<'a> = Pin<Box<dyn Future<Output = Result<Room, Stale>> + 'a>>;
+type PendingReservation<'a> = Pin<Box<dyn Future<Output = Result<Reservation, Stale>> + 'a>>;
 
 #[derive(Default)]
-struct Reader<'a> {
-    under: Option<Owned>,
-    room: Option<Room>,
-    waits: Option<Reservation<'a>>,
+struct Fetcher<'a> {
+    state: Option<PartitionSnapshot>,
+    reservation: Option<Reservation>,
+    waits: Option<PendingReservation<'a>>,
 }
 
-impl Reader<'_> {
-    /// Takes the room that it waited for, if it is there by now.
-    fn look(&mut self) {
+impl Fetcher<'_> {
+    fn poll_reservation(&mut self) {
         if let Some(reserved) = self.waits.as_mut().and_then(FutureExt::now_or_never) {
             self.waits = None;
-            self.room = reserved.ok();
+            self.reservation = reserved.ok();
         }
     }
 }
 
-/// What must be true of the queue, as far as the calls so far say.
+/// The model of the delivery state after the calls so far.
 struct Expected {
-    /// The next offset to be delivered; nothing is assigned where there is none.
+    /// The next offset to deliver, or `None` without an assignment.
     next: Option<u64>,
-    untold: bool,
+    unreported: bool,
     sealed: bool,
     paused: bool,
 }
@@ -77,40 +74,43 @@ struct Expected {
 fn run(order: &[Call], max_buffered: u64) {
     let delivery = delivery(max_buffered, true);
     install(&delivery, &[(0, 0)]);
-    delivery.enter(State::Running);
-    let mut expected = Expected { next: Some(0), untold: false, sealed: false, paused: false };
-    let mut readers = [Reader::default(), Reader::default()];
+    delivery.lifecycle.enter(State::Running);
+    let mut expected = Expected { next: Some(0), unreported: false, sealed: false, paused: false };
+    let mut fetchers = [Fetcher::default(), Fetcher::default()];
     let (mut poll, mut waiting, mut taken) = (None, None, None);
     for call in order {
         match *call {
-            Call::Start(number) => readers[number].under = delivery.partition(&tp(0)),
+            Call::Start(number) => fetchers[number].state = delivery.assignment.get(&tp(0)),
             Call::Reserve(number) => {
-                let reader = &mut readers[number];
-                let Some(under) = reader.under else { continue };
+                let fetcher = &mut fetchers[number];
+                let Some(state) = fetcher.state else { continue };
                 let delivery = &delivery;
-                reader.waits =
-                    Some(Box::pin(async move { delivery.reserve(&tp(0), under.fence, under.turn, ESTIMATE).await }));
-                reader.look();
+                fetcher.waits = Some(Box::pin(async move {
+                    delivery.intake.reserve(&tp(0), state.epoch, state.fetch_epoch, ESTIMATE).await
+                }));
+                fetcher.poll_reservation();
             }
-            Call::GiveUp(number) => readers[number] = Reader::default(),
+            Call::Cancel(number) => fetchers[number] = Fetcher::default(),
             Call::Push(number) => {
-                let reader = &mut readers[number];
-                reader.look();
-                let (Some(under), Some(room)) = (reader.under, reader.room.take()) else { continue };
-                let batch = frame("t", 0, under.fetched..under.fetched + 2);
-                let current =
-                    delivery.partition(&tp(0)).is_some_and(|now| (now.fence, now.turn) == (under.fence, under.turn));
-                let pushed = delivery.push(&tp(0), under.fence, under.turn, batch, room);
-                assert_eq!(pushed.is_ok(), current && !expected.sealed, "what is stale is refused, and nothing else");
-                reader.under = pushed.ok().map(|fetched| Owned { fetched, ..under });
+                let fetcher = &mut fetchers[number];
+                fetcher.poll_reservation();
+                let (Some(state), Some(reservation)) = (fetcher.state, fetcher.reservation.take()) else { continue };
+                let batch = frame("t", 0, state.fetched..state.fetched + 2);
+                let current = delivery
+                    .assignment
+                    .get(&tp(0))
+                    .is_some_and(|now| (now.epoch, now.fetch_epoch) == (state.epoch, state.fetch_epoch));
+                let pushed = delivery.intake.push(&tp(0), state.epoch, state.fetch_epoch, batch, reservation);
+                assert_eq!(pushed.is_ok(), current && !expected.sealed, "exactly the stale pushes fail");
+                fetcher.state = pushed.ok().map(|fetched| PartitionSnapshot { fetched, ..state });
             }
-            Call::EndFences => {
-                let carried = delivery.end_fences(Some(&topic()));
+            Call::LoseAssignment => {
+                let carried = delivery.assignment.lose(Some(&topic()));
                 assert!(
                     carried.values().all(|offset| Some(*offset) <= expected.next),
                     "carried beyond what was delivered"
                 );
-                expected.untold |= expected.next.take().is_some();
+                expected.unreported |= expected.next.take().is_some();
                 expected.paused = false;
             }
             Call::Install => {
@@ -118,21 +118,21 @@ fn run(order: &[Call], max_buffered: u64) {
                 expected.next = (!expected.sealed).then_some(50).or(expected.next);
             }
             Call::Seal => {
-                delivery.seal();
+                delivery.lifecycle.seal();
                 expected.sealed = true;
             }
             Call::BeginPoll => {
-                poll = delivery.begin_poll().ok();
+                poll = delivery.polls.begin().ok();
                 assert_eq!(poll.is_none(), expected.sealed);
             }
             Call::Take => {
-                let changed = delivery.changed();
-                match delivery.take(100) {
+                let changed = delivery.lifecycle.changed();
+                match delivery.polls.try_next(100) {
                     Ok(Some(batch)) => {
-                        assert!(!expected.sealed && !expected.untold && !expected.paused);
+                        assert!(!expected.sealed && !expected.unreported && !expected.paused);
                         assert!(
-                            delivery.check_claims(&batch.claims()).is_ok(),
-                            "delivered under a fence that has ended"
+                            delivery.offsets.submit(&batch.fenced_offsets()).is_ok(),
+                            "delivered from an ended assignment"
                         );
                         for record in batch.iter() {
                             assert_eq!(Some(record.offset()), expected.next, "each record once, in order");
@@ -144,72 +144,80 @@ fn run(order: &[Call], max_buffered: u64) {
                     Err(error) => {
                         let kind = if expected.sealed { ErrorKind::Closed } else { ErrorKind::Rebalancing };
                         assert_eq!(error.kind(), kind);
-                        assert!(expected.sealed || expected.untold, "a rebalance that is told twice");
-                        expected.untold = false;
+                        assert!(expected.sealed || expected.unreported, "a rebalance was reported twice");
+                        expected.unreported = false;
                         waiting = None;
                     }
                 }
             }
             Call::EndPoll => drop(poll.take()),
             Call::Seek(offset) => {
-                if delivery.seek(&tp(0), offset).is_ok() {
+                if delivery.flow.seek(&tp(0), offset).is_ok() {
                     expected.next = Some(offset);
                 }
             }
-            Call::Pause => expected.paused |= delivery.pause(&[tp(0)]).is_ok(),
-            Call::Resume => expected.paused &= delivery.resume(&[tp(0)]).is_err(),
+            Call::Pause => expected.paused |= delivery.flow.pause(&[tp(0)]).is_ok(),
+            Call::Resume => expected.paused &= delivery.flow.resume(&[tp(0)]).is_err(),
             Call::Commit => {
                 if let Some((batch, _)) = &taken {
-                    let current =
-                        batch.claims().iter().all(|(partition, (fence, _))| delivery.is_current(partition, *fence));
-                    assert_eq!(delivery.check_claims(&batch.claims()).is_ok(), current);
+                    let current = batch
+                        .fenced_offsets()
+                        .iter()
+                        .all(|(partition, (epoch, _))| delivery.offsets.is_current(partition, *epoch));
+                    assert_eq!(delivery.offsets.submit(&batch.fenced_offsets()).is_ok(), current);
                 }
             }
         }
-        check_accounts(&delivery, &readers);
+        check_accounts(&delivery, &fetchers);
     }
     if let Some(changed) = waiting {
         let woken = changed.now_or_never().is_some();
-        assert!(woken || matches!(delivery.take(1), Ok(None)), "a poll sleeps while there is something for it");
+        assert!(
+            woken || matches!(delivery.polls.try_next(1), Ok(None)),
+            "a poll sleeps while there is something for it"
+        );
     }
-    for reader in &mut readers {
-        reader.look();
-        let fits = delivery.lock().budget.fits(ESTIMATE, max_buffered);
-        assert!(reader.waits.is_none() || expected.paused || !fits, "a reader waits while there is room");
+    for fetcher in &mut fetchers {
+        fetcher.poll_reservation();
+        let fits = delivery.intake.0.lock().buffer.budget.fits(ESTIMATE);
+        assert!(fetcher.waits.is_none() || expected.paused || !fits, "a fetcher waits although memory is available");
     }
-    drop(readers);
-    assert_eq!(delivery.lock().budget.reserved, 0, "room that nobody has");
+    drop(fetchers);
+    assert_eq!(delivery.intake.0.lock().buffer.budget.reserved_and_arriving().0, 0, "a reservation has leaked");
 }
 
-/// What is buffered and reserved is the sum of what there is.
-fn check_accounts(delivery: &Delivery, readers: &[Reader<'_>]) {
-    let rooms = readers.iter().filter(|reader| reader.room.is_some()).count() as u64;
-    let waiting = readers.iter().filter(|reader| reader.waits.is_some()).count() as u64;
-    let inner = delivery.lock();
-    // A reader that waits may have been let in without having noticed.
-    assert!((rooms * ESTIMATE..=(rooms + waiting) * ESTIMATE).contains(&inner.budget.reserved));
-    let buffered: u64 = inner.partitions.values().flat_map(|kept| &kept.queue).map(share).sum();
-    assert_eq!(inner.budget.buffered, buffered);
-    assert_eq!(inner.partitions.values().map(|kept| kept.buffered).sum::<u64>(), buffered);
-    let fetched = inner.partitions.values().all(|kept| kept.position <= kept.fetched);
+/// Checks the budget's totals against the queues and reservations.
+fn check_accounts(delivery: &Delivery, fetchers: &[Fetcher<'_>]) {
+    let reserved = fetchers.iter().filter(|fetcher| fetcher.reservation.is_some()).count() as u64;
+    let waiting = fetchers.iter().filter(|fetcher| fetcher.waits.is_some()).count() as u64;
+    let inner = delivery.intake.0.lock();
+    // A waiting fetcher may not have seen its grant yet.
+    assert!(
+        (reserved * ESTIMATE..=(reserved + waiting) * ESTIMATE)
+            .contains(&inner.buffer.budget.reserved_and_arriving().0)
+    );
+    let buffered: u64 = inner.buffer.values().flat_map(|state| &state.queue).map(share).sum();
+    assert_eq!(inner.buffer.budget.buffered(), buffered);
+    assert_eq!(inner.buffer.values().map(|state| state.buffered).sum::<u64>(), buffered);
+    let fetched = inner.buffer.values().all(|state| state.position <= state.fetched);
     assert!(fetched, "the position is never beyond what was fetched");
 }
 
-/// Runs every order of the threads' calls that keeps each thread's own; gives how many there are.
+/// Runs every interleaving of the threads' calls, and returns their number.
 fn in_every_order(max_buffered: u64, threads: &[&[Call]]) -> u64 {
-    fn go_on(max_buffered: u64, threads: &mut Vec<&[Call]>, order: &mut Vec<Call>) -> u64 {
+    fn extend(max_buffered: u64, threads: &mut Vec<&[Call]>, order: &mut Vec<Call>) -> u64 {
         let mut orders = 0;
         for at in 0..threads.len() {
             let Some((call, rest)) = threads[at].split_first() else { continue };
             let before = std::mem::replace(&mut threads[at], rest);
             order.push(*call);
-            orders += go_on(max_buffered, threads, order);
+            orders += extend(max_buffered, threads, order);
             order.pop();
             threads[at] = before;
         }
         if threads.iter().all(|thread| thread.is_empty()) {
-            let told = std::panic::AssertUnwindSafe(|| run(order, max_buffered));
-            if let Err(panic) = std::panic::catch_unwind(told) {
+            let attempt = std::panic::AssertUnwindSafe(|| run(order, max_buffered));
+            if let Err(panic) = std::panic::catch_unwind(attempt) {
                 println!("in this order: {order:?}");
                 std::panic::resume_unwind(panic);
             }
@@ -217,33 +225,33 @@ fn in_every_order(max_buffered: u64, threads: &[&[Call]]) -> u64 {
         }
         orders
     }
-    go_on(max_buffered, &mut threads.to_vec(), &mut Vec::new())
+    extend(max_buffered, &mut threads.to_vec(), &mut Vec::new())
 }
 
 #[test]
-fn whatever_the_order_of_a_rebalance_a_reader_and_polls_nothing_stale_is_delivered_and_no_poll_oversleeps() {
-    let engine = &[Call::EndFences, Call::Install, Call::Start(1), Call::Reserve(1), Call::Push(1)];
-    let orders = in_every_order(AMPLE, &[&READER[..3], &engine[..], &POLLER[1..]]);
+fn a_rebalance_delivers_nothing_stale_and_loses_no_wake_up() {
+    let engine = &[Call::LoseAssignment, Call::Install, Call::Start(1), Call::Reserve(1), Call::Push(1)];
+    let orders = in_every_order(AMPLE, &[&FETCHER[..3], &engine[..], &POLLER[1..]]);
     assert_eq!(orders, 12 * 11 * 10 * 9 * 8 * 7 * 6 / (6 * 24));
 }
 
 #[test]
-fn whatever_the_order_of_a_close_a_rebalance_a_reader_and_polls_nothing_is_delivered_afterwards() {
-    in_every_order(AMPLE, &[&READER[..3], &[Call::EndFences, Call::Install], &[Call::Seal], &POLLER[1..]]);
+fn nothing_is_delivered_after_close() {
+    in_every_order(AMPLE, &[&FETCHER[..3], &[Call::LoseAssignment, Call::Install], &[Call::Seal], &POLLER[1..]]);
 }
 
 #[test]
-fn whatever_the_order_of_seeks_pauses_a_reader_and_polls_each_record_comes_once_and_in_order() {
-    in_every_order(AMPLE, &[READER, &[Call::Seek(0), Call::Pause, Call::Resume], &POLLER[1..]]);
+fn seeks_and_pauses_keep_records_in_order_without_duplicates() {
+    in_every_order(AMPLE, &[FETCHER, &[Call::Seek(0), Call::Pause, Call::Resume], &POLLER[1..]]);
 }
 
 #[test]
-fn whatever_the_order_of_a_commit_and_a_rebalance_what_has_ended_is_not_committed() {
+fn an_ended_assignment_is_never_committed() {
     in_every_order(
         AMPLE,
         &[
-            &READER[..3],
-            &[Call::EndFences, Call::Install],
+            &FETCHER[..3],
+            &[Call::LoseAssignment, Call::Install],
             &[Call::BeginPoll, Call::Take, Call::Commit],
             &[Call::Seek(1)],
         ],
@@ -251,60 +259,63 @@ fn whatever_the_order_of_a_commit_and_a_rebalance_what_has_ended_is_not_committe
 }
 
 #[test]
-fn whatever_the_order_of_readers_that_share_too_little_room_none_waits_while_there_is_some_and_none_is_lost() {
-    let reader = |number| [Call::Start(number), Call::Reserve(number), Call::Push(number), Call::GiveUp(number)];
+fn fetchers_neither_wait_for_free_memory_nor_leak_it() {
+    let fetcher = |number| [Call::Start(number), Call::Reserve(number), Call::Push(number), Call::Cancel(number)];
     let waits = &[Call::Start(1), Call::Reserve(1)];
-    let cancelled = &[Call::Start(0), Call::Reserve(0), Call::GiveUp(0)];
-    let rebalance = &[Call::EndFences, Call::Install];
-    in_every_order(ESTIMATE, &[&reader(0), &reader(1), rebalance, &[Call::Take]]);
-    in_every_order(ESTIMATE, &[&reader(0)[..3], waits, &[Call::Pause, Call::Resume], &[Call::Take]]);
-    in_every_order(ESTIMATE, &[&reader(0)[..3], waits, rebalance]);
-    in_every_order(ESTIMATE, &[cancelled, waits, &[Call::Pause, Call::EndFences], &[Call::Take]]);
+    let cancelled = &[Call::Start(0), Call::Reserve(0), Call::Cancel(0)];
+    let rebalance = &[Call::LoseAssignment, Call::Install];
+    in_every_order(ESTIMATE, &[&fetcher(0), &fetcher(1), rebalance, &[Call::Take]]);
+    in_every_order(ESTIMATE, &[&fetcher(0)[..3], waits, &[Call::Pause, Call::Resume], &[Call::Take]]);
+    in_every_order(ESTIMATE, &[&fetcher(0)[..3], waits, rebalance]);
+    in_every_order(ESTIMATE, &[cancelled, waits, &[Call::Pause, Call::LoseAssignment], &[Call::Take]]);
 }
 
 #[test]
 #[ignore = "keeps every core busy: make explore"]
-fn threads_that_rebalance_read_poll_and_seek_at_once_never_see_a_record_of_what_had_ended() {
+fn real_threads_never_see_a_record_of_an_ended_assignment() {
     const REBALANCES: u64 = 20_000;
     let delivery = delivery(AMPLE, true);
-    // The last fence that had ended for certain, and whether the others may stop.
+    // The last epoch known to have ended, and the stop flag.
     let (ended, over) = (AtomicU64::new(0), AtomicBool::new(false));
-    let going_on = || !over.load(Ordering::SeqCst);
+    let is_running = || !over.load(Ordering::SeqCst);
     let engine = || {
         for _ in 0..REBALANCES {
-            let before = delivery.counts().records;
+            let before = delivery.intake.counts().records;
             install(&delivery, &[(0, 0)]);
-            let Fence(fence) = delivery.partition(&tp(0)).expect("just installed").fence;
-            // The others get at something under each assignment.
-            while delivery.counts().records == before && going_on() {
+            let AssignmentEpoch(epoch) = delivery.assignment.get(&tp(0)).expect("just installed").epoch;
+            // Wait until the assignment has delivered a record.
+            while delivery.intake.counts().records == before && is_running() {
                 std::thread::yield_now();
             }
-            delivery.end_fences(Some(&topic()));
-            ended.store(fence, Ordering::SeqCst);
+            delivery.assignment.lose(Some(&topic()));
+            ended.store(epoch, Ordering::SeqCst);
         }
         over.store(true, Ordering::SeqCst);
     };
-    let reader = || {
-        while going_on() {
-            let Some(under) = delivery.partition(&tp(0)) else { continue };
-            let reserved = delivery.reserve(&tp(0), under.fence, under.turn, ESTIMATE).now_or_never();
-            if let Some(Ok(room)) = reserved {
-                let batch = frame("t", 0, under.fetched..under.fetched + 2);
-                let _ = delivery.push(&tp(0), under.fence, under.turn, batch, room);
+    let fetcher = || {
+        while is_running() {
+            let Some(state) = delivery.assignment.get(&tp(0)) else { continue };
+            let reserved = delivery.intake.reserve(&tp(0), state.epoch, state.fetch_epoch, ESTIMATE).now_or_never();
+            if let Some(Ok(reservation)) = reserved {
+                let batch = frame("t", 0, state.fetched..state.fetched + 2);
+                let _ = delivery.intake.push(&tp(0), state.epoch, state.fetch_epoch, batch, reservation);
             }
         }
     };
     let poller = || {
-        let (mut last, mut polled) = (Fence(0), 0);
-        while going_on() {
+        let (mut last, mut polled) = (AssignmentEpoch(0), 0);
+        while is_running() {
             let had_ended = ended.load(Ordering::SeqCst);
-            let _poll = delivery.begin_poll().expect("one thread polls");
-            match delivery.take(100) {
+            let _poll = delivery.polls.begin().expect("one thread polls");
+            match delivery.polls.try_next(100) {
                 Ok(Some(batch)) => {
-                    for (fence, _) in batch.claims().into_values() {
-                        assert!(fence.0 > had_ended, "a record of fence {fence:?} after {had_ended} had ended");
-                        assert!(fence == last || polled == 0, "{fence:?} behind {last:?} without a word");
-                        (last, polled) = (fence, polled + 1);
+                    for (epoch, _) in batch.fenced_offsets().into_values() {
+                        assert!(epoch.0 > had_ended, "a record of {epoch:?} after epoch {had_ended} had ended");
+                        assert!(
+                            epoch == last || polled == 0,
+                            "{epoch:?} followed {last:?} without a rebalancing error"
+                        );
+                        (last, polled) = (epoch, polled + 1);
                     }
                 }
                 Ok(None) => std::thread::yield_now(),
@@ -316,12 +327,12 @@ fn threads_that_rebalance_read_poll_and_seek_at_once_never_see_a_record_of_what_
         }
     };
     let seeker = || {
-        while going_on() {
-            let _ = delivery.seek(&tp(0), 0);
+        while is_running() {
+            let _ = delivery.flow.seek(&tp(0), 0);
             std::thread::yield_now();
         }
     };
-    // Whoever fails ends the others.
+    // A panic stops the other threads.
     let ending = |work: &(dyn Fn() + Sync)| {
         let result = std::panic::catch_unwind(std::panic::AssertUnwindSafe(work));
         if let Err(panic) = result {
@@ -330,7 +341,7 @@ fn threads_that_rebalance_read_poll_and_seek_at_once_never_see_a_record_of_what_
         }
     };
     std::thread::scope(|threads| {
-        for work in [&engine as &(dyn Fn() + Sync), &reader, &poller, &seeker] {
+        for work in [&engine as &(dyn Fn() + Sync), &fetcher, &poller, &seeker] {
             threads.spawn(move || ending(work));
         }
     });

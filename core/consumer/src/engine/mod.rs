@@ -1,232 +1,81 @@
-//! The engine: one actor that owns everything that changes. It takes messages from the application's handles, answers of
-//! brokers, ends of readers and timers, one at a time, and never waits for any of them.
-//!
-//! A [`Session`](session::Session) is one membership in one group, with its coordinator, leaders, readers and commits. The
-//! engine holds a set of them and runs what they ask for.
+//! The engine task. It owns the group protocol and one [`Session`] per topic, and routes the application's messages, the
+//! brokers' responses and the timers to them. No handler waits: each schedules a future and returns.
 
-mod closing;
-mod lifecycle;
-mod logs;
-mod matching;
-mod protocol;
-mod reader;
+mod requests;
 mod session;
-mod spreading;
-mod starts;
-mod subscribing;
-mod subscription_group;
+mod shutdown;
 mod timers;
 
-use std::collections::{BTreeMap, BTreeSet};
-use std::sync::Arc;
-use std::time::Duration;
+use std::{collections::BTreeSet, sync::Arc};
 
-use cursus_assignment::Pattern;
-use cursus_wire::{BrokerError, Member, reply};
-use futures_util::future::BoxFuture;
-use futures_util::stream::FuturesUnordered;
-use futures_util::{FutureExt, StreamExt};
-use tokio::sync::{mpsc, oneshot};
-use tokio::time::{Instant, sleep_until};
-use tokio_util::sync::CancellationToken;
-use tokio_util::task::TaskTracker;
+use cursus_wire::BrokerError;
+use futures_util::{FutureExt, StreamExt, future::BoxFuture, stream::FuturesUnordered};
+use tokio::sync::mpsc::{UnboundedReceiver, unbounded_channel};
+use tokio::time::{Duration, Instant, sleep_until, timeout};
+use tokio_util::{sync::CancellationToken, task::TaskTracker};
 
-use crate::backoff::Backoff;
-use crate::batch::Fence;
-use crate::brokers::{CallError, Handshake, LinkContext, Links};
+use crate::context::{Context, Scheduler};
 use crate::error::{Error, Result};
-use crate::membership::Event;
-use crate::protocol::Negotiator;
-use crate::settings::GroupProtocol;
-use crate::shared::Shared;
-use crate::types::{State, TopicPartition};
-use closing::Closing;
-use logs::{Leadership, Unseen};
-use protocol::Groups;
-use reader::{End, Sizing};
-use session::{CommitRequest, Seen, Session};
-use starts::{Starts, Unplaced};
-use timers::Timers;
+use crate::group::{self, Change, Input, Members, Selector, pattern, pattern::PatternResolver};
+use crate::transport::{ConnectionPool, Handshake, TransportContext};
+use crate::{protocol::Negotiator, shared::Shared, types::State};
+pub(crate) use requests::{CommitRequest, Message, Query, Responder};
+use {requests::Sessions, session::Session, shutdown::Shutdown, timers::Timers};
 
-pub(crate) use session::{Answer, Position, Question};
+/// How many responses are handled before the next pass over all sessions, whose cost grows with the number of topics.
+const RESPONSE_BATCH: usize = 512;
 
-/// How many outcomes and ends are taken before what follows from them is looked at.
-const AT_ONCE: usize = 256;
+/// The close timeout after a fatal error.
+const FAILURE_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// What the application's handles say to the engine.
-pub(crate) enum Message {
-    /// Begin to join.
-    Start,
-    /// Commit these offsets; answered when it is done, refused or over.
-    Commit {
-        claims: BTreeMap<TopicPartition, (Fence, u64)>,
-        /// They are all that there is to commit, and not what somebody named.
-        all: bool,
-        deadline: Option<Instant>,
-        answer: oneshot::Sender<Result<()>>,
-    },
-    Ask(Question),
-    /// Read these partitions without a group, from an offset where one is given.
-    Assign(BTreeMap<TopicPartition, Option<u64>>),
-    /// A partition's position was moved: read it from there.
-    Moved {
-        partition: TopicPartition,
-        fence: Fence,
-    },
-    /// The delivery has another subscription.
-    Subscribed,
-    /// Somebody polls again, after the membership ended because nobody did.
-    Rejoin,
-    /// Flush, leave, end, by this time.
-    Close {
-        deadline: Instant,
-    },
-}
+/// How long a consumer that was dropped without `close` may take to send its leave request.
+const DROP_TIMEOUT: Duration = Duration::from_millis(500);
 
-/// What came of something that a session asked for.
-pub(crate) enum Outcome {
-    /// The answer to a request of the membership's present phase, or the end of its pause.
-    Membership {
-        ticket: u64,
-        result: Result<Event, CallError>,
-    },
-    Heartbeat {
-        member: Member,
-        generation: u64,
-        result: Result<reply::Heartbeat, CallError>,
-    },
-    /// Where to read on, for an assignment that is about to be installed.
-    Prepared {
-        ticket: u64,
-        result: Result<Starts, Unplaced>,
-    },
-    /// Where to go on with a position that the leader can't serve, and in whose name a group was asked for that.
-    Replaced {
-        whose: Option<(Member, u64)>,
-        partition: TopicPartition,
-        fence: Fence,
-        turn: u64,
-        result: Result<u64, Unplaced>,
-    },
-    /// What is committed for a partition whose stream was lost, if anybody said so.
-    Recommitted {
-        partition: TopicPartition,
-        fence: Fence,
-        committed: Option<u64>,
-    },
-    /// What a look around has shown.
-    Watched(Option<Seen>),
-    /// What is committed, looked up anew under an assignment that goes on.
-    Refreshed(BTreeMap<TopicPartition, (Fence, u64)>),
-    /// The leaders of the topic, asked for by the membership (then with its ticket) or for readers.
-    Leaders {
-        ticket: Option<u64>,
-        result: Result<Leadership, Unseen>,
-    },
-    /// Old readers have ended.
-    Stopped,
-    /// It is time for a reader that had to wait.
-    ReaderDue {
-        partition: TopicPartition,
-        fence: Fence,
-    },
-    Committed {
-        request: CommitRequest,
-        result: Result<reply::BatchCommitted, CallError>,
-    },
-    /// It is time to try commits again.
-    CommitDue,
-    /// Nobody works on these any more, which are being given up.
-    Finished {
-        partitions: BTreeSet<TopicPartition>,
-        until: Instant,
-    },
-    /// The topics that there are, to be held against a pattern.
-    Listed {
-        pattern: Pattern,
-        result: Result<reply::Topics, CallError>,
-    },
-    /// It is time to ask for them again.
-    ListDue,
-    /// What the brokers offer.
-    Protocol(Result<reply::ProtocolInfo, CallError>),
-    /// It is time to ask that again.
-    ProtocolDue,
-    /// The answer to a subscription group's heartbeat.
-    Subscribed {
-        sequence: u64,
-        result: Result<reply::Subscribed, CallError>,
-    },
-    /// It was left, or why not.
-    Unsubscribed(Result<(), String>),
-    /// Nothing to do: somebody else was told.
-    Nothing,
-}
-
-/// Something that a session waits for.
-pub(crate) type Operation = BoxFuture<'static, Outcome>;
-
-/// The end of a reader, as it tells the engine.
-pub(crate) struct ReaderEnd {
-    session: usize,
-    partition: TopicPartition,
-    fence: Fence,
-    run: u64,
-    end: End,
-    sizing: Sizing,
-}
-
-/// What the sessions of an engine have in common.
-#[derive(Clone)]
-pub(crate) struct Common {
-    pub(crate) shared: Arc<Shared>,
-    pub(crate) links: Arc<Links>,
-    pub(crate) negotiator: Arc<Negotiator>,
-    pub(crate) tasks: TaskTracker,
-    pub(crate) ends: mpsc::UnboundedSender<ReaderEnd>,
+enum Response {
+    Session(usize, session::Response),
+    Group(group::Response),
+    Pattern(pattern::Response),
+    /// The future has answered the application itself.
+    Done,
 }
 
 pub(crate) struct Engine {
-    common: Common,
+    cx: Arc<Context>,
+    /// Cancels the connection tasks.
     cancelled: CancellationToken,
-    messages: mpsc::UnboundedReceiver<Message>,
-    ends: mpsc::UnboundedReceiver<ReaderEnd>,
-    /// See [`LinkContext::unheard`].
-    unheard: mpsc::UnboundedReceiver<BrokerError>,
-    /// Why no broker will let this consumer in.
-    barred: mpsc::UnboundedReceiver<Error>,
-    /// One for each topic, also for those that are being given up.
-    sessions: BTreeMap<usize, Session>,
+    messages: UnboundedReceiver<Message>,
+    /// See [`TransportContext::late_errors`].
+    late_errors: UnboundedReceiver<BrokerError>,
+    handshake_errors: UnboundedReceiver<Error>,
+    scheduler: Scheduler<Response>,
+    scheduled: UnboundedReceiver<BoxFuture<'static, Response>>,
+    running: FuturesUnordered<BoxFuture<'static, Response>>,
+    group: Selector,
+    pattern: PatternResolver,
+    sessions: Sessions,
     last_session: usize,
-    groups: Groups,
-    /// The topics that there are were asked for.
-    listing: bool,
-    /// The pauses between tries of that.
-    backoff: Backoff,
-    operations: FuturesUnordered<BoxFuture<'static, (usize, Outcome)>>,
-    closing: Option<Closing>,
     timers: Timers,
+    shutdown: Option<Shutdown>,
 }
 
 impl Engine {
-    pub(crate) fn new(shared: Arc<Shared>, messages: mpsc::UnboundedReceiver<Message>) -> Self {
+    pub(crate) fn new(shared: Arc<Shared>, messages: UnboundedReceiver<Message>) -> Self {
         let settings = &shared.settings;
-        let (refused, unheard) = mpsc::unbounded_channel();
-        let (told, barred) = mpsc::unbounded_channel();
+        let ((late, late_errors), (fatal, handshake_errors)) = (unbounded_channel(), unbounded_channel());
         let negotiator = Arc::new(Negotiator::new(settings, Arc::clone(&shared.health)));
-        let context = LinkContext {
+        let context = TransportContext {
             network: Arc::clone(&shared.environment.network),
             connect_timeout: Duration::from_millis(settings.connect_timeout_ms()),
             request_timeout: settings.request_timeout(),
-            soon: settings.heartbeat_patience(),
+            hedge_delay: settings.hedge_delay(),
             health: Arc::clone(&shared.health),
             buffers: Arc::default(),
-            handshake: Arc::new(Handshake::new(settings, shared.credentials.clone(), told)),
+            handshake: Arc::new(Handshake::new(settings, shared.credentials.clone(), fatal)),
             connector: Arc::<Negotiator>::clone(&negotiator),
-            unheard: refused,
+            late_errors: late,
         };
         let (tasks, cancelled) = (TaskTracker::new(), CancellationToken::new());
-        let links = Arc::new(Links::new(
+        let pool = Arc::new(ConnectionPool::new(
             Arc::new(context),
             shared.environment.runtime.clone(),
             tasks.clone(),
@@ -235,227 +84,276 @@ impl Engine {
             settings.max_connections_per_broker() as usize,
             settings.max_streams_per_broker() as usize,
         ));
-        let (ended, ends) = mpsc::unbounded_channel();
-        let common = Common { shared, links, negotiator, tasks, ends: ended };
-        let (timers, backoff) = (Timers::new(&common.shared.settings), common.shared.backoff());
-        let groups = match common.shared.settings.protocol() {
-            GroupProtocol::Classic => Groups::Classic,
-            GroupProtocol::Auto | GroupProtocol::Subscription => Groups::Undecided,
-        };
+        let cx = Arc::new(Context { shared, pool, negotiator, tasks });
+        let (submit, scheduled) = unbounded_channel();
+        let scheduler = Scheduler::new(move |future| drop(submit.send(future)));
         let mut engine = Self {
-            common,
+            group: Selector::new(cx.clone(), scheduler.child(Response::Group)),
+            pattern: PatternResolver::new(cx.clone(), scheduler.child(Response::Pattern)),
+            timers: Timers::new(&cx.settings),
+            cx,
             cancelled,
             messages,
-            ends,
-            unheard,
-            barred,
-            sessions: BTreeMap::new(),
+            late_errors,
+            handshake_errors,
+            scheduler,
+            scheduled,
+            running: FuturesUnordered::new(),
+            sessions: Sessions::new(),
             last_session: 0,
-            groups,
-            listing: false,
-            backoff,
-            operations: FuturesUnordered::new(),
-            closing: None,
-            timers,
+            shutdown: None,
         };
-        engine.follow_subscription();
+        engine.sync_sessions();
         engine
     }
 
-    /// Runs until the consumer is closed or dropped. Nothing of it is left when this ends.
+    /// Runs until the consumer is closed or dropped. No task outlives it.
     pub(crate) async fn run(mut self) {
-        let mut held = true;
-        loop {
-            self.collect_operations();
-            if self.is_over() {
-                return self.finish().await;
-            }
-            let next = self.next_deadline();
-            // In a fixed order, as everywhere in the core, so that a simulation replays. The clock comes first: nothing keeps
-            // a heartbeat waiting.
+        let mut has_handles = true;
+        while !self.is_closed() {
+            self.running.extend(std::iter::from_fn(|| self.scheduled.try_recv().ok()));
+            // The fixed order makes simulations reproducible. Timers come first, so that load cannot delay a heartbeat.
             tokio::select! {
                 biased;
-                () = sleep_until(next) => self.on_time(),
-                () = self.common.negotiator.version_changed() => self.on_cluster_replaced(),
-                Some((session, outcome)) = self.operations.next() => self.on_outcome(session, outcome),
-                Some(end) = self.ends.recv() => self.on_reader_end(end),
-                Some(refused) = self.unheard.recv() => self.sessions.values_mut().for_each(|session| session.overhear(&refused)),
-                Some(error) = self.barred.recv(), if self.closing.is_none() => self.fail(error),
-                message = self.messages.recv(), if held => match message {
+                () = sleep_until(self.next_deadline()) => self.on_timer(),
+                () = self.cx.negotiator.version_changed() => self.on_cluster_replaced(),
+                Some(response) = self.running.next() => self.on_response(response),
+                Some(error) = self.late_errors.recv() => self.each_session(|session| session.member.on_late_error(&error)),
+                Some(error) = self.handshake_errors.recv() => self.check(Err(error)),
+                message = self.messages.recv(), if has_handles => match message {
                     Some(message) => self.on_message(message),
-                    // Dropped while it closes is closed all the same; dropped without close is abandoned.
-                    None if self.closing.is_some() => held = false,
-                    None => return self.abandon().await,
+                    None if self.shutdown.is_some() => has_handles = false,
+                    None => {
+                        self.cx.delivery.lifecycle.seal();
+                        self.with_group(|group, members| group.protocol.leave_nowait(members));
+                        return self.stop(Some(DROP_TIMEOUT)).await;
+                    }
                 },
             }
-            self.take_more();
-            if let Some(members) = self.sessions.values_mut().filter_map(Session::take_rebalanced).max() {
-                self.timers.quicken(members);
-            }
-            self.check_failed();
-            self.step_retiring();
-            self.step_group();
-            self.step_closing();
+            self.drain_ready();
+            self.advance();
         }
+        self.with_group(|group, members| group.protocol.report_failed_leave(members));
+        self.stop(None).await;
     }
 
-    /// Takes what else is there already: what follows from it is looked at once for all, which costs the more the
-    /// more topics there are, and nobody waits until all others had their turn.
-    fn take_more(&mut self) {
-        for _ in 0..AT_ONCE {
-            let Some(Some((session, outcome))) = self.operations.next().now_or_never() else { break };
-            self.on_outcome(session, outcome);
+    fn drain_ready(&mut self) {
+        for _ in 0..RESPONSE_BATCH {
+            let Some(Some(response)) = self.running.next().now_or_never() else { break };
+            self.on_response(response);
         }
-        for _ in 0..AT_ONCE {
-            let Ok(end) = self.ends.try_recv() else { break };
-            self.on_reader_end(end);
-        }
-        // Last, and all that was said until now: who is no longer waited for may have committed before.
+        // Messages come last, so that a commit sent just before a revocation drained is queued before the release.
         for _ in 0..self.messages.len() {
             let Ok(message) = self.messages.try_recv() else { break };
             self.on_message(message);
         }
     }
 
-    fn on_reader_end(&mut self, end: ReaderEnd) {
-        if let Some(session) = self.sessions.get_mut(&end.session) {
-            session.on_reader_end(end);
+    /// Advances the work that depends on several sessions: revocations, reconciliation and shutdown.
+    fn advance(&mut self) {
+        if let Some(members) = self.sessions.values_mut().filter_map(Session::take_rebalanced).max() {
+            self.timers.boost(members);
+        }
+        self.check(self.sessions.values().find_map(Session::fatal).map_or(Ok(()), Err));
+        let (now, count) = (Instant::now(), self.sessions.len());
+        self.each_session(|session| session.release_finished(now));
+        let finished = self.sessions.extract_if(.., |_, session| session.member.is_finished());
+        finished.for_each(|(_, session)| session.dispose());
+        if self.sessions.len() < count {
+            self.sync_sessions();
+        }
+        let Some(shutdown) = &mut self.shutdown else {
+            return self.with_group(|group, members| group.protocol.reconcile(members));
+        };
+        if shutdown.should_leave(self.sessions.values().all(Session::is_flushed)) {
+            self.each_session(Session::close);
+            self.with_group(|group, members| group.protocol.leave(members));
         }
     }
 
-    fn on_outcome(&mut self, session: usize, outcome: Outcome) {
-        match outcome {
-            Outcome::Listed { pattern, result } => self.on_listed(&pattern, result),
-            Outcome::ListDue => self.match_topics(),
-            Outcome::Protocol(told) => self.on_protocol(told),
-            Outcome::ProtocolDue => self.ask_protocol(),
-            Outcome::Subscribed { sequence, result } => self.on_subscribed(sequence, result),
-            Outcome::Unsubscribed(left) => {
-                if let Groups::Subscription(group) = &mut self.groups {
-                    group.on_unsubscribed(left);
-                }
-            }
-            outcome => {
-                if let Some(session) = self.sessions.get_mut(&session) {
-                    session.on_outcome(outcome);
-                }
-            }
+    fn each_session(&mut self, mut action: impl FnMut(&mut Session)) {
+        for session in self.sessions.values_mut() {
+            action(session);
+            session.route();
         }
     }
 
-    fn collect_operations(&mut self) {
-        if let Groups::Subscription(group) = &mut self.groups {
-            let operations = group.take_operations().into_iter();
-            operations.for_each(|operation| self.operations.push(Box::pin(async move { (0, operation.await) })));
-        }
-        for (id, session) in &mut self.sessions {
-            let id = *id;
-            for operation in session.take_operations() {
-                self.operations.push(Box::pin(async move { (id, operation.await) }));
+    fn with_group<T>(&mut self, action: impl FnOnce(&mut Selector, &mut Members) -> T) -> T {
+        let mut members: Vec<_> = self.sessions.values_mut().map(|session| &mut session.member).collect();
+        let result = action(&mut self.group, &mut members);
+        self.sessions.values_mut().for_each(Session::route);
+        result
+    }
+
+    fn on_response(&mut self, response: Response) {
+        let is_closing = self.shutdown.is_some();
+        match response {
+            Response::Session(id, response) => {
+                _ = self.sessions.get_mut(&id).map(|session| session.on_response(response));
             }
+            Response::Group(response) => {
+                match self.with_group(|group, members| group.on_response(response, members, is_closing)) {
+                    Ok(Some(Change::Protocol)) => {
+                        self.sessions.clear();
+                        self.sync_sessions();
+                    }
+                    Ok(Some(Change::UnknownTopic)) => self.pattern.refresh(),
+                    result => self.check(result.map(drop)),
+                }
+            }
+            Response::Pattern(response) if !is_closing => {
+                let existing = self.sessions.values().filter(|session| !session.metadata.is_skipped());
+                let existing = existing.map(|session| session.member.topic.clone()).collect();
+                self.pattern.on_response(response, self.group.protocol.assigned_topics().unwrap_or(existing));
+                self.sync_sessions();
+            }
+            Response::Pattern(_) | Response::Done => {}
         }
     }
 
     fn on_message(&mut self, message: Message) {
         match message {
-            Message::Start => self.start(),
-            Message::Commit { claims, all, deadline, answer } => {
-                if self.closing.is_none() {
-                    self.commit(claims, all, deadline, answer);
-                } else {
-                    let _ = answer.send(Err(self.common.shared.delivery.ended()));
-                }
+            Message::Close(deadline) => self.close(deadline),
+            _ if self.shutdown.is_some() => {}
+            Message::Start if self.cx.delivery.lifecycle.state() != State::New => {}
+            Message::Start => {
+                self.cx.delivery.lifecycle.enter(State::Rebalancing);
+                let result = self.with_group(Selector::start);
+                self.check(result);
+                self.cx.delivery.lifecycle.update_state();
             }
-            Message::Ask(question) if self.closing.is_none() => self.ask(question),
-            Message::Ask(question) => question.refuse(self.common.shared.delivery.ended()),
-            Message::Subscribed if self.closing.is_none() => {
-                self.follow_subscription();
-                self.match_topics();
+            Message::Commit(request) => {
+                let pending = request.fan_out(&self.cx, &mut self.sessions);
+                self.running.extend(pending.map(|pending| pending.map(|()| Response::Done).boxed()));
             }
-            Message::Subscribed => {}
-            Message::Assign(partitions) => self.tell(|session| session.assign(partitions.clone())),
-            Message::Moved { partition, fence } => self.tell(|session| session.read_anew(&partition, fence)),
-            Message::Rejoin => {
-                self.tell(|session| session.feed(Event::Rejoin));
-                if let Groups::Subscription(group) = &mut self.groups {
-                    group.come_back();
-                }
+            Message::Query(query) => {
+                let pending = query.run(&self.cx, &self.sessions, self.group.protocol.check_describable());
+                self.scheduler.spawn(pending.map(|()| Response::Done));
             }
-            Message::Close { deadline } => self.close(deadline),
+            Message::Subscribed => {
+                self.sync_sessions();
+                self.pattern.refresh();
+            }
+            Message::Assign(partitions) => {
+                self.with_group(|group, members| group.protocol.assign(&partitions, members));
+            }
+            Message::Moved(partition, epoch) => self.each_session(|session| session.fetches.restart(&partition, epoch)),
+            Message::Rejoin => self.with_group(|group, members| group.protocol.rejoin(members)),
         }
     }
 
-    /// Something for the sessions, unless they are about to end.
-    fn tell(&mut self, what: impl Fn(&mut Session)) {
-        if self.closing.is_none() {
-            self.sessions.values_mut().for_each(what);
-        }
-    }
-
-    fn start(&mut self) {
-        if self.closing.is_none() && self.common.shared.delivery.state() == State::New {
-            self.common.shared.delivery.enter(State::Rebalancing);
-            self.begin();
-            self.common.shared.delivery.settled();
-        }
-    }
-
-    /// A session that can't go on closes the whole consumer.
-    fn check_failed(&mut self) {
-        if self.closing.is_some() {
+    /// Ends the sessions of dropped topics and creates those of new ones. A resubscribed topic waits for its old session to end.
+    fn sync_sessions(&mut self) {
+        self.check(self.group.check_subscription());
+        if self.shutdown.is_some() {
             return;
         }
-        if let Some(error) = self.sessions.values().filter(|session| !session.is_retiring()).find_map(Session::failed) {
-            self.fail(error);
+        let subscription = &self.cx.delivery.subscription;
+        let (dropped, deadline) = (subscription.dropped(), Instant::now() + self.group.protocol.revocation_timeout());
+        let ending = self.sessions.values_mut().filter(|session| dropped.contains(&session.member.topic));
+        ending.for_each(|session| session.unsubscribe(deadline));
+        let active: BTreeSet<_> = self.sessions.values().map(|session| session.member.topic.clone()).collect();
+        dropped.difference(&active).for_each(|topic| subscription.remove_dropped(topic));
+        for topic in subscription.topics().difference(&active) {
+            let Some(identity) = self.group.protocol.identity(topic) else { continue };
+            self.last_session += 1;
+            let id = self.last_session;
+            let scheduler = self.scheduler.child(move |response| Response::Session(id, response));
+            let session = self.sessions.entry(id).or_insert(Session::new(self.cx.clone(), topic, identity, &scheduler));
+            if self.group.is_started() {
+                session.member.handle(Input::Start);
+            }
         }
+        self.with_group(|group, _| group.protocol.on_subscription_changed());
+    }
+
+    fn on_cluster_replaced(&mut self) {
+        let mut result = self.with_group(|group, members| group.protocol.on_cluster_replaced(members));
+        for session in self.sessions.values_mut() {
+            session.metadata.forget_epochs();
+            result = result.and(session.on_offsets_restarted("the cluster was replaced"));
+        }
+        self.check(result);
     }
 
     fn next_deadline(&self) -> Instant {
-        let commits = self.sessions.values().filter_map(Session::next_commit_deadline);
-        let closing = self.closing.as_ref().map(Closing::next_deadline);
-        let heartbeat = match &self.groups {
-            Groups::Subscription(group) => group.next_heartbeat(),
-            Groups::Undecided | Groups::Classic => None,
-        };
-        let others = commits
-            .chain(closing)
-            .chain(self.next_retirement())
-            .chain(heartbeat)
-            .chain(self.common.shared.health.outage.deadline());
-        others.fold(self.timers.next(), Instant::min)
+        let shutdown = self.shutdown.as_ref().map(Shutdown::next_deadline);
+        let own = [shutdown, self.group.protocol.next_heartbeat(), self.cx.health.outage.deadline()];
+        self.sessions.values().map(Session::next_deadline).chain(own).flatten().fold(self.timers.next(), Instant::min)
     }
 
-    /// Something is due.
-    fn on_time(&mut self) {
-        let (due, now) = (self.timers.take_due(), Instant::now());
-        let health = &self.common.shared.health;
-        let is_failing = !health.facts().troubles.is_empty();
-        health.outage.warn_if_due(is_failing);
-        for session in self.sessions.values_mut() {
-            session.expire_commits(now);
-            if due.heartbeat {
-                session.heartbeat();
-            }
+    fn on_timer(&mut self) {
+        let (due, now, limit) = (self.timers.take_due(), Instant::now(), self.cx.settings.max_poll_interval());
+        let is_failing = !self.cx.health.status().failures.is_empty();
+        self.cx.health.outage.warn_if_due(is_failing);
+        self.with_group(|group, members| group.protocol.heartbeat(due.heartbeat, members));
+        self.each_session(|session| {
+            session.committer.expire(now);
             if due.commit {
                 session.auto_commit();
             }
-            if due.look {
-                session.watch();
+            if due.refresh {
+                session.monitor_logs(true);
             }
+        });
+        if due.refresh && self.shutdown.is_none() {
+            self.pattern.refresh();
         }
-        if let Groups::Subscription(group) = &mut self.groups {
-            group.heartbeat(now);
+        if due.heartbeat || due.poll_check {
+            self.cx.delivery.offsets.warn_of_stalled_commits(limit);
         }
-        if due.look && self.closing.is_none() {
-            self.match_topics();
+        if due.poll_check {
+            let idle = self.cx.delivery.polls.idle_time().unwrap_or_default();
+            if idle >= limit {
+                self.with_group(|group, members| group.protocol.on_poll_timeout(members));
+            }
+            self.timers.poll_check = now + if idle < limit { limit - idle } else { limit };
         }
-        if due.heartbeat || due.activity {
-            self.common.shared.delivery.warn_of_stalled_commits(self.common.shared.settings.max_poll_interval());
+    }
+
+    /// Closes the consumer on an error, unless it is already closing.
+    fn check(&mut self, result: Result<()>) {
+        if let (Err(error), None) = (result, &self.shutdown) {
+            self.cx.delivery.lifecycle.fail(error);
+            self.close(Instant::now() + FAILURE_TIMEOUT);
         }
-        if due.activity {
-            self.check_group_activity();
-            let next = self.sessions.values_mut().map(Session::check_activity).min();
-            self.timers.activity = now + next.unwrap_or(Duration::from_secs(1));
+    }
+
+    fn close(&mut self, deadline: Instant) {
+        if let Some(shutdown) = &mut self.shutdown {
+            return shutdown.shorten(deadline);
         }
+        self.cx.delivery.lifecycle.seal();
+        self.shutdown = Some(Shutdown::new(deadline, self.sessions.values().any(Session::has_eager_peers)));
+        self.each_session(|session| {
+            drop(session.fetches.stop(None));
+            session.auto_commit();
+        });
+    }
+
+    fn is_closed(&self) -> bool {
+        let Some(shutdown) = &self.shutdown else { return false };
+        let have_ended = self.sessions.values().all(|session| session.member.state().has_ended());
+        shutdown.is_complete(have_ended && self.group.protocol.has_left())
+    }
+
+    /// Ends all tasks, after giving connections a `grace` period to send their requests, and enters `Closed`.
+    async fn stop(mut self, grace: Option<Duration>) {
+        let (cx, cancelled) = (self.cx.clone(), self.cancelled.clone());
+        self.sessions.values_mut().for_each(|session| drop(session.fetches.stop(None)));
+        // This drops the pending responders, whose callers then get the closed error.
+        drop((self.sessions, self.running, self.scheduled));
+        cx.pool.clear();
+        cx.tasks.close();
+        if let Some(grace) = grace {
+            let _ = timeout(grace, cx.tasks.wait()).await;
+        }
+        cancelled.cancel();
+        cx.tasks.wait().await;
+        cx.delivery.lifecycle.clear();
+        cx.health.status().members.clear();
+        // A `close` that finds this channel closed enters `Closed` itself, so it must stay open until now.
+        drop(self.messages);
+        cx.delivery.lifecycle.enter(State::Closed);
     }
 }

@@ -1,4 +1,4 @@
-//! What comes from time to time: heartbeats, automatic commits, looks around. Nothing wakes an engine that has nothing due.
+//! The engine's periodic timers: heartbeats, automatic commits, metadata refreshes and the poll-interval check.
 
 use std::time::Duration;
 
@@ -6,46 +6,43 @@ use tokio::time::Instant;
 
 use crate::settings::Settings;
 
-/// For how long a group counts as restless after a rebalance. One seldom comes alone: members are rolled out anew one by one.
-const RESTLESS: Duration = Duration::from_secs(30);
+/// How long the timers run faster after a rebalance. A rolling restart causes several rebalances in a row.
+const BOOST_DURATION: Duration = Duration::from_secs(30);
 
-/// How many times as often a member of a restless group says that it is alive. That is also how it hears that it has to read
-/// what another has left.
-const HEARTBEATS: u32 = 6;
+/// Faster heartbeats reveal the next rebalance sooner.
+const HEARTBEAT_SPEEDUP: u32 = 6;
 
-/// How many times as often it commits. What is processed and not committed when the next rebalance comes is done twice.
-const COMMITS: u32 = 50;
+/// Faster commits leave fewer records to be redelivered after the next rebalance.
+const COMMIT_SPEEDUP: u32 = 50;
 
-/// Nothing comes more often than this because a group is restless, and over all of its members a coordinator gets a hundred a
-/// second of each: the larger the group, the less often each of them.
-const QUICKEST: Duration = Duration::from_millis(50);
-const SHARE: Duration = Duration::from_millis(10);
+/// Lower bounds for a shortened period. The second limits a whole group to 100 requests per second and timer.
+const MIN_PERIOD: Duration = Duration::from_millis(50);
+const MIN_PERIOD_PER_MEMBER: Duration = Duration::from_millis(10);
 
-/// Something that comes from time to time.
 struct Timer {
-    every: Duration,
-    /// How many times as often in a restless group.
-    times: u32,
+    interval: Duration,
+    speedup: u32,
     due: Instant,
 }
 
 impl Timer {
-    fn new(every: u64, times: u32) -> Self {
-        let every = Duration::from_millis(every);
-        Self { every, times, due: Instant::now() + every }
+    fn new(interval: u64, speedup: u32) -> Self {
+        let interval = Duration::from_millis(interval);
+        Self { interval, speedup, due: Instant::now() + interval }
     }
 
-    /// How long it is to the next one, in a group of so many members where that is restless.
-    fn period(&self, restless: Option<u32>) -> Duration {
-        restless
-            .map_or(self.every, |members| (self.every / self.times).max(QUICKEST).max(SHARE * members).min(self.every))
+    /// `boost` is the group's estimated size during a boost.
+    fn period(&self, boost: Option<u32>) -> Duration {
+        boost.map_or(self.interval, |members| {
+            (self.interval / self.speedup).max(MIN_PERIOD).max(MIN_PERIOD_PER_MEMBER * members).min(self.interval)
+        })
     }
 
-    /// Whether it is due; if so, the next one is a whole period away.
-    fn tick(&mut self, now: Instant, restless: Option<u32>) -> bool {
+    /// Returns true, and restarts the timer, if it is due.
+    fn tick(&mut self, now: Instant, boost: Option<u32>) -> bool {
         let due = self.due <= now;
         if due {
-            self.due = now + self.period(restless);
+            self.due = now + self.period(boost);
         }
         due
     }
@@ -54,54 +51,54 @@ impl Timer {
 pub(super) struct Timers {
     heartbeats: Timer,
     commits: Timer,
-    looks: Timer,
-    /// Until when the group is restless, and about how many members it has.
-    restless: Option<(Instant, u32)>,
-    /// When the application may have been silent for too long.
-    pub(super) activity: Instant,
+    refreshes: Timer,
+    /// The end of the boost, and the group's estimated size.
+    boost: Option<(Instant, u32)>,
+    /// The earliest time at which `max_poll_interval_ms` can be exceeded.
+    pub(super) poll_check: Instant,
 }
 
 #[derive(Debug, Default, Clone, Copy)]
 pub(super) struct Due {
     pub(super) heartbeat: bool,
     pub(super) commit: bool,
-    pub(super) look: bool,
-    pub(super) activity: bool,
+    pub(super) refresh: bool,
+    pub(super) poll_check: bool,
 }
 
 impl Timers {
     pub(super) fn new(settings: &Settings) -> Self {
         Self {
-            heartbeats: Timer::new(settings.heartbeat_interval_ms(), HEARTBEATS),
-            commits: Timer::new(settings.auto_commit_interval_ms(), COMMITS),
-            looks: Timer::new(settings.metadata_refresh_ms(), 1),
-            restless: None,
-            activity: Instant::now(),
+            heartbeats: Timer::new(settings.heartbeat_interval_ms(), HEARTBEAT_SPEEDUP),
+            commits: Timer::new(settings.auto_commit_interval_ms(), COMMIT_SPEEDUP),
+            refreshes: Timer::new(settings.metadata_refresh_ms(), 1),
+            boost: None,
+            poll_check: Instant::now(),
         }
     }
 
-    /// There was a rebalance, in a group of about so many members.
-    pub(super) fn quicken(&mut self, members: u32) {
+    /// Shortens the periods after a rebalance.
+    pub(super) fn boost(&mut self, members: u32) {
         let now = Instant::now();
-        self.restless = Some((now + RESTLESS, members));
-        self.activity = now;
+        self.boost = Some((now + BOOST_DURATION, members));
+        self.poll_check = now;
         for timer in [&mut self.heartbeats, &mut self.commits] {
             timer.due = timer.due.min(now + timer.period(Some(members)));
         }
     }
 
     pub(super) fn next(&self) -> Instant {
-        self.heartbeats.due.min(self.commits.due).min(self.looks.due).min(self.activity)
+        self.heartbeats.due.min(self.commits.due).min(self.refreshes.due).min(self.poll_check)
     }
 
     pub(super) fn take_due(&mut self) -> Due {
         let now = Instant::now();
-        let restless = self.restless.filter(|(until, _)| *until > now).map(|(_, members)| members);
+        let boost = self.boost.filter(|(until, _)| *until > now).map(|(_, members)| members);
         Due {
-            heartbeat: self.heartbeats.tick(now, restless),
-            commit: self.commits.tick(now, restless),
-            look: self.looks.tick(now, restless),
-            activity: self.activity <= now,
+            heartbeat: self.heartbeats.tick(now, boost),
+            commit: self.commits.tick(now, boost),
+            refresh: self.refreshes.tick(now, boost),
+            poll_check: self.poll_check <= now,
         }
     }
 }

@@ -10,16 +10,16 @@ use cursus_wire::reply::{BatchCommitted, Bounds, Offset, StreamClose};
 use cursus_wire::{Group, Member};
 
 use super::prober::Prober;
-use crate::brokers::{CallError, Connection, Coordinator, Dialer, Refusal, Still};
 use crate::error::Error;
+use crate::transport::{Coordinator, Dialer, FramedSocket, HandshakeError, Precondition, RequestError};
 
 /// An operation that sends requests to a broker.
-pub(super) type Call<'a, T> = BoxFuture<'a, Result<T, CallError>>;
+pub(super) type Call<'a, T> = BoxFuture<'a, Result<T, RequestError>>;
 
 /// The adapter for one wire version. It is called per request or per fetcher, never per record.
 pub(crate) trait Protocol: Send + Sync {
     /// Dials, and performs the handshake: negotiation, authentication and the check of `required_features`.
-    fn connect<'a>(&'a self, dialer: &'a Dialer<'a>) -> BoxFuture<'a, Result<Connection, Refusal>>;
+    fn connect<'a>(&'a self, dialer: &'a Dialer<'a>) -> BoxFuture<'a, Result<FramedSocket, HandshakeError>>;
 
     fn limits(&self) -> Limits;
 
@@ -37,12 +37,12 @@ pub(crate) trait Protocol: Send + Sync {
     /// Classifies the frame that closed a stream.
     fn stream_end(&self, close: &StreamClose) -> StreamEnd;
 
-    /// Commits any number of partitions. `still` is checked just before each request is written.
+    /// Commits any number of partitions. `precondition` is checked just before each request is written.
     fn commit<'a>(
         &'a self,
         coordinator: &'a Coordinator,
         request: BatchCommit,
-        still: &'a Arc<Still>,
+        precondition: &'a Arc<Precondition>,
     ) -> BoxFuture<'a, CommitOutcome>;
 
     /// Returns the committed offset in a FETCH_OFFSET reply. Confirm `None` with [`missed_commits`](Self::missed_commits)
@@ -62,7 +62,7 @@ pub(crate) trait Protocol: Send + Sync {
         &'a self,
         prober: Prober<'a>,
         reported: &'a [Bounds],
-    ) -> BoxFuture<'a, Vec<Result<Bounds, CallError>>>;
+    ) -> BoxFuture<'a, Vec<Result<Bounds, RequestError>>>;
 
     /// Returns the partitions whose range holds no record that a fetch would deliver, so that their lag is zero.
     fn without_visible_records<'a>(
@@ -89,7 +89,7 @@ pub(crate) struct Limits {
 }
 
 pub(crate) struct CommitOutcome {
-    pub(crate) result: Result<BatchCommitted, CallError>,
+    pub(crate) result: Result<BatchCommitted, RequestError>,
     /// Offsets may have been stored even if `result` is an error that usually means the opposite.
     pub(crate) may_be_stored: bool,
 }

@@ -14,9 +14,9 @@ use tokio::sync::Notify;
 use super::binary::BinaryProtocol;
 use super::interface::Protocol;
 use super::text::TextProtocol;
-use crate::brokers::{Connection, Connector, Dialer, Refusal};
 use crate::health::Health;
 use crate::settings::Settings;
+use crate::transport::{Connector, Dialer, FramedSocket, HandshakeError};
 
 /// Detection starts with v1, because early v1 brokers read a v2 header as a length, allocate 1 GiB and wait for it.
 const FIRST_GUESS: WireVersion = WireVersion::V1;
@@ -58,7 +58,7 @@ impl Negotiator {
     }
 
     fn version(&self) -> WireVersion {
-        self.pinned.or_else(|| self.health.facts().wire_version).unwrap_or(FIRST_GUESS)
+        self.pinned.or_else(|| self.health.status().wire_version).unwrap_or(FIRST_GUESS)
     }
 
     fn adapter(&self, version: WireVersion) -> &Arc<dyn Protocol> {
@@ -68,11 +68,11 @@ impl Negotiator {
         }
     }
 
-    async fn attempt(&self, version: WireVersion, dialer: &Dialer<'_>) -> Result<Connection, Refusal> {
+    async fn attempt(&self, version: WireVersion, dialer: &Dialer<'_>) -> Result<FramedSocket, HandshakeError> {
         let result = self.adapter(version).connect(dialer).await;
-        self.has_timed_out.store(matches!(result, Err(Refusal::TimedOut(_))), Ordering::Relaxed);
+        self.has_timed_out.store(matches!(result, Err(HandshakeError::TimedOut(_))), Ordering::Relaxed);
         let connection = result?;
-        let previous = self.health.facts().wire_version.replace(version);
+        let previous = self.health.status().wire_version.replace(version);
         if previous == Some(other(version)) {
             tracing::warn!(target: "cursus_consumer::brokers", "the cluster was replaced and now speaks Wire v{version}; discarding all positions");
             self.changed.notify_one();
@@ -80,27 +80,29 @@ impl Negotiator {
         Ok(connection)
     }
 
-    async fn detect(&self, dialer: &Dialer<'_>) -> Result<Connection, Refusal> {
+    async fn detect(&self, dialer: &Dialer<'_>) -> Result<FramedSocket, HandshakeError> {
         let first = if self.has_timed_out.load(Ordering::Relaxed) { FIRST_GUESS } else { self.version() };
         match self.attempt(first, dialer).await {
-            Err(Refusal::ClosedSilently(_)) => self.attempt(other(first), dialer).await,
+            Err(HandshakeError::ClosedSilently(_)) => self.attempt(other(first), dialer).await,
             result => result,
         }
     }
 
-    async fn connect_pinned(&self, version: WireVersion, dialer: &Dialer<'_>) -> Result<Connection, Refusal> {
+    async fn connect_pinned(&self, version: WireVersion, dialer: &Dialer<'_>) -> Result<FramedSocket, HandshakeError> {
         let (setting, other) = (&self.setting, other(version));
         self.attempt(version, dialer).await.map_err(|refusal| match refusal {
-            Refusal::ClosedSilently(why) | Refusal::TimedOut(why) => Refusal::Passing(format!(
-                "{setting} is {version}, but the broker may speak Wire v{other}: set {setting} to auto ({why})"
-            )),
+            HandshakeError::ClosedSilently(reason) | HandshakeError::TimedOut(reason) => {
+                HandshakeError::Retryable(format!(
+                    "{setting} is {version}, but the broker may speak Wire v{other}: set {setting} to auto ({reason})"
+                ))
+            }
             refusal => refusal,
         })
     }
 }
 
 impl Connector for Negotiator {
-    fn connect<'a>(&'a self, dialer: &'a Dialer<'a>) -> BoxFuture<'a, Result<Connection, Refusal>> {
+    fn connect<'a>(&'a self, dialer: &'a Dialer<'a>) -> BoxFuture<'a, Result<FramedSocket, HandshakeError>> {
         match self.pinned {
             Some(version) => Box::pin(self.connect_pinned(version, dialer)),
             None => Box::pin(self.detect(dialer)),

@@ -7,7 +7,8 @@ use cursus_wire::command::{Consume, Isolation};
 use cursus_wire::{Group, Meaning, Member, Topic};
 use futures_util::future::try_join_all;
 
-use crate::brokers::{Address, CallError, Link, Links};
+use crate::address::Address;
+use crate::transport::{Connection, ConnectionPool, RequestError};
 
 /// How many probes are in flight at once. Each response may hold a record of any size.
 const CONCURRENCY: usize = 8;
@@ -37,7 +38,7 @@ impl Probe {
 /// Probes the partitions of one topic on one leader.
 #[derive(Clone, Copy)]
 pub(crate) struct Prober<'a> {
-    pub(crate) links: &'a Links,
+    pub(crate) pool: &'a ConnectionPool,
     pub(crate) leader: &'a Address,
     pub(crate) topic: &'a Topic,
     pub(crate) isolation: Isolation,
@@ -48,11 +49,16 @@ pub(crate) struct Prober<'a> {
 
 impl Prober<'_> {
     /// Opens a connection without cursors. A second fetch from a partition on it continues after the first.
-    pub(super) fn connect(&self) -> Link {
-        self.links.fresh(self.leader)
+    pub(super) fn connect(&self) -> Connection {
+        self.pool.fresh(self.leader)
     }
 
-    pub(super) async fn fetch(&self, link: &Link, partition: u32, offset: u64) -> Result<Probe, CallError> {
+    pub(super) async fn fetch(
+        &self,
+        connection: &Connection,
+        partition: u32,
+        offset: u64,
+    ) -> Result<Probe, RequestError> {
         let request = Consume {
             topic: self.topic.clone(),
             partition,
@@ -64,33 +70,32 @@ impl Prober<'_> {
             batch: Some(1),
             wait_ms: None,
         };
-        match link.call(&request, Duration::ZERO).await {
+        match connection.call(&request, Duration::ZERO).await {
             Ok(records) => Ok(records.0.bounds().map_or(Probe::Empty, |(first, _)| Probe::At(first))),
-            Err(CallError::Refused(error)) => match error.meaning() {
+            Err(RequestError::Broker(error)) => match error.meaning() {
                 Meaning::OutOfRange { .. } => Ok(Probe::OutOfRange),
                 Meaning::ReplyTooLarge => Ok(Probe::TooLarge),
-                _ => Err(CallError::Refused(error)),
+                _ => Err(RequestError::Broker(error)),
             },
             Err(error) => Err(error),
         }
     }
 
     /// Returns the partitions in which a fetch at the end of the log starts earlier. Only a committed offset causes that.
-    pub(super) async fn committed_before(self, ends: BTreeMap<u32, u64>) -> Result<Vec<u32>, CallError> {
-        let link = &self.connect();
-        filter_partitions(
-            &ends,
-            |partition, end| async move { Ok(self.fetch(link, partition, end).await?.is_before(end)) },
-        )
+    pub(super) async fn committed_before(self, ends: BTreeMap<u32, u64>) -> Result<Vec<u32>, RequestError> {
+        let connection = &self.connect();
+        filter_partitions(&ends, |partition, end| async move {
+            Ok(self.fetch(connection, partition, end).await?.is_before(end))
+        })
         .await
     }
 }
 
 /// Returns the partitions that pass `check`, which runs for [`CONCURRENCY`] of them at a time.
-pub(super) async fn filter_partitions<T: Clone, F: Future<Output = Result<bool, CallError>>>(
+pub(super) async fn filter_partitions<T: Clone, F: Future<Output = Result<bool, RequestError>>>(
     partitions: &BTreeMap<u32, T>,
     check: impl Fn(u32, T) -> F,
-) -> Result<Vec<u32>, CallError> {
+) -> Result<Vec<u32>, RequestError> {
     let numbers: Vec<u32> = partitions.keys().copied().collect();
     let mut passed = Vec::new();
     for chunk in numbers.chunks(CONCURRENCY) {

@@ -11,16 +11,21 @@ use cursus_wire::compression::Compression;
 use cursus_wire::name::Secret;
 use cursus_wire::{Group, Member, Principal, Text, Topic};
 
-use crate::brokers::{Address, Credentials, Tls, incomplete};
+use crate::address::Address;
 use crate::error::{Error, ErrorKind, Result};
 
 mod builder;
+mod files;
 mod normalize;
 mod spelling;
+mod tls;
 mod value;
+mod verifier;
 
 pub use builder::SettingsBuilder;
+pub(crate) use files::{incomplete_credentials, read_token};
 pub use spelling::Spelling;
+pub(crate) use tls::{TlsFiles, TlsLoader, server_name};
 pub use value::Value;
 pub(crate) use value::cut;
 use value::{Brokers, Context, Features, Field, FilePath, GroupTemplate};
@@ -384,14 +389,16 @@ impl Settings {
         }
         let tokens = usize::from(self.auth_token.is_some()) + usize::from(self.auth_token_file.is_some());
         if tokens != usize::from(self.principal.is_some()) {
-            return Err(incomplete(self));
+            return Err(incomplete_credentials(self));
         }
         let is_exposed = self.principal.is_some() && !self.tls && !self.send_token_unencrypted;
         if let Some(broker) = self.brokers.addresses.iter().find(|broker| is_exposed && !broker.is_loopback_name()) {
             return Err(self.exposed_token(ErrorKind::InvalidSetting, broker));
         }
-        Tls::new(self).map_or(Ok(()), |tls| tls.check())?;
-        Credentials::new(self).map_or(Ok(()), |credentials| credentials.check())
+        if self.tls {
+            TlsLoader { settings: self }.check()?;
+        }
+        self.auth_token_file().map_or(Ok(()), |path| read_token(self, path).map(drop))
     }
 
     /// Returns the error for a token that would be sent to a remote broker in plain text.
@@ -496,7 +503,7 @@ impl Settings {
 
     /// The heartbeat timeout: a third of the session timeout, which leaves time to retry. It is at least one second,
     /// unless the request timeout is shorter.
-    pub(crate) fn heartbeat_patience(&self) -> Duration {
+    pub(crate) fn hedge_delay(&self) -> Duration {
         let third = Duration::from_millis(self.expected_session_timeout_ms / 3);
         third.max(Duration::from_secs(1)).min(self.request_timeout())
     }

@@ -8,7 +8,7 @@ use zeroize::Zeroizing;
 
 use super::normalize::hint;
 use super::{Kind, Setting, Spelling};
-use crate::brokers::Address;
+use crate::address::Address;
 use crate::error::{Error, ErrorKind, Result};
 
 /// An unvalidated value for a setting. It may be a secret, so `Debug` prints only its type.

@@ -156,7 +156,7 @@ async fn wrong_or_missing_credentials_are_fatal_and_redacted() {
     let cluster = cluster_with(3, 1, 0).await;
     // A broker with authentication off rejects all credentials.
     let error = refused(&consumer_with(&cluster, &alice("hunter2"))).await;
-    assert!(error.message().contains("has authentication off"), "{error}");
+    assert!(error.message().contains("has authentication enabled"), "{error}");
     cluster.set_user("alice", "hunter2", [""; 0]).unwrap();
     for (more, what) in [(&alice("hunter3")[..], "refuses principal=\"alice\""), (&[], "set principal and auth_token")]
     {
@@ -211,7 +211,7 @@ async fn token_can_be_rotated_while_running() {
     cluster.set_user("alice", "second", [""; 0]).unwrap();
     cluster.cut_connections(None).unwrap();
     for consumer in [&given, &read_again] {
-        fails(consumer, "with this token").await;
+        fails(consumer, "check the token").await;
     }
     given.set_auth_token("second").unwrap();
     std::fs::write(&path, "second").unwrap();

@@ -164,7 +164,7 @@ async fn peer_that_is_not_a_broker_is_diagnosed() {
     let cluster = cluster(1).await;
     let consumer = consumer_with(&cluster, &[("brokers", address.into())]);
     consumer.start_nowait().unwrap();
-    let says = |c: &Consumer| c.statistics().last_error.is_some_and(|error| error.contains("is no Cursus broker"));
+    let says = |c: &Consumer| c.statistics().last_error.is_some_and(|error| error.contains("is not a Cursus broker"));
     wait_until("the reason", &consumer, says).await;
     closed(&consumer).await;
     serving.abort();
@@ -401,7 +401,7 @@ async fn persistently_partial_commit_is_reported() {
     read(&consumer, &mut seen, 20).await;
     let error = within_timeout("the commit's end", consumer.commit(Commit::All, None)).await.unwrap_err();
     assert_eq!(error.kind(), ErrorKind::CommitOutcomeUnknown);
-    assert!(error.message().contains("of 2 offsets the coordinator took 1"), "{error}");
+    assert!(error.message().contains("stored only 1 of 2 offsets"), "{error}");
     assert!(network.done.load(Ordering::SeqCst) <= 10, "retries must be limited");
     assert_eq!(
         (consumer.statistics().rebalances, received(&cluster, "JOIN_GROUP")),

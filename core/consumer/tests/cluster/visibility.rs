@@ -84,7 +84,7 @@ async fn recreated_topic_is_reported() {
     cluster.delete_topic("t").unwrap();
     cluster.create_topic("t", 1).unwrap();
     cluster.fill("t", 10, 10).unwrap();
-    wait_for_error(&consumer, &["t-0", "made anew"]).await;
+    wait_for_error(&consumer, &["t-0", "recreated"]).await;
     // Apply the remedy that the message suggests.
     consumer.seek(&tp(0), 0).unwrap();
     let mut anew = Seen::default();
@@ -101,7 +101,7 @@ async fn partitions_unknown_to_the_group_are_reported() {
     let mut seen = Seen::default();
     read(&consumer, &mut seen, 20).await;
     cluster.create_topic("t", 3).unwrap();
-    wait_for_error(&consumer, &["3 partitions", "the 2 that it had"]).await;
+    wait_for_error(&consumer, &["3 partitions", "assigns only the 2"]).await;
     assert_eq!((consumer.state(), consumer.assignment().len()), (State::Running, 2));
     // A new group includes the added partition.
     let other = consumer_with(&cluster, &[("group_id", "other".into())]);

@@ -55,7 +55,7 @@ fn an_uncommitted_reader_resets_and_reports_that_it_cannot_commit() {
                 scene.cluster.fill("t", 20, 100).unwrap();
                 assert_eq!(poll(&consumer, 20).await, (10..30).collect::<Vec<_>>(), "{case}");
                 let told = trouble(&consumer).unwrap_or_default();
-                let words = ["has committed t-0 up to 100", "made anew", "auto_offset_reset", "another group"];
+                let words = ["has committed t-0 up to 100", "recreated", "auto_offset_reset", "another group"];
                 assert!(words.iter().all(|word| told.contains(word)), "{case}: {told:?}");
                 assert_eq!(consumer.lag(None).await.unwrap(), BTreeMap::from([(partition(), 0)]), "{case}");
                 let group = consumer.describe_group(None).await.unwrap();

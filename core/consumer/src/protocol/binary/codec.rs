@@ -4,12 +4,13 @@ use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 
 use bytes::Bytes;
+use cursus_wire::BrokerError;
 use cursus_wire::binary::frame::{Envelope, HEADER, Header, Kind, MAGIC, Status};
 use cursus_wire::binary::{CodecError, CommandId, error, negotiation, request};
 use cursus_wire::compression::Compression;
-use cursus_wire::{BrokerError, Command};
+use cursus_wire::extended::AnyCommand;
 
-use crate::brokers::{Buffers, Codec, Correlation, Head, Response, UNSUPPORTED_COMMAND};
+use crate::transport::{BufferPool, Codec, Correlation, Head, Response, UNSUPPORTED_COMMAND};
 
 /// The limit for responses without records, for which no memory is reserved.
 const MAX_CONTROL_RESPONSE: usize = 16 << 20;
@@ -57,7 +58,7 @@ impl BinaryCodec {
         Ok(Correlation::Request(request_id))
     }
 
-    fn decode(&mut self, header: &Header, sent: Bytes, buffers: &Arc<Buffers>) -> Result<Response, CodecError> {
+    fn decode(&mut self, header: &Header, sent: Bytes, buffers: &Arc<BufferPool>) -> Result<Response, CodecError> {
         let decompressed = header.decode_into(&sent, |length| buffers.take(length))?;
         let payload = decompressed.map_or(sent, |payload| buffers.lend(payload));
         if header.envelope.status == Status::Error {
@@ -71,7 +72,7 @@ impl BinaryCodec {
 }
 
 impl Codec for BinaryCodec {
-    fn encode(&mut self, command: &Command, request_id: u64) -> Result<Bytes, BrokerError> {
+    fn encode(&mut self, command: &AnyCommand, request_id: u64) -> Result<Bytes, BrokerError> {
         let unsupported = || BrokerError::new(UNSUPPORTED_COMMAND).with("command", command.name());
         let id = CommandId::from_name(command.name()).ok_or_else(unsupported)?;
         let frame = request::encode(command, request_id, self.compression)
@@ -97,7 +98,7 @@ impl Codec for BinaryCodec {
         Ok(Some(Head { correlation: self.correlate(envelope)?, header_length: HEADER, length, decompressed_length }))
     }
 
-    fn decode_payload(&mut self, payload: Bytes, buffers: &Arc<Buffers>) -> Result<Response, String> {
+    fn decode_payload(&mut self, payload: Bytes, buffers: &Arc<BufferPool>) -> Result<Response, String> {
         let header = self.current.take().expect("a payload follows its header");
         self.decode(&header, payload, buffers).map_err(|error| error.to_string())
     }

@@ -7,21 +7,25 @@ use cursus_wire::command::{BatchCommit, Commits, GroupStatus};
 use cursus_wire::reply::BatchCommitted;
 use cursus_wire::{BrokerError, Group, Meaning};
 
-use crate::brokers::{CallError, Coordinator, Still, is_passing};
 use crate::error::{Error, ErrorKind};
 use crate::protocol::interface::CommitOutcome;
 use crate::settings::cut;
+use crate::transport::{Coordinator, Precondition, RequestError, is_retryable};
 
 /// Commits in as many requests as the broker's limit requires. Each request is atomic, but the sequence is not.
-pub(super) async fn commit(coordinator: &Coordinator, mut request: BatchCommit, still: &Arc<Still>) -> CommitOutcome {
+pub(super) async fn commit(
+    coordinator: &Coordinator,
+    mut request: BatchCommit,
+    precondition: &Arc<Precondition>,
+) -> CommitOutcome {
     let mut count = 0;
     for chunk in std::mem::take(&mut request.commits.0).chunks(MAX_COMMIT_PARTITIONS) {
         request.commits = Commits(chunk.to_vec());
-        match coordinator.call_while(&request, Arc::clone(still)).await {
+        match coordinator.call_if(&request, Arc::clone(precondition)).await {
             Ok(reply) => count += reply.count.min(chunk.len()),
             Err(error) => {
                 let may_be_stored =
-                    count > 0 || matches!(&error, CallError::Refused(error) if may_follow_append(error));
+                    count > 0 || matches!(&error, RequestError::Broker(error) if may_follow_append(error));
                 return CommitOutcome { result: Err(error), may_be_stored };
             }
         }
@@ -44,10 +48,10 @@ fn may_follow_append(error: &BrokerError) -> bool {
 pub(super) async fn reject_multi_topic_group(
     coordinator: &Coordinator,
     group: &Group,
-) -> Result<Result<(), Error>, CallError> {
+) -> Result<Result<(), Error>, RequestError> {
     let status = match coordinator.call(&GroupStatus { group: group.clone() }).await {
         // A standby must also work with credentials that may not describe the group.
-        Err(CallError::Refused(error)) if !is_passing(&error.meaning()) => return Ok(Ok(())),
+        Err(RequestError::Broker(error)) if !is_retryable(&error.meaning()) => return Ok(Ok(())),
         result => result?,
     };
     if status.topics.is_empty() || status.members.iter().any(|member| !member.assignments.is_empty()) {

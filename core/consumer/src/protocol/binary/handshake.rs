@@ -1,30 +1,31 @@
 //! The Wire v2 handshake: negotiation, AUTH, and HELP if the settings require features.
 
 use cursus_wire::binary::negotiation;
-use cursus_wire::command::{Help, STRUCTURED_ERRORS};
+use cursus_wire::command::STRUCTURED_ERRORS;
 use cursus_wire::compression::Compression;
+use cursus_wire::extended::Help;
 use cursus_wire::reply::Capabilities;
 use cursus_wire::{Meaning, ReplyError};
 
 use super::codec::BinaryCodec;
-use crate::brokers::{Connection, Dialer, Refusal};
 use crate::settings::Settings;
+use crate::transport::{Dialer, FramedSocket, HandshakeError};
 
-pub(super) async fn connect(settings: &Settings, dialer: &Dialer<'_>) -> Result<Connection, Refusal> {
+pub(super) async fn connect(settings: &Settings, dialer: &Dialer<'_>) -> Result<FramedSocket, HandshakeError> {
     let handshake = dialer.handshake();
     let mut offered = vec![settings.compressed_as(), Compression::None];
     offered.dedup();
     let frame =
         negotiation::REQUEST.encode(&negotiation::encode_request(&offered)).map_err(|error| error.to_string())?;
     let mut connection = dialer.dial(BinaryCodec::new()).await?;
-    connection.exchange(frame).await?.map_err(|error| handshake.nonsense(error.into()))?;
-    handshake.authenticate(&mut connection, |_| None).await?;
+    connection.exchange(frame).await?.map_err(|error| handshake.describe_reply(error.into()))?;
+    connection.authenticate(|_| None).await?;
     if !settings.required().is_empty() {
         match connection.request(Help {}).await? {
             Ok(capabilities) => handshake.check_features(|feature| has_feature(&capabilities, feature))?,
             // The first real request fails in the same way, and reports the missing credentials.
             Err(ReplyError::Broker(error)) if error.meaning() == Meaning::Unauthenticated => {}
-            Err(error) => return Err(handshake.nonsense(error).into()),
+            Err(error) => return Err(handshake.describe_reply(error).into()),
         }
     }
     Ok(connection)

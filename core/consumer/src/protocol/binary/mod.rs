@@ -20,9 +20,9 @@ use cursus_wire::reply::{Bounds, Offset, StreamClose};
 
 use super::interface::{Call, CommitOutcome, Limits, Protocol, StreamEnd};
 use super::prober::Prober;
-use crate::brokers::{CallError, Connection, Coordinator, Dialer, Refusal, Still};
 use crate::error::Error;
 use crate::settings::Settings;
+use crate::transport::{Coordinator, Dialer, FramedSocket, HandshakeError, Precondition, RequestError};
 
 /// A broker runs at most 256 requests at once for all its clients. Each long poll takes one of these slots, and heartbeats
 /// wait if none is free. Streams take none.
@@ -41,7 +41,7 @@ impl BinaryProtocol {
 }
 
 impl Protocol for BinaryProtocol {
-    fn connect<'a>(&'a self, dialer: &'a Dialer<'a>) -> BoxFuture<'a, Result<Connection, Refusal>> {
+    fn connect<'a>(&'a self, dialer: &'a Dialer<'a>) -> BoxFuture<'a, Result<FramedSocket, HandshakeError>> {
         Box::pin(handshake::connect(&self.settings, dialer))
     }
 
@@ -71,9 +71,9 @@ impl Protocol for BinaryProtocol {
         &'a self,
         coordinator: &'a Coordinator,
         request: BatchCommit,
-        still: &'a Arc<Still>,
+        precondition: &'a Arc<Precondition>,
     ) -> BoxFuture<'a, CommitOutcome> {
-        Box::pin(group::commit(coordinator, request, still))
+        Box::pin(group::commit(coordinator, request, precondition))
     }
 
     fn committed(&self, reply: Offset) -> Option<u64> {
@@ -98,7 +98,7 @@ impl Protocol for BinaryProtocol {
         &'a self,
         prober: Prober<'a>,
         reported: &'a [Bounds],
-    ) -> BoxFuture<'a, Vec<Result<Bounds, CallError>>> {
+    ) -> BoxFuture<'a, Vec<Result<Bounds, RequestError>>> {
         Box::pin(log::verify_bounds(prober, reported))
     }
 

@@ -5,16 +5,17 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use cursus_wire::compression::Compression;
+use cursus_wire::extended::AnyCommand;
 use cursus_wire::{BrokerError, Command, binary, frame};
 use zeroize::Zeroizing;
 
-use crate::brokers::{Buffers, Codec, Correlation, Head, Response};
+use crate::transport::{BufferPool, Codec, Correlation, Head, Response};
 
 /// Holds the compression of requests. Responses are never compressed.
 pub(super) struct TextCodec(pub(super) Compression);
 
 impl TextCodec {
-    fn frame(&self, command: &Command) -> io::Result<Bytes> {
+    fn frame(&self, command: &AnyCommand) -> io::Result<Bytes> {
         let text = Zeroizing::new(command.text());
         let mut padding = Vec::new();
         loop {
@@ -23,7 +24,9 @@ impl TextCodec {
             let body = Zeroizing::new(self.0.compress(&body)?);
             // A v2 broker rejects a first frame only after it has read a whole v2 header. NEGOTIATE is always long enough,
             // but AUTH with very short credentials needs trailing spaces, which v1 brokers ignore.
-            if !matches!(command, Command::Auth(_)) || frame::HEADER + body.len() >= binary::frame::HEADER {
+            if !matches!(command, AnyCommand::Base(Command::Auth(_)))
+                || frame::HEADER + body.len() >= binary::frame::HEADER
+            {
                 return frame::encode(&body).map_err(io::Error::other);
             }
             padding.push(b' ');
@@ -32,7 +35,7 @@ impl TextCodec {
 }
 
 impl Codec for TextCodec {
-    fn encode(&mut self, command: &Command, _request_id: u64) -> Result<Bytes, BrokerError> {
+    fn encode(&mut self, command: &AnyCommand, _request_id: u64) -> Result<Bytes, BrokerError> {
         self.frame(command).map_err(|error| BrokerError::new("encode_failed").with("reason", error))
     }
 
@@ -47,7 +50,7 @@ impl Codec for TextCodec {
         }))
     }
 
-    fn decode_payload(&mut self, payload: Bytes, _buffers: &Arc<Buffers>) -> Result<Response, String> {
+    fn decode_payload(&mut self, payload: Bytes, _buffers: &Arc<BufferPool>) -> Result<Response, String> {
         // A malformed error passes through, so that the reply's parser reports it with the name of the command.
         match std::str::from_utf8(&payload).ok().and_then(BrokerError::parse) {
             Some(Ok(error)) => Ok(Err(error)),

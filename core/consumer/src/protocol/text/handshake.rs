@@ -5,11 +5,11 @@ use cursus_wire::compression::Compression;
 use cursus_wire::{BrokerError, Meaning, ReplyError, Text};
 
 use super::codec::TextCodec;
-use crate::brokers::{Connection, Dialer, Refusal};
 use crate::error::{Error, ErrorKind};
 use crate::settings::Settings;
+use crate::transport::{Dialer, FramedSocket, HandshakeError};
 
-pub(super) async fn connect(settings: &Settings, dialer: &Dialer<'_>) -> Result<Connection, Refusal> {
+pub(super) async fn connect(settings: &Settings, dialer: &Dialer<'_>) -> Result<FramedSocket, HandshakeError> {
     let handshake = dialer.handshake();
     let mut connection = authenticated(settings, dialer).await?;
     let structured_errors = Text::new(STRUCTURED_ERRORS).expect("the feature's name is a plain word");
@@ -25,22 +25,22 @@ pub(super) async fn connect(settings: &Settings, dialer: &Dialer<'_>) -> Result<
             handshake.check_features(|_| false)?;
             authenticated(settings, dialer).await
         }
-        Err(error) => Err(handshake.nonsense(error).into()),
+        Err(error) => Err(handshake.describe_reply(error).into()),
     }
 }
 
-async fn authenticated(settings: &Settings, dialer: &Dialer<'_>) -> Result<Connection, Refusal> {
+async fn authenticated(settings: &Settings, dialer: &Dialer<'_>) -> Result<FramedSocket, HandshakeError> {
     let mut connection = dialer.dial(TextCodec(settings.compressed_as())).await?;
-    dialer.handshake().authenticate(&mut connection, |error| compression_mismatch(settings, error)).await?;
+    connection.authenticate(|error| compression_mismatch(settings, error)).await?;
     Ok(connection)
 }
 
 /// A broker without compression rejects a compressed request. One that expects compression closes without a response.
-fn compression_mismatch(settings: &Settings, error: &BrokerError) -> Option<Refusal> {
+fn compression_mismatch(settings: &Settings, error: &BrokerError) -> Option<HandshakeError> {
     (error.code == "decode_failed" && settings.compressed_as() != Compression::None).then(|| {
         let (name, value) = (settings.spelled("compression"), settings.compression());
         let message =
             format!("the broker can't read requests with {name}={value}, which isn't its own: leave {name} out");
-        Refusal::Settings(Error::new(ErrorKind::Unsupported, message))
+        HandshakeError::Settings(Error::new(ErrorKind::Unsupported, message))
     })
 }

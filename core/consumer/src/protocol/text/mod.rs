@@ -16,9 +16,9 @@ use cursus_wire::{Group, MAX_BODY};
 
 use super::interface::{Call, CommitOutcome, Limits, Protocol, StreamEnd};
 use super::prober::{Prober, filter_partitions};
-use crate::brokers::{CallError, Connection, Coordinator, Dialer, Refusal, Still};
 use crate::error::Error;
 use crate::settings::Settings;
+use crate::transport::{Coordinator, Dialer, FramedSocket, HandshakeError, Precondition, RequestError};
 
 /// Twice the time for which a broker was seen to return the previous offset after an acknowledged commit.
 const FOLLOWER_LAG: Duration = Duration::from_millis(200);
@@ -34,7 +34,7 @@ impl TextProtocol {
 }
 
 impl Protocol for TextProtocol {
-    fn connect<'a>(&'a self, dialer: &'a Dialer<'a>) -> BoxFuture<'a, Result<Connection, Refusal>> {
+    fn connect<'a>(&'a self, dialer: &'a Dialer<'a>) -> BoxFuture<'a, Result<FramedSocket, HandshakeError>> {
         Box::pin(handshake::connect(&self.settings, dialer))
     }
 
@@ -64,10 +64,13 @@ impl Protocol for TextProtocol {
         &'a self,
         coordinator: &'a Coordinator,
         request: BatchCommit,
-        still: &'a Arc<Still>,
+        precondition: &'a Arc<Precondition>,
     ) -> BoxFuture<'a, CommitOutcome> {
         Box::pin(async move {
-            CommitOutcome { result: coordinator.call_while(&request, Arc::clone(still)).await, may_be_stored: false }
+            CommitOutcome {
+                result: coordinator.call_if(&request, Arc::clone(precondition)).await,
+                may_be_stored: false,
+            }
         })
     }
 
@@ -88,7 +91,7 @@ impl Protocol for TextProtocol {
         &'a self,
         _: Prober<'a>,
         reported: &'a [Bounds],
-    ) -> BoxFuture<'a, Vec<Result<Bounds, CallError>>> {
+    ) -> BoxFuture<'a, Vec<Result<Bounds, RequestError>>> {
         Box::pin(ready(reported.iter().copied().map(Ok).collect()))
     }
 
@@ -99,9 +102,9 @@ impl Protocol for TextProtocol {
         ranges: &'a BTreeMap<u32, Range<u64>>,
     ) -> Call<'a, Vec<u32>> {
         Box::pin(async move {
-            let link = &prober.connect();
+            let connection = &prober.connect();
             filter_partitions(ranges, |partition, range| async move {
-                Ok(!prober.fetch(link, partition, range.start).await?.is_before(range.end))
+                Ok(!prober.fetch(connection, partition, range.start).await?.is_before(range.end))
             })
             .await
         })

@@ -1,0 +1,50 @@
+//! The services that the engine's components share.
+
+use std::{sync::Arc, time::Duration};
+
+use futures_util::{FutureExt, future::BoxFuture};
+use tokio_util::task::TaskTracker;
+
+use crate::{protocol::Negotiator, shared::Shared, transport::ConnectionPool};
+
+pub(crate) struct Context {
+    pub(crate) shared: Arc<Shared>,
+    pub(crate) pool: Arc<ConnectionPool>,
+    pub(crate) negotiator: Arc<Negotiator>,
+    /// Every spawned task, so that `close` can wait for them.
+    pub(crate) tasks: TaskTracker,
+}
+
+impl std::ops::Deref for Context {
+    type Target = Shared;
+    fn deref(&self) -> &Shared {
+        &self.shared
+    }
+}
+
+/// Runs a component's futures on the engine task. The engine routes each output back to the component, or drops it if the
+/// component no longer exists.
+pub(crate) struct Scheduler<T>(Arc<dyn Fn(BoxFuture<'static, T>) + Send + Sync>);
+
+impl<T: Send + 'static> Scheduler<T> {
+    pub(crate) fn new(submit: impl Fn(BoxFuture<'static, T>) + Send + Sync + 'static) -> Self {
+        Self(Arc::new(submit))
+    }
+
+    /// Returns the scheduler for a child component, whose outputs `wrap` addresses.
+    pub(crate) fn child<C: Send + 'static>(
+        &self,
+        wrap: impl Fn(C) -> T + Copy + Send + Sync + 'static,
+    ) -> Scheduler<C> {
+        let submit = Arc::clone(&self.0);
+        Scheduler::new(move |future| submit(future.map(wrap).boxed()))
+    }
+
+    pub(crate) fn spawn(&self, future: impl Future<Output = T> + Send + 'static) {
+        (self.0)(future.boxed());
+    }
+
+    pub(crate) fn after(&self, delay: Duration, output: T) {
+        self.spawn(tokio::time::sleep(delay).map(|()| output));
+    }
+}

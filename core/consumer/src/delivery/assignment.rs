@@ -1,0 +1,171 @@
+//! Installs, revokes and reports assignments.
+//!
+//! The methods that remove partitions return their stored but uncommitted offsets.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use cursus_wire::{GroupMetadata, Topic};
+
+use super::state::{Inner, Monitor, PartitionSnapshot, PartitionState, Start};
+use crate::error::Error;
+use crate::types::{OffsetMap, Rebalance, State, TopicPartition, listed};
+
+type Removed = BTreeMap<TopicPartition, PartitionState>;
+
+pub(crate) struct Assignment(pub(super) Arc<Monitor>);
+
+impl Assignment {
+    /// Adds partitions under new epochs. An empty incremental assignment causes no callback.
+    pub(crate) fn install(
+        &self,
+        topic: &Topic,
+        starts: &BTreeMap<TopicPartition, Start>,
+        member: Option<GroupMetadata>,
+        is_incremental: bool,
+    ) {
+        let mut inner = self.0.lock();
+        if inner.is_closing() || !inner.topics.install(topic, member) {
+            return;
+        }
+        if inner.topics.local_generation() == 1 || is_incremental && inner.buffer.is_empty() {
+            // The poll interval starts when there is something to poll.
+            inner.polls.restart_timer();
+        }
+        starts.iter().for_each(|(partition, start)| inner.buffer.insert(partition, *start));
+        if !(is_incremental && starts.is_empty()) {
+            inner.events.push(Rebalance::Assigned(starts.keys().cloned().collect()));
+        }
+        if inner.topics.is_stable() {
+            inner.state = State::Running;
+        }
+        drop(inner);
+        log("assigned", starts.keys());
+        self.0.notify();
+    }
+
+    /// Removes the partitions of one topic, or of all, immediately. The next poll returns the rebalancing error.
+    pub(crate) fn lose(&self, topic: Option<&Topic>) -> OffsetMap {
+        self.remove(topic, report_stale)
+    }
+
+    /// Removes a topic's partitions without a rebalancing error.
+    pub(crate) fn clear(&self, topic: &Topic) {
+        self.remove(Some(topic), |_, _| ());
+    }
+
+    /// Like [`lose`](Self::lose), but the next poll returns the given poll-timeout error.
+    pub(crate) fn time_out(
+        &self,
+        topic: Option<&Topic>,
+        error: impl FnOnce(Vec<TopicPartition>) -> Error,
+    ) -> OffsetMap {
+        self.remove(topic, |inner, removed| {
+            removed.keys().for_each(|partition| inner.events.add_stale(partition));
+            inner.events.set_timeout(error);
+        })
+    }
+
+    fn remove(&self, topic: Option<&Topic>, report: impl FnOnce(&mut Inner, &Removed)) -> OffsetMap {
+        let matches = |other: &Topic| topic.is_none_or(|topic| topic == other);
+        let removed = self.0.update(|inner| {
+            let removed = inner.remove(|partition, _| matches(&partition.topic));
+            inner.topics.uninstall(matches);
+            report(inner, &removed);
+            inner.update_state();
+            removed
+        });
+        log("no longer assigned", removed.keys());
+        uncommitted(removed)
+    }
+
+    /// Starts a graceful revocation: delivery stops, but commits succeed until [`release`](Self::release). Returns the
+    /// partitions that were not being revoked yet.
+    pub(crate) fn revoke(&self, partitions: &BTreeSet<TopicPartition>) -> BTreeSet<TopicPartition> {
+        let revoked = self.0.update(|inner| inner.begin_revocation(|partition| partitions.contains(partition)));
+        log("revoking", revoked.iter());
+        revoked.into_iter().collect()
+    }
+
+    /// Waits until the revocation callback and the handlers have returned, and polled records are no longer in progress.
+    pub(crate) async fn drained(&self, partitions: &BTreeSet<TopicPartition>) {
+        loop {
+            let changed = self.0.changed();
+            if !is_in_use(&self.0.lock(), partitions) {
+                return;
+            }
+            changed.await;
+        }
+    }
+
+    /// Ends a graceful revocation. A partition that was assigned again in the meantime stays.
+    pub(crate) fn release(&self, partitions: &BTreeSet<TopicPartition>) -> OffsetMap {
+        self.0.update(|inner| {
+            let removed = inner.remove(|partition, state| state.revoking && partitions.contains(partition));
+            report_stale(inner, &removed);
+            uncommitted(removed)
+        })
+    }
+
+    pub(crate) fn get(&self, partition: &TopicPartition) -> Option<PartitionSnapshot> {
+        let inner = self.0.lock();
+        inner.buffer.get(partition).map(|state| inner.snapshot(partition, state))
+    }
+
+    /// A topic's partitions, including those being revoked.
+    pub(crate) fn of_topic(&self, topic: &Topic) -> BTreeMap<TopicPartition, PartitionSnapshot> {
+        let inner = self.0.lock();
+        let partitions = inner.buffer.range(TopicPartition::all_of(topic));
+        partitions.map(|(partition, state)| (partition.clone(), inner.snapshot(partition, state))).collect()
+    }
+
+    /// The assignment that the application sees, which excludes partitions being revoked.
+    pub(crate) fn active(&self) -> BTreeMap<TopicPartition, PartitionSnapshot> {
+        let inner = self.0.lock();
+        let partitions = inner.buffer.iter().filter(|(_, state)| !state.revoking);
+        partitions.map(|(partition, state)| (partition.clone(), inner.snapshot(partition, state))).collect()
+    }
+
+    pub(crate) fn local_generation(&self) -> u64 {
+        self.0.lock().topics.local_generation()
+    }
+
+    pub(crate) fn member(&self) -> Option<Arc<GroupMetadata>> {
+        self.0.lock().topics.any_member()
+    }
+
+    /// Updates the group metadata of an assignment that continues.
+    pub(crate) fn update_member(&self, topic: &Topic, member: GroupMetadata) {
+        if let Some(current) = self.0.lock().topics.member_of(topic) {
+            *current = Arc::new(member);
+        }
+    }
+}
+
+fn report_stale(inner: &mut Inner, removed: &Removed) {
+    for (partition, state) in removed {
+        // An unsubscribed topic needs no error, except to cancel its unfinished handlers.
+        let has_handler = inner.polls.has_handlers() && state.acks.first_open() < state.position;
+        if inner.topics.is_active(&partition.topic) || has_handler {
+            inner.events.add_stale(partition);
+        }
+    }
+}
+
+fn is_in_use(inner: &Inner, partitions: &BTreeSet<TopicPartition>) -> bool {
+    let is_busy = |name, state: &PartitionState| {
+        state.handling > 0 || inner.polls.is_awaited_for(name) && state.has_records_in_progress()
+    };
+    inner.events.has_revocation(partitions)
+        || partitions.iter().any(|name| inner.buffer.get(name).is_some_and(|state| is_busy(name, state)))
+}
+
+fn uncommitted(removed: Removed) -> OffsetMap {
+    removed.into_iter().filter_map(|(partition, state)| Some((partition, state.uncommitted()?))).collect()
+}
+
+fn log<'a>(change: &str, partitions: impl ExactSizeIterator<Item = &'a TopicPartition>) {
+    if partitions.len() > 0 {
+        tracing::info!(target: "cursus_consumer::group", "{change} {}", listed(partitions));
+    }
+}

@@ -1,0 +1,99 @@
+//! Seek, pause, resume and offset reset. Their effects end with the partition's assignment.
+
+use std::sync::Arc;
+
+use super::state::{Inner, Monitor};
+use crate::batch::AssignmentEpoch;
+use crate::error::{Error, ErrorKind, Result};
+use crate::types::{TopicPartition, listed};
+
+/// The partitions whose fetchers must restart at a new position.
+pub(crate) type Refetch = Vec<(TopicPartition, AssignmentEpoch)>;
+
+pub(crate) struct Flow(pub(super) Arc<Monitor>);
+
+impl Flow {
+    pub(crate) fn seek(&self, partition: &TopicPartition, offset: u64) -> Result<AssignmentEpoch> {
+        self.0.update(|inner| {
+            check_assigned(inner, std::slice::from_ref(partition), "seek")?;
+            inner.seek(partition, offset);
+            Ok(inner.buffer[partition].epoch)
+        })
+    }
+
+    /// Fails as [`seek`](Self::seek) would for any of these partitions.
+    pub(crate) fn check_seekable(&self, partitions: &[TopicPartition]) -> Result<()> {
+        check_assigned(&mut self.0.lock(), partitions, "seek")
+    }
+
+    /// Stops delivering and fetching. Pauses all the partitions or none.
+    pub(crate) fn pause(&self, partitions: &[TopicPartition]) -> Result<()> {
+        let mut inner = self.0.lock();
+        check_assigned(&mut inner, partitions, "pause")?;
+        partitions.iter().for_each(|partition| _ = inner.buffer.set_flag(partition, |state| state.paused = true));
+        inner.buffer.grant();
+        Ok(())
+    }
+
+    /// Resumes all the partitions or none.
+    pub(crate) fn resume(&self, partitions: &[TopicPartition]) -> Result<Refetch> {
+        self.0.update(|inner| {
+            check_assigned(inner, partitions, "resume")?;
+            let mut resume = |partition| inner.buffer.set_flag(partition, |state| state.paused = false);
+            Ok(partitions.iter().filter_map(|partition| Some((partition.clone(), resume(partition)?))).collect())
+        })
+    }
+
+    pub(crate) fn paused(&self) -> Vec<TopicPartition> {
+        let buffer = &self.0.lock().buffer;
+        buffer.iter().filter(|(_, state)| state.paused && !state.revoking).map(|(name, _)| name.clone()).collect()
+    }
+
+    /// Applies an offset reset. Returns false if the partition has been moved or reassigned since the reset was requested.
+    pub(crate) fn reset(
+        &self,
+        partition: &TopicPartition,
+        epoch: AssignmentEpoch,
+        fetch_epoch: u64,
+        offset: u64,
+    ) -> bool {
+        let inner = &mut *self.0.lock();
+        let state = inner.buffer.current(partition, epoch);
+        let Some(state) = state.filter(|state| state.fetch_epoch == fetch_epoch) else { return false };
+        if offset >= state.fetched {
+            // Buffered and delivered records stay valid. The new fetch epoch rejects a late duplicate of this reset.
+            state.fetched = offset;
+            state.fetch_epoch += 1;
+            if state.buffered == 0 {
+                state.position = offset;
+                state.acks.skip_to(offset);
+            }
+        } else {
+            // Handlers get their unfinished records again.
+            let offset = if inner.polls.has_handlers() { offset.min(state.acks.first_open()) } else { offset };
+            inner.seek(partition, offset);
+        }
+        inner.buffer.grant();
+        true
+    }
+}
+
+fn check_assigned(inner: &mut Inner, partitions: &[TopicPartition], action: &str) -> Result<()> {
+    inner.check_open()?;
+    let is_assigned = |name: &TopicPartition| inner.buffer.get(name).is_some_and(|state| !state.revoking);
+    let (owned, missing): (Vec<_>, Vec<_>) = partitions.iter().cloned().partition(is_assigned);
+    if missing.is_empty() {
+        return Ok(());
+    }
+    let problem = format!("cannot {action} {}", listed(&missing));
+    // A call that races with a rebalance is not a usage error.
+    if missing.iter().any(|name| inner.topics.awaits_reassignment(&name.topic) || inner.events.stale().contains(name)) {
+        inner.events.mark_urgent();
+        let message = format!("{problem}: a rebalance ended the assignment. Poll to continue");
+        return Err(Error::rebalancing(message, missing, owned));
+    }
+    let owned = listed(inner.buffer.keys());
+    let message =
+        format!("{problem}: not assigned to this consumer now. It owns {owned}; start() waits for the assignment");
+    Err(Error::new(ErrorKind::InvalidState, message))
+}

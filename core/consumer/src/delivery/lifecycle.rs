@@ -1,0 +1,62 @@
+//! The consumer's state and its fatal error.
+
+use std::sync::Arc;
+
+use super::state::{Changed, Monitor};
+use crate::{error::Error, types::State};
+
+pub(crate) struct Lifecycle(pub(super) Arc<Monitor>);
+
+impl Lifecycle {
+    pub(crate) fn state(&self) -> State {
+        self.0.lock().state
+    }
+
+    /// Completes at the next change. Create it before checking the state, so that no change is missed.
+    pub(crate) fn changed(&self) -> Changed {
+        self.0.changed()
+    }
+
+    pub(crate) fn fatal(&self) -> Option<Error> {
+        self.0.lock().fatal.clone()
+    }
+
+    /// The error for a call on a consumer that has stopped.
+    pub(crate) fn closed_error(&self) -> Error {
+        self.fatal().unwrap_or_else(Error::closed)
+    }
+
+    /// Changes the state. `Closing` can only be followed by `Closed`, which is final.
+    pub(crate) fn enter(&self, state: State) {
+        self.0.update(|inner| {
+            if inner.state != state && (!inner.is_closing() || state == State::Closed) {
+                tracing::debug!(target: "cursus_consumer::group", from = %inner.state, to = %state, "state");
+                inner.state = state;
+            }
+        });
+    }
+
+    /// Moves to `Running` if no assignment is outstanding, as with an empty subscription.
+    pub(crate) fn update_state(&self) {
+        self.0.update(|inner| inner.update_state());
+    }
+
+    /// Records the first fatal error.
+    pub(crate) fn fail(&self, error: Error) {
+        self.0.update(|inner| _ = inner.fatal.get_or_insert(error));
+    }
+
+    /// Stops delivery. Stored offsets can still be committed.
+    pub(crate) fn seal(&self) {
+        self.enter(State::Closing);
+        self.0.update(|inner| inner.buffer.seal());
+    }
+
+    /// Drops the assignment after the engine has stopped.
+    pub(crate) fn clear(&self) {
+        let mut inner = self.0.lock();
+        inner.remove(|_, _| true);
+        inner.topics.uninstall(|_| true);
+        inner.ack_loops = Default::default();
+    }
+}

@@ -1,0 +1,135 @@
+//! Rebalance events and readiness callbacks for the application.
+
+use std::fmt;
+use std::sync::{Arc, atomic::Ordering};
+
+use super::state::{Monitor, wakers};
+use crate::types::{Rebalance, State};
+
+pub(crate) struct Notifications(pub(super) Arc<Monitor>);
+
+impl Notifications {
+    /// Starts queueing rebalance events. Each blocks delivery until it has been handled.
+    pub(crate) fn listen(&self) {
+        self.0.lock().events.enable_callbacks();
+    }
+
+    /// Returns the next event, unless one is being handled.
+    pub(crate) fn next_rebalance(&self) -> Option<RebalanceEvent> {
+        let mut inner = self.0.lock();
+        if inner.events.is_in_callback() {
+            return None;
+        }
+        if inner.state == State::Closed {
+            inner.events.drop_unseen_assignments();
+        }
+        // The rebalancing error comes first. Otherwise its handler would clean up the state of the new assignment.
+        let is_assignment = matches!(inner.events.peek()?, Rebalance::Assigned(_));
+        if is_assignment && (inner.has_poll_error() || inner.check_open().is_err()) {
+            return None;
+        }
+        Some(RebalanceEvent { monitor: self.0.clone(), rebalance: inner.events.begin_callback() })
+    }
+
+    pub(crate) fn wake_up(&self, callback: impl Fn() + Send + Sync + 'static) -> WakeUp {
+        let inner = &mut *self.0.lock();
+        WakeUp { monitor: self.0.clone(), key: inner.wakers.add(Arc::new(callback), inner.state) }
+    }
+}
+
+/// A rebalance event that is being passed to a callback. No records are delivered and no
+/// [`WakeUp`](crate::driver::WakeUp) fires for them while it exists.
+///
+/// Call [`done`](Self::done) after the callback, even if it failed. Dropping the event instead puts it back at the
+/// front of the queue.
+pub struct RebalanceEvent {
+    monitor: Arc<Monitor>,
+    /// `None` only during [`done`](Self::done).
+    rebalance: Option<Rebalance>,
+}
+
+impl RebalanceEvent {
+    /// The change of the assignment.
+    pub fn rebalance(&self) -> &Rebalance {
+        self.rebalance.as_ref().expect("only done() takes the event")
+    }
+
+    /// Marks the event as handled, so that delivery continues.
+    pub fn done(mut self) -> Rebalance {
+        self.rebalance.take().expect("only done() takes the event")
+    }
+}
+
+impl Drop for RebalanceEvent {
+    fn drop(&mut self) {
+        self.monitor.update(|inner| inner.events.end_callback(self.rebalance.take()));
+    }
+}
+
+impl fmt::Debug for RebalanceEvent {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "RebalanceEvent({:?})", self.rebalance)
+    }
+}
+
+/// A one-shot readiness callback, for event loops that cannot await.
+///
+/// While it is armed, its function is called once when a poll would return something or the consumer's state changes.
+/// If that is already the case, [`arm`](Self::arm) calls it immediately. The `max_poll_interval_ms` timer is suspended
+/// while it is armed.
+///
+/// The function runs without any lock on the thread that made the change, which may be the engine's. It must not block
+/// or re-arm the wake-up: signal the event loop, poll there, and arm again when the poll is empty. A panic is caught
+/// and logged.
+///
+/// A call can still be running after [`disarm`](Self::disarm) or drop, so the function must own its resources, such as
+/// a file descriptor.
+pub struct WakeUp {
+    monitor: Arc<Monitor>,
+    key: u64,
+}
+
+impl WakeUp {
+    /// Requests one call. Does nothing if already armed, and does not start the consumer.
+    pub fn arm(&self) {
+        let mut inner = self.monitor.lock();
+        let (state, is_ready) = (inner.state, inner.is_ready());
+        let Some(waker) = inner.wakers.get(self.key).filter(|waker| !waker.is_armed) else { return };
+        if let Some(callback) = waker.fire(state, is_ready) {
+            drop(inner);
+            return wakers::run(&callback);
+        }
+        waker.is_armed = true;
+        self.monitor.armed.fetch_add(1, Ordering::Release);
+        self.monitor.notify_if(inner.polls.begin_wait(), inner);
+    }
+
+    /// Cancels the request. A call that has already been triggered may still run.
+    pub fn disarm(&self) {
+        let mut inner = self.monitor.lock();
+        if inner.wakers.get(self.key).is_some_and(|waker| std::mem::take(&mut waker.is_armed)) {
+            inner.polls.end_wait();
+            self.monitor.armed.fetch_sub(1, Ordering::Release);
+        }
+    }
+
+    /// Whether a call has been requested and not yet triggered.
+    pub fn is_armed(&self) -> bool {
+        self.monitor.lock().wakers.get(self.key).is_some_and(|waker| waker.is_armed)
+    }
+}
+
+impl Drop for WakeUp {
+    fn drop(&mut self) {
+        self.disarm();
+        let waker = self.monitor.lock().wakers.remove(self.key);
+        // The callback's destructor is application code, so it must run outside the lock.
+        drop(waker);
+    }
+}
+
+impl fmt::Debug for WakeUp {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "WakeUp({})", if self.is_armed() { "armed" } else { "not armed" })
+    }
+}

@@ -1,0 +1,194 @@
+//! Dequeues records for polls and iterators.
+
+use std::sync::Arc;
+
+use tokio::time::{Duration, Instant};
+
+use super::state::{Inner, IteratorState, Monitor, concurrent_use};
+use crate::batch::{Batch, Record, Slice};
+use crate::error::{Error, ErrorKind, Result};
+use crate::settings::CommitMode;
+use crate::types::{Iteration, Rebalance, State, listed};
+
+pub(crate) struct Polls(pub(super) Arc<Monitor>);
+
+impl Polls {
+    /// Starts a poll. With auto-commit, this marks the records of the previous poll as processed.
+    pub(crate) fn begin(&self) -> Result<PollGuard> {
+        let mut inner = self.0.lock();
+        inner.check_pollable()?;
+        let Inner { polls, offsets, buffer, .. } = &mut *inner;
+        polls.check_not_polling(self.0.config.spelling)?;
+        polls.is_exclusive = offsets.is_auto;
+        offsets.requeue_item(buffer);
+        offsets.store_polled(buffer);
+        let is_exclusive = polls.is_exclusive;
+        self.0.notify_if(inner.polls.begin_wait(), inner);
+        Ok(PollGuard { monitor: self.0.clone(), is_exclusive })
+    }
+
+    /// Suspends the poll-interval timer without starting a poll.
+    pub(crate) fn begin_wait(&self) -> PollGuard {
+        let mut inner = self.0.lock();
+        self.0.notify_if(inner.polls.begin_wait(), inner);
+        PollGuard { monitor: self.0.clone(), is_exclusive: false }
+    }
+
+    /// The time since the last poll. `None` while the application waits for records or has no assignment.
+    pub(crate) fn idle_time(&self) -> Option<Duration> {
+        let inner = self.0.lock();
+        inner.polls.elapsed().filter(|_| inner.check_open().is_ok() && inner.topics.has_assignment())
+    }
+
+    /// Takes the poll-timeout error that the next poll would return.
+    pub(crate) fn take_timeout(&self) -> Option<Error> {
+        self.0.lock().events.take_timeout()
+    }
+
+    /// Dequeues up to `max` records, if any are ready.
+    pub(crate) fn try_next(&self, max: usize) -> Result<Option<Batch>> {
+        let mut inner = self.0.lock();
+        inner.check_open()?;
+        let batch = may_deliver(&mut inner)?.then(|| self.dequeue(&mut inner, max)).flatten();
+        Ok(batch.inspect(|batch| inner.offsets.on_polled(batch.slices())))
+    }
+
+    fn dequeue(&self, inner: &mut Inner, max: usize) -> Option<Batch> {
+        let mut slices: Vec<Slice> = Vec::new();
+        let (mut left, mut bytes_left, now) = (max, self.0.config.max_poll_bytes, Instant::now());
+        while left > 0
+            && let Some(fitting) = inner.buffer.count_within(bytes_left)
+        {
+            // The first record is returned whatever its size.
+            let count = left.min(fitting.max(slices.is_empty().into()));
+            let Some(slice) = inner.buffer.pop(count, !inner.offsets.is_auto, now) else { break };
+            left -= slice.records.len();
+            bytes_left = bytes_left.saturating_sub(slice.frame.batch.encoded_length(slice.records.clone()));
+            slices.push(slice);
+        }
+        let topic = &slices.first()?.partition.topic;
+        // Different topics may have different groups, so a mixed batch has no group metadata.
+        let is_one_topic = slices.iter().all(|slice| slice.partition.topic == *topic);
+        let member = inner.topics.member_of(topic).filter(|_| is_one_topic).cloned();
+        inner.polls.on_records();
+        inner.buffer.grant();
+        inner.batches.record(&slices);
+        Some(Batch::new(self.0.config.consumer_id, member, slices))
+    }
+
+    /// Puts back a batch that never reached the application. Stale records are dropped.
+    pub(crate) fn requeue(&self, batch: &Batch) {
+        if batch.consumer == self.0.config.consumer_id {
+            let mut inner = self.0.lock();
+            inner.offsets.on_requeued(batch.slices());
+            batch.slices().iter().rev().for_each(|slice| inner.buffer.requeue(slice));
+            self.0.notify_if(true, inner);
+        }
+    }
+
+    pub(crate) fn next_batch(&self, iterator: &IteratorState, max: usize) -> Result<Iteration<Batch>> {
+        self.step(iterator, |inner, _| {
+            self.dequeue(inner, max).inspect(|batch| self.on_item(inner, iterator, batch.slices()))
+        })
+    }
+
+    /// Dequeues exactly one record, so that the position never passes the records that the application has seen.
+    pub(crate) fn next_record(&self, iterator: &IteratorState) -> Result<Iteration<Record>> {
+        self.step(iterator, |inner, now| {
+            let slice = inner.buffer.pop(1, !inner.offsets.is_auto, now)?;
+            inner.polls.on_records();
+            self.on_item(inner, iterator, std::slice::from_ref(&slice));
+            inner.buffer.grant();
+            Some(Record::first_of(self.0.config.consumer_id, slice))
+        })
+    }
+
+    /// Remembers the last item of an iterator, in case the application leaves the loop before it has processed the item.
+    fn on_item(&self, inner: &mut Inner, iterator: &IteratorState, slices: &[Slice]) {
+        match self.0.config.commit_mode {
+            CommitMode::Auto => inner.offsets.on_item(slices),
+            CommitMode::Ack => inner.ack_loops.delivered(iterator.id(), slices),
+            CommitMode::Manual | CommitMode::Mixed => {}
+        }
+    }
+
+    /// Ends an iterator. Its unprocessed item will be delivered next.
+    pub(crate) fn end_iteration(&self, iterator: &IteratorState) {
+        let mut inner = self.0.lock();
+        inner.offsets.end_iteration(iterator);
+        self.0.notify_if(inner.ack_loops.end(iterator.id()) && inner.requeue_ended_loops(), inner);
+    }
+
+    /// Marks an iterator's last item as processed without dequeuing. Errors are left to the next step.
+    pub(crate) fn advance(&self, iterator: &IteratorState) {
+        let _ = self.try_advance(&mut self.0.lock(), iterator);
+    }
+
+    fn try_advance(&self, inner: &mut Inner, iterator: &IteratorState) -> Result<()> {
+        inner.check_pollable()?;
+        inner.polls.check_not_polling(self.0.config.spelling)?;
+        if inner.offsets.is_auto && !inner.offsets.advance(iterator, &mut inner.buffer) {
+            let condition = "another poll or iteration of this consumer has taken over this iterator's records";
+            return Err(concurrent_use(condition, self.0.config.spelling));
+        }
+        Ok(())
+    }
+
+    fn step<T>(
+        &self,
+        iterator: &IteratorState,
+        dequeue: impl FnOnce(&mut Inner, Instant) -> Option<T>,
+    ) -> Result<Iteration<T>> {
+        let mut inner = self.0.lock();
+        match self.try_advance(&mut inner, iterator) {
+            Ok(()) => {}
+            Err(error) if error.kind() != ErrorKind::Closed => return Err(error),
+            // The loop must outlast the final commit, because the program may exit right after it.
+            Err(_) => return Ok(if inner.state == State::Closed { Iteration::End } else { Iteration::Wait }),
+        }
+        let now = inner.polls.restart_timer();
+        // Iterators skip the rebalancing error, which may unblock an assignment callback.
+        let skipped_error = !inner.events.take_stale().is_empty();
+        let may_deliver = may_deliver(&mut inner)?;
+        let was_awaited = inner.polls.on_poll();
+        let item = if may_deliver { dequeue(&mut inner, now) } else { None };
+        self.0.notify_if(was_awaited || skipped_error, inner);
+        Ok(item.map_or(Iteration::Wait, Iteration::Item))
+    }
+}
+
+/// Enforces the order: revocation callback, rebalancing error, assignment callback, records.
+fn may_deliver(inner: &mut Inner) -> Result<bool> {
+    if inner.events.is_in_callback() || matches!(inner.events.peek(), Some(Rebalance::Revoked(_))) {
+        return Ok(false);
+    }
+    if inner.has_poll_error() { Err(take_poll_error(inner)) } else { Ok(inner.events.peek().is_none()) }
+}
+
+#[cold]
+fn take_poll_error(inner: &mut Inner) -> Error {
+    inner.events.take_timeout().unwrap_or_else(|| {
+        let stale = inner.events.take_stale();
+        let message = format!(
+            "a rebalance ended the assignment of {}: records polled from there can no longer be committed. Poll to continue",
+            listed(&stale)
+        );
+        // A partition that was assigned again counts as stale, because its earlier records are.
+        let owned = inner.buffer.keys().filter(|partition| !stale.contains(partition)).cloned().collect();
+        Error::rebalancing(message, stale.into_iter().collect(), owned)
+    })
+}
+
+/// Suspends the poll-interval timer until it is dropped.
+pub(crate) struct PollGuard {
+    monitor: Arc<Monitor>,
+    is_exclusive: bool,
+}
+
+impl Drop for PollGuard {
+    fn drop(&mut self) {
+        let polls = &mut self.monitor.lock().polls;
+        polls.is_exclusive &= !self.is_exclusive;
+        polls.end_wait();
+    }
+}

@@ -1,0 +1,60 @@
+//! Tracks loops in `ack` mode, so that the records of a loop that ends early are redelivered.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use super::{batch_history::Span, partition::PartitionState};
+use crate::batch::Slice;
+
+/// The loops over a consumer in `ack` mode, of which several may run at once.
+#[derive(Default)]
+pub(crate) struct AckLoops {
+    /// The current record or batch of each running loop, by iterator id. Empty while the loop waits for the next one.
+    running: BTreeMap<u64, Vec<Slice>>,
+    /// The current items of loops that have ended, until they are requeued.
+    ended: Vec<Slice>,
+    /// A loop may have abandoned earlier records too, which are no longer in memory.
+    pub(crate) needs_rewind: bool,
+}
+
+impl AckLoops {
+    pub(crate) fn begin(&mut self, iterator: u64) {
+        // A failed stream pipeline cannot end its loop while that waits for a record.
+        self.needs_rewind |= self.is_any_waiting();
+        self.running.insert(iterator, Vec::new());
+    }
+
+    /// Returns true if another loop waits for the ended loop's item. Otherwise the application can still acknowledge the
+    /// item before its next loop or poll.
+    pub(crate) fn end(&mut self, iterator: u64) -> bool {
+        let Some(current) = self.running.remove(&iterator) else { return false };
+        self.ended.extend(current);
+        self.needs_rewind = true;
+        self.is_any_waiting()
+    }
+
+    pub(super) fn take_ended(&mut self) -> Vec<Slice> {
+        std::mem::take(&mut self.ended)
+    }
+
+    pub(crate) fn delivered(&mut self, iterator: u64, slices: &[Slice]) {
+        if let Some(current) = self.running.get_mut(&iterator) {
+            slices.clone_into(current);
+        }
+    }
+
+    fn is_any_waiting(&self) -> bool {
+        self.running.values().any(Vec::is_empty)
+    }
+
+    /// If the partition has an unacknowledged record that is neither queued nor the item of a running loop, returns the span
+    /// from its first unacknowledged record, unless a seek has skipped that one.
+    pub(crate) fn abandoned(&self, state: &PartitionState) -> Option<Span> {
+        let (oldest, _) = state.acks.oldest().filter(|(oldest, _)| *oldest >= state.start)?;
+        let current = self.running.values().flatten().filter(|slice| state.is_source_of(slice));
+        let offsets = current
+            .chain(&state.queue)
+            .flat_map(|slice| slice.record_offsets().take_while(|offset| state.acks.is_delivered(*offset)));
+        let accounted_for: BTreeSet<_> = offsets.filter(|offset| !state.acks.contains(*offset)).collect();
+        (state.acks.open_count() > accounted_for.len() as u64).then(|| Span::rest_of(state, oldest))
+    }
+}

@@ -1,0 +1,81 @@
+//! Remembers which records were delivered in the same batch, for `nack`.
+
+use std::collections::{BTreeMap, VecDeque};
+use std::ops::Range;
+
+use super::{buffer::Buffer, partition::PartitionState};
+use crate::batch::{AssignmentEpoch, Slice};
+
+/// How many spans of earlier batches are remembered: about a million records with the default settings.
+const MAX_SPANS: usize = 4_096;
+
+/// Consecutive records of one partition within a batch.
+#[derive(Clone)]
+pub(crate) struct Span {
+    pub(crate) epoch: AssignmentEpoch,
+    pub(crate) seek_epoch: u64,
+    pub(crate) offsets: Range<u64>,
+    starts_batch: bool,
+}
+
+impl Span {
+    pub(super) fn rest_of(state: &PartitionState, start: u64) -> Self {
+        Self { epoch: state.epoch, seek_epoch: state.seek_epoch, offsets: start..state.fetched, starts_batch: false }
+    }
+
+    fn unprocessed(state: &PartitionState) -> Option<Self> {
+        let start = state.processed.max(state.committed.filter(|_| !state.has_seeked)).unwrap_or(0).max(state.start);
+        (start < state.position).then(|| Self::rest_of(state, start))
+    }
+
+    fn of(slice: &Slice) -> Self {
+        let offsets = slice.first_offset()..slice.next_offset();
+        Self { epoch: slice.epoch, seek_epoch: slice.seek_epoch, offsets, starts_batch: false }
+    }
+}
+
+/// The composition of recent batches. A record does not refer to its batch, because bindings copy and pickle records.
+#[derive(Default)]
+pub(crate) struct BatchHistory {
+    spans: VecDeque<Span>,
+    is_incomplete: bool,
+}
+
+impl BatchHistory {
+    pub(crate) fn record(&mut self, slices: &[Slice]) {
+        while self.spans.len() > MAX_SPANS {
+            self.spans.pop_front();
+            self.is_incomplete = true;
+        }
+        self.spans.extend(slices.iter().enumerate().map(|(i, slice)| Span { starts_batch: i == 0, ..Span::of(slice) }));
+    }
+
+    /// Returns these records and all later ones of their batches.
+    pub(crate) fn with_successors(&self, slices: &[Slice], buffer: &Buffer) -> Vec<Span> {
+        let (mut spans, mut is_unknown) = (BTreeMap::new(), false);
+        let key = |span: &Span| (span.epoch, span.seek_epoch, span.offsets.start);
+        for own in slices.iter().map(Span::of) {
+            if !spans.contains_key(&key(&own)) {
+                let later = self.after(&own);
+                is_unknown |= later.is_none();
+                spans.extend(later.into_iter().flatten().chain([own.clone()]).map(|span| (key(&span), span)));
+            }
+        }
+        let mut spans: Vec<_> = spans.into_values().collect();
+        if is_unknown && self.is_incomplete {
+            // The batch may have been forgotten, so any unprocessed record may belong to it.
+            spans.extend(buffer.values().filter_map(Span::unprocessed));
+        }
+        spans
+    }
+
+    /// Returns the spans that follow a record in its batch, or `None` if no remembered batch contains the record.
+    fn after(&self, record: &Span) -> Option<impl Iterator<Item = Span>> {
+        let contains = |span: &Span| {
+            (span.epoch, span.seek_epoch) == (record.epoch, record.seek_epoch)
+                && span.offsets.contains(&record.offsets.start)
+        };
+        let index = self.spans.iter().rposition(contains)?;
+        Some(self.spans.range(index + 1..).take_while(|span| !span.starts_batch).cloned())
+    }
+}

@@ -1,0 +1,331 @@
+//! The record queues of the assigned partitions. Keeps them consistent with the delivery order and the memory budget.
+
+use std::collections::{BTreeMap, btree_map};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+
+use cursus_wire::{RecordBatch, Topic};
+use tokio::time::Instant;
+
+use super::partition::{PartitionSnapshot, PartitionState, Start};
+use super::{acks::Acks, budget::Budget, round_robin::RoundRobin};
+use crate::batch::{AssignmentEpoch, Frame, Slice};
+use crate::types::TopicPartition;
+
+/// The fetcher's assignment epoch or fetch epoch has ended, so it must stop.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) struct Stale;
+
+#[derive(Debug, Clone, Copy, Default)]
+pub(crate) struct Counts {
+    pub(crate) records: u64,
+    /// Fetched records that were below the position.
+    pub(crate) dropped: u64,
+    /// Offsets without a record.
+    pub(crate) skipped: u64,
+    pub(crate) buffered_bytes: u64,
+    pub(crate) held_bytes: u64,
+}
+
+#[derive(Default)]
+pub(crate) struct Buffer {
+    partitions: BTreeMap<TopicPartition, PartitionState>,
+    last_epoch: u64,
+    order: RoundRobin,
+    pub(crate) budget: Budget,
+    counts: Counts,
+    /// The size of the frames that the application still references.
+    held: Arc<AtomicU64>,
+}
+
+/// Read access to the partitions.
+impl std::ops::Deref for Buffer {
+    type Target = BTreeMap<TopicPartition, PartitionState>;
+    fn deref(&self) -> &Self::Target {
+        &self.partitions
+    }
+}
+
+impl Buffer {
+    pub(super) fn new(limit: u64) -> Self {
+        Self { budget: Budget::new(limit), ..Self::default() }
+    }
+
+    pub(crate) fn counts(&self) -> Counts {
+        Counts { buffered_bytes: self.budget.buffered(), held_bytes: self.held.load(Ordering::Relaxed), ..self.counts }
+    }
+
+    pub(crate) fn get_mut(&mut self, partition: &TopicPartition) -> Option<&mut PartitionState> {
+        self.partitions.get_mut(partition)
+    }
+
+    /// Returns the partition if it still has this assignment epoch.
+    pub(crate) fn current(
+        &mut self,
+        partition: &TopicPartition,
+        epoch: AssignmentEpoch,
+    ) -> Option<&mut PartitionState> {
+        self.partitions.get_mut(partition).filter(|state| state.epoch == epoch)
+    }
+
+    /// Iterates over the partitions of one topic, or of all.
+    pub(crate) fn iter_mut(
+        &mut self,
+        topic: Option<&Topic>,
+    ) -> btree_map::RangeMut<'_, TopicPartition, PartitionState> {
+        match topic {
+            Some(topic) => self.partitions.range_mut(TopicPartition::all_of(topic)),
+            None => self.partitions.range_mut(..),
+        }
+    }
+
+    pub(crate) fn insert(&mut self, partition: &TopicPartition, start: Start) {
+        self.last_epoch += 1;
+        self.partitions.insert(partition.clone(), PartitionState::new(AssignmentEpoch(self.last_epoch), start));
+    }
+
+    pub(super) fn remove(
+        &mut self,
+        which: impl Fn(&TopicPartition, &PartitionState) -> bool,
+    ) -> BTreeMap<TopicPartition, PartitionState> {
+        let mut removed: BTreeMap<_, _> = self.partitions.extract_if(.., |name, state| which(name, state)).collect();
+        removed.values_mut().for_each(|state| clear_queue(state, &mut self.budget));
+        self.order.retain(|partition| !removed.contains_key(partition));
+        removed
+    }
+
+    /// Marks partitions as being revoked and discards their records. Returns those that were not marked yet.
+    pub(super) fn stop(&mut self, which: impl Fn(&TopicPartition) -> bool) -> Vec<TopicPartition> {
+        let mut stopped = Vec::new();
+        for (partition, state) in self.partitions.iter_mut().filter(|(name, state)| which(name) && !state.revoking) {
+            state.revoking = true;
+            discard_prefetched(state, &mut self.budget);
+            stopped.push(partition.clone());
+        }
+        self.order.retain(|partition| !which(partition));
+        stopped
+    }
+
+    /// Discards all records and fails the waiting fetchers. Offsets remain for the final commit.
+    pub(crate) fn seal(&mut self) {
+        self.order = RoundRobin::default();
+        self.partitions.values_mut().for_each(|state| clear_queue(state, &mut self.budget));
+        self.budget.reject_waiters();
+    }
+
+    pub(super) fn has_records(&self) -> bool {
+        !self.order.is_empty()
+    }
+
+    /// Appends the records from the fetch position on. Returns the next offset to fetch, and whether to wake polls.
+    pub(crate) fn push(
+        &mut self,
+        partition: &TopicPartition,
+        epoch: AssignmentEpoch,
+        fetch_epoch: u64,
+        batch: RecordBatch,
+    ) -> Result<(u64, bool), Stale> {
+        let state = self.partitions.get_mut(partition);
+        let state = state.filter(|state| (state.epoch, state.fetch_epoch) == (epoch, fetch_epoch)).ok_or(Stale)?;
+        let records = batch.position_of(state.fetched)..batch.len();
+        self.counts.dropped += records.start as u64;
+        if records.is_empty() {
+            return Ok((state.fetched, false));
+        }
+        let next = batch.offset(records.end - 1) + 1;
+        self.counts.skipped += (next - state.fetched) - records.len() as u64;
+        state.fetched = next;
+        let frame = Arc::new(Frame::new(batch, Arc::clone(&self.held)));
+        let slice = Slice { partition: partition.clone(), epoch, seek_epoch: state.seek_epoch, frame, records };
+        self.budget.add(state, share(&slice));
+        if !state.is_parked() && state.queue.is_empty() {
+            self.order.add(partition);
+        }
+        state.queue.push_back(slice);
+        Ok((state.fetched, !state.is_parked()))
+    }
+
+    /// How many of the next slice's records fit into `bytes`.
+    pub(crate) fn count_within(&mut self, bytes: usize) -> Option<usize> {
+        let front = self.partitions.get(self.order.next()?.0)?.queue.front()?;
+        Some(front.frame.batch.count_within(front.records.clone(), bytes))
+    }
+
+    /// Dequeues up to `max` records of one frame.
+    pub(crate) fn pop(&mut self, max: usize, tracks_acks: bool, now: Instant) -> Option<Slice> {
+        let (partition, limit) = self.order.next()?;
+        let state = self.partitions.get_mut(partition)?;
+        let front = state.queue.front_mut()?;
+        let count = front.records.len().min(max).min(limit);
+        if count == 0 {
+            return None;
+        }
+        let mut slice = front.clone();
+        slice.records.end = slice.records.start + count;
+        front.records.start += count;
+        if front.records.is_empty() {
+            state.queue.pop_front();
+        }
+        self.order.advance(count, state.queue.is_empty());
+        let bytes = share(&slice);
+        self.budget.subtract(state, bytes);
+        self.counts.records += count as u64;
+        if state.buffered == 0 {
+            self.budget.mark_starved(&slice.partition);
+        }
+        state.position = slice.next_offset();
+        state.returned = Some(state.position);
+        if tracks_acks {
+            let batch = &slice.frame.batch;
+            let (first, last) = (batch.offset(slice.records.start), slice.next_offset() - 1);
+            let has_no_gaps = last - first + 1 == count as u64;
+            let listed = if has_no_gaps { 0..0 } else { slice.records.clone() };
+            state.acks.deliver(first, last, listed.map(|i| batch.offset(i)));
+            state.acks.stamp(first, now);
+        }
+        Some(slice)
+    }
+
+    /// Puts records back into their queue, unless a rebalance or a seek has made them stale.
+    pub(crate) fn requeue(&mut self, slice: &Slice) {
+        let state = self.partitions.get_mut(&slice.partition);
+        let Some(state) = state.filter(|state| state.is_source_of(slice)) else { return };
+        let (first, next) = (slice.first_offset(), slice.next_offset());
+        // Another thread may have requeued earlier records, or these.
+        let at = state.queue.partition_point(|other| other.next_offset() <= first);
+        if state.queue.get(at).is_some_and(|other| other.first_offset() < next) {
+            return;
+        }
+        // The position moves back even if another thread has polled later records, so that none is skipped.
+        state.position = state.position.min(first);
+        state.returned = Some(state.position).filter(|position| *position > state.start);
+        self.counts.records -= slice.records.len() as u64;
+        if state.revoking {
+            // The next owner will fetch them.
+            return;
+        }
+        state.queue.insert(at, slice.clone());
+        if !state.is_parked() {
+            self.order.put_first(&slice.partition);
+        }
+        self.budget.add(state, share(slice));
+    }
+
+    pub(super) fn requeue_unacknowledged(&mut self, slice: &Slice) {
+        let Some(state) = self.partitions.get(&slice.partition) else { return };
+        let open: Vec<_> =
+            slice.records.clone().filter(|i| !state.acks.contains(slice.frame.batch.offset(*i))).collect();
+        for run in open.chunk_by(|a, b| a + 1 == *b).rev() {
+            self.requeue(&Slice { records: run[0]..run[0] + run.len(), ..slice.clone() });
+        }
+    }
+
+    /// Changes a partition's `paused` or `throttled` flag. Returns its epoch if evicted records must now be fetched again.
+    pub(crate) fn set_flag(
+        &mut self,
+        partition: &TopicPartition,
+        set: impl FnOnce(&mut PartitionSnapshot),
+    ) -> Option<AssignmentEpoch> {
+        let state = self.partitions.get_mut(partition)?;
+        let (was_parked, bytes) = (state.is_parked(), state.buffered);
+        self.budget.subtract(state, bytes);
+        set(state);
+        self.budget.add(state, bytes);
+        match (was_parked, state.is_parked()) {
+            (false, true) => self.order.remove(partition),
+            (true, false) if !state.queue.is_empty() => self.order.add(partition),
+            _ => {}
+        }
+        (!state.is_parked() && std::mem::take(&mut state.evicted)).then_some(state.epoch)
+    }
+
+    /// Moves a partition and discards its records. With `reset_acks`, records delivered earlier no longer block commits.
+    pub(crate) fn reposition(
+        &mut self,
+        partition: &TopicPartition,
+        offset: u64,
+        reset_acks: bool,
+    ) -> Option<&mut PartitionState> {
+        let state = self.partitions.get_mut(partition)?;
+        state.seek_epoch += 1;
+        state.submitted_at_seek = state.submitted;
+        (state.position, state.start, state.returned, state.evicted) = (offset, offset, None, false);
+        if reset_acks {
+            state.acks = Acks::at(offset);
+        } else {
+            state.acks.seek(offset);
+        }
+        discard_prefetched(state, &mut self.budget);
+        self.order.remove(partition);
+        Some(state)
+    }
+
+    /// Discards the records below `offset`. Returns true if the fetcher must restart there.
+    pub(crate) fn skip_to(&mut self, partition: &TopicPartition, offset: u64) -> bool {
+        let Some(state) = self.partitions.get_mut(partition).filter(|state| state.position < offset) else {
+            return false;
+        };
+        state.position = offset;
+        state.acks.skip_to(offset);
+        while let Some(front) = state.queue.front_mut() {
+            let bytes = share(front);
+            front.records.start = front.frame.batch.position_of(offset).clamp(front.records.start, front.records.end);
+            let left = if front.records.is_empty() { 0 } else { share(front) };
+            self.budget.subtract(&mut state.snapshot, bytes - left);
+            if left > 0 {
+                break;
+            }
+            state.queue.pop_front();
+        }
+        if state.buffered == 0 {
+            self.budget.mark_starved(partition);
+        }
+        let (empty, beyond) = (state.queue.is_empty(), state.fetched < offset);
+        if beyond {
+            state.fetched = offset;
+            state.fetch_epoch += 1;
+        }
+        if empty {
+            self.order.remove(partition);
+        }
+        beyond
+    }
+
+    /// Grants memory to waiting fetchers, evicting the records of paused partitions if necessary.
+    pub(crate) fn grant(&mut self) {
+        while !self.budget.grant() && self.evict_parked() {}
+    }
+
+    /// Returns true if memory was freed.
+    pub(crate) fn evict_parked(&mut self) -> bool {
+        if !self.budget.has_parked() {
+            return false;
+        }
+        let before = self.budget.buffered();
+        for state in self.partitions.values_mut().filter(|state| state.is_parked() && !state.queue.is_empty()) {
+            state.evicted = true;
+            discard_prefetched(state, &mut self.budget);
+        }
+        self.budget.buffered() < before
+    }
+}
+
+fn clear_queue(state: &mut PartitionState, budget: &mut Budget) {
+    let bytes = state.buffered;
+    budget.subtract(state, bytes);
+    state.queue.clear();
+}
+
+/// Clears the queue and invalidates the fetch in flight.
+fn discard_prefetched(state: &mut PartitionState, budget: &mut Budget) {
+    clear_queue(state, budget);
+    state.fetched = state.position;
+    state.fetch_epoch += 1;
+}
+
+/// A slice's share of its frame's size. The shares of all slices of a frame add up to exactly that size.
+pub(crate) fn share(slice: &Slice) -> u64 {
+    let (bytes, all) = (slice.frame.bytes(), slice.frame.batch.len() as u64);
+    let from = |index: usize| bytes * (all - index as u64) / all;
+    from(slice.records.start) - from(slice.records.end)
+}

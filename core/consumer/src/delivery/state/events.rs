@@ -1,0 +1,115 @@
+//! The assignment changes that the application has not seen yet: errors for the next poll, and events for callbacks.
+
+use std::collections::{BTreeSet, VecDeque};
+
+use crate::error::Error;
+use crate::types::{Rebalance, TopicPartition};
+
+#[derive(Default)]
+pub(crate) struct PendingEvents {
+    /// Removed partitions, for the next rebalancing error.
+    stale: BTreeSet<TopicPartition>,
+    is_urgent: bool,
+    /// The error for an exceeded `max_poll_interval_ms`.
+    timeout: Option<Error>,
+    /// No record is delivered until these have been passed to the callbacks.
+    rebalances: VecDeque<Rebalance>,
+    has_callbacks: bool,
+    is_in_callback: bool,
+}
+
+impl PendingEvents {
+    pub(crate) fn stale(&self) -> &BTreeSet<TopicPartition> {
+        &self.stale
+    }
+
+    pub(crate) fn add_stale(&mut self, partition: &TopicPartition) {
+        self.stale.insert(partition.clone());
+    }
+
+    pub(crate) fn take_stale(&mut self) -> BTreeSet<TopicPartition> {
+        self.is_urgent = false;
+        std::mem::take(&mut self.stale)
+    }
+
+    /// A call failed with the advice to poll, so the next poll must report the stale partitions.
+    pub(crate) fn mark_urgent(&mut self) {
+        self.is_urgent = !self.stale.is_empty();
+    }
+
+    pub(super) fn is_urgent(&self) -> bool {
+        self.is_urgent
+    }
+
+    /// Replaces the pending errors with one that names all their partitions.
+    pub(crate) fn set_timeout(&mut self, error: impl FnOnce(Vec<TopicPartition>) -> Error) {
+        let mut stale = self.take_stale();
+        stale.extend(self.timeout.iter().flat_map(Error::stale).cloned());
+        self.timeout = Some(error(stale.into_iter().collect()));
+    }
+
+    pub(super) fn has_timeout(&self) -> bool {
+        self.timeout.is_some()
+    }
+
+    pub(crate) fn take_timeout(&mut self) -> Option<Error> {
+        self.timeout.take()
+    }
+
+    pub(crate) fn enable_callbacks(&mut self) {
+        self.has_callbacks = true;
+    }
+
+    pub(crate) fn peek(&self) -> Option<&Rebalance> {
+        self.rebalances.front()
+    }
+
+    pub(crate) fn begin_callback(&mut self) -> Option<Rebalance> {
+        self.rebalances.pop_front().inspect(|_| self.is_in_callback = true)
+    }
+
+    pub(crate) fn end_callback(&mut self, unhandled: Option<Rebalance>) {
+        self.is_in_callback = false;
+        unhandled.into_iter().for_each(|event| self.rebalances.push_front(event));
+    }
+
+    pub(crate) fn is_in_callback(&self) -> bool {
+        self.is_in_callback
+    }
+
+    /// Queues an event if callbacks are enabled. Merges it into the previous event of the same kind.
+    pub(crate) fn push(&mut self, rebalance: Rebalance) {
+        if !self.has_callbacks {
+            return;
+        }
+        match (self.rebalances.back_mut(), rebalance) {
+            (Some(Rebalance::Revoked(queued)), Rebalance::Revoked(more))
+            | (Some(Rebalance::Assigned(queued)), Rebalance::Assigned(more)) => queued.extend(more),
+            (_, rebalance) => self.rebalances.push_back(rebalance),
+        }
+    }
+
+    /// Whether a revocation callback for any of these partitions is queued or may be running.
+    pub(crate) fn has_revocation(&self, revoked: &BTreeSet<TopicPartition>) -> bool {
+        let overlaps = |rebalance: &Rebalance| match rebalance {
+            Rebalance::Revoked(partitions) => partitions.iter().any(|partition| revoked.contains(partition)),
+            Rebalance::Assigned(_) => false,
+        };
+        !revoked.is_empty() && (self.is_in_callback || self.rebalances.iter().any(overlaps))
+    }
+
+    /// Drops the assignments that no callback has seen, together with their revocations.
+    pub(crate) fn drop_unseen_assignments(&mut self) {
+        let mut unseen = BTreeSet::new();
+        self.rebalances.retain_mut(|rebalance| match rebalance {
+            Rebalance::Assigned(partitions) => {
+                unseen.extend(partitions.drain(..));
+                false
+            }
+            Rebalance::Revoked(partitions) => {
+                partitions.retain(|partition| !unseen.remove(partition));
+                !partitions.is_empty()
+            }
+        });
+    }
+}

@@ -1,0 +1,234 @@
+//! The components under the delivery lock, and the rules that span several of them.
+
+mod ack_loops;
+mod acks;
+mod batch_history;
+mod budget;
+pub(super) mod buffer;
+mod delivery_times;
+mod events;
+mod offset_store;
+mod partition;
+mod poll_state;
+pub(super) mod round_robin;
+mod topics;
+pub(super) mod wakers;
+
+use std::collections::BTreeMap;
+use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+
+use cursus_wire::Topic;
+use tokio::sync::Notify;
+
+pub(super) use acks::Acks;
+pub(super) use batch_history::Span;
+pub(crate) use buffer::{Counts, Stale};
+pub use offset_store::IteratorState;
+pub(crate) use partition::{PartitionSnapshot, PartitionState, Start};
+pub(super) use poll_state::concurrent_use;
+pub use wakers::Changed;
+
+use crate::error::{Error, ErrorKind, Result};
+use crate::settings::{CommitMode, Spelling};
+use crate::types::{Rebalance, State, TopicPartition};
+
+pub(super) struct Config {
+    pub(super) consumer_id: u64,
+    pub(super) max_buffered: u64,
+    pub(super) max_poll_bytes: usize,
+    pub(super) commit_mode: CommitMode,
+    pub(super) spelling: Spelling,
+}
+
+/// The lock and its wake-up channels.
+pub(super) struct Monitor {
+    inner: Mutex<Inner>,
+    changed: Arc<Notify>,
+    /// The number of armed wake-ups. Most consumers have none, so [`notify`](Self::notify) can skip the lock.
+    pub(super) armed: AtomicUsize,
+    /// Wakes the fetchers of paused partitions.
+    pub(super) resumed: Notify,
+    pub(super) config: Config,
+}
+
+impl Monitor {
+    pub(super) fn new(config: Config, topic: Option<Topic>) -> Self {
+        let inner = Mutex::new(Inner {
+            state: State::New,
+            fatal: None,
+            topics: topics::Topics::new(topic),
+            buffer: buffer::Buffer::new(config.max_buffered),
+            polls: poll_state::PollState::new(),
+            offsets: offset_store::OffsetStore::new(config.commit_mode),
+            batches: Default::default(),
+            ack_loops: Default::default(),
+            events: Default::default(),
+            wakers: Default::default(),
+        });
+        Self { inner, changed: Arc::default(), armed: AtomicUsize::new(0), resumed: Notify::new(), config }
+    }
+
+    pub(super) fn lock(&self) -> MutexGuard<'_, Inner> {
+        // Nothing should panic under this lock. If it does, continuing is better than a panic in every later poll.
+        self.inner.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Applies a change, then wakes every poll and fetcher that it may have unblocked.
+    pub(super) fn update<T>(&self, change: impl FnOnce(&mut Inner) -> T) -> T {
+        let mut inner = self.lock();
+        let result = change(&mut inner);
+        inner.buffer.grant();
+        self.notify_if(true, inner);
+        self.resumed.notify_waiters();
+        result
+    }
+
+    /// Create this future before checking the state, so that no change is missed.
+    pub(super) fn changed(&self) -> Changed {
+        Changed::new(&self.changed)
+    }
+
+    /// Releases the lock, and wakes waiting polls if the condition holds.
+    #[inline]
+    pub(super) fn notify_if(&self, condition: bool, inner: MutexGuard<'_, Inner>) {
+        drop(inner);
+        if condition {
+            self.notify();
+        }
+    }
+
+    /// Wakes waiting polls. The lock must not be held.
+    pub(super) fn notify(&self) {
+        self.changed.notify_waiters();
+        // `WakeUp::arm` checks readiness under the lock, so either it has seen the change or it is counted here.
+        if self.armed.load(Ordering::Acquire) == 0 {
+            return;
+        }
+        let mut inner = self.lock();
+        let (state, is_ready) = (inner.state, inner.is_ready());
+        let callbacks = inner.wakers.fire(state, is_ready);
+        callbacks.iter().for_each(|_| inner.polls.end_wait());
+        self.armed.fetch_sub(callbacks.len(), Ordering::Release);
+        // A callback may call back into the consumer.
+        drop(inner);
+        callbacks.iter().for_each(wakers::run);
+    }
+}
+
+pub(super) struct Inner {
+    pub(super) state: State,
+    pub(super) fatal: Option<Error>,
+    pub(super) topics: topics::Topics,
+    pub(super) buffer: buffer::Buffer,
+    pub(super) polls: poll_state::PollState,
+    pub(super) offsets: offset_store::OffsetStore,
+    pub(super) batches: batch_history::BatchHistory,
+    pub(super) ack_loops: ack_loops::AckLoops,
+    pub(super) events: events::PendingEvents,
+    pub(super) wakers: wakers::Wakers,
+}
+
+impl Inner {
+    pub(super) fn is_closing(&self) -> bool {
+        matches!(self.state, State::Closing | State::Closed)
+    }
+
+    /// Fails with the fatal error, or because the consumer is closing.
+    pub(super) fn check_open(&self) -> Result<()> {
+        match &self.fatal {
+            Some(fatal) => Err(fatal.clone()),
+            None if self.is_closing() => Err(Error::closed()),
+            None => Ok(()),
+        }
+    }
+
+    /// Also fails while handlers consume the records.
+    pub(super) fn check_pollable(&self) -> Result<()> {
+        self.check_open()?;
+        if self.polls.has_handlers() {
+            let message = "handlers are consuming this consumer's records: wait for run to return before you poll, iterate or run again";
+            return Err(Error::new(ErrorKind::InvalidState, message));
+        }
+        Ok(())
+    }
+
+    /// Switches between `Running` and `Rebalancing` according to the topics' assignments.
+    pub(super) fn update_state(&mut self) {
+        if matches!(self.state, State::Running | State::Rebalancing) {
+            self.state = if self.topics.is_stable() { State::Running } else { State::Rebalancing };
+        }
+    }
+
+    /// The position in the snapshot accounts for the unfinished records of an ended iterator.
+    pub(super) fn snapshot(&self, partition: &TopicPartition, state: &PartitionState) -> PartitionSnapshot {
+        let position = self.offsets.first_abandoned(partition, state).unwrap_or(state.position);
+        PartitionSnapshot { position, ..state.snapshot }
+    }
+
+    /// Moves a partition. Records from `offset` on no longer count as processed.
+    pub(super) fn seek(&mut self, partition: &TopicPartition, offset: u64) {
+        self.offsets.forget(|other| other == partition);
+        if let Some(state) = self.buffer.reposition(partition, offset, self.polls.has_handlers()) {
+            state.processed = state.processed.map(|processed| processed.min(offset));
+            state.has_seeked = true;
+        }
+    }
+
+    /// Stops delivery and queues the revocation callback. Returns the partitions that were not being revoked yet.
+    pub(super) fn begin_revocation(&mut self, which: impl Fn(&TopicPartition) -> bool) -> Vec<TopicPartition> {
+        let revoked = self.buffer.stop(which);
+        for partition in revoked.iter().filter(|partition| self.buffer[partition].has_records_in_progress()) {
+            self.polls.await_next_poll(partition);
+        }
+        if !revoked.is_empty() {
+            self.events.push(Rebalance::Revoked(revoked.clone()));
+        }
+        revoked
+    }
+
+    /// Removes partitions, and queues the revocation callback for those that have not had one.
+    pub(super) fn remove(
+        &mut self,
+        which: impl Fn(&TopicPartition, &PartitionState) -> bool,
+    ) -> BTreeMap<TopicPartition, PartitionState> {
+        let removed = self.buffer.remove(which);
+        self.polls.forget(|partition| removed.contains_key(partition));
+        self.offsets.forget(|partition| removed.contains_key(partition));
+        let lost: Vec<_> = removed.iter().filter(|(_, state)| !state.revoking).map(|(name, _)| name.clone()).collect();
+        if !lost.is_empty() {
+            self.events.push(Rebalance::Revoked(lost));
+        }
+        removed
+    }
+
+    /// Whether the next poll returns a rebalancing error. Partitions that are revoked together are reported together, unless
+    /// one of them has been assigned again.
+    pub(super) fn has_poll_error(&self) -> bool {
+        let stale = self.events.stale();
+        if self.events.has_timeout() || stale.is_empty() {
+            return self.events.has_timeout();
+        }
+        let is_reassigned = |partition| self.buffer.get(partition).is_some_and(|state| !state.revoking);
+        // Handlers of removed partitions must be cancelled without delay.
+        self.polls.has_handlers()
+            || self.events.is_urgent()
+            || stale.iter().any(is_reassigned)
+            || !self.buffer.iter().any(|(name, state)| state.revoking && self.topics.is_active(&name.topic))
+    }
+
+    /// Whether a poll or a rebalance callback could proceed. While closing, only state changes wake the application.
+    pub(super) fn is_ready(&self) -> bool {
+        if self.state == State::Closing && self.fatal.is_none() || self.events.is_in_callback() {
+            return false;
+        }
+        self.check_open().is_err() || self.events.peek().is_some() || self.has_poll_error() || self.buffer.has_records()
+    }
+
+    /// Requeues the unacknowledged items of ended loops. Returns false if polls can no longer receive records.
+    pub(super) fn requeue_ended_loops(&mut self) -> bool {
+        let (ended, is_open) = (self.ack_loops.take_ended(), self.check_pollable().is_ok());
+        ended.iter().rev().filter(|_| is_open).for_each(|slice| self.buffer.requeue_unacknowledged(slice));
+        is_open
+    }
+}

@@ -1,0 +1,135 @@
+//! Auto-commit bookkeeping: remembers the records in progress, and stores their offsets at the next poll or iterator step.
+
+use std::sync::atomic::{AtomicU64, Ordering};
+
+use super::{buffer::Buffer, partition::PartitionState};
+use crate::batch::{AssignmentEpoch, FencedOffsets, Slice};
+use crate::settings::CommitMode;
+use crate::types::TopicPartition;
+
+/// The identity of one iterator. Only its own next step marks its last item as processed, because a loop that ended early
+/// may have failed on that item.
+#[derive(Debug, Default)]
+pub struct IteratorState(AtomicU64);
+
+impl IteratorState {
+    /// 0 before the first step.
+    pub(crate) fn id(&self) -> u64 {
+        self.0.load(Ordering::Relaxed)
+    }
+}
+
+#[derive(Default)]
+pub(crate) struct OffsetStore {
+    /// Polls store offsets: auto-commit is on, and no handlers run.
+    pub(crate) is_auto: bool,
+    /// The application acknowledges records, so only acknowledged ones count as processed.
+    pub(crate) uses_acks: bool,
+    /// The offsets after the records of the last poll.
+    polled: FencedOffsets,
+    /// The last item of an iterator. It is redelivered if another iterator or a poll takes over.
+    item: Vec<Slice>,
+    /// The id of the active iterator, or 0.
+    iterator: u64,
+    last_iterator: u64,
+}
+
+impl OffsetStore {
+    pub(super) fn new(mode: CommitMode) -> Self {
+        Self { is_auto: mode == CommitMode::Auto, uses_acks: mode == CommitMode::Ack, ..Self::default() }
+    }
+
+    /// Gives an iterator its id. Returns false if it already has one.
+    pub(crate) fn register(&mut self, iterator: &IteratorState) -> bool {
+        let is_new = iterator.id() == 0;
+        if is_new {
+            self.last_iterator += 1;
+            iterator.0.store(self.last_iterator, Ordering::Relaxed);
+        }
+        is_new
+    }
+
+    pub(crate) fn on_polled(&mut self, slices: &[Slice]) {
+        if self.is_auto {
+            self.polled = Slice::fenced_offsets(slices);
+        }
+    }
+
+    pub(crate) fn on_item(&mut self, slices: &[Slice]) {
+        self.item.extend_from_slice(slices);
+    }
+
+    pub(crate) fn on_requeued(&mut self, slices: &[Slice]) {
+        let requeued = Slice::fenced_offsets(slices);
+        self.polled.retain(|partition, offset| requeued.get(partition) != Some(offset));
+        self.item.retain(|item| !slices.iter().any(|slice| slice.is_same(item)));
+    }
+
+    /// Marks the records of the last poll as processed.
+    pub(crate) fn store_polled(&mut self, buffer: &mut Buffer) {
+        while let Some((partition, (epoch, offset))) = self.polled.pop_first() {
+            store(buffer, &partition, epoch, offset);
+        }
+    }
+
+    /// Marks an iterator's last item as processed. A new iterator takes over. Returns false for one that was superseded.
+    pub(crate) fn advance(&mut self, iterator: &IteratorState, buffer: &mut Buffer) -> bool {
+        if self.register(iterator) {
+            self.requeue_item(buffer);
+            self.iterator = iterator.id();
+        } else if iterator.id() != self.iterator {
+            return false;
+        }
+        self.item.iter().for_each(|slice| store(buffer, &slice.partition, slice.epoch, slice.next_offset()));
+        self.item.clear();
+        self.store_polled(buffer);
+        true
+    }
+
+    pub(crate) fn end_iteration(&mut self, iterator: &IteratorState) {
+        if self.iterator == iterator.id() {
+            self.iterator = 0;
+        }
+    }
+
+    /// Supersedes the active iterator, and requeues the uncommitted part of its last item.
+    pub(crate) fn requeue_item(&mut self, buffer: &mut Buffer) {
+        self.iterator = 0;
+        for mut slice in self.item.drain(..).rev() {
+            slice.records = buffer.get(&slice.partition).map_or(0..0, |state| state.unfinished(&slice));
+            if !slice.records.is_empty() {
+                buffer.requeue(&slice);
+            }
+        }
+    }
+
+    /// The first offset that an ended iterator left unprocessed in a partition.
+    pub(crate) fn first_abandoned(&self, partition: &TopicPartition, state: &PartitionState) -> Option<u64> {
+        let abandoned = self.item.iter().filter(|slice| self.iterator == 0 && slice.partition == *partition);
+        abandoned.filter_map(|slice| state.unfinished(slice).next().map(|i| slice.frame.batch.offset(i))).min()
+    }
+
+    /// Limits the records that the next poll or step marks as processed to those before `offset`.
+    pub(crate) fn truncate(&mut self, partition: &TopicPartition, offset: u64, seek_epoch: u64) {
+        if let Some((_, next)) = self.polled.get_mut(partition) {
+            *next = offset.min(*next);
+        }
+        for slice in self.item.iter_mut().filter(|slice| slice.partition == *partition) {
+            slice.records.end = slice.records.end.min(slice.frame.batch.position_of(offset));
+            slice.seek_epoch = seek_epoch;
+        }
+        self.item.retain(|slice| !slice.records.is_empty());
+    }
+
+    /// Keeps the records in progress of these partitions from being marked as processed.
+    pub(crate) fn forget(&mut self, which: impl Fn(&TopicPartition) -> bool) {
+        self.polled.retain(|partition, _| !which(partition));
+        self.item.retain(|slice| !which(&slice.partition));
+    }
+}
+
+fn store(buffer: &mut Buffer, partition: &TopicPartition, epoch: AssignmentEpoch, offset: u64) {
+    if let Some(state) = buffer.current(partition, epoch) {
+        state.processed = state.processed.max(Some(offset));
+    }
+}

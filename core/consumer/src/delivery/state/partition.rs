@@ -1,0 +1,146 @@
+//! The state of one assigned partition.
+
+use std::collections::VecDeque;
+use std::ops::Range;
+
+use super::acks::Acks;
+use crate::batch::{AssignmentEpoch, Slice};
+
+/// The positions and flags of an assigned partition. See the [module documentation](crate::delivery) for the epochs.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub(crate) struct PartitionSnapshot {
+    pub(crate) epoch: AssignmentEpoch,
+    pub(crate) fetch_epoch: u64,
+    pub(crate) seek_epoch: u64,
+    /// The next offset that poll returns.
+    pub(crate) position: u64,
+    /// The offset after the buffered records.
+    pub(crate) fetched: u64,
+    /// The group's last known committed offset.
+    pub(crate) committed: Option<u64>,
+    /// The offset that this consumer committed, or that was committed when the assignment began.
+    pub(crate) own_commit: Option<u64>,
+    /// A seek or a backwards reset has moved the partition during this assignment.
+    pub(crate) has_seeked: bool,
+    /// The stored offset: records below it are processed and may be committed.
+    pub(crate) processed: Option<u64>,
+    /// The offset after the last record returned since the last seek.
+    pub(crate) returned: Option<u64>,
+    pub(crate) buffered: u64,
+    pub(crate) paused: bool,
+    /// Paused internally, because the partition's handler has a full queue.
+    pub(crate) throttled: bool,
+    /// The partition is being revoked or unsubscribed. No more records are delivered, but commits still succeed.
+    pub(crate) revoking: bool,
+}
+
+/// A partition's snapshot, buffered records and acknowledgements.
+#[derive(Debug, Default)]
+pub(crate) struct PartitionState {
+    pub(crate) snapshot: PartitionSnapshot,
+    pub(crate) queue: VecDeque<Slice>,
+    /// Buffered records were evicted during a pause, and must be fetched again on resume.
+    pub(crate) evicted: bool,
+    pub(crate) acks: Acks,
+    /// The number of running handlers: 0 or 1.
+    pub(crate) handling: u32,
+    /// The start offset, or the target of the last seek.
+    pub(crate) start: u64,
+    /// The highest offset that was committed or submitted for a commit.
+    pub(crate) submitted: u64,
+    /// The value of `submitted` at the last seek. A commit up to this offset does not cover the records delivered
+    /// since.
+    pub(crate) submitted_at_seek: u64,
+    /// The seek epoch after each recent `nack`, and the offset that it rewound to. Both increase.
+    pub(crate) nacked: Vec<(u64, u64)>,
+    /// The unacknowledged offset that the last warning named.
+    pub(crate) reported_stall: Option<u64>,
+}
+
+impl PartitionState {
+    pub(super) fn new(epoch: AssignmentEpoch, Start { position, committed }: Start) -> Self {
+        let snapshot = PartitionSnapshot {
+            epoch,
+            position,
+            fetched: position,
+            committed,
+            own_commit: committed,
+            ..<_>::default()
+        };
+        let (acks, submitted) = (Acks::at(position), committed.unwrap_or(0));
+        Self { snapshot, acks, start: position, submitted, submitted_at_seek: submitted, ..Self::default() }
+    }
+
+    /// Whether the slice was fetched under the current assignment and since the last seek.
+    pub(crate) fn is_source_of(&self, slice: &Slice) -> bool {
+        (self.epoch, self.seek_epoch) == (slice.epoch, slice.seek_epoch)
+    }
+
+    pub(crate) fn has_records_in_progress(&self) -> bool {
+        self.returned > self.committed.max(self.processed)
+    }
+
+    pub(crate) fn note_nack(&mut self, offset: u64) {
+        const REMEMBERED: usize = 256;
+        self.nacked.retain(|(_, earlier)| *earlier < offset);
+        self.nacked.drain(..self.nacked.len().saturating_sub(REMEMBERED));
+        self.nacked.push((self.snapshot.seek_epoch, offset));
+    }
+
+    /// The offset from which a later `nack` has made the records of this slice void. They are delivered again, and only the
+    /// new copies can be acknowledged or committed.
+    pub(crate) fn void_from(&self, slice: &Slice) -> u64 {
+        let later = self.nacked.partition_point(|(seek_epoch, _)| *seek_epoch <= slice.seek_epoch);
+        self.nacked.get(later).map_or(u64::MAX, |(_, offset)| *offset)
+    }
+
+    /// Records a commit by this or another member.
+    pub(crate) fn commit(&mut self, offset: u64) {
+        self.snapshot.committed = self.snapshot.committed.max(Some(offset));
+        self.submitted = self.submitted.max(offset);
+        if offset > self.submitted_at_seek {
+            self.acks.advance(offset);
+        }
+    }
+
+    /// The records of a slice that no commit since the last seek has covered.
+    pub(crate) fn unfinished(&self, slice: &Slice) -> Range<usize> {
+        let finished = self.committed.filter(|committed| *committed > self.submitted_at_seek).unwrap_or(0);
+        slice.records.start.max(slice.frame.batch.position_of(finished))..slice.records.end
+    }
+}
+
+impl std::ops::Deref for PartitionState {
+    type Target = PartitionSnapshot;
+    fn deref(&self) -> &PartitionSnapshot {
+        &self.snapshot
+    }
+}
+
+impl std::ops::DerefMut for PartitionState {
+    fn deref_mut(&mut self) -> &mut PartitionSnapshot {
+        &mut self.snapshot
+    }
+}
+
+/// The start offset and the committed offset of a newly assigned partition.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) struct Start {
+    pub(crate) position: u64,
+    pub(crate) committed: Option<u64>,
+}
+
+impl PartitionSnapshot {
+    pub(crate) fn is_parked(&self) -> bool {
+        self.paused || self.throttled
+    }
+
+    /// A commit below this offset is a regression by the application. Commits of other members count only after a seek.
+    pub(crate) fn commit_floor(&self) -> Option<u64> {
+        if self.has_seeked { self.committed } else { self.own_commit }
+    }
+
+    pub(crate) fn uncommitted(&self) -> Option<u64> {
+        self.processed.filter(|processed| self.committed.unwrap_or(0) < *processed)
+    }
+}

@@ -1,0 +1,125 @@
+//! Tracks the application's polls and handlers, for `max_poll_interval_ms` and for revocations that wait for a poll.
+
+use std::collections::BTreeSet;
+
+use tokio::time::{Duration, Instant};
+
+use crate::error::{Error, ErrorKind, Result};
+use crate::settings::Spelling;
+use crate::types::TopicPartition;
+
+pub(crate) struct PollState {
+    /// A poll with auto-commit is in progress.
+    pub(crate) is_exclusive: bool,
+    has_handlers: bool,
+    /// The polls, iterators and armed wake-ups that wait for records. They suspend the poll-interval timer.
+    waiting: u32,
+    /// Running handlers. They keep the timer running although their dispatcher waits for records.
+    handling: u32,
+    /// The last poll has returned no records yet.
+    is_idle: bool,
+    /// Partitions under revocation whose records may be in progress until the next poll.
+    awaited: BTreeSet<TopicPartition>,
+    last_activity: Instant,
+}
+
+impl PollState {
+    pub(super) fn new() -> Self {
+        let (awaited, last_activity) = (BTreeSet::new(), Instant::now());
+        Self {
+            is_exclusive: false,
+            has_handlers: false,
+            waiting: 0,
+            handling: 0,
+            is_idle: false,
+            awaited,
+            last_activity,
+        }
+    }
+
+    pub(crate) fn has_handlers(&self) -> bool {
+        self.has_handlers
+    }
+
+    pub(crate) fn set_handlers(&mut self, has_handlers: bool) {
+        self.has_handlers = has_handlers;
+    }
+
+    pub(crate) fn check_not_polling(&self, spelling: Spelling) -> Result<()> {
+        if self.is_exclusive {
+            Err(concurrent_use("another poll of this consumer is in progress", spelling))
+        } else {
+            Ok(())
+        }
+    }
+
+    pub(crate) fn restart_timer(&mut self) -> Instant {
+        self.last_activity = Instant::now();
+        self.last_activity
+    }
+
+    /// The time since the last poll, or `None` while the timer is suspended.
+    pub(crate) fn elapsed(&self) -> Option<Duration> {
+        (self.waiting == 0 || self.handling > 0).then(|| self.last_activity.elapsed())
+    }
+
+    /// Records the start of a poll. Returns true if a revocation was waiting for it.
+    pub(crate) fn on_poll(&mut self) -> bool {
+        self.is_idle = true;
+        !std::mem::take(&mut self.awaited).is_empty()
+    }
+
+    pub(crate) fn on_records(&mut self) {
+        self.is_idle = false;
+    }
+
+    /// Like [`on_poll`](Self::on_poll), and suspends the timer until [`end_wait`](Self::end_wait).
+    pub(crate) fn begin_wait(&mut self) -> bool {
+        self.waiting += 1;
+        self.on_poll()
+    }
+
+    pub(crate) fn end_wait(&mut self) {
+        self.waiting -= 1;
+        if self.handling == 0 {
+            self.restart_timer();
+        }
+    }
+
+    pub(crate) fn begin_handler(&mut self) {
+        if self.handling == 0 {
+            self.restart_timer();
+        }
+        self.handling += 1;
+    }
+
+    pub(crate) fn end_handler(&mut self) {
+        self.handling -= 1;
+        self.restart_timer();
+    }
+
+    /// Delays a partition's revocation until the next poll, if the application is processing the result of the last one.
+    pub(super) fn await_next_poll(&mut self, partition: &TopicPartition) {
+        if !self.has_handlers && !self.is_idle {
+            self.awaited.insert(partition.clone());
+        }
+    }
+
+    pub(crate) fn is_awaited_for(&self, partition: &TopicPartition) -> bool {
+        self.awaited.contains(partition)
+    }
+
+    pub(super) fn forget(&mut self, which: impl Fn(&TopicPartition) -> bool) {
+        self.awaited.retain(|partition| !which(partition));
+    }
+}
+
+#[cold]
+pub(crate) fn concurrent_use(condition: &str, spelling: Spelling) -> Error {
+    let setting = spelling.spell("enable_auto_commit");
+    let message = format!(
+        "{condition}: with {setting} each poll marks the previous records as processed, so polls can't overlap. \
+         Poll from one thread, or set {setting} to false"
+    );
+    Error::new(ErrorKind::InvalidState, message)
+}

@@ -1,0 +1,76 @@
+//! Chooses the partition to deliver next, so that none waits for another's backlog.
+
+use std::collections::VecDeque;
+
+use crate::types::TopicPartition;
+
+/// The records that one partition delivers per round: half a default poll. A smaller value lowers the latency of other
+/// partitions but makes worse use of the CPU cache.
+pub(super) const QUANTUM: usize = 250;
+
+/// The partitions with deliverable records, the current one first.
+#[derive(Default)]
+pub(super) struct RoundRobin {
+    partitions: VecDeque<TopicPartition>,
+    /// The records that the current partition has delivered in this round.
+    delivered: usize,
+}
+
+impl RoundRobin {
+    pub(super) fn is_empty(&self) -> bool {
+        self.partitions.is_empty()
+    }
+
+    /// Returns the current partition and how many more records it may deliver.
+    pub(super) fn next(&mut self) -> Option<(&TopicPartition, usize)> {
+        if self.partitions.len() <= 1 {
+            return self.partitions.front().map(|only| (only, usize::MAX));
+        }
+        if self.delivered >= QUANTUM {
+            let served = self.partitions.pop_front();
+            self.partitions.extend(served);
+            self.delivered = 0;
+        }
+        let limit = QUANTUM - self.delivered;
+        self.partitions.front().map(|partition| (partition, limit))
+    }
+
+    /// Records a delivery from the current partition, and removes it if it is now `empty`.
+    pub(super) fn advance(&mut self, count: usize, empty: bool) {
+        self.delivered += count;
+        if empty {
+            self.partitions.pop_front();
+            self.delivered = 0;
+        }
+    }
+
+    pub(super) fn add(&mut self, partition: &TopicPartition) {
+        self.partitions.push_back(partition.clone());
+    }
+
+    /// Moves a partition to the front, because records of it were requeued.
+    pub(super) fn put_first(&mut self, partition: &TopicPartition) {
+        if self.partitions.front() != Some(partition) {
+            self.remove(partition);
+            self.partitions.push_front(partition.clone());
+        }
+        self.delivered = 0;
+    }
+
+    pub(super) fn remove(&mut self, partition: &TopicPartition) {
+        if let Some(at) = self.partitions.iter().position(|other| other == partition) {
+            self.partitions.remove(at);
+            if at == 0 {
+                self.delivered = 0;
+            }
+        }
+    }
+
+    pub(super) fn retain(&mut self, keep: impl Fn(&TopicPartition) -> bool) {
+        let first = self.partitions.front().cloned();
+        self.partitions.retain(keep);
+        if self.partitions.front() != first.as_ref() {
+            self.delivered = 0;
+        }
+    }
+}

@@ -1,0 +1,100 @@
+//! Changes to the set of subscribed topics.
+
+use std::{collections::BTreeSet, sync::Arc};
+
+use cursus_assignment::Pattern;
+use cursus_wire::Topic;
+
+use super::state::{Inner, Monitor};
+use crate::types::listed;
+
+pub(crate) struct Subscription(pub(super) Arc<Monitor>);
+
+impl Subscription {
+    /// Once this returns, no record of another topic is delivered. Its offsets can be committed until the revocation ends.
+    pub(crate) fn set(&self, topics: &BTreeSet<Topic>) {
+        self.replace(|inner| {
+            inner.polls.restart_timer();
+            inner.topics.pattern = None;
+            topics.clone()
+        });
+    }
+
+    /// Keeps the current topics that match. The engine finds the others and calls [`resolve`](Self::resolve).
+    pub(crate) fn set_pattern(&self, pattern: Pattern) {
+        self.replace(|inner| {
+            inner.polls.restart_timer();
+            let mut matched = inner.topics.subscribed();
+            matched.retain(|topic| pattern.matches(topic.as_str()));
+            inner.topics.pattern = Some((pattern, false));
+            matched
+        });
+    }
+
+    /// Sets the topics that match a pattern, unless the subscription has changed meanwhile.
+    pub(crate) fn resolve(&self, pattern: &Pattern, topics: BTreeSet<Topic>) {
+        self.replace(|inner| match &mut inner.topics.pattern {
+            Some((current, is_resolved)) if current == pattern => {
+                *is_resolved = true;
+                topics
+            }
+            _ => inner.topics.subscribed(),
+        });
+    }
+
+    fn replace(&self, choose: impl FnOnce(&mut Inner) -> BTreeSet<Topic>) {
+        let revoked = self.0.update(|inner| {
+            let topics = choose(inner);
+            inner.topics.set(&topics);
+            inner.update_state();
+            inner.begin_revocation(|partition| !topics.contains(&partition.topic))
+        });
+        if !revoked.is_empty() {
+            tracing::info!(target: "cursus_consumer::group", "unsubscribed from {}", listed(&revoked));
+        }
+    }
+
+    /// The subscribed pattern, and whether it has been resolved.
+    pub(crate) fn pattern(&self) -> Option<(Pattern, bool)> {
+        self.0.lock().topics.pattern.clone()
+    }
+
+    pub(crate) fn topics(&self) -> BTreeSet<Topic> {
+        self.0.lock().topics.subscribed()
+    }
+
+    /// The unsubscribed topics whose revocation has not ended, even if they were subscribed to again.
+    pub(crate) fn dropped(&self) -> BTreeSet<Topic> {
+        self.0.lock().topics.dropped()
+    }
+
+    pub(crate) fn ever_included(&self, topic: &Topic) -> bool {
+        self.0.lock().topics.was_ever_subscribed(topic)
+    }
+
+    /// Ends the revocation of a dropped topic.
+    pub(crate) fn remove_dropped(&self, topic: &Topic) {
+        self.update_if(|inner| {
+            inner.topics.remove(topic);
+            true
+        });
+    }
+
+    /// A missing topic does not keep the consumer in `Rebalancing`.
+    pub(crate) fn set_missing(&self, topic: &Topic, is_missing: bool) {
+        self.update_if(|inner| inner.topics.set_missing(topic, is_missing));
+    }
+
+    /// Keeps the consumer in `Rebalancing` although every topic has an assignment.
+    pub(crate) fn set_rebalancing(&self, is_rebalancing: bool) {
+        self.update_if(|inner| std::mem::replace(&mut inner.topics.is_rebalancing, is_rebalancing) != is_rebalancing);
+    }
+
+    fn update_if(&self, changes: impl FnOnce(&mut Inner) -> bool) {
+        let mut inner = self.0.lock();
+        if changes(&mut inner) {
+            inner.update_state();
+            self.0.notify_if(true, inner);
+        }
+    }
+}

@@ -1,0 +1,157 @@
+//! The application's requests to the engine, and their fan-out to the sessions of several topics.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use cursus_wire::Topic;
+use futures_util::future::{BoxFuture, join_all, try_join_all};
+use tokio::{sync::oneshot, time::Instant};
+
+use super::session::Session;
+use crate::batch::{AssignmentEpoch, FencedOffsets};
+use crate::error::{Error, ErrorKind, Result};
+use crate::offsets::{Position, QueryClient};
+use crate::types::{GroupDescription, LogBounds, OffsetMap, TopicPartition, take_topic};
+use crate::{context::Context, group::member::Identity, health::Operation};
+
+pub(crate) type Responder<T> = oneshot::Sender<Result<T>>;
+
+/// Sessions by id. A topic that is subscribed to again gets a new id, so that late responses are dropped.
+pub(super) type Sessions = BTreeMap<usize, Session>;
+
+/// The engine drops every message except `Close` while it closes. A dropped responder reports the closed error.
+pub(crate) enum Message {
+    Start,
+    Commit(CommitRequest),
+    Query(Query),
+    /// A manual assignment, with optional start offsets.
+    Assign(BTreeMap<TopicPartition, Option<u64>>),
+    /// A partition's position has changed, so its fetcher must restart.
+    Moved(TopicPartition, AssignmentEpoch),
+    /// The subscription in the delivery component has changed.
+    Subscribed,
+    /// The application polls again after a poll timeout.
+    Rejoin,
+    Close(Instant),
+}
+
+pub(crate) struct CommitRequest {
+    pub(crate) offsets: FencedOffsets,
+    /// The application named no offsets or records.
+    pub(crate) is_all: bool,
+    pub(crate) deadline: Option<Instant>,
+    pub(crate) responder: Responder<()>,
+}
+
+pub(crate) enum Query {
+    Committed(TopicPartition, Responder<Option<u64>>),
+    Bounds(BTreeSet<TopicPartition>, Responder<BTreeMap<TopicPartition, LogBounds>>),
+    Lag(BTreeMap<TopicPartition, Position>, Responder<OffsetMap>),
+    Partitions(Topic, Responder<Vec<TopicPartition>>),
+    Group(Responder<GroupDescription>),
+}
+
+impl CommitRequest {
+    /// Queues one commit per topic. If there are several, the returned future reports the first error; the others may succeed.
+    pub(super) fn fan_out(mut self, cx: &Arc<Context>, sessions: &mut Sessions) -> Option<BoxFuture<'static, ()>> {
+        if let Err(stale) = cx.delivery.offsets.submit(&self.offsets) {
+            let _ = self.responder.send(Err(stale));
+            return None;
+        }
+        let (cx, mut results) = (cx.clone(), Vec::new());
+        for session in sessions.values_mut() {
+            let offsets = take_topic(&mut self.offsets, &session.member.topic);
+            if self.offsets.is_empty() && results.is_empty() {
+                session.committer.commit(offsets, self.is_all, self.deadline, self.responder);
+                session.route();
+                return None;
+            }
+            if !offsets.is_empty() {
+                let (responder, result) = oneshot::channel();
+                session.committer.commit(offsets, self.is_all, self.deadline, responder);
+                session.route();
+                results.push(result);
+            }
+        }
+        Some(Box::pin(async move {
+            let closed = |_| Err(cx.delivery.lifecycle.closed_error());
+            let result = join_all(results).await.into_iter().try_for_each(|result| result.unwrap_or_else(closed));
+            let _ = self.responder.send(result);
+        }))
+    }
+}
+
+impl Query {
+    /// Returns the future that answers the query. It outlives the sessions.
+    pub(super) fn run(self, cx: &Arc<Context>, sessions: &Sessions, describable: Result<()>) -> BoxFuture<'static, ()> {
+        let members: BTreeMap<_, _> = sessions.values().map(|Session { member, .. }| (&member.topic, member)).collect();
+        let client = |partition: &TopicPartition| -> Result<QueryClient> {
+            members.get(&partition.topic).map(|member| member.queries()).ok_or_else(|| {
+                let message = format!("{partition} belongs to a topic that was unsubscribed: subscribe to it first");
+                Error::new(ErrorKind::InvalidArgument, message)
+            })
+        };
+        match self {
+            Self::Committed(partition, responder) => {
+                let client = client(&partition);
+                respond(cx, responder, async move {
+                    let client = client?;
+                    client.retry("the committed offsets", || client.committed(partition.partition)).await
+                })
+            }
+            Self::Bounds(partitions, responder) => {
+                let partitions = Vec::from_iter(partitions);
+                let queries = partitions.chunk_by(|a, b| a.topic == b.topic).map(|chunk| {
+                    let (client, partitions) = (client(&chunk[0])?, chunk.iter().cloned().collect());
+                    Ok(async move { client.retry("the watermarks", || client.bounds(&partitions)).await })
+                });
+                let queries: Result<Vec<_>> = queries.collect();
+                respond(cx, responder, async { Ok(try_join_all(queries?).await?.into_iter().flatten().collect()) })
+            }
+            Self::Lag(mut positions, responder) => {
+                let queries = try_join_all(members.iter().filter_map(|(topic, member)| {
+                    let positions = take_topic(&mut positions, topic);
+                    let client = (!positions.is_empty()).then(|| member.queries())?;
+                    Some(async move { client.retry("the lag", || client.lag(&positions)).await })
+                }));
+                respond(cx, responder, async { Ok(queries.await?.into_iter().flatten().collect()) })
+            }
+            Self::Partitions(topic, responder) => {
+                // The topic need not be subscribed to.
+                let client = Identity::new(cx, None).queries(cx, &topic);
+                respond(cx, responder, async move { client.retry("the partitions", || client.partitions()).await })
+            }
+            Self::Group(responder) => {
+                let clients: Vec<_> = sessions.values().map(|session| session.member.queries()).collect();
+                respond(cx, responder, async move {
+                    describable?;
+                    if let [client] = &clients[..] {
+                        return client.retry("the group description", || client.describe()).await;
+                    }
+                    let groups: Vec<_> = clients.iter().map(|client| client.group.as_str()).collect();
+                    let (count, groups) = (groups.len(), groups.join(", "));
+                    let message =
+                        format!("this consumer is in {count} groups, {groups}: a description needs exactly one");
+                    Err(Error::new(ErrorKind::InvalidState, message))
+                })
+            }
+        }
+    }
+}
+
+fn respond<T: Send + 'static>(
+    cx: &Context,
+    mut responder: Responder<T>,
+    query: impl Future<Output = Result<T>> + Send + 'static,
+) -> BoxFuture<'static, ()> {
+    let health = Arc::clone(&cx.health);
+    Box::pin(async move {
+        tokio::select! {
+            biased;
+            // Dropping the query withdraws its unsent requests.
+            () = responder.closed() => {}
+            result = query => drop(responder.send(result)),
+        }
+        health.cancelled(&Operation::Query);
+    })
+}

@@ -1,0 +1,312 @@
+//! The components of one topic, and the routing of events between them.
+
+use std::sync::Arc;
+
+use cursus_wire::{Meaning, Topic};
+use tokio::time::Instant;
+
+use crate::context::{Context, Scheduler};
+use crate::error::{Error, Result};
+use crate::fetch::{self, FetchManager};
+use crate::group::revocation::{Drained, Revocations};
+use crate::group::{Failure, Input, TopicMember, member};
+use crate::health::Operation;
+use crate::metadata::{self, MetadataError, MetadataSnapshot, TopicMetadata, monitor, monitor::LogMonitor};
+use crate::offsets::committer::{self, Committer};
+use crate::types::{OffsetMap, State};
+
+pub(super) enum Response {
+    Member(member::Response),
+    Metadata(metadata::Response),
+    Monitor(monitor::Response),
+    Fetch(fetch::Response),
+    Commit(committer::Response),
+    Revocation(Drained),
+}
+
+/// After any call on a session or its components, [`route`](Self::route) must run.
+pub(super) struct Session {
+    cx: Arc<Context>,
+    pub(super) member: TopicMember,
+    pub(super) metadata: TopicMetadata,
+    pub(super) fetches: FetchManager,
+    pub(super) committer: Committer,
+    monitor: LogMonitor,
+    revocations: Revocations,
+    /// When an unsubscribed topic stops waiting for its final commits.
+    leave_deadline: Option<Instant>,
+    has_rebalanced: bool,
+    fatal: Option<Error>,
+}
+
+impl Session {
+    pub(super) fn new(
+        cx: Arc<Context>,
+        topic: &Topic,
+        identity: member::Identity,
+        scheduler: &Scheduler<Response>,
+    ) -> Self {
+        let member = TopicMember::new(cx.clone(), topic.clone(), identity, scheduler.child(Response::Member));
+        let logs = member.queries().logs;
+        Self {
+            metadata: TopicMetadata::new(cx.clone(), logs.clone(), scheduler.child(Response::Metadata)),
+            monitor: LogMonitor::new(cx.clone(), logs, member.group().clone(), scheduler.child(Response::Monitor)),
+            fetches: FetchManager::new(cx.clone(), topic.clone(), scheduler.child(Response::Fetch)),
+            committer: Committer::new(cx.clone(), topic.clone(), scheduler.child(Response::Commit)),
+            revocations: Revocations::new(cx.delivery.clone(), scheduler.child(Response::Revocation)),
+            member,
+            cx,
+            leave_deadline: None,
+            has_rebalanced: false,
+            fatal: None,
+        }
+    }
+
+    /// Delivers the member's events, then sends the commits and starts the fetchers that are due.
+    pub(super) fn route(&mut self) {
+        while let Some(event) = self.member.poll_event() {
+            self.on_member_event(event);
+        }
+        let member = &self.member;
+        self.committer.flush(|| member.offsets().filter(|_| member.state().may_commit()));
+        if let Some(identity) = member.state().identity() {
+            self.fetches.start_due(&mut self.metadata, member.group(), identity, || member.resolver());
+        }
+    }
+
+    fn on_member_event(&mut self, event: member::Event) {
+        use member::Event;
+        self.has_rebalanced |= matches!(event, Event::Assigned(_) | Event::Revoke(..) | Event::Lost);
+        match event {
+            Event::Locate(ticket) => self.metadata.locate(ticket),
+            Event::Assigned(_) if self.cx.delivery.lifecycle.state() == State::Closing => {}
+            Event::Assigned(unresolved) => {
+                self.fetches.add_assigned(&unresolved);
+                self.monitor_logs(true);
+            }
+            Event::Revoke(partitions, deadline) => {
+                let stopped = self.fetches.stop(Some(&partitions));
+                self.revocations.begin(partitions, deadline, stopped);
+            }
+            Event::Lost => {
+                self.end_commits();
+                self.member.await_fetchers(self.fetches.stop(None));
+            }
+            Event::Evicted => self.revocations.clear(),
+            Event::Resumed => self.refresh_committed(),
+            Event::Uncommitted(offsets) => self.report_abandoned(offsets, "a rebalance came first"),
+            Event::Failed(error) => _ = self.fatal.get_or_insert(error),
+        }
+    }
+
+    pub(super) fn on_response(&mut self, response: Response) {
+        if let Err(error) = self.dispatch(response) {
+            self.fatal.get_or_insert(error);
+        }
+        self.route();
+    }
+
+    fn dispatch(&mut self, response: Response) -> Result<()> {
+        let member = &mut self.member;
+        match response {
+            Response::Member(response) => member.on_response(response),
+            Response::Metadata(response) => self.on_metadata(response)?,
+            Response::Monitor(response) => self.on_monitor(response)?,
+            Response::Commit(response) => self.on_commit(response),
+            Response::Revocation(drained) => _ = self.revocations.on_drained(drained).then(|| self.auto_commit()),
+            Response::Fetch(step) => match self.fetches.on_response(step, &mut self.metadata, member.resolver())? {
+                Some(fetch::Event::Fenced(sender, error)) => member.on_result(sender, Err(error)),
+                Some(fetch::Event::StreamReplaced) => member.revalidate(),
+                Some(fetch::Event::Committed(partition, offset)) => member.handover.note_committed(&partition, offset),
+                Some(fetch::Event::Reset(partition, epoch)) => self.monitor.on_reset(&partition, epoch),
+                None => {}
+            },
+        }
+        Ok(())
+    }
+
+    fn on_commit(&mut self, response: committer::Response) {
+        use committer::Event;
+        let is_incremental = self.member.state().is_incremental();
+        match self.committer.on_response(response, &mut self.member.handover, is_incremental) {
+            Some(Event::Accepted(sender)) => self.member.on_result(sender, Ok(())),
+            Some(Event::Failed(sender, error)) => self.member.on_result(sender, Err(error)),
+            Some(Event::NotOwner((member, generation))) => {
+                // Sync again at the same generation to learn the real assignment.
+                let failure = Failure::GenerationMismatch { current: generation };
+                self.member.handle(Input::Fenced { member, generation, failure });
+            }
+            Some(Event::OwnershipUnclear) => self.member.revalidate(),
+            Some(Event::Outdated) => self.refresh_committed(),
+            Some(Event::Skipped(moved)) => moved.iter().for_each(|(name, epoch)| self.fetches.restart(name, *epoch)),
+            None => {}
+        }
+    }
+
+    fn on_metadata(&mut self, metadata::Response { ticket, result }: metadata::Response) -> Result<()> {
+        match &result {
+            Ok(snapshot) => {
+                self.metadata.end_refresh();
+                self.apply_metadata(snapshot)?;
+                self.fetches.on_metadata();
+                self.monitor_logs(false);
+            }
+            Err(error) => self.on_metadata_error(error)?,
+        }
+        match (ticket, result.map(drop).map_err(Into::into)) {
+            (Some(ticket), result) => self.member.on_located(ticket, result, self.metadata.extra_delay()),
+            (None, Err(_)) => self.metadata.retry(self.fetches.awaits_metadata(), self.fetches.has_streams()),
+            (None, Ok(())) => {}
+        }
+        Ok(())
+    }
+
+    fn apply_metadata(&mut self, snapshot: &MetadataSnapshot) -> Result<()> {
+        let changes = self.metadata.update(snapshot);
+        self.fetches.restart_streams(|_, _| changes.has_reappeared);
+        if changes.is_truncated { self.on_offsets_restarted("the topic was truncated") } else { Ok(()) }
+    }
+
+    /// Only a manual assignment must restart. A group member is fenced instead.
+    pub(super) fn on_offsets_restarted(&mut self, cause: &str) -> Result<()> {
+        if self.member.state().is_manual() { self.fetches.restart_from_zero(cause) } else { Ok(()) }
+    }
+
+    fn on_metadata_error(&mut self, error: &MetadataError) -> Result<()> {
+        let is_optional = self.cx.settings.group_template().is_some() || self.member.state().is_incremental();
+        self.metadata.on_error(error, is_optional)
+    }
+
+    /// Fetch requests fail on a former leader or a deleted topic. Streams do not, so they follow the monitor's metadata.
+    fn on_monitor(&mut self, response: monitor::Response) -> Result<()> {
+        match response.metadata() {
+            Some(Ok(snapshot)) => {
+                self.apply_metadata(snapshot)?;
+                let leaders = &self.metadata.leaders;
+                self.fetches.restart_streams(|number, source| {
+                    leaders.of(number).map_or(number as usize >= leaders.count(), |leader| leader != source)
+                });
+            }
+            Some(Err(failure)) if failure.error.means(&Meaning::TopicNotFound) && self.fetches.has_streams() => {
+                self.on_metadata_error(failure)?;
+                self.metadata.refresh();
+            }
+            _ => {}
+        }
+        self.monitor.on_response(response, |partition, epoch| self.fetches.restart_if_idle(partition, epoch));
+        self.monitor_logs(false);
+        Ok(())
+    }
+
+    pub(super) fn monitor_logs(&mut self, is_full_check: bool) {
+        if self.member.state().is_assigned() && !self.metadata.is_searching() {
+            self.monitor.probe();
+            if is_full_check {
+                self.monitor.check(self.member.state().is_classic().then(|| self.member.coordinator().clone()));
+            }
+        }
+    }
+
+    pub(super) fn auto_commit(&mut self) {
+        if !self.member.state().is_manual() {
+            self.committer.auto_commit();
+        }
+    }
+
+    fn refresh_committed(&self) {
+        self.member.offsets().into_iter().for_each(|offsets| self.committer.refresh(offsets));
+    }
+
+    fn end_commits(&mut self) {
+        if self.committer.end_assignment() {
+            self.member.coordinator().bypass_requests_in_flight();
+        }
+    }
+
+    /// Whether nothing is left to commit, including the offsets that wait for the end of a rebalance.
+    pub(super) fn is_flushed(&self) -> bool {
+        self.committer.is_idle() && !(self.member.handover.is_carrying() && self.member.state().is_rebalancing())
+    }
+
+    /// Revokes all partitions gracefully, then leaves the topic's group.
+    pub(super) fn unsubscribe(&mut self, deadline: Instant) {
+        if !std::mem::replace(&mut self.member.is_unsubscribed, true) {
+            self.leave_deadline = Some(deadline);
+            let partitions = self.cx.delivery.assignment.of_topic(&self.member.topic).into_keys().collect();
+            self.revocations.begin(partitions, deadline, self.fetches.stop(None));
+        }
+    }
+
+    /// Releases the revoked partitions and the unsubscribed topic once they are committed or overdue.
+    pub(super) fn release_finished(&mut self, now: Instant) {
+        while let Some(partitions) = self.revocations.pop_finished(now, |name| self.committer.is_pending(name)) {
+            self.member.on_released(self.cx.delivery.assignment.release(&partitions));
+            self.committer.fail_stale();
+        }
+        let is_done = self.revocations.next_deadline().is_none() && self.is_flushed();
+        if self.leave_deadline.take_if(|deadline| is_done || now >= *deadline).is_some() {
+            self.end_commits();
+            self.cx.delivery.subscription.remove_dropped(&self.member.topic);
+            self.member.handle(Input::Close);
+        }
+    }
+
+    /// Abandons the remaining commits and leaves the group.
+    pub(super) fn close(&mut self) {
+        let (pending, mut carried) = (self.committer.abandon(), self.member.handover.take_carried());
+        carried.retain(|partition, _| !pending.contains_key(partition));
+        let reason = self.member.coordinator().last_failure();
+        self.report_abandoned(pending, reason.as_deref().unwrap_or("timed out waiting for a response"));
+        self.report_abandoned(carried, "a rebalance came first");
+        self.member.handle(Input::Close);
+    }
+
+    /// Uncommitted offsets are reported only at close. At other times their redelivery is a normal result of a rebalance.
+    fn report_abandoned(&self, offsets: OffsetMap, reason: &str) {
+        if self.cx.delivery.lifecycle.state() == State::Closing {
+            let offsets = offsets.into_iter().filter(|(partition, _)| !self.committer.is_pending(partition));
+            self.cx.health.abandon(offsets.map(|(name, offset)| format!("committing {name} at {offset}: {reason}")));
+        }
+    }
+
+    /// Fails the commits and clears the health entries of an unsubscribed topic.
+    pub(super) fn dispose(mut self) {
+        use Operation::{Commits, Coordinator, Membership, StartOffsets, Topic, UnassignedPartitions};
+        self.committer.abandon();
+        let (health, group, topic) = (&self.cx.health, self.member.group(), &self.member.topic);
+        if self.member.state().is_classic() {
+            health.status().members.remove(group);
+            health.status().coordinators.remove(group);
+            [Membership, Coordinator].iter().for_each(|of| health.cancelled(&of(group.clone())));
+        }
+        [Topic, UnassignedPartitions, Commits, StartOffsets].iter().for_each(|of| health.cancelled(&of(topic.clone())));
+    }
+
+    pub(super) fn next_deadline(&self) -> Option<Instant> {
+        [self.committer.next_deadline(), self.revocations.next_deadline(), self.leave_deadline]
+            .into_iter()
+            .flatten()
+            .min()
+    }
+
+    /// A failure of an unsubscribed topic does not close the consumer.
+    pub(super) fn fatal(&self) -> Option<Error> {
+        self.fatal.clone().filter(|_| !self.member.is_unsubscribed)
+    }
+
+    /// Returns the group's estimated size if the assignment has changed since the last call.
+    pub(super) fn take_rebalanced(&mut self) -> Option<u32> {
+        std::mem::take(&mut self.has_rebalanced).then(|| self.group_size())
+    }
+
+    /// Whether leaving would fence the commits of other members.
+    pub(super) fn has_eager_peers(&self) -> bool {
+        self.member.state().identity().is_some() && self.member.state().is_classic() && self.group_size() > 1
+    }
+
+    /// Estimates the number of members from this one's share of the partitions.
+    fn group_size(&self) -> u32 {
+        let share = self.cx.delivery.assignment.of_topic(&self.member.topic).len().max(1);
+        u32::try_from(self.metadata.leaders.count().div_ceil(share)).unwrap_or(u32::MAX)
+    }
+}

@@ -1,0 +1,41 @@
+//! The services that are injected into a consumer.
+
+use std::sync::Arc;
+
+use cursus_net::{Network, Randomness, SystemRandomness, Tcp};
+
+/// The runtime, network and randomness that a consumer uses. Tests and simulations can replace each of them.
+#[derive(Clone)]
+pub struct Environment {
+    pub(crate) runtime: tokio::runtime::Handle,
+    pub(crate) network: Arc<dyn Network>,
+    pub(crate) randomness: Arc<dyn Randomness>,
+}
+
+impl Environment {
+    /// Uses the current tokio runtime, TCP and the operating system's randomness.
+    ///
+    /// # Panics
+    ///
+    /// Panics outside a tokio runtime.
+    pub fn current() -> Self {
+        Self::on(tokio::runtime::Handle::current())
+    }
+
+    /// Like [`current`](Self::current), on the given runtime.
+    pub fn on(runtime: tokio::runtime::Handle) -> Self {
+        Self { runtime, network: Arc::new(Tcp), randomness: Arc::new(SystemRandomness) }
+    }
+
+    /// Replaces DNS and TCP.
+    #[must_use]
+    pub fn with_network(self, network: Arc<dyn Network>) -> Self {
+        Self { network, ..self }
+    }
+
+    /// Replaces the source of member id suffixes and backoff jitter.
+    #[must_use]
+    pub fn with_randomness(self, randomness: Arc<dyn Randomness>) -> Self {
+        Self { randomness, ..self }
+    }
+}

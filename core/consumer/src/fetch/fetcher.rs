@@ -1,0 +1,126 @@
+//! The state and results that both fetch modes share.
+
+use std::sync::Arc;
+
+use cursus_wire::{BrokerError, Group, Member, RecordBatch, command::Isolation, reply::StreamClose};
+use tokio::time::{Duration, Instant};
+
+use super::sizing::FetchSizer;
+use crate::delivery::{Delivery, Reservation, Stale};
+use crate::{batch::AssignmentEpoch, transport::Lease, types::TopicPartition};
+
+/// Why a fetcher stopped.
+#[derive(Debug)]
+pub(crate) enum End {
+    /// Its assignment epoch or fetch epoch has ended.
+    Stale,
+    /// It needs a new connection or batch size. This is not a failure.
+    Restart,
+    /// It reached the end of the log, so a stream can take over.
+    CaughtUp(Fallback),
+    /// No stream could be opened.
+    NoStream {
+        fallback: Option<Fallback>,
+        reason: String,
+    },
+    /// The stream has a backlog. Fetch requests drain it faster.
+    Backlog,
+    /// The connection failed.
+    Lost(String),
+    Rejected(BrokerError),
+    /// The response would have exceeded the frame limit.
+    TooLarge {
+        records: u32,
+        reason: String,
+    },
+    /// The broker closed the stream.
+    Closed {
+        close: StreamClose,
+        records: u32,
+    },
+}
+
+/// A lease that is kept in case no stream can be opened. The connection's cursor is valid only within the same fetch
+/// epoch.
+#[derive(Debug)]
+pub(crate) struct Fallback {
+    pub(crate) lease: Lease,
+    pub(crate) fetch_epoch: u64,
+}
+
+/// The parameters and position of one fetcher.
+pub(super) struct Fetcher {
+    pub(crate) delivery: Arc<Delivery>,
+    pub(crate) partition: TopicPartition,
+    pub(crate) epoch: AssignmentEpoch,
+    pub(crate) fetch_epoch: u64,
+    pub(crate) position: u64,
+    /// The group to name in requests, chosen so that the broker starts at `position`.
+    pub(crate) group: Group,
+    /// The group to name in a hedged request, which starts in the middle of the log.
+    pub(crate) scratch_group: Group,
+    pub(crate) max_long_polls: usize,
+    pub(crate) member: Member,
+    pub(crate) generation: u64,
+    pub(crate) isolation: Isolation,
+    pub(crate) wait: Duration,
+    pub(crate) request_timeout: Duration,
+    pub(crate) hedge_delay: Duration,
+    pub(crate) sizer: FetchSizer,
+    /// Stop with [`End::Restart`] after the first successful fetch.
+    pub(crate) once: bool,
+    /// From this time on, stop if the other fetch mode is better: with [`End::CaughtUp`] or [`End::Backlog`].
+    pub(crate) switch_after: Option<Instant>,
+    /// Held until the stream's first frame.
+    pub(crate) fallback: Option<Fallback>,
+    /// Called on the first response.
+    pub(crate) on_success: Option<Box<dyn FnOnce() + Send>>,
+}
+
+impl Fetcher {
+    pub(super) fn no_stream(&mut self, reason: String) -> End {
+        End::NoStream { fallback: self.fallback.take(), reason }
+    }
+
+    pub(super) fn may_switch(&self) -> bool {
+        self.switch_after.is_some_and(|from| from <= Instant::now())
+    }
+
+    pub(super) fn on_response(&mut self) {
+        self.fallback = None;
+        if let Some(on_success) = self.on_success.take() {
+            on_success();
+        }
+    }
+
+    pub(super) fn push(&mut self, batch: RecordBatch, reservation: Reservation) -> Result<(), Stale> {
+        self.sizer.on_batch(&batch);
+        self.position = self.delivery.intake.push(&self.partition, self.epoch, self.fetch_epoch, batch, reservation)?;
+        Ok(())
+    }
+
+    pub(super) fn reserve(&self, bytes: u64) -> impl Future<Output = Result<Reservation, Stale>> {
+        self.delivery.intake.reserve(&self.partition, self.epoch, self.fetch_epoch, bytes)
+    }
+}
+
+/// Describes the mismatch if a response has records of another partition.
+pub(super) fn wrong_partition(requested: &TopicPartition, batch: &RecordBatch) -> Option<String> {
+    let is_asked = batch.topic() == requested.topic.as_str() && batch.partition() == requested.partition;
+    (!is_asked).then(|| format!("asked for {requested}, got records of {:?}-{}", batch.topic(), batch.partition()))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn records_of_another_partition_or_topic_are_named() {
+        let batch = RecordBatch::parse(cursus_wire::batch::encode("t", 1, "1", false, &[])).unwrap();
+        let requested =
+            |topic, partition| wrong_partition(&TopicPartition::new(Topic::new(topic).unwrap(), partition), &batch);
+        assert_eq!(requested("t", 1), None);
+        assert_eq!(requested("t", 2).unwrap(), "asked for t-2, got records of \"t\"-1");
+        assert_eq!(requested("u", 1).unwrap(), "asked for u-1, got records of \"t\"-1");
+    }
+}

@@ -1,0 +1,311 @@
+//! Starts, stops and retries the fetchers of one topic.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::{Arc, atomic::AtomicU64};
+
+use cursus_wire::{Group, Member, Topic};
+use futures_util::{FutureExt, future::BoxFuture, future::join_all};
+use tokio::time::{Duration, sleep, timeout};
+
+use super::partition::{Exit, PartitionFetch, Retry};
+use super::sizing::FetchSizer;
+use crate::context::{Context, Scheduler};
+use crate::delivery::{PartitionSnapshot, Start};
+use crate::error::{Error, ErrorKind, Result};
+use crate::offsets::{OffsetResolver, ResetError, is_fencing};
+use crate::{address::Address, batch::AssignmentEpoch, metadata::TopicMetadata};
+use crate::{settings::Reset, transport::RequestError, types::TopicPartition};
+
+/// How long a lost stream waits for the committed offset before it restarts without it.
+const COMMITTED_TIMEOUT: Duration = Duration::from_secs(1);
+
+pub(crate) struct Response(TopicPartition, AssignmentEpoch, Step);
+
+enum Step {
+    /// `None` if the task was aborted.
+    Exited(Option<Exit>),
+    RetryDue,
+    Committed(Option<u64>),
+    Resolved {
+        fetch_epoch: u64,
+        start: Start,
+    },
+    Reset {
+        fetch_epoch: u64,
+        offset: u64,
+    },
+    LookupFailed(Option<(Member, u64)>, ResetError),
+}
+
+/// A finding that concerns another component.
+pub(crate) enum Event {
+    /// An offset request of this member and generation was fenced.
+    Fenced((Member, u64), RequestError),
+    StreamReplaced,
+    Committed(TopicPartition, u64),
+    Reset(TopicPartition, AssignmentEpoch),
+}
+
+struct Entry {
+    epoch: AssignmentEpoch,
+    fetch: PartitionFetch,
+    /// The position is a placeholder, because the start offset was unavailable at the assignment.
+    is_unresolved: bool,
+    is_resolving: bool,
+    is_restart_scheduled: bool,
+}
+
+pub(crate) struct FetchManager {
+    cx: Arc<Context>,
+    scheduler: Scheduler<Response>,
+    topic: Topic,
+    entries: BTreeMap<TopicPartition, Entry>,
+    /// The partitions for the next [`start_due`](Self::start_due).
+    due: BTreeSet<TopicPartition>,
+    awaiting_metadata: BTreeSet<TopicPartition>,
+    /// The observed record size, which outlives assignments.
+    record_bytes: Arc<AtomicU64>,
+}
+
+impl FetchManager {
+    pub(crate) fn new(cx: Arc<Context>, topic: Topic, scheduler: Scheduler<Response>) -> Self {
+        let (entries, due, awaiting_metadata, record_bytes) = Default::default();
+        Self { cx, scheduler, topic, entries, due, awaiting_metadata, record_bytes }
+    }
+
+    fn entry(&mut self, partition: &TopicPartition, epoch: AssignmentEpoch) -> Option<&mut Entry> {
+        self.entries.get_mut(partition).filter(|entry| entry.epoch == epoch)
+    }
+
+    /// Adds the partitions that have just been installed.
+    pub(crate) fn add_assigned(&mut self, unresolved: &BTreeSet<u32>) {
+        let mut added = self.cx.delivery.assignment.of_topic(&self.topic);
+        added.retain(|partition, state| self.entry(partition, state.epoch).is_none() && !state.revoking);
+        let (records, bytes) = (self.cx.settings.fetch_batch_size(), self.cx.settings.max_buffered_bytes());
+        let sizer = FetchSizer::new(records, bytes, Arc::clone(&self.record_bytes)).among(added.len());
+        for (partition, state) in added {
+            let fetch = PartitionFetch::new(self.cx.clone(), partition.clone(), sizer.clone());
+            let (epoch, is_unresolved) = (state.epoch, unresolved.contains(&partition.partition));
+            let entry = Entry { epoch, fetch, is_unresolved, is_resolving: false, is_restart_scheduled: false };
+            self.entries.insert(partition.clone(), entry);
+            self.due.insert(partition);
+        }
+    }
+
+    /// Aborts the fetchers of these partitions, or all. The future completes when they have stopped.
+    pub(crate) fn stop(&mut self, partitions: Option<&BTreeSet<TopicPartition>>) -> BoxFuture<'static, ()> {
+        if partitions.is_none() {
+            self.awaiting_metadata.clear();
+            self.cx.pool.release_topic(&self.topic);
+        }
+        let stopped = self.entries.extract_if(.., |name, _| partitions.is_none_or(|set| set.contains(name)));
+        join_all(stopped.flat_map(|(_, entry)| entry.fetch.stop())).map(drop).boxed()
+    }
+
+    /// Restarts a fetcher at the partition's current position.
+    pub(crate) fn restart(&mut self, partition: &TopicPartition, epoch: AssignmentEpoch) {
+        let Some(entry) = self.entry(partition, epoch) else { return };
+        let delay = entry.fetch.interrupt();
+        if delay.is_zero() {
+            self.due.insert(partition.clone());
+        } else if !std::mem::replace(&mut entry.is_restart_scheduled, true) {
+            self.scheduler.after(delay, Response(partition.clone(), epoch, Step::RetryDue));
+        }
+    }
+
+    pub(crate) fn restart_if_idle(&mut self, partition: &TopicPartition, epoch: AssignmentEpoch) -> bool {
+        let is_idle = self.entry(partition, epoch).is_some_and(|entry| entry.fetch.is_idle_stream());
+        is_idle.then(|| self.restart(partition, epoch)).is_some()
+    }
+
+    /// Reopens the streams for which `is_stale` returns true, given the partition number and the broker.
+    pub(crate) fn restart_streams(&mut self, is_stale: impl Fn(u32, &Address) -> bool) {
+        let streams = self.entries.iter().filter_map(|(name, entry)| {
+            let from = entry.fetch.stream_source().filter(|broker| is_stale(name.partition, broker))?;
+            tracing::info!(target: "cursus_consumer::reading", partition = %name, %from, "reopening a stream because its leader or topic has changed");
+            Some((name.clone(), entry.epoch))
+        });
+        streams.collect::<Vec<_>>().iter().for_each(|(partition, epoch)| self.restart(partition, *epoch));
+    }
+
+    /// Reads manually assigned partitions from the beginning after their offsets restarted at 0. Every record there is
+    /// newer than the assignment, so `latest` must not skip it either.
+    pub(crate) fn restart_from_zero(&mut self, cause: &str) -> Result<()> {
+        for (partition, state) in self.cx.delivery.assignment.of_topic(&self.topic) {
+            let position = state.position;
+            if state.fetched > 0 && self.cx.settings.reset() == Reset::Error {
+                let policy = self.cx.settings.spelled("auto_offset_reset");
+                let message = format!(
+                    "{cause}, so offset {position} of {partition} is gone, and {policy} is error: assign it from offset 0"
+                );
+                return Err(Error::new(ErrorKind::OffsetGap, message));
+            }
+            tracing::warn!(target: "cursus_consumer::reading", %partition, position, "{cause}; reading from offset 0");
+            self.cx.delivery.flow.reset(&partition, state.epoch, state.fetch_epoch, 0);
+            self.restart(&partition, state.epoch);
+        }
+        Ok(())
+    }
+
+    pub(crate) fn has_streams(&self) -> bool {
+        self.entries.values().any(|entry| entry.fetch.stream_source().is_some())
+    }
+
+    pub(crate) fn awaits_metadata(&self) -> bool {
+        !self.awaiting_metadata.is_empty()
+    }
+
+    pub(crate) fn on_metadata(&mut self) {
+        self.due.append(&mut self.awaiting_metadata);
+    }
+
+    fn await_metadata(&mut self, partition: TopicPartition, metadata: &mut TopicMetadata) {
+        self.awaiting_metadata.insert(partition);
+        metadata.refresh();
+    }
+
+    /// Starts the fetchers that are due. Call it after any other method.
+    pub(crate) fn start_due(
+        &mut self,
+        metadata: &mut TopicMetadata,
+        group: &Group,
+        member: (&Member, u64),
+        resolver: impl Fn() -> OffsetResolver,
+    ) {
+        while let Some(partition) = self.due.pop_first() {
+            let Some(state) = self.cx.delivery.assignment.get(&partition).filter(|state| !state.revoking) else {
+                continue;
+            };
+            let (epoch, fetch_epoch, number) = (state.epoch, state.fetch_epoch, partition.partition);
+            let Some(entry) = self.entry(&partition, epoch).filter(|entry| !entry.fetch.is_running()) else { continue };
+            let Some(leader) = metadata.leaders.of(number) else {
+                entry.fetch.report(&leaderless(&partition, metadata.leaders.count()));
+                self.await_metadata(partition, metadata);
+                continue;
+            };
+            // A seek replaces a placeholder position.
+            if !entry.is_unresolved || state.seek_epoch > 0 {
+                entry.is_restart_scheduled = false;
+                let exit = entry.fetch.start(&state, leader.clone(), group, member);
+                self.scheduler.spawn(async move { Response(partition, epoch, Step::Exited(exit.await.ok())) });
+            } else if !std::mem::replace(&mut entry.is_resolving, true) {
+                let resolver = resolver();
+                self.scheduler.spawn(async move {
+                    let step = resolver.resolve(number).await.map(|start| Step::Resolved { fetch_epoch, start });
+                    Response(partition, epoch, step.unwrap_or_else(|error| lookup_failed(resolver, error)))
+                });
+            }
+        }
+    }
+
+    pub(crate) fn on_response(
+        &mut self,
+        Response(partition, epoch, step): Response,
+        metadata: &mut TopicMetadata,
+        resolver: OffsetResolver,
+    ) -> Result<Option<Event>> {
+        let (delivery, mut event) = (Arc::clone(&self.cx.delivery), None);
+        let state = delivery.assignment.get(&partition).filter(|state| state.epoch == epoch);
+        let Some((entry, state)) = self.entry(&partition, epoch).zip(state) else { return Ok(None) };
+        let retry = match step {
+            Step::Exited(Some(exit)) if entry.fetch.is_current(&exit) => {
+                entry.fetch.on_exit(exit, &mut metadata.backoff)?
+            }
+            Step::Exited(_) => return Ok(None),
+            Step::RetryDue => Retry::Now,
+            Step::Committed(offset) => {
+                offset.map(|offset| delivery.offsets.learn_committed(&partition, epoch, offset));
+                event = offset.map(|offset| Event::Committed(partition.clone(), offset));
+                Retry::AfterMetadata
+            }
+            Step::Resolved { fetch_epoch, start } => {
+                entry.is_unresolved = false;
+                match (delivery.flow.reset(&partition, epoch, fetch_epoch, start.position), start.committed) {
+                    (true, Some(offset)) => delivery.offsets.set_committed(&partition, epoch, offset),
+                    (false, Some(offset)) => _ = delivery.offsets.learn_committed(&partition, epoch, offset),
+                    (_, None) => {}
+                }
+                Retry::Now
+            }
+            // The application has seeked in the meantime.
+            Step::Reset { fetch_epoch, .. } if fetch_epoch != state.fetch_epoch => Retry::Now,
+            Step::Reset { offset, .. } if offset == state.fetched => Retry::AfterBackoff,
+            Step::Reset { fetch_epoch, offset } => {
+                tracing::warn!(target: "cursus_consumer::reading", %partition, from = state.fetched, to = offset, "offset out of range; resetting the position according to auto_offset_reset");
+                delivery.flow.reset(&partition, epoch, fetch_epoch, offset);
+                event = Some(Event::Reset(partition.clone(), epoch));
+                Retry::Now
+            }
+            Step::LookupFailed(_, ResetError::Fatal(error)) => return Err(error),
+            Step::LookupFailed(sender, ResetError::Request(error)) => {
+                entry.is_resolving = false;
+                entry.fetch.report(&error.to_string());
+                event = sender.filter(|_| is_fencing(&error)).map(|sender| Event::Fenced(sender, error));
+                Retry::AfterBackoff
+            }
+        };
+        let event = event.or(matches!(retry, Retry::AfterHeartbeat).then_some(Event::StreamReplaced));
+        self.retry(retry, partition, &state, metadata, resolver);
+        Ok(event)
+    }
+
+    fn retry(
+        &mut self,
+        retry: Retry,
+        partition: TopicPartition,
+        state: &PartitionSnapshot,
+        metadata: &mut TopicMetadata,
+        resolver: OffsetResolver,
+    ) {
+        let (PartitionSnapshot { epoch, fetch_epoch, fetched, .. }, number) = (*state, partition.partition);
+        match retry {
+            Retry::Now => _ = self.due.insert(partition),
+            Retry::Redirect(leader) => {
+                metadata.leaders.set(number, leader);
+                self.due.insert(partition);
+            }
+            Retry::AfterBackoff | Retry::AfterHeartbeat => {
+                self.scheduler.after(metadata.backoff.next(), Response(partition, epoch, Step::RetryDue));
+            }
+            Retry::AfterMetadata => self.await_metadata(partition, metadata),
+            Retry::AfterCommittedOffset => {
+                let Some(offsets) = resolver.offsets else { return self.await_metadata(partition, metadata) };
+                self.scheduler.spawn(sleep(metadata.backoff.next()).then(move |()| async move {
+                    let committed = timeout(COMMITTED_TIMEOUT, offsets.fetch(number)).await;
+                    Response(partition, epoch, Step::Committed(committed.ok().and_then(Result::ok).flatten()))
+                }));
+            }
+            Retry::Reset(delay) => self.scheduler.spawn(async move {
+                sleep(delay).await;
+                let step =
+                    resolver.out_of_range(number, fetched).await.map(|offset| Step::Reset { fetch_epoch, offset });
+                Response(partition, epoch, step.unwrap_or_else(|error| lookup_failed(resolver, error)))
+            }),
+        }
+    }
+}
+
+fn lookup_failed(resolver: OffsetResolver, error: ResetError) -> Step {
+    Step::LookupFailed(resolver.offsets.map(|offsets| (offsets.member, offsets.generation)), error)
+}
+
+/// Explains why a partition has no leader, given the topic's partition count.
+fn leaderless(partition: &TopicPartition, count: usize) -> String {
+    if (partition.partition as usize) < count {
+        format!("no broker leads {partition}")
+    } else {
+        format!("there is no {partition} yet: topic {} has {count} partitions", partition.topic)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_leaderless_partition_is_distinguished_from_a_missing_one() {
+        let reason = |number| leaderless(&TopicPartition::new(Topic::new("t").unwrap(), number), 2);
+        assert_eq!(reason(1), "no broker leads t-1");
+        assert_eq!(reason(2), "there is no t-2 yet: topic t has 2 partitions");
+    }
+}

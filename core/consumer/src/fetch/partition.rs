@@ -1,0 +1,304 @@
+//! The fetch state of one partition: chooses the fetch mode, runs the fetcher task, and decides how to retry when it stops.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU32, Ordering::Relaxed};
+
+use cursus_wire::{BrokerError, Group, Meaning, Member, reply::StreamClose};
+use futures_util::future::Either;
+use tokio::time::{Duration, Instant};
+use tokio::{sync::oneshot, task::JoinHandle};
+use tracing::Instrument;
+
+use super::fetcher::{End, Fallback, Fetcher};
+use super::{polling, sizing::FetchSizer, streaming};
+use crate::error::{Error, ErrorKind, Result};
+use crate::protocol::{StreamEnd, scratch_group};
+use crate::{address::Address, backoff::Backoff, context::Context, delivery::PartitionSnapshot};
+use crate::{health::Operation, types::TopicPartition};
+
+/// How many consecutive failures are retried without a backoff.
+const IMMEDIATE_RETRIES: u32 = 3;
+
+/// How often a position beyond the log end is retried before it is reset. A new leader may briefly be behind.
+const BEYOND_END_RETRIES: u32 = 5;
+
+/// The first delay before a stream is tried again. Each attempt can stall the partition, so it is long and doubles.
+const STREAM_RETRY: Duration = Duration::from_secs(60);
+
+/// The minimum time between restarts caused by seeks, since each restart opens a connection.
+const RESTART_INTERVAL: Duration = Duration::from_millis(10);
+
+/// How to continue after a fetcher has stopped.
+pub(super) enum Retry {
+    Now,
+    AfterBackoff,
+    AfterMetadata,
+    Redirect(Address),
+    /// Fetch the committed offset first, because it determines which group the next fetch names.
+    AfterCommittedOffset,
+    /// Apply `auto_offset_reset` after this delay.
+    Reset(Duration),
+    /// Another consumer has taken over the stream, which may indicate a rebalance.
+    AfterHeartbeat,
+}
+
+/// The result of a fetcher task.
+pub(crate) struct Exit {
+    run: u64,
+    end: End,
+    sizer: FetchSizer,
+}
+
+/// The state that chooses between fetch requests and a stream.
+#[derive(Default)]
+struct Mode {
+    is_stream: bool,
+    /// The number of keep-alives since the stream's last record.
+    keep_alives: Arc<AtomicU32>,
+    is_caught_up: bool,
+    fallback: Option<Fallback>,
+    no_stream_until: Option<Instant>,
+    stream_attempts: u32,
+    /// The next record cannot be streamed. One fetch request either returns it or reveals the cause.
+    needs_one_fetch: bool,
+    /// Another consumer streams under the group's name. Repeated silent disconnects suggest the same.
+    was_replaced: bool,
+    lost_streams: u32,
+}
+
+impl Mode {
+    fn suspend_streaming(&mut self) {
+        self.no_stream_until = Some(Instant::now() + STREAM_RETRY * (1 << self.stream_attempts.min(5)));
+        self.stream_attempts += 1;
+    }
+}
+
+pub(super) struct PartitionFetch {
+    cx: Arc<Context>,
+    partition: TopicPartition,
+    sizer: FetchSizer,
+    mode: Mode,
+    leader: Option<Address>,
+    task: Option<JoinHandle<()>>,
+    /// Aborted tasks that may still be running.
+    aborted: Vec<JoinHandle<()>>,
+    /// Identifies the current task, so that the exit of an earlier one is ignored.
+    run: u64,
+    started: Instant,
+    /// Failures since the last successful response.
+    failures: Arc<AtomicU32>,
+}
+
+impl PartitionFetch {
+    pub(super) fn new(cx: Arc<Context>, partition: TopicPartition, sizer: FetchSizer) -> Self {
+        let mode = Mode { is_caught_up: !cx.settings.is_catching_up(), ..Mode::default() };
+        let (leader, task, aborted, failures) = Default::default();
+        Self { cx, partition, sizer, mode, leader, task, aborted, run: 0, started: Instant::now(), failures }
+    }
+
+    pub(super) fn is_running(&self) -> bool {
+        self.task.is_some()
+    }
+
+    /// The broker of the open stream, if there is one.
+    pub(super) fn stream_source(&self) -> Option<&Address> {
+        self.leader.as_ref().filter(|_| self.mode.is_stream && self.is_running())
+    }
+
+    /// Whether the stream sends only keep-alives, as opposed to a large record that takes long to arrive.
+    pub(super) fn is_idle_stream(&self) -> bool {
+        self.stream_source().is_some() && self.mode.keep_alives.load(Relaxed) > 1
+    }
+
+    /// Aborts the fetcher because the position has changed. Returns the delay before the next one may start.
+    pub(super) fn interrupt(&mut self) -> Duration {
+        self.mode.is_caught_up &= !self.cx.settings.is_catching_up();
+        self.aborted.retain(|task| !task.is_finished());
+        self.run += u64::from(self.is_running());
+        self.aborted.extend(self.task.take().inspect(JoinHandle::abort));
+        if self.run == 0 { Duration::ZERO } else { RESTART_INTERVAL.saturating_sub(self.started.elapsed()) }
+    }
+
+    /// Aborts the fetcher for good. Returns the tasks to wait for.
+    pub(super) fn stop(mut self) -> Vec<JoinHandle<()>> {
+        self.interrupt();
+        self.cx.health.status().leaders.remove(&self.partition);
+        self.cx.health.cancelled(&Operation::Partition(self.partition.clone()));
+        self.cx.health.cancelled(&Operation::Position(self.partition));
+        self.aborted
+    }
+
+    pub(super) fn start(
+        &mut self,
+        state: &PartitionSnapshot,
+        leader: Address,
+        group: &Group,
+        (member, generation): (&Member, u64),
+    ) -> oneshot::Receiver<Exit> {
+        let (cx, mode, now) = (&self.cx, &mut self.mode, Instant::now());
+        let (settings, protocol) = (&cx.settings, cx.negotiator.protocol());
+        let no_stream_until = mode.no_stream_until.filter(|until| *until > now);
+        let may_stream = settings.is_streaming() && mode.is_caught_up && !mode.needs_one_fetch;
+        let permit = (may_stream && no_stream_until.is_none()).then(|| cx.pool.stream_permit(&leader)).flatten();
+        let mut fallback = mode.fallback.take().filter(|Fallback { lease, fetch_epoch }| {
+            *fetch_epoch == state.fetch_epoch && lease.is_usable() && *lease.connection.address() == leader
+        });
+        mode.is_stream = permit.is_some();
+        let source = match permit.inspect(|permit| mode.keep_alives = Arc::clone(&permit.idle)) {
+            Some(permit) => Either::Left(permit),
+            None => Either::Right(
+                fallback.take().map_or_else(|| cx.pool.lease(&leader, &self.partition), |kept| kept.lease),
+            ),
+        };
+        let switch_after = match mode.is_caught_up && !mode.is_stream {
+            true => settings.is_streaming().then(|| no_stream_until.unwrap_or(now + STREAM_RETRY)),
+            false => settings.is_catching_up().then_some(now),
+        };
+        // After a seek the known committed offset may be stale: a transaction may have committed further.
+        let at_committed = state.seek_epoch == 0 && state.fetched == state.committed.unwrap_or(0);
+        let is_contested = mode.is_stream && (mode.was_replaced || mode.lost_streams > 1);
+        let scratch_group = scratch_group(group, member);
+        self.sizer.clamp_to(protocol.limits());
+        let (health, failures, partition) = (cx.health.clone(), self.failures.clone(), self.partition.clone());
+        let mut fetcher = Fetcher {
+            delivery: Arc::clone(&cx.delivery),
+            partition: partition.clone(),
+            epoch: state.epoch,
+            fetch_epoch: state.fetch_epoch,
+            position: state.fetched,
+            group: protocol.fetch_group((at_committed && !is_contested).then_some(group), &scratch_group).clone(),
+            scratch_group,
+            max_long_polls: protocol.limits().long_polls,
+            member: member.clone(),
+            generation,
+            isolation: settings.isolation(),
+            wait: Duration::from_millis(settings.fetch_wait_ms()),
+            request_timeout: settings.request_timeout(),
+            hedge_delay: settings.hedge_delay(),
+            sizer: self.sizer.clone(),
+            once: std::mem::take(&mut mode.needs_one_fetch),
+            switch_after,
+            fallback,
+            on_success: Some(Box::new(move || {
+                failures.store(0, Relaxed);
+                health.recovered(&Operation::Partition(partition));
+            })),
+        };
+        cx.health.status().leaders.insert(self.partition.clone(), leader.to_string());
+        (self.leader, self.started, self.run) = (Some(leader), now, self.run + 1);
+        let ((sender, exit), run) = (oneshot::channel(), self.run);
+        let task = async move {
+            let end = match source {
+                Either::Left(permit) => streaming::run(&mut fetcher, &permit).await,
+                Either::Right(lease) => polling::run(&mut fetcher, lease).await,
+            };
+            let _ = sender.send(Exit { run, end, sizer: { fetcher }.sizer });
+        };
+        self.task = Some(cx.tasks.spawn_on(task.in_current_span(), &cx.environment.runtime));
+        exit
+    }
+
+    pub(super) fn is_current(&self, exit: &Exit) -> bool {
+        exit.run == self.run
+    }
+
+    pub(super) fn on_exit(&mut self, Exit { end, sizer, .. }: Exit, backoff: &mut Backoff) -> Result<Retry> {
+        (self.task, self.sizer) = (None, sizer);
+        let is_failure = matches!(end, End::Lost(_) | End::Rejected(_) | End::TooLarge { .. } | End::Closed { .. });
+        let failures = if is_failure { self.failures.fetch_add(1, Relaxed) } else { 0 };
+        if is_failure && failures == 0 {
+            backoff.reset();
+        }
+        let (mode, partition) = (&mut self.mode, &self.partition);
+        let is_redirect = matches!(&end, End::Rejected(error) if matches!(error.meaning(), Meaning::NotLeader(_)));
+        if mode.is_stream && failures >= IMMEDIATE_RETRIES && !is_redirect {
+            mode.suspend_streaming();
+        }
+        match end {
+            End::TooLarge { records: 1, reason } => {
+                let message =
+                    format!("cannot fetch {partition}: its next record is too large for a reply by itself ({reason})");
+                return Err(Error::new(ErrorKind::RecordTooLarge, message));
+            }
+            // After an oversized response, the old connection's cursor is past its records. A new one requests fewer.
+            End::Stale | End::Restart | End::TooLarge { .. } => {}
+            End::CaughtUp(fallback) => (mode.is_caught_up, mode.fallback) = (true, Some(fallback)),
+            End::Backlog => mode.is_caught_up = false,
+            End::NoStream { fallback, reason } => {
+                tracing::info!(target: "cursus_consumer::reading", %partition, reason, "no stream is available; using fetch requests");
+                mode.fallback = fallback;
+                mode.suspend_streaming();
+            }
+            End::Lost(reason) => {
+                mode.lost_streams += u32::from(mode.is_stream);
+                mode.is_caught_up &= !(mode.is_stream && self.cx.settings.is_catching_up());
+                self.report(&reason);
+                return Ok(if self.mode.is_stream { Retry::AfterCommittedOffset } else { Retry::AfterMetadata });
+            }
+            End::Rejected(error) => return self.on_rejection(error, failures, backoff),
+            End::Closed { close, records } => return Ok(self.on_close(&close, records, failures, backoff)),
+        }
+        Ok(Retry::Now)
+    }
+
+    fn on_rejection(&self, error: BrokerError, failures: u32, backoff: &mut Backoff) -> Result<Retry> {
+        let (partition, meaning) = (&self.partition, error.meaning());
+        if error.is_invalid_request() {
+            let [size, wait] = ["fetch_batch_size", "fetch_wait_ms"].map(|name| self.cx.settings.spelled(name));
+            let message = format!(
+                "the broker rejects the fetch request for {partition} ({error}): lower {size} or {wait} to its limit"
+            );
+            return Err(Error::from_broker(ErrorKind::Unsupported, message, error));
+        }
+        if meaning == Meaning::Unauthorized {
+            let message = format!("{partition} can't be read: {error}");
+            return Err(Error::from_broker(ErrorKind::Authorization, message, error));
+        }
+        self.report(&error.to_string());
+        Ok(match (meaning, &self.leader) {
+            (Meaning::NotLeader(Some(hint)), Some(leader)) if failures < IMMEDIATE_RETRIES => {
+                let hint = hint.parse::<Address>().ok().map(|hint| hint.relative_to(leader));
+                hint.filter(|hint| hint != leader).map_or(Retry::AfterMetadata, Retry::Redirect)
+            }
+            (Meaning::OutOfRange { earliest, .. }, _) => self.on_out_of_range(Some(earliest), failures, backoff),
+            _ => Retry::AfterMetadata,
+        })
+    }
+
+    fn on_out_of_range(&self, earliest: Option<u64>, failures: u32, backoff: &mut Backoff) -> Retry {
+        let position = self.cx.delivery.assignment.get(&self.partition).map(|state| state.fetched);
+        if position >= earliest && failures < BEYOND_END_RETRIES {
+            return Retry::AfterBackoff;
+        }
+        // Back off if retention keeps deleting the records before they are fetched.
+        Retry::Reset(if failures > IMMEDIATE_RETRIES { backoff.next() } else { Duration::ZERO })
+    }
+
+    fn on_close(&mut self, close: &StreamClose, records: u32, failures: u32, backoff: &mut Backoff) -> Retry {
+        let partition = &self.partition;
+        let retry = match self.cx.negotiator.protocol().stream_end(close) {
+            StreamEnd::Idle => return Retry::Now,
+            StreamEnd::Replaced => {
+                self.mode.was_replaced = true;
+                tracing::info!(target: "cursus_consumer::reading", %partition, "another consumer took over the group's stream; continuing under a scratch group");
+                return Retry::AfterHeartbeat;
+            }
+            StreamEnd::OutOfRange => self.on_out_of_range(close.earliest, failures, backoff),
+            StreamEnd::ReadFailed { is_oversized } => {
+                if is_oversized && records > 1 {
+                    self.sizer.too_large(records);
+                } else {
+                    self.mode.needs_one_fetch = true;
+                }
+                if failures < IMMEDIATE_RETRIES { Retry::Now } else { Retry::AfterBackoff }
+            }
+            StreamEnd::Stopped => Retry::AfterMetadata,
+        };
+        self.report(&format!("the broker closed the stream of {partition}: {}", close.reason));
+        retry
+    }
+
+    pub(super) fn report(&self, reason: &str) {
+        self.cx.health.failed(Operation::Partition(self.partition.clone()), reason);
+    }
+}

@@ -1,0 +1,166 @@
+//! The fetch loop that uses CONSUME requests.
+
+use std::pin::pin;
+use std::sync::{Arc, Mutex, PoisonError};
+use std::time::Duration;
+
+use cursus_net::BoxFuture;
+use cursus_wire::command::Consume;
+use cursus_wire::{Meaning, Request};
+use futures_util::TryFutureExt;
+use tokio::time::{Instant, sleep};
+
+use super::fetcher::{End, Fallback, Fetcher, wrong_partition};
+use crate::delivery::Reservation;
+use crate::transport::{Conditions, Connection, Lease, RequestError, first_response};
+
+/// The first delay after an empty response to a fetch without a long poll.
+const FIRST_DELAY: Duration = Duration::from_millis(20);
+
+/// The longest pause in place of a long poll that had no permit or returned early.
+const SHORT_POLL_INTERVAL: Duration = Duration::from_millis(200);
+
+pub(super) async fn run(fetcher: &mut Fetcher, mut lease: Lease) -> End {
+    let mut delay = FIRST_DELAY;
+    // The broker's cursor on this connection. It starts below the position if the broker has not seen the last
+    // commit.
+    let mut cursor = 0;
+    loop {
+        fetcher.sizer.sync_with_topic();
+        let Ok(reservation) = fetcher.reserve(fetcher.sizer.estimate()).await else { return End::Stale };
+        // A closed connection is a failure only if it never returned a response. The broker may close an idle one
+        // while the buffer is full.
+        if lease.connection.is_dead() && fetcher.on_success.is_some() {
+            return End::Lost(format!("{}: no connection", lease.connection.address()));
+        }
+        if !lease.is_usable() {
+            return End::Restart;
+        }
+        let records = fetcher.sizer.records();
+        // A long poll would hold memory that another partition is waiting for.
+        let may_wait = lease.is_exclusive() && !fetcher.may_switch() && !fetcher.delivery.intake.has_waiters();
+        let permit = may_wait.then(|| lease.long_poll_permit(fetcher.max_long_polls)).flatten();
+        let wait = if permit.is_some() { fetcher.wait } else { Duration::ZERO };
+        let request = Consume {
+            topic: fetcher.partition.topic.clone(),
+            partition: fetcher.partition.partition,
+            offset: fetcher.position,
+            member: fetcher.member.clone(),
+            group: Some(fetcher.group.clone()),
+            generation: Some(fetcher.generation),
+            isolation: Some(fetcher.isolation),
+            batch: Some(records),
+            wait_ms: (!wait.is_zero()).then_some(wait.as_millis() as u64),
+        };
+        let sent = Instant::now();
+        let batch = match hedged_fetch(fetcher, &mut lease, request, wait, &reservation).await {
+            Ok(reply) => reply.0,
+            Err(error) if error.means(&Meaning::ReplyTooLarge) => {
+                fetcher.sizer.too_large(records);
+                return End::TooLarge { records, reason: error.to_string() };
+            }
+            Err(RequestError::Broker(error)) => return End::Rejected(error),
+            Err(RequestError::Withdrawn(_)) => return End::Restart,
+            Err(RequestError::Unsent(reason)) => return End::Lost(reason),
+            Err(RequestError::Lost(reason) | RequestError::Corrupt(reason)) => {
+                fetcher.sizer.on_lost();
+                return End::Lost(reason);
+            }
+        };
+        if let Some(problem) = wrong_partition(&fetcher.partition, &batch) {
+            lease.connection.poison();
+            return End::Lost(format!("{}: {problem}", lease.connection.address()));
+        }
+        fetcher.on_response();
+        let is_empty = batch.is_empty();
+        let (before, next) = (fetcher.position, batch.bounds().map_or(0, |(_, last)| last.saturating_add(1)));
+        if fetcher.push(batch, reservation).is_err() {
+            return End::Stale;
+        }
+        if fetcher.once && fetcher.position > before {
+            return End::Restart;
+        }
+        drop(permit);
+        if fetcher.once && is_empty {
+            // The pause keeps a stream that always fails from being reopened in a tight loop.
+            sleep(SHORT_POLL_INTERVAL).await;
+            return End::Restart;
+        }
+        if is_empty && fetcher.may_switch() {
+            return End::CaughtUp(Fallback { lease, fetch_epoch: fetcher.fetch_epoch });
+        }
+        if next > cursor {
+            (cursor, delay) = (next, FIRST_DELAY);
+        } else if wait.is_zero() || sent.elapsed() < wait / 2 {
+            // The fetch was no long poll, or the broker returned early. Back off to avoid a busy loop.
+            sleep(delay).await;
+            let longest = if may_wait { fetcher.wait.min(SHORT_POLL_INTERVAL) } else { fetcher.wait };
+            delay = (delay * 2).min(longest.max(FIRST_DELAY));
+        }
+    }
+}
+
+/// Sends a fetch, and a hedged copy if the connection stays silent. The lease moves to the connection that responds
+/// first.
+async fn hedged_fetch(
+    fetcher: &mut Fetcher,
+    lease: &mut Lease,
+    request: Consume,
+    wait: Duration,
+    reservation: &Reservation,
+) -> Result<<Consume as Request>::Reply, RequestError> {
+    let (sent, time) = (Instant::now(), fetcher.request_timeout + wait);
+    // The transfer time excludes backpressure and earlier responses.
+    let admitted = Arc::new(Mutex::new(sent));
+    let connection = lease.connection.clone();
+    let mut first = pin!(fetch_on(&connection, &request, time, reservation, &admitted));
+    let hedge = tokio::select! {
+        biased;
+        result = &mut first => {
+            if let Ok(reply) = &result {
+                let admitted = *admitted.lock().unwrap_or_else(PoisonError::into_inner);
+                fetcher.sizer.on_transfer(reply.0.frame().len() as u64, admitted.elapsed());
+            }
+            return result;
+        }
+        // An earlier request on this connection may be a long poll.
+        hedge = lease.hedge(&fetcher.partition, sent, fetcher.hedge_delay + fetcher.wait) => hedge,
+    };
+    let group = fetcher.scratch_group.clone();
+    let (other, again) = (hedge.connection.clone(), Consume { group: Some(group.clone()), ..request.clone() });
+    let first = first.map_ok(|reply| (reply, false));
+    let second = pin!(fetch_on(&other, &again, time, reservation, &admitted).map_ok(|reply| (reply, true)));
+    let (reply, moved) = first_response(first, second).await?;
+    if moved {
+        (*lease, fetcher.group) = (hedge, group);
+    } else {
+        // The connection was only slow, so hedge less eagerly.
+        fetcher.hedge_delay *= 2;
+    }
+    Ok(reply)
+}
+
+/// Sends a fetch on one connection, and records in `admitted` when the transfer of the response starts.
+async fn fetch_on(
+    connection: &Connection,
+    request: &Consume,
+    time: Duration,
+    reservation: &Reservation,
+    admitted: &Arc<Mutex<Instant>>,
+) -> Result<<Consume as Request>::Reply, RequestError> {
+    let (arrival, admitted) = (Arc::new(reservation.arrival()), Arc::clone(admitted));
+    let arriving = Arc::clone(&arrival);
+    let admit = move |length| -> BoxFuture<'static, ()> {
+        let (arrival, admitted) = (Arc::clone(&arriving), Arc::clone(&admitted));
+        Box::pin(async move {
+            arrival.admit(length as u64).await;
+            *admitted.lock().unwrap_or_else(PoisonError::into_inner) = Instant::now();
+        })
+    };
+    let conditions = Conditions { admit: Some(Box::new(admit)), ..Conditions::default() };
+    let result = connection.call_within(request, time, conditions).await;
+    if result.is_err() {
+        arrival.lost();
+    }
+    result
+}

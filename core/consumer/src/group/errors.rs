@@ -1,0 +1,92 @@
+//! Interprets the coordinator's errors for a member.
+
+use cursus_wire::{BrokerError, Group, Meaning, Member, Topic};
+
+use super::membership::Failure;
+use crate::error::{Error, ErrorKind};
+use crate::transport::{RequestError, is_retryable};
+
+/// Classifies an error from the coordinator.
+pub(super) fn classify(error: RequestError, group: &Group, topic: &Topic, protocol: &str) -> Failure {
+    let RequestError::Broker(error) = error else { return Failure::Retryable };
+    let fatal = |kind, message: String| Failure::Fatal(Error::from_broker(kind, message, error.clone()));
+    match error.meaning() {
+        meaning if is_retryable(&meaning) => Failure::InTransition,
+        Meaning::GenerationMismatch { current } => Failure::GenerationMismatch { current },
+        Meaning::MemberNotFound => Failure::UnknownMember,
+        Meaning::OtherTopic { expected } => fatal(
+            ErrorKind::GroupTopicMismatch,
+            format!(
+                "group {:?} reads topic {expected:?}, not {:?}: a group reads one topic. Use another group",
+                group.as_str(),
+                topic.as_str()
+            ),
+        ),
+        _ if error.requires_cooperative_protocol() => fatal(
+            ErrorKind::Unsupported,
+            format!(
+                "group {:?} is a cooperative group, which this client cannot join: use another group ({error})",
+                group.as_str()
+            ),
+        ),
+        _ if error.is_invalid_request() => fatal(
+            ErrorKind::GroupTopicMismatch,
+            format!(
+                "group {:?} is registered with other topics or partitions than those of {:?}: use another group ({error})",
+                group.as_str(),
+                topic.as_str()
+            ),
+        ),
+        Meaning::OtherProtocol => fatal(
+            ErrorKind::GroupTopicMismatch,
+            format!(
+                "group {:?} is a subscription group and can't be joined as a classic group: subscribe to {topic:?} before \
+                 starting, set {protocol} to subscription, or use another group ({error})",
+                group.as_str(),
+                topic = topic.as_str()
+            ),
+        ),
+        Meaning::Unauthorized if error.code == "NOT_AUTHORIZED_FOR_TOPIC" => {
+            fatal(ErrorKind::Authorization, format!("not allowed to read topic {:?}: {error}", topic.as_str()))
+        }
+        Meaning::Unauthorized => {
+            fatal(ErrorKind::Authorization, format!("not allowed in group {:?}: {error}", group.as_str()))
+        }
+        // The handshake handles authentication errors, and the metadata component handles a missing topic. An unknown
+        // code is retried and logged instead of closing the consumer.
+        _ => Failure::Retryable,
+    }
+}
+
+/// Whether an error says that the group has a later generation than this member.
+pub(super) fn is_superseded(group: &Group, member: &Member, generation: u64, error: &BrokerError) -> bool {
+    let Meaning::GenerationMismatch { current } = error.meaning() else { return false };
+    let (group, member, requested) = (group.as_str(), member.as_str(), generation.to_string());
+    let expected = [("group", group), ("member", member), ("requested", &requested)];
+    current > generation && expected.iter().all(|(field, value)| error.field(field) == Some(value))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_later_generation_for_this_member_and_group_fences_it() {
+        let (group, member) = (Group::new("g").unwrap(), Member::new("m-1").unwrap());
+        let ends = |text: &str| {
+            let error = BrokerError::parse(&format!("ERROR: {text}")).unwrap().unwrap();
+            is_superseded(&group, &member, 4, &error)
+        };
+        assert!(ends("GEN_MISMATCH current=5 requested=4 group=g member=m-1"));
+        for other in [
+            "GEN_MISMATCH current=4 requested=4 group=g member=m-1",
+            "GEN_MISMATCH current=3 requested=4 group=g member=m-1",
+            "GEN_MISMATCH current=5 requested=3 group=g member=m-1",
+            "GEN_MISMATCH current=5 requested=4 group=h member=m-1",
+            "GEN_MISMATCH current=5 requested=4 group=g member=m-2",
+            "member_not_found requested=4 group=g member=m-1",
+        ] {
+            assert!(!ends(other), "{other}");
+        }
+    }
+}

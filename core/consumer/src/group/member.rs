@@ -1,0 +1,456 @@
+//! The consumer's membership for one topic. Runs the state machine and performs its actions.
+
+use std::collections::{BTreeSet, VecDeque};
+use std::sync::Arc;
+
+use cursus_wire::command::{Heartbeat, JoinGroup, LeaveGroup, SyncGroup};
+use cursus_wire::{BrokerError, Group, GroupMetadata, Meaning, Member, Topic};
+use futures_util::{FutureExt, future::BoxFuture, future::join_all};
+use tokio::time::{Duration, Instant, timeout};
+use tokio_util::sync::CancellationToken;
+
+use super::errors::{classify, is_superseded};
+use super::membership::{Action, Event as Input, Failure, Membership};
+use crate::context::{Context, Scheduler};
+use crate::offsets::{GroupOffsets, Handover, OffsetResolver, QueryClient, ResetError, Starts};
+use crate::transport::{Coordinator, RequestError};
+use crate::types::{OffsetMap, TopicPartition, listed};
+use crate::{backoff::Backoff, error::Error, health::Operation, metadata::LogClient, protocol::scratch_group};
+
+/// How long "group not found" is attributed to a coordinator that replays its log: twice the longest replay observed.
+/// Joining during a replay would leave a stale member and end a valid assignment.
+const GROUP_MISSING_GRACE: Duration = Duration::from_secs(30);
+
+/// The grace period for a coordinator that reports its recovery. Only a request that races with its start gets a false error.
+const SHORT_GROUP_MISSING_GRACE: Duration = Duration::from_secs(3);
+
+/// How long a leaving member waits for its final commits.
+const FINAL_COMMIT_TIMEOUT: Duration = Duration::from_secs(2);
+
+pub(crate) enum Response {
+    Request(u64, Result<Input, RequestError>),
+    Heartbeat((Member, u64), Result<(), RequestError>),
+    Starts(u64, Result<(Starts, BTreeSet<u32>), ResetError>),
+    FetchersStopped,
+}
+
+/// Work for the topic's other components.
+pub(crate) enum Event {
+    /// Check that the topic exists, then call [`TopicMember::on_located`] with this ticket.
+    Locate(u64),
+    /// Partitions were installed. The listed ones have no start offset yet.
+    Assigned(BTreeSet<u32>),
+    /// Delivery of these partitions has stopped. Commit and release them by the deadline.
+    Revoke(BTreeSet<TopicPartition>, Instant),
+    /// The assignment has ended. Stop its fetchers and call [`TopicMember::await_fetchers`].
+    Lost,
+    /// The membership has ended, and with it the pending revocations.
+    Evicted,
+    /// The membership was resumed after a lost connection, so the committed offsets may have changed.
+    Resumed,
+    /// These processed offsets can no longer be committed.
+    Uncommitted(OffsetMap),
+    Failed(Error),
+}
+
+/// The group, member id and kind of membership that a protocol gives to a topic.
+#[derive(Clone)]
+pub(crate) struct Identity {
+    pub(super) group: Group,
+    /// The id to join with. It has a random suffix, because the four digits that the broker appends can collide.
+    pub(super) id: Member,
+    pub(super) coordinator: Arc<Coordinator>,
+    pub(super) machine: Membership,
+}
+
+impl Identity {
+    /// A classic member of `group`. Without one, a manual assignment under a unique group name that never commits.
+    pub(crate) fn new(cx: &Context, group: Option<Group>) -> Self {
+        let id = format!("{}-{:016x}", cx.settings.consumer_id(), cx.environment.randomness.next_u64());
+        let id = Member::new(id).expect("the consumer id was validated");
+        let machine = if group.is_some() { Membership::new() } else { Membership::manual(id.clone()) };
+        let group = group.unwrap_or_else(|| Group::new(id.as_str()).expect("a member id is a valid group name"));
+        let coordinator = Arc::new(Coordinator::new(group.clone(), cx.pool.clone(), cx.health.clone()));
+        Self { group, id, coordinator, machine }
+    }
+
+    pub(crate) fn queries(&self, cx: &Arc<Context>, topic: &Topic) -> QueryClient {
+        let logs = LogClient {
+            pool: Arc::clone(&cx.pool),
+            topic: topic.clone(),
+            isolation: cx.settings.isolation(),
+            member: self.id.clone(),
+            negotiator: Arc::clone(&cx.negotiator),
+            scratch_group: scratch_group(&self.group, &self.id),
+        };
+        let (coordinator, group) = (self.coordinator.clone(), self.group.clone());
+        QueryClient { cx: cx.clone(), coordinator, group, logs, may_be_missing: self.machine.identity().is_none() }
+    }
+}
+
+/// The progress that an incremental protocol reads from a member.
+#[derive(Default)]
+pub(super) struct Progress {
+    /// Partitions whose start offsets are being looked up.
+    pub(super) installing: BTreeSet<u32>,
+    /// Partitions have been installed or released.
+    pub(super) has_changed: bool,
+    pub(super) needs_heartbeat: bool,
+    /// A broker no longer knows the member. Holds the uncommitted offsets of all its topics.
+    pub(super) fenced: Option<OffsetMap>,
+}
+
+pub(crate) struct TopicMember {
+    cx: Arc<Context>,
+    scheduler: Scheduler<Response>,
+    pub(crate) topic: Topic,
+    pub(super) identity: Identity,
+    pub(crate) handover: Handover,
+    pub(super) progress: Progress,
+    pub(crate) is_unsubscribed: bool,
+    /// Offsets to commit just before leaving.
+    pub(super) final_offsets: OffsetMap,
+    events: VecDeque<Event>,
+    /// The result of the start offset lookup, until it is installed.
+    prepared: (Starts, BTreeSet<u32>),
+    /// The current member and generation, with a token that is cancelled when they change.
+    tenure: (Option<(Member, u64)>, CancellationToken),
+    backoff: Backoff,
+    locate_delay: Duration,
+    group_missing_since: Option<Instant>,
+    last_error: Option<String>,
+}
+
+impl TopicMember {
+    pub(crate) fn new(cx: Arc<Context>, topic: Topic, identity: Identity, scheduler: Scheduler<Response>) -> Self {
+        Self {
+            backoff: cx.backoff(),
+            cx,
+            scheduler,
+            topic,
+            identity,
+            handover: Handover::default(),
+            progress: Progress::default(),
+            is_unsubscribed: false,
+            final_offsets: OffsetMap::new(),
+            events: VecDeque::new(),
+            prepared: Default::default(),
+            tenure: Default::default(),
+            locate_delay: Duration::ZERO,
+            group_missing_since: None,
+            last_error: None,
+        }
+    }
+
+    pub(crate) fn state(&self) -> &Membership {
+        &self.identity.machine
+    }
+
+    pub(crate) fn group(&self) -> &Group {
+        &self.identity.group
+    }
+
+    pub(crate) fn coordinator(&self) -> &Arc<Coordinator> {
+        &self.identity.coordinator
+    }
+
+    pub(crate) fn queries(&self) -> QueryClient {
+        self.identity.queries(&self.cx, &self.topic)
+    }
+
+    /// `None` unless the consumer is currently a member of a group.
+    pub(crate) fn offsets(&self) -> Option<GroupOffsets> {
+        let (member, generation) = self.state().identity().filter(|_| !self.state().is_manual())?;
+        Some(GroupOffsets {
+            protocol: self.cx.negotiator.protocol(),
+            coordinator: self.coordinator().clone(),
+            topic: self.topic.clone(),
+            group: self.group().clone(),
+            member: member.clone(),
+            generation,
+            ended: self.tenure.1.clone(),
+            is_fenced: self.state().is_incremental(),
+        })
+    }
+
+    pub(crate) fn resolver(&self) -> OffsetResolver {
+        let (reset, spelling) = (self.cx.settings.reset(), self.cx.settings.spelling());
+        OffsetResolver { reset, spelling, logs: self.queries().logs, offsets: self.offsets() }
+    }
+
+    pub(super) fn group_metadata(&self) -> Option<GroupMetadata> {
+        let GroupOffsets { group, topic, member, generation, .. } = self.offsets()?;
+        Some(GroupMetadata {
+            group: group.to_string(),
+            topic: topic.to_string(),
+            member: member.to_string(),
+            generation,
+        })
+    }
+
+    pub(crate) fn poll_event(&mut self) -> Option<Event> {
+        self.events.pop_front()
+    }
+
+    pub(super) fn emit(&mut self, event: Event) {
+        self.events.push_back(event);
+    }
+
+    pub(crate) fn handle(&mut self, input: Input) {
+        let actions = self.identity.machine.on(input);
+        self.perform(actions);
+    }
+
+    fn respond(&mut self, ticket: u64, input: Input) {
+        let actions = self.identity.machine.on_response(ticket, input);
+        self.perform(actions);
+    }
+
+    pub(crate) fn on_response(&mut self, response: Response) {
+        match response {
+            Response::Request(ticket, Ok(input)) => self.respond(ticket, input),
+            Response::Starts(ticket, _) if ticket != self.state().ticket() => {}
+            Response::Starts(ticket, Ok(prepared)) => {
+                self.events.push_back(Event::Uncommitted(self.handover.complete(&prepared.0)));
+                self.prepared = prepared;
+                self.respond(ticket, Input::Prepared);
+            }
+            Response::Starts(_, Err(ResetError::Fatal(error))) => self.handle(Input::Failed(Failure::Fatal(error))),
+            Response::Request(ticket, Err(error)) | Response::Starts(ticket, Err(ResetError::Request(error))) => {
+                let (reason, failure) = (error.to_string(), self.classify(error));
+                let actions = self.identity.machine.on_response(ticket, Input::Failed(failure));
+                if actions.contains(&Action::BackOff) {
+                    self.cx.health.failed(self.operation(), &reason);
+                }
+                self.last_error = Some(reason);
+                self.perform(actions);
+            }
+            Response::Heartbeat(sender, result) => {
+                self.identity.machine.end_heartbeat();
+                self.on_result(sender, result);
+            }
+            Response::FetchersStopped => {
+                self.progress.has_changed = true;
+                self.handle(Input::Stopped);
+            }
+        }
+    }
+
+    /// `extra_delay` is added to the backoff before the next attempt.
+    pub(crate) fn on_located(&mut self, ticket: u64, result: Result<(), RequestError>, extra_delay: Duration) {
+        self.locate_delay = extra_delay;
+        let input = result.map_or_else(|error| Input::Failed(self.classify(error)), |()| Input::Located);
+        self.respond(ticket, input);
+    }
+
+    /// Handles the result of a heartbeat or offset request that was sent as this member and generation.
+    pub(crate) fn on_result(&mut self, (member, generation): (Member, u64), result: Result<(), RequestError>) {
+        match result.map_err(|error| self.classify(error)) {
+            Ok(()) => self.handle(Input::Alive { member, generation }),
+            Err(failure) => self.handle(Input::Fenced { member, generation, failure }),
+        }
+    }
+
+    /// Handles the error response to a cancelled request. Only a new generation is trusted: a former coordinator reports every
+    /// member as unknown, and joining again because of that would leave a stale member.
+    pub(crate) fn on_late_error(&mut self, error: &BrokerError) {
+        let Some((member, generation)) = self.state().identity() else { return };
+        if is_superseded(self.group(), member, generation, error) {
+            self.on_result((member.clone(), generation), Err(RequestError::Broker(error.clone())));
+        }
+    }
+
+    /// Requests an immediate heartbeat, because the assignment may have changed.
+    pub(crate) fn revalidate(&mut self) {
+        self.progress.needs_heartbeat = true;
+        self.handle(Input::HeartbeatDue);
+    }
+
+    pub(crate) fn await_fetchers(&self, stopped: BoxFuture<'static, ()>) {
+        self.scheduler.spawn(stopped.map(|()| Response::FetchersStopped));
+    }
+
+    /// Records the end of a revocation. A member that is about to leave can still commit the remaining offsets.
+    pub(crate) fn on_released(&mut self, uncommitted: OffsetMap) {
+        self.final_offsets.extend(uncommitted.into_iter().filter(|_| self.is_unsubscribed));
+        self.progress.has_changed = true;
+    }
+
+    /// Ends an incremental membership whose partitions have been removed. Returns its uncommitted offsets.
+    pub(super) fn evict(&mut self) -> OffsetMap {
+        self.progress.installing.clear();
+        std::mem::take(&mut self.tenure.1).cancel();
+        self.emit(Event::Evicted);
+        self.handle(Input::Evicted);
+        self.handover.take_carried()
+    }
+
+    /// Whether the topic has been unsubscribed, and the protocol needs nothing more from this member.
+    pub(crate) fn is_finished(&self) -> bool {
+        self.is_unsubscribed && self.state().has_ended() && self.progress.fenced.is_none()
+    }
+
+    /// Commits each partition separately, so that one failure does not affect the others.
+    pub(super) fn commit_final_offsets(&mut self) -> BoxFuture<'static, ()> {
+        let (offsets, client) = (std::mem::take(&mut self.final_offsets), self.offsets());
+        Box::pin(async move {
+            let Some(client) = client else { return };
+            let commits = offsets.iter().map(|(partition, offset)| client.commit(partition.partition, *offset));
+            let _ = timeout(FINAL_COMMIT_TIMEOUT, join_all(commits)).await;
+        })
+    }
+
+    pub(super) fn report_failed_leave(&self) {
+        if let Some((member, _)) = self.state().identity().filter(|_| self.state().is_classic()) {
+            let reason = self.coordinator().last_failure().or_else(|| self.last_error.clone());
+            report_failed_leave(&self.cx, self.group(), member, reason.as_deref());
+        }
+    }
+
+    fn classify(&mut self, error: RequestError) -> Failure {
+        if !matches!(error, RequestError::Broker(_)) {
+            // An unreachable coordinator may be restarting, which starts a new grace period.
+            self.group_missing_since = None;
+        }
+        if !error.means(&Meaning::GroupNotFound) {
+            return classify(error, self.group(), &self.topic, &self.cx.settings.spelled("group_protocol"));
+        }
+        let reports_recovery = self.cx.negotiator.protocol().reports_recovery();
+        let grace = if reports_recovery { SHORT_GROUP_MISSING_GRACE } else { GROUP_MISSING_GRACE };
+        if self.group_missing_since.get_or_insert_with(Instant::now).elapsed() < grace {
+            return Failure::InTransition;
+        }
+        self.group_missing_since = None;
+        self.handover.forget();
+        Failure::UnknownMember
+    }
+
+    /// An incremental protocol reports the health of the membership itself.
+    fn operation(&self) -> Operation {
+        match self.state().is_incremental() {
+            true => Operation::StartOffsets(self.topic.clone()),
+            false => Operation::Membership(self.group().clone()),
+        }
+    }
+
+    fn perform(&mut self, actions: Vec<Action>) {
+        let tenure = self.state().tenure().map(|(member, generation)| (member.clone(), generation));
+        if tenure != self.tenure.0 {
+            std::mem::replace(&mut self.tenure, (tenure, CancellationToken::new())).1.cancel();
+        }
+        actions.into_iter().for_each(|action| self.perform_one(action));
+        let Identity { group, machine, .. } = &self.identity;
+        let members = &mut self.cx.health.status().members;
+        match machine.identity() {
+            _ if machine.is_incremental() => {}
+            Some((member, generation)) => _ = members.insert(group.clone(), (member.to_string(), generation)),
+            None => {
+                members.remove(group);
+                self.handover.end_membership(self.cx.negotiator.protocol().deletes_empty_groups());
+            }
+        }
+    }
+
+    fn request(&self, request: impl Future<Output = Result<Input, RequestError>> + Send + 'static) {
+        let ticket = self.state().ticket();
+        self.scheduler.spawn(request.map(move |result| Response::Request(ticket, result)));
+    }
+
+    fn perform_one(&mut self, action: Action) {
+        let (topic, group, coordinator) = (self.topic.clone(), self.group().clone(), self.coordinator().clone());
+        let (ticket, assignment) = (self.state().ticket(), &self.cx.delivery.assignment);
+        tracing::trace!(target: "cursus_consumer::group", %group, ?action, "membership");
+        match action {
+            Action::Locate => self.emit(Event::Locate(ticket)),
+            Action::Join { resume } => {
+                let (member, generation) = resume.unzip();
+                let member = member.unwrap_or_else(|| self.identity.id.clone());
+                let request = JoinGroup { topic, group, member, generation };
+                self.request(async move { coordinator.join(&request).await.map(Input::Joined) });
+            }
+            Action::Sync { member, generation } => {
+                let request = SyncGroup { topic, group, member, generation: Some(generation) };
+                self.request(async move { coordinator.call_as_member(&request).await.map(Input::Synced) });
+            }
+            Action::Leave { member, generation } => {
+                let request = LeaveGroup { topic, group, member, generation: Some(generation) };
+                let commits = self.commit_final_offsets();
+                self.request(async move {
+                    commits.await;
+                    coordinator.call_as_member(&request).await.map(|_| Input::Left)
+                });
+            }
+            Action::Heartbeat { member, generation } => self.scheduler.spawn(async move {
+                let request = Heartbeat { topic, group, member: member.clone(), generation: Some(generation) };
+                Response::Heartbeat((member, generation), coordinator.call_as_member(&request).await.map(drop))
+            }),
+            Action::LoseAssignment => {
+                self.handover.carry(assignment.lose(Some(&topic)));
+                self.cx.health.status().rebalances += 1;
+                self.emit(Event::Lost);
+            }
+            Action::ClearAssignment => {
+                assignment.clear(&topic);
+                self.emit(Event::Lost);
+            }
+            Action::TimeOut => {
+                self.final_offsets = time_out(&self.cx, &group, Some(&topic));
+                self.emit(Event::Lost);
+            }
+            Action::Prepare { partitions } => {
+                let lookup = self.handover.lookup(self.resolver(), partitions);
+                self.scheduler.spawn(async move { Response::Starts(ticket, lookup.run().await) });
+            }
+            Action::Install => {
+                let (starts, unresolved) = std::mem::take(&mut self.prepared);
+                if starts.is_empty() && self.state().is_classic() {
+                    tracing::info!(target: "cursus_consumer::group", %group, "nothing is assigned: the group has more members than partitions, so this one is a standby");
+                }
+                assignment.install(&topic, &starts, self.group_metadata(), self.state().is_incremental());
+                (self.progress.installing, self.progress.has_changed) = (BTreeSet::new(), true);
+                self.emit(Event::Assigned(unresolved));
+            }
+            Action::Refresh => self.emit(Event::Resumed),
+            Action::Revalidate => self.progress.needs_heartbeat = true,
+            // Do not wait for the protocol: the next poll must return no record of the lost membership.
+            Action::LoseAll => self.progress.fenced.get_or_insert_default().extend(assignment.lose(None)),
+            Action::BackOff => {
+                let extra = if self.state().is_locating() { self.locate_delay } else { Duration::ZERO };
+                self.scheduler.after(self.backoff.next() + extra, Response::Request(ticket, Ok(Input::Retry)));
+            }
+            Action::Confirmed => {
+                self.cx.health.recovered(&self.operation());
+                self.group_missing_since = None;
+                self.backoff.reset();
+            }
+            Action::Fail => self.events.extend(self.identity.machine.error().cloned().map(Event::Failed)),
+            Action::Done { left: true } => {}
+            Action::Done { left: false } => self.report_failed_leave(),
+        }
+    }
+}
+
+/// Ends the assignment of one topic, or of all, after a poll timeout. Returns the uncommitted offsets.
+pub(super) fn time_out(cx: &Context, group: &Group, topic: Option<&Topic>) -> OffsetMap {
+    let [setting, records] = ["max_poll_interval_ms", "max_poll_records"].map(|name| cx.settings.spelled(name));
+    let limit = format!("{setting}={}", cx.settings.max_poll_interval_ms());
+    tracing::warn!(target: "cursus_consumer::group", %group, limit, "poll interval exceeded; leaving the group");
+    let reason =
+        format!("the application did not poll for more than {limit}, so this member left group {:?}", group.as_str());
+    let uncommitted = cx.delivery.assignment.time_out(topic, |stale| {
+        let message = format!(
+            "{reason}: records polled from {} can no longer be committed. Poll to join again; poll more often, lower {records}, \
+             or raise the limit",
+            listed(&stale)
+        );
+        Error::poll_timeout(message, stale)
+    });
+    cx.health.status().rebalances += 1;
+    cx.health.failed(Operation::Membership(group.clone()), &reason);
+    uncommitted
+}
+
+pub(super) fn report_failed_leave(cx: &Context, group: &Group, member: &Member, reason: Option<&str>) {
+    let reason = reason.unwrap_or("timed out waiting for a response");
+    cx.health.abandon([format!("leaving group {group}: {reason}; it keeps member {member} until that expires")]);
+}

@@ -1,0 +1,111 @@
+//! The inputs and outputs of the membership state machine.
+
+use cursus_wire::Member;
+use cursus_wire::reply::Assignment;
+
+use crate::error::Error;
+
+/// The effect of a failed request on the membership.
+#[derive(Debug, Clone)]
+pub(crate) enum Failure {
+    /// The coordinator is unreachable, or its error is unknown.
+    Retryable,
+    /// The coordinator is recovering or moving, which takes seconds.
+    InTransition,
+    GenerationMismatch {
+        current: u64,
+    },
+    /// The group doesn't know this member, or the broker doesn't know the group.
+    UnknownMember,
+    Fatal(Error),
+}
+
+#[derive(Debug, Clone)]
+pub(crate) enum Event {
+    Start,
+    /// The topic exists.
+    Located,
+    Joined(Assignment),
+    Synced(Assignment),
+    /// Committed offsets are known for the whole assignment.
+    Prepared,
+    /// The current request failed.
+    Failed(Failure),
+    /// The previous assignment's fetchers have stopped.
+    Stopped,
+    /// The backoff has ended.
+    Retry,
+    HeartbeatDue,
+    /// A heartbeat or commit succeeded.
+    Alive {
+        member: Member,
+        generation: u64,
+    },
+    /// A heartbeat or commit failed.
+    Fenced {
+        member: Member,
+        generation: u64,
+        failure: Failure,
+    },
+    /// `max_poll_interval_ms` was exceeded.
+    PollTimeout,
+    /// The application polls again after a poll timeout.
+    Rejoin,
+    /// A whole manual assignment, or the new partitions of an incremental one.
+    Assigned(Vec<u32>),
+    /// The incremental membership has ended.
+    Evicted,
+    /// The final commits are done, and the member should leave.
+    Close,
+    Left,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(crate) enum Action {
+    /// Check that the topic exists.
+    Locate,
+    /// JOIN_GROUP, as a new member or to resume a membership.
+    Join {
+        resume: Option<(Member, u64)>,
+    },
+    Sync {
+        member: Member,
+        generation: u64,
+    },
+    Heartbeat {
+        member: Member,
+        generation: u64,
+    },
+    Leave {
+        member: Member,
+        generation: u64,
+    },
+    /// End the assignment with a rebalancing error, stop its fetchers, then report [`Event::Stopped`].
+    LoseAssignment,
+    /// Like `LoseAssignment`, without an error.
+    ClearAssignment,
+    /// Like `LoseAssignment`, with the poll-timeout error.
+    TimeOut,
+    /// Look up the start offsets, then report [`Event::Prepared`].
+    Prepare {
+        partitions: Vec<u32>,
+    },
+    /// Install the prepared assignment and start fetching.
+    Install,
+    /// Fetch the committed offsets again.
+    Refresh,
+    /// Ask the incremental group protocol for an immediate heartbeat.
+    Revalidate,
+    /// The incremental group no longer knows this member: end the assignments of all its topics.
+    LoseAll,
+    /// Back off, then report [`Event::Retry`].
+    BackOff,
+    /// The coordinator has accepted the member: reset the backoff.
+    Confirmed,
+    /// Close the consumer with a fatal error.
+    Fail,
+    /// The membership has ended. `left` is false if the coordinator may still list the member.
+    Done {
+        left: bool,
+    },
+}

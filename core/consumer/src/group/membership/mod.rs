@@ -1,0 +1,622 @@
+//! The membership of one topic as a state machine without I/O: events in, actions out. Tests drive it through every
+//! order of events.
+//!
+//! The *phase* tracks the exchange with the coordinator. Independently, an assignment stays valid from its installation
+//! until the first sign of a rebalance; losing the coordinator does not end it.
+
+#[cfg(test)]
+mod exploration;
+mod messages;
+#[cfg(test)]
+mod tests;
+
+use cursus_wire::Member;
+use cursus_wire::reply::Assignment;
+
+use crate::error::Error;
+
+pub(crate) use messages::{Action, Event, Failure};
+
+/// The limit for LEAVE_GROUP while the coordinator is unreachable.
+const MAX_LEAVE_ATTEMPTS: u32 = 6;
+
+/// The limit for generation mismatches of LEAVE_GROUP. Each means that another member has left first, so it must be
+/// high enough for a large group that stops at once.
+const MAX_GENERATION_RETRIES: u32 = 10_000;
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Phase {
+    New,
+    Locating,
+    Joining,
+    Resuming,
+    Syncing,
+    /// Waiting for the previous assignment's fetchers to stop.
+    Stopping,
+    Preparing,
+    Stable,
+    /// Leaving after a poll timeout.
+    Departing,
+    /// Still leaving after a poll timeout, but the application has polled again, so a join follows.
+    Returning,
+    /// Outside the group until the next poll.
+    Away,
+    Leaving,
+    Ended,
+}
+
+/// The source of the assignment.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Assigner {
+    /// A classic group, which this machine joins itself.
+    Classic,
+    /// The application.
+    Manual,
+    /// A group protocol that keeps the membership elsewhere, and adds and removes single partitions.
+    Incremental,
+}
+
+#[derive(Debug, Clone)]
+pub(crate) struct Membership {
+    phase: Phase,
+    /// The phase has no request in flight: it waits for [`Event::Retry`], or has failed fatally.
+    backing_off: bool,
+    /// The member id and generation.
+    identity: Option<(Member, u64)>,
+    partitions: Vec<u32>,
+    is_assigned: bool,
+    /// Fetchers of the previous assignment are still running.
+    stopping: bool,
+    heartbeat_in_flight: bool,
+    closing: bool,
+    /// Consecutive generation mismatches of SYNC_GROUP or LEAVE_GROUP.
+    generation_retries: u32,
+    /// Consecutive responses with a generation below this member's.
+    stale_responses: u32,
+    /// Whether this identity has ever had an assignment installed.
+    was_assigned: bool,
+    leave_attempts: u32,
+    assigner: Assigner,
+    error: Option<Error>,
+    /// Identifies the current request. Responses with an earlier ticket are ignored.
+    ticket: u64,
+}
+
+impl Membership {
+    pub(crate) fn new() -> Self {
+        Self {
+            phase: Phase::New,
+            backing_off: false,
+            identity: None,
+            partitions: Vec::new(),
+            is_assigned: false,
+            stopping: false,
+            heartbeat_in_flight: false,
+            closing: false,
+            generation_retries: 0,
+            stale_responses: 0,
+            was_assigned: false,
+            leave_attempts: 0,
+            assigner: Assigner::Classic,
+            error: None,
+            ticket: 0,
+        }
+    }
+
+    /// A manual assignment. Fetch requests still need a member name.
+    pub(crate) fn manual(name: Member) -> Self {
+        Self { assigner: Assigner::Manual, identity: Some((name, 0)), ..Self::new() }
+    }
+
+    pub(crate) fn incremental(member: Member) -> Self {
+        Self { assigner: Assigner::Incremental, identity: Some((member, 0)), ..Self::new() }
+    }
+
+    pub(crate) fn is_manual(&self) -> bool {
+        self.assigner == Assigner::Manual
+    }
+
+    pub(crate) fn is_classic(&self) -> bool {
+        self.assigner == Assigner::Classic
+    }
+
+    pub(crate) fn is_incremental(&self) -> bool {
+        self.assigner == Assigner::Incremental
+    }
+
+    pub(crate) fn is_stopping(&self) -> bool {
+        self.stopping
+    }
+
+    /// Whether this member is about to get its next assignment.
+    pub(crate) fn is_rebalancing(&self) -> bool {
+        matches!(self.phase, Phase::Resuming | Phase::Syncing | Phase::Stopping | Phase::Preparing)
+    }
+
+    pub(crate) fn is_locating(&self) -> bool {
+        self.phase == Phase::Locating
+    }
+
+    pub(crate) fn is_assigned(&self) -> bool {
+        self.is_assigned
+    }
+
+    /// The ticket of the last `Locate`, `Join`, `Sync`, `Leave`, `Prepare` or `BackOff` action.
+    pub(crate) fn ticket(&self) -> u64 {
+        self.ticket
+    }
+
+    /// Handles a response, unless its request has been superseded.
+    pub(crate) fn on_response(&mut self, ticket: u64, event: Event) -> Vec<Action> {
+        if ticket == self.ticket { self.on(event) } else { Vec::new() }
+    }
+
+    /// Allows the next heartbeat.
+    pub(crate) fn end_heartbeat(&mut self) {
+        self.heartbeat_in_flight = false;
+    }
+
+    fn request(&mut self, action: Action, actions: &mut Vec<Action>) {
+        self.ticket += 1;
+        self.backing_off = action == Action::BackOff;
+        actions.push(action);
+    }
+
+    fn is_departing(&self) -> bool {
+        matches!(self.phase, Phase::Departing | Phase::Returning)
+    }
+
+    pub(crate) fn has_ended(&self) -> bool {
+        self.phase == Phase::Ended
+    }
+
+    #[cfg(test)]
+    pub(crate) fn phase(&self) -> Phase {
+        self.phase
+    }
+
+    pub(crate) fn identity(&self) -> Option<(&Member, u64)> {
+        self.identity.as_ref().map(|(member, generation)| (member, *generation))
+    }
+
+    /// The part of the identity whose change invalidates work in flight. An incremental member's epoch is not part of
+    /// it.
+    pub(crate) fn tenure(&self) -> Option<(&Member, u64)> {
+        let is_incremental = self.is_incremental();
+        self.identity().map(|(member, generation)| (member, if is_incremental { 0 } else { generation }))
+    }
+
+    pub(crate) fn may_commit(&self) -> bool {
+        match self.assigner {
+            Assigner::Classic => self.is_assigned && self.phase == Phase::Stable,
+            Assigner::Manual => false,
+            Assigner::Incremental => self.is_assigned,
+        }
+    }
+
+    /// Whether the member sends heartbeats.
+    pub(crate) fn is_member(&self) -> bool {
+        self.identity.is_some()
+            && self.is_classic()
+            && matches!(self.phase, Phase::Syncing | Phase::Stopping | Phase::Preparing | Phase::Stable)
+    }
+
+    /// The error that caused [`Action::Fail`].
+    pub(crate) fn error(&self) -> Option<&Error> {
+        self.error.as_ref()
+    }
+
+    pub(crate) fn on(&mut self, event: Event) -> Vec<Action> {
+        let mut actions = Vec::new();
+        match event {
+            Event::Start if self.phase == Phase::New && !self.is_manual() => self.locate(&mut actions),
+            Event::Assigned(partitions) if !self.is_classic() => self.assigned(partitions, &mut actions),
+            Event::Evicted if !self.closing => self.evicted(&mut actions),
+            Event::Located if self.phase == Phase::Locating && !self.backing_off => {
+                if self.is_classic() {
+                    self.join(&mut actions);
+                } else {
+                    self.prepare(&mut actions);
+                }
+            }
+            Event::Joined(assignment)
+                if matches!(self.phase, Phase::Joining | Phase::Resuming) && !self.backing_off =>
+            {
+                self.joined(assignment, &mut actions);
+            }
+            Event::Synced(assignment) if self.phase == Phase::Syncing && !self.backing_off => {
+                self.synced(assignment, &mut actions);
+            }
+            Event::Prepared if self.phase == Phase::Preparing && !self.backing_off => {
+                self.phase = Phase::Stable;
+                self.is_assigned = true;
+                self.was_assigned = true;
+                self.generation_retries = 0;
+                actions.extend([Action::Confirmed, Action::Install]);
+            }
+            Event::Failed(failure)
+                if !self.backing_off
+                    && !matches!(
+                        self.phase,
+                        Phase::New | Phase::Stopping | Phase::Stable | Phase::Away | Phase::Ended
+                    ) =>
+            {
+                self.failed(failure, &mut actions);
+            }
+            Event::Stopped => {
+                self.stopping = false;
+                if self.phase == Phase::Stopping {
+                    if self.is_incremental() && self.partitions.is_empty() {
+                        self.install_empty(&mut actions);
+                    } else {
+                        self.prepare(&mut actions);
+                    }
+                }
+            }
+            Event::Retry if self.backing_off => self.retry(&mut actions),
+            Event::HeartbeatDue if !self.heartbeat_in_flight && self.is_member() => {
+                if let Some((member, generation)) = self.identity.clone() {
+                    self.heartbeat_in_flight = true;
+                    actions.push(Action::Heartbeat { member, generation });
+                }
+            }
+            Event::Alive { member, generation }
+                if self.is_current(&member, generation) && self.phase == Phase::Stable =>
+            {
+                actions.push(Action::Confirmed);
+            }
+            // Ignore responses for an earlier identity. The member id matters too, because a restarted broker reuses
+            // generations.
+            Event::Fenced { member, generation, failure } if self.is_current(&member, generation) => {
+                self.fenced(failure, &mut actions);
+            }
+            Event::PollTimeout if self.is_assigned && !self.closing && self.is_classic() => self.depart(&mut actions),
+            Event::Rejoin if self.phase == Phase::Away => self.join(&mut actions),
+            Event::Rejoin if self.phase == Phase::Departing => self.phase = Phase::Returning,
+            Event::Close => self.close(&mut actions),
+            Event::Left if self.is_departing() => self.away(&mut actions),
+            Event::Left if self.phase == Phase::Leaving => self.end(true, &mut actions),
+            _ => {}
+        }
+        actions
+    }
+
+    fn is_current(&self, member: &Member, generation: u64) -> bool {
+        self.identity() == Some((member, generation))
+    }
+
+    fn locate(&mut self, actions: &mut Vec<Action>) {
+        self.phase = Phase::Locating;
+        self.request(Action::Locate, actions);
+    }
+
+    fn join(&mut self, actions: &mut Vec<Action>) {
+        self.phase = if self.identity.is_some() { Phase::Resuming } else { Phase::Joining };
+        self.request(Action::Join { resume: self.identity.clone() }, actions);
+    }
+
+    fn joined(&mut self, assignment: Assignment, actions: &mut Vec<Action>) {
+        let resumed = self.phase == Phase::Resuming && self.is_current(&assignment.member, assignment.generation);
+        self.identity = Some((assignment.member, assignment.generation));
+        if self.closing {
+            self.leave(actions);
+        } else if resumed && self.is_assigned {
+            // The same generation has the same assignment, so fetching continues.
+            self.phase = Phase::Stable;
+            actions.extend([Action::Confirmed, Action::Refresh]);
+        } else {
+            // Another member may have joined since, so only SYNC_GROUP's assignment is reliable.
+            self.lose_assignment(actions);
+            self.sync(actions);
+        }
+    }
+
+    fn sync(&mut self, actions: &mut Vec<Action>) {
+        match self.identity.clone() {
+            Some((member, generation)) => {
+                self.phase = Phase::Syncing;
+                self.request(Action::Sync { member, generation }, actions);
+            }
+            None => self.join_later(actions),
+        }
+    }
+
+    fn join_later(&mut self, actions: &mut Vec<Action>) {
+        self.phase = Phase::Joining;
+        self.request(Action::BackOff, actions);
+    }
+
+    fn synced(&mut self, assignment: Assignment, actions: &mut Vec<Action>) {
+        self.stale_responses = 0;
+        self.identity = Some((assignment.member, assignment.generation));
+        self.partitions = assignment.partitions;
+        if self.closing {
+            self.leave(actions);
+        } else if self.stopping {
+            self.phase = Phase::Stopping;
+        } else {
+            self.prepare(actions);
+        }
+    }
+
+    fn prepare(&mut self, actions: &mut Vec<Action>) {
+        self.phase = Phase::Preparing;
+        self.request(Action::Prepare { partitions: self.partitions.clone() }, actions);
+    }
+
+    /// Handles a failure of the current phase's request.
+    fn failed(&mut self, failure: Failure, actions: &mut Vec<Action>) {
+        if self.closing {
+            return self.failed_to_leave(&failure, actions);
+        }
+        if self.is_departing() {
+            return self.failed_to_depart(&failure, actions);
+        }
+        match failure {
+            Failure::Retryable | Failure::InTransition => {
+                self.request(Action::BackOff, actions);
+            }
+            // The group protocol checks the membership. Retry in the meantime.
+            Failure::GenerationMismatch { .. } | Failure::UnknownMember if !self.is_classic() => {
+                self.escalate(&failure, actions);
+                self.request(Action::BackOff, actions);
+            }
+            Failure::GenerationMismatch { current } => self.on_new_generation(current, actions),
+            Failure::UnknownMember => self.on_unknown_member(actions),
+            Failure::Fatal(error) => {
+                self.backing_off = true;
+                self.fail(error, actions);
+            }
+        }
+    }
+
+    fn retry(&mut self, actions: &mut Vec<Action>) {
+        match self.phase {
+            Phase::Locating => self.locate(actions),
+            // Resuming also discovers a new coordinator.
+            Phase::Joining | Phase::Resuming => self.join(actions),
+            Phase::Syncing => {
+                // One generation change during the backoff must not cause another backoff.
+                self.generation_retries = self.generation_retries.min(2);
+                self.sync(actions);
+            }
+            Phase::Preparing => self.prepare(actions),
+            Phase::Departing | Phase::Returning => self.send_departure(actions),
+            Phase::Leaving => self.leave(actions),
+            _ => {}
+        }
+    }
+
+    /// Handles a failed heartbeat or commit.
+    fn fenced(&mut self, failure: Failure, actions: &mut Vec<Action>) {
+        if self.closing || self.is_departing() {
+            if let Failure::GenerationMismatch { current } = failure {
+                self.set_generation(current);
+            }
+            return;
+        }
+        match failure {
+            Failure::Fatal(error) => self.fail(error, actions),
+            _ if !self.is_classic() => self.escalate(&failure, actions),
+            Failure::GenerationMismatch { current } => self.on_new_generation(current, actions),
+            Failure::UnknownMember => self.on_unknown_member(actions),
+            // Resume the membership while fetching continues. In other phases, a request or retry is already pending.
+            Failure::Retryable | Failure::InTransition if self.phase == Phase::Stable => self.join(actions),
+            Failure::Retryable | Failure::InTransition => {}
+        }
+    }
+
+    /// Drops the assignment and syncs with the new generation.
+    fn on_new_generation(&mut self, current: u64, actions: &mut Vec<Action>) {
+        if self.is_stale_generation(current) {
+            // Generations only increase, so the coordinator is still replaying its log.
+            return match self.phase {
+                Phase::Stable => self.join(actions),
+                Phase::Locating | Phase::Joining | Phase::Resuming | Phase::Syncing | Phase::Preparing => {
+                    self.request(Action::BackOff, actions);
+                }
+                _ => {}
+            };
+        }
+        self.lose_assignment(actions);
+        self.set_generation(current);
+        self.generation_retries += 1;
+        if self.generation_retries > 3 {
+            // The group changes faster than this member can sync.
+            self.phase = Phase::Syncing;
+            self.request(Action::BackOff, actions);
+        } else {
+            self.sync(actions);
+        }
+    }
+
+    /// Whether to attribute a lower generation to a recovering coordinator. It is accepted if it persists.
+    fn is_stale_generation(&mut self, current: u64) -> bool {
+        const MAX_STALE_RESPONSES: u32 = 10;
+        let stale_responses = self.identity.as_ref().is_some_and(|(_, generation)| current < *generation);
+        self.stale_responses = if stale_responses { self.stale_responses + 1 } else { 0 };
+        stale_responses && self.stale_responses <= MAX_STALE_RESPONSES
+    }
+
+    /// Joins as a new member.
+    fn on_unknown_member(&mut self, actions: &mut Vec<Action>) {
+        self.lose_assignment(actions);
+        self.identity = None;
+        if std::mem::take(&mut self.was_assigned) {
+            self.join(actions);
+        } else {
+            // It never got an assignment. Joining again immediately could create stale members in a tight loop.
+            self.join_later(actions);
+        }
+    }
+
+    /// Keeps the first fatal error.
+    fn fail(&mut self, error: Error, actions: &mut Vec<Action>) {
+        if self.error.is_none() {
+            self.error = Some(error);
+            actions.push(Action::Fail);
+        }
+    }
+
+    fn lose_assignment(&mut self, actions: &mut Vec<Action>) {
+        if self.is_assigned {
+            self.is_assigned = false;
+            self.stopping = true;
+            actions.push(Action::LoseAssignment);
+        }
+    }
+
+    pub(crate) fn set_generation(&mut self, current: u64) {
+        if let Some((_, generation)) = &mut self.identity {
+            *generation = current;
+        }
+    }
+
+    /// Handles a manual assignment, or additional partitions of an incremental one.
+    fn assigned(&mut self, partitions: Vec<u32>, actions: &mut Vec<Action>) {
+        self.partitions = partitions;
+        match self.phase {
+            Phase::New => self.locate(actions),
+            Phase::Preparing => self.prepare(actions),
+            // The current partitions keep running.
+            Phase::Stable if !self.is_manual() => self.prepare(actions),
+            Phase::Stable => {
+                self.is_assigned = false;
+                self.stopping = true;
+                self.phase = Phase::Stopping;
+                actions.push(Action::ClearAssignment);
+            }
+            // The pending step will use the new partitions.
+            _ => {}
+        }
+    }
+
+    /// Handles the loss of an incremental membership. The delivery component has already reported it.
+    fn evicted(&mut self, actions: &mut Vec<Action>) {
+        self.partitions.clear();
+        // No member has epoch 0, so responses to earlier requests are ignored.
+        self.set_generation(0);
+        if !matches!(self.phase, Phase::Preparing | Phase::Stable) {
+            return;
+        }
+        // Supersede the start offset lookup in flight.
+        (self.ticket, self.backing_off) = (self.ticket + 1, false);
+        if std::mem::take(&mut self.is_assigned) {
+            self.stopping = true;
+            self.phase = Phase::Stopping;
+            actions.push(Action::ClearAssignment);
+        } else {
+            self.install_empty(actions);
+        }
+    }
+
+    fn install_empty(&mut self, actions: &mut Vec<Action>) {
+        (self.phase, self.is_assigned) = (Phase::Stable, true);
+        actions.push(Action::Install);
+    }
+
+    /// Passes a fencing error on to the incremental group protocol.
+    fn escalate(&self, failure: &Failure, actions: &mut Vec<Action>) {
+        match failure {
+            Failure::UnknownMember => actions.push(Action::LoseAll),
+            Failure::GenerationMismatch { .. } => actions.push(Action::Revalidate),
+            Failure::Retryable | Failure::InTransition | Failure::Fatal(_) => {}
+        }
+    }
+
+    /// Leaves after a poll timeout, so that other members take over.
+    fn depart(&mut self, actions: &mut Vec<Action>) {
+        self.is_assigned = false;
+        self.stopping = true;
+        (self.leave_attempts, self.generation_retries) = (0, 0);
+        self.phase = Phase::Departing;
+        actions.push(Action::TimeOut);
+        self.send_departure(actions);
+    }
+
+    fn send_departure(&mut self, actions: &mut Vec<Action>) {
+        self.leave_attempts += 1;
+        match self.identity.clone() {
+            Some((member, generation)) => self.request(Action::Leave { member, generation }, actions),
+            None => self.away(actions),
+        }
+    }
+
+    /// If the coordinator stays unreachable, the identity is kept so that the next poll resumes it. A second member
+    /// would leave the first one's partitions unconsumed until it expires.
+    fn failed_to_depart(&mut self, failure: &Failure, actions: &mut Vec<Action>) {
+        match failure {
+            Failure::GenerationMismatch { current } if self.may_leave_at(*current) => self.send_departure(actions),
+            Failure::Retryable | Failure::InTransition if self.leave_attempts < MAX_LEAVE_ATTEMPTS => {
+                self.request(Action::BackOff, actions);
+            }
+            Failure::Retryable | Failure::InTransition => self.wait_away(actions),
+            _ => self.away(actions),
+        }
+    }
+
+    fn away(&mut self, actions: &mut Vec<Action>) {
+        self.identity = None;
+        self.wait_away(actions);
+    }
+
+    fn wait_away(&mut self, actions: &mut Vec<Action>) {
+        (self.leave_attempts, self.generation_retries) = (0, 0);
+        if std::mem::replace(&mut self.phase, Phase::Away) == Phase::Returning {
+            self.join(actions);
+        }
+    }
+
+    fn close(&mut self, actions: &mut Vec<Action>) {
+        if self.closing {
+            return;
+        }
+        self.closing = true;
+        self.generation_retries = 0;
+        self.is_assigned = false;
+        match self.phase {
+            // A JOIN_GROUP in flight may create a member, so wait for its response and leave then.
+            Phase::Joining if !self.backing_off => {}
+            _ if self.identity.is_some() && self.is_classic() => self.leave(actions),
+            _ => self.end(true, actions),
+        }
+    }
+
+    fn leave(&mut self, actions: &mut Vec<Action>) {
+        self.phase = Phase::Leaving;
+        self.leave_attempts += 1;
+        if let Some((member, generation)) = self.identity.clone() {
+            self.request(Action::Leave { member, generation }, actions);
+        }
+    }
+
+    /// Retries a generation mismatch immediately, a cluster in transition until the close deadline, and an unreachable
+    /// coordinator only a few times.
+    fn failed_to_leave(&mut self, failure: &Failure, actions: &mut Vec<Action>) {
+        match failure {
+            Failure::UnknownMember => self.end(true, actions),
+            Failure::GenerationMismatch { current } if self.may_leave_at(*current) => self.leave(actions),
+            Failure::Retryable | Failure::InTransition
+                if self.identity.is_some()
+                    && (self.leave_attempts < MAX_LEAVE_ATTEMPTS || matches!(failure, Failure::InTransition)) =>
+            {
+                self.phase = Phase::Leaving;
+                self.request(Action::BackOff, actions);
+            }
+            _ => self.end(false, actions),
+        }
+    }
+
+    /// Adopts the current generation for the next LEAVE_GROUP. A mismatch does not count as a failed attempt.
+    fn may_leave_at(&mut self, current: u64) -> bool {
+        self.set_generation(current);
+        self.generation_retries += 1;
+        self.leave_attempts = self.leave_attempts.saturating_sub(1);
+        self.generation_retries < MAX_GENERATION_RETRIES
+    }
+
+    fn end(&mut self, left: bool, actions: &mut Vec<Action>) {
+        self.phase = Phase::Ended;
+        actions.push(Action::Done { left });
+    }
+}

@@ -1,0 +1,79 @@
+//! Resolves a pattern subscription against the cluster's topics.
+
+use std::{collections::BTreeSet, sync::Arc};
+
+use cursus_assignment::Pattern;
+use cursus_wire::command::{List, ListCluster};
+use cursus_wire::{Meaning, Topic, reply};
+
+use crate::context::{Context, Scheduler};
+use crate::transport::{ConnectionPool, RequestError};
+use crate::{address::Address, backoff::Backoff, health::Operation};
+
+pub(crate) enum Response {
+    Listed(Pattern, Result<reply::Topics, RequestError>),
+    RetryDue,
+}
+
+pub(crate) struct PatternResolver {
+    cx: Arc<Context>,
+    scheduler: Scheduler<Response>,
+    backoff: Backoff,
+    is_listing: bool,
+}
+
+impl PatternResolver {
+    pub(crate) fn new(cx: Arc<Context>, scheduler: Scheduler<Response>) -> Self {
+        Self { backoff: cx.backoff(), cx, scheduler, is_listing: false }
+    }
+
+    /// Lists the topics if the subscription is a pattern.
+    pub(crate) fn refresh(&mut self) {
+        let Some((pattern, _)) = self.cx.delivery.subscription.pattern() else {
+            return self.cx.health.cancelled(&Operation::Topics);
+        };
+        if !std::mem::replace(&mut self.is_listing, true) {
+            let pool = Arc::clone(&self.cx.pool);
+            self.scheduler.spawn(async move { Response::Listed(pattern, list_topics(&pool).await) });
+        }
+    }
+
+    /// Updates the subscription. The `existing` topics stay even if they are not listed, because a restarted broker does not
+    /// know all topics yet.
+    pub(crate) fn on_response(&mut self, response: Response, existing: Vec<Topic>) {
+        let Response::Listed(requested, result) = response else { return self.refresh() };
+        self.is_listing = false;
+        let Some((pattern, is_resolved)) = self.cx.delivery.subscription.pattern() else { return };
+        match result {
+            _ if pattern != requested => self.refresh(),
+            Ok(listed) => {
+                self.cx.health.recovered(&Operation::Topics);
+                self.backoff.reset();
+                let listed = listed.topics.iter().filter_map(|name| Topic::new(name).ok());
+                let mut topics: BTreeSet<_> = listed.chain(existing).collect();
+                topics.retain(|topic| pattern.matches(topic.as_str()) && self.cx.settings.group_of(topic).is_ok());
+                self.cx.delivery.subscription.resolve(&pattern, topics);
+            }
+            Err(error) => {
+                self.cx.health.failed(Operation::Topics, &error.to_string());
+                // After the first success, the periodic refresh is soon enough.
+                if !is_resolved {
+                    self.scheduler.after(self.backoff.next(), Response::RetryDue);
+                }
+            }
+        }
+    }
+}
+
+/// In a cluster only the Raft leader lists topics, and it may have to be discovered first.
+async fn list_topics(pool: &ConnectionPool) -> Result<reply::Topics, RequestError> {
+    match pool.call_any(&List {}).await {
+        Err(RequestError::Broker(error)) if error.meaning() == Meaning::Unsupported => {}
+        result => return result.map(|(topics, _)| topics),
+    }
+    let (cluster, source) = pool.call_any(&ListCluster {}).await?;
+    let addresses = cluster.brokers.iter().filter_map(|broker| broker.client_addr.parse::<Address>().ok());
+    let addresses: Vec<_> = addresses.map(|address| address.relative_to(&source)).collect();
+    pool.add_brokers(&addresses);
+    pool.call_any(&List {}).await.map(|(topics, _)| topics)
+}

@@ -1,0 +1,74 @@
+//! Graceful revocations: each waits until its partitions are drained and committed, or until its deadline.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use futures_util::{FutureExt, future::BoxFuture};
+use tokio::time::{Instant, timeout_at};
+
+use crate::{context::Scheduler, delivery::Delivery, types::TopicPartition};
+
+/// The revocation with this id has no fetchers and no records in progress any more.
+pub(crate) struct Drained(u64);
+
+struct Revocation {
+    partitions: BTreeSet<TopicPartition>,
+    deadline: Instant,
+    is_drained: bool,
+}
+
+pub(crate) struct Revocations {
+    delivery: Arc<Delivery>,
+    scheduler: Scheduler<Drained>,
+    pending: BTreeMap<u64, Revocation>,
+    last_id: u64,
+}
+
+impl Revocations {
+    pub(crate) fn new(delivery: Arc<Delivery>, scheduler: Scheduler<Drained>) -> Self {
+        Self { delivery, scheduler, pending: BTreeMap::new(), last_id: 0 }
+    }
+
+    /// The delivery of the partitions must already have stopped. `stopped` completes when their fetchers have.
+    pub(crate) fn begin(
+        &mut self,
+        partitions: BTreeSet<TopicPartition>,
+        deadline: Instant,
+        stopped: BoxFuture<'static, ()>,
+    ) {
+        self.last_id += 1;
+        let (id, delivery) = (self.last_id, Arc::clone(&self.delivery));
+        self.pending.insert(id, Revocation { partitions: partitions.clone(), deadline, is_drained: false });
+        let drained = async move {
+            stopped.await;
+            delivery.assignment.drained(&partitions).await;
+        };
+        self.scheduler.spawn(timeout_at(deadline, drained).map(move |_| Drained(id)));
+    }
+
+    /// Returns true if the revocation is still pending, so that its stored offsets should be committed now.
+    pub(crate) fn on_drained(&mut self, Drained(id): Drained) -> bool {
+        self.pending.get_mut(&id).map(|revocation| revocation.is_drained = true).is_some()
+    }
+
+    /// Removes the next revocation that is complete or overdue, and returns its partitions.
+    pub(crate) fn pop_finished(
+        &mut self,
+        now: Instant,
+        is_committing: impl Fn(&TopicPartition) -> bool,
+    ) -> Option<BTreeSet<TopicPartition>> {
+        let mut finished = self.pending.extract_if(.., |_, Revocation { partitions, deadline, is_drained }| {
+            *is_drained && !partitions.iter().any(&is_committing) || now >= *deadline
+        });
+        finished.next().map(|(_, revocation)| revocation.partitions)
+    }
+
+    /// `None` if no revocation is pending.
+    pub(crate) fn next_deadline(&self) -> Option<Instant> {
+        self.pending.values().map(|revocation| revocation.deadline).min()
+    }
+
+    pub(crate) fn clear(&mut self) {
+        self.pending.clear();
+    }
+}

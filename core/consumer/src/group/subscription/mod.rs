@@ -1,0 +1,373 @@
+//! Subscription groups: one membership for all topics, with incremental rebalancing.
+//! The protocol is specified in docs/internals/subscription-groups.md.
+
+mod reconciler;
+
+use std::sync::Arc;
+
+use cursus_assignment::{Answer, Heartbeat, Partition, Subscriber, Subscription, TopicId};
+use cursus_wire::command::{Escaped, Partitions, Subscribe, Unsubscribe};
+use cursus_wire::{Group, Meaning, Topic, reply};
+use futures_util::future::{BoxFuture, join_all};
+use tokio::time::{Duration, Instant, sleep};
+
+use super::interface::{Change, GroupProtocol, Members, REVOCATION_TIMEOUT, Response};
+use super::member::{Event, Identity, report_failed_leave, time_out};
+use super::membership::Membership;
+use crate::context::{Context, Scheduler};
+use crate::error::{Error, ErrorKind, Result};
+use crate::transport::{RequestError, is_retryable};
+use crate::types::{OffsetMap, take_topic};
+use crate::{backoff::Backoff, health::Operation};
+use reconciler::Reconciler;
+
+/// The retries of UNSUBSCRIBE while the coordinator is unreachable.
+const MAX_LEAVE_RETRIES: u32 = 5;
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Phase {
+    /// A member, or joining.
+    Member,
+    /// Leaving after a poll timeout. `rejoin` is set if the application has polled again.
+    Departing { rejoin: bool },
+    /// Outside the group until the next poll.
+    Away,
+    /// Leaving at close. `retry` is set if the request in flight is from before the close, so its failure is not final.
+    Leaving { retry: bool },
+    /// Closed.
+    Ended,
+}
+
+pub(super) struct SubscriptionGroup {
+    cx: Arc<Context>,
+    scheduler: Scheduler<Response>,
+    identity: Identity,
+    phase: Phase,
+    subscriber: Subscriber,
+    reconciler: Reconciler,
+    /// The sequence number of the one heartbeat in flight.
+    in_flight: Option<u64>,
+    next_heartbeat: Instant,
+    /// The subscription or the owned partitions have changed since the last heartbeat.
+    has_update: bool,
+    /// The coordinator has reported that the assignment is complete.
+    is_settled: bool,
+    needs_reconciling: bool,
+    revocation_timeout: Duration,
+    backoff: Backoff,
+    has_joined: bool,
+    /// The response to a join was lost.
+    may_have_joined: bool,
+}
+
+impl SubscriptionGroup {
+    pub(super) fn new(cx: Arc<Context>, group: Group, scheduler: Scheduler<Response>) -> Self {
+        Self {
+            identity: Identity::new(&cx, Some(group)),
+            backoff: cx.backoff(),
+            cx,
+            scheduler,
+            phase: Phase::Member,
+            subscriber: Subscriber::default(),
+            reconciler: Reconciler::default(),
+            in_flight: None,
+            next_heartbeat: Instant::now(),
+            has_update: true,
+            is_settled: false,
+            needs_reconciling: false,
+            revocation_timeout: REVOCATION_TIMEOUT,
+            has_joined: false,
+            may_have_joined: false,
+        }
+    }
+
+    fn heartbeat_now(&mut self) {
+        (self.next_heartbeat, self.has_update) = (Instant::now(), true);
+    }
+
+    fn on_assignment(&mut self, sequence: u64, reply: &reply::Subscribed, members: &mut Members) {
+        let Identity { group, id, .. } = &self.identity;
+        self.cx.health.recovered(&Operation::Membership(group.clone()));
+        self.backoff.reset();
+        if !self.has_update {
+            let interval = reply.heartbeat_ms.min(self.cx.settings.heartbeat_interval_ms());
+            self.next_heartbeat = Instant::now() + Duration::from_millis(interval);
+        }
+        // The other half is for the heartbeat that reports the release.
+        self.revocation_timeout = REVOCATION_TIMEOUT.min(Duration::from_millis(reply.revocation_timeout_ms) / 2);
+        (self.is_settled, self.has_joined, self.needs_reconciling) = (reply.settled && !self.has_update, true, true);
+        let mut answer = Answer { epoch: reply.epoch, ..Answer::default() };
+        for assigned in &reply.assigned {
+            let Ok(topic) = Topic::new(&assigned.topic) else { continue };
+            let id = TopicId(assigned.id);
+            answer.names.insert(id, assigned.topic.as_str().into());
+            answer.assigned.extend(assigned.partitions.iter().map(|number| Partition { topic: id, number: *number }));
+            self.reconciler.topics.insert(id, topic);
+        }
+        self.subscriber.answered(sequence, answer);
+        self.cx.health.status().members.insert(group.clone(), (id.to_string(), self.subscriber.epoch()));
+        for member in members {
+            member.identity.machine.set_generation(self.subscriber.epoch());
+            if let Some(metadata) = member.group_metadata() {
+                self.cx.delivery.assignment.update_member(&member.topic, metadata);
+            }
+        }
+    }
+
+    fn on_error(&mut self, error: RequestError, members: &mut Members) -> Result<Option<Change>> {
+        let operation = Operation::Membership(self.identity.group.clone());
+        self.next_heartbeat = Instant::now() + self.backoff.next();
+        let RequestError::Broker(error) = error else {
+            self.may_have_joined |= !matches!(error, RequestError::Unsent(_) | RequestError::Withdrawn(_));
+            self.cx.health.failed(operation, &error.to_string());
+            return Ok(None);
+        };
+        // Brokers answer an unknown command without a topic with `malformed_input`.
+        if matches!(error.meaning(), Meaning::Unsupported | Meaning::OtherProtocol) || error.code == "malformed_input" {
+            // After a successful join, this can only be an outdated broker.
+            return Ok((!self.has_joined).then_some(Change::Unsupported(error)));
+        }
+        match error.meaning() {
+            // A heartbeat with a higher sequence number arrived first.
+            Meaning::NotOwner => {}
+            Meaning::MemberNotFound | Meaning::GroupNotFound if self.has_joined => {
+                self.on_fenced(self.cx.delivery.assignment.lose(None), members);
+            }
+            Meaning::Unauthorized => {
+                let message = format!("not allowed in group {:?}: {error}", self.identity.group.as_str());
+                return Err(Error::from_broker(ErrorKind::Authorization, message, error));
+            }
+            Meaning::Permanent if error.code == "invalid_pattern" => {
+                let message = format!("the broker rejected the pattern: {error}");
+                return Err(Error::from_broker(ErrorKind::GroupTopicMismatch, message, error));
+            }
+            _ => self.cx.health.failed(operation, &error.to_string()),
+        }
+        Ok(None)
+    }
+
+    /// The member joins again once all its partitions have been released.
+    fn on_fenced(&mut self, mut uncommitted: OffsetMap, members: &mut Members) {
+        self.end_membership();
+        self.cx.health.status().rebalances += 1;
+        uncommitted.extend(members.iter_mut().flat_map(|member| member.evict()));
+        self.reconciler.carry(&uncommitted);
+    }
+
+    fn end_membership(&mut self) {
+        self.subscriber.fenced();
+        (self.is_settled, self.needs_reconciling) = (false, true);
+        self.cx.health.status().members.remove(&self.identity.group);
+    }
+
+    fn send_leave(&mut self, phase: Phase, final_commits: Vec<BoxFuture<'static, ()>>) {
+        self.phase = phase;
+        let (Identity { group, id, coordinator, .. }, mut backoff) = (self.identity.clone(), self.cx.backoff());
+        self.scheduler.spawn(async move {
+            join_all(final_commits).await;
+            let (request, mut retries) = (Unsubscribe { group, member: id }, 0);
+            loop {
+                match coordinator.call_as_member(&request).await {
+                    Err(RequestError::Broker(error)) if is_retryable(&error.meaning()) => {}
+                    // Any other error means that the member is already gone.
+                    Ok(_) | Err(RequestError::Broker(_)) => return Response::Left(Ok(())),
+                    Err(error) if retries == MAX_LEAVE_RETRIES => return Response::Left(Err(error.to_string())),
+                    Err(_) => retries += 1,
+                }
+                sleep(backoff.next()).await;
+            }
+        });
+    }
+
+    fn on_left(&mut self, result: Result<(), String>) {
+        match (self.phase, result) {
+            (Phase::Departing { rejoin }, _) => {
+                self.phase = if rejoin { Phase::Member } else { Phase::Away };
+                self.heartbeat_now();
+            }
+            (Phase::Leaving { retry: true }, Err(_)) => self.send_leave(Phase::Leaving { retry: false }, Vec::new()),
+            (_, Err(reason)) if self.has_joined => {
+                report_failed_leave(&self.cx, &self.identity.group, &self.identity.id, Some(&reason));
+                self.phase = Phase::Ended;
+            }
+            _ => self.phase = Phase::Ended,
+        }
+    }
+}
+
+impl GroupProtocol for SubscriptionGroup {
+    fn identity(&self, _: &Topic) -> Option<Identity> {
+        let mut machine = Membership::incremental(self.identity.id.clone());
+        machine.set_generation(self.subscriber.epoch());
+        Some(Identity { machine, ..self.identity.clone() })
+    }
+
+    fn on_subscription_changed(&mut self) {
+        let subscription = match self.cx.delivery.subscription.pattern() {
+            Some((pattern, _)) => Subscription::matching(pattern),
+            None => Subscription::to(self.cx.delivery.subscription.topics().iter().map(Topic::as_str)),
+        };
+        self.needs_reconciling = true;
+        if *self.subscriber.subscription() != subscription {
+            self.subscriber.subscribe(subscription);
+            self.is_settled = false;
+            self.heartbeat_now();
+        }
+    }
+
+    fn next_heartbeat(&self) -> Option<Instant> {
+        (self.phase == Phase::Member && self.in_flight.is_none()).then_some(self.next_heartbeat)
+    }
+
+    fn heartbeat(&mut self, _: bool, _: &mut Members) {
+        if self.next_heartbeat().is_none_or(|next| next > Instant::now()) {
+            return;
+        }
+        let Some(Heartbeat { epoch, sequence, subscription, owned }) = self.subscriber.heartbeat() else {
+            // A fenced member must release its partitions first, which triggers a heartbeat.
+            return self.next_heartbeat = Instant::now() + REVOCATION_TIMEOUT;
+        };
+        (self.in_flight, self.has_update) = (Some(sequence), false);
+        let Identity { group, id: member, coordinator, .. } = self.identity.clone();
+        let topics: Vec<_> = subscription.names.iter().filter_map(|name| Topic::new(name).ok()).collect();
+        let owned = owned.unwrap_or_default().into_iter().map(|partition| (partition.topic.0, partition.number));
+        let request = Subscribe {
+            group,
+            member,
+            epoch,
+            heartbeat: sequence,
+            topics: (!topics.is_empty()).then_some(topics),
+            pattern: subscription.pattern.map(|pattern| Escaped(pattern.as_str().to_owned())),
+            owned: Some(Partitions(owned.collect())),
+        };
+        self.scheduler.spawn(async move { Response::Subscribed(sequence, coordinator.call_as_member(&request).await) });
+    }
+
+    fn on_response(&mut self, response: Response, members: &mut Members) -> Result<Option<Change>> {
+        match response {
+            Response::Left(result) => self.on_left(result),
+            Response::Subscribed(sequence, _) if self.in_flight.take_if(|current| *current == sequence).is_none() => {}
+            // The heartbeat was in flight at close, and may have created a member.
+            Response::Subscribed(..) if self.phase != Phase::Member => self.send_leave(self.phase, Vec::new()),
+            Response::Subscribed(sequence, Ok(reply)) => self.on_assignment(sequence, &reply, members),
+            Response::Subscribed(_, Err(error)) => return self.on_error(error, members),
+        }
+        let subscribed = self.cx.delivery.subscription.topics();
+        let mut topics = self.subscriber.reading().iter().filter_map(|name| self.reconciler.topics.get(&name.topic));
+        Ok(topics.any(|topic| !subscribed.contains(topic)).then_some(Change::UnknownTopic))
+    }
+
+    fn reconcile(&mut self, members: &mut Members) {
+        let fenced: Vec<_> = members.iter_mut().filter_map(|member| member.progress.fenced.take()).collect();
+        if !fenced.is_empty() {
+            self.on_fenced(fenced.into_iter().flatten().collect(), members);
+            self.heartbeat_now();
+        }
+        for member in members.iter_mut() {
+            self.needs_reconciling |= std::mem::take(&mut member.progress.has_changed);
+            if std::mem::take(&mut member.progress.needs_heartbeat) {
+                self.heartbeat_now();
+            }
+        }
+        if std::mem::take(&mut self.needs_reconciling) {
+            self.reconciler.revoke(&self.cx, &self.subscriber, members, Instant::now() + self.revocation_timeout);
+            let released = self.reconciler.released(&self.cx, &self.subscriber, members);
+            if !released.is_empty() {
+                self.subscriber.revoked(&released);
+                self.heartbeat_now();
+            }
+            self.reconciler.assign(&self.subscriber, members);
+            if self.is_settled {
+                // The remaining partitions went to other members.
+                self.reconciler.take_carried();
+            }
+        }
+        let is_rebalancing = !self.is_settled
+            || !self.subscriber.revoking().is_empty()
+            || self.subscriber.reading().len() > self.reconciler.held()
+            || members.iter().any(|member| !member.progress.installing.is_empty());
+        self.cx.delivery.subscription.set_rebalancing(is_rebalancing);
+    }
+
+    fn revocation_timeout(&self) -> Duration {
+        self.revocation_timeout
+    }
+
+    fn assigned_topics(&self) -> Option<Vec<Topic>> {
+        Some(self.reconciler.topics.values().cloned().collect())
+    }
+
+    fn check_describable(&self) -> Result<()> {
+        let group = self.identity.group.as_str();
+        let message = format!("group {group:?} is a subscription group, which brokers can't describe");
+        Err(Error::new(ErrorKind::InvalidState, message))
+    }
+
+    fn on_poll_timeout(&mut self, members: &mut Members) {
+        if self.phase != Phase::Member || self.reconciler.held() == 0 {
+            return;
+        }
+        self.end_membership();
+        self.in_flight = None;
+        let (mut uncommitted, mut commits) = (time_out(&self.cx, &self.identity.group, None), Vec::new());
+        for member in members {
+            member.final_offsets = take_topic(&mut uncommitted, &member.topic);
+            commits.push(member.commit_final_offsets());
+            member.evict();
+        }
+        self.send_leave(Phase::Departing { rejoin: false }, commits);
+    }
+
+    fn rejoin(&mut self, _: &mut Members) {
+        match self.phase {
+            Phase::Departing { .. } => self.phase = Phase::Departing { rejoin: true },
+            Phase::Away => self.phase = Phase::Member,
+            _ => {}
+        }
+    }
+
+    fn on_cluster_replaced(&mut self, _: &mut Members) -> Result<()> {
+        Err(unavailable(&self.cx, "the cluster was replaced by one that does not offer them"))
+    }
+
+    fn leave(&mut self, members: &mut Members) {
+        let mut lost = self.reconciler.take_carried();
+        lost.extend(members.iter_mut().filter_map(|member| member.progress.fenced.take()).flatten());
+        members.iter_mut().for_each(|member| member.emit(Event::Uncommitted(take_topic(&mut lost, &member.topic))));
+        let leaving = Phase::Leaving { retry: false };
+        match self.phase {
+            Phase::Member if self.in_flight.is_some() => self.phase = leaving,
+            Phase::Member if self.has_joined || self.may_have_joined => self.send_leave(leaving, Vec::new()),
+            Phase::Departing { .. } => self.phase = Phase::Leaving { retry: true },
+            Phase::Member | Phase::Away => self.phase = Phase::Ended,
+            Phase::Leaving { .. } | Phase::Ended => {}
+        }
+    }
+
+    fn has_left(&self) -> bool {
+        self.phase == Phase::Ended
+    }
+
+    fn report_failed_leave(&self, _: &Members) {
+        if self.has_joined && !self.has_left() {
+            report_failed_leave(&self.cx, &self.identity.group, &self.identity.id, None);
+        }
+    }
+
+    fn leave_nowait(&self, _: &Members) {
+        let Identity { group, id, coordinator, .. } = self.identity.clone();
+        if self.has_joined && self.phase == Phase::Member {
+            coordinator.send(&Unsubscribe { group, member: id });
+        }
+    }
+}
+
+pub(super) fn unavailable(cx: &Context, reason: &str) -> Error {
+    let [name, template] = ["group_protocol", "group_template"].map(|name| cx.settings.spelled(name));
+    let group = cx.settings.group_id().unwrap_or_default();
+    let message = format!(
+        "group {group:?} can't be joined as a subscription group, which {name}=subscription asks for: {reason}. Set {name} to classic, and for \
+             several topics {template} too, or use another group"
+    );
+    Error::new(ErrorKind::GroupTopicMismatch, message)
+}

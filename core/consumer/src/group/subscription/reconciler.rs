@@ -1,0 +1,93 @@
+//! Moves the topics' members towards the coordinator's target assignment. It compares states instead of exchanging messages,
+//! so no update can be lost.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use cursus_assignment::{Partition, Subscriber, TopicId};
+use cursus_wire::Topic;
+use tokio::time::Instant;
+
+use crate::context::Context;
+use crate::group::interface::Members;
+use crate::group::{member::Event, membership::Event as Input};
+use crate::types::{OffsetMap, TopicPartition};
+
+#[derive(Default)]
+pub(super) struct Reconciler {
+    pub(super) topics: BTreeMap<TopicId, Topic>,
+    /// The partitions that members hold. A recreated topic's partition waits until its predecessor is released.
+    held: BTreeMap<TopicPartition, Partition>,
+    /// The uncommitted offsets of a lost membership, in case their partitions are assigned again.
+    carried: BTreeMap<Partition, u64>,
+}
+
+impl Reconciler {
+    pub(super) fn held(&self) -> usize {
+        self.held.len()
+    }
+
+    pub(super) fn carry(&mut self, offsets: &OffsetMap) {
+        self.carried.extend(offsets.iter().filter_map(|(name, offset)| Some((*self.held.get(name)?, *offset))));
+    }
+
+    pub(super) fn take_carried(&mut self) -> OffsetMap {
+        let carried = std::mem::take(&mut self.carried).into_iter();
+        carried.filter_map(|(partition, offset)| Some((self.name(&partition)?, offset))).collect()
+    }
+
+    fn name(&self, partition: &Partition) -> Option<TopicPartition> {
+        Some(TopicPartition::new(self.topics.get(&partition.topic)?.clone(), partition.number))
+    }
+
+    /// Stops the delivery of all partitions outside the target at once, and starts their revocation.
+    pub(super) fn revoke(&self, cx: &Context, target: &Subscriber, members: &mut Members, deadline: Instant) {
+        let unwanted = self.held.iter().filter(|(_, partition)| !target.reading().contains(partition));
+        let unwanted: BTreeSet<_> = unwanted.map(|(name, _)| name.clone()).collect();
+        if unwanted.is_empty() {
+            return;
+        }
+        let stopped = cx.delivery.assignment.revoke(&unwanted);
+        cx.health.status().rebalances += u64::from(!stopped.is_empty());
+        for member in members {
+            let (installing, range) = (&mut member.progress.installing, TopicPartition::all_of(&member.topic));
+            if unwanted.range(range.clone()).filter(|name| installing.remove(&name.partition)).count() > 0 {
+                member.handle(Input::Assigned(member.progress.installing.iter().copied().collect()));
+            }
+            let stopped: BTreeSet<_> = stopped.range(range).cloned().collect();
+            if !stopped.is_empty() {
+                member.emit(Event::Revoke(stopped, deadline));
+            }
+        }
+    }
+
+    /// Returns the revoked partitions that no member holds any more.
+    pub(super) fn released(&mut self, cx: &Context, target: &Subscriber, members: &Members) -> BTreeSet<Partition> {
+        let members: BTreeMap<_, _> = members.iter().map(|member| (&member.topic, member)).collect();
+        self.held.retain(|name, _| {
+            let Some(member) = members.get(&name.topic) else { return false };
+            let is_busy = member.progress.installing.contains(&name.partition) || member.state().is_stopping();
+            is_busy || cx.delivery.assignment.get(name).is_some()
+        });
+        target.revoking().difference(&self.held.values().copied().collect()).copied().collect()
+    }
+
+    /// Hands the new partitions of the target to their members.
+    pub(super) fn assign(&mut self, target: &Subscriber, members: &mut Members) {
+        let added = target.reading().iter().filter_map(|partition| Some((self.name(partition)?, *partition)));
+        let added: BTreeMap<_, _> = added.filter(|(name, _)| !self.held.contains_key(name)).collect();
+        for member in members.iter_mut().filter(|member| !member.is_unsubscribed) {
+            let mut added = added.range(TopicPartition::all_of(&member.topic));
+            for (name, partition) in added.clone() {
+                self.held.insert(name.clone(), *partition);
+                member.progress.installing.insert(name.partition);
+                // The key includes the topic id, so a recreated topic inherits no offset.
+                member.handover.set_carried(name.clone(), self.carried.remove(partition));
+            }
+            if added.next().is_some() {
+                member.handle(Input::Assigned(member.progress.installing.iter().copied().collect()));
+            }
+        }
+        let known: BTreeSet<_> = target.reading().union(target.revoking()).map(|partition| partition.topic).collect();
+        self.topics.retain(|id, _| known.contains(id));
+    }
+}

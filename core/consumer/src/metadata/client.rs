@@ -1,0 +1,166 @@
+//! Requests for a topic's metadata and watermarks. Watermarks come from the leaders, because followers lag.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use cursus_wire::command::{Isolation, ListOffsets};
+use cursus_wire::extended::DetailedMetadata;
+use cursus_wire::reply::Bounds;
+use cursus_wire::{Group, Member, Topic};
+use futures_util::future::join_all;
+use tokio::time::Instant;
+
+use crate::address::Address;
+use crate::protocol::{Negotiator, Prober};
+use crate::transport::{ConnectionPool, RequestError};
+
+/// Holds no cache: each lookup requests the current leaders.
+#[derive(Clone)]
+pub(crate) struct LogClient {
+    pub(crate) pool: Arc<ConnectionPool>,
+    pub(crate) topic: Topic,
+    pub(crate) isolation: Isolation,
+    /// Probes must name a member, but the broker does not check it.
+    pub(crate) member: Member,
+    /// A group without commits, so that a probe starts at the requested offset.
+    pub(crate) scratch_group: Group,
+    pub(crate) negotiator: Arc<Negotiator>,
+}
+
+/// A partition's first and last offsets, and the leader that reported them.
+#[derive(Debug, Clone)]
+pub(crate) struct Watermarks {
+    pub(crate) leader: Address,
+    pub(crate) bounds: Bounds,
+}
+
+/// A METADATA response with resolved addresses.
+#[derive(Debug, Clone)]
+pub(crate) struct MetadataSnapshot {
+    pub(crate) leaders: Vec<Option<Address>>,
+    /// The leader epochs, or zeros if the broker reports none.
+    pub(crate) epochs: Vec<u64>,
+    /// Changes when the topic's offsets restart at 0. `None` if the broker does not report it.
+    pub(crate) lifecycle_epoch: Option<u64>,
+}
+
+impl MetadataSnapshot {
+    pub(crate) fn new(reply: &cursus_wire::reply::DetailedMetadata, source: &Address) -> Self {
+        let metadata = &reply.metadata;
+        let address = |leader: &String| Some(leader.parse::<Address>().ok()?.relative_to(source));
+        let mut epochs = metadata.epochs.clone();
+        epochs.resize(metadata.leaders.len(), 0);
+        Self { leaders: metadata.leaders.iter().map(address).collect(), epochs, lifecycle_epoch: reply.lifecycle_epoch }
+    }
+}
+
+/// A failed metadata request and its start time. A slow response may describe the state at that time.
+#[derive(Debug)]
+pub(crate) struct MetadataError {
+    pub(crate) requested: Instant,
+    pub(crate) error: RequestError,
+}
+
+impl From<MetadataError> for RequestError {
+    fn from(failure: MetadataError) -> Self {
+        failure.error
+    }
+}
+
+impl LogClient {
+    pub(crate) async fn metadata(&self) -> Result<MetadataSnapshot, MetadataError> {
+        let requested = Instant::now();
+        let response = self.pool.call_any(&DetailedMetadata { topic: self.topic.clone() }).await;
+        let (metadata, source) = response.map_err(|error| MetadataError { requested, error })?;
+        let metadata = MetadataSnapshot::new(&metadata, &source);
+        self.pool.add_brokers(metadata.leaders.iter().flatten());
+        Ok(metadata)
+    }
+
+    /// Returns verified watermarks. Partitions that do not exist are omitted.
+    pub(crate) async fn watermarks(
+        &self,
+        partitions: &BTreeSet<u32>,
+    ) -> Result<BTreeMap<u32, Watermarks>, RequestError> {
+        let metadata = self.metadata().await?;
+        let (logs, problem) = self.verified(&metadata, partitions).await;
+        problem.map_or(Ok(logs), Err)
+    }
+
+    /// Returns the watermarks that could be verified, and an error if any could not.
+    pub(crate) async fn verified(
+        &self,
+        metadata: &MetadataSnapshot,
+        partitions: &BTreeSet<u32>,
+    ) -> (BTreeMap<u32, Watermarks>, Option<RequestError>) {
+        let (reported, mut problem) = self.unverified(metadata, partitions).await;
+        let mut by_leader: BTreeMap<Address, Vec<Bounds>> = BTreeMap::new();
+        for Watermarks { leader, bounds } in reported.into_values() {
+            by_leader.entry(leader).or_default().push(bounds);
+        }
+        let protocol = self.negotiator.protocol();
+        let checks = by_leader.iter().map(|(leader, bounds)| protocol.verify_bounds(self.prober(leader), bounds));
+        let mut logs = BTreeMap::new();
+        for (verified, leader) in join_all(checks).await.into_iter().zip(by_leader.keys()) {
+            for result in verified {
+                match result {
+                    Ok(bounds) => drop(logs.insert(bounds.partition, Watermarks { leader: leader.clone(), bounds })),
+                    Err(error) => problem = Some(error),
+                }
+            }
+        }
+        (logs, problem)
+    }
+
+    /// Like [`verified`](Self::verified), but a recovering partition may appear empty.
+    pub(crate) async fn unverified(
+        &self,
+        metadata: &MetadataSnapshot,
+        partitions: &BTreeSet<u32>,
+    ) -> (BTreeMap<u32, Watermarks>, Option<RequestError>) {
+        let mut problem = None;
+        let mut by_leader: BTreeMap<&Address, BTreeSet<u32>> = BTreeMap::new();
+        for partition in partitions {
+            match metadata.leaders.get(*partition as usize) {
+                Some(Some(leader)) => drop(by_leader.entry(leader).or_default().insert(*partition)),
+                Some(None) => {
+                    problem = Some(RequestError::Unsent(format!("no broker leads {}-{partition}", self.topic)));
+                }
+                None => {}
+            }
+        }
+        let responses = join_all(by_leader.into_iter().map(|(leader, wanted)| async move {
+            let partition = if wanted.len() == 1 { wanted.first().copied() } else { None };
+            let request = ListOffsets { topic: self.topic.clone(), partition };
+            (leader, wanted, self.pool.call(leader, &request, None).await)
+        }))
+        .await;
+        let mut logs = BTreeMap::new();
+        for (leader, wanted, response) in responses {
+            match response {
+                Ok(offsets) => {
+                    let requested = offsets.partitions.into_iter().filter(|bounds| wanted.contains(&bounds.partition));
+                    logs.extend(
+                        requested.map(|bounds| (bounds.partition, Watermarks { leader: leader.clone(), bounds })),
+                    );
+                }
+                Err(error) => problem = Some(error),
+            }
+        }
+        (logs, problem)
+    }
+
+    /// The end offset under the configured isolation level.
+    pub(crate) fn end(&self, bounds: &Bounds) -> u64 {
+        match self.isolation {
+            Isolation::ReadCommitted => bounds.latest,
+            Isolation::ReadUncommitted => bounds.log_end,
+        }
+    }
+
+    /// Returns a prober for the partitions that this broker leads.
+    pub(crate) fn prober<'a>(&'a self, leader: &'a Address) -> Prober<'a> {
+        let Self { pool, topic, isolation, member, scratch_group, .. } = self;
+        Prober { pool, leader, topic, isolation: *isolation, member, group: scratch_group }
+    }
+}

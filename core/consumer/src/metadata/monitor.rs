@@ -1,0 +1,172 @@
+//! Periodic checks for problems that no fetch reports: a stream from a former leader or a deleted topic, a position beyond the
+//! end of the log, and partitions that the group does not assign.
+
+use std::{collections::BTreeMap, sync::Arc};
+
+use cursus_wire::{Group, command::GroupStatus};
+use tokio::time::{Duration, sleep};
+
+use super::client::{LogClient, MetadataError, MetadataSnapshot, Watermarks};
+use crate::context::{Context, Scheduler};
+use crate::types::{OffsetMap, TopicPartition};
+use crate::{batch::AssignmentEpoch, health::Operation, transport::Coordinator};
+
+const PROBES_PER_REFRESH: u32 = 3;
+const MIN_PROBE_INTERVAL: Duration = Duration::from_millis(100);
+
+pub(crate) enum Response {
+    /// `None` if records arrived, which made the request unnecessary.
+    Probe(Option<Result<MetadataSnapshot, MetadataError>>),
+    Check(Result<Report, MetadataError>),
+}
+
+pub(crate) struct Report {
+    metadata: MetadataSnapshot,
+    /// The fetch positions from before the requests. Later ones could legitimately exceed the watermarks.
+    positions: OffsetMap,
+    watermarks: BTreeMap<u32, Watermarks>,
+    group_partitions: Option<usize>,
+}
+
+impl Response {
+    pub(crate) fn metadata(&self) -> Option<Result<&MetadataSnapshot, &MetadataError>> {
+        match self {
+            Self::Probe(result) => result.as_ref().map(Result::as_ref),
+            Self::Check(result) => Some(result.as_ref().map(|report| &report.metadata)),
+        }
+    }
+}
+
+pub(crate) struct LogMonitor {
+    cx: Arc<Context>,
+    scheduler: Scheduler<Response>,
+    client: LogClient,
+    group: Group,
+    is_checking: bool,
+    is_probing: bool,
+    /// The positions that differed from the log end at the last check. Each has the log end at which its stream was reopened.
+    off_end: BTreeMap<TopicPartition, (u64, Option<u64>)>,
+    /// Partitions that an offset reset has moved, possibly below the committed offset.
+    resets: BTreeMap<TopicPartition, AssignmentEpoch>,
+}
+
+impl LogMonitor {
+    pub(crate) fn new(cx: Arc<Context>, client: LogClient, group: Group, scheduler: Scheduler<Response>) -> Self {
+        let (off_end, resets) = Default::default();
+        Self { cx, scheduler, client, group, is_checking: false, is_probing: false, off_end, resets }
+    }
+
+    /// Requests the leaders, the watermarks and, given a coordinator, the group's partition count.
+    pub(crate) fn check(&mut self, coordinator: Option<Arc<Coordinator>>) {
+        if std::mem::replace(&mut self.is_checking, true) {
+            return;
+        }
+        let (client, group, positions) = (self.client.clone(), self.group.clone(), self.positions());
+        let report = async move {
+            let metadata = client.metadata().await?;
+            let partitions = positions.keys().map(|partition| partition.partition).collect();
+            let (watermarks, _) = client.unverified(&metadata, &partitions).await;
+            let count = async { Some(coordinator?.call(&GroupStatus { group }).await.ok()?.partition_count) };
+            Ok(Report { metadata, positions, watermarks, group_partitions: count.await })
+        };
+        self.scheduler.spawn(async { Response::Check(report.await) });
+    }
+
+    /// Schedules a metadata request in case no record arrives. The streams of a deleted topic stay open without an error.
+    pub(crate) fn probe(&mut self) {
+        if !self.cx.settings.is_streaming() || std::mem::replace(&mut self.is_probing, true) {
+            return;
+        }
+        let delay = Duration::from_millis(self.cx.settings.metadata_refresh_ms()) / PROBES_PER_REFRESH;
+        let (client, cx, before) = (self.client.clone(), self.cx.clone(), self.positions());
+        self.scheduler.spawn(async move {
+            sleep(delay.max(MIN_PROBE_INTERVAL)).await;
+            let fetched = |partition| cx.delivery.assignment.get(partition).map(|state| state.fetched);
+            let is_idle = before.iter().all(|(partition, offset)| fetched(partition) == Some(*offset));
+            Response::Probe(if is_idle { Some(client.metadata().await) } else { None })
+        });
+    }
+
+    fn positions(&self) -> OffsetMap {
+        let partitions = self.cx.delivery.assignment.of_topic(&self.client.topic);
+        partitions.into_iter().map(|(partition, state)| (partition, state.fetched)).collect()
+    }
+
+    /// `reopen` restarts a partition's stream if it is idle, and returns whether it did.
+    pub(crate) fn on_response(
+        &mut self,
+        response: Response,
+        mut reopen: impl FnMut(&TopicPartition, AssignmentEpoch) -> bool,
+    ) {
+        let Response::Check(report) = response else { return self.is_probing = false };
+        self.is_checking = false;
+        let Ok(Report { metadata, positions, watermarks, group_partitions }) = report else { return };
+        let before = std::mem::take(&mut self.off_end);
+        for (partition, position) in positions {
+            let Some(end) = watermarks.get(&partition.partition).map(|log| log.bounds.log_end) else { continue };
+            if position <= end && !self.report_uncommittable(&partition) {
+                self.cx.health.recovered(&Operation::Position(partition.clone()));
+            }
+            if position == end {
+                continue;
+            }
+            // One observation is not enough: a new leader may briefly be behind.
+            let Some(&(_, mut reopened_at)) = before.get(&partition).filter(|(last, _)| *last == position) else {
+                self.off_end.insert(partition, (position, None));
+                continue;
+            };
+            // The stream may belong to a topic that was recreated unnoticed. A log can also end with records that are never
+            // sent, so reopen the stream a second time only if the log has grown.
+            let has_grown = reopened_at.is_none_or(|before| before != end && position < end);
+            let state = self.cx.delivery.assignment.get(&partition).filter(|state| state.fetched == position);
+            if has_grown && state.is_some_and(|state| state.buffered == 0 && reopen(&partition, state.epoch)) {
+                reopened_at = Some(end);
+            }
+            if position > end {
+                let reason = format!(
+                    "{partition} is read from {position}, and its log ends at {end}: the topic was recreated, or an offset beyond \
+                     the end was committed. Nothing is delivered until the log reaches the position; seek, or use another group"
+                );
+                self.cx.health.failed(Operation::Position(partition.clone()), &reason);
+            }
+            self.off_end.insert(partition, (position, reopened_at));
+        }
+        group_partitions.inspect(|assigned| self.report_unassigned(metadata.leaders.len(), *assigned));
+    }
+
+    pub(crate) fn on_reset(&mut self, partition: &TopicPartition, epoch: AssignmentEpoch) {
+        self.resets.insert(partition.clone(), epoch);
+        self.report_uncommittable(partition);
+    }
+
+    /// Reports a failure, and returns true, while a reset partition is below its committed offset and so cannot commit.
+    fn report_uncommittable(&mut self, partition: &TopicPartition) -> bool {
+        let state = self.cx.delivery.assignment.get(partition);
+        let state = state.filter(|state| self.resets.get(partition) == Some(&state.epoch));
+        let Some(committed) = state.and_then(|state| state.committed.filter(|offset| state.fetched < *offset)) else {
+            self.resets.remove(partition);
+            return false;
+        };
+        let (group, policy) = (&self.group, self.cx.settings.spelled("auto_offset_reset"));
+        let reason = format!(
+            "group {group} has committed {partition} up to {committed}, beyond the end of its log, probably because the topic was \
+             recreated. New records are delivered, but none can be committed before {committed}, so each restart and rebalance \
+             applies {policy}. Use another group"
+        );
+        self.cx.health.failed(Operation::Position(partition.clone()), &reason);
+        true
+    }
+
+    fn report_unassigned(&self, count: usize, assigned: usize) {
+        let (topic, group) = (&self.client.topic, &self.group);
+        let operation = Operation::UnassignedPartitions(topic.clone());
+        if assigned == 0 || assigned >= count {
+            return self.cx.health.recovered(&operation);
+        }
+        let reason = format!(
+            "topic {topic} has {count} partitions, but group {group} assigns only the {assigned} that existed when it was created. \
+             Use another group to consume the others"
+        );
+        self.cx.health.failed(operation, &reason);
+    }
+}

@@ -1,0 +1,162 @@
+//! Refreshes a topic's leaders on demand, and decides when the topic counts as missing.
+
+use std::sync::Arc;
+
+use cursus_wire::Meaning;
+use tokio::time::{Duration, Instant, sleep};
+
+use super::client::{LogClient, MetadataError, MetadataSnapshot};
+use super::{leaders::Leaders, lifecycle::Lifecycle};
+use crate::context::{Context, Scheduler};
+use crate::error::{Error, ErrorKind, Result};
+use crate::{backoff::Backoff, health::Operation, transport::RequestError};
+
+pub(crate) struct Response {
+    /// Set if the membership requested the metadata.
+    pub(crate) ticket: Option<u64>,
+    pub(crate) result: Result<MetadataSnapshot, MetadataError>,
+}
+
+pub(crate) struct Changes {
+    /// The topic was reported missing before, so it may have been recreated.
+    pub(crate) has_reappeared: bool,
+    /// The topic's offsets have restarted at 0.
+    pub(crate) is_truncated: bool,
+}
+
+pub(crate) struct TopicMetadata {
+    cx: Arc<Context>,
+    scheduler: Scheduler<Response>,
+    client: LogClient,
+    pub(crate) leaders: Leaders,
+    /// Shared by metadata retries and fetch retries, which usually have the same cause.
+    pub(crate) backoff: Backoff,
+    lifecycle: Lifecycle,
+    is_refreshing: bool,
+    /// Since when every reachable broker has reported the topic as missing.
+    missing_since: Option<Instant>,
+    /// The topic has been missing for `topic_missing_timeout_ms`, and the consumer runs without it.
+    is_skipped: bool,
+    was_missing: bool,
+}
+
+impl TopicMetadata {
+    pub(crate) fn new(cx: Arc<Context>, client: LogClient, scheduler: Scheduler<Response>) -> Self {
+        Self {
+            backoff: cx.backoff(),
+            cx,
+            scheduler,
+            client,
+            leaders: Leaders::default(),
+            lifecycle: Lifecycle::default(),
+            is_refreshing: false,
+            missing_since: None,
+            is_skipped: false,
+            was_missing: false,
+        }
+    }
+
+    /// Checks for the membership that the topic exists.
+    pub(crate) fn locate(&self, ticket: u64) {
+        let client = self.client.clone();
+        self.scheduler.spawn(async move { Response { ticket: Some(ticket), result: client.metadata().await } });
+    }
+
+    /// Requests the metadata after a backoff, unless a refresh is already pending.
+    pub(crate) fn refresh(&mut self) {
+        if std::mem::replace(&mut self.is_refreshing, true) {
+            return;
+        }
+        let (client, mut delay) = (self.client.clone(), self.backoff.next() + self.extra_delay());
+        if let Some(since) = self.missing_since.filter(|_| !self.is_skipped) {
+            // Send the deciding request as soon as the timeout expires.
+            delay = delay.min(self.missing_timeout().saturating_sub(since.elapsed()));
+        }
+        self.scheduler.spawn(async move {
+            sleep(delay).await;
+            // The last broker may be the one with outdated metadata.
+            client.pool.rotate_brokers();
+            Response { ticket: None, result: client.metadata().await }
+        });
+    }
+
+    pub(crate) fn end_refresh(&mut self) {
+        self.is_refreshing = false;
+    }
+
+    /// Repeats a failed refresh if fetchers wait for it, or if the topic of an open stream is missing.
+    pub(crate) fn retry(&mut self, is_awaited: bool, is_streamed: bool) {
+        self.end_refresh();
+        if is_awaited || is_streamed && self.missing_since.is_some() { self.refresh() } else { self.clear_failure() }
+    }
+
+    pub(crate) fn update(&mut self, snapshot: &MetadataSnapshot) -> Changes {
+        self.clear_failure();
+        self.leaders.update(snapshot);
+        let is_truncated = self.lifecycle.update(snapshot.lifecycle_epoch);
+        Changes { has_reappeared: std::mem::take(&mut self.was_missing), is_truncated }
+    }
+
+    fn clear_failure(&mut self) {
+        self.cx.health.recovered(&Operation::Topic(self.client.topic.clone()));
+        self.cx.delivery.subscription.set_missing(&self.client.topic, false);
+        (self.missing_since, self.is_skipped) = (None, false);
+    }
+
+    /// Records a failed request. Fails if the topic has been missing for too long, unless the consumer has, or with
+    /// `is_optional` could have, other topics.
+    pub(crate) fn on_error(
+        &mut self,
+        MetadataError { requested, error }: &MetadataError,
+        is_optional: bool,
+    ) -> Result<()> {
+        let (health, subscription, topic) = (&self.cx.health, &self.cx.delivery.subscription, &self.client.topic);
+        let operation = Operation::Topic(topic.clone());
+        match error {
+            RequestError::Unsent(reason) | RequestError::Lost(reason) => health.unreachable(operation, reason),
+            other => health.failed(operation, &other.to_string()),
+        }
+        let (RequestError::Broker(cause), true) = (error, error.means(&Meaning::TopicNotFound)) else {
+            (self.missing_since, self.is_skipped) = (None, false);
+            return Ok(());
+        };
+        let (since, timeout) = (self.missing_since.unwrap_or_else(Instant::now), self.missing_timeout());
+        let since = if self.is_skipped { since } else { health.since_last_disconnect(since) };
+        (self.was_missing, self.missing_since) = (true, Some(since));
+        if requested.saturating_duration_since(since) < timeout {
+            return Ok(());
+        }
+        if is_optional || subscription.pattern().is_some() || subscription.topics().len() > 1 {
+            subscription.set_missing(topic, true);
+            self.is_skipped = true;
+            return Ok(());
+        }
+        let message =
+            format!("there is no topic {:?}: every reachable broker has said so for {timeout:?}", topic.as_str());
+        Err(Error::from_broker(ErrorKind::UnknownTopic, message, cause.clone()))
+    }
+
+    fn missing_timeout(&self) -> Duration {
+        Duration::from_millis(self.cx.settings.topic_missing_timeout_ms())
+    }
+
+    /// Slows the retries for a skipped topic, which may never be created.
+    pub(crate) fn extra_delay(&self) -> Duration {
+        Duration::from_millis(if self.is_skipped { self.cx.settings.metadata_refresh_ms() } else { 0 })
+    }
+
+    pub(crate) fn is_skipped(&self) -> bool {
+        self.is_skipped
+    }
+
+    /// Whether the topic is missing and a retry is pending.
+    pub(crate) fn is_searching(&self) -> bool {
+        self.is_refreshing && self.missing_since.is_some()
+    }
+
+    /// Accepts the next metadata, whatever its epochs are.
+    pub(crate) fn forget_epochs(&mut self) {
+        self.lifecycle = Lifecycle::default();
+        self.leaders.forget_epochs();
+    }
+}

@@ -1,0 +1,53 @@
+//! The offset requests of a group member.
+
+use std::sync::Arc;
+
+use cursus_wire::command::{CommitOffset, FetchOffset};
+use cursus_wire::{Group, Meaning, Member, Topic};
+use tokio_util::sync::CancellationToken;
+
+use crate::protocol::Protocol;
+use crate::transport::{Coordinator, Precondition, RequestError};
+
+/// Fetches and commits single offsets as one member at one generation.
+#[derive(Clone)]
+pub(crate) struct GroupOffsets {
+    pub(crate) protocol: Arc<dyn Protocol>,
+    pub(crate) coordinator: Arc<Coordinator>,
+    pub(crate) topic: Topic,
+    pub(crate) group: Group,
+    pub(crate) member: Member,
+    pub(crate) generation: u64,
+    /// Cancelled when the membership ends, which withdraws unsent commits.
+    pub(crate) ended: CancellationToken,
+    /// Whether FETCH_OFFSET must name the member.
+    pub(crate) is_fenced: bool,
+}
+
+impl GroupOffsets {
+    pub(crate) async fn fetch(&self, partition: u32) -> Result<Option<u64>, RequestError> {
+        let (member, generation) = self.is_fenced.then(|| (self.member.clone(), self.generation)).unzip();
+        let request =
+            FetchOffset { topic: self.topic.clone(), partition, group: self.group.clone(), member, generation };
+        Ok(self.protocol.committed(self.coordinator.call(&request).await?))
+    }
+
+    pub(crate) async fn commit(&self, partition: u32, offset: u64) -> Result<(), RequestError> {
+        let request = CommitOffset {
+            topic: self.topic.clone(),
+            partition,
+            group: self.group.clone(),
+            offset,
+            member: self.member.clone(),
+            generation: Some(self.generation),
+        };
+        let ended = self.ended.clone();
+        self.coordinator.call_if(&request, Arc::new(Precondition::new(move || !ended.is_cancelled()))).await.map(drop)
+    }
+}
+
+/// Whether an error means that the membership or its group has ended.
+pub(crate) fn is_fencing(error: &RequestError) -> bool {
+    let RequestError::Broker(error) = error else { return false };
+    matches!(error.meaning(), Meaning::GenerationMismatch { .. } | Meaning::MemberNotFound | Meaning::GroupNotFound)
+}

@@ -1,0 +1,350 @@
+//! The queue of commits that are waiting or in flight. The cost per commit does not grow with the length of the queue.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use tokio::sync::oneshot;
+use tokio::time::Instant;
+
+use crate::batch::{AssignmentEpoch, FencedOffsets};
+use crate::error::{Error, ErrorKind, Result};
+use crate::types::{TopicPartition, listed};
+
+/// A commit that has not completed.
+pub(crate) struct Pending {
+    offsets: Vec<(TopicPartition, AssignmentEpoch, u64)>,
+    deadline: Option<Instant>,
+    /// `None` for automatic commits, and after a timeout has been reported.
+    responder: Option<oneshot::Sender<Result<()>>>,
+    automatic: bool,
+    /// Some of its offsets may be stored, so it must not be reported as having had no effect.
+    unknown: bool,
+}
+
+impl Pending {
+    pub(super) fn new(
+        offsets: FencedOffsets,
+        deadline: Option<Instant>,
+        responder: Option<oneshot::Sender<Result<()>>>,
+    ) -> Self {
+        let offsets = offsets.into_iter().map(|(partition, (epoch, offset))| (partition, epoch, offset)).collect();
+        let automatic = responder.is_none();
+        Self { offsets, deadline, responder, automatic, unknown: false }
+    }
+
+    pub(super) fn offsets(&self) -> FencedOffsets {
+        self.offsets.iter().map(|(partition, epoch, offset)| (partition.clone(), (*epoch, *offset))).collect()
+    }
+
+    fn partitions(&self) -> String {
+        listed(self.offsets.iter().map(|(partition, _, _)| partition))
+    }
+
+    /// Fails a commit whose assignment has ended.
+    pub(super) fn end_stale(self, error: Error) {
+        if !self.unknown {
+            return self.end(Err(error));
+        }
+        let message = format!(
+            "the commit of {} was sent, but a rebalance came before it was confirmed: it may or may not have been applied",
+            self.partitions()
+        );
+        self.end(Err(Error::new(ErrorKind::CommitOutcomeUnknown, message)));
+    }
+
+    /// Fails a commit that the broker rejected.
+    pub(super) fn end_rejected(self, error: Error) {
+        if !self.unknown || error.kind() == ErrorKind::OffsetRegression {
+            return self.end(Err(error));
+        }
+        let message = format!("{error}. An earlier attempt was not confirmed: it may or may not have been applied");
+        self.end(Err(Error::new(ErrorKind::CommitOutcomeUnknown, message)));
+    }
+
+    /// Fails a commit after a fatal error.
+    pub(super) fn end_failed(mut self, error: Error) {
+        if self.unknown { self.expire() } else { self.end(Err(error)) }
+    }
+
+    pub(super) fn end(self, result: Result<()>) {
+        if let Some(responder) = self.responder {
+            let _ = responder.send(result);
+        }
+    }
+
+    /// Reports a timeout. A request that is in flight can still succeed.
+    pub(super) fn expire(&mut self) {
+        let Some(responder) = self.responder.take() else { return };
+        let partitions = self.partitions();
+        let _ = responder.send(Err(if self.unknown {
+            let message = format!(
+                "the commit of {partitions} was sent but not confirmed in time: it may or may not have been applied"
+            );
+            Error::new(ErrorKind::CommitOutcomeUnknown, message)
+        } else {
+            let message = format!(
+                "the commit of {partitions} could not be sent in time: it was withdrawn, and nothing was committed"
+            );
+            Error::new(ErrorKind::TimedOut, message)
+        }));
+    }
+}
+
+/// One request, which merges any number of commits.
+#[derive(Default)]
+pub(crate) struct Sent {
+    /// The highest offset per partition.
+    pub(super) offsets: FencedOffsets,
+    commits: Vec<u64>,
+}
+
+type CommitId = u64;
+
+/// Whether committing `offsets` also commits the given offset.
+fn covers(offsets: &FencedOffsets, (partition, epoch, offset): &(TopicPartition, AssignmentEpoch, u64)) -> bool {
+    offsets.get(partition).is_some_and(|(of, highest)| of == epoch && highest >= offset)
+}
+
+/// Whether a request in flight covers any of the commit's offsets, even on behalf of another commit.
+fn is_in_flight(sent: &BTreeMap<u64, Sent>, pending: &Pending) -> bool {
+    sent.values().any(|sent| pending.offsets.iter().any(|entry| covers(&sent.offsets, entry)))
+}
+
+#[derive(Default)]
+pub(super) struct CommitQueue {
+    all: BTreeMap<CommitId, Pending>,
+    last: CommitId,
+    waiting: BTreeSet<CommitId>,
+    /// By request number.
+    sent: BTreeMap<u64, Sent>,
+    requests: u64,
+    /// The request that blocks the next one.
+    blocking: Option<u64>,
+    deadlines: BTreeSet<(Instant, CommitId)>,
+    /// An index of the pending offsets by partition.
+    index: BTreeMap<TopicPartition, BTreeSet<(AssignmentEpoch, u64, CommitId)>>,
+    /// The highest offsets of requests with an unknown outcome. A later commit of the same offsets inherits that
+    /// uncertainty.
+    uncertain: FencedOffsets,
+    /// The latest automatic commit.
+    automatic: Option<CommitId>,
+}
+
+impl CommitQueue {
+    pub(crate) fn is_empty(&self) -> bool {
+        self.all.is_empty()
+    }
+
+    /// Whether commits are waiting and no request blocks them.
+    pub(super) fn is_ready(&self) -> bool {
+        self.blocking.is_none() && !self.waiting.is_empty()
+    }
+
+    pub(super) fn add(&mut self, pending: Pending) {
+        self.last += 1;
+        self.waiting.insert(self.last);
+        self.put(self.last, pending);
+    }
+
+    fn put(&mut self, id: CommitId, mut pending: Pending) {
+        pending.unknown |= pending.offsets.iter().any(|entry| covers(&self.uncertain, entry));
+        for (partition, epoch, offset) in &pending.offsets {
+            self.index.entry(partition.clone()).or_default().insert((*epoch, *offset, id));
+        }
+        self.deadlines.extend(pending.deadline.map(|deadline| (deadline, id)));
+        self.all.insert(id, pending);
+    }
+
+    /// Adds an automatic commit, replacing one that is still waiting.
+    pub(super) fn add_automatic(&mut self, offsets: FencedOffsets) {
+        self.withdraw_automatic();
+        self.add(Pending::new(offsets, None, None));
+        self.automatic = Some(self.last);
+    }
+
+    pub(super) fn withdraw_automatic(&mut self) {
+        if let Some(automatic) = self.automatic.take().filter(|automatic| self.waiting.contains(automatic)) {
+            self.remove(automatic);
+        }
+    }
+
+    fn remove(&mut self, id: CommitId) -> Option<Pending> {
+        let mut pending = self.all.remove(&id)?;
+        pending.unknown |= is_in_flight(&self.sent, &pending);
+        self.waiting.remove(&id);
+        if let Some(deadline) = pending.deadline {
+            self.deadlines.remove(&(deadline, id));
+        }
+        for (partition, epoch, offset) in &pending.offsets {
+            if let Some(offsets) = self.index.get_mut(partition) {
+                offsets.remove(&(*epoch, *offset, id));
+                if offsets.is_empty() {
+                    self.index.remove(partition);
+                }
+            }
+        }
+        Some(pending)
+    }
+
+    /// The highest pending offset of a partition under this epoch.
+    pub(super) fn floor(&self, partition: &TopicPartition, epoch: AssignmentEpoch) -> Option<u64> {
+        let (newest, offset, _) = self.index.get(partition)?.last()?;
+        (*newest == epoch).then_some(*offset)
+    }
+
+    pub(super) fn is_pending(&self, partition: &TopicPartition) -> bool {
+        self.index.contains_key(partition)
+    }
+
+    /// Merges all waiting commits into one request.
+    pub(super) fn next(&mut self) -> Option<(u64, FencedOffsets)> {
+        let mut next = Sent::default();
+        for id in std::mem::take(&mut self.waiting) {
+            let Some(pending) = self.all.get(&id) else { continue };
+            for (partition, epoch, offset) in &pending.offsets {
+                let entry = next.offsets.entry(partition.clone()).or_insert((*epoch, *offset));
+                entry.1 = entry.1.max(*offset);
+            }
+            next.commits.push(id);
+        }
+        if next.offsets.is_empty() {
+            return None;
+        }
+        self.requests += 1;
+        let offsets = next.offsets.clone();
+        self.sent.insert(self.requests, next);
+        self.blocking = Some(self.requests);
+        Some((self.requests, offsets))
+    }
+
+    /// Stops waiting for the request in flight. Returns false if there is none.
+    pub(super) fn unblock(&mut self) -> bool {
+        self.blocking.take().is_some()
+    }
+
+    /// Removes a finished request. The caller must complete or retry its commits.
+    pub(super) fn finish(&mut self, request: u64) -> Sent {
+        if self.blocking == Some(request) {
+            self.blocking = None;
+        }
+        self.sent.remove(&request).unwrap_or_default()
+    }
+
+    /// Records that a request may have been applied.
+    pub(super) fn mark_uncertain(&mut self, sent: &Sent) {
+        for (partition, (epoch, offset)) in &sent.offsets {
+            let uncertain = self.uncertain.entry(partition.clone()).or_insert((*epoch, *offset));
+            *uncertain = (*uncertain).max((*epoch, *offset));
+        }
+        for id in self.covered_by(&sent.offsets) {
+            if let Some(pending) = self.all.get_mut(&id) {
+                pending.unknown = true;
+            }
+        }
+    }
+
+    /// Removes the commits of a request.
+    pub(super) fn take(&mut self, sent: &Sent) -> Vec<Pending> {
+        sent.commits.iter().filter_map(|id| self.remove(*id)).collect()
+    }
+
+    /// The commits with at least one offset that `offsets` covers.
+    fn covered_by(&self, offsets: &FencedOffsets) -> BTreeSet<CommitId> {
+        let index = offsets.iter().filter_map(|(partition, entry)| Some((self.index.get(partition)?, entry)));
+        index
+            .flat_map(|(index, (epoch, highest))| index.range((*epoch, 0, 0)..=(*epoch, *highest, CommitId::MAX)))
+            .map(|(_, _, id)| *id)
+            .collect()
+    }
+
+    /// Completes every commit that these stored offsets cover, even a waiting one: sending it again could fail although
+    /// its offsets are stored.
+    pub(super) fn confirm(&mut self, offsets: &FencedOffsets) {
+        self.uncertain.retain(|partition, uncertain| offsets.get(partition).is_none_or(|confirm| confirm < uncertain));
+        for id in self.covered_by(offsets) {
+            let waits = self.waiting.contains(&id);
+            let Some(mut pending) = self.remove(id) else { continue };
+            pending.offsets.retain(|entry| !covers(offsets, entry));
+            if pending.offsets.is_empty() {
+                pending.end(Ok(()));
+                continue;
+            }
+            pending.unknown = true;
+            self.put(id, pending);
+            if waits {
+                self.waiting.insert(id);
+            }
+        }
+    }
+
+    /// Handles a regression: the group has already committed `offset`. Lower offsets of the partition count as done.
+    /// With `reject`, the application's commits that contain one are removed and returned instead.
+    pub(super) fn supersede(
+        &mut self,
+        sent: &Sent,
+        partition: &TopicPartition,
+        offset: u64,
+        reject: bool,
+    ) -> Vec<Pending> {
+        let superseded = |entry: &(TopicPartition, AssignmentEpoch, u64)| entry.0 == *partition && entry.2 < offset;
+        let mut rejected = Vec::new();
+        for id in &sent.commits {
+            if !self.all.get(id).is_some_and(|pending| pending.offsets.iter().any(superseded)) {
+                continue;
+            }
+            let Some(mut pending) = self.remove(*id) else { continue };
+            if reject && !pending.automatic {
+                rejected.push(pending);
+                continue;
+            }
+            pending.offsets.retain(|entry| !superseded(entry));
+            if pending.offsets.is_empty() { pending.end(Ok(())) } else { self.put(*id, pending) }
+        }
+        rejected
+    }
+
+    /// Queues a request's commits again, except those that have timed out.
+    pub(super) fn requeue(&mut self, sent: &Sent) {
+        for id in &sent.commits {
+            let Some(pending) = self.all.get(id) else { continue };
+            if pending.responder.is_none() && !pending.automatic {
+                self.remove(*id);
+            } else {
+                self.waiting.insert(*id);
+            }
+        }
+    }
+
+    pub(super) fn next_deadline(&self) -> Option<Instant> {
+        self.deadlines.first().map(|(deadline, _)| *deadline)
+    }
+
+    pub(super) fn expire(&mut self, now: Instant) {
+        while let Some((_, id)) = self.deadlines.first().copied().filter(|(deadline, _)| *deadline <= now) {
+            self.deadlines.pop_first();
+            if self.waiting.contains(&id) {
+                if let Some(mut pending) = self.remove(id) {
+                    pending.expire();
+                }
+            } else if let Some(pending) = self.all.get_mut(&id) {
+                pending.unknown = true;
+                pending.expire();
+            }
+        }
+    }
+
+    /// Removes the waiting commits that contain a stale epoch.
+    pub(super) fn take_stale(&mut self, is_current: impl Fn(&TopicPartition, AssignmentEpoch) -> bool) -> Vec<Pending> {
+        let stale = |pending: &Pending| pending.offsets.iter().any(|(name, epoch, _)| !is_current(name, *epoch));
+        let over: Vec<_> = self.waiting.iter().filter(|id| stale(&self.all[id])).copied().collect();
+        over.into_iter().filter_map(|id| self.remove(id)).collect()
+    }
+
+    pub(super) fn take_all(&mut self) -> Vec<Pending> {
+        for pending in self.all.values_mut() {
+            pending.unknown |= is_in_flight(&self.sent, pending);
+        }
+        let all = std::mem::take(&mut self.all).into_values().collect();
+        *self = Self { last: self.last, requests: self.requests, ..Self::default() };
+        all
+    }
+}

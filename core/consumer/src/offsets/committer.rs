@@ -1,0 +1,372 @@
+//! Commits the offsets of one topic. One request is in flight at a time, and it merges all waiting commits.
+
+use std::sync::Arc;
+
+use cursus_wire::command::{BatchCommit, Commits};
+use cursus_wire::{BrokerError, Meaning, Member, Topic, reply::BatchCommitted};
+use futures_util::future::join_all;
+use tokio::{sync::oneshot, time::Instant};
+
+use super::commit_queue::{CommitQueue, Pending, Sent};
+use super::{client::GroupOffsets, handover::Handover};
+use crate::context::{Context, Scheduler};
+use crate::error::{Error, ErrorKind, Result};
+use crate::transport::{Precondition, RequestError, is_retryable};
+use crate::types::{OffsetMap, State, TopicPartition, listed};
+use crate::{backoff::Backoff, batch::FencedOffsets, delivery::Refetch, health::Operation, protocol::CommitOutcome};
+
+/// How many consecutive responses may confirm fewer offsets than were sent before the commits fail.
+const MAX_PARTIAL_RESPONSES: u32 = 5;
+
+pub(crate) enum Response {
+    Committed { request: u64, sender: (Member, u64), outcome: CommitOutcome },
+    Refreshed(FencedOffsets),
+    RetryDue,
+}
+
+/// A finding that concerns another component. A member is given with the generation at which it committed.
+pub(crate) enum Event {
+    Accepted((Member, u64)),
+    Failed((Member, u64), RequestError),
+    /// The coordinator disagrees about the assignment.
+    NotOwner((Member, u64)),
+    /// Like `NotOwner`, but it may concern only one partition of an incremental assignment.
+    OwnershipUnclear,
+    /// The committed offsets are outdated: call [`Committer::refresh`].
+    Outdated,
+    /// These partitions have skipped ahead to the group's committed offset.
+    Skipped(Refetch),
+}
+
+pub(crate) struct Committer {
+    cx: Arc<Context>,
+    scheduler: Scheduler<Response>,
+    topic: Topic,
+    queue: CommitQueue,
+    /// Fenced commits. They fail after the assignment has ended, so that the caller cannot poll another record of it.
+    fenced: Vec<Pending>,
+    backoff: Backoff,
+    is_backing_off: bool,
+    is_failing: bool,
+    partial_responses: u32,
+}
+
+impl Committer {
+    pub(crate) fn new(cx: Arc<Context>, topic: Topic, scheduler: Scheduler<Response>) -> Self {
+        let (queue, fenced, is_backing_off, is_failing, partial_responses) = Default::default();
+        Self {
+            backoff: cx.backoff(),
+            cx,
+            scheduler,
+            topic,
+            queue,
+            fenced,
+            is_backing_off,
+            is_failing,
+            partial_responses,
+        }
+    }
+
+    /// Queues a commit of the application. `is_all` means that it named no offsets.
+    pub(crate) fn commit(
+        &mut self,
+        offsets: FencedOffsets,
+        is_all: bool,
+        deadline: Option<Instant>,
+        responder: oneshot::Sender<Result<()>>,
+    ) {
+        match self.validate(offsets, is_all) {
+            Ok(offsets) if !offsets.is_empty() => self.queue.add(Pending::new(offsets, deadline, Some(responder))),
+            result => drop(responder.send(result.map(drop))),
+        }
+    }
+
+    /// Queues the stored offsets, replacing an automatic commit that is still waiting.
+    pub(crate) fn auto_commit(&mut self) {
+        self.queue.withdraw_automatic();
+        let mut offsets = self.cx.delivery.offsets.uncommitted(&self.topic);
+        offsets.retain(|partition, (epoch, offset)| self.queue.floor(partition, *epoch) < Some(*offset));
+        if !offsets.is_empty() {
+            self.queue.add_automatic(offsets);
+        }
+    }
+
+    /// Rejects stale offsets and regressions, and drops offsets that are already committed. A commit without explicit offsets
+    /// cannot regress: it waits for the higher pending offset instead.
+    fn validate(&self, mut offsets: FencedOffsets, is_all: bool) -> Result<FencedOffsets> {
+        let assignment = &self.cx.delivery.assignment;
+        self.cx.delivery.offsets.submit(&offsets)?;
+        for (partition, (epoch, offset)) in &mut offsets {
+            let floor = assignment.get(partition).and_then(|state| state.commit_floor());
+            let floor = floor.max(self.queue.floor(partition, *epoch));
+            let Some(floor) = floor.filter(|floor| *offset < *floor) else { continue };
+            if !is_all {
+                let message = format!(
+                    "{partition} is committed up to {floor}: cannot commit the lower offset {offset}. Nothing was changed"
+                );
+                return Err(Error::new(ErrorKind::OffsetRegression, message));
+            }
+            *offset = floor;
+        }
+        offsets.retain(|name, (_, offset)| assignment.get(name).and_then(|state| state.committed) < Some(*offset));
+        Ok(offsets)
+    }
+
+    /// Fails the fenced commits and sends the next request. Call it after the membership has handled this component's events.
+    /// `member` returns `None` while the member cannot commit.
+    pub(crate) fn flush(&mut self, member: impl FnOnce() -> Option<GroupOffsets>) {
+        for pending in self.fenced.drain(..) {
+            let stale: Vec<_> = pending.offsets().into_keys().collect();
+            let message = format!(
+                "nothing was committed: a rebalance ended the assignment of {}. Poll to continue",
+                listed(&stale)
+            );
+            pending.end_stale(Error::rebalancing(message, stale, Vec::new()));
+        }
+        if self.queue.is_empty() {
+            return self.clear_failure();
+        }
+        let Some(client) = (self.queue.is_ready() && !self.is_backing_off).then(member).flatten() else { return };
+        let Some((request, offsets)) = self.queue.next() else { return };
+        let GroupOffsets { protocol, coordinator, topic, group, member, generation, .. } = client;
+        let commits = Commits(offsets.iter().map(|(partition, (_, offset))| (partition.partition, *offset)).collect());
+        let batch = BatchCommit { topic, group, member: member.clone(), generation: Some(generation), commits };
+        let delivery = Arc::clone(&self.cx.delivery);
+        // The assignment may end while the request waits for a connection.
+        let precondition = Arc::new(Precondition::new(move || delivery.offsets.submit(&offsets).is_ok()));
+        self.scheduler.spawn(async move {
+            let mut outcome = protocol.commit(&coordinator, batch, &precondition).await;
+            outcome.may_be_stored |= precondition.is_in_flight();
+            Response::Committed { request, sender: (member, generation), outcome }
+        });
+    }
+
+    /// Fetches the committed offsets again. Failures are ignored, because heartbeats detect a lost coordinator.
+    pub(crate) fn refresh(&self, client: GroupOffsets) {
+        let partitions = self.cx.delivery.assignment.of_topic(&self.topic);
+        self.scheduler.spawn(async move {
+            let results = join_all(partitions.keys().map(|partition| client.fetch(partition.partition))).await;
+            let offsets = partitions.into_iter().zip(results);
+            Response::Refreshed(
+                offsets.filter_map(|((name, state), result)| Some((name, (state.epoch, result.ok()??)))).collect(),
+            )
+        });
+    }
+
+    pub(crate) fn on_response(
+        &mut self,
+        response: Response,
+        handover: &mut Handover,
+        is_incremental: bool,
+    ) -> Option<Event> {
+        let (sent, sender, outcome) = match response {
+            Response::Committed { request, sender, outcome } => (self.queue.finish(request), sender, outcome),
+            Response::Refreshed(offsets) => return Some(self.learn(offsets, handover)),
+            Response::RetryDue => {
+                self.is_backing_off = false;
+                return None;
+            }
+        };
+        if outcome.may_be_stored || is_uncertain(&outcome.result, &sent) {
+            self.queue.mark_uncertain(&sent);
+        }
+        match outcome.result {
+            Ok(reply) if reply.count < sent.offsets.len() => self.on_partial(&sent, reply.count),
+            Ok(_) => {
+                self.cx.health.status().commits += 1;
+                self.clear_failure();
+                self.backoff.reset();
+                self.partial_responses = 0;
+                for (partition, (epoch, offset)) in &sent.offsets {
+                    self.cx.delivery.offsets.set_committed(partition, *epoch, *offset);
+                    handover.note_committed(partition, *offset);
+                }
+                self.queue.confirm(&sent.offsets);
+                return Some(Event::Accepted(sender));
+            }
+            Err(RequestError::Withdrawn(_)) => self.requeue(&sent),
+            Err(RequestError::Broker(error)) if error.meaning() == Meaning::OffsetRegression => {
+                return Some(self.on_regression(&sent, &error, handover));
+            }
+            Err(RequestError::Broker(error)) if error.meaning() != Meaning::GroupNotFound => {
+                return self.on_rejection(&sent, sender, error, is_incremental);
+            }
+            // The membership decides whether the coordinator or the group is really gone.
+            Err(error) => {
+                self.retry_later(&sent);
+                return Some(Event::Failed(sender, error));
+            }
+        }
+        None
+    }
+
+    fn on_rejection(
+        &mut self,
+        sent: &Sent,
+        sender: (Member, u64),
+        error: BrokerError,
+        is_incremental: bool,
+    ) -> Option<Event> {
+        let (delivery, meaning) = (&self.cx.delivery, error.meaning());
+        let is_not_owner = meaning == Meaning::NotOwner;
+        // The next heartbeat shows which partition was lost, and the others are retried. During a revocation or a close, no
+        // heartbeat will.
+        let is_revoking = |partition| delivery.assignment.get(partition).is_some_and(|state| state.revoking);
+        let is_final =
+            !is_incremental || delivery.lifecycle.state() == State::Closing || sent.offsets.keys().any(is_revoking);
+        if is_not_owner && is_final || matches!(meaning, Meaning::GenerationMismatch { .. } | Meaning::MemberNotFound) {
+            self.fenced.extend(self.queue.take(sent));
+            return Some(if is_not_owner {
+                Event::NotOwner(sender)
+            } else {
+                Event::Failed(sender, RequestError::Broker(error))
+            });
+        }
+        self.report_failure(&error.to_string());
+        match meaning {
+            _ if is_not_owner || is_retryable(&meaning) => self.retry_later(sent),
+            Meaning::Unauthenticated => self.reject(sent, ErrorKind::Authentication, &error),
+            Meaning::Unauthorized => self.reject(sent, ErrorKind::Authorization, &error),
+            _ => self.reject(sent, ErrorKind::Broker, &error),
+        }
+        is_not_owner.then_some(Event::OwnershipUnclear)
+    }
+
+    fn reject(&mut self, sent: &Sent, kind: ErrorKind, error: &BrokerError) {
+        for pending in self.queue.take(sent) {
+            let message = format!("the broker rejected the commit of {}: {error}", listed(pending.offsets().keys()));
+            pending.end_rejected(Error::from_broker(kind, message, error.clone()));
+        }
+    }
+
+    /// The request stored nothing, because one offset is below the group's. That offset counts as committed unless the
+    /// application has seeked, and the others are retried.
+    fn on_regression(&mut self, sent: &Sent, error: &BrokerError, handover: &mut Handover) -> Event {
+        let cause = error.regression().and_then(|(number, current)| {
+            let (partition, (epoch, offset)) = sent.offsets.iter().find(|(name, _)| name.partition == number)?;
+            (*offset < current).then_some((partition, *epoch, current))
+        });
+        let Some((partition, epoch, current)) = cause else {
+            self.reject(sent, ErrorKind::OffsetRegression, error);
+            return Event::Outdated;
+        };
+        let has_seeked = self.cx.delivery.assignment.get(partition).is_some_and(|state| state.has_seeked);
+        let event = self.learn([(partition.clone(), (epoch, current))].into(), handover);
+        self.cx.health.status().overtaken_commits += u64::from(!has_seeked);
+        for pending in self.queue.supersede(sent, partition, current, has_seeked) {
+            let message = format!("{partition} is committed up to {current}: cannot commit a lower offset. {error}");
+            pending.end(Err(Error::from_broker(ErrorKind::OffsetRegression, message, error.clone())));
+        }
+        self.requeue(sent);
+        event
+    }
+
+    fn learn(&self, committed: FencedOffsets, handover: &mut Handover) -> Event {
+        let mut skipped = Refetch::new();
+        for (partition, (epoch, offset)) in committed {
+            handover.note_committed(&partition, offset);
+            if self.cx.delivery.offsets.learn_committed(&partition, epoch, offset) {
+                tracing::info!(target: "cursus_consumer::group", %partition, offset, "skipping ahead to the group's committed offset");
+                skipped.push((partition, epoch));
+            }
+        }
+        Event::Skipped(skipped)
+    }
+
+    /// The coordinator stored only some of the offsets, and does not say which.
+    fn on_partial(&mut self, sent: &Sent, count: usize) {
+        let reason = format!("the coordinator stored only {count} of {} offsets", sent.offsets.len());
+        self.report_failure(&reason);
+        self.partial_responses += 1;
+        if self.partial_responses < MAX_PARTIAL_RESPONSES {
+            return self.retry_later(sent);
+        }
+        self.partial_responses = 0;
+        for pending in self.queue.take(sent) {
+            let message =
+                format!("{reason} on every attempt: the outcome for {} is unknown", listed(pending.offsets().keys()));
+            pending.end(Err(Error::new(ErrorKind::CommitOutcomeUnknown, message)));
+        }
+    }
+
+    /// Commits are idempotent, so a retry is safe even if the request was applied.
+    fn retry_later(&mut self, sent: &Sent) {
+        self.requeue(sent);
+        if !std::mem::replace(&mut self.is_backing_off, true) {
+            self.scheduler.after(self.backoff.next(), Response::RetryDue);
+        }
+    }
+
+    fn requeue(&mut self, sent: &Sent) {
+        self.queue.requeue(sent);
+        self.fail_stale();
+    }
+
+    /// Fails the waiting commits whose assignment has ended.
+    pub(crate) fn fail_stale(&mut self) {
+        let offsets = &self.cx.delivery.offsets;
+        for pending in self.queue.take_stale(|partition, epoch| offsets.is_current(partition, epoch)) {
+            if let Err(error) = offsets.submit(&pending.offsets()) {
+                pending.end_stale(error);
+            }
+        }
+    }
+
+    /// Returns true if a request of the ended assignment is in flight. It no longer blocks new commits.
+    pub(crate) fn end_assignment(&mut self) -> bool {
+        self.fail_stale();
+        self.queue.unblock()
+    }
+
+    fn report_failure(&mut self, reason: &str) {
+        self.is_failing = true;
+        self.cx.health.failed(Operation::Commits(self.topic.clone()), reason);
+    }
+
+    fn clear_failure(&mut self) {
+        if std::mem::take(&mut self.is_failing) {
+            self.cx.health.recovered(&Operation::Commits(self.topic.clone()));
+        }
+    }
+
+    pub(crate) fn is_idle(&self) -> bool {
+        self.queue.is_empty()
+    }
+
+    pub(crate) fn is_pending(&self, partition: &TopicPartition) -> bool {
+        self.queue.is_pending(partition)
+    }
+
+    pub(crate) fn next_deadline(&self) -> Option<Instant> {
+        self.queue.next_deadline()
+    }
+
+    pub(crate) fn expire(&mut self, now: Instant) {
+        self.queue.expire(now);
+    }
+
+    /// Fails all commits. Returns their highest offsets.
+    pub(crate) fn abandon(&mut self) -> OffsetMap {
+        let mut highest = OffsetMap::new();
+        for mut pending in self.queue.take_all() {
+            for (partition, (_, offset)) in pending.offsets() {
+                highest.entry(partition).and_modify(|known| *known = offset.max(*known)).or_insert(offset);
+            }
+            match self.cx.delivery.lifecycle.fatal() {
+                Some(error) => pending.end_failed(error),
+                None => pending.expire(),
+            }
+        }
+        highest
+    }
+}
+
+/// Whether a request that did not fully succeed may still have stored offsets.
+fn is_uncertain(result: &Result<BatchCommitted, RequestError>, sent: &Sent) -> bool {
+    match result {
+        Ok(reply) => reply.count < sent.offsets.len(),
+        Err(RequestError::Withdrawn(_) | RequestError::Unsent(_)) => false,
+        Err(RequestError::Broker(error)) => error.is_undecided(),
+        Err(_) => true,
+    }
+}

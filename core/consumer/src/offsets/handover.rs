@@ -1,0 +1,113 @@
+//! The offsets that pass from one assignment of a topic to the next.
+
+use std::collections::BTreeMap;
+
+use super::reset::{OffsetResolver, Starts};
+use super::start::StartLookup;
+use crate::types::{OffsetMap, TopicPartition};
+
+#[derive(Default)]
+pub(crate) struct Handover {
+    /// Offsets that were processed under an ended assignment. They are committed if the partition is assigned again.
+    carried: OffsetMap,
+    /// The group no longer exists, so the offsets of the assignment that is ending must not be carried either.
+    is_group_gone: bool,
+    /// The last committed offsets seen, which reveal a lagging coordinator.
+    known: OffsetMap,
+    /// The offsets given with a manual assignment.
+    chosen: BTreeMap<u32, u64>,
+}
+
+impl Handover {
+    pub(crate) fn is_carrying(&self) -> bool {
+        !self.carried.is_empty()
+    }
+
+    pub(crate) fn carry(&mut self, processed: BTreeMap<TopicPartition, u64>) {
+        self.carried.extend(processed);
+    }
+
+    pub(crate) fn set_carried(&mut self, partition: TopicPartition, processed: Option<u64>) {
+        match processed {
+            Some(offset) => self.carried.insert(partition, offset),
+            None => self.carried.remove(&partition),
+        };
+    }
+
+    pub(crate) fn choose(&mut self, chosen: &BTreeMap<TopicPartition, Option<u64>>) {
+        self.chosen = chosen.iter().filter_map(|(name, offset)| Some((name.partition, (*offset)?))).collect();
+    }
+
+    pub(crate) fn lookup(&self, resolver: OffsetResolver, partitions: Vec<u32>) -> StartLookup {
+        let (carried, known, chosen) = (self.carried.clone(), self.known.clone(), self.chosen.clone());
+        StartLookup { resolver, partitions, carried, known, chosen }
+    }
+
+    /// Records the result of a lookup. Returns the carried offsets of the partitions that were not assigned again.
+    pub(crate) fn complete(&mut self, starts: &Starts) -> OffsetMap {
+        let mut carried = self.take_carried();
+        carried.retain(|partition, _| !starts.contains_key(partition));
+        for (partition, start) in starts {
+            match start.committed {
+                Some(committed) => self.known.insert(partition.clone(), committed),
+                None => self.known.remove(partition),
+            };
+        }
+        carried
+    }
+
+    /// Takes the carried offsets that are not known to be committed.
+    pub(crate) fn take_carried(&mut self) -> BTreeMap<TopicPartition, u64> {
+        let known = &self.known;
+        let mut carried = std::mem::take(&mut self.carried);
+        carried.retain(|partition, offset| known.get(partition).is_none_or(|known| known < offset));
+        carried
+    }
+
+    pub(crate) fn note_committed(&mut self, partition: &TopicPartition, offset: u64) {
+        let known = self.known.entry(partition.clone()).or_insert(offset);
+        *known = (*known).max(offset);
+    }
+
+    /// Discards all offsets, because the group no longer exists.
+    pub(crate) fn forget(&mut self) {
+        self.known.clear();
+        self.carried.clear();
+        self.is_group_gone = true;
+    }
+
+    /// The membership has ended. Discards its offsets if the next one may be in a new group, whose log they would skip.
+    pub(crate) fn end_membership(&mut self, may_be_recreated: bool) {
+        if self.is_group_gone || may_be_recreated {
+            self.forget();
+            self.is_group_gone = false;
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use cursus_wire::Topic;
+
+    use super::*;
+
+    #[test]
+    fn processed_offsets_are_carried_until_they_are_committed() {
+        let [a, b, c] = [0, 1, 2].map(|number| TopicPartition::new(Topic::new("t").unwrap(), number));
+        let mut handover = Handover::default();
+        handover.carry([(&a, 5), (&b, 5), (&c, 5)].map(|(name, offset)| (name.clone(), offset)).into());
+        handover.set_carried(b, None);
+        handover.set_carried(c.clone(), Some(7));
+        handover.note_committed(&a, 5);
+        handover.note_committed(&a, 3);
+        handover.note_committed(&c, 6);
+        assert!(handover.is_carrying());
+        assert_eq!(handover.take_carried(), [(c.clone(), 7)].into());
+        assert!(!handover.is_carrying());
+        handover.carry([(a.clone(), 4), (c, 8)].into());
+        handover.forget();
+        assert!(!handover.is_carrying(), "the group is gone");
+        handover.carry([(a.clone(), 4)].into());
+        assert_eq!(handover.take_carried(), [(a, 4)].into(), "its committed offsets are forgotten too");
+    }
+}

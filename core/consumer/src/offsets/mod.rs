@@ -1,0 +1,14 @@
+//! Owns the commit queue and the offsets that outlive an assignment. Also looks up start offsets and answers offset queries.
+
+mod client;
+mod commit_queue;
+pub(crate) mod committer;
+mod handover;
+mod query;
+mod reset;
+mod start;
+
+pub(crate) use client::{GroupOffsets, is_fencing};
+pub(crate) use handover::Handover;
+pub(crate) use query::{Position, QueryClient};
+pub(crate) use reset::{OffsetResolver, ResetError, Starts};

@@ -1,0 +1,177 @@
+//! The application's queries about one topic: committed offsets, watermarks, lag and the group's description.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Range;
+use std::sync::Arc;
+
+use cursus_wire::command::{FetchOffset, GroupStatus, Isolation};
+use cursus_wire::{BrokerError, Group, Meaning, reply as wire};
+use futures_util::future::try_join_all;
+use tokio::time::{Duration, Instant, sleep};
+
+use crate::error::{Error, ErrorKind, Result};
+use crate::metadata::LogClient;
+use crate::transport::{Coordinator, RequestError, is_retryable};
+use crate::types::{GroupDescription, GroupMember, LogBounds, PartitionDescription, TopicPartition};
+use crate::{address::Address, context::Context, health::Operation};
+
+/// A position, and whether records after it are already buffered.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct Position {
+    pub(crate) offset: u64,
+    pub(crate) more: bool,
+}
+
+pub(crate) struct QueryClient {
+    pub(crate) cx: Arc<Context>,
+    pub(crate) coordinator: Arc<Coordinator>,
+    pub(crate) group: Group,
+    pub(crate) logs: LogClient,
+    /// The consumer is not a member. For a member, "group not found" means that the coordinator is recovering.
+    pub(crate) may_be_missing: bool,
+}
+
+impl QueryClient {
+    /// Retries a query until it succeeds or fails permanently. `subject` names it in the error.
+    pub(crate) async fn retry<T, F>(&self, subject: &str, attempt: impl Fn() -> F) -> Result<T>
+    where
+        F: Future<Output = Result<T, RequestError>>,
+    {
+        let (health, mut backoff, mut missing_since) = (&self.cx.health, self.cx.backoff(), None);
+        loop {
+            let error = match attempt().await.inspect(|_| health.recovered(&Operation::Query)) {
+                Ok(value) => return Ok(value),
+                Err(error) => error,
+            };
+            match &error {
+                RequestError::Broker(_) | RequestError::Corrupt(_) => {
+                    health.failed(Operation::Query, &error.to_string());
+                }
+                _ => health.unreachable(Operation::Query, &error.to_string()),
+            }
+            if let Some(cause) = self.permanent(error, &mut missing_since).await {
+                let message = format!("cannot get {subject} of topic {}: {cause}", self.logs.topic);
+                return Err(Error::from_broker(ErrorKind::Broker, message, cause));
+            }
+            sleep(backoff.next()).await;
+        }
+    }
+
+    /// Returns the broker's error if a retry cannot help. A restarted broker briefly reports topics and groups as missing.
+    async fn permanent(&self, error: RequestError, missing_since: &mut Option<Instant>) -> Option<BrokerError> {
+        let since = missing_since.take();
+        let RequestError::Broker(error) = error else { return None };
+        let meaning = error.meaning();
+        if meaning != Meaning::TopicNotFound {
+            return (!is_retryable(&meaning) && meaning != Meaning::GroupNotFound).then_some(error);
+        }
+        // The metadata request confirms it with every reachable broker.
+        let confirmed = self.logs.metadata().await.err().filter(|failure| failure.error.means(&meaning))?;
+        let since = *missing_since.insert(self.cx.health.since_last_disconnect(since.unwrap_or_else(Instant::now)));
+        let timeout = Duration::from_millis(self.cx.settings.topic_missing_timeout_ms());
+        (confirmed.requested.saturating_duration_since(since) >= timeout).then_some(error)
+    }
+
+    pub(crate) async fn committed(&self, partition: u32) -> Result<Option<u64>, RequestError> {
+        let (topic, group) = (self.logs.topic.clone(), self.group.clone());
+        let request = FetchOffset { topic, partition, group, member: None, generation: None };
+        match self.coordinator.call(&request).await {
+            // The wire version may be unknown until this response has arrived.
+            Ok(reply) => Ok(self.logs.negotiator.protocol().committed(reply)),
+            Err(error) if self.may_be_missing && error.means(&Meaning::GroupNotFound) => Ok(None),
+            Err(error) => Err(error),
+        }
+    }
+
+    pub(crate) async fn partitions(&self) -> Result<Vec<TopicPartition>, RequestError> {
+        Ok((0..self.logs.metadata().await?.leaders.len() as u32).map(|number| self.partition(number)).collect())
+    }
+
+    pub(crate) async fn bounds(
+        &self,
+        partitions: &BTreeSet<TopicPartition>,
+    ) -> Result<BTreeMap<TopicPartition, LogBounds>, RequestError> {
+        let numbers = partitions.iter().map(|partition| partition.partition).collect();
+        let mut logs = self.logs.watermarks(&numbers).await?;
+        let bounds = |partition: &TopicPartition| {
+            let log = logs.remove(&partition.partition)?;
+            let (begin, end) = (log.bounds.earliest, self.logs.end(&log.bounds));
+            Some((partition.clone(), LogBounds { begin, end }))
+        };
+        Ok(partitions.iter().filter_map(bounds).collect())
+    }
+
+    /// Lag is 0 if only control records or aborted records remain, because `read_committed` never reaches those
+    /// offsets.
+    pub(crate) async fn lag(
+        &self,
+        positions: &BTreeMap<TopicPartition, Position>,
+    ) -> Result<BTreeMap<TopicPartition, u64>, RequestError> {
+        // Lag counts up to the high watermark, which saves the request for each partition's last stable offset.
+        let raw = LogClient { isolation: Isolation::ReadUncommitted, ..self.logs.clone() };
+        let logs = raw.watermarks(&positions.keys().map(|partition| partition.partition).collect()).await?;
+        let mut lags = BTreeMap::new();
+        let mut to_probe: BTreeMap<&Address, BTreeMap<u32, Range<u64>>> = BTreeMap::new();
+        for (name, position) in positions {
+            let Some(log) = logs.get(&name.partition) else { continue };
+            if position.offset > log.bounds.log_end {
+                // Nothing is delivered until the log reaches the position, so a lag of 0 would hide the problem.
+                lags.insert(name.clone(), position.offset - log.bounds.log_end);
+                continue;
+            }
+            // Records that retention has deleted do not count.
+            let from = position.offset.max(log.bounds.earliest);
+            let lag = self.logs.end(&log.bounds).saturating_sub(from);
+            if lag > 0 && !position.more {
+                to_probe.entry(&log.leader).or_default().insert(name.partition, from..from + lag);
+            }
+            lags.insert(name.clone(), lag);
+        }
+        let protocol = self.logs.negotiator.protocol();
+        let probes =
+            to_probe.iter().map(|(leader, ranges)| protocol.without_visible_records(self.logs.prober(leader), ranges));
+        for partition in try_join_all(probes).await?.into_iter().flatten() {
+            lags.insert(self.partition(partition), 0);
+        }
+        Ok(lags)
+    }
+
+    pub(crate) async fn describe(&self) -> Result<GroupDescription, RequestError> {
+        let status = match self.coordinator.call(&GroupStatus { group: self.group.clone() }).await {
+            // A group that was never joined has no members and no offsets.
+            Err(error) if self.may_be_missing && error.means(&Meaning::GroupNotFound) => {
+                wire::GroupStatus::new(&self.group, &self.logs.topic, "Dead", 0, 0, Vec::new())
+            }
+            result => result?,
+        };
+        let names = self.partitions().await?;
+        let committed = try_join_all(names.iter().map(|name| self.committed(name.partition))).await?;
+        let positions = committed.iter().map(|offset| Position { offset: offset.unwrap_or(0), more: false });
+        let positions = names.iter().cloned().zip(positions).collect();
+        let lags = self.lag(&positions).await?;
+        let owner = |partition: u32| {
+            let owns = status.members.iter().find(|member| member.assignments.contains(&partition))?;
+            Some(owns.member_id.clone())
+        };
+        let partitions = names.into_iter().zip(committed).map(|(name, committed)| {
+            let (member, lag) = (owner(name.partition), lags.get(&name).copied());
+            (name, PartitionDescription { member, committed, lag })
+        });
+        let member = |member: &cursus_wire::reply::MemberStatus| GroupMember {
+            member: member.member_id.clone(),
+            partitions: member.assignments.iter().map(|partition| self.partition(*partition)).collect(),
+        };
+        Ok(GroupDescription {
+            group: self.group.to_string(),
+            topic: status.topic_name.clone(),
+            state: status.state.clone(),
+            generation: status.generation,
+            members: status.members.iter().map(member).collect(),
+            partitions: partitions.collect(),
+        })
+    }
+
+    fn partition(&self, partition: u32) -> TopicPartition {
+        TopicPartition::new(self.logs.topic.clone(), partition)
+    }
+}

@@ -1,0 +1,221 @@
+//! Offset reset: chooses a position if none is committed, or if the current one is out of range.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use cursus_wire::Meaning;
+use futures_util::future::{join_all, try_join_all};
+use futures_util::{StreamExt, stream::FuturesUnordered};
+use tokio::time::{Duration, timeout};
+
+use super::client::{GroupOffsets, is_fencing};
+use crate::error::{Error, ErrorKind};
+use crate::metadata::{LogClient, Watermarks};
+use crate::settings::{Reset, Spelling};
+use crate::{delivery::Start, protocol::Prober, transport::RequestError, types::TopicPartition};
+
+pub(crate) type Starts = BTreeMap<TopicPartition, Start>;
+
+/// The number of offset requests in flight.
+pub(super) const CONCURRENCY: usize = 256;
+
+/// How long a slow leader may delay the start of the other leaders' partitions.
+const LEADER_TIMEOUT: Duration = Duration::from_secs(3);
+
+/// How long to wait for the earliest offset. After that the fetch starts at 0, and an out-of-range error corrects it.
+const EARLIEST_TIMEOUT: Duration = Duration::from_secs(1);
+
+/// Why no offset could be chosen.
+#[derive(Debug)]
+pub(crate) enum ResetError {
+    /// A request failed, and may be retried.
+    Request(RequestError),
+    Fatal(Error),
+}
+
+impl From<RequestError> for ResetError {
+    fn from(error: RequestError) -> Self {
+        Self::Request(error)
+    }
+}
+
+/// Runs steps concurrently. A fencing error cancels the others immediately, so that no further commit is sent.
+pub(super) async fn all_of<T>(
+    steps: impl Iterator<Item = impl Future<Output = Result<T, ResetError>>>,
+) -> Result<Vec<T>, ResetError> {
+    let mut steps: FuturesUnordered<_> = steps.collect();
+    let (mut all, mut failed) = (Vec::new(), None);
+    while let Some(result) = steps.next().await {
+        match result {
+            Ok(one) => all.push(one),
+            Err(ResetError::Request(error)) if is_fencing(&error) => return Err(error.into()),
+            Err(other) => failed = failed.or(Some(other)),
+        }
+    }
+    failed.map_or(Ok(all), Err)
+}
+
+/// Applies `auto_offset_reset`.
+#[derive(Clone)]
+pub(crate) struct OffsetResolver {
+    pub(crate) reset: Reset,
+    pub(crate) spelling: Spelling,
+    pub(crate) logs: LogClient,
+    /// `None` for a manual assignment.
+    pub(crate) offsets: Option<GroupOffsets>,
+}
+
+impl OffsetResolver {
+    /// Chooses the start of partitions without a committed offset. Also returns those whose leader is unavailable.
+    pub(crate) async fn initial(&self, partitions: &BTreeSet<u32>) -> Result<(Starts, BTreeSet<u32>), ResetError> {
+        if partitions.is_empty() {
+            return Ok(<_>::default());
+        }
+        if self.reset == Reset::Earliest {
+            return Ok((self.earliest(partitions, None).await, BTreeSet::new()));
+        }
+        let metadata = self.logs.metadata().await.map_err(RequestError::from)?;
+        let mut by_leader: BTreeMap<_, BTreeSet<u32>> = BTreeMap::new();
+        for partition in partitions {
+            let leader = metadata.leaders.get(*partition as usize).and_then(Option::as_ref);
+            by_leader.entry(leader).or_default().insert(*partition);
+        }
+        let mut unresolved = by_leader.remove(&None).unwrap_or_default();
+        let requests = by_leader.into_values().map(|wanted| async {
+            let response = timeout(LEADER_TIMEOUT, self.logs.verified(&metadata, &wanted)).await;
+            (wanted, response.unwrap_or_default())
+        });
+        let mut logs = Vec::new();
+        for (wanted, (found, problem)) in join_all(requests).await {
+            match problem {
+                None | Some(RequestError::Unsent(_) | RequestError::Lost(_)) => {}
+                Some(error) => return Err(error.into()),
+            }
+            unresolved.extend(wanted.into_iter().filter(|partition| !found.contains_key(partition)));
+            logs.push(found);
+        }
+        let missed = self.missed_commits(&logs).await?;
+        let (mut starts, all) = (Starts::new(), logs.into_iter().flatten().collect::<Vec<_>>());
+        for chunk in all.chunks(CONCURRENCY) {
+            let resolved =
+                chunk.iter().map(|(partition, log)| self.initial_one(*partition, log, missed.contains(partition)));
+            starts.extend(all_of(resolved).await?);
+        }
+        Ok((starts, unresolved))
+    }
+
+    /// Starts partitions at their earliest retained offset, or at 0 if their leader does not report it in time.
+    pub(crate) async fn earliest(&self, partitions: &BTreeSet<u32>, committed: Option<u64>) -> Starts {
+        if partitions.is_empty() {
+            return Starts::new();
+        }
+        let reported = async { Some(self.logs.unverified(&self.logs.metadata().await.ok()?, partitions).await.0) };
+        let logs = timeout(EARLIEST_TIMEOUT, reported).await.ok().flatten().unwrap_or_default();
+        let earliest = |partition: &u32| logs.get(partition).map_or(0, |log| log.bounds.earliest);
+        partitions.iter().map(|partition| self.start(*partition, earliest(partition), committed)).collect()
+    }
+
+    /// Returns the partitions that have a committed offset although the coordinator reported none. Each map has one leader.
+    async fn missed_commits(&self, logs: &[BTreeMap<u32, Watermarks>]) -> Result<BTreeSet<u32>, RequestError> {
+        let Some(offsets) = &self.offsets else { return Ok(BTreeSet::new()) };
+        offsets.protocol.commits_visible().await;
+        let probes = logs.iter().filter_map(|logs| {
+            let prober = Prober { group: &offsets.group, ..self.logs.prober(&logs.values().next()?.leader) };
+            let ends = logs.iter().map(|(partition, log)| (*partition, self.logs.end(&log.bounds)));
+            let ends: BTreeMap<_, _> = ends.filter(|(_, end)| *end > 0).collect();
+            (!ends.is_empty()).then(|| offsets.protocol.missed_commits(prober, ends))
+        });
+        Ok(try_join_all(probes).await?.into_iter().flatten().collect())
+    }
+
+    /// Resolves the start of a partition that had only a placeholder when it was assigned.
+    pub(crate) async fn resolve(&self, partition: u32) -> Result<Start, ResetError> {
+        if let Some(offsets) = &self.offsets
+            && let Some(committed) = offsets.fetch(partition).await?
+        {
+            return Ok(Start { position: committed, committed: Some(committed) });
+        }
+        let (starts, _) = self.initial(&BTreeSet::from([partition])).await?;
+        let none =
+            || RequestError::Unsent(format!("no broker leads {}-{partition}, or it is recovering", self.logs.topic));
+        Ok(starts.into_values().next().ok_or_else(none)?)
+    }
+
+    async fn initial_one(
+        &self,
+        partition: u32,
+        log: &Watermarks,
+        has_missed_commit: bool,
+    ) -> Result<(TopicPartition, Start), ResetError> {
+        let end = self.logs.end(&log.bounds);
+        // In an empty log, "never committed" and "committed 0" are the same position.
+        if let Some(offsets) = self.offsets.as_ref().filter(|_| has_missed_commit || end == 0) {
+            // With `latest`, committing 0 keeps the next owner from skipping the records written until then.
+            let committed = match self.reset {
+                Reset::Latest => Some(self.pin(offsets, partition, 0).await?).filter(|offset| *offset > 0),
+                _ => offsets.fetch(partition).await?,
+            };
+            return Ok(self.start(partition, committed.unwrap_or(log.bounds.earliest), committed));
+        }
+        match self.reset {
+            Reset::Error => Err(ResetError::Fatal(Error::new(
+                ErrorKind::OffsetGap,
+                format!(
+                    "nothing is committed for {}-{partition}, and {} is error: commit a start offset, or set it to earliest or latest",
+                    self.logs.topic,
+                    self.spelling.spell("auto_offset_reset")
+                ),
+            ))),
+            _ => {
+                let committed = match &self.offsets {
+                    Some(offsets) => Some(self.pin(offsets, partition, end).await?),
+                    None => None,
+                };
+                Ok(self.start(partition, committed.unwrap_or(end), committed.filter(|offset| *offset > 0)))
+            }
+        }
+    }
+
+    /// Commits a `latest` start before fetching, so that the next owner cannot skip records written from now on.
+    /// Returns the group's committed offset.
+    async fn pin(&self, offsets: &GroupOffsets, partition: u32, offset: u64) -> Result<u64, RequestError> {
+        match offsets.commit(partition, offset).await {
+            Ok(()) => Ok(offset),
+            // Another member committed first.
+            Err(RequestError::Broker(error)) if error.meaning() == Meaning::OffsetRegression => {
+                Ok(offsets.fetch(partition).await?.unwrap_or(0))
+            }
+            Err(error) => Err(error),
+        }
+    }
+
+    /// Chooses a new position for one that is out of range.
+    pub(crate) async fn out_of_range(&self, partition: u32, position: u64) -> Result<u64, ResetError> {
+        let logs = self.logs.watermarks(&BTreeSet::from([partition])).await?;
+        let name = TopicPartition::new(self.logs.topic.clone(), partition);
+        let log = logs.get(&partition).ok_or_else(|| RequestError::Unsent(format!("no broker knows {name}")))?;
+        let (earliest, end) = (log.bounds.earliest, self.logs.end(&log.bounds));
+        if (earliest..=end).contains(&position) {
+            return Ok(position);
+        }
+        match (self.reset, &self.offsets) {
+            (Reset::Error, _) => Err(ResetError::Fatal(Error::new(
+                ErrorKind::OffsetGap,
+                format!(
+                    "{name} can't be read from {position}: the broker keeps {earliest} to {end}, and {} is error",
+                    self.spelling.spell("auto_offset_reset")
+                ),
+            ))),
+            (Reset::Earliest, _) => Ok(earliest),
+            (Reset::Latest, None) => Ok(end),
+            (Reset::Latest, Some(offsets)) => {
+                let committed = self.pin(offsets, partition, end).await?;
+                // A commit beyond the end refers to a deleted log. It cannot be undone, and must not hide new records.
+                Ok(if committed > end { end } else { committed.max(earliest) })
+            }
+        }
+    }
+
+    pub(crate) fn start(&self, partition: u32, position: u64, committed: Option<u64>) -> (TopicPartition, Start) {
+        (TopicPartition::new(self.logs.topic.clone(), partition), Start { position, committed })
+    }
+}

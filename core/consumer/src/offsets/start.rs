@@ -1,0 +1,110 @@
+//! Resolves the start offsets of an assignment: the committed offsets, or else the result of `auto_offset_reset`.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use futures_util::future::try_join_all;
+
+use super::client::{GroupOffsets, is_fencing};
+use super::reset::{CONCURRENCY, OffsetResolver, ResetError, Starts, all_of};
+use crate::transport::{RequestError, is_retryable};
+use crate::{delivery::Start, types::TopicPartition};
+
+/// The lookup of start offsets for a new assignment.
+pub(crate) struct StartLookup {
+    pub(super) resolver: OffsetResolver,
+    pub(super) partitions: Vec<u32>,
+    /// Offsets that were processed but not committed under the previous assignment.
+    pub(super) carried: BTreeMap<TopicPartition, u64>,
+    /// The last committed offsets that this consumer has seen.
+    pub(super) known: BTreeMap<TopicPartition, u64>,
+    /// The offsets given with a manual assignment.
+    pub(super) chosen: BTreeMap<u32, u64>,
+}
+
+impl StartLookup {
+    /// Returns every partition's start, and the partitions for which that is only a placeholder.
+    pub(crate) async fn run(self) -> Result<(Starts, BTreeSet<u32>), ResetError> {
+        let mut starts = Starts::new();
+        let (mut uncommitted, mut reserved) = (BTreeSet::new(), BTreeSet::new());
+        let topic = &self.resolver.logs.topic;
+        let mut place = |partition: u32, position: Option<u64>, committed| match position {
+            Some(position) => {
+                starts.insert(TopicPartition::new(topic.clone(), partition), Start { position, committed });
+            }
+            None => drop(uncommitted.insert(partition)),
+        };
+        match &self.resolver.offsets {
+            Some(offsets) => {
+                if self.partitions.is_empty() {
+                    let checked = offsets.protocol.check_empty_assignment(&offsets.coordinator, &offsets.group);
+                    checked.await?.map_err(ResetError::Fatal)?;
+                }
+                let carried = self.commit_carried(offsets).await?;
+                for chunk in self.partitions.chunks(CONCURRENCY) {
+                    let requests = chunk.iter().map(|partition| async {
+                        match self.committed(offsets, *partition, &carried).await {
+                            Err(RequestError::Broker(error)) if error.is_unstable_offset() => Ok(Err(error)),
+                            result => result.map(Ok),
+                        }
+                    });
+                    for (partition, committed) in chunk.iter().zip(try_join_all(requests).await?) {
+                        match committed {
+                            Ok(committed) => place(*partition, committed, committed),
+                            Err(_unstable) => drop(reserved.insert(*partition)),
+                        }
+                    }
+                }
+            }
+            None => self.partitions.iter().for_each(|partition| {
+                place(*partition, self.chosen.get(partition).copied(), None);
+            }),
+        }
+        // A committed 0 stands for the beginning of the log, even after retention has moved that.
+        let zero =
+            starts.iter().filter(|(_, start)| start.committed == Some(0)).map(|(name, _)| name.partition).collect();
+        starts.extend(self.resolver.earliest(&zero, Some(0)).await);
+        let (resolved, mut unresolved) = self.resolver.initial(&uncommitted).await?;
+        starts.extend(resolved);
+        unresolved.append(&mut reserved);
+        // These wait for a leader or for a transaction, without delaying the other partitions.
+        starts.extend(unresolved.iter().map(|partition| self.resolver.start(*partition, 0, None)));
+        Ok((starts, unresolved))
+    }
+
+    /// Fetches a committed offset. Retries once if it is lower than one already seen, because the coordinator may lag.
+    async fn committed(
+        &self,
+        offsets: &GroupOffsets,
+        partition: u32,
+        carried: &BTreeMap<TopicPartition, u64>,
+    ) -> Result<Option<u64>, RequestError> {
+        let name = TopicPartition::new(offsets.topic.clone(), partition);
+        let known = [carried, &self.known].into_iter().filter_map(|known| known.get(&name).copied()).max();
+        let offset = offsets.fetch(partition).await?;
+        if offset.unwrap_or(0) >= known.unwrap_or(0) {
+            return Ok(offset);
+        }
+        // The second response is accepted even if it is lower: the broker may have lost its data.
+        offsets.protocol.commits_visible().await;
+        offsets.fetch(partition).await
+    }
+
+    /// Commits the carried offsets of partitions that were assigned again. Each has its own request: another member may
+    /// have committed further, which would fail a whole batch.
+    async fn commit_carried(&self, offsets: &GroupOffsets) -> Result<BTreeMap<TopicPartition, u64>, ResetError> {
+        let ours = self.carried.iter().filter(|(partition, _)| self.partitions.contains(&partition.partition));
+        let commits = ours.map(|(partition, offset)| async move {
+            match offsets.commit(partition.partition, *offset).await {
+                Ok(()) => Ok(Some((partition.clone(), *offset))),
+               Err(error) if is_fencing(&error) => Err(error.into()),
+                Err(RequestError::Broker(error)) if error.is_unstable_offset() || !is_retryable(&error.meaning()) => {
+                    // At worst, the records are delivered again.
+                    tracing::debug!(target: "cursus_consumer::group", %partition, offset, %error, "could not commit an offset from before the rebalance");
+                    Ok(None)
+                }
+                Err(error) => Err(error.into()),
+            }
+        });
+        Ok(all_of(commits).await?.into_iter().flatten().collect())
+    }
+}

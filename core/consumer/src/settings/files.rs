@@ -1,0 +1,77 @@
+//! Reads the token and PEM files that settings refer to.
+
+use std::{fs::File, io::Read, path::Path};
+
+use cursus_wire::name::Secret;
+use zeroize::Zeroizing;
+
+use super::Settings;
+use crate::error::{Error, ErrorKind, Result};
+
+const MAX_TOKEN_FILE: u64 = 8 << 10;
+
+/// The error for an unusable file.
+pub(super) fn file_error(settings: &Settings, name: &'static str, path: &str, reason: &str) -> Error {
+    Error::new(ErrorKind::InvalidSetting, format!("{}{path} can't be used: {reason}", settings.spelled(name)))
+}
+
+pub(crate) fn incomplete_credentials(settings: &Settings) -> Error {
+    let (principal, token, file) =
+        (settings.spelled("principal"), settings.spelled("auth_token"), settings.spelled("auth_token_file"));
+    let message =
+        format!("incomplete or conflicting credentials: set {principal} and exactly one of {token} and {file}");
+    Error::new(ErrorKind::InvalidSetting, message)
+}
+
+/// Reads a token file, ignoring surrounding whitespace.
+pub(crate) fn read_token(settings: &Settings, path: &str) -> Result<Secret> {
+    // The path may be a token given by mistake, so messages show only a directory that exists.
+    let folder = Path::new(path).ancestors().skip(1).find(|folder| folder.is_dir()).unwrap_or(Path::new("/"));
+    let file_error = |reason: &str| file_error(settings, "auth_token_file", &format!(" in {folder:?}"), reason);
+    let contents = read(path, MAX_TOKEN_FILE).map_err(|reason| file_error(&reason))?;
+    let text = std::str::from_utf8(&contents).map_err(|_| file_error("it isn't text"))?;
+    Secret::new("the token in it", text.trim()).map_err(|problem| file_error(&problem.to_string()))
+}
+
+/// The contents of a file, wiped on drop because they may be secret.
+pub(super) type Contents = Zeroizing<Vec<u8>>;
+
+/// Reads a regular file of at most `limit` bytes.
+pub(super) fn read(path: &str, limit: u64) -> Result<Contents, String> {
+    // Opening a named pipe would block indefinitely.
+    let metadata = std::fs::metadata(path).map_err(|error| error.to_string())?;
+    if !metadata.is_file() {
+        return Err("it is not a regular file".to_owned());
+    }
+    let mut contents = Contents::new(Vec::with_capacity(metadata.len().min(limit) as usize + 1));
+    File::open(path)
+        .and_then(|file| file.take(limit + 1).read_to_end(&mut contents))
+        .map_err(|error| error.to_string())?;
+    if contents.len() as u64 > limit {
+        return Err(format!("it has more than {limit} bytes"));
+    }
+    if contents.starts_with(b"\xff\xfe") || contents.starts_with(b"\xfe\xff") {
+        return Err("it is encoded as UTF-16: save it as UTF-8".to_owned());
+    }
+    Ok(normalize_lines(&contents))
+}
+
+/// Removes byte order marks and the whitespace around each line, and separates PEM blocks that were concatenated without a
+/// line end. The PEM parser silently skips a block whose marker does not start its line.
+fn normalize_lines(mut text: &[u8]) -> Contents {
+    // The buffers never grow, which would leave copies of a secret in freed memory.
+    let mut separated = Contents::new(Vec::with_capacity(2 * text.len()));
+    while let Some((byte, rest)) = text.split_first() {
+        if let Some(rest) = text.strip_prefix("\u{feff}".as_bytes()) {
+            text = rest;
+            continue;
+        }
+        if text.starts_with(b"-----BEGIN ") && separated.ends_with(b"-----") {
+            separated.push(b'\n');
+        }
+        separated.push(*byte);
+        text = rest;
+    }
+    let lines: Vec<_> = separated.split(|byte| b"\r\n".contains(byte)).map(<[u8]>::trim_ascii).collect();
+    Contents::new(lines.join(&b'\n'))
+}

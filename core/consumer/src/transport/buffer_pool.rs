@@ -1,0 +1,188 @@
+//! Reuses the buffers of large frames. Fresh memory causes a page fault per page, which costs as much as reading the
+//! frame. Idle buffers expire, so a consumer does not keep the memory that it once needed to catch up.
+
+use std::collections::VecDeque;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError, TryLockError, Weak};
+
+use bytes::Bytes;
+use tokio::time::{Duration, Instant};
+
+/// Smaller frames are left to the allocator, which reuses their memory itself.
+const MIN_POOLED: usize = 64 << 10;
+
+/// The limit on idle bytes. A consumer that keeps up needs only a few frames at a time.
+const MAX_IDLE_BYTES: usize = 8 << 20;
+
+const IDLE_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// Idle buffers, most recently used last.
+#[derive(Default)]
+pub(crate) struct BufferPool(Mutex<VecDeque<Idle>>);
+
+struct Idle {
+    memory: Vec<u8>,
+    since: Instant,
+}
+
+impl BufferPool {
+    fn idle(&self) -> MutexGuard<'_, VecDeque<Idle>> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Returns an empty buffer for `length` bytes. Also frees expired buffers: even an idle consumer receives a frame
+    /// every few seconds.
+    pub(crate) fn take(&self, length: usize) -> Vec<u8> {
+        let mut idle = self.idle();
+        while idle.front().is_some_and(|oldest| oldest.since.elapsed() > IDLE_TIMEOUT) {
+            idle.pop_front();
+        }
+        // A much larger buffer would waste memory. The most recently used one may still be in the CPU cache.
+        let fits = |idle: &Idle| (length..=length + length / 4).contains(&idle.memory.capacity());
+        let found = idle.iter().rposition(fits).and_then(|at| idle.remove(at));
+        found.map_or_else(|| Vec::with_capacity(length), |idle| idle.memory)
+    }
+
+    /// Wraps a payload so that its buffer returns to the pool when the last reference is dropped.
+    pub(crate) fn lend(self: &Arc<Self>, body: Vec<u8>) -> Bytes {
+        if (MIN_POOLED..=MAX_IDLE_BYTES).contains(&body.len()) {
+            Bytes::from_owner(Pooled { body, pool: Arc::downgrade(self) })
+        } else {
+            body.into()
+        }
+    }
+
+    /// Returns a buffer to the pool, or frees it if the lock is taken. Waiting could deadlock in a forked child, which
+    /// may have inherited the lock from a thread that does not exist there.
+    fn recycle(&self, mut memory: Vec<u8>) {
+        memory.clear();
+        let mut idle = match self.0.try_lock() {
+            Ok(idle) => idle,
+            Err(TryLockError::Poisoned(idle)) => idle.into_inner(),
+            Err(TryLockError::WouldBlock) => return,
+        };
+        idle.push_back(Idle { memory, since: Instant::now() });
+        while idle_bytes(&idle) > MAX_IDLE_BYTES {
+            idle.pop_front();
+        }
+    }
+}
+
+fn idle_bytes(idle: &VecDeque<Idle>) -> usize {
+    idle.iter().map(|idle| idle.memory.capacity()).sum()
+}
+
+struct Pooled {
+    body: Vec<u8>,
+    /// Weak, so that a record that outlives its consumer does not keep the pool alive.
+    pool: Weak<BufferPool>,
+}
+
+impl AsRef<[u8]> for Pooled {
+    fn as_ref(&self) -> &[u8] {
+        &self.body
+    }
+}
+
+impl Drop for Pooled {
+    fn drop(&mut self) {
+        if let Some(pool) = self.pool.upgrade() {
+            pool.recycle(std::mem::take(&mut self.body));
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn body(buffers: &BufferPool, length: usize) -> Vec<u8> {
+        let mut body = buffers.take(length);
+        assert!(body.is_empty(), "a reused buffer is empty");
+        body.resize(length, b'x');
+        body
+    }
+
+    #[test]
+    fn an_unreferenced_buffer_is_reused_for_a_frame_of_similar_size() {
+        let buffers = Arc::new(BufferPool::default());
+        let frame = buffers.lend(body(&buffers, 1_000_000));
+        let memory = frame.as_ptr().addr();
+        let next = |length| {
+            let body = buffers.take(length);
+            body.as_ptr().addr()
+        };
+        let record = frame.slice(10..20);
+        drop(frame);
+        assert_ne!(next(900_000), memory, "a record refers to it");
+        drop(record);
+        for length in [1_000_001, 700_000, 1] {
+            assert_ne!(next(length), memory, "{length} bytes don't fit well");
+        }
+        assert_eq!(next(900_000), memory);
+    }
+
+    #[test]
+    fn the_pool_is_bounded_and_rejects_small_and_huge_buffers() {
+        let buffers = Arc::new(BufferPool::default());
+        let idle_bytes = || idle_bytes(&buffers.idle());
+        for length in [1, MIN_POOLED - 1, MAX_IDLE_BYTES + 1] {
+            drop(buffers.lend(body(&buffers, length)));
+            assert_eq!(idle_bytes(), 0);
+        }
+        let frames: Vec<_> = (1..100).map(|i| buffers.lend(body(&buffers, MIN_POOLED + i * 1_000))).collect();
+        drop(frames);
+        assert!((MAX_IDLE_BYTES / 2..=MAX_IDLE_BYTES).contains(&idle_bytes()), "{}", idle_bytes());
+        drop(buffers.lend(body(&buffers, MAX_IDLE_BYTES)));
+        assert_eq!(buffers.idle().len(), 1, "the oldest go first");
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn idle_buffers_expire_while_small_frames_arrive() {
+        let buffers = Arc::new(BufferPool::default());
+        // Catching up uses frames of many sizes.
+        let frames: Vec<_> = (1..=20).map(|i| buffers.lend(body(&buffers, MIN_POOLED + i * 20_000))).collect();
+        drop(frames);
+        assert_eq!(buffers.idle().len(), 20);
+        // Afterwards there is one size, plus small heartbeat responses.
+        let (large, mut served) = (MIN_POOLED + 100_000, 0);
+        for _ in 0..10 {
+            tokio::time::advance(IDLE_TIMEOUT / 4).await;
+            drop(body(&buffers, 50));
+            let before = idle_bytes(&buffers.idle());
+            let frame = buffers.lend(body(&buffers, large));
+            served += u32::from(idle_bytes(&buffers.idle()) < before);
+            drop(frame);
+        }
+        assert_eq!(served, 10, "a buffer in constant use stays");
+        assert_eq!(buffers.idle().len(), 1, "the others have expired");
+        tokio::time::advance(2 * IDLE_TIMEOUT).await;
+        drop(body(&buffers, 50));
+        assert!(buffers.idle().is_empty());
+    }
+
+    #[test]
+    fn a_frame_is_dropped_without_waiting_for_a_lock_that_a_fork_may_have_inherited() {
+        let buffers = Arc::new(BufferPool::default());
+        let frame = buffers.lend(body(&buffers, MIN_POOLED));
+        let (sender, dropped) = std::sync::mpsc::channel();
+        std::thread::scope(|threads| {
+            let held = buffers.idle();
+            threads.spawn(move || {
+                drop(frame);
+                sender.send(()).unwrap();
+            });
+            let ended = dropped.recv_timeout(Duration::from_secs(10));
+            drop(held);
+            assert!(ended.is_ok(), "dropping a frame waited for the pool's lock, which would deadlock after a fork");
+        });
+        assert!(buffers.idle().is_empty(), "its memory was freed");
+    }
+
+    #[test]
+    fn a_frame_outlives_its_consumer() {
+        let buffers = Arc::new(BufferPool::default());
+        let frame = buffers.lend(body(&buffers, MIN_POOLED));
+        drop(buffers);
+        assert!(frame.iter().all(|byte| *byte == b'x'));
+    }
+}

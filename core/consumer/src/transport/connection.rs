@@ -1,0 +1,164 @@
+//! The handle to one broker connection. A connection that has failed is never reused.
+
+use std::any::TypeId;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
+
+use cursus_wire::extended::AnyRequest;
+use cursus_wire::reply::ProtocolInfo;
+use cursus_wire::{Meaning, ReplyError};
+use tokio::sync::{mpsc, oneshot};
+use tokio::time::Instant;
+use tokio_util::sync::CancellationToken;
+
+use super::codec::parse;
+use super::dialer::TransportContext;
+use super::error::RequestError;
+use super::in_flight::drive;
+use super::liveness::Liveness;
+use super::request::{Conditions, QueuedRequest};
+use crate::address::Address;
+
+/// Requests that only locate brokers and topics. They succeed even if no advertised address is reachable.
+const DISCOVERY: [&str; 6] = ["METADATA", "FIND_COORDINATOR", "LIST", "LIST_CLUSTER", "PROTOCOL_INFO", "HELP"];
+
+/// A handle to a connection; cheap to clone. The connection closes when the last handle is gone.
+#[derive(Clone)]
+pub(crate) struct Connection {
+    address: Address,
+    calls: mpsc::UnboundedSender<QueuedRequest>,
+    dead: Arc<AtomicBool>,
+    liveness: Arc<Liveness>,
+    /// Cancelled when the handshake has succeeded or failed.
+    ready: CancellationToken,
+    context: Arc<TransportContext>,
+}
+
+impl Connection {
+    /// Returns the handle and the task to spawn. Requests are queued until the task has connected.
+    pub(crate) fn open(
+        address: Address,
+        context: Arc<TransportContext>,
+    ) -> (Self, impl Future<Output = ()> + Send + 'static) {
+        let (calls, incoming) = mpsc::unbounded_channel();
+        let (dead, liveness, ready) = (Arc::default(), Arc::default(), CancellationToken::new());
+        let connection = Self { address: address.clone(), calls, dead, liveness, ready, context: Arc::clone(&context) };
+        let (dead, liveness, ready) =
+            (Arc::clone(&connection.dead), Arc::clone(&connection.liveness), connection.ready.clone().drop_guard());
+        (connection, drive(address, context, incoming, dead, liveness, ready))
+    }
+
+    pub(crate) fn address(&self) -> &Address {
+        &self.address
+    }
+
+    pub(crate) fn is_dead(&self) -> bool {
+        self.dead.load(Ordering::Acquire)
+    }
+
+    /// Waits for the handshake. Returns false if it failed.
+    pub(crate) async fn is_ready(&self) -> bool {
+        self.ready.cancelled().await;
+        !self.is_dead()
+    }
+
+    /// Waits until nothing has arrived for `duration`, counted from `since` at the earliest, then marks the connection
+    /// as suspect.
+    pub(crate) async fn silence(&self, since: Instant, duration: Duration) {
+        self.liveness.silence(since, duration).await;
+        self.mark_suspect();
+    }
+
+    pub(crate) fn mark_suspect(&self) {
+        self.liveness.mark_suspect();
+    }
+
+    /// Whether the connection has been silent for so long that new requests should use another one.
+    pub(crate) fn is_suspect(&self) -> bool {
+        self.liveness.is_suspect()
+    }
+
+    /// Whether the connection was opened or received data after `then`.
+    pub(crate) fn is_active_since(&self, then: Instant) -> bool {
+        self.liveness.is_active_since(then)
+    }
+
+    /// Sends a request and waits for the reply. `extra` is added to the request timeout.
+    pub(crate) async fn call<R: AnyRequest>(&self, request: &R, extra: Duration) -> Result<R::Reply, RequestError> {
+        self.call_within(request, self.context.request_timeout + extra, Conditions::default()).await
+    }
+
+    /// Like [`call`](Self::call), with an explicit timeout. A timeout closes the connection, because a late response
+    /// could be matched to the wrong request.
+    pub(crate) async fn call_within<R: AnyRequest>(
+        &self,
+        request: &R,
+        timeout: Duration,
+        conditions: Conditions,
+    ) -> Result<R::Reply, RequestError> {
+        let started = Instant::now();
+        let result = self.round_trip(request, timeout, conditions).await;
+        let outage = &self.context.health.outage;
+        match &result {
+            Ok(_) if !DISCOVERY.contains(&R::NAME) => outage.record_progress(),
+            Err(RequestError::Withdrawn(_)) => {}
+            Err(RequestError::Broker(error)) if error.meaning() == Meaning::Transient => {
+                outage.record_failure(started, format!("{}: {error}", self.address));
+            }
+            Ok(_) | Err(RequestError::Broker(_)) => outage.record_response(),
+            Err(error) => outage.record_failure(started, error.to_string()),
+        }
+        result
+    }
+
+    async fn round_trip<R: AnyRequest>(
+        &self,
+        request: &R,
+        timeout: Duration,
+        conditions: Conditions,
+    ) -> Result<R::Reply, RequestError> {
+        let command = request.clone().into();
+        let (responder, response) = oneshot::channel();
+        let closed = || format!("the connection to {} is closed", self.address);
+        let precondition = conditions.precondition.clone();
+        let call = QueuedRequest { command, timeout, since: Instant::now(), conditions, responder: Some(responder) };
+        self.calls.send(call).map_err(|_| RequestError::Unsent(closed()))?;
+        let response = response.await.unwrap_or_else(|_| Err(RequestError::Lost(closed())))?;
+        if let Some(precondition) = precondition {
+            precondition.on_response();
+        }
+        let reply = parse::<R::Reply>(response);
+        // PROTOCOL_INFO needs no authentication, so its success does not show that the broker accepts us.
+        if reply.is_ok() && TypeId::of::<R::Reply>() != TypeId::of::<ProtocolInfo>() {
+            self.context.handshake.served();
+        }
+        reply.map_err(|error| match error {
+            ReplyError::Broker(error) => self.context.on_error(&self.address, error),
+            invalid => {
+                self.poison();
+                self.context.corrupt(&self.address, invalid)
+            }
+        })
+    }
+
+    /// Counts a malformed response and closes the connection.
+    pub(crate) fn poison(&self) {
+        if !self.dead.swap(true, Ordering::AcqRel) {
+            self.context.health.corrupt_frame();
+        }
+    }
+
+    /// Sends a request without waiting for the response.
+    pub(crate) fn send<R: AnyRequest>(&self, request: &R) {
+        let (command, timeout) = (request.clone().into(), Duration::from_millis(500));
+        let call = QueuedRequest {
+            command,
+            timeout,
+            since: Instant::now(),
+            conditions: Conditions::default(),
+            responder: None,
+        };
+        let _ = self.calls.send(call);
+    }
+}

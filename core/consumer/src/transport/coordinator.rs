@@ -1,0 +1,211 @@
+//! Discovers a group's coordinator, follows redirects, and sends requests to it.
+
+use std::pin::pin;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+
+use cursus_wire::command::{FindCoordinator, JoinGroup};
+use cursus_wire::extended::AnyRequest;
+use cursus_wire::{Group, Meaning};
+use tokio::time::{Instant, timeout};
+
+use super::error::RequestError;
+use super::hedge::first_response;
+use super::pool::{ConnectionPool, Purpose};
+use super::request::{Conditions, Precondition};
+use crate::address::Address;
+use crate::health::{Health, Operation};
+
+const MAX_REDIRECTS: usize = 4;
+
+pub(crate) struct Coordinator {
+    group: Group,
+    pool: Arc<ConnectionPool>,
+    health: Arc<Health>,
+    /// The hedge delay for membership requests. It adapts to the coordinator's latency.
+    hedge_delay: Mutex<Duration>,
+    address: Mutex<Option<Address>>,
+    /// Held during discovery, so that concurrent requests share one lookup.
+    discovery: tokio::sync::Mutex<()>,
+}
+
+impl Coordinator {
+    pub(crate) fn new(group: Group, pool: Arc<ConnectionPool>, health: Arc<Health>) -> Self {
+        let hedge_delay = Mutex::new(pool.hedge_delay());
+        Self { group, pool, health, hedge_delay, address: Mutex::new(None), discovery: tokio::sync::Mutex::new(()) }
+    }
+
+    fn known(&self) -> Option<Address> {
+        self.address.lock().unwrap_or_else(PoisonError::into_inner).clone()
+    }
+
+    fn hedge_delay(&self) -> MutexGuard<'_, Duration> {
+        self.hedge_delay.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    fn set(&self, address: Option<Address>) {
+        let coordinators = &mut self.health.status().coordinators;
+        match &address {
+            Some(address) => coordinators.insert(self.group.clone(), address.to_string()),
+            None => coordinators.remove(&self.group),
+        };
+        *self.address.lock().unwrap_or_else(PoisonError::into_inner) = address;
+    }
+
+    /// Sends a membership request without waiting, if the coordinator is already known.
+    pub(crate) fn send<R: AnyRequest>(&self, request: &R) {
+        self.known().inspect(|address| self.pool.control(address, Purpose::Membership).send(request));
+    }
+
+    /// Why requests to the coordinator currently fail, if they do.
+    pub(crate) fn last_failure(&self) -> Option<String> {
+        Some(self.health.status().failures.get(&Operation::Coordinator(self.group.clone()))?.reason.clone())
+    }
+
+    async fn find(&self) -> Result<Address, RequestError> {
+        let _guard = self.discovery.lock().await;
+        if let Some(address) = self.known() {
+            return Ok(address);
+        }
+        let request = FindCoordinator { group: self.group.clone() };
+        let (found, source) = self.pool.call_any(&request).await.map_err(|error| match error {
+            // The error is about the lookup. The caller's request was never sent.
+            RequestError::Broker(error) if error.meaning() == Meaning::Permanent => {
+                RequestError::Unsent(error.to_string())
+            }
+            error => error,
+        })?;
+        let address = Address::new(found.host, found.port).relative_to(&source);
+        self.set(Some(address.clone()));
+        Ok(address)
+    }
+
+    /// Sends an idempotent request to the coordinator.
+    pub(crate) async fn call<R: AnyRequest>(&self, request: &R) -> Result<R::Reply, RequestError> {
+        self.call_for(Purpose::General, request, None).await
+    }
+
+    /// Like [`call`](Self::call), but withdraws the request if the precondition fails when it is about to be written.
+    pub(crate) async fn call_if<R: AnyRequest>(
+        &self,
+        request: &R,
+        precondition: Arc<Precondition>,
+    ) -> Result<R::Reply, RequestError> {
+        self.call_for(Purpose::General, request, Some(precondition)).await
+    }
+
+    /// Sends JOIN_GROUP on a new connection. It is never hedged: a second join would leave a stale member that holds
+    /// partitions.
+    pub(crate) async fn join(&self, request: &JoinGroup) -> Result<<JoinGroup as Request>::Reply, RequestError> {
+        self.reconnect();
+        self.call_for(Purpose::Membership, request, None).await
+    }
+
+    /// Sends an idempotent membership request. A slow one is hedged on a new connection, because the session could
+    /// expire before a dead connection is detected.
+    pub(crate) async fn call_as_member<R: AnyRequest>(&self, request: &R) -> Result<R::Reply, RequestError> {
+        let sent = Instant::now();
+        let mut first = pin!(self.call_for(Purpose::Membership, request, None));
+        let hedge_delay = *self.hedge_delay();
+        let result = match timeout(hedge_delay, &mut first).await {
+            Ok(result) => result,
+            Err(_) => {
+                self.reconnect();
+                first_response(first, pin!(self.call_for(Purpose::Membership, request, None))).await
+            }
+        };
+        if result.is_ok() {
+            *self.hedge_delay() = (sent.elapsed() * 2).max(self.pool.hedge_delay());
+        }
+        result
+    }
+
+    /// Moves later offset requests to a new connection, so that they do not wait behind those in flight.
+    pub(crate) fn bypass_requests_in_flight(&self) {
+        if let Some(address) = self.known() {
+            self.pool.reconnect(&address, Purpose::General);
+        }
+    }
+
+    fn reconnect(&self) {
+        if let Some(address) = self.known() {
+            self.pool.reconnect(&address, Purpose::Membership);
+        }
+    }
+
+    async fn call_for<R: AnyRequest>(
+        &self,
+        purpose: Purpose,
+        request: &R,
+        precondition: Option<Arc<Precondition>>,
+    ) -> Result<R::Reply, RequestError> {
+        let result = self.call_unreported(purpose, request, precondition).await;
+        match &result {
+            Err(RequestError::Withdrawn(_)) => {}
+            Err(RequestError::Unsent(reason) | RequestError::Lost(reason) | RequestError::Corrupt(reason)) => {
+                self.health.unreachable(Operation::Coordinator(self.group.clone()), reason);
+            }
+            Ok(_) => self.health.recovered(&Operation::Coordinator(self.group.clone())),
+            Err(RequestError::Broker(error)) => match error.meaning() {
+                Meaning::GenerationMismatch { .. }
+                | Meaning::MemberNotFound
+                | Meaning::NotOwner
+                | Meaning::OffsetRegression
+                | Meaning::OtherTopic { .. } => self.health.recovered(&Operation::Coordinator(self.group.clone())),
+                _ if error.is_unstable_offset() => self.health.recovered(&Operation::Coordinator(self.group.clone())),
+                _ => self.health.failed(Operation::Coordinator(self.group.clone()), &error.to_string()),
+            },
+        }
+        result
+    }
+
+    async fn call_unreported<R: AnyRequest>(
+        &self,
+        purpose: Purpose,
+        request: &R,
+        precondition: Option<Arc<Precondition>>,
+    ) -> Result<R::Reply, RequestError> {
+        let time = self.pool.request_timeout();
+        let mut last = String::new();
+        for _ in 0..MAX_REDIRECTS {
+            let address = match self.known() {
+                Some(address) => address,
+                // A failed lookup makes the coordinator unreachable, even if another broker responded.
+                None => self.find().await.inspect_err(|error| {
+                    self.health.unreachable(Operation::Coordinator(self.group.clone()), &error.to_string());
+                })?,
+            };
+            let result = match purpose {
+                Purpose::Membership => {
+                    let connection = self.pool.control(&address, purpose);
+                    connection.call_within(request, time, Conditions::default()).await
+                }
+                Purpose::General => self.pool.call(&address, request, precondition.as_ref()).await,
+            };
+            match result {
+                Err(RequestError::Broker(error)) => match error.meaning() {
+                    Meaning::NotCoordinator(hint) => {
+                        last = error.to_string();
+                        let hint = hint.map(|(host, port)| Address::new(host, port).relative_to(&address));
+                        // A redirect to the same broker is useless, so discover the coordinator again.
+                        self.set(hint.filter(|hint| *hint != address));
+                    }
+                    _ => {
+                        self.health.reached(&Operation::Coordinator(self.group.clone()));
+                        return Err(RequestError::Broker(error));
+                    }
+                },
+                Err(withdrawn @ RequestError::Withdrawn(_)) => return Err(withdrawn),
+                Err(error) => {
+                    // The coordinator may have moved. Forget it, unless another request has already found the new one.
+                    if self.known().as_ref() == Some(&address) {
+                        self.set(None);
+                    }
+                    return Err(error);
+                }
+                Ok(reply) => return Ok(reply),
+            }
+        }
+        Err(RequestError::Unsent(format!("too many coordinator redirects: {last}")))
+    }
+}

@@ -1,0 +1,138 @@
+//! Opens connections: DNS, TCP and TLS here, then the protocol handshake through a [`Connector`].
+
+use std::net::SocketAddr;
+use std::sync::Arc;
+
+use cursus_net::{BoxFuture, Network};
+use cursus_wire::{BrokerError, ReplyError};
+use tokio::sync::mpsc;
+use tokio::time::{Duration, Instant, timeout, timeout_at};
+
+use super::buffer_pool::BufferPool;
+use super::codec::{Codec, Response};
+use super::error::{RequestError, describe};
+use super::framed::FramedSocket;
+use super::handshake::{Handshake, HandshakeError};
+use crate::address::Address;
+use crate::error::{Error, ErrorKind};
+use crate::health::Health;
+
+/// The configuration and services that all connections of a consumer share.
+pub(crate) struct TransportContext {
+    pub(crate) network: Arc<dyn Network>,
+    pub(crate) connect_timeout: Duration,
+    pub(crate) request_timeout: Duration,
+    /// How long a connection may be silent before a request is repeated on another one.
+    pub(crate) hedge_delay: Duration,
+    pub(crate) health: Arc<Health>,
+    pub(crate) buffers: Arc<BufferPool>,
+    pub(crate) handshake: Arc<Handshake>,
+    pub(crate) connector: Arc<dyn Connector>,
+    /// Receives error responses to requests that were cancelled, for example because a hedged copy was answered first.
+    pub(crate) late_errors: mpsc::UnboundedSender<BrokerError>,
+}
+
+impl TransportContext {
+    /// Redacts an error response, and records it if it is an authentication failure.
+    pub(super) fn on_error(&self, address: &Address, error: BrokerError) -> RequestError {
+        self.handshake.on_error(address, &error);
+        RequestError::Broker(self.handshake.without_token(error))
+    }
+
+    /// Converts a malformed response into an error. An unknown record version is also reported as fatal.
+    pub(super) fn corrupt(&self, address: &Address, invalid: ReplyError) -> RequestError {
+        if let ReplyError::Corrupt(batch) = &invalid
+            && let Some(version) = batch.unknown_version()
+        {
+            let message = format!(
+                "the broker sent record version {version}, but this client reads only versions 2 and 3: upgrade cursus-consumer"
+            );
+            self.handshake.on_failure(address, &HandshakeError::Fatal(Error::new(ErrorKind::Unsupported, message)));
+        }
+        RequestError::Corrupt(format!("{address}: {}", self.handshake.describe_reply(invalid)))
+    }
+
+    pub(super) fn report_late_error(&self, response: Response) {
+        if let Err(error) = response {
+            // The receiver is gone only after the engine has stopped.
+            let _ = self.late_errors.send(self.handshake.without_token(error));
+        }
+    }
+}
+
+/// Selects a wire version and performs its handshake.
+pub(crate) trait Connector: Send + Sync {
+    /// Returns a connection that is ready for requests. May dial more than once.
+    fn connect<'a>(&'a self, dialer: &'a Dialer<'a>) -> BoxFuture<'a, Result<FramedSocket, HandshakeError>>;
+}
+
+/// Opens sockets to one resolved address.
+pub(crate) struct Dialer<'a> {
+    host: &'a str,
+    address: SocketAddr,
+    timeout: Duration,
+    context: &'a TransportContext,
+}
+
+impl Dialer<'_> {
+    /// Connects, and starts TLS if it is configured.
+    pub(crate) async fn dial(&self, codec: impl Codec + 'static) -> Result<FramedSocket, HandshakeError> {
+        let secured = async {
+            let socket = self.context.network.connect(self.address).await.map_err(|error| describe(&error))?;
+            self.handshake().secure(socket, self.host, self.address).await
+        };
+        let socket = timeout(self.timeout, secured).await.map_err(|_| "timed out connecting".to_owned())??;
+        let TransportContext { request_timeout, buffers, handshake, health, .. } = self.context;
+        Ok(FramedSocket::new(
+            socket,
+            Box::new(codec),
+            *request_timeout,
+            buffers.clone(),
+            handshake.clone(),
+            health.clone(),
+        ))
+    }
+
+    pub(crate) fn handshake(&self) -> &Handshake {
+        &self.context.handshake
+    }
+}
+
+/// Tries the host's addresses in order until a handshake succeeds.
+pub(super) async fn connect(address: &Address, context: &TransportContext) -> Result<FramedSocket, String> {
+    match try_addresses(address, context).await {
+        Ok(connection) => {
+            context.handshake.connected(address);
+            Ok(connection)
+        }
+        Err(error) => {
+            context.handshake.on_failure(address, &error);
+            Err(error.to_string())
+        }
+    }
+}
+
+async fn try_addresses(address: &Address, context: &TransportContext) -> Result<FramedSocket, HandshakeError> {
+    let deadline = Instant::now() + context.connect_timeout;
+    let resolved = timeout_at(deadline, context.network.resolve(&address.host, address.port));
+    let addresses = match resolved.await {
+        Err(_) => return Err("the host name was not resolved in time".to_owned().into()),
+        Ok(Err(error)) => return Err(format!("the host name can't be resolved: {error}").into()),
+        Ok(Ok(addresses)) if addresses.is_empty() => return Err("the host name has no address".to_owned().into()),
+        Ok(Ok(addresses)) => addresses,
+    };
+    let mut problem = HandshakeError::Retryable(String::new());
+    for (i, candidate) in addresses.iter().enumerate() {
+        // The addresses share the connect timeout, so that a dead or silent one cannot use all of it.
+        let others = addresses.len() - i - 1;
+        let share = deadline.saturating_duration_since(Instant::now()) / (others + 1) as u32;
+        let limit = if others == 0 { Duration::MAX } else { share };
+        let dialer = Dialer { host: &address.host, address: *candidate, timeout: share, context };
+        match timeout(limit, context.connector.connect(&dialer)).await {
+            Ok(Ok(connection)) => return Ok(connection),
+            Ok(Err(reason)) => problem = problem.or(reason),
+            Err(_) => problem = problem.or("timed out waiting for a response".to_owned().into()),
+        }
+    }
+    Err(problem)
+}

@@ -1,0 +1,271 @@
+//! One socket and its codec: writes request frames and reads response frames.
+
+use std::io;
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::{Buf, BufMut, Bytes, BytesMut};
+use cursus_net::Socket;
+use cursus_wire::extended::{AnyCommand, AnyRequest};
+use cursus_wire::{BrokerError, Meaning, ReplyError};
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tokio::time::{Instant, timeout, timeout_at};
+use zeroize::Zeroize;
+
+use super::buffer_pool::BufferPool;
+use super::codec::{Codec, Correlation, Head, Response, parse};
+use super::handshake::{Handshake, HandshakeError};
+use super::liveness::Liveness;
+use crate::health::Health;
+
+/// Whether the peer closed the connection. A close with unread data arrives as a reset.
+fn is_closed_by_peer(error: &io::Error) -> bool {
+    use io::ErrorKind::{BrokenPipe, ConnectionAborted, ConnectionReset, UnexpectedEof};
+    matches!(error.kind(), UnexpectedEof | ConnectionReset | ConnectionAborted | BrokenPipe)
+}
+
+/// A connection to a broker. Its read methods are cancel safe: partial frames stay here.
+pub(crate) struct FramedSocket {
+    pub(super) socket: Box<dyn Socket>,
+    codec: Box<dyn Codec>,
+    last_request_id: u64,
+    /// Bytes read ahead, so that one read can return many small frames.
+    read_ahead: BytesMut,
+    stage: usize,
+    /// The frame being read.
+    head: Option<Head>,
+    /// Its payload so far. Allocated only when the caller asks for the payload, after it has reserved the memory.
+    payload: Option<Vec<u8>>,
+    has_received: bool,
+    /// When backpressure stopped the reading, and for how long it has done so in total.
+    paused_since: Option<Instant>,
+    paused_for: Duration,
+    /// When bytes last arrived, or reading last resumed.
+    last_activity: Instant,
+    liveness: Arc<Liveness>,
+    request_timeout: Duration,
+    buffers: Arc<BufferPool>,
+    handshake: Arc<Handshake>,
+    health: Arc<Health>,
+}
+
+/// The size of the read-ahead buffer. The rest of a larger payload is read directly into its own buffer.
+const READ_AHEAD: usize = 16 << 10;
+
+/// The read-ahead size for streams, of which there may be a thousand.
+const STREAM_READ_AHEAD: usize = 2 << 10;
+
+/// The least backpressure that can explain a disconnect. The broker's write timeout is configurable and unknown to clients.
+/// A wrong guess only delays the report of a real failure until the reconnect fails.
+const SIGNIFICANT_PAUSE: Duration = Duration::from_millis(100);
+
+impl FramedSocket {
+    pub(super) fn new(
+        socket: Box<dyn Socket>,
+        codec: Box<dyn Codec>,
+        request_timeout: Duration,
+        buffers: Arc<BufferPool>,
+        handshake: Arc<Handshake>,
+        health: Arc<Health>,
+    ) -> Self {
+        Self {
+            socket,
+            codec,
+            last_request_id: 0,
+            read_ahead: BytesMut::with_capacity(READ_AHEAD),
+            stage: READ_AHEAD,
+            head: None,
+            payload: None,
+            has_received: false,
+            paused_since: None,
+            paused_for: Duration::ZERO,
+            last_activity: Instant::now(),
+            liveness: Arc::default(),
+            request_timeout,
+            buffers,
+            handshake,
+            health,
+        }
+    }
+
+    /// Assigns the next request id to a command, and returns the id and the frame.
+    pub(super) fn encode(&mut self, command: &AnyCommand) -> Result<(u64, Bytes), BrokerError> {
+        self.last_request_id += 1;
+        Ok((self.last_request_id, self.codec.encode(command, self.last_request_id)?))
+    }
+
+    /// Writes a whole frame.
+    pub(super) async fn write(&mut self, frame: &[u8]) -> io::Result<()> {
+        self.socket.write_all(frame).await?;
+        // TLS buffers its output.
+        self.socket.flush().await
+    }
+
+    pub(super) fn reduce_read_ahead(&mut self) {
+        self.stage = STREAM_READ_AHEAD;
+        self.read_ahead = BytesMut::from(&self.read_ahead[..]);
+    }
+
+    /// Reports all further activity on the socket to `liveness`.
+    pub(super) fn report_to(&mut self, liveness: &Arc<Liveness>) {
+        self.liveness = Arc::clone(liveness);
+        self.record_activity();
+    }
+
+    fn record_activity(&mut self) {
+        self.last_activity = Instant::now();
+        self.liveness.record_activity(self.last_activity);
+    }
+
+    /// Sends AUTH if credentials are configured. `diagnose` may blame a rejection on something other than the credentials.
+    pub(crate) async fn authenticate(
+        &mut self,
+        diagnose: impl Fn(&BrokerError) -> Option<HandshakeError>,
+    ) -> Result<(), HandshakeError> {
+        let Some(request) = self.handshake.auth_request().await else { return Ok(()) };
+        match self.request(request?).await? {
+            Ok(_) => Ok(()),
+            Err(ReplyError::Broker(error)) if error.meaning() != Meaning::Transient => {
+                Err(diagnose(&error).unwrap_or_else(|| HandshakeError::Settings(self.handshake.unauthenticated(error))))
+            }
+            Err(error) => Err(HandshakeError::Retryable(self.handshake.describe_reply(error))),
+        }
+    }
+
+    /// Sends one request of the handshake and waits for its reply.
+    pub(crate) async fn request<R: AnyRequest>(
+        &mut self,
+        request: R,
+    ) -> Result<Result<R::Reply, ReplyError>, HandshakeError> {
+        let (_, frame) = self.encode(&request.into()).map_err(|error| error.to_string())?;
+        self.exchange(frame).await.map(parse)
+    }
+
+    /// Sends one frame of the handshake and waits for the response.
+    pub(crate) async fn exchange(&mut self, frame: Bytes) -> Result<Response, HandshakeError> {
+        let written = timeout(self.request_timeout, self.write(&frame)).await;
+        // The frame may contain a token.
+        if let Ok(mut frame) = frame.try_into_mut() {
+            frame.zeroize();
+        }
+        let response = match written.map_err(|_| "timed out writing the request".to_owned())? {
+            Ok(()) => self.read_frame_within(self.request_timeout).await,
+            Err(error) => Some(Err(error)),
+        };
+        let response =
+            response.ok_or_else(|| HandshakeError::TimedOut("timed out waiting for a response".to_owned()))?;
+        response.map_err(|error| match self.handshake.diagnose(&error) {
+            HandshakeError::Retryable(reason) if is_closed_by_peer(&error) && !self.has_received => {
+                HandshakeError::ClosedSilently(reason)
+            }
+            other => other,
+        })
+    }
+
+    /// When a request that was written at `written` times out. `None` while reading is paused.
+    pub(super) fn deadline(&self, written: Instant, timeout: Duration) -> Option<Instant> {
+        self.paused_since.is_none().then(|| self.last_activity.max(written) + timeout)
+    }
+
+    /// Records that a frame stays in the socket because of backpressure. Timeouts do not run until [`resume`](Self::resume).
+    pub(super) fn pause(&mut self) {
+        self.paused_since.get_or_insert_with(Instant::now);
+        self.liveness.pause();
+    }
+
+    /// Restarts the timeouts.
+    pub(super) fn resume(&mut self) {
+        self.paused_for += self.paused_since.take().map_or(Duration::ZERO, |since| since.elapsed());
+        self.record_activity();
+    }
+
+    /// Whether the broker probably closed the connection because of our backpressure, which is not a failure.
+    pub(super) fn is_dropped_for_backpressure(&self, error: &io::Error) -> bool {
+        let paused = self.paused_for + self.paused_since.map_or(Duration::ZERO, |since| since.elapsed());
+        self.codec.broker_drops_slow_readers() && paused >= SIGNIFICANT_PAUSE && is_closed_by_peer(error)
+    }
+
+    /// Reads the next response. Returns `None` if no byte arrives for `silence`; a slow frame does not time out.
+    pub(super) async fn read_frame_within(&mut self, silence: Duration) -> Option<io::Result<Response>> {
+        self.resume();
+        loop {
+            let deadline = self.last_activity + silence;
+            if let Ok(frame) = timeout_at(deadline, self.read_frame()).await {
+                return Some(frame);
+            }
+            if self.last_activity + silence <= deadline {
+                return None;
+            }
+        }
+    }
+
+    /// Waits for the header of the next response. Returns the same header until the response has been read.
+    pub(super) async fn next_head(&mut self) -> io::Result<Head> {
+        loop {
+            match self.head {
+                Some(head) if head.correlation == Correlation::Finished => {
+                    let skipped = head.length.min(self.read_ahead.len());
+                    self.read_ahead.advance(skipped);
+                    self.head = (skipped < head.length).then_some(Head { length: head.length - skipped, ..head });
+                    if self.head.is_some() {
+                        self.stage().await?;
+                    }
+                }
+                Some(head) => return Ok(head),
+                None => {
+                    self.head = self.codec.decode_head(&self.read_ahead).map_err(|problem| self.corrupt(problem))?;
+                    match self.head {
+                        Some(head) => self.read_ahead.advance(head.header_length),
+                        None => self.stage().await?,
+                    }
+                }
+            }
+        }
+    }
+
+    /// Skips the rest of the current frame without allocating or decompressing it.
+    pub(super) fn discard_frame(&mut self) {
+        if let Some(head) = &mut self.head {
+            head.correlation = Correlation::Finished;
+            head.length -= self.payload.take().map_or(0, |payload| payload.len());
+        }
+    }
+
+    async fn stage(&mut self) -> io::Result<()> {
+        self.read_ahead.reserve(self.stage);
+        if self.socket.read_buf(&mut self.read_ahead).await? == 0 {
+            return Err(io::ErrorKind::UnexpectedEof.into());
+        }
+        self.has_received = true;
+        self.record_activity();
+        Ok(())
+    }
+
+    /// Reads the next response.
+    pub(super) async fn read_frame(&mut self) -> io::Result<Response> {
+        let head = self.next_head().await?;
+        loop {
+            let payload = self.payload.get_or_insert_with(|| {
+                let mut payload = self.buffers.take(head.length);
+                payload.put((&mut self.read_ahead).take(head.length));
+                payload
+            });
+            let missing = head.length - payload.len();
+            if missing == 0 {
+                break;
+            }
+            if self.socket.read_buf(&mut payload.limit(missing)).await? == 0 {
+                return Err(io::ErrorKind::UnexpectedEof.into());
+            }
+            self.record_activity();
+        }
+        self.head = None;
+        let payload = self.buffers.lend(self.payload.take().unwrap_or_default());
+        self.codec.decode_payload(payload, &self.buffers).map_err(|problem| self.corrupt(problem))
+    }
+
+    fn corrupt(&self, problem: String) -> io::Error {
+        self.health.status().corrupt_frames += 1;
+        io::Error::new(io::ErrorKind::InvalidData, problem)
+    }
+}

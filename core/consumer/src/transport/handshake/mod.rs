@@ -1,0 +1,228 @@
+//! TLS and authentication for new connections. Also decides when handshake failures become fatal: a wrong certificate,
+//! token or feature needs a configuration change, so the application must be notified.
+
+mod credentials;
+mod error;
+mod reloader;
+mod tls;
+mod tls_errors;
+
+use std::collections::BTreeSet;
+use std::io;
+use std::net::SocketAddr;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+
+use cursus_net::Socket;
+use cursus_wire::command::Auth;
+use cursus_wire::{BrokerError, Meaning, ReplyError, Text};
+use tokio::sync::mpsc;
+use tokio::time::Instant;
+
+use super::error::describe;
+use crate::address::Address;
+use crate::error::{Error, ErrorKind};
+use crate::settings::Settings;
+pub(crate) use credentials::Credentials;
+pub(crate) use error::HandshakeError;
+use tls::Tls;
+
+/// How long brokers may reject credentials that worked before. A rotation does not reach clients and brokers at the
+/// same time.
+const ROTATION_GRACE: Duration = Duration::from_secs(30);
+
+/// The error fields that the client acts on.
+const ROUTING_FIELDS: [&str; 7] = ["host", "port", "leader", "current", "earliest", "latest", "expected"];
+
+pub(crate) struct Handshake {
+    settings: Settings,
+    tls: Option<Arc<Tls>>,
+    credentials: Option<Arc<Credentials>>,
+    state: Mutex<HandshakeState>,
+    /// Set after a failure, so that successful requests normally need no lock.
+    has_failed: AtomicBool,
+    /// Reports the fatal error to the engine.
+    fatal: mpsc::UnboundedSender<Error>,
+}
+
+/// The results of the handshakes so far.
+#[derive(Default)]
+struct HandshakeState {
+    /// A broker has accepted this consumer at least once.
+    was_accepted: bool,
+    /// The bootstrap brokers that have failed since the last success.
+    failed: BTreeSet<Address>,
+    /// Since when all bootstrap brokers have rejected the credentials.
+    rejected_since: Option<Instant>,
+}
+
+impl Handshake {
+    pub(crate) fn new(
+        settings: &Settings,
+        credentials: Option<Arc<Credentials>>,
+        fatal: mpsc::UnboundedSender<Error>,
+    ) -> Self {
+        let (tls, state) = (Tls::new(settings).map(Arc::new), Mutex::default());
+        Self { settings: settings.clone(), tls, credentials, state, has_failed: AtomicBool::new(true), fatal }
+    }
+
+    /// Starts TLS if it is configured. Without TLS, checks that the token may be sent to this address.
+    pub(super) async fn secure(
+        &self,
+        socket: Box<dyn Socket>,
+        host: &str,
+        address: SocketAddr,
+    ) -> Result<Box<dyn Socket>, HandshakeError> {
+        match &self.tls {
+            Some(tls) => tls.secure(socket, host).await,
+            None if self.credentials.is_none() || address.ip().to_canonical().is_loopback() => Ok(socket),
+            None if self.settings.send_token_unencrypted() => Ok(socket),
+            None => Err(HandshakeError::Fatal(self.settings.exposed_token(ErrorKind::Authentication, &address))),
+        }
+    }
+
+    /// Builds the AUTH request, if credentials are configured.
+    pub(super) async fn auth_request(&self) -> Option<Result<Auth, HandshakeError>> {
+        Some(self.credentials.as_ref()?.command().await)
+    }
+
+    /// Fails unless the broker has every feature in `required_features`.
+    pub(crate) fn check_features(&self, is_available: impl Fn(&str) -> bool) -> Result<(), HandshakeError> {
+        let required = self.settings.required().iter().map(Text::as_str);
+        let lacking: Vec<_> = required.filter(|feature| !is_available(feature)).collect();
+        if lacking.is_empty() {
+            return Ok(());
+        }
+        let (name, lacking) = (self.settings.spelled("required_features"), lacking.join(", "));
+        let message = format!("the broker does not support {lacking}, which is listed in {name}");
+        Err(HandshakeError::Settings(Error::new(ErrorKind::Unsupported, message)))
+    }
+
+    pub(super) fn unauthenticated(&self, error: BrokerError) -> Error {
+        let error = self.without_token(error);
+        let (principal, token) = (self.settings.spelled("principal"), self.settings.spelled("auth_token"));
+        let message = match self.settings.principal() {
+            Some(name) => format!(
+                "authentication failed for {principal}={name:?}: check the token, and that the broker has authentication enabled ({error})"
+            ),
+            None => format!("authentication required: set {principal} and {token} ({error})"),
+        };
+        Error::from_broker(ErrorKind::Authentication, message, error)
+    }
+
+    /// Removes the token from a broker's message.
+    pub(super) fn redact(&self, text: &str) -> String {
+        self.credentials.as_ref().map_or_else(|| text.to_owned(), |credentials| credentials.redact(text))
+    }
+
+    /// Describes a failed reply. With credentials, a malformed reply is not quoted: it is truncated, so a token in it
+    /// could escape redaction.
+    pub(crate) fn describe_reply(&self, error: ReplyError) -> String {
+        match error {
+            ReplyError::Broker(error) => self.without_token(error).to_string(),
+            ReplyError::Malformed { expected, .. } if self.credentials.is_some() => {
+                format!("malformed reply to {expected}")
+            }
+            other => other.to_string(),
+        }
+    }
+
+    /// Removes the token from a broker error. An address or offset that happens to equal the token is kept if the
+    /// error's meaning depends on it.
+    pub(super) fn without_token(&self, error: BrokerError) -> BrokerError {
+        if self.credentials.is_none() {
+            return error;
+        }
+        let mut redacted = error.clone();
+        redacted.code = self.redact(&error.code);
+        redacted.words.iter_mut().for_each(|word| *word = self.redact(word));
+        redacted.fields.iter_mut().for_each(|(key, value)| (*key, *value) = (self.redact(key), self.redact(value)));
+        if redacted.meaning() != error.meaning() {
+            let is_routing = |key: &str| ROUTING_FIELDS.contains(&key);
+            let fields = redacted.fields.into_iter().zip(error.fields);
+            redacted.fields =
+                fields.map(|(redacted, original)| if is_routing(&original.0) { original } else { redacted }).collect();
+            redacted.words = error.words;
+        }
+        redacted
+    }
+
+    /// Records an error response if it is an authentication failure.
+    pub(super) fn on_error(&self, address: &Address, error: &BrokerError) {
+        if error.meaning() == Meaning::Unauthenticated {
+            self.on_failure(address, &HandshakeError::Settings(self.unauthenticated(error.clone())));
+        }
+    }
+
+    fn state(&self) -> MutexGuard<'_, HandshakeState> {
+        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Records a successful handshake. With credentials, this shows that the broker accepts the consumer.
+    pub(super) fn connected(&self, address: &Address) {
+        if self.credentials.is_some() {
+            *self.state() = HandshakeState { was_accepted: true, ..HandshakeState::default() };
+        } else {
+            self.state().failed.remove(address);
+        }
+    }
+
+    /// Records a successful request. Without credentials, only this shows that the broker requires no authentication.
+    pub(super) fn served(&self) {
+        if self.credentials.is_none() && self.has_failed.swap(false, Ordering::Relaxed) {
+            *self.state() = HandshakeState { was_accepted: true, ..HandshakeState::default() };
+        }
+    }
+
+    /// Records a failed handshake. A configuration error is fatal once every bootstrap broker has failed. After an
+    /// earlier success, only an authentication error is fatal, and only after [`ROTATION_GRACE`].
+    pub(super) fn on_failure(&self, address: &Address, failure: &HandshakeError) {
+        let mut state = self.state();
+        self.has_failed.store(true, Ordering::Relaxed);
+        let known = self.settings.bootstrap();
+        if known.contains(address) {
+            state.failed.insert(address.clone());
+        }
+        let error = match failure {
+            HandshakeError::Retryable(_) | HandshakeError::ClosedSilently(_) | HandshakeError::TimedOut(_) => return,
+            HandshakeError::Fatal(error) => error,
+            HandshakeError::Settings(_) if !known.iter().all(|broker| state.failed.contains(broker)) => return,
+            HandshakeError::Settings(error) if !state.was_accepted => error,
+            HandshakeError::Settings(error) => {
+                if error.kind() != ErrorKind::Authentication {
+                    return;
+                }
+                if state.rejected_since.get_or_insert_with(Instant::now).elapsed() < ROTATION_GRACE {
+                    return;
+                }
+                error
+            }
+        };
+        let _ = self.fatal.send(error.at(address));
+    }
+
+    /// Suggests a cause for an I/O error during the handshake. Brokers do not report which TLS or compression they
+    /// expect.
+    pub(super) fn diagnose(&self, error: &io::Error) -> HandshakeError {
+        // With TLS 1.3, the rejection of a client certificate arrives at this point.
+        if let Some(failure) = tls_errors::classify(error, &self.settings) {
+            return failure;
+        }
+        let (tls, compression) = (self.settings.spelled("tls"), self.settings.spelled("compression"));
+        let tls = if self.tls.is_none() { format!("{tls}, or ") } else { String::new() };
+        let was_accepted = self.state().was_accepted;
+        HandshakeError::Retryable(match error.kind() {
+            io::ErrorKind::InvalidData => {
+                format!("the server is not a Cursus broker, or expects {tls}another {compression}: {error}")
+            }
+            io::ErrorKind::UnexpectedEof | io::ErrorKind::ConnectionReset if !was_accepted => {
+                format!(
+                    "{} instead of answering. If this persists, it may expect {tls}another {compression}",
+                    describe(error)
+                )
+            }
+            _ => describe(error),
+        })
+    }
+}

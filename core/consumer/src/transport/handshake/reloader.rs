@@ -1,0 +1,55 @@
+//! Rereads certificate and token files without blocking the engine.
+
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+
+use tokio::time::{Duration, timeout};
+
+use crate::error::Error;
+
+/// Files may be on a slow network file system.
+const READ_TIMEOUT: Duration = Duration::from_secs(3);
+
+/// Runs one blocking read at a time, so that a hung file system blocks at most one thread.
+#[derive(Default)]
+pub(super) struct FileReloader {
+    lock: Arc<tokio::sync::Mutex<()>>,
+    /// The last warning, which is not repeated for every connection.
+    last_warning: Mutex<String>,
+}
+
+impl FileReloader {
+    /// Runs `read` on a blocking thread, with a timeout.
+    pub(super) async fn run<T: Send + 'static>(
+        &self,
+        read: impl FnOnce() -> Result<T, Error> + Send + 'static,
+    ) -> Result<T, String> {
+        let lock = Arc::clone(&self.lock);
+        let reading = async {
+            let lock = lock.lock_owned().await;
+            let read = move || {
+                let _guard = lock;
+                read()
+            };
+            tokio::task::spawn_blocking(read).await.map_err(|error| error.to_string())
+        };
+        let read = timeout(READ_TIMEOUT, reading)
+            .await
+            .map_err(|_| "timed out reading the certificate or token files".to_owned())??;
+        if read.is_ok() {
+            self.last_warning().clear();
+        }
+        read.map_err(|error| error.to_string())
+    }
+
+    fn last_warning(&self) -> MutexGuard<'_, String> {
+        self.last_warning.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    pub(super) fn warn_once(&self, message: &str) {
+        let mut last_warning = self.last_warning();
+        if *last_warning != message {
+            tracing::warn!(target: "cursus_consumer::brokers", "{message}");
+            message.clone_into(&mut last_warning);
+        }
+    }
+}

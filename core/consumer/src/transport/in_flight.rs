@@ -1,0 +1,303 @@
+//! The task that drives one connection: it connects, writes queued requests, and matches responses to requests in
+//! flight.
+
+use std::collections::VecDeque;
+use std::io;
+use std::pin::pin;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
+
+use cursus_net::BoxFuture;
+use tokio::io::AsyncWriteExt;
+use tokio::sync::mpsc;
+use tokio::time::{Instant, sleep_until, timeout};
+use tokio_util::sync::DropGuard;
+
+use super::codec::{Correlation, Response};
+use super::dialer::{TransportContext, connect};
+use super::error::{RequestError, describe};
+use super::framed::FramedSocket;
+use super::liveness::Liveness;
+use super::request::{Admit, QueuedRequest, Responder};
+use crate::address::Address;
+
+/// A larger response to a cancelled request is discarded unread, because no memory is reserved for it. A smaller one may be
+/// an error that the membership needs to see.
+const LARGEST_ERROR: usize = 16 << 10;
+
+/// How many cancelled requests in a row may be in flight on a connection.
+const MAX_CANCELLED: usize = 3;
+
+pub(super) async fn drive(
+    address: Address,
+    context: Arc<TransportContext>,
+    calls: mpsc::UnboundedReceiver<QueuedRequest>,
+    dead: Arc<AtomicBool>,
+    liveness: Arc<Liveness>,
+    ready: DropGuard,
+) {
+    let mut queue = RequestQueue { calls, open: true, waiting: VecDeque::new(), pending: VecDeque::new() };
+    let end = match queue.connect(&address, &context).await {
+        Ok(mut connection) => {
+            connection.report_to(&liveness);
+            drop(ready);
+            let end = queue.exchange(&mut connection, &address, &context, &dead).await;
+            if matches!(end, End::Failed(_)) {
+                context.health.connection_lost();
+            }
+            end
+        }
+        Err(end) => end,
+    };
+    let is_poisoned = dead.swap(true, Ordering::AcqRel);
+    queue.calls.close();
+    queue.waiting.extend(std::iter::from_fn(|| queue.calls.try_recv().ok()));
+    let (in_flight, unsent) = match end {
+        End::Unused => return,
+        End::Backpressure => {
+            let error =
+                RequestError::Withdrawn(format!("{address}: the broker closed the connection during backpressure"));
+            (error.clone(), error)
+        }
+        End::Failed(reason) => {
+            // An idle connection that the broker closed has lost nothing.
+            if queue.pending.len() + queue.waiting.len() > 0 && !is_poisoned {
+                context.health.reconnect();
+            }
+            let reason = format!("{address}: {reason}");
+            (RequestError::Lost(reason.clone()), RequestError::Unsent(reason))
+        }
+    };
+    for responder in queue.pending.into_iter().filter_map(|pending| pending.responder) {
+        let _ = responder.send(Err(in_flight.clone()));
+    }
+    for call in queue.waiting {
+        call.fail(unsent.clone());
+    }
+}
+
+struct RequestQueue {
+    calls: mpsc::UnboundedReceiver<QueuedRequest>,
+    /// A handle to the connection still exists.
+    open: bool,
+    /// Not written yet.
+    waiting: VecDeque<QueuedRequest>,
+    /// Written and not answered.
+    pending: VecDeque<InFlight>,
+}
+
+struct InFlight {
+    request_id: u64,
+    written: Instant,
+    timeout: Duration,
+    admission: Admission,
+    responder: Option<Responder>,
+}
+
+/// Whether a response may be read from the socket.
+enum Admission {
+    /// Its length isn't known yet.
+    NotRequested(Admit),
+    Waiting(BoxFuture<'static, ()>),
+    Granted,
+}
+
+enum End {
+    /// All handles were dropped.
+    Unused,
+    /// The broker closed the connection while a fetch response waited for memory.
+    Backpressure,
+    Failed(String),
+}
+
+impl End {
+    fn from_error(connection: &FramedSocket, error: &io::Error) -> Self {
+        if connection.is_dropped_for_backpressure(error) { Self::Backpressure } else { Self::Failed(describe(error)) }
+    }
+}
+
+enum Received {
+    /// A response was admitted or discarded, so the timeouts have changed.
+    Nothing,
+    /// The response to the request at this index of those in flight.
+    Response(usize, Response),
+    Unsolicited,
+}
+
+impl RequestQueue {
+    /// Connects, queueing the requests that arrive meanwhile.
+    async fn connect(&mut self, address: &Address, context: &TransportContext) -> Result<FramedSocket, End> {
+        let mut connecting = pin!(connect(address, context));
+        loop {
+            let expires = self.waiting.iter().map(|call| call.since + call.timeout).min();
+            tokio::select! {
+                biased;
+                connected = &mut connecting => return connected.map_err(End::Failed),
+                call = self.calls.recv(), if self.open => match call {
+                    Some(call) => self.waiting.push_back(call),
+                    None => self.open = false,
+                },
+                () = sleep_until(expires.unwrap_or_else(Instant::now)), if expires.is_some() => self.expire(address),
+            }
+            if !self.open && !self.waiting.iter().any(QueuedRequest::is_wanted) {
+                return Err(End::Unused);
+            }
+        }
+    }
+
+    /// Fails the queued requests that have timed out.
+    fn expire(&mut self, address: &Address) {
+        let now = Instant::now();
+        for call in std::mem::take(&mut self.waiting) {
+            if call.since + call.timeout > now {
+                self.waiting.push_back(call);
+            } else {
+                call.fail(RequestError::Unsent(format!("{address}: timed out waiting for a connection")));
+            }
+        }
+    }
+
+    async fn exchange(
+        &mut self,
+        connection: &mut FramedSocket,
+        address: &Address,
+        context: &TransportContext,
+        dead: &AtomicBool,
+    ) -> End {
+        loop {
+            if dead.load(Ordering::Acquire) {
+                return End::Failed("closed after a malformed response".to_owned());
+            }
+            if !self.is_stalled()
+                && let Some(call) = self.waiting.pop_front()
+            {
+                match self.write(connection, call).await {
+                    Ok(()) => continue,
+                    Err(end) => return end,
+                }
+            }
+            if !self.open
+                && !self.pending.iter().any(|pending| pending.responder.as_ref().is_none_or(|a| !a.is_closed()))
+            {
+                // The last handle is gone, and every caller was cancelled. A dropped consumer's LEAVE_GROUP has been
+                // answered by now: closing earlier could make the broker cancel it.
+                let _ = connection.socket.shutdown().await;
+                return End::Unused;
+            }
+            let late = self.pending.front().and_then(|oldest| connection.deadline(oldest.written, oldest.timeout));
+            tokio::select! {
+                            biased;
+                            received = receive(connection, &mut self.pending) => match received {
+                                Ok(Received::Nothing) => {}
+                                // An earlier response has turned out to be corrupt.
+                                Ok(_) if dead.load(Ordering::Acquire) => {}
+                                Ok(Received::Response(index, response)) => {
+                                    let responder = self.pending.remove(index).and_then(|pending| pending.responder);
+            if let Some(Err(Ok(late))) = responder.map(|responder| responder.send(Ok(response))) { context.report_late_error(late);
+                                    }
+                                }
+                                Ok(Received::Unsolicited) => {
+                                    let reason = "the broker sent a reply to no request";
+                                    context.health.unsolicited(&format!("{address}: {reason}"));
+                                    return End::Failed(reason.to_owned());
+                                }
+                                Err(error) => return End::from_error(connection, &error),
+                            },
+                            call = self.calls.recv(), if self.open => match call {
+                                Some(call) => self.waiting.push_back(call),
+                                None => self.open = false,
+                            },
+                            () = sleep_until(late.unwrap_or_else(Instant::now)), if late.is_some() => {
+                                let oldest = self.pending.front().and_then(|oldest| connection.deadline(oldest.written, oldest.timeout));
+                                // The deadline moves while bytes arrive or backpressure applies.
+                                if oldest.is_some_and(|late| late <= Instant::now()) {
+                                    return End::Failed("timed out waiting for a response".to_owned());
+                                }
+                            }
+                        }
+        }
+    }
+
+    /// Whether the last requests in flight were all cancelled before the broker answered. Further requests then wait here
+    /// instead of in the socket, where they could no longer be cancelled.
+    fn is_stalled(&self) -> bool {
+        let is_cancelled = |pending: &&InFlight| pending.responder.as_ref().is_some_and(Responder::is_closed);
+        self.open && self.pending.iter().rev().take_while(is_cancelled).nth(MAX_CANCELLED - 1).is_some()
+    }
+
+    async fn write(&mut self, connection: &mut FramedSocket, call: QueuedRequest) -> Result<(), End> {
+        if !call.is_wanted() {
+            return Ok(());
+        }
+        if call.since.elapsed() >= call.timeout {
+            call.fail(RequestError::Unsent("the request timed out before it was sent".to_owned()));
+            return Ok(());
+        }
+        if call.conditions.precondition.as_ref().is_some_and(|precondition| !precondition.may_be_written()) {
+            call.fail(RequestError::Withdrawn("the request became stale before it was sent".to_owned()));
+            return Ok(());
+        }
+        let (request_id, frame) = match connection.encode(&call.command) {
+            Ok(encoded) => encoded,
+            Err(error) => {
+                call.fail(RequestError::Broker(error));
+                return Ok(());
+            }
+        };
+        let admission = call.conditions.admit.map_or(Admission::Granted, Admission::NotRequested);
+        self.pending.push_back(InFlight {
+            request_id,
+            written: Instant::now(),
+            timeout: call.timeout,
+            admission,
+            responder: call.responder,
+        });
+        match timeout(call.timeout, connection.write(&frame)).await {
+            Ok(Ok(())) => {}
+            Ok(Err(error)) => return Err(End::from_error(connection, &error)),
+            Err(_) => return Err(End::Failed("timed out writing the request".to_owned())),
+        }
+        if let Some(pending) = self.pending.back_mut() {
+            pending.written = Instant::now();
+        }
+        Ok(())
+    }
+}
+
+/// Advances the next response by one step. Cancel safe.
+async fn receive(connection: &mut FramedSocket, in_flight: &mut VecDeque<InFlight>) -> io::Result<Received> {
+    let head = connection.next_head().await?;
+    let is_answered = |pending: &InFlight| {
+        [Correlation::InOrder, Correlation::Request(pending.request_id)].contains(&head.correlation)
+    };
+    let Some(index) = in_flight.iter().position(is_answered) else { return Ok(Received::Unsolicited) };
+    let InFlight { admission, responder, .. } = &mut in_flight[index];
+    if let Admission::NotRequested(admit) = admission {
+        *admission = Admission::Waiting(admit(head.memory()));
+    }
+    if let Admission::Waiting(admitted) = admission {
+        connection.pause();
+        tokio::select! {
+            biased;
+            () = admitted => {}
+            // The request was cancelled, so its response needs no memory.
+            () = closed(responder) => {}
+        }
+        connection.resume();
+        *admission = Admission::Granted;
+        return Ok(Received::Nothing);
+    }
+    if responder.as_ref().is_some_and(Responder::is_closed) && head.memory() > LARGEST_ERROR {
+        connection.discard_frame();
+        in_flight.remove(index);
+        return Ok(Received::Nothing);
+    }
+    Ok(Received::Response(index, connection.read_frame().await?))
+}
+
+async fn closed(responder: &mut Option<Responder>) {
+    if let Some(responder) = responder {
+        responder.closed().await;
+    }
+}

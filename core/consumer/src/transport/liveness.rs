@@ -1,0 +1,68 @@
+//! Tracks when a connection last received data. A connection that a NAT or firewall dropped looks like a slow broker,
+//! so a silent connection is not closed but marked as suspect: its requests are hedged, and new requests avoid it.
+
+use std::sync::{Mutex, MutexGuard, PoisonError};
+
+use tokio::time::{Duration, Instant, sleep_until};
+
+pub(crate) struct Liveness(Mutex<Activity>);
+
+struct Activity {
+    /// When data last arrived, or when connecting started.
+    last: Instant,
+    /// Backpressure has stopped the reading, so silence says nothing about the connection.
+    is_paused: bool,
+    /// When the connection was last marked as suspect.
+    suspected: Option<Instant>,
+}
+
+impl Default for Liveness {
+    fn default() -> Self {
+        Self(Mutex::new(Activity { last: Instant::now(), is_paused: false, suspected: None }))
+    }
+}
+
+impl Liveness {
+    fn activity(&self) -> MutexGuard<'_, Activity> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    pub(super) fn record_activity(&self, now: Instant) {
+        let mut activity = self.activity();
+        (activity.last, activity.is_paused) = (now, false);
+    }
+
+    /// Ignores silence until the next activity.
+    pub(super) fn pause(&self) {
+        self.activity().is_paused = true;
+    }
+
+    /// Waits until nothing has arrived for `duration`, counted from `since` at the earliest.
+    pub(super) async fn silence(&self, since: Instant, duration: Duration) {
+        loop {
+            let now = Instant::now();
+            let last = match &*self.activity() {
+                Activity { is_paused: true, .. } => now,
+                activity => activity.last.max(since),
+            };
+            if last + duration <= now {
+                return;
+            }
+            sleep_until(last + duration).await;
+        }
+    }
+
+    pub(super) fn is_active_since(&self, then: Instant) -> bool {
+        self.activity().last > then
+    }
+
+    /// Marks the connection as suspect until the next activity.
+    pub(super) fn mark_suspect(&self) {
+        self.activity().suspected = Some(Instant::now());
+    }
+
+    pub(super) fn is_suspect(&self) -> bool {
+        let activity = self.activity();
+        activity.suspected.is_some_and(|suspected| activity.last <= suspected)
+    }
+}

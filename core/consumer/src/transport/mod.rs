@@ -1,0 +1,33 @@
+//! Owns the connections to brokers: dialing, TLS, authentication, pooling, hedged requests and coordinator discovery.
+//! The wire format comes from a [`Codec`].
+
+mod broker_list;
+mod buffer_pool;
+mod codec;
+mod connection;
+mod coordinator;
+mod dialer;
+mod error;
+mod framed;
+mod handshake;
+mod hedge;
+mod in_flight;
+mod liveness;
+mod pool;
+mod request;
+mod stream;
+#[cfg(test)]
+mod tests;
+
+pub(crate) use buffer_pool::BufferPool;
+pub(crate) use codec::{Codec, Correlation, Head, Response, UNSUPPORTED_COMMAND};
+pub(crate) use connection::Connection;
+pub(crate) use coordinator::Coordinator;
+pub(crate) use dialer::{Connector, Dialer, TransportContext};
+pub(crate) use error::{RequestError, is_retryable};
+pub(crate) use framed::FramedSocket;
+pub(crate) use handshake::{Credentials, Handshake, HandshakeError};
+pub(crate) use hedge::first_response;
+pub(crate) use pool::{ConnectionPool, Lease};
+pub(crate) use request::{Conditions, Precondition};
+pub(crate) use stream::StreamPermit;

@@ -1,0 +1,390 @@
+//! The consumer's connections to each broker: one per [`Purpose`], and a bounded number for fetches and streams.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::fmt;
+use std::pin::pin;
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+
+use cursus_wire::extended::AnyRequest;
+use cursus_wire::{Meaning, Topic};
+use futures_util::{StreamExt, stream::FuturesUnordered};
+use tokio::runtime::Handle;
+use tokio::time::{Duration, Instant};
+use tokio_util::sync::CancellationToken;
+use tokio_util::task::TaskTracker;
+use tracing::Instrument;
+
+use super::broker_list::BrokerList;
+use super::codec::UNSUPPORTED_COMMAND;
+use super::connection::Connection;
+use super::dialer::TransportContext;
+use super::error::RequestError;
+use super::hedge::first_response;
+use super::request::{Conditions, Precondition};
+use super::stream::StreamPermit;
+use crate::address::Address;
+use crate::types::TopicPartition;
+
+/// How long `call_any` waits for one broker before it also tries the next.
+const NEXT_BROKER_DELAY: Duration = Duration::from_millis(500);
+
+pub(crate) struct ConnectionPool {
+    context: Arc<TransportContext>,
+    runtime: Handle,
+    tasks: TaskTracker,
+    cancelled: CancellationToken,
+    max_fetching: usize,
+    max_streams: usize,
+    /// See [`StreamPermit`].
+    slow_start: Arc<AtomicBool>,
+    state: Mutex<PoolState>,
+}
+
+/// The use of a control connection. Responses arrive in order, so slow requests must not share a connection with
+/// heartbeats.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Purpose {
+    /// Join, sync, heartbeat and leave.
+    Membership,
+    /// Commits, offsets, metadata.
+    General,
+}
+
+struct PoolState {
+    brokers: BrokerList,
+    control: BTreeMap<(Address, Purpose), Connection>,
+    fetching: BTreeMap<Address, Vec<Slot>>,
+    /// Per broker, a token whose reference count is the number of streams.
+    streaming: BTreeMap<Address, Arc<()>>,
+    /// Likewise for long polls.
+    long_polls: BTreeMap<Address, Arc<()>>,
+}
+
+/// A fetch connection, its number of leases, and every partition that it has served.
+struct Slot {
+    connection: Connection,
+    leases: Arc<AtomicUsize>,
+    evicted: Arc<AtomicBool>,
+    served: BTreeSet<TopicPartition>,
+}
+
+impl Slot {
+    fn lease(&mut self, pool: &Arc<ConnectionPool>, partition: &TopicPartition) -> Lease {
+        self.served.insert(partition.clone());
+        self.leases.fetch_add(1, Ordering::Relaxed);
+        let (leases, evicted) = (Arc::clone(&self.leases), Arc::clone(&self.evicted));
+        Lease { connection: self.connection.clone(), pool: Arc::clone(pool), leases, evicted }
+    }
+}
+
+/// A fetcher's share of a connection. Dropping it releases the share.
+pub(crate) struct Lease {
+    pub(crate) connection: Connection,
+    pool: Arc<ConnectionPool>,
+    pub(super) leases: Arc<AtomicUsize>,
+    evicted: Arc<AtomicBool>,
+}
+
+impl Lease {
+    pub(crate) fn is_usable(&self) -> bool {
+        !self.is_evicted() && !self.connection.is_dead() && !self.connection.is_suspect()
+    }
+
+    /// Whether this is the only lease on the connection, so that a long poll delays no other partition.
+    pub(crate) fn is_exclusive(&self) -> bool {
+        self.leases.load(Ordering::Relaxed) == 1
+    }
+
+    /// Returns a permit to hold during a long poll, unless `limit` of them are in flight to this broker.
+    pub(crate) fn long_poll_permit(&self, limit: usize) -> Option<Arc<()>> {
+        let mut state = self.pool.state();
+        let permit = state.long_polls.entry(self.connection.address().clone()).or_default();
+        (Arc::strong_count(permit) <= limit).then(|| Arc::clone(permit))
+    }
+
+    /// Whether the pool has evicted the connection. The fetcher must then take a new lease.
+    pub(crate) fn is_evicted(&self) -> bool {
+        self.evicted.load(Ordering::Relaxed)
+    }
+
+    /// Waits until this connection has been silent for `duration` while the broker responds on another, and returns a
+    /// lease on that one.
+    pub(crate) async fn hedge(&self, partition: &TopicPartition, since: Instant, duration: Duration) -> Self {
+        loop {
+            self.connection.silence(since, duration).await;
+            // A connection that has been silent for almost as long is no better.
+            let silent = Instant::now() - duration / 2;
+            let other = self
+                .pool
+                .lease_on(self.connection.address(), partition, |connection| connection.is_active_since(silent));
+            if !other.connection.is_ready().await {
+                // The broker itself is unreachable.
+                tokio::time::sleep(duration).await;
+            } else if self.connection.is_suspect() {
+                self.pool.suspect_all(silent);
+                return other;
+            }
+        }
+    }
+}
+
+impl fmt::Debug for Lease {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "Lease({})", self.connection.address())
+    }
+}
+
+impl Drop for Lease {
+    fn drop(&mut self) {
+        self.leases.fetch_sub(1, Ordering::Relaxed);
+    }
+}
+
+impl ConnectionPool {
+    pub(crate) fn new(
+        context: Arc<TransportContext>,
+        runtime: Handle,
+        tasks: TaskTracker,
+        cancelled: CancellationToken,
+        bootstrap: Vec<Address>,
+        max_fetching: usize,
+        max_streams: usize,
+    ) -> Self {
+        let (control, fetching, streaming) = (BTreeMap::new(), BTreeMap::new(), BTreeMap::new());
+        let state = PoolState {
+            brokers: BrokerList::new(bootstrap),
+            control,
+            fetching,
+            streaming,
+            long_polls: BTreeMap::new(),
+        };
+        Self {
+            context,
+            runtime,
+            tasks,
+            cancelled,
+            max_fetching,
+            max_streams,
+            slow_start: Arc::default(),
+            state: Mutex::new(state),
+        }
+    }
+
+    pub(crate) fn request_timeout(&self) -> Duration {
+        self.context.request_timeout
+    }
+
+    pub(crate) fn hedge_delay(&self) -> Duration {
+        self.context.hedge_delay
+    }
+
+    fn state(&self) -> MutexGuard<'_, PoolState> {
+        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    fn open(&self, address: Address) -> Connection {
+        let (connection, drive) = Connection::open(address, Arc::clone(&self.context));
+        let cancelled = self.cancelled.clone();
+        let driven = async move { cancelled.run_until_cancelled_owned(drive).await };
+        self.tasks.spawn_on(driven.in_current_span(), &self.runtime);
+        connection
+    }
+
+    /// Returns a permit to open a stream, or `None` at `max_streams_per_broker`. Each stream needs a connection, and a
+    /// broker silently ignores connections above its limit.
+    pub(crate) fn stream_permit(&self, address: &Address) -> Option<StreamPermit> {
+        let mut state = self.state();
+        let token = state.streaming.entry(address.clone()).or_default();
+        let is_free = Arc::strong_count(token) <= self.max_streams;
+        is_free
+            .then(|| StreamPermit::new(address.clone(), Arc::clone(&self.context), Arc::clone(&self.slow_start), token))
+    }
+
+    /// Opens an unshared connection, for a request whose result depends on the connection's cursors.
+    pub(crate) fn fresh(&self, address: &Address) -> Connection {
+        self.open(address.clone())
+    }
+
+    /// Returns the control connection for a purpose, replacing it if it is dead or suspect.
+    pub(crate) fn control(&self, address: &Address, purpose: Purpose) -> Connection {
+        let mut state = self.state();
+        let key = (address.clone(), purpose);
+        match state.control.get(&key) {
+            Some(connection) if !connection.is_dead() && !connection.is_suspect() => connection.clone(),
+            _ => {
+                // Also drop dead connections, and those to brokers that are no longer known.
+                let PoolState { brokers, control, .. } = &mut *state;
+                control.retain(|(other, _), connection| {
+                    !connection.is_dead() && (other == address || brokers.contains(other))
+                });
+                let connection = self.open(address.clone());
+                control.insert(key, connection.clone());
+                connection
+            }
+        }
+    }
+
+    /// Makes the next request for this purpose open a new connection. Requests in flight stay on the old one.
+    pub(crate) fn reconnect(&self, address: &Address, purpose: Purpose) {
+        self.state().control.remove(&(address.clone(), purpose));
+    }
+
+    /// Leases a connection for fetching a partition.
+    ///
+    /// The broker keeps a cursor per connection and partition, which overrides the requested offset, so a connection
+    /// never serves a partition twice. This holds for both wire versions: later v2 brokers also key cursors by
+    /// generation, but a client cannot tell them from earlier ones.
+    pub(crate) fn lease(self: &Arc<Self>, address: &Address, partition: &TopicPartition) -> Lease {
+        self.lease_on(address, partition, |connection| !connection.is_suspect())
+    }
+
+    /// Leases a trusted connection. Untrusted ones do not count towards the limit, up to twice the limit in total.
+    fn lease_on(
+        self: &Arc<Self>,
+        address: &Address,
+        partition: &TopicPartition,
+        is_trusted: impl Fn(&Connection) -> bool,
+    ) -> Lease {
+        let mut state = self.state();
+        let slots = state.fetching.entry(address.clone()).or_default();
+        slots.retain(|slot| !slot.connection.is_dead() && slot.leases.load(Ordering::Relaxed) > 0);
+        let silent = slots.iter().filter(|slot| !is_trusted(&slot.connection)).count();
+        let full = slots.len() >= self.max_fetching + silent.min(self.max_fetching);
+        let leases = |slot: &Slot| slot.leases.load(Ordering::Relaxed);
+        let fresh = |slot: &&mut Slot| !slot.served.contains(partition) && is_trusted(&slot.connection);
+        if full && let Some(slot) = slots.iter_mut().filter(fresh).min_by_key(|slot| leases(slot)) {
+            return slot.lease(self, partition);
+        }
+        if full {
+            // Every connection has served the partition. Evict a silent one, or else the one with the fewest leases.
+            let worst = |i: &usize| (is_trusted(&slots[*i].connection), leases(&slots[*i]));
+            let worst = (0..slots.len()).min_by_key(worst).unwrap_or(0);
+            slots.swap_remove(worst).evicted.store(true, Ordering::Relaxed);
+        }
+        let mut slot = Slot {
+            connection: self.open(address.clone()),
+            leases: Arc::default(),
+            evicted: Arc::default(),
+            served: BTreeSet::new(),
+        };
+        let lease = slot.lease(self, partition);
+        slots.push(slot);
+        lease
+    }
+
+    /// Marks every connection without traffic since `silent` as suspect. A NAT or firewall that dropped one may have
+    /// dropped more.
+    fn suspect_all(&self, silent: Instant) {
+        let state = self.state();
+        let fetching = state.fetching.values().flatten().map(|slot| &slot.connection);
+        fetching
+            .chain(state.control.values())
+            .filter(|connection| !connection.is_active_since(silent))
+            .for_each(Connection::mark_suspect);
+    }
+
+    /// Drops the connections that served only this topic, so that its next assignment starts without cursors.
+    pub(crate) fn release_topic(&self, topic: &Topic) {
+        for slots in self.state().fetching.values_mut() {
+            slots.retain(|slot| slot.served.iter().any(|partition| partition.topic != *topic));
+        }
+    }
+
+    pub(crate) fn clear(&self) {
+        let mut state = self.state();
+        state.fetching.clear();
+        state.streaming.clear();
+        state.control.clear();
+    }
+
+    /// Adds the brokers of a metadata response.
+    pub(crate) fn add_brokers<'a>(&self, addresses: impl IntoIterator<Item = &'a Address>) {
+        let mut state = self.state();
+        let PoolState { brokers, control, .. } = &mut *state;
+        let connected: BTreeSet<_> =
+            control.iter().filter(|(_, connection)| !connection.is_dead()).map(|((address, _), _)| address).collect();
+        brokers.update(&addresses.into_iter().collect(), |address| connected.contains(address));
+    }
+
+    /// Makes the next [`call_any`](Self::call_any) start with another broker.
+    pub(crate) fn rotate_brokers(&self) {
+        self.state().brokers.rotate();
+    }
+
+    /// Sends an idempotent request. If the connection stays silent, sends a hedged copy on a new connection and returns
+    /// the first response.
+    pub(crate) async fn call<R: AnyRequest>(
+        &self,
+        address: &Address,
+        request: &R,
+        precondition: Option<&Arc<Precondition>>,
+    ) -> Result<R::Reply, RequestError> {
+        let (connection, time) = (self.control(address, Purpose::General), self.request_timeout());
+        let conditions = || Conditions { precondition: precondition.cloned(), ..Conditions::default() };
+        let (sent, mut first) = (Instant::now(), pin!(connection.call_within(request, time, conditions())));
+        tokio::select! {
+            biased;
+            result = &mut first => return result,
+            () = connection.silence(sent, self.hedge_delay()) => {}
+        }
+        let other = self.control(address, Purpose::General);
+        first_response(first, pin!(other.call_within(request, time, conditions()))).await
+    }
+
+    /// Sends a request that any broker can serve. Tries the next broker whenever one fails or is slow, and returns the
+    /// first success. If all fail, returns the most informative error, so "topic not found" means that every reachable
+    /// broker said so.
+    pub(crate) async fn call_any<R: AnyRequest>(&self, request: &R) -> Result<(R::Reply, Address), RequestError> {
+        let mut waiting = self.state().brokers.ordered().into_iter();
+        let mut last = None;
+        let mut open = FuturesUnordered::new();
+        let mut best: Option<RequestError> = None;
+        let mut launch = true;
+        loop {
+            if launch && let Some(address) = waiting.next() {
+                last = Some(address.clone());
+                open.push(async move { (self.call(&address, request, None).await, address) });
+            }
+            if open.is_empty() {
+                return Err(best.unwrap_or_else(|| RequestError::Unsent("no broker is known".to_owned())));
+            }
+            launch = true;
+            let more = waiting.len() > 0;
+            tokio::select! {
+                biased;
+                Some((result, address)) = open.next() => match result {
+                    Ok(reply) => {
+                        self.state().brokers.on_response(&address);
+                        return Ok((reply, address));
+                    }
+                    // All brokers of a cluster speak the same wire version.
+                    Err(RequestError::Broker(error)) if error.code == UNSUPPORTED_COMMAND => {
+                        return Err(RequestError::Broker(error));
+                    }
+                    Err(error) => {
+                        if !matches!(error, RequestError::Broker(_)) {
+                            self.state().brokers.on_silence(&address);
+                        }
+                        if best.as_ref().is_none_or(|other| weight(other) < weight(&error)) {
+                            best = Some(error);
+                        }
+                    }
+                },
+                () = tokio::time::sleep(NEXT_BROKER_DELAY), if more => {
+                    last.iter().for_each(|address| self.state().brokers.on_silence(address));
+                }
+            }
+        }
+    }
+}
+
+/// Ranks errors by how much they reveal about the cluster.
+fn weight(error: &RequestError) -> u32 {
+    match error {
+        RequestError::Unsent(_) | RequestError::Withdrawn(_) | RequestError::Lost(_) => 0,
+        RequestError::Corrupt(_) => 1,
+        RequestError::Broker(error) if error.meaning() == Meaning::TopicNotFound => 2,
+        RequestError::Broker(_) => 3,
+    }
+}

@@ -1,0 +1,76 @@
+//! A queued request, and the conditions for sending it.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
+
+use cursus_net::BoxFuture;
+use cursus_wire::extended::AnyCommand;
+use tokio::sync::oneshot;
+use tokio::time::{Duration, Instant};
+
+use super::codec::Response;
+use super::error::RequestError;
+
+pub(super) type Responder = oneshot::Sender<Result<Response, RequestError>>;
+
+pub(super) struct QueuedRequest {
+    pub(super) command: AnyCommand,
+    /// Applies twice: to the wait before the request is written, and to the broker's silence afterwards.
+    pub(super) timeout: Duration,
+    pub(super) since: Instant,
+    pub(super) conditions: Conditions,
+    /// `None` for a fire-and-forget request.
+    pub(super) responder: Option<Responder>,
+}
+
+impl QueuedRequest {
+    /// False once the caller has cancelled the request.
+    pub(super) fn is_wanted(&self) -> bool {
+        self.responder.as_ref().is_none_or(|responder| !responder.is_closed())
+    }
+
+    pub(super) fn fail(self, error: RequestError) {
+        if let Some(responder) = self.responder {
+            let _ = responder.send(Err(error));
+        }
+    }
+}
+
+/// Conditions for writing a request and for reading its response.
+#[derive(Default)]
+pub(crate) struct Conditions {
+    pub(crate) precondition: Option<Arc<Precondition>>,
+    pub(crate) admit: Option<Admit>,
+}
+
+/// A check that runs just before a request is written, which can be long after it was queued. Hedged copies share one.
+pub(crate) struct Precondition {
+    holds: Box<dyn Fn() -> bool + Send + Sync>,
+    /// The number of copies that were written and have no response.
+    in_flight: AtomicUsize,
+}
+
+impl Precondition {
+    pub(crate) fn new(holds: impl Fn() -> bool + Send + Sync + 'static) -> Self {
+        Self { holds: Box::new(holds), in_flight: AtomicUsize::new(0) }
+    }
+
+    pub(super) fn may_be_written(&self) -> bool {
+        let holds = (self.holds)();
+        self.in_flight.fetch_add(usize::from(holds), Ordering::Relaxed);
+        holds
+    }
+
+    pub(super) fn on_response(&self) {
+        self.in_flight.fetch_sub(1, Ordering::Relaxed);
+    }
+
+    /// Whether a copy is unanswered, and so may take effect regardless of the responses to other copies.
+    pub(crate) fn is_in_flight(&self) -> bool {
+        self.in_flight.load(Ordering::Relaxed) > 0
+    }
+}
+
+/// Waits until a response of the given size fits in the buffer. Until then it stays in the socket, which applies
+/// backpressure.
+pub(crate) type Admit = Box<dyn Fn(usize) -> BoxFuture<'static, ()> + Send + Sync>;

@@ -1,0 +1,160 @@
+//! A stream: a connection on which the broker pushes the records of one partition.
+
+use std::io;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
+use std::time::Duration;
+
+use cursus_wire::ReplyError;
+use cursus_wire::command::Stream as Open;
+use cursus_wire::reply::{StreamClose, StreamFrame};
+use tokio::time::{Instant, sleep, timeout};
+
+use super::codec::{Head, parse};
+use super::dialer::{TransportContext, connect};
+use super::error::{RequestError, describe};
+use super::framed::FramedSocket;
+use crate::address::Address;
+
+/// A stream fails after three missed keep-alives, which the broker sends every 5 seconds.
+const IDLE_TIMEOUT: Duration = Duration::from_secs(15);
+
+/// After this much silence a second connection is opened. If that succeeds, the stream's connection is considered dead.
+const PROBE_AFTER: Duration = Duration::from_millis(7_500);
+
+pub(crate) struct StreamPermit {
+    address: Address,
+    context: Arc<TransportContext>,
+    /// The connection went silent although the broker is reachable.
+    blackholed: Arc<AtomicBool>,
+    /// Set if the last stream was abandoned before its first frame. Streams may just be slow to start, so the next ones
+    /// get the full timeout until one delivers a frame.
+    slow_start: Arc<AtomicBool>,
+    /// The number of keep-alives since the last record.
+    pub(crate) idle: Arc<AtomicU32>,
+    /// Counts towards the broker's stream limit.
+    _token: Arc<()>,
+}
+
+impl StreamPermit {
+    pub(super) fn new(
+        address: Address,
+        context: Arc<TransportContext>,
+        slow_start: Arc<AtomicBool>,
+        token: &Arc<()>,
+    ) -> Self {
+        let (blackholed, idle) = (Arc::default(), Arc::default());
+        Self { address, context, blackholed, slow_start, idle, _token: Arc::clone(token) }
+    }
+
+    /// Whether the stream ended because its connection went silent while the broker was reachable.
+    pub(crate) fn is_blackholed(&self) -> bool {
+        self.blackholed.load(Ordering::Relaxed)
+    }
+
+    /// Connects and sends the STREAM request. A rejection arrives as the first frame.
+    pub(crate) async fn open(&self, request: &Open) -> Result<Stream, RequestError> {
+        let started = Instant::now();
+        let lost = |reason: String| {
+            let reason = format!("{}: {reason}", self.address);
+            self.context.health.outage.record_failure(started, reason.clone());
+            RequestError::Lost(reason)
+        };
+        let mut connection = connect(&self.address, &self.context).await.map_err(lost)?;
+        let (_, frame) = connection.encode(&request.clone().into()).map_err(RequestError::Broker)?;
+        match timeout(self.context.request_timeout, connection.write(&frame)).await {
+            Ok(Ok(())) => {}
+            Ok(Err(error)) => return Err(lost(describe(&error))),
+            Err(_) => return Err(lost("timed out writing the request".to_owned())),
+        }
+        connection.reduce_read_ahead();
+        let (address, context) = (self.address.clone(), Arc::clone(&self.context));
+        let (blackholed, slow_start) = (Arc::clone(&self.blackholed), Arc::clone(&self.slow_start));
+        let may_probe = !slow_start.load(Ordering::Relaxed);
+        Ok(Stream { address, context, connection, has_frames: false, may_probe, blackholed, slow_start })
+    }
+}
+
+/// An open stream. It ends when this is dropped.
+pub(crate) struct Stream {
+    address: Address,
+    context: Arc<TransportContext>,
+    connection: FramedSocket,
+    has_frames: bool,
+    may_probe: bool,
+    blackholed: Arc<AtomicBool>,
+    slow_start: Arc<AtomicBool>,
+}
+
+impl Stream {
+    /// Waits for the header of the next frame. Its payload stays in the socket until [`next`](Self::next) is called.
+    pub(crate) async fn next_head(&mut self) -> Result<Head, RequestError> {
+        let (address, context) = (&self.address, &self.context);
+        let probe = async {
+            sleep(PROBE_AFTER).await;
+            connect(address, context).await
+        };
+        let head = tokio::select! {
+            biased;
+            head = timeout(IDLE_TIMEOUT, self.connection.next_head()) => head,
+            Ok(_) = probe, if self.may_probe => {
+                self.slow_start.store(!self.has_frames, Ordering::Relaxed);
+                self.blackholed.store(true, Ordering::Relaxed);
+                return Err(self.lost("the stream went silent although the broker accepts new connections"));
+            }
+        };
+        match head {
+            Ok(Ok(head)) => {
+                (self.has_frames, self.may_probe) = (true, true);
+                self.slow_start.store(false, Ordering::Relaxed);
+                self.connection.pause();
+                Ok(head)
+            }
+            Ok(Err(error)) => Err(self.failed(&error)),
+            Err(_) => Err(self.lost(&format!("no keep-alive for {IDLE_TIMEOUT:?}"))),
+        }
+    }
+
+    /// Reads the frame whose header [`next_head`](Self::next_head) returned.
+    pub(crate) async fn next(&mut self) -> Result<StreamFrame, RequestError> {
+        let response = match self.connection.read_frame_within(self.context.request_timeout).await {
+            Some(Ok(response)) => response,
+            Some(Err(error)) => return Err(self.failed(&error)),
+            None => return Err(self.lost("timed out in the middle of a frame")),
+        };
+        let frame = parse::<StreamFrame>(response).map_err(|error| match error {
+            ReplyError::Broker(error) => self.context.on_error(&self.address, error),
+            invalid => self.context.corrupt(self.poison(), invalid),
+        })?;
+        Ok(match frame {
+            StreamFrame::Close(close) => {
+                StreamFrame::Close(StreamClose { reason: self.context.handshake.redact(&close.reason), ..close })
+            }
+            other => {
+                self.context.health.outage.record_progress();
+                other
+            }
+        })
+    }
+
+    /// Counts a malformed frame. Returns the broker's address.
+    pub(crate) fn poison(&self) -> &Address {
+        self.context.health.corrupt_frame();
+        &self.address
+    }
+
+    fn failed(&self, error: &io::Error) -> RequestError {
+        if self.connection.is_dropped_for_backpressure(error) {
+            return RequestError::Withdrawn(format!(
+                "{}: the broker closed the stream during backpressure",
+                self.address
+            ));
+        }
+        self.lost(&describe(error))
+    }
+
+    fn lost(&self, reason: &str) -> RequestError {
+        self.context.health.reconnect();
+        RequestError::Lost(format!("{}: {reason}", self.address))
+    }
+}
