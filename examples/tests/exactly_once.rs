@@ -78,12 +78,11 @@ async fn cluster(brokers: usize, records: u64) -> Cluster {
     // Nobody expires but on command.
     let options = Options {
         brokers,
-        wire_version: WireVersion::V2,
         session_timeout: Duration::from_secs(600),
         leader_election: Duration::from_millis(50),
         ..Options::default()
     };
-    let cluster = Cluster::start(options).await.unwrap();
+    let cluster = Cluster::start_with(options.with_wire_version(WireVersion::V2)).await.unwrap();
     cluster.create_topic("in", PARTITIONS).unwrap();
     cluster.create_topic("out", PARTITIONS).unwrap();
     cluster.fill("in", records, 20).unwrap();

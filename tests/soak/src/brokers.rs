@@ -11,15 +11,14 @@ use crate::{BROKERS, PARTITIONS, Result, TOPIC, end_with_parent};
 pub(crate) fn run(wire_version: WireVersion) -> Result<()> {
     let parent_ended = end_with_parent()?;
     tokio::runtime::Builder::new_multi_thread().worker_threads(2).enable_all().build()?.block_on(async {
-        let cluster = Cluster::start(Options {
+        let options = Options {
             brokers: BROKERS,
-            wire_version,
             // As real brokers do.
             leader_election: Duration::from_secs(5),
             coordinator_commit_lag: Duration::from_millis(100),
             ..Options::default()
-        })
-        .await?;
+        };
+        let cluster = Cluster::start_with(options.with_wire_version(wire_version)).await?;
         cluster.create_topic(TOPIC, PARTITIONS)?;
         let listener = cluster.options().network.listen(SocketAddr::from((Ipv4Addr::LOCALHOST, 0))).await?;
         let control = listener.local_address()?.to_string();

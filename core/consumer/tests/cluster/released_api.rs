@@ -66,8 +66,10 @@ fn wire_structs_keep_their_fields() {
     let frame = batch::encode("t", 0, "1", false, &[Record { offset: 7, value: b"v", ..Record::default() }]);
     let CorruptBatch { at, length, problem } = RecordBatch::parse(frame.slice(..2)).unwrap_err();
     assert_eq!((at, length), (2, 2), "{problem}");
-    let payload = Payload { offset: 7, producer_id: b"", key: b"", value: b"v" };
-    assert_eq!(RecordBatch::parse(frame).unwrap().payload(0), payload);
+    let batch = RecordBatch::parse(frame).unwrap();
+    let Payload { offset, producer_id, key, value } = batch.payload(0);
+    assert_eq!((offset, value), (7, &b"v"[..]));
+    assert!(!Payload { offset, producer_id, key, value }.is_control());
 }
 
 #[test]

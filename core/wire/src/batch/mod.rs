@@ -92,7 +92,7 @@ pub struct Payload<'a> {
 }
 
 /// A [`Payload`] that also knows whether Wire v2's fields mark it as a control record.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy)]
 pub struct MarkedPayload<'a> {
     /// The record's common fields.
     pub payload: Payload<'a>,

@@ -132,7 +132,6 @@ impl<'a> World<'a> {
         let network = SimulatedNetwork::new(draw.fork());
         let options = Options {
             brokers: plan.brokers,
-            wire_version: plan.wire_version,
             port: Some(9000),
             leader_election: Duration::from_millis(plan.leader_election_ms),
             coordinator_commit_lag: Duration::from_millis(plan.commit_lag_ms),
@@ -147,7 +146,8 @@ impl<'a> World<'a> {
             randomness: draw.fork().randomness(),
             ..Options::default()
         };
-        let cluster = Cluster::start(options).await.expect("a cluster on a simulated network");
+        let config = options.with_wire_version(plan.wire_version);
+        let cluster = Cluster::start_with(config).await.expect("a cluster on a simulated network");
         cluster.create_topic(TOPIC, plan.partitions).expect("a topic");
         let oracle = Oracle::new(plan, traced);
         network.tap(Arc::clone(&oracle) as Arc<dyn crate::network::Tap>);
