@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use cursus_consumer::{BrokerError, Error, ErrorKind, Result};
 use cursus_embedded::control_port::{Failure, Session};
-use cursus_embedded::{Cluster, ControlError, Meaning, NewRecord, Options, WriterError, partition_of};
+use cursus_embedded::{Cluster, ClusterConfig, ControlError, Meaning, NewRecord, WriterError, partition_of};
 use serde_json::{Map, Value};
 use tokio::time::sleep;
 
@@ -100,12 +100,12 @@ impl From<WriterError> for Failed {
 pub fn numeric_options() -> Vec<&'static str> {
     ["wire_version", "record_version"]
         .into_iter()
-        .chain(Options::default().times().into_iter().map(|(name, _)| name))
+        .chain(ClusterConfig::default().times().into_iter().map(|(name, _)| name))
         .collect()
 }
 
 /// Sets a version, or a duration in milliseconds, by its name.
-pub fn set_option(options: &mut Options, name: &str, value: u64) -> Result<()> {
+pub fn set_option(options: &mut ClusterConfig, name: &str, value: u64) -> Result<()> {
     let invalid = |message: String| Error::new(ErrorKind::InvalidArgument, message);
     match name {
         "wire_version" => options.wire_version = value.try_into().map_err(invalid)?,
@@ -129,8 +129,8 @@ pub struct TestCluster {
 
 impl TestCluster {
     /// Starts one.
-    pub async fn start(options: Options) -> Result<Self, Failed> {
-        match Cluster::start(options).await {
+    pub async fn start(options: impl Into<ClusterConfig>) -> Result<Self, Failed> {
+        match Cluster::start_with(options.into()).await {
             Ok(cluster) => Ok(Self { session: OfProcess::new(Session::new(cluster)), dealt: Mutex::default() }),
             Err(error) if error.kind() == io::ErrorKind::InvalidInput => {
                 Err(Failed::engine(ErrorKind::InvalidArgument, error.to_string()))
@@ -203,6 +203,7 @@ fn in_place(error: ControlError, places: &[usize]) -> ControlError {
 
 #[cfg(test)]
 mod tests {
+    use cursus_embedded::Options;
     use std::pin::pin;
 
     use serde_json::json;
@@ -236,7 +237,7 @@ mod tests {
                 "wait_for_members",
                 json!({"group": "g", "count": 1, "timeout_ms": 1}),
                 ErrorKind::TimedOut,
-                "waited for 1 ms in vain",
+                "timed out after 1 ms",
             ),
         ] {
             let (kind, said) = call(command, arguments).unwrap_err();

@@ -6,7 +6,7 @@ use std::sync::{Arc, OnceLock};
 use bytes::Bytes;
 use cursus_bindings_common::testing::{Failed, TestCluster, set_option};
 use cursus_consumer::{Error, ErrorKind};
-use cursus_embedded::{NewRecord, Options, SubscriptionGroups};
+use cursus_embedded::{ClusterConfig, NewRecord, Options, SubscriptionGroups};
 use napi::Env;
 use napi::bindgen_prelude::Buffer;
 use napi_derive::napi;
@@ -43,11 +43,11 @@ pub struct ClusterOptions {
     pub advertised: Option<BTreeMap<String, String>>,
 }
 
-impl TryFrom<ClusterOptions> for Options {
+impl TryFrom<ClusterOptions> for ClusterConfig {
     type Error = Error;
 
     fn try_from(given: ClusterOptions) -> Result<Self, Error> {
-        let usual = if given.realistic.unwrap_or(false) { Self::realistic() } else { Self::default() };
+        let usual = if given.realistic.unwrap_or(false) { Options::realistic() } else { Options::default() };
         // The names of an object's properties are texts.
         let numbered = |(broker, address): (String, String)| match broker.parse() {
             Ok(number) => Ok((number, address)),
@@ -56,14 +56,14 @@ impl TryFrom<ClusterOptions> for Options {
                 format!("advertised names a broker {broker:?}: brokers are numbers, counted from 0"),
             )),
         };
-        let mut options = Self {
+        let mut options = Self::from(Options {
             brokers: given.brokers.map_or(usual.brokers, |count| count as usize),
             subscription_groups: given.subscription_groups.unwrap_or(false).then(SubscriptionGroups::default),
             port: given.port,
             advertised_host: given.advertised_host,
             advertised: given.advertised.unwrap_or_default().into_iter().map(numbered).collect::<Result<_, _>>()?,
             ..usual
-        };
+        });
         for (name, value) in [
             ("wire_version", given.wire_version),
             ("record_version", given.record_version),
@@ -126,7 +126,7 @@ impl Cluster {
     pub fn start(&self, env: &Env, options: ClusterOptions) -> napi::Result<f64> {
         let cluster = Arc::clone(&self.0);
         promise(env, async move {
-            let made = TestCluster::start(options.try_into()?).await?;
+            let made = TestCluster::start(ClusterConfig::try_from(options)?).await?;
             let again = |_| Failed::from(Error::new(ErrorKind::InvalidState, "the cluster has started already"));
             cluster.set(made).map_err(again)
         })

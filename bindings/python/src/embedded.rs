@@ -11,7 +11,7 @@ use cursus_bindings_common::testing::{self, Failed, TestCluster};
 use cursus_bindings_common::{OfProcess, Timeout, runtime as process};
 use cursus_consumer::{Error, ErrorKind};
 use cursus_embedded::control_port::{Kind, TABLE};
-use cursus_embedded::{Cluster, NewRecord, Options, SubscriptionGroups};
+use cursus_embedded::{Cluster, ClusterConfig, NewRecord, Options, SubscriptionGroups};
 use pyo3::exceptions::PyTypeError;
 use pyo3::prelude::*;
 use pyo3::types::{PyBool, PyByteArray, PyBytes, PyDict, PyList, PyString, PyTuple};
@@ -80,14 +80,14 @@ impl EmbeddedCluster {
         advertised: Option<BTreeMap<Whole<usize>, String>>,
         numbers: Option<&Bound<'_, PyDict>>,
     ) -> PyResult<Self> {
-        let mut options = Options {
+        let mut options = ClusterConfig::from(Options {
             brokers: brokers.0,
             subscription_groups: subscription_groups.then(SubscriptionGroups::default),
             port: port.map(|port| port.0),
             advertised_host,
             advertised: advertised.unwrap_or_default().into_iter().map(|(broker, it)| (broker.0, it)).collect(),
             ..if realistic { Options::realistic() } else { Options::default() }
-        };
+        });
         let names = testing::numeric_options();
         for (name, value) in numbers.into_iter().flatten() {
             let name: String = name.extract()?;

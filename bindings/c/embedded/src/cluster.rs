@@ -6,7 +6,7 @@ use cursus_bindings_common::testing::{Failed, TestCluster, set_option};
 use cursus_c_pointers::{Given as _, Out, Several, Text, text};
 use cursus_consumer::{Error, ErrorKind, Result};
 use cursus_embedded::control_port::TABLE;
-use cursus_embedded::{NewRecord, Options, SubscriptionGroups};
+use cursus_embedded::{ClusterConfig, NewRecord, Options, SubscriptionGroups};
 use serde_json::{Map, Value};
 
 use crate::errors::{answer, cursus_embedded_error_t};
@@ -137,7 +137,8 @@ pub extern "C" fn cursus_embedded_new_with(
 ) -> Option<Box<cursus_embedded_error_t>> {
     answer(async {
         let cluster = cluster.emptied("cluster")?;
-        let mut options = options.map_or_else(|| Ok(Options::default()), cursus_embedded_options_t::options)?;
+        let options = options.map_or_else(|| Ok(Options::default()), cursus_embedded_options_t::options)?;
+        let mut options = ClusterConfig::from(options);
         for option in named.given(count, "named")? {
             set_option(&mut options, option.name.given("name")?, option.value)?;
         }
