@@ -14,6 +14,7 @@ use super::*;
 use crate::batch::AssignmentEpoch;
 use crate::batch::tests::frame;
 use crate::error::ErrorKind;
+use crate::types::State;
 
 /// One call of one of the threads.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

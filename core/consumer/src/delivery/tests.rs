@@ -1,6 +1,7 @@
 //! Unit tests of the delivery component, and their helpers.
 
 use std::collections::BTreeMap;
+use std::sync::atomic::Ordering;
 
 use futures_util::FutureExt;
 use proptest::prelude::*;
@@ -10,7 +11,7 @@ use super::*;
 use crate::batch::tests::frame;
 use crate::batch::{AssignmentEpoch, Batch};
 use crate::delivery::state::round_robin::QUANTUM;
-use crate::error::{Error, ErrorKind, Result};
+use crate::error::{ErrorKind, Result};
 use crate::types::{Iteration, Rebalance, State, TopicPartition};
 use cursus_wire::Topic;
 

@@ -112,6 +112,8 @@ pub(super) fn wrong_partition(requested: &TopicPartition, batch: &RecordBatch) -
 
 #[cfg(test)]
 mod tests {
+    use cursus_wire::Topic;
+
     use super::*;
 
     #[test]

@@ -340,12 +340,12 @@ impl TopicMember {
         }
         actions.into_iter().for_each(|action| self.perform_one(action));
         let Identity { group, machine, .. } = &self.identity;
-        let members = &mut self.cx.health.status().members;
+        let status = || self.cx.health.status();
         match machine.identity() {
             _ if machine.is_incremental() => {}
-            Some((member, generation)) => _ = members.insert(group.clone(), (member.to_string(), generation)),
+            Some((member, generation)) => _ = status().members.insert(group.clone(), (member.to_string(), generation)),
             None => {
-                members.remove(group);
+                status().members.remove(group);
                 self.handover.end_membership(self.cx.negotiator.protocol().deletes_empty_groups());
             }
         }

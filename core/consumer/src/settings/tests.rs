@@ -237,7 +237,7 @@ fn special_files_are_rejected_and_errors_omit_secrets() {
     for (name, value) in [("tls_ca_file", "/dev/zero"), ("tls_ca_file", "/"), ("tls_key_file", "/dev/zero")] {
         let both = [("tls", "true"), ("tls_cert_file", "/dev/zero"), (name, value)];
         let given = if name == "tls_key_file" { &both[..] } else { &[both[0], both[2]] };
-        assert!(refused(given).ends_with("can't be used: it is no file"), "{}", refused(given));
+        assert!(refused(given).ends_with("can't be used: it is not a regular file"), "{}", refused(given));
     }
     let message = refused(&[("principal", "alice"), ("auth_token_file", "/hunter2/+x/Q=")]);
     assert!(

@@ -96,7 +96,7 @@ impl Coordinator {
 
     /// Sends JOIN_GROUP on a new connection. It is never hedged: a second join would leave a stale member that holds
     /// partitions.
-    pub(crate) async fn join(&self, request: &JoinGroup) -> Result<<JoinGroup as Request>::Reply, RequestError> {
+    pub(crate) async fn join(&self, request: &JoinGroup) -> Result<<JoinGroup as AnyRequest>::Reply, RequestError> {
         self.reconnect();
         self.call_for(Purpose::Membership, request, None).await
     }

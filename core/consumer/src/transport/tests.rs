@@ -472,7 +472,7 @@ async fn fatal_after(credentials: &[(&str, &str)], events: &[(&str, bool)]) -> V
             handshake.connected(&address);
             handshake.served();
         } else {
-            handshake.refused(&address, &BrokerError::new("authentication_required"));
+            handshake.on_error(&address, &BrokerError::new("authentication_required"));
         }
         ends.extend(fatal.try_recv().map(|error| {
             assert!(error.message().starts_with(broker), "{error}");

@@ -124,7 +124,7 @@ impl Connection {
         let frame = match self.version {
             WireVersion::V1 => request.frame().map_err(|error| error.to_string()),
             WireVersion::V2 => {
-                binary::request::encode(&request.clone().into(), self.last_request_id, Compression::None)
+                binary::request::encode(&From::from(request.clone()), self.last_request_id, Compression::None)
                     .map_err(|error| error.to_string())
             }
         };

@@ -6,7 +6,7 @@ use crate::types::TopicPartition;
 
 /// The records that one partition delivers per round: half a default poll. A smaller value lowers the latency of other
 /// partitions but makes worse use of the CPU cache.
-pub(super) const QUANTUM: usize = 250;
+pub(crate) const QUANTUM: usize = 250;
 
 /// The partitions with deliverable records, the current one first.
 #[derive(Default)]

@@ -5,7 +5,7 @@ use super::*;
 #[test]
 fn close_drops_an_assignment_that_no_callback_has_seen() {
     let delivery = delivery(1 << 20, false);
-    let next_event = |delivery: &Arc<Delivery>| delivery.notifications.next_rebalance().map(Telling::done);
+    let next_event = |delivery: &Arc<Delivery>| delivery.notifications.next_rebalance().map(RebalanceEvent::done);
     delivery.notifications.listen();
     install(&delivery, &[(0, 0)]);
     assert_eq!(next_event(&delivery), Some(Rebalance::Assigned(vec![tp(0)])));
@@ -21,7 +21,7 @@ fn close_drops_an_assignment_that_no_callback_has_seen() {
 #[test]
 fn callbacks_precede_the_records_and_the_error_of_a_rebalance() {
     let delivery = delivery(1 << 20, false);
-    let next_event = |delivery: &Arc<Delivery>| delivery.notifications.next_rebalance().map(Telling::done);
+    let next_event = |delivery: &Arc<Delivery>| delivery.notifications.next_rebalance().map(RebalanceEvent::done);
     delivery.notifications.listen();
     install(&delivery, &[(0, 0)]);
     push(&delivery, 0, epoch(&delivery, 0), 0..1).unwrap();

@@ -100,7 +100,7 @@ fn paused_records_are_evicted_under_pressure_and_fetched_again() {
 fn a_handler_that_completes_after_a_seek_or_its_run_stores_nothing() {
     let delivery = delivery(1 << 20, false);
     install(&delivery, &[(0, 0)]);
-    let proof = delivery.handlers.attach().unwrap();
+    delivery.handlers.attach().unwrap();
     push(&delivery, 0, epoch(&delivery, 0), 0..10).unwrap();
     let old = delivery.polls.try_next(10).unwrap().unwrap();
     assert!(delivery.handlers.complete(&old.get(2).unwrap()), "this covers the earlier records");
@@ -112,7 +112,7 @@ fn a_handler_that_completes_after_a_seek_or_its_run_stores_nothing() {
     assert!(delivery.handlers.complete(&new.get(0).unwrap()));
     assert_eq!(delivery.handlers.rewind().len(), 1);
     assert_eq!(delivery.assignment.get(&tp(0)).unwrap().position, 3, "the new 5 isn't handled");
-    delivery.handlers.detach(proof);
+    delivery.handlers.detach();
     assert!(!delivery.handlers.complete(&new.get(7).unwrap()), "the run has ended");
     push(&delivery, 0, epoch(&delivery, 0), 3..10).unwrap();
     delivery.polls.try_next(10).unwrap().unwrap();
@@ -123,7 +123,7 @@ fn a_handler_that_completes_after_a_seek_or_its_run_stores_nothing() {
 fn handlers_rewind_only_their_unfinished_records_during_close() {
     let delivery = delivery(1 << 20, true);
     install(&delivery, &[(0, 0), (1, 7)]);
-    let proof = delivery.handlers.attach().unwrap();
+    delivery.handlers.attach().unwrap();
     push(&delivery, 0, epoch(&delivery, 0), 0..10).unwrap();
     push(&delivery, 1, epoch(&delivery, 1), 7..17).unwrap();
     let batch = delivery.polls.try_next(5).unwrap().unwrap();
@@ -131,7 +131,7 @@ fn handlers_rewind_only_their_unfinished_records_during_close() {
     assert!(delivery.handlers.complete(&batch.get(0).unwrap()));
     delivery.lifecycle.seal();
     assert_eq!(delivery.handlers.rewind(), [(tp(0), epoch(&delivery, 0))], "the other partition delivered nothing");
-    delivery.handlers.detach(proof);
+    delivery.handlers.detach();
     assert_eq!((delivery.intake.counts().buffered_bytes, delivery.assignment.get(&tp(0)).unwrap().position), (0, 1));
     assert_eq!(delivery.offsets.uncommitted(&topic())[&tp(0)].1, 1, "handled records are still committed");
 }
@@ -181,7 +181,7 @@ fn handlers_do_not_rewind_below_a_late_start_offset() {
     for others_went_on in [false, true] {
         let delivery = delivery(1 << 20, false);
         install(&delivery, &[(0, 0), (1, 0)]);
-        let proof = delivery.handlers.attach().unwrap();
+        delivery.handlers.attach().unwrap();
         // The start offset is corrected after the assignment, by a reset or a higher committed offset.
         for partition in [0, 1] {
             let epoch = epoch(&delivery, partition);
@@ -194,7 +194,7 @@ fn handlers_do_not_rewind_below_a_late_start_offset() {
         push(&delivery, 0, epoch(&delivery, 0), 1000..1010).unwrap();
         delivery.polls.try_next(5).unwrap();
         delivery.handlers.rewind();
-        delivery.handlers.detach(proof);
+        delivery.handlers.detach();
         let positions = [0, 1].map(|partition| delivery.assignment.get(&tp(partition)).unwrap().position);
         assert_eq!(positions, [1000, 1000]);
     }
@@ -216,7 +216,8 @@ fn a_backwards_seek_keeps_earlier_records_stored() {
 fn a_commit_from_before_a_backwards_seek_does_not_cover_redelivered_records() {
     let delivery = delivery(1 << 20, false);
     install(&delivery, &[(0, 0)]);
-    let (epoch, proof) = (epoch(&delivery, 0), delivery.handlers.attach().unwrap());
+    let epoch = epoch(&delivery, 0);
+    delivery.handlers.attach().unwrap();
     push(&delivery, 0, epoch, 0..50).unwrap();
     let batch = delivery.polls.try_next(50).unwrap().unwrap();
     assert!((0..50).all(|index| delivery.handlers.complete(&batch.get(index).unwrap())));
@@ -226,6 +227,6 @@ fn a_commit_from_before_a_backwards_seek_does_not_cover_redelivered_records() {
     delivery.polls.try_next(10).unwrap();
     delivery.offsets.set_committed(&tp(0), epoch, 50);
     delivery.handlers.rewind();
-    delivery.handlers.detach(proof);
+    delivery.handlers.detach();
     assert_eq!(delivery.assignment.get(&tp(0)).unwrap().position, 3, "its handler failed at the first");
 }

@@ -99,7 +99,7 @@ async fn the_poll_interval_timer_is_suspended_only_while_armed() {
     let delivery = delivery(1 << 20, false);
     install(&delivery, &[(0, 0)]);
     let (wake_up, _calls) = counting(&delivery);
-    let second = std::time::Duration::from_secs(1);
+    let second = Duration::from_secs(1);
     let (other, _) = counting(&delivery);
     other.arm();
     wake_up.arm();
@@ -130,7 +130,7 @@ fn concurrent_pushes_neither_lose_nor_repeat_a_wake_up() {
         while taken < ROUNDS {
             wake_up.arm();
             armed += 1;
-            calls.recv_timeout(std::time::Duration::from_secs(30)).expect("a wake-up was lost");
+            calls.recv_timeout(Duration::from_secs(30)).expect("a wake-up was lost");
             assert!(calls.try_recv().is_err(), "a wake-up came twice");
             taken += delivery.polls.try_next(100).unwrap().map_or(0, |batch| batch.len() as u64);
         }
