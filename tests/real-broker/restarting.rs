@@ -74,7 +74,7 @@ async fn close_ends_by_its_deadline_while_the_broker_is_away_or_paused() {
         within_timeout("close", consumer.close(Some(Duration::from_secs(1)))).await;
         assert!(before.elapsed() < Duration::from_millis(1500), "{:?}", before.elapsed());
         assert_eq!(consumer.state(), State::Closed);
-        let kind = within_timeout("the commit", commit).await.expect_err("nobody answered").kind();
+        let kind = within_timeout("the commit", commit).await.expect_err("the broker is down").kind();
         assert!(matches!(kind, ErrorKind::TimedOut | ErrorKind::CommitOutcomeUnknown), "{kind:?}");
         let given_up = consumer.statistics().given_up.join("; ");
         assert!(given_up.contains("committing") && given_up.contains("leaving group"), "{given_up}");

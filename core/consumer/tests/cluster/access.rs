@@ -70,8 +70,8 @@ async fn invalid_certificate_is_fatal_and_reports_its_defect() {
         (Certificate::Expired, Clients::Anyone, "certificate expired "),
         (Certificate::NotYetValid, Clients::Anyone, "certificate is valid only in "),
         (Certificate::OtherHost, Clients::Anyone, "isn't for \"127.0.0.1\": it is for "),
-        (Certificate::UnknownAuthority, Clients::Anyone, "isn't signed by an authority that tls_ca_file="),
-        (Certificate::Valid, Clients::Known, "name yours with tls_cert_file"),
+        (Certificate::UnknownAuthority, Clients::Anyone, "isn't signed by an authority in tls_ca_file="),
+        (Certificate::Valid, Clients::Known, "set tls_cert_file"),
     ] {
         let (cluster, folder) = (cluster_with(3, 1, 0).await, folder());
         cluster.use_tls(folder.path(), shown, clients).unwrap();
@@ -102,7 +102,7 @@ async fn tls_mismatch_between_client_and_broker_is_diagnosed() {
         assert_eq!(error.kind(), ErrorKind::Unreachable, "{error}");
         closed(&consumer).await;
     };
-    start(&[("tls", true.into())], "leave tls out").await;
+    start(&[("tls", true.into())], "unset tls").await;
     cluster.use_tls(folder.path(), Certificate::Valid, Clients::Anyone).unwrap();
     start(&[], "tls").await;
     cluster.stop().await;
@@ -158,7 +158,7 @@ async fn wrong_or_missing_credentials_are_fatal_and_redacted() {
     let error = refused(&consumer_with(&cluster, &alice("hunter2"))).await;
     assert!(error.message().contains("has authentication enabled"), "{error}");
     cluster.set_user("alice", "hunter2", [""; 0]).unwrap();
-    for (more, what) in [(&alice("hunter3")[..], "refuses principal=\"alice\""), (&[], "set principal and auth_token")]
+    for (more, what) in [(&alice("hunter3")[..], "authentication failed for principal=\"alice\""), (&[], "set principal and auth_token")]
     {
         let consumer = consumer_with(&cluster, more);
         let error = refused(&consumer).await;
@@ -249,7 +249,7 @@ async fn missing_required_feature_is_fatal() {
     let error =
         refused(&consumer_with(&cluster, &[("required_features", "stream_control_v1,time_travel_v1".into())])).await;
     assert_eq!(error.kind(), ErrorKind::Unsupported);
-    assert!(error.message().contains("has no time_travel_v1, which required_features asks for"), "{error}");
+    assert!(error.message().contains("does not support time_travel_v1"), "{error}");
     // A broker without NEGOTIATE has no features.
     cluster.fail_next("NEGOTIATE", 100, "unknown_command").unwrap();
     let error = refused(&consumer_with(&cluster, &[("required_features", "stream_control_v1".into())])).await;

@@ -138,7 +138,9 @@ async fn start_timeout_explains_that_other_members_hold_partitions() {
         }
     })
     .await;
-    within_timeout("an empty poll", first.poll(Some(Duration::ZERO))).await.unwrap();
+    // The poll releases the partition, and reports that if the release finishes first.
+    let result = within_timeout("the poll", first.poll(Some(Duration::ZERO))).await;
+    assert!(result.err().is_none_or(|error| error.kind() == cursus_consumer::ErrorKind::Rebalancing));
     started(&second).await;
     closed(&second).await;
     closed(&first).await;
