@@ -40,7 +40,7 @@ dist: $(VENV)/.dist $(NODE_TOOLS) ## Build all release artifacts and their check
 	$(BIN)/python scripts/dist.py $(TARGETS)
 
 check-install: dev-python dist $(VENV)/.test ## Install every package outside the checkout, from git and from target/dist, and run a consumer
-	$(BIN)/python -m pytest -v -rs tests/install $(ARGS)
+	$(BIN)/python -m pytest -v -rs -p no:asyncio tests/install $(ARGS)
 
 # The tool writes a file beside every manifest. Wheels contain their own SBOM.
 sbom: target/tools/bin/cargo-cyclonedx ## Write a CycloneDX SBOM for each package to target/sbom

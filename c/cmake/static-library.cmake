@@ -32,7 +32,8 @@ list(TRANSFORM functions PREPEND --undefined= OUTPUT_VARIABLE roots)
 list(TRANSFORM functions PREPEND --keep-global-symbol= OUTPUT_VARIABLE globals)
 
 set(object ${OUTPUT}.o)
-run(${LD} -r --gc-sections --strip-debug ${roots} ${INPUT} -o ${object})
+# Not --gc-sections: GNU ld would turn the weak references of discarded code into strong ones, which breaks other Rust libraries.
+run(${LD} -r --strip-debug ${roots} ${INPUT} -o ${object})
 # With COMDAT groups, the final link could discard a section in favour of another library's copy, leaving local references dangling.
 run(${OBJCOPY} ${globals} --remove-section=.group --remove-section=.llvmbc --remove-section=.llvmcmd --remove-section=.llvm_addrsig ${object})
 run(${AR} crs ${OUTPUT} ${object})

@@ -90,9 +90,12 @@ def test_wheel(architecture, libc):
 
 @each_libc
 @each_architecture
-def test_npm_tarball(architecture, libc):
+def test_npm_tarball(architecture, libc, monkeypatch):
     node = interpreter("node", architecture, libc)
     npm_install(artifact(f"*-linux-{NODE_ARCHITECTURES[architecture]}-{libc}.tgz"))
+    if libc == "musl":
+        # The loader chooses the addon by /usr/bin/ldd, which belongs to this machine's glibc.
+        monkeypatch.setenv("NAPI_RS_NATIVE_LIBRARY_PATH", str(next(Path.cwd().rglob("*-musl.node"))))
     assert_consumes(*node, "consume.mjs")
 
 
