@@ -20,9 +20,9 @@ pub trait World: Clone + Debug + Hash {
     type Property: Property;
 
     /// The property that fault-free steps can reach a stable state from every state. The search checks it.
-    const FINDS_HOME: Self::Property;
+    const CONVERGES: Self::Property;
     /// The property that fault-free, non-periodic steps terminate in any order. The search checks it if it is set.
-    const NO_CIRCLES: Option<Self::Property> = None;
+    const TERMINATES: Option<Self::Property> = None;
 
     /// The enabled steps.
     fn steps(&self) -> Vec<Self::Step>;
@@ -34,13 +34,13 @@ pub trait World: Clone + Debug + Hash {
     fn check(&self, ledger: &mut Ledger<Self::Property>);
 
     /// Whether this is a stable state, which the model should reach once faults stop.
-    fn is_home(&self) -> bool;
+    fn is_converged(&self) -> bool;
 
     /// Whether a step is fault-free.
-    fn is_kind(&self, step: Self::Step) -> bool;
+    fn is_fault_free(&self, step: Self::Step) -> bool;
 
     /// Whether a step is periodic, like a heartbeat, and so need not terminate.
-    fn is_endless(_: Self::Step) -> bool {
+    fn is_periodic(_: Self::Step) -> bool {
         false
     }
 

@@ -47,7 +47,7 @@ pub fn explore<W: World>(first: W, most_states: usize) -> Result<Explored<W::Pro
         if let Some(broken) = ledger.broken {
             return Err(search.tell(broken, at, None));
         }
-        if world.is_home() {
+        if world.is_converged() {
             search.home.push(at);
         }
         for step in world.steps() {
@@ -62,8 +62,8 @@ pub fn explore<W: World>(first: W, most_states: usize) -> Result<Explored<W::Pro
                 open.push_back((next_at, distance + 1, next));
                 next_at
             });
-            if world.is_kind(step) {
-                search.kind.push((at, next_at, !W::is_endless(step)));
+            if world.is_fault_free(step) {
+                search.kind.push((at, next_at, !W::is_periodic(step)));
             }
         }
         if search.found.len() > most_states {
@@ -75,9 +75,9 @@ pub fn explore<W: World>(first: W, most_states: usize) -> Result<Explored<W::Pro
     }
     let states = search.found.len();
     drop(seen);
-    search.check_home(&mut ledger)?;
-    if let Some(property) = W::NO_CIRCLES {
-        search.check_circles(property, &mut ledger)?;
+    search.check_convergence(&mut ledger)?;
+    if let Some(property) = W::TERMINATES {
+        search.check_cycles(property, &mut ledger)?;
     }
     Ok(Explored { states, transitions, depth, ledger })
 }
@@ -90,7 +90,7 @@ fn fingerprint(world: &impl World) -> u64 {
 
 impl<W: World> Search<W> {
     /// Checks that fault-free steps can reach a stable state from every state.
-    fn check_home(&self, ledger: &mut Ledger<W::Property>) -> Result<(), String> {
+    fn check_convergence(&self, ledger: &mut Ledger<W::Property>) -> Result<(), String> {
         let backwards = Edges::new(self.found.len(), self.kind.iter().map(|(from, to, _)| (*to, *from)));
         let mut reached = vec![false; self.found.len()];
         let mut open = self.home.clone();
@@ -100,9 +100,9 @@ impl<W: World> Search<W> {
             }
         }
         for (at, reached) in (0..).zip(reached) {
-            ledger.check(W::FINDS_HOME, reached);
+            ledger.check(W::CONVERGES, reached);
             if !reached {
-                return Err(self.tell(W::FINDS_HOME, at, None));
+                return Err(self.tell(W::CONVERGES, at, None));
             }
         }
         Ok(())
@@ -110,7 +110,7 @@ impl<W: World> Search<W> {
 
     /// Checks that fault-free, non-periodic steps have no cycle. A state that a topological sort leaves over is in or after a
     /// cycle.
-    fn check_circles(&self, property: W::Property, ledger: &mut Ledger<W::Property>) -> Result<(), String> {
+    fn check_cycles(&self, property: W::Property, ledger: &mut Ledger<W::Property>) -> Result<(), String> {
         let progress = || self.kind.iter().filter(|(_, _, progress)| *progress);
         let onwards = Edges::new(self.found.len(), progress().map(|(from, to, _)| (*from, *to)));
         let mut before = vec![0u32; self.found.len()];

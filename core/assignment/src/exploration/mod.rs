@@ -124,6 +124,6 @@ proptest! {
             prop_assert!(ledger.broken.is_none(), "{:?} is broken by {:?}: {}", ledger.broken, step, world.summary());
         }
         let settled = world.settled();
-        prop_assert!(settled.is_home(), "does not converge: {}", settled.summary());
+        prop_assert!(settled.is_converged(), "does not converge: {}", settled.summary());
     }
 }

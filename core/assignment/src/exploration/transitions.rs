@@ -160,7 +160,7 @@ impl cursus_exploration::World for World {
     type Step = Step;
     type Property = Property;
 
-    const FINDS_HOME: Property = Property::Converges;
+    const CONVERGES: Property = Property::Converges;
 
     fn steps(&self) -> Vec<Step> {
         let mut steps = Vec::new();
@@ -200,7 +200,7 @@ impl cursus_exploration::World for World {
         self.check_readers(ledger);
     }
 
-    fn is_home(&self) -> bool {
+    fn is_converged(&self) -> bool {
         let is_settled = self.group.target_epoch() == self.group.epoch() && !self.group.is_resolution_due();
         let open = || self.readers.iter().enumerate().filter(|(_, reader)| !reader.closed);
         // Every partition of a subscribed topic must have a reader.
@@ -225,7 +225,7 @@ impl cursus_exploration::World for World {
             })
     }
 
-    fn is_kind(&self, step: Step) -> bool {
+    fn is_fault_free(&self, step: Step) -> bool {
         !matches!(
             step,
             Step::Lose(_)

@@ -11,8 +11,8 @@ impl cursus_exploration::World for World {
     type Step = Step;
     type Property = Property;
 
-    const FINDS_HOME: Property = Property::Converges;
-    const NO_CIRCLES: Option<Property> = Some(Property::NoLivelock);
+    const CONVERGES: Property = Property::Converges;
+    const TERMINATES: Option<Property> = Some(Property::NoLivelock);
 
     fn steps(&self) -> Vec<Step> {
         let mut steps = Vec::new();
@@ -83,7 +83,7 @@ impl cursus_exploration::World for World {
     }
 
     /// Every member has the current generation's assignment, or has finished closing.
-    fn is_home(&self) -> bool {
+    fn is_converged(&self) -> bool {
         self.members.iter().all(|member| {
             if member.closed {
                 member.done
@@ -99,7 +99,7 @@ impl cursus_exploration::World for World {
         })
     }
 
-    fn is_kind(&self, step: Step) -> bool {
+    fn is_fault_free(&self, step: Step) -> bool {
         match step {
             Step::Execute(..)
             | Step::Answer(..)
@@ -114,7 +114,7 @@ impl cursus_exploration::World for World {
         }
     }
 
-    fn is_endless(step: Step) -> bool {
+    fn is_periodic(step: Step) -> bool {
         matches!(
             step,
             Step::HeartbeatDue(_) | Step::ExecuteSignal(_, Kind::Heartbeat) | Step::AnswerSignal(_, Kind::Heartbeat)
