@@ -90,7 +90,11 @@ async fn each_wrong_setting_gets_a_specific_error() {
         (without(&["tls_ca_file"]), ErrorKind::Tls, "isn't signed by an authority that this system trusts"),
         (with(&[("tls_server_name", "other.example".into())]), ErrorKind::Tls, "isn't for \"other.example\""),
         (without(&credentials), ErrorKind::Authentication, "authentication required"),
-        (with(&[("auth_token", "hunter5".into())]), ErrorKind::Authentication, "authentication failed for principal=\"alice\""),
+        (
+            with(&[("auth_token", "hunter5".into())]),
+            ErrorKind::Authentication,
+            "authentication failed for principal=\"alice\"",
+        ),
         (
             with(&[("principal", "bob".into()), ("auth_token", "hunter3".into())]),
             ErrorKind::Authorization,

@@ -158,8 +158,10 @@ async fn wrong_or_missing_credentials_are_fatal_and_redacted() {
     let error = refused(&consumer_with(&cluster, &alice("hunter2"))).await;
     assert!(error.message().contains("has authentication enabled"), "{error}");
     cluster.set_user("alice", "hunter2", [""; 0]).unwrap();
-    for (more, what) in [(&alice("hunter3")[..], "authentication failed for principal=\"alice\""), (&[], "set principal and auth_token")]
-    {
+    for (more, what) in [
+        (&alice("hunter3")[..], "authentication failed for principal=\"alice\""),
+        (&[], "set principal and auth_token"),
+    ] {
         let consumer = consumer_with(&cluster, more);
         let error = refused(&consumer).await;
         assert_eq!(error.kind(), ErrorKind::Authentication, "{error}");

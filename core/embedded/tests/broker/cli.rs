@@ -125,7 +125,7 @@ async fn wrong_arguments_are_explained() {
         (&["--topic", "a b:1"], "can't be named \"a b\""),
         (&["--produce", "orders:10"], "expected NAME:COUNT:BYTES, such as orders:100000:100"),
         (&["--produce", "nope:10:10"], "no topic \"nope\"; there are: none"),
-        (&["--advertise", "localhost:1"], "expected BROKER=HOST:PORT, as 0=localhost:9000"),
+        (&["--advertise", "localhost:1"], "expected BROKER=HOST:PORT, such as 0=localhost:9000"),
         (&["--advertise", "7=localhost:1"], "there is no broker 7 to advertise"),
         (&["--advertise", "0=localhost"], "expected HOST:PORT"),
         (&["--control-port", "0"], "0 is not in 1..=65535"),

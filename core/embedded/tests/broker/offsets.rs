@@ -104,7 +104,7 @@ async fn commits_past_the_end_are_accepted_and_survive_topic_recreation() {
     cluster.create_topic("t", 1).unwrap();
     cluster.produce("t", 0, numbered(3)).unwrap();
     assert_eq!(client.call("FETCH_OFFSET topic=t partition=0 group=g").await, "OK offset=500");
-    assert_eq!(client.offsets("the old commit is past the end").await, [0; 0], "silence for ever");
+    assert_eq!(client.offsets("partition=0 offset=0 group=g").await, [0; 0], "the old commit is past the end");
     let beyond = client.call("CONSUME topic=t partition=0 offset=0 member=m group=g isolation=read_uncommitted").await;
     assert_eq!(beyond, "ERROR: OFFSET_OUT_OF_RANGE requested=500 earliest=0 latest=3");
 }

@@ -48,7 +48,7 @@ async fn only_the_coordinator_of_a_transactional_id_takes_its_commands() {
     let (mut client, owner) = begun(&cluster).await;
     publish(&mut client, &owner, 0, 1, "v").await;
     let reply = client.call(&format!("END_TXN {owner}")).await;
-    assert_eq!(reply, "the default result is commit", "commit is what nothing means");
+    assert_eq!(reply, "OK transactional_id=x state=committed messages=1 offsets=0", "the default result is commit");
 }
 
 #[tokio::test(start_paused = true)]
