@@ -1,7 +1,7 @@
-"""``make demo``: a group of consumers lives through what happens to a cluster, and nothing is lost.
+"""``make demo``: a consumer group survives rebalances and broker failures without losing records.
 
-Without arguments it brings its own cluster of three brokers, all in this process. With ``--brokers`` and ``--topic`` it
-reads from a real one instead, and with ``--group`` as a member of that group, once somebody has agreed to it.
+By default it runs an in-process cluster of three brokers. With ``--brokers`` and ``--topic`` it reads from a real
+cluster instead, and with ``--group`` it joins that group after asking for confirmation.
 """
 
 from __future__ import annotations
@@ -11,22 +11,22 @@ import sys
 
 
 def main() -> int:
-    # Only here, where Ctrl-C is awaited: these take longest of what happens at the start.
+    # These imports are slow, so they run inside the handler for KeyboardInterrupt.
     import real
-    import story
+    import scenario
 
     parser = argparse.ArgumentParser(prog="make demo")
     parser.add_argument("--brokers", help="host:port[,host:port]: read from a real cluster")
-    parser.add_argument("--topic", help="the topic to read there")
-    parser.add_argument("--group", help="join this group and commit what is read; it asks before it does")
-    parser.add_argument("--commit", action="store_true", help="don't ask")
-    parser.add_argument("--records", type=int, default=200_000, help="how many records the embedded topic gets")
+    parser.add_argument("--topic", help="the topic to read from the real cluster")
+    parser.add_argument("--group", help="join this group and commit offsets, after confirmation")
+    parser.add_argument("--commit", action="store_true", help="skip the confirmation")
+    parser.add_argument("--records", type=int, default=200_000, help="the number of records in the embedded topic")
     options = parser.parse_args()
     if options.brokers and options.topic:
         return real.run(options.brokers, options.topic, options.group, options.commit)
     if options.brokers or options.topic or options.group:
-        parser.error("a real cluster needs BROKERS=host:port and TOPIC=name; GROUP=name is for joining a group")
-    return story.run(options.records)
+        parser.error("a real cluster needs BROKERS=host:port and TOPIC=name; add GROUP=name to join a group")
+    return scenario.run(options.records)
 
 
 if __name__ == "__main__":

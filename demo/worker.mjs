@@ -1,5 +1,4 @@
-// The demo's consumer process in Node: the twin of worker.py, in the same group. It writes one JSON object a line, and closes when its
-// standard input does.
+// The Node version of worker.py. It writes one JSON event per line, and closes when standard input ends.
 
 import { setTimeout as sleep } from 'node:timers/promises'
 import { parseArgs } from 'node:util'
@@ -10,7 +9,7 @@ const options = { brokers: {}, topic: {}, group: {}, 'work-ms': { default: '0' }
 for (const option of Object.values(options)) option.type = 'string'
 const { values } = parseArgs({ options })
 
-const tell = (event, facts = {}) => console.log(JSON.stringify({ event, ...facts }))
+const emit = (event, fields = {}) => console.log(JSON.stringify({ event, ...fields }))
 const numbers = (partitions) => partitions.map(({ partition }) => partition).sort((a, b) => a - b)
 
 const consumer = new Consumer({
@@ -22,7 +21,7 @@ const consumer = new Consumer({
   heartbeatIntervalMs: 200,
   maxPollRecords: 500,
 })
-consumer.on('assigned', (partitions) => tell('assigned', { partitions: numbers(partitions) }))
+consumer.on('assigned', (partitions) => emit('assigned', { partitions: numbers(partitions) }))
 process.stdin.on('end', () => void consumer.close()).resume()
 
 for (;;) {
@@ -35,18 +34,18 @@ for (;;) {
       read[1] = Number(offset)
       read[2] += 1
     }
-    // From here on the records count as processed, whatever becomes of the commit.
-    tell('processed', { offsets })
+    // The records now count as processed, even if the commit fails.
+    emit('processed', { offsets })
     await consumer.commit(batch).catch((error) => {
       if (!(error instanceof RebalancingError)) throw error
-      // Whoever has the partitions now processes these records again.
-      tell('refused', { partitions: numbers(error.stale), records: batch.length })
+      // The partitions' new owners process these records again.
+      emit('refused', { partitions: numbers(error.stale), records: batch.length })
     })
   } catch (error) {
     if (error instanceof ClosedError) break
     if (!(error instanceof RebalancingError)) throw error
-    tell('rebalanced', { partitions: numbers(error.stale) })
+    emit('rebalanced', { partitions: numbers(error.stale) })
   }
 }
 await consumer.close()
-tell('closed', { state: consumer.state })
+emit('closed', { state: consumer.state })

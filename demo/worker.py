@@ -1,7 +1,7 @@
-"""One consumer process of the demo: a member of the group that works through batches and tells its parent about it.
+"""A consumer process of the demo, which processes batches and reports them to its parent.
 
-Started by ``demo/__main__.py``. It writes one JSON object a line to standard output, and closes when its standard input
-does, which is also what happens when the parent dies.
+It writes one JSON event per line to standard output. It closes when standard input ends, which also happens if the
+parent dies.
 """
 
 from __future__ import annotations
@@ -15,8 +15,8 @@ import time
 from cursus_consumer import Batch, ClosedError, Consumer, RebalancingError
 
 
-def tell(event: str, **facts: object) -> None:
-    sys.stdout.write(json.dumps({"event": event, **facts}) + "\n")
+def emit(event: str, **fields: object) -> None:
+    sys.stdout.write(json.dumps({"event": event, **fields}) + "\n")
     sys.stdout.flush()
 
 
@@ -45,7 +45,7 @@ def main() -> None:
     threading.Thread(target=close_with_stdin, daemon=True).start()
     with consumer:
         work(consumer, options.work_ms / 1000)
-    tell("closed", state=str(consumer.state))
+    emit("closed", state=str(consumer.state))
 
 
 def work(consumer: Consumer, seconds: float) -> None:
@@ -56,28 +56,28 @@ def work(consumer: Consumer, seconds: float) -> None:
             now_owned = sorted(tp.partition for tp in consumer.assignment())
             if now_owned != owned and consumer.state == "running":
                 owned = now_owned
-                tell("assigned", partitions=owned)
+                emit("assigned", partitions=owned)
             if not batch:
                 continue
             time.sleep(seconds)
             read: dict[int, list[int]] = {}
             for record in batch:
                 read.setdefault(record.partition, []).append(record.offset)
-            # From here on the records count as processed, whatever becomes of the commit.
-            tell("processed", offsets={p: [o[0], o[-1], len(o)] for p, o in read.items()})
+            # The records now count as processed, even if the commit fails.
+            emit("processed", offsets={p: [o[0], o[-1], len(o)] for p, o in read.items()})
             commit(consumer, batch)
         except RebalancingError as error:
-            tell("rebalanced", partitions=sorted(tp.partition for tp in error.stale))
+            emit("rebalanced", partitions=sorted(tp.partition for tp in error.stale))
         except ClosedError:
             return
 
 
 def commit(consumer: Consumer, batch: Batch) -> None:
-    """Commits, or says that it came too late: whoever has the partitions now processes these records again."""
+    """Commit the batch, or report that its partitions were revoked and their new owners will process it again."""
     try:
         consumer.commit(batch)
     except RebalancingError as error:
-        tell("refused", partitions=sorted(tp.partition for tp in error.stale), records=len(batch))
+        emit("refused", partitions=sorted(tp.partition for tp in error.stale), records=len(batch))
 
 
 if __name__ == "__main__":

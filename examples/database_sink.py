@@ -1,13 +1,13 @@
-"""From a topic into a database, each record once: offsets are stored with the data, in the same transaction.
+"""Copies a topic into a database exactly once, by storing offsets in the same transaction as the data.
 
     python examples/database_sink.py BROKERS TOPIC GROUP orders.db
     python examples/database_sink.py BROKERS TOPIC GROUP postgresql://localhost/orders   # with psycopg installed
 
-- The group shares out the partitions, and nothing else: where to go on stands in the database, and `on_assigned` seeks
-  there. The broker's own offsets aren't used.
-- A transaction moves a partition's offset from where this batch begins to where it ends. Where it isn't there any more,
-  another member has written these records, and nothing of the batch is: a late worker harms nobody.
-- Kill it at any moment, start it again, start several.
+- The group only assigns partitions. `on_assigned` seeks to the offsets in the database, and the broker's committed
+  offsets are not used.
+- Each transaction advances the stored offset with a compare-and-swap. If another member has already written the
+  records, the comparison fails and nothing is written, so a stale worker is harmless.
+- You can kill and restart the program at any time, and run several instances.
 """
 
 import sqlite3
@@ -35,12 +35,12 @@ class Sink:
         if database.startswith("postgresql://"):
             import psycopg
 
-            self.connection, self.place = psycopg.connect(database, autocommit=True), "%s"
+            self.connection, self.placeholder = psycopg.connect(database, autocommit=True), "%s"
             self.transaction = self.connection.transaction
-            # Two that make the same table at once get into each other's way.
+            # Concurrent CREATE TABLE statements conflict in PostgreSQL, so take a lock first.
             tables = ["select pg_advisory_xact_lock(7)", *TABLES]
         else:
-            self.connection, self.place = sqlite3.connect(database, timeout=30.0), "?"
+            self.connection, self.placeholder = sqlite3.connect(database, timeout=30.0), "?"
             self.transaction = lambda: self.connection
         with self.transaction():
             for statement in tables:
@@ -48,10 +48,10 @@ class Sink:
 
     def execute(self, statement: str, *values: object) -> Any:
         """Execute a statement that has a `?` for each value."""
-        return self.connection.execute(statement.replace("?", self.place), values)
+        return self.connection.execute(statement.replace("?", self.placeholder), values)
 
     def position(self, partition: TopicPartition) -> int:
-        """Where to go on. The row is there from now on, for `store` to move."""
+        """Return the stored offset, creating the row that `store` updates if necessary."""
         with self.transaction():
             self.execute("insert into progress values (?, ?, 0) on conflict do nothing", *partition)
             (position,) = self.execute(
@@ -60,7 +60,7 @@ class Sink:
         return int(position)
 
     def store(self, partition: TopicPartition, batch: Batch, begin: int) -> bool:
-        """Store records and how far that is, or neither. False where somebody else was here first."""
+        """Store the records and the next offset atomically. Returns False if the stored offset is not `begin`."""
         with self.transaction():
             moved = self.execute(
                 "update progress set position = ? where topic = ? and partition = ? and position = ?",
@@ -83,13 +83,13 @@ def main(brokers: str, topic: str, group: str, database: str) -> None:
     consumer = Consumer(brokers=brokers, topic=topic, group_id=group, commit_mode="manual")
     with closing(sink.connection), consumer:
 
-        def go_on(partition: TopicPartition) -> None:
+        def seek_to_stored(partition: TopicPartition) -> None:
             stored[partition] = sink.position(partition)
             consumer.seek(partition, stored[partition])
 
         def begin(_: Consumer, partitions: list[TopicPartition]) -> None:
             for partition in partitions:
-                go_on(partition)
+                seek_to_stored(partition)
 
         consumer.on_assigned(begin)
         while True:
@@ -99,8 +99,8 @@ def main(brokers: str, topic: str, group: str, database: str) -> None:
                         stored[partition] = part[-1].offset + 1
                         print(f"{partition}: {len(part)} records up to {part[-1].offset}", flush=True)
                     else:
-                        # Somebody was here first. Behind a rebalance this raises, and the partition is theirs.
-                        go_on(partition)
+                        # Another member wrote these records. The seek raises if the partition was revoked.
+                        seek_to_stored(partition)
             except (RebalancingError, MaxPollIntervalError):
                 continue
 

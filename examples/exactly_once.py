@@ -1,20 +1,20 @@
-"""Consume, process, produce, each record once: the twin of exactly_once.rs, for Python.
+"""An exactly-once consume-process-produce loop. exactly_once.rs is the Rust version.
 
     python examples/exactly_once.py BROKERS INPUT OUTPUT GROUP TRANSACTIONAL_ID
 
-A `read_committed` reader of the output sees the result of each record once, whenever this program is killed. Start it
-again, with the same arguments.
+A `read_committed` consumer of the output sees each result once, even if this program is killed and restarted with the
+same arguments.
 
-- Results and offsets are one transaction: both are there or neither is. The consumer itself commits nothing.
-- First fence, then join. A killed run may have left a commit on its way; beginning a transaction takes its right away
-  or waits for it, so that what the group has committed can't change behind this program's back once it is looked up.
-- The batch says whose it is: brokers refuse the transaction of an older generation than the group's, whose partitions
-  somebody else may have by now.
-- What was refused is not made good. A generation that is over never comes back, so that all else that was read under it
-  is refused too, and the next one begins at what is committed. There is nothing to seek back to.
-- Anything else ends the program, an unknown outcome included. To start again is what it can do best.
+- Results and offsets are written in one transaction. The consumer itself commits nothing.
+- Fence before joining. A killed run may have a commit in flight. Beginning a transaction fences that commit or waits
+  for it, so the committed offsets cannot change after the consumer has fetched them.
+- Offsets carry the batch's generation. Brokers reject a transaction from an older generation, whose partitions may have
+  a new owner.
+- A rejected batch needs no seek. All later batches of its generation are rejected too, and the next generation starts
+  at the committed offsets.
+- Any other error ends the program, including an unknown commit outcome. Restart it to recover.
 
-One transactional id is for one process: two of them fence each other. More in docs/transactions.md.
+Use one transactional id per process, because processes that share one fence each other. See docs/transactions.md.
 """
 
 import re
@@ -26,12 +26,12 @@ from cursus_consumer.testing import TransactionalWriter
 
 
 def process(record: Record) -> str:
-    """Make something of a record. The writer takes text, and keys that are one word."""
+    """Compute a record's result. The writer requires text values, and keys without whitespace."""
     return f"{record.partition}/{record.offset} {record.value.decode(errors='replace').upper()}"
 
 
 def transact(writer: TransactionalWriter, batch: Batch, output: str) -> None:
-    """Write what is made of a batch, and its offsets; both or neither."""
+    """Write a batch's results and offsets in one transaction."""
     member = batch.group_metadata()
     if member is None:  # An empty batch.
         return
@@ -41,9 +41,8 @@ def transact(writer: TransactionalWriter, batch: Batch, output: str) -> None:
             for record in batch:
                 transaction.publish(output, process(record), key=record.key)
     except BrokerResponseError as error:
-        # The group is at a later generation: what was read under this one isn't this member's any more. A broker that
-        # has just started may say that it is at an earlier one, or deny the member: that passes, and what is committed
-        # afterwards would leave out what was refused.
+        # Skip the batch only if the group has a newer generation. A broker that just restarted may briefly report an
+        # older one or an unknown member. Continuing then would commit past the rejected batch.
         current = re.search(r"\bGEN_MISMATCH .*?\bcurrent=(\d+)", str(error))
         if current is None or int(current[1]) <= member.generation:
             raise
@@ -52,7 +51,7 @@ def transact(writer: TransactionalWriter, batch: Batch, output: str) -> None:
 
 
 def main(brokers: str, topic: str, output: str, group: str, transactional_id: str) -> None:
-    """Process until killed, or until nothing better can be done than to start again."""
+    """Process records until the program is killed or an error requires a restart."""
     writer = TransactionalWriter(brokers.split(","), transactional_id)
     writer.begin()
     writer.abort()
@@ -61,8 +60,8 @@ def main(brokers: str, topic: str, output: str, group: str, transactional_id: st
         topic=topic,
         group_id=group,
         commit_mode="manual",
-        max_poll_records=50,  # A transaction is a batch.
-        heartbeat_interval_ms=500,  # How soon a rebalance is noticed; until then transactions are refused.
+        max_poll_records=50,  # Each batch becomes one transaction.
+        heartbeat_interval_ms=500,  # Detect rebalances quickly, because transactions fail until then.
     )
     with consumer:
         while True:

@@ -1,22 +1,20 @@
-//! Consume, process, produce: each record of a topic is processed into another topic, and a `read_committed` reader of that
-//! one sees each result once, whenever this program is killed. Start it again, with the same arguments.
+//! An exactly-once consume-process-produce loop. A `read_committed` consumer of the output sees each result once, even
+//! if this program is killed and restarted with the same arguments.
 //!
 //!     exactly_once BROKERS INPUT OUTPUT GROUP TRANSACTIONAL_ID
 //!
-//! - **Results and offsets are one transaction.** Either both are there or neither is, so that who reads on at the committed
-//!   offset repeats nothing that can be seen and leaves nothing out. The consumer itself commits nothing.
-//! - **First fence, then join.** A killed run may have left a commit on its way. Beginning a transaction takes its right
-//!   away or waits for it; only then the group is joined, and what it has committed is looked up. From there it can't change
-//!   behind this program's back.
-//! - **The batch says whose it is.** `group_metadata()` names the generation that the records were read under. After a
-//!   rebalance the brokers refuse the transaction of an older one: somebody else may have these partitions by now.
-//! - **What was refused is not made good.** A generation that is over never comes back, so that all else that was read under
-//!   it is refused too, and the next one begins at what is committed. There is nothing to seek back to.
-//! - **Anything else ends the program**, an unknown outcome included. To start again is what it can do best.
+//! - **Results and offsets are written in one transaction,** so resuming at the committed offset neither repeats nor
+//!   skips a result. The consumer itself commits nothing.
+//! - **Fence before joining.** A killed run may have a commit in flight. Beginning a transaction fences that commit or
+//!   waits for it, so the committed offsets cannot change after the consumer has fetched them.
+//! - **Offsets carry the batch's generation,** from `group_metadata()`. Brokers reject a transaction from an older
+//!   generation, whose partitions may have a new owner.
+//! - **A rejected batch needs no seek.** All later batches of its generation are rejected too, and the next generation
+//!   starts at the committed offsets.
+//! - **Any other error ends the program,** including an unknown commit outcome. Restart it to recover.
 //!
-//! One transactional id is for one process: two of them fence each other. More in docs/transactions.md.
+//! Use one transactional id per process, because processes that share one fence each other. See docs/transactions.md.
 #![forbid(unsafe_code)]
-// What a program says, it prints.
 #![allow(clippy::print_stdout)]
 
 use std::env;
@@ -39,9 +37,9 @@ async fn main() -> Result<(), Box<dyn Error>> {
         ("topic", input.as_str().into()),
         ("group_id", group.as_str().into()),
         ("commit_mode", "manual".into()),
-        // A transaction is a batch.
+        // Each batch becomes one transaction.
         ("max_poll_records", 50u64.into()),
-        // How soon a rebalance is noticed; until then transactions are refused.
+        // Detect rebalances quickly, because transactions fail until then.
         ("heartbeat_interval_ms", 500u64.into()),
     ])?;
     let consumer = Consumer::new(settings, Environment::current());
@@ -54,7 +52,7 @@ async fn main() -> Result<(), Box<dyn Error>> {
         let Some(member) = batch.group_metadata() else { continue };
         match transact(&mut writer, &batch, member, output).await {
             Ok(()) => println!("{} records of generation {}", batch.len(), member.generation),
-            Err(error) if has_moved_on(&error, member) => writer.abort().await?,
+            Err(error) if is_stale_generation(&error, member) => writer.abort().await?,
             Err(error) => return Err(error.into()),
         }
     }
@@ -75,7 +73,7 @@ async fn transact(
     writer.commit().await
 }
 
-/// What is made of a record. The writer takes texts, and keys that are one word.
+/// Computes a record's result. The writer requires text values, and keys without whitespace.
 fn process(record: RecordView<'_>) -> String {
     format!(
         "{}/{} {}",
@@ -85,9 +83,9 @@ fn process(record: RecordView<'_>) -> String {
     )
 }
 
-/// Whether the group is at a later generation than the one that the records were read under. A broker that has just started
-/// may say that it is at an earlier one, or deny the member: that passes, and what is committed afterwards would leave out
-/// what was refused.
-fn has_moved_on(error: &WriterError, member: &GroupMetadata) -> bool {
+/// Returns true if the group has a newer generation than the batch. Only then is it safe to skip the batch. A broker
+/// that just restarted may briefly report an older one or an unknown member, and continuing would commit past the
+/// rejected batch.
+fn is_stale_generation(error: &WriterError, member: &GroupMetadata) -> bool {
     matches!(error.meaning(), Some(Meaning::GenerationMismatch { current }) if current > member.generation)
 }

@@ -1,13 +1,12 @@
-"""Work that keeps a processor busy, in several processes: side by side, and in order within each partition.
+"""CPU-bound processing in a process pool: parallel across partitions, and in order within each.
 
     python examples/process_pool.py BROKERS TOPIC GROUP
 
-- A partition's records go to one process at a time: until that is done with them, the partition is paused. So nothing
-  overtakes, and nothing piles up.
-- They travel as a batch, and the one that was sent is committed. A batch of an assignment that has ended is refused by
-  itself: whoever has the partition now does that work again.
-- This process polls all the while, which keeps it a member of the group.
-- The workers are spawned, and not forked: a fork of a process that has threads inherits their locks.
+- A partition is paused while a worker processes its batch. This preserves order and provides backpressure.
+- Each batch is committed after its worker finishes. If the partition was revoked, the commit is rejected and the new
+  owner processes the records again.
+- The main process keeps polling, to stay in the group.
+- Workers are spawned, because a forked child could inherit locks held by other threads.
 """
 
 import signal
@@ -21,7 +20,7 @@ from cursus_consumer import Batch, Consumer, MaxPollIntervalError, RebalancingEr
 
 
 def work(batch: Batch) -> str:
-    """Process records in order. This runs in another process, which may find all of them in `batch`."""
+    """Process records in order. This runs in a worker process, on a pickled copy of the batch."""
     checksum = 0
     for record in batch:
         checksum = crc32(record.value, checksum)
@@ -29,7 +28,7 @@ def work(batch: Batch) -> str:
 
 
 def main(brokers: str, topic: str, group: str) -> None:
-    """Hand out work until SIGTERM or Ctrl-C; what is begun then is finished and committed."""
+    """Submit work until SIGTERM or Ctrl-C, then finish and commit the batches in progress."""
     stopping: list[int] = []
     for ending in (signal.SIGTERM, signal.SIGINT):
         signal.signal(ending, lambda number, _: stopping.append(number))
@@ -43,7 +42,7 @@ def main(brokers: str, topic: str, group: str) -> None:
                 with suppress(RebalancingError):
                     consumer.pause(consumer.assignment())
             try:
-                # Soon again: what is done meanwhile is to be committed.
+                # Use a short timeout, so that finished batches are committed promptly.
                 batch = consumer.poll(timeout=0.05)
             except (RebalancingError, MaxPollIntervalError) as error:
                 for partition in error.stale:
@@ -64,12 +63,12 @@ def main(brokers: str, topic: str, group: str) -> None:
 
 
 def finish(consumer: Consumer, partition: TopicPartition, part: Batch, result: str) -> None:
-    """Commit what was processed, and let the partition go on."""
+    """Commit a processed batch and resume its partition."""
     try:
         consumer.commit_async(part)
         consumer.resume(partition)
     except RebalancingError:
-        return  # The next poll says so too, and of which partitions.
+        return  # The next poll also reports the rebalance, with the revoked partitions.
     print(f"{partition}: {len(part)} records up to {part[-1].offset}, {result}", flush=True)
 
 

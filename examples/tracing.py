@@ -1,12 +1,12 @@
-"""OpenTelemetry: a span for each partition's part of a batch, with the names that its conventions have for messaging.
+"""OpenTelemetry tracing with the messaging conventions: one span per partition of each batch.
 
     pip install opentelemetry-distro opentelemetry-exporter-otlp
     OTEL_SERVICE_NAME=billing opentelemetry-instrument python examples/tracing.py BROKERS TOPIC GROUP
 
-- A span for each record would cost more than most records do. What fails is an event of the span, with its offset.
-- Records of Cursus have no headers, so that a span can't be linked to whoever wrote them. Where you write them
-  yourself, put the context into the value.
-- Whatever `process` does within is a child of the span: a query of a database, a request to another service.
+- A span per record would often cost more than processing it. A failed record becomes a span event with its offset.
+- Cursus records have no headers, so a span cannot link to the producer's. If you control the producer, put the trace
+  context into the value.
+- Database queries and requests made by `process` become child spans.
 """
 
 import sys
@@ -20,7 +20,7 @@ tracer = trace.get_tracer("orders")
 
 
 def process(record: Record) -> None:
-    """Do whatever a record asks for."""
+    """Process a record."""
     int(record.value)
 
 
@@ -44,7 +44,7 @@ def process_all(group: str, partition: TopicPartition, batch: Batch) -> None:
             try:
                 process(record)
             except ValueError as error:
-                # This one will never be any better. It is noted, and the others go on.
+                # Retrying a malformed record cannot help, so record the error and continue.
                 span.record_exception(error, {"cursus.offset": record.offset})
                 span.set_status(StatusCode.ERROR, f"record {record.offset} can't be processed")
 

@@ -1,6 +1,6 @@
-/* Read a partitioned log of the Cursus message broker, as a member of a consumer group or alone.
+/* A consumer for the Cursus message broker, with consumer groups or manual partition assignment.
  *
- * Generated from bindings/c/consumer/src by `make generate`: change that instead. */
+ * Generated from bindings/c/consumer/src by `make generate`. Do not edit. */
 
 #pragma once
 
@@ -11,29 +11,32 @@
 /** The version of this header. */
 #define CURSUS_VERSION "0.1.0"
 
-/** A timeout: it waits for as long as it takes. */
+/** The timeout value that blocks indefinitely. */
 #define CURSUS_WAIT_FOREVER (-1)
 
-/** No offset: nothing is committed, or `auto_offset_reset` is to decide. No log has it. */
+/**
+ * The absence of an offset. In a result, it means that there is no committed offset or position. In
+ * an assignment, it selects "auto_offset_reset".
+ */
 #define CURSUS_NO_OFFSET UINT64_MAX
 
-/** Where a consumer is in its life. */
+/** The lifecycle state of a consumer. */
 typedef enum {
-  /** Made, and not started: nothing was sent yet. */
+  /** Created but not started. Nothing has been sent. */
   CURSUS_STATE_NEW = 0,
-  /** It has an assignment, an empty one included. */
+  /** The consumer has an assignment, which may be empty. */
   CURSUS_STATE_RUNNING = 1,
-  /** It joins, or its assignment is being replaced. */
+  /** The consumer is joining its group or waiting for a new assignment. */
   CURSUS_STATE_REBALANCING = 2,
-  /** Close was called: commits are flushed and the group is left. */
+  /** The consumer is flushing commits and leaving its group. */
   CURSUS_STATE_CLOSING = 3,
-  /** Nothing of it runs any more. */
+  /** All background work has stopped. */
   CURSUS_STATE_CLOSED = 4,
 } cursus_state_t;
 
-/** What went wrong. Numbers are never used again; a later version may have more. */
+/** An error code. Values are never reused, and later versions may add more. */
 typedef enum {
-  /** Nothing: the code of an error that is NULL. */
+  /** Success: the code of a NULL error. */
   CURSUS_OK = 0,
   /** A setting's name or value is invalid. The message lists the accepted ones. */
   CURSUS_ERR_INVALID_SETTING = 1,
@@ -103,172 +106,162 @@ typedef enum {
 } cursus_code_t;
 
 /**
- * What one poll returned: records that never change, in order per partition, and perhaps none.
+ * An immutable list of records, ordered within each partition. It may be empty.
  *
- * It is yours to free. Any thread may do that, and read it.
+ * The caller must free it. It can be read and freed on any thread.
  */
 typedef struct cursus_batch_t cursus_batch_t;
 
 /**
- * A consumer of a topic's partitions: a member of the group that shares them, or one without a
- * group.
+ * A consumer, either a member of a consumer group or with manually assigned partitions.
  *
- * All of its functions may be called from any thread, while others are at it too, but for
- * `cursus_consumer_free`. Nothing is sent before the first of start, poll, assign or a question to
- * the brokers. With "enable_auto_commit", poll from one thread only: each poll says that what the
- * one before returned is processed, whoever works on it.
+ * All functions except `cursus_consumer_free` are thread-safe. With "enable_auto_commit", poll from
+ * one thread only, because each poll marks the previous batch as processed. The consumer connects
+ * on the first start, poll, assign or broker query.
  *
- * Timeouts are in milliseconds; 0 doesn't wait, and `CURSUS_WAIT_FOREVER` waits for as long as it
- * takes. Functions that may block say so.
+ * Timeouts are in milliseconds: 0 returns immediately and `CURSUS_WAIT_FOREVER` blocks
+ * indefinitely. Functions that may block are documented as such.
  *
- * Once it is closed, every function that makes no sense any more fails with `CURSUS_ERR_CLOSED`, or
- * with the error that closed it; in a child of the process that made it, every function fails with
- * `CURSUS_ERR_FORKED`.
+ * After close, functions that need an open consumer fail with `CURSUS_ERR_CLOSED`, or with the
+ * fatal error that closed it. In a forked child, every function fails with `CURSUS_ERR_FORKED`.
  */
 typedef struct cursus_consumer_t cursus_consumer_t;
 
 /**
- * What went wrong. A function that can fail returns one, which is yours to free; NULL is success.
+ * An error. Fallible functions return NULL on success, or an error that the caller must free.
  *
- * What is asked of an error stays valid until it is freed.
+ * Pointers returned by the accessors are valid until the error is freed.
  */
 typedef struct cursus_error_t cursus_error_t;
 
 /**
- * Who read some records: what a transaction that commits their offsets has to name. Yours to free;
- * what is asked of it is valid until then.
+ * A group membership, which a transactional offset commit needs. The caller must free it. Strings
+ * returned by the accessors are valid until then.
  */
 typedef struct cursus_group_metadata_t cursus_group_metadata_t;
 
 /**
- * A group, as its coordinator and the leaders of its topic describe it. Yours to free; what is
- * asked of it is valid until then.
+ * A description of a consumer group. The caller must free it. Pointers returned by the accessors
+ * are valid until then.
  */
 typedef struct cursus_group_t cursus_group_t;
 
 /**
- * Goes through a consumer's records until that is closed. A rebalance is a boundary, and no error.
+ * An iterator over a consumer's records. It continues across rebalances and ends when the consumer
+ * is closed.
  *
- * With "enable_auto_commit" asking for the next record says that the last one is processed. An
- * iteration that is freed in the middle may have been left for a reason: the next one, or the next
- * poll, begins with its last record. One at a time takes records then, and one that another has
- * taken over from fails with `CURSUS_ERR_INVALID_STATE`.
+ * With "enable_auto_commit", requesting the next record marks the previous one as processed. If the
+ * iteration is freed early, the next iteration or poll redelivers its current record. Only one
+ * iteration can be active in this mode, and a superseded one fails with `CURSUS_ERR_INVALID_STATE`.
  *
- * It may outlive the consumer's `cursus_consumer_free`, and the consumer ends with it then.
+ * An iteration keeps its consumer alive, even after `cursus_consumer_free`.
  */
 typedef struct cursus_iteration_t cursus_iteration_t;
 
-/**
- * What a consumer is doing with one partition. It belongs to the statistics that it was asked of.
- */
+/** The statistics of one partition. Valid until its `cursus_stats_t` is freed. */
 typedef struct cursus_partition_stats_t cursus_partition_stats_t;
 
-/** A list of partitions that a function has given you. It is yours to free, and doesn't change. */
+/** An immutable list of partitions. The caller must free it. */
 typedef struct cursus_partitions_t cursus_partitions_t;
 
 /**
- * A consumer's settings, on their way. Each has a function of its own, and can be set by its name.
+ * A builder for consumer settings. Each setting has a typed setter and can also be set by name.
  *
- * What is wrong with a value is told by the function that makes the consumer, so that you check one
- * error instead of ten; `cursus_settings_set` tells it at once. Any number of consumers can be made
- * of the same settings.
+ * The typed setters defer errors to `cursus_consumer_new`, so there is only one result to check.
+ * `cursus_settings_set` reports errors immediately. The same settings can create any number of
+ * consumers.
  */
 typedef struct cursus_settings_t cursus_settings_t;
 
-/** What a consumer is doing, at one moment. Yours to free. */
+/** A snapshot of a consumer's statistics. The caller must free it. */
 typedef struct cursus_stats_t cursus_stats_t;
 
-/** Bytes. There is no NUL behind them. */
+/** A byte string. It is not NUL-terminated. */
 typedef struct {
-  /** The first of them. Never NULL. */
+  /** The first byte. Never NULL. */
   const uint8_t *data;
-  /** How many there are. */
+  /** The number of bytes. */
   size_t length;
 } cursus_bytes_t;
 
-/**
- * A record. It refers to its batch's memory: everything in it is valid until the batch is freed,
- * also when the consumer is gone.
- */
+/** A record. Its pointers are valid until its batch is freed, even after the consumer is freed. */
 typedef struct {
-  /** The topic's name. Valid for ever. */
+  /** The topic name. Valid for the lifetime of the process. */
   const char *topic;
   /** The partition's number. */
   uint32_t partition;
-  /** Whether it is a transaction's control record, which only "read_uncommitted" shows. */
+  /** True for a transaction control record. These are delivered only with "read_uncommitted". */
   bool is_control;
-  /** Its position in the partition. */
+  /** The record's offset in its partition. */
   uint64_t offset;
-  /** Its key. Its length is 0 where there is none, which the protocol doesn't tell apart. */
+  /** The key. The protocol does not distinguish an empty key from a missing one. */
   cursus_bytes_t key;
-  /** Its value. */
+  /** The value. */
   cursus_bytes_t value;
 } cursus_record_t;
 
-/** A partition, and an offset where one belongs to it. */
+/** A partition with an optional offset. */
 typedef struct {
   /**
-   * The topic's name. Where you give it, NULL is the consumer's topic. Where you get it, it is
-   * valid for ever.
+   * The topic name. In an argument, NULL means the consumer's only topic. In a result, it is valid
+   * for the lifetime of the process.
    */
   const char *topic;
   /** The partition's number, from 0. */
   uint32_t partition;
-  /**
-   * The offset, or what else a function gives partition by partition. Where you give it and none is
-   * asked for, it isn't looked at.
-   */
+  /** The offset, or the lag for `cursus_consumer_lag`. Functions that need no offset ignore it. */
   uint64_t offset;
 } cursus_partition_t;
 
 /**
- * Called with what came of a commit: NULL or the error that `cursus_consumer_commit` would have
- * returned, which is valid during the call, and your own `user_data`, which has to stay until then.
- * It may call any function but those that take records, and `cursus_consumer_free`.
+ * The completion callback of an asynchronous commit. `error` is NULL on success, or the error that
+ * `cursus_consumer_commit` would have returned, and is valid during the call. `user_data` must stay
+ * valid until the callback has run.
+ *
+ * The callback must not poll, iterate or free the consumer. It may call any other function.
  */
 typedef void (*cursus_commit_callback_t)(const cursus_error_t *error, void *user_data);
 
-/** A member of a group. It belongs to the description that it was asked of. */
+/** A member of a group. Valid until its `cursus_group_t` is freed. */
 typedef struct {
-  /** Its id, as the broker gave it. */
+  /** The broker-assigned member id. */
   const char *member;
-  /** What it reads. NULL where there are more members than partitions. */
+  /** The member's partitions, or NULL if it has none. */
   const cursus_partition_t *partitions;
-  /** How many these are. */
+  /** The length of `partitions`. */
   size_t partition_count;
 } cursus_group_member_t;
 
-/** How far a group is in a partition. It belongs to the description that it was asked of. */
+/** A group's progress in one partition. Valid until its `cursus_group_t` is freed. */
 typedef struct {
   /**
-   * The partition, with the committed offset; `CURSUS_NO_OFFSET` where none is, and the broker
-   * doesn't tell that from 0.
+   * The partition and its committed offset, or `CURSUS_NO_OFFSET` if there is none. The broker does
+   * not distinguish that from a committed offset of 0.
    */
   cursus_partition_t partition;
-  /** The member that reads it; NULL where nobody does. */
+  /** The member that owns the partition, or NULL if it is unassigned. */
   const char *member;
   /**
-   * How many offsets are behind the committed one; `CURSUS_NO_OFFSET` where the partition's leader
-   * doesn't know the partition.
+   * The log end minus the committed offset, or `CURSUS_NO_OFFSET` if the leader does not know the
+   * partition.
    */
   uint64_t lag;
 } cursus_group_partition_t;
 
 /**
- * Called with what a rebalance has done: the partitions, how many, and your own `user_data`. The
- * partitions are valid during the call. Another thread may still be in it when another one is set,
- * so `user_data` has to stay until the consumer is freed.
+ * A rebalance callback. `partitions` has `count` entries and is valid during the call. `user_data`
+ * must stay valid until the consumer is freed, because a replaced callback may still be running on
+ * another thread.
  *
- * It may call any function but those that take records, and `cursus_consumer_free`.
+ * The callback must not poll, iterate or free the consumer. It may call any other function.
  */
 typedef void (*cursus_rebalance_callback_t)(const cursus_partition_t *partitions,
                                             size_t count,
                                             void *user_data);
 
 /**
- * Called with a line of the log: how grave it is ("error", "warn", "info" or "debug"), what it
- * says, and your own `user_data`. The texts are valid during the call. It may call what doesn't
- * block.
+ * A log callback. `level` is "error", "warn", "info" or "debug". Both strings are valid during the
+ * call. The callback may call only non-blocking functions.
  */
 typedef void (*cursus_log_callback_t)(const char *level, const char *message, void *user_data);
 
@@ -277,33 +270,36 @@ extern "C" {
 #endif // __cplusplus
 
 /**
- * The version of the library that is loaded: "0.1.0". Valid for ever. `CURSUS_VERSION` is that of
- * the header.
+ * Return the version of the loaded library, such as "0.1.0", as a static string. `CURSUS_VERSION`
+ * is the version of the header.
  */
 const char *cursus_version(void);
 
-/** Settings of which none is set yet. Yours to free, once the consumers are made. */
+/**
+ * Create settings with default values. The caller must free them, and may do so once the consumer
+ * is created.
+ */
 cursus_settings_t *cursus_settings_new(void);
 
 /**
- * Set any setting by its name, to its value as text: "max_poll_records", "500". For those that come
- * from a file or an environment. NULL or empty text restores the default.
+ * Set a setting by name from text, such as "max_poll_records" and "500". Use it for values from a
+ * file or the environment. NULL or an empty string restores the default.
  *
- * Fails with `CURSUS_ERR_INVALID_SETTING` for a name that there isn't, telling what there is, and
- * for a value that isn't accepted, telling what is. Nothing is changed then.
+ * Fails with `CURSUS_ERR_INVALID_SETTING` for an unknown name or an invalid value, and then changes
+ * nothing. The message lists the valid choices.
  */
 cursus_error_t *cursus_settings_set(cursus_settings_t *settings,
                                     const char *name,
                                     const char *value);
 
-/** Free settings. The consumers that were made of them have their own. NULL is allowed. */
+/** Free settings. Consumers created from them are not affected. NULL is allowed. */
 void cursus_settings_free(cursus_settings_t *settings);
 
 /**
  * The bootstrap brokers, as one or more `host:port` addresses. The consumer discovers the rest of
  * the cluster.
  *
- * Several with commas between. It must be given.
+ * A comma-separated list. Required.
  */
 void cursus_settings_set_brokers(cursus_settings_t *settings,
                                  const char *value);
@@ -311,7 +307,7 @@ void cursus_settings_set_brokers(cursus_settings_t *settings,
 /**
  * The topic to read. Required without `group_id`; a group member may call `subscribe` instead.
  *
- * Not given by default.
+ * Not set by default.
  */
 void cursus_settings_set_topic(cursus_settings_t *settings, const char *value);
 
@@ -319,7 +315,7 @@ void cursus_settings_set_topic(cursus_settings_t *settings, const char *value);
  * The consumer group, whose members share the partitions. A classic group reads one topic. Without
  * a group, the consumer reads the partitions passed to `assign` and cannot commit.
  *
- * Not given by default.
+ * Not set by default.
  */
 void cursus_settings_set_group_id(cursus_settings_t *settings,
                                   const char *value);
@@ -329,7 +325,7 @@ void cursus_settings_set_group_id(cursus_settings_t *settings,
  * placeholders stand for `group_id` and the topic. Each group has its own offsets. The template
  * also applies to a single topic.
  *
- * Not given by default.
+ * Not set by default.
  */
 void cursus_settings_set_group_template(cursus_settings_t *settings,
                                         const char *value);
@@ -341,7 +337,7 @@ void cursus_settings_set_group_template(cursus_settings_t *settings,
  * the brokers offer it, `subscribe` was called before starting, `group_template` is unset and the
  * group is not already classic.
  *
- * One of auto, classic, subscription. By default auto.
+ * One of auto, classic, subscription. Default: auto.
  */
 void cursus_settings_set_group_protocol(cursus_settings_t *settings,
                                         const char *value);
@@ -350,7 +346,7 @@ void cursus_settings_set_group_protocol(cursus_settings_t *settings,
  * The prefix of the member id. The consumer appends a random suffix, because the broker's suffix
  * can collide.
  *
- * By default consumer.
+ * Default: consumer.
  */
 void cursus_settings_set_consumer_id(cursus_settings_t *settings,
                                      const char *value);
@@ -360,7 +356,7 @@ void cursus_settings_set_consumer_id(cursus_settings_t *settings,
  * the broker push records on one connection per partition, for the lowest latency. `auto` polls
  * until it has caught up, then streams. Delivery guarantees are the same.
  *
- * One of auto, polling, streaming. By default auto.
+ * One of auto, polling, streaming. Default: auto.
  */
 void cursus_settings_set_mode(cursus_settings_t *settings,
                               const char *value);
@@ -370,7 +366,7 @@ void cursus_settings_set_mode(cursus_settings_t *settings,
  * `earliest`: the oldest retained record. `latest`: the end of the log, which is committed
  * immediately. `error`: close the consumer with an error, unless the log is empty.
  *
- * One of earliest, latest, error. By default earliest.
+ * One of earliest, latest, error. Default: earliest.
  */
 void cursus_settings_set_auto_offset_reset(cursus_settings_t *settings,
                                            const char *value);
@@ -379,7 +375,7 @@ void cursus_settings_set_auto_offset_reset(cursus_settings_t *settings,
  * The isolation level. `read_committed` hides open and aborted transactions; `read_uncommitted`
  * returns the raw log.
  *
- * One of read_committed, read_uncommitted. By default read_committed.
+ * One of read_committed, read_uncommitted. Default: read_committed.
  */
 void cursus_settings_set_read_isolation(cursus_settings_t *settings,
                                         const char *value);
@@ -388,7 +384,7 @@ void cursus_settings_set_read_isolation(cursus_settings_t *settings,
  * Whether each poll marks the previous records as processed, to be committed periodically and at
  * close. Prefer `commit_mode`, which sets this too.
  *
- * By default true.
+ * Default: true.
  */
 void cursus_settings_set_enable_auto_commit(cursus_settings_t *settings,
                                             bool value);
@@ -397,7 +393,7 @@ void cursus_settings_set_enable_auto_commit(cursus_settings_t *settings,
  * The interval between automatic commits, in milliseconds. For 30 seconds after a rebalance,
  * commits are up to 50 times as frequent, to limit duplicates if another rebalance follows.
  *
- * From 10 to 3600000. By default 5000.
+ * From 10 to 3600000. Default: 5000.
  */
 void cursus_settings_set_auto_commit_interval_ms(cursus_settings_t *settings,
                                                  uint64_t value);
@@ -406,7 +402,7 @@ void cursus_settings_set_auto_commit_interval_ms(cursus_settings_t *settings,
  * The interval between heartbeats, in milliseconds. For 30 seconds after a rebalance, heartbeats
  * are up to 6 times as frequent, to detect the next rebalance sooner.
  *
- * From 10 to 300000. By default 3000.
+ * From 10 to 300000. Default: 3000.
  */
 void cursus_settings_set_heartbeat_interval_ms(cursus_settings_t *settings,
                                                uint64_t value);
@@ -416,7 +412,7 @@ void cursus_settings_set_heartbeat_interval_ms(cursus_settings_t *settings,
  * heartbeat intervals. The consumer uses it to detect silent connections; it does not change when a
  * broker expires a member.
  *
- * From 100 to 3600000. By default 10000.
+ * From 100 to 3600000. Default: 10000.
  */
 void cursus_settings_set_expected_session_timeout_ms(cursus_settings_t *settings,
                                                      uint64_t value);
@@ -426,7 +422,7 @@ void cursus_settings_set_expected_session_timeout_ms(cursus_settings_t *settings
  * exceeded, the consumer leaves the group; the next poll raises an error once and rejoins. A record
  * that stays unacknowledged for this long causes a warning.
  *
- * From 100 to 604800000. By default 300000.
+ * From 100 to 604800000. Default: 300000.
  */
 void cursus_settings_set_max_poll_interval_ms(cursus_settings_t *settings,
                                               uint64_t value);
@@ -434,7 +430,7 @@ void cursus_settings_set_max_poll_interval_ms(cursus_settings_t *settings,
 /**
  * The maximum number of records that one poll returns.
  *
- * From 1 to 1000000. By default 500.
+ * From 1 to 1000000. Default: 500.
  */
 void cursus_settings_set_max_poll_records(cursus_settings_t *settings, uint64_t value);
 
@@ -442,7 +438,7 @@ void cursus_settings_set_max_poll_records(cursus_settings_t *settings, uint64_t 
  * The maximum number of records per fetch. Fetches of large records shrink automatically. Wire v2
  * caps the value at 8,192.
  *
- * From 1 to 100000. By default 8192.
+ * From 1 to 100000. Default: 8192.
  */
 void cursus_settings_set_fetch_batch_size(cursus_settings_t *settings,
                                           uint64_t value);
@@ -450,7 +446,7 @@ void cursus_settings_set_fetch_batch_size(cursus_settings_t *settings,
 /**
  * The maximum time that a fetch waits for new records (long poll), in milliseconds.
  *
- * From 0 to 30000. By default 500.
+ * From 0 to 30000. Default: 500.
  */
 void cursus_settings_set_fetch_wait_ms(cursus_settings_t *settings, uint64_t value);
 
@@ -458,14 +454,14 @@ void cursus_settings_set_fetch_wait_ms(cursus_settings_t *settings, uint64_t val
  * The size of the prefetch buffer for all partitions, in bytes. Fetching stops while it is full
  * (backpressure). One frame may exceed it.
  *
- * From 1 to 1099511627776. By default 67108864.
+ * From 1 to 1099511627776. Default: 67108864.
  */
 void cursus_settings_set_max_buffered_bytes(cursus_settings_t *settings, uint64_t value);
 
 /**
  * The maximum number of fetch connections per broker. Additional partitions share them.
  *
- * From 1 to 256. By default 4.
+ * From 1 to 256. Default: 4.
  */
 void cursus_settings_set_max_connections_per_broker(cursus_settings_t *settings,
                                                     uint64_t value);
@@ -474,7 +470,7 @@ void cursus_settings_set_max_connections_per_broker(cursus_settings_t *settings,
  * The maximum number of streams per broker, each with its own connection. Additional partitions use
  * fetch requests. By default, a broker accepts 1,000 connections in total.
  *
- * From 1 to 1000. By default 32.
+ * From 1 to 1000. Default: 32.
  */
 void cursus_settings_set_max_streams_per_broker(cursus_settings_t *settings,
                                                 uint64_t value);
@@ -482,28 +478,28 @@ void cursus_settings_set_max_streams_per_broker(cursus_settings_t *settings,
 /**
  * The timeout for opening a connection, in milliseconds.
  *
- * From 10 to 600000. By default 5000.
+ * From 10 to 600000. Default: 5000.
  */
 void cursus_settings_set_connect_timeout_ms(cursus_settings_t *settings, uint64_t value);
 
 /**
  * The timeout for a response, in milliseconds, counted from the last byte received.
  *
- * From 10 to 600000. By default 10000.
+ * From 10 to 600000. Default: 10000.
  */
 void cursus_settings_set_request_timeout_ms(cursus_settings_t *settings, uint64_t value);
 
 /**
  * The delay before the first retry, in milliseconds. It doubles with each failure, with jitter.
  *
- * From 1 to 60000. By default 50.
+ * From 1 to 60000. Default: 50.
  */
 void cursus_settings_set_retry_backoff_ms(cursus_settings_t *settings, uint64_t value);
 
 /**
  * The maximum delay between retries, in milliseconds.
  *
- * From 1 to 600000. By default 2000.
+ * From 1 to 600000. Default: 2000.
  */
 void cursus_settings_set_retry_backoff_max_ms(cursus_settings_t *settings, uint64_t value);
 
@@ -511,7 +507,7 @@ void cursus_settings_set_retry_backoff_max_ms(cursus_settings_t *settings, uint6
  * The interval between checks for leader changes, truncated logs and unassigned partitions, in
  * milliseconds.
  *
- * From 100 to 3600000. By default 10000.
+ * From 100 to 3600000. Default: 10000.
  */
 void cursus_settings_set_metadata_refresh_ms(cursus_settings_t *settings,
                                              uint64_t value);
@@ -520,7 +516,7 @@ void cursus_settings_set_metadata_refresh_ms(cursus_settings_t *settings,
  * How long every reachable broker must report a topic as unknown before it counts as missing, in
  * milliseconds.
  *
- * From 0 to 3600000. By default 5000.
+ * From 0 to 3600000. Default: 5000.
  */
 void cursus_settings_set_topic_missing_timeout_ms(cursus_settings_t *settings,
                                                   uint64_t value);
@@ -528,7 +524,7 @@ void cursus_settings_set_topic_missing_timeout_ms(cursus_settings_t *settings,
 /**
  * Whether to connect with TLS. The consumer verifies each broker's certificate and host name.
  *
- * By default false.
+ * Default: false.
  */
 void cursus_settings_set_tls(cursus_settings_t *settings, bool value);
 
@@ -536,7 +532,7 @@ void cursus_settings_set_tls(cursus_settings_t *settings, bool value);
  * A PEM file with the CA or self-signed certificates to trust instead of the system's. Each new
  * connection rereads it, and also the client certificate and key.
  *
- * Not given by default.
+ * Not set by default.
  */
 void cursus_settings_set_tls_ca_file(cursus_settings_t *settings,
                                      const char *value);
@@ -544,35 +540,35 @@ void cursus_settings_set_tls_ca_file(cursus_settings_t *settings,
 /**
  * A PEM file with the client certificate for mutual TLS. Requires `tls_key_file`.
  *
- * Not given by default.
+ * Not set by default.
  */
 void cursus_settings_set_tls_cert_file(cursus_settings_t *settings, const char *value);
 
 /**
  * A PEM file with the unencrypted private key of the client certificate.
  *
- * Not given by default.
+ * Not set by default.
  */
 void cursus_settings_set_tls_key_file(cursus_settings_t *settings, const char *value);
 
 /**
  * The host name to verify in the brokers' certificates, if it differs from their address.
  *
- * Not given by default.
+ * Not set by default.
  */
 void cursus_settings_set_tls_server_name(cursus_settings_t *settings, const char *value);
 
 /**
  * The minimum TLS version.
  *
- * One of 1.2, 1.3. By default 1.2.
+ * One of 1.2, 1.3. Default: 1.2.
  */
 void cursus_settings_set_tls_min_version(cursus_settings_t *settings, const char *value);
 
 /**
  * The user name for authentication. Requires `auth_token` or `auth_token_file`.
  *
- * Not given by default.
+ * Not set by default.
  */
 void cursus_settings_set_principal(cursus_settings_t *settings, const char *value);
 
@@ -580,7 +576,7 @@ void cursus_settings_set_principal(cursus_settings_t *settings, const char *valu
  * The authentication token, sent when a connection opens. `set_auth_token` replaces it for new
  * connections.
  *
- * Not given by default.
+ * Not set by default.
  */
 void cursus_settings_set_auth_token(cursus_settings_t *settings,
                                     const char *value);
@@ -588,7 +584,7 @@ void cursus_settings_set_auth_token(cursus_settings_t *settings,
 /**
  * A file that contains only the authentication token. Each new connection rereads it.
  *
- * Not given by default.
+ * Not set by default.
  */
 void cursus_settings_set_auth_token_file(cursus_settings_t *settings, const char *value);
 
@@ -596,7 +592,7 @@ void cursus_settings_set_auth_token_file(cursus_settings_t *settings, const char
  * Whether to allow sending the token to remote hosts without `tls`, which exposes it to
  * eavesdroppers.
  *
- * By default false.
+ * Default: false.
  */
 void cursus_settings_set_send_token_unencrypted(cursus_settings_t *settings,
                                                 bool value);
@@ -605,7 +601,7 @@ void cursus_settings_set_send_token_unencrypted(cursus_settings_t *settings,
  * Protocol features that the brokers must support. If one is missing, the consumer closes with an
  * error.
  *
- * Several with commas between. Not given by default.
+ * A comma-separated list. Not set by default.
  */
 void cursus_settings_set_required_features(cursus_settings_t *settings,
                                            const char *value);
@@ -615,7 +611,7 @@ void cursus_settings_set_required_features(cursus_settings_t *settings,
  * responses. With Wire v1 it must equal the brokers' `compression_type`, and applies to requests
  * only.
  *
- * One of none, gzip, snappy, lz4. By default none.
+ * One of none, gzip, snappy, lz4. Default: none.
  */
 void cursus_settings_set_compression(cursus_settings_t *settings,
                                      const char *value);
@@ -624,7 +620,7 @@ void cursus_settings_set_compression(cursus_settings_t *settings,
  * The wire protocol version: `2` for current brokers, `1` for older ones. `auto` detects it with at
  * most one extra connection, and detects it again if the cluster is replaced.
  *
- * One of auto, 1, 2. By default auto.
+ * One of auto, 1, 2. Default: auto.
  */
 void cursus_settings_set_wire_version(cursus_settings_t *settings,
                                       const char *value);
@@ -635,7 +631,7 @@ void cursus_settings_set_wire_version(cursus_settings_t *settings,
  * committed, periodically, at close and by `commit`. If unset, `enable_auto_commit` decides, and
  * without auto-commit the first `ack` limits `commit()` to acknowledged records.
  *
- * One of auto, manual, ack. Not given by default.
+ * One of auto, manual, ack. Not set by default.
  */
 void cursus_settings_set_commit_mode(cursus_settings_t *settings,
                                      const char *value);
@@ -644,119 +640,107 @@ void cursus_settings_set_commit_mode(cursus_settings_t *settings,
  * The maximum number of bytes that one poll returns, as encoded by the broker. A larger record is
  * returned alone.
  *
- * From 1 to 1099511627776. By default 4194304.
+ * From 1 to 1099511627776. Default: 4194304.
  */
 void cursus_settings_set_max_poll_bytes(cursus_settings_t *settings,
                                         uint64_t value);
 
 /**
- * Make a consumer of these settings. Nothing is sent yet. It is yours to free.
+ * Create a consumer, without connecting. The caller must free it.
  *
- * Fails with `CURSUS_ERR_INVALID_SETTING` for what is wrong with the settings. Where it fails
- * `consumer` is NULL.
+ * Fails with `CURSUS_ERR_INVALID_SETTING` if the settings are invalid. On failure, `*consumer` is
+ * NULL.
  */
 cursus_error_t *cursus_consumer_new(cursus_settings_t *settings,
                                     cursus_consumer_t **consumer);
 
-/**
- * Where the consumer is in its life. `CURSUS_STATE_CLOSED` for NULL, and in a child of the process
- * that made it.
- */
+/** Return the lifecycle state. Returns `CURSUS_STATE_CLOSED` for NULL and in a forked child. */
 cursus_state_t cursus_consumer_state(cursus_consumer_t *consumer);
 
 /**
- * A state's name, the same in every language: "running". Valid for ever; NULL for a number that is
- * no `cursus_state_t`.
+ * Return the name of a state, such as "running", as a static string. Returns NULL for an unknown
+ * value.
  */
 const char *cursus_state_name(uint32_t state);
 
-/** The error that closed the consumer; NULL if none did. It is yours to free. */
+/** Return the fatal error that closed the consumer, or NULL. The caller must free it. */
 cursus_error_t *cursus_consumer_fatal_error(cursus_consumer_t *consumer);
 
 /**
- * Join the group and wait for the first assignment, an empty one included. May block. Poll does it
- * by itself.
+ * Join the group and wait for the first assignment, which may be empty. May block. Optional,
+ * because the first poll also joins.
  *
- * Fails with `CURSUS_ERR_UNREACHABLE` where no broker, or no coordinator, could be reached in the
- * time. The consumer goes on trying, and so may you.
+ * Fails with `CURSUS_ERR_UNREACHABLE` if no broker or coordinator is reached before the timeout.
+ * The consumer keeps retrying in the background, and you can call this function again.
  */
 cursus_error_t *cursus_consumer_start(cursus_consumer_t *consumer,
                                       int64_t timeout_ms);
 
 /**
- * Wait for records and take them, from any of the assigned partitions. May block.
+ * Wait for records from the assigned partitions and return them as a batch. May block.
  *
- * At most as many as the setting "max_poll_records" says; what is left is the next poll's. Where
- * the time is over first the batch has no records. It is yours to free in any case; where this
- * fails, `batch` is NULL.
+ * The batch has at most "max_poll_records" records and is empty on timeout. The caller must free
+ * it, even if it is empty. On failure, `*batch` is NULL.
  *
- * With "enable_auto_commit" this says that what the poll before returned is processed, also where
- * an error came in between: then seek back first.
+ * With "enable_auto_commit", this call marks the previous batch as processed, even if your code
+ * failed on it. In that case, seek back first.
  *
  * Fails with `CURSUS_ERR_REBALANCING` once after each rebalance, and with
- * `CURSUS_ERR_MAX_POLL_INTERVAL` once after "max_poll_interval_ms" without a poll: poll again to go
- * on. Brokers out of reach are no failure: there are no records, and the statistics say what is
- * wrong.
+ * `CURSUS_ERR_MAX_POLL_INTERVAL` once if polls were more than "max_poll_interval_ms" apart. Poll
+ * again to continue. Unreachable brokers are not an error: the batch is empty, and the statistics
+ * report the cause.
  */
 cursus_error_t *cursus_consumer_poll(cursus_consumer_t *consumer,
                                      int64_t timeout_ms,
                                      cursus_batch_t **batch);
 
-/** The same for `max_records` at most, and never more than "max_poll_records". */
+/** Like `cursus_consumer_poll`, with an additional limit of `max_records` records. */
 cursus_error_t *cursus_consumer_poll_up_to(cursus_consumer_t *consumer,
                                            size_t max_records,
                                            int64_t timeout_ms,
                                            cursus_batch_t **batch);
 
 /**
- * What the consumer is doing right now. The statistics are yours to free. Works also once it is
- * closed.
- */
-cursus_error_t *cursus_consumer_stats(cursus_consumer_t *consumer,
-                                      cursus_stats_t **stats);
-
-/**
- * Commit what is waiting and what is proven processed, leave the group, and end everything that
- * runs. May block, for `timeout_ms` at most; 10,000 is a good value.
+ * Flush pending commits, commit processed records, leave the group and stop all background work.
+ * Blocks for at most `timeout_ms`; 10,000 is a good value.
  *
- * Any number of calls from any threads are one; each returns once the consumer is closed. What
- * couldn't be done in the time is in the statistics' "given_up". A poll in progress fails with
- * `CURSUS_ERR_CLOSED`. Last it calls what is still to be told.
+ * This is idempotent and thread-safe: every call returns once the consumer is closed. Work
+ * abandoned at the timeout is listed in the statistic "given_up". A poll in progress fails with
+ * `CURSUS_ERR_CLOSED`. Pending callbacks run before the function returns.
  */
 cursus_error_t *cursus_consumer_close(cursus_consumer_t *consumer,
                                       int64_t timeout_ms);
 
 /**
- * Free a consumer. Nobody may be using it. NULL is allowed.
+ * Free a consumer. No other thread may be using it. NULL is allowed.
  *
- * One that isn't closed ends without waiting for anything, and without committing anything;
- * callbacks that are still owed aren't called. Batches and errors of it stay as they are.
+ * A consumer that is still open stops immediately, without committing or running pending callbacks.
+ * Its batches and errors remain valid.
  */
 void cursus_consumer_free(cursus_consumer_t *consumer);
 
 /**
- * The records of a batch, and how many: an array. Valid until the batch is freed; NULL where there
- * are none.
+ * Return the array of records and store its length in `count`. Returns NULL for an empty batch. The
+ * array is valid until the batch is freed.
  */
 const cursus_record_t *cursus_batch_records(const cursus_batch_t *batch,
                                              size_t *count);
 
-/** How many records a batch has. */
+/** Return the number of records in a batch. */
 size_t cursus_batch_count(const cursus_batch_t *batch);
 
 /**
- * What committing this batch commits: partition by partition, the offset after the last record. The
- * list is yours to free.
+ * Get the offsets that committing this batch would commit: the last offset plus one, per partition.
+ * The caller must free the list.
  */
 cursus_error_t *cursus_batch_next_offsets(const cursus_batch_t *batch,
                                           cursus_partitions_t **offsets);
 
 /**
- * The records from `begin` up to, and without, `end` as a batch of their own, which can be
- * committed by itself. It is yours to free, and doesn't need this one any more.
+ * Create a batch of the records from `begin` (inclusive) to `end` (exclusive). It can be committed
+ * separately and may outlive the original. The caller must free it.
  *
- * One record is the batch from `i` to `i + 1`. Fails with `CURSUS_ERR_INVALID_ARGUMENT` where these
- * aren't in it.
+ * Fails with `CURSUS_ERR_INVALID_ARGUMENT` if the range is out of bounds.
  */
 cursus_error_t *cursus_batch_slice(const cursus_batch_t *batch,
                                    size_t begin,
@@ -764,9 +748,9 @@ cursus_error_t *cursus_batch_slice(const cursus_batch_t *batch,
                                    cursus_batch_t **slice);
 
 /**
- * The records at these places, in this order, as a batch of their own, which can be committed by
- * itself: each partition up to its furthest one. It is yours to free. Fails with
- * `CURSUS_ERR_INVALID_ARGUMENT` for a place that there isn't.
+ * Create a batch of the records at the given indices, in that order. Committing it commits each
+ * partition up to its highest offset. The caller must free it. Fails with
+ * `CURSUS_ERR_INVALID_ARGUMENT` if an index is out of range.
  */
 cursus_error_t *cursus_batch_select(const cursus_batch_t *batch,
                                     const size_t *places,
@@ -774,29 +758,30 @@ cursus_error_t *cursus_batch_select(const cursus_batch_t *batch,
                                     cursus_batch_t **selected);
 
 /**
- * The records of so many batches, in this order, as one batch that can be committed; of none, a
- * batch without records. It is yours to free. They have to be of one consumer.
+ * Concatenate `count` batches of the same consumer into one that can be committed. A `count` of 0
+ * yields an empty batch. The caller must free it.
  */
 cursus_error_t *cursus_batch_join(const cursus_batch_t *const *batches,
                                   size_t count,
                                   cursus_batch_t **joined);
 
 /**
- * A copy of these records in memory of their own, without those that came with them. It can be
- * committed like this one, and is yours to free.
+ * Copy the records into their own memory. The copy can be committed like the original. The caller
+ * must free it.
  *
- * For those who keep a few records for long: a batch keeps whole frames.
+ * Use this to retain a few records for a long time, because a batch keeps whole fetch responses in
+ * memory.
  */
 cursus_error_t *cursus_batch_detach(const cursus_batch_t *batch,
                                     cursus_batch_t **detached);
 
 /**
- * The same records once more, for another thread perhaps: nothing of them is copied, and they stay
- * until the last one is freed. Yours to free.
+ * Create another handle to the same records, for example for another thread. No record data is
+ * copied. The caller must free it.
  */
 cursus_batch_t *cursus_batch_copy(const cursus_batch_t *batch);
 
-/** Free a batch. Its records' memory goes with the last copy. NULL is allowed. */
+/** Free a batch. The record data is released with its last handle. NULL is allowed. */
 void cursus_batch_free(cursus_batch_t *batch);
 
 /**
@@ -943,29 +928,29 @@ bool cursus_record_event_id(const cursus_batch_t *batch, size_t i, cursus_bytes_
 bool cursus_record_payload_digest(const cursus_batch_t *batch, size_t i, cursus_bytes_t *value);
 
 /**
- * Commit a batch: each partition up to its last record. May block, until the group's coordinator
- * has taken it.
+ * Commit a batch: each partition up to its last record. Blocks until the coordinator acknowledges
+ * the commit.
  *
- * All of its partitions are committed, or none. Fails with `CURSUS_ERR_REBALANCING` where the
- * assignment of one has ended since it was read, and then nothing was sent; with
- * `CURSUS_ERR_OFFSET_REGRESSION` for a step back; with `CURSUS_ERR_INVALID_ARGUMENT` for the batch
- * of another consumer; with `CURSUS_ERR_TIMED_OUT` where it couldn't be sent in time and was
- * withdrawn; with `CURSUS_ERR_COMMIT_OUTCOME_UNKNOWN` where it was sent and not confirmed in time.
+ * Either all partitions are committed or none. Fails with `CURSUS_ERR_REBALANCING`, without sending
+ * anything, if a partition was revoked after it was read; `CURSUS_ERR_OFFSET_REGRESSION` for an
+ * offset below the committed one; `CURSUS_ERR_INVALID_ARGUMENT` for a batch of another consumer;
+ * `CURSUS_ERR_TIMED_OUT` if the commit timed out before it was sent;
+ * `CURSUS_ERR_COMMIT_OUTCOME_UNKNOWN` if it timed out after it was sent.
  */
 cursus_error_t *cursus_consumer_commit(cursus_consumer_t *consumer,
                                        const cursus_batch_t *batch,
                                        int64_t timeout_ms);
 
 /**
- * Commit all that poll has returned, or with acknowledgements all that was acknowledged without a
- * gap. May block, and fails as `cursus_consumer_commit` does.
+ * Commit all polled records or, when using acknowledgements, each partition up to its first
+ * unacknowledged record. May block. Fails like `cursus_consumer_commit`.
  */
 cursus_error_t *cursus_consumer_commit_all(cursus_consumer_t *consumer,
                                            int64_t timeout_ms);
 
 /**
- * Commit offsets: for each partition the next one to read. May block, and fails as
- * `cursus_consumer_commit` does; also for an offset that wasn't read.
+ * Commit the next offset to read for each partition. May block. Fails like
+ * `cursus_consumer_commit`, and also for an offset that was not read.
  */
 cursus_error_t *cursus_consumer_commit_offsets(cursus_consumer_t *consumer,
                                                const cursus_partition_t *partitions,
@@ -973,12 +958,12 @@ cursus_error_t *cursus_consumer_commit_offsets(cursus_consumer_t *consumer,
                                                int64_t timeout_ms);
 
 /**
- * Hand the commit of a batch over, and go on. The batch may be freed at once. It doesn't block:
- * what can't be sent within `timeout_ms` is withdrawn.
+ * Start committing a batch without blocking. The batch may be freed immediately. A commit that
+ * cannot be sent within `timeout_ms` is cancelled, and close waits for commits in flight.
  *
- * Poll, dispatch or close call `callback` with what came of it, once; it may be NULL. The commit is
- * carried out in any case, and close waits for it. What can be known at once is told at once, and
- * then `callback` isn't called: a rebalance, a batch of another consumer.
+ * Poll, dispatch or close calls `callback` once with the result. It may be NULL. Errors that are
+ * detected locally, such as a revoked partition or a batch of another consumer, are returned
+ * immediately, and `callback` is then not called.
  */
 cursus_error_t *cursus_consumer_commit_async(cursus_consumer_t *consumer,
                                              const cursus_batch_t *batch,
@@ -986,13 +971,13 @@ cursus_error_t *cursus_consumer_commit_async(cursus_consumer_t *consumer,
                                              cursus_commit_callback_t callback,
                                              void *user_data);
 
-/** Hand over the commit of all that poll has returned: as `cursus_consumer_commit_async`. */
+/** Start committing all polled records. Otherwise like `cursus_consumer_commit_async`. */
 cursus_error_t *cursus_consumer_commit_all_async(cursus_consumer_t *consumer,
                                                  int64_t timeout_ms,
                                                  cursus_commit_callback_t callback,
                                                  void *user_data);
 
-/** Hand the commit of offsets over: as `cursus_consumer_commit_async`. */
+/** Start committing offsets. Otherwise like `cursus_consumer_commit_async`. */
 cursus_error_t *cursus_consumer_commit_offsets_async(cursus_consumer_t *consumer,
                                                      const cursus_partition_t *partitions,
                                                      size_t count,
@@ -1001,22 +986,23 @@ cursus_error_t *cursus_consumer_commit_offsets_async(cursus_consumer_t *consumer
                                                      void *user_data);
 
 /**
- * The records of a batch that may still be committed: of partitions whose assignment hasn't ended
- * since. They are a batch that is yours to free.
+ * Create a batch of the records that can still be committed, because their partitions have not been
+ * revoked. The caller must free it.
  */
 cursus_error_t *cursus_consumer_owned(cursus_consumer_t *consumer,
                                       const cursus_batch_t *batch,
                                       cursus_batch_t **owned);
 
 /**
- * Say that record `i` of a batch is processed, in whatever order.
+ * Mark record `i` of a batch as processed. Records can be acknowledged in any order.
  *
- * What is acknowledged without a gap is committed every "auto_commit_interval_ms" and at close, so
- * that several workers can share a batch. It is for consumers with "commit_mode" set to "ack".
+ * Each partition is committed up to its first unacknowledged record, every
+ * "auto_commit_interval_ms" and on close, so several workers can share a batch. Use it with
+ * "commit_mode" set to "ack".
  *
- * Fails with `CURSUS_ERR_REBALANCING` where the partition's assignment has ended since the record
- * was read; with `CURSUS_ERR_INVALID_STATE` in the commit modes "auto" and "manual", and without a
- * group; with `CURSUS_ERR_INVALID_ARGUMENT` for a record of another consumer.
+ * Fails with `CURSUS_ERR_REBALANCING` if the partition was revoked after the record was read;
+ * `CURSUS_ERR_INVALID_STATE` in the commit modes "auto" and "manual", and without a group;
+ * `CURSUS_ERR_INVALID_ARGUMENT` for a record of another consumer.
  */
 cursus_error_t *cursus_consumer_ack(cursus_consumer_t *consumer,
                                     const cursus_batch_t *batch,
@@ -1048,13 +1034,13 @@ cursus_error_t *cursus_consumer_nack_batch(cursus_consumer_t *consumer,
                                            const cursus_batch_t *batch);
 
 /**
- * Move a partition: the next record that poll returns of it is the first one at or behind this
- * offset. `topic` may be NULL.
+ * Set a partition's position. The next record delivered is the first with this offset or a higher
+ * one. `topic` may be NULL if the consumer has one topic.
  *
- * What was fetched and not yet returned is dropped. Below the committed offset nothing is committed
- * by itself until that is passed. A rebalance forgets it. Fails with `CURSUS_ERR_INVALID_STATE`
- * where the partition isn't assigned, and with `CURSUS_ERR_REBALANCING` where a rebalance has just
- * taken it.
+ * Prefetched records are discarded. After a seek below the committed offset, automatic commits
+ * resume once the position passes it. A rebalance resets the position. Fails with
+ * `CURSUS_ERR_INVALID_STATE` if the partition is not assigned, and with `CURSUS_ERR_REBALANCING` if
+ * it was just revoked.
  */
 cursus_error_t *cursus_consumer_seek(cursus_consumer_t *consumer,
                                      const char *topic,
@@ -1062,10 +1048,10 @@ cursus_error_t *cursus_consumer_seek(cursus_consumer_t *consumer,
                                      uint64_t offset);
 
 /**
- * Move partitions to their earliest retained record. NULL with `count` 0 means all assigned
+ * Seek partitions to their earliest retained record. NULL with `count` 0 means all assigned
  * partitions. May block.
  *
- * Waits for the assignment if there is none yet, and asks the leaders for the offsets.
+ * Waits for the first assignment if necessary, then fetches the offsets from the leaders.
  */
 cursus_error_t *cursus_consumer_seek_to_beginning(cursus_consumer_t *consumer,
                                                   const cursus_partition_t *partitions,
@@ -1073,10 +1059,10 @@ cursus_error_t *cursus_consumer_seek_to_beginning(cursus_consumer_t *consumer,
                                                   int64_t timeout_ms);
 
 /**
- * Move partitions to their end, so that only new records are delivered. NULL with `count` 0 means
+ * Seek partitions to their end, so that only new records are delivered. NULL with `count` 0 means
  * all assigned partitions. May block.
  *
- * Waits for the assignment if there is none yet, and asks the leaders for the offsets.
+ * Waits for the first assignment if necessary, then fetches the offsets from the leaders.
  */
 cursus_error_t *cursus_consumer_seek_to_end(cursus_consumer_t *consumer,
                                             const cursus_partition_t *partitions,
@@ -1084,96 +1070,95 @@ cursus_error_t *cursus_consumer_seek_to_end(cursus_consumer_t *consumer,
                                             int64_t timeout_ms);
 
 /**
- * Return nothing of these partitions until they are resumed, and ask for nothing new.
+ * Stop fetching and delivering records from the partitions until they are resumed.
  *
- * The membership goes on, and so must polling, which returns what other partitions have. All of
- * them are paused, or none. A rebalance forgets it. Fails as `cursus_consumer_seek` does.
+ * Keep polling to stay in the group. A rebalance resumes all partitions. Fails like
+ * `cursus_consumer_seek`, and then pauses nothing.
  */
 cursus_error_t *cursus_consumer_pause(cursus_consumer_t *consumer,
                                       const cursus_partition_t *partitions,
                                       size_t count);
 
 /**
- * End a pause. What isn't paused stays as it is. All of them or none; fails as
- * `cursus_consumer_seek` does.
+ * Resume paused partitions, ignoring those that are not paused. Fails like `cursus_consumer_seek`,
+ * and then resumes nothing.
  */
 cursus_error_t *cursus_consumer_resume(cursus_consumer_t *consumer,
                                        const cursus_partition_t *partitions,
                                        size_t count);
 
-/** The partitions that are paused. The list is yours to free. */
+/** Get the paused partitions. The caller must free the list. */
 cursus_error_t *cursus_consumer_paused(cursus_consumer_t *consumer,
                                        cursus_partitions_t **partitions);
 
 /**
- * Read these partitions, without a group: nobody shares them, and nothing is committed.
+ * Assign partitions manually, without a group. Offsets are not committed.
  *
- * Each begins at its offset; with `CURSUS_NO_OFFSET` the setting "auto_offset_reset" decides. A
- * later call replaces what was read before, and no poll fails for that. `cursus_consumer_start`
- * waits until it is in place. None at all reads nothing. A partition that the topic doesn't have is
- * waited for, and the statistics say so.
+ * Each partition starts at its `offset`, or according to "auto_offset_reset" if that is
+ * `CURSUS_NO_OFFSET`. Each call replaces the previous assignment, without a rebalancing error, and
+ * an empty assignment stops reading. `cursus_consumer_start` waits until the assignment takes
+ * effect. If a partition does not exist, the consumer waits for it and reports this in the
+ * statistics.
  *
- * Fails with `CURSUS_ERR_INVALID_STATE` for a consumer that has a group: leave out "group_id" to
- * choose partitions yourself.
+ * Fails with `CURSUS_ERR_INVALID_STATE` if "group_id" is set.
  */
 cursus_error_t *cursus_consumer_assign(cursus_consumer_t *consumer,
                                        const cursus_partition_t *partitions,
                                        size_t count);
 
 /**
- * Read these topics from now on, in a group, and no others. Doesn't wait, and may be called at any
- * time.
+ * Replace the subscription with the given topics. Requires a group. Does not block.
  *
- * Once it returns no record is polled of a topic that isn't among them; topics that stay are read
- * on as they were. What was read of one that goes can be committed until
- * `cursus_consumer_on_revoked`'s function has returned, for 10 seconds at most. A topic that
- * doesn't exist is waited for, and the statistics say so; only where it is the one topic that a
- * group can read, `CURSUS_ERR_UNKNOWN_TOPIC` ends the consumer.
+ * After this returns, no records of removed topics are delivered. Retained topics are not
+ * interrupted. Records of a removed topic can be committed until the revocation callback returns,
+ * for at most 10 seconds. If a topic does not exist, the consumer waits for it and reports this in
+ * the statistics. In a single-topic group, a missing topic is a fatal `CURSUS_ERR_UNKNOWN_TOPIC`
+ * instead.
  *
- * A group reads one topic where the brokers don't offer subscription groups, and no released one
- * does. So several need the setting "group_template", which says what the group of each is called.
- * Without it the first poll fails with `CURSUS_ERR_GROUP_TOPIC_MISMATCH`, or this with
- * `CURSUS_ERR_INVALID_STATE` once that is known.
+ * A group is limited to one topic unless the brokers support subscription groups, which no released
+ * broker does. For several topics, set "group_template" to name one group per topic. Without it,
+ * the first poll fails with `CURSUS_ERR_GROUP_TOPIC_MISMATCH`, or this function fails with
+ * `CURSUS_ERR_INVALID_STATE` if the limit is already known.
  */
 cursus_error_t *cursus_consumer_subscribe(cursus_consumer_t *consumer,
                                           const char *const *topics,
                                           size_t count);
 
 /**
- * Prove with this token who the consumer is, from the next connection on.
+ * Replace the authentication token for new connections.
  *
- * Connections that there are go on with the one before. Where brokers refuse a token that was good,
- * the consumer tries for 30 seconds before it ends with `CURSUS_ERR_AUTHENTICATION`, so that there
- * is time to exchange it on both sides. Fails with `CURSUS_ERR_INVALID_STATE` for a consumer
- * without "principal", and for one with "auth_token_file", which is read again anyway.
+ * Existing connections are not affected. If brokers reject a previously valid token, the consumer
+ * retries for 30 seconds before it fails with `CURSUS_ERR_AUTHENTICATION`, which leaves time to
+ * rotate the token on both sides. Fails with `CURSUS_ERR_INVALID_STATE` without "principal", or
+ * with "auth_token_file", which is reloaded automatically.
  */
 cursus_error_t *cursus_consumer_set_auth_token(cursus_consumer_t *consumer,
                                                const char *token);
 
 /**
- * Read all topics whose whole name matches, those that are made later too. Otherwise as
- * `cursus_consumer_subscribe`, and one ends what the other began.
+ * Subscribe to all topics whose full name matches a pattern, including topics created later.
+ * Otherwise like `cursus_consumer_subscribe`; each replaces the other's subscription.
  *
- * The pattern is a regular expression without look-around and back references. It never matches a
- * name that begins with "__". Fails with `CURSUS_ERR_INVALID_ARGUMENT` for what is no pattern.
+ * The pattern is a regular expression without lookaround or backreferences. It never matches names
+ * that start with "__". Fails with `CURSUS_ERR_INVALID_ARGUMENT` for an invalid pattern.
  */
 cursus_error_t *cursus_consumer_subscribe_pattern(cursus_consumer_t *consumer,
                                                   const char *pattern);
 
 /**
- * The topics that this consumer reads: number `i`, from 0; NULL behind the last one. Valid for
- * ever.
+ * Return subscribed topic `i`, or NULL if `i` is out of range. The string is valid for the lifetime
+ * of the process.
  */
 const char *cursus_consumer_subscription(cursus_consumer_t *consumer,
                                   size_t i);
 
-/** The partitions that are this consumer's now. The list is yours to free. */
+/** Get the currently assigned partitions. The caller must free the list. */
 cursus_error_t *cursus_consumer_assignment(cursus_consumer_t *consumer,
                                            cursus_partitions_t **partitions);
 
 /**
- * The next offset to poll of a partition; `CURSUS_NO_OFFSET` where it isn't assigned to this
- * consumer. `topic` may be NULL.
+ * Get the next offset to be polled from a partition, or `CURSUS_NO_OFFSET` if it is not assigned.
+ * `topic` may be NULL if the consumer has one topic.
  */
 cursus_error_t *cursus_consumer_position(cursus_consumer_t *consumer,
                                          const char *topic,
@@ -1181,8 +1166,8 @@ cursus_error_t *cursus_consumer_position(cursus_consumer_t *consumer,
                                          uint64_t *offset);
 
 /**
- * Ask what the group has committed of a partition: the next offset to read; `CURSUS_NO_OFFSET`
- * where nothing is. May block. `topic` may be NULL.
+ * Fetch the group's committed offset for a partition, or `CURSUS_NO_OFFSET` if there is none. May
+ * block. `topic` may be NULL if the consumer has one topic.
  */
 cursus_error_t *cursus_consumer_committed(cursus_consumer_t *consumer,
                                           const char *topic,
@@ -1191,10 +1176,10 @@ cursus_error_t *cursus_consumer_committed(cursus_consumer_t *consumer,
                                           uint64_t *offset);
 
 /**
- * Ask where the logs of these partitions begin: the first offset that is kept. Of those assigned
- * where `partitions` is NULL and `count` 0. May block.
+ * Fetch the earliest retained offset of each partition. NULL with `count` 0 means all assigned
+ * partitions. May block.
  *
- * A partition that doesn't exist is left out. The list is yours to free.
+ * Partitions that do not exist are omitted. The caller must free the list.
  */
 cursus_error_t *cursus_consumer_begin_offsets(cursus_consumer_t *consumer,
                                               const cursus_partition_t *partitions,
@@ -1203,12 +1188,12 @@ cursus_error_t *cursus_consumer_begin_offsets(cursus_consumer_t *consumer,
                                               cursus_partitions_t **offsets);
 
 /**
- * Ask where the logs of these partitions end: the offset behind the last record. Of those assigned
- * where `partitions` is NULL and `count` 0. May block.
+ * Fetch the end offset (the last offset plus one) of each partition. NULL with `count` 0 means all
+ * assigned partitions. May block.
  *
- * With "read_committed" that is one past the last offset whose fate is known; where it is a control
- * record, no position ever equals it. A partition that doesn't exist is left out. The list is yours
- * to free.
+ * With "read_committed", this is the last stable offset. If the log ends in a control record, the
+ * position never reaches it. Partitions that do not exist are omitted. The caller must free the
+ * list.
  */
 cursus_error_t *cursus_consumer_end_offsets(cursus_consumer_t *consumer,
                                             const cursus_partition_t *partitions,
@@ -1217,19 +1202,18 @@ cursus_error_t *cursus_consumer_end_offsets(cursus_consumer_t *consumer,
                                             cursus_partitions_t **offsets);
 
 /**
- * Ask how many offsets each assigned partition has ahead of its position: 0 where nothing is left
- * to read. May block.
+ * Fetch the lag of each assigned partition: the number of offsets between its position and the log
+ * end. The lag is in each entry's `offset` field. May block. The caller must free the list.
  *
- * Where the position is beyond the end of the log, as after a topic was made anew, it is how far
- * the log has to grow before anything is read, and never 0. The list has these numbers as its
- * offsets, and is yours to free.
+ * If the position is past the log end, for example after a topic was recreated, the value is never
+ * 0. It is then the number of offsets by which the log must grow before a record is delivered.
  */
 cursus_error_t *cursus_consumer_lag(cursus_consumer_t *consumer,
                                     int64_t timeout_ms,
                                     cursus_partitions_t **lag);
 
 /**
- * List the partitions of any topic. May block. The list is yours to free. Fails with
+ * List the partitions of any topic. May block. The caller must free the list. Fails with
  * `CURSUS_ERR_BROKER` if the topic does not exist.
  */
 cursus_error_t *cursus_consumer_partitions_for(cursus_consumer_t *consumer,
@@ -1238,40 +1222,40 @@ cursus_error_t *cursus_consumer_partitions_for(cursus_consumer_t *consumer,
                                                cursus_partitions_t **partitions);
 
 /**
- * Who this consumer is in its group now.
+ * Get the consumer's current group membership.
  *
- * Where a batch is at hand, `cursus_batch_group_metadata` is safer: it is of the assignment that
- * the records were read under, whatever has happened since. Fails with `CURSUS_ERR_REBALANCING`
- * during a rebalance, and with `CURSUS_ERR_INVALID_STATE` before the first assignment and without a
- * group.
+ * Prefer `cursus_batch_group_metadata`, which identifies the generation in which the records were
+ * read. Fails with `CURSUS_ERR_REBALANCING` during a rebalance, and with `CURSUS_ERR_INVALID_STATE`
+ * before the first assignment or without a group.
  */
 cursus_error_t *cursus_consumer_group_metadata(cursus_consumer_t *consumer,
                                                cursus_group_metadata_t **metadata);
 
 /**
- * Who read these records. The broker refuses it once a rebalance has come, as it refuses a commit.
+ * Return the group membership under which a batch was read. The broker rejects it after a
+ * rebalance.
  *
- * NULL for a batch without records, and for one that was read without a group.
+ * Returns NULL if the batch is empty or was read without a group.
  */
 cursus_group_metadata_t *cursus_batch_group_metadata(const cursus_batch_t *batch);
 
-/** The group. NULL for NULL. */
+/** Return the group id, or NULL if `metadata` is NULL. */
 const char *cursus_group_metadata_group(const cursus_group_metadata_t *metadata);
 
-/** The topic that the group reads. NULL for NULL. */
+/** Return the group's topic, or NULL if `metadata` is NULL. */
 const char *cursus_group_metadata_topic(const cursus_group_metadata_t *metadata);
 
-/** The member's id, as the broker gave it. NULL for NULL. */
+/** Return the broker-assigned member id, or NULL if `metadata` is NULL. */
 const char *cursus_group_metadata_member(const cursus_group_metadata_t *metadata);
 
-/** The group's generation. */
+/** Return the group's generation. */
 uint64_t cursus_group_metadata_generation(const cursus_group_metadata_t *metadata);
 
-/** Free who read some records. NULL is allowed. */
+/** Free group metadata. NULL is allowed. */
 void cursus_group_metadata_free(cursus_group_metadata_t *metadata);
 
 /**
- * Ask the coordinator and the leaders for the group's members, their partitions and how far it is.
+ * Fetch the group's members, their assignments, and the committed offset and lag of each partition.
  * May block.
  *
  * Fails with `CURSUS_ERR_INVALID_STATE` without a group.
@@ -1280,16 +1264,18 @@ cursus_error_t *cursus_consumer_describe_group(cursus_consumer_t *consumer,
                                                int64_t timeout_ms,
                                                cursus_group_t **group);
 
-/** "Stable" with members, "Dead" without. NULL for NULL. */
+/** Return "Stable" if the group has members, "Dead" if not, or NULL if `group` is NULL. */
 const char *cursus_group_state(const cursus_group_t *group);
 
-/** The group's generation. */
+/** Return the group's generation. */
 uint64_t cursus_group_generation(const cursus_group_t *group);
 
-/** Its members, and how many. */
+/** Return the group's members and store their number in `count`. */
 const cursus_group_member_t *cursus_group_members(const cursus_group_t *group, size_t *count);
 
-/** Every partition of the topic, those that nobody reads included, and how many. */
+/**
+ * Return all partitions of the topic, including unassigned ones, and store their number in `count`.
+ */
 const cursus_group_partition_t *cursus_group_partitions(const cursus_group_t *group,
                                                          size_t *count);
 
@@ -1297,107 +1283,108 @@ const cursus_group_partition_t *cursus_group_partitions(const cursus_group_t *gr
 void cursus_group_free(cursus_group_t *group);
 
 /**
- * Have `callback` called whenever partitions were assigned, perhaps none: by poll, dispatch or
- * close, on the thread that calls that, before any record of the new assignment is returned, and
- * behind the other one for what it replaces.
+ * Register a callback for new assignments, which may be empty. It runs inside poll, dispatch or
+ * close, on the calling thread, after the revocation callback and before any record of the new
+ * assignment is returned.
  *
- * So it is the place to seek and to pause. Its time counts for "max_poll_interval_ms". It takes the
- * place of the one before, and hears of what happens from then on; NULL ends it.
+ * Use it to seek or pause. Its run time counts against "max_poll_interval_ms". It replaces the
+ * previous callback and receives only later events. NULL removes the callback.
  */
 cursus_error_t *cursus_consumer_on_assigned(cursus_consumer_t *consumer,
                                             cursus_rebalance_callback_t callback,
                                             void *user_data);
 
 /**
- * Have `callback` called whenever partitions were taken away, by a rebalance, by close or by an
- * error that closed the consumer: as `cursus_consumer_on_assigned`.
+ * Register a callback for partitions revoked by a rebalance, by close or by a fatal error. It runs
+ * like that of `cursus_consumer_on_assigned`.
  *
- * What was read of them can still be committed where `cursus_consumer_subscribe` has dropped their
- * topic, and in a subscription group. Otherwise it is too late: another member may read them
- * already.
+ * The callback can still commit the partitions if `cursus_consumer_subscribe` removed their topic,
+ * or in a subscription group. Otherwise another member may already own them, and a commit fails.
  */
 cursus_error_t *cursus_consumer_on_revoked(cursus_consumer_t *consumer,
                                            cursus_rebalance_callback_t callback,
                                            void *user_data);
 
 /**
- * Call what is waiting to be called, on this thread, and take no records. Doesn't wait. Poll and
- * close do it by themselves.
+ * Run pending callbacks on this thread, without blocking or dequeuing records. Poll and close also
+ * run them.
  */
 cursus_error_t *cursus_consumer_dispatch(cursus_consumer_t *consumer);
 
 /**
- * Inside of a callback: have the function that calls it return as soon as the callback has, as if
- * there were no records: a poll without any, the step of an iteration with NULL.
+ * Get a file descriptor for poll, select, epoll or kqueue. It is readable when
+ * `cursus_consumer_poll` has records, an error or a callback to deliver, or the consumer is closed.
+ * Starts the consumer.
  *
- * It is for wrappers in languages whose callbacks can throw: nothing may be thrown through C, and
- * this way nothing is taken that the exception would lose.
- */
-void cursus_return_early(void);
-
-/**
- * A file descriptor that is readable while there is something for `cursus_consumer_poll`: records,
- * an error, a callback to call, the end. Wait for it with poll, select, epoll or kqueue beside
- * others. Starts the consumer.
- *
- * Waiting for it may last for ever: "max_poll_interval_ms" runs from when it is readable until you
- * poll. It stays readable until a poll has returned no records. So poll with a timeout of 0
- * whenever it is readable, or until there are none. Don't read it, write to it or close it: it
- * belongs to the consumer, and is closed when that is freed. Any number of calls give the same one.
+ * You can wait on it indefinitely, because "max_poll_interval_ms" counts only from when it becomes
+ * readable. It stays readable until a poll returns no records. Poll with a timeout of 0 whenever it
+ * is readable or, if edge-triggered, until the batch is empty. Do not read, write or close it: the
+ * consumer closes it when freed. Every call returns the same descriptor.
  */
 cursus_error_t *cursus_consumer_event_fd(cursus_consumer_t *consumer,
                                          int32_t *fd);
 
-/** Begin to go through a consumer's records. Nothing is taken yet. It is yours to free. */
+/**
+ * From inside a callback, make the enclosing poll or iteration step return without records as soon
+ * as the callback returns.
+ *
+ * This is for wrappers in languages with exceptions, which must not propagate through C. The
+ * wrapper catches the exception, calls this function, and rethrows after the poll, so no records
+ * are lost.
+ */
+void cursus_return_early(void);
+
+/** Create an iteration, without dequeuing any records. The caller must free it. */
 cursus_error_t *cursus_iteration_new(cursus_consumer_t *consumer,
                                      cursus_iteration_t **iteration);
 
 /**
- * Wait for the next record. May block, until there is one or the consumer is closed. `record` is
- * valid until the next one is asked for, or the iteration is freed; NULL at the end.
+ * Wait for the next record. May block. `*record` is NULL once the consumer is closed. Otherwise it
+ * is valid until the next call, or until the iteration is freed.
  *
- * Fails with `CURSUS_ERR_TIMED_OUT` where the time is over first: ask again. Fails with
- * `CURSUS_ERR_MAX_POLL_INTERVAL` once after "max_poll_interval_ms" without a step; the next step
- * joins anew.
+ * Fails with `CURSUS_ERR_TIMED_OUT` on timeout, and can then be called again. Fails with
+ * `CURSUS_ERR_MAX_POLL_INTERVAL` once if calls were more than "max_poll_interval_ms" apart; the
+ * next call rejoins the group.
  */
 cursus_error_t *cursus_iteration_next_record(cursus_iteration_t *iteration,
                                              int64_t timeout_ms,
                                              const cursus_record_t **record);
 
 /**
- * The record that was given last, as a batch that can be kept, acknowledged and committed. It is
- * yours to free; without records where none was given.
+ * Get the current record as a batch that can be kept, acknowledged or committed. The batch is empty
+ * if there is no current record. The caller must free it.
  */
 cursus_error_t *cursus_iteration_last(cursus_iteration_t *iteration,
                                       cursus_batch_t **batch);
 
 /**
- * Wait for the next batch, as `cursus_iteration_next_record` does for a record. It is yours to
- * free; NULL at the end.
+ * Wait for the next batch, like `cursus_iteration_next_record`. `*batch` is NULL once the consumer
+ * is closed. The caller must free the batch.
  */
 cursus_error_t *cursus_iteration_next_batch(cursus_iteration_t *iteration,
                                             int64_t timeout_ms,
                                             cursus_batch_t **batch);
 
-/** End an iteration, also in the middle. NULL is allowed. */
+/** End an iteration and free it. NULL is allowed. */
 void cursus_iteration_free(cursus_iteration_t *iteration);
 
 /**
- * Have `callback` called with whatever all consumers of this process log from now on that is at
- * least as grave as `level`: "error", "warn", "info" or "debug". It takes the place of the one
- * before; NULL turns the log off. Until this function is called, only two warnings are logged, to
- * stderr: no broker has been usable for 10 seconds, or an unacknowledged record blocks commits.
+ * Set the log callback for all consumers in the process. It receives messages at `level` or above:
+ * "error", "warn", "info" or "debug". It replaces the previous callback, and NULL disables logging.
+ * Until this function is called, only two warnings are logged, to stderr: no broker has been usable
+ * for 10 seconds, or an unacknowledged record blocks commits.
  *
- * It is called on your threads alone: by poll, by dispatch, and by any function that waits. Up to
- * 1,000 lines are kept until then. Another thread may still be in the one before when this returns,
- * so its `user_data` has to stay.
+ * The callback runs only on application threads, inside poll, dispatch or any blocking function. Up
+ * to 1,000 messages are queued until then. The previous callback may still be running on another
+ * thread when this returns, so keep its `user_data` valid.
  */
 cursus_error_t *cursus_log(const char *level,
                            cursus_log_callback_t callback,
                            void *user_data);
 
 /**
- * The partitions of a list, and how many. Valid until the list is freed; NULL where there is none.
+ * Return the list's entries and store their number in `count`. Returns NULL for an empty list. The
+ * array is valid until the list is freed.
  */
 const cursus_partition_t *cursus_partitions_items(const cursus_partitions_t *partitions,
                                                    size_t *count);
@@ -1405,47 +1392,53 @@ const cursus_partition_t *cursus_partitions_items(const cursus_partitions_t *par
 /** Free a list. NULL is allowed. */
 void cursus_partitions_free(cursus_partitions_t *partitions);
 
-/** What went wrong, as a number: `CURSUS_ERR_REBALANCING`. `CURSUS_OK` for NULL. */
+/** Return the error's code, such as `CURSUS_ERR_REBALANCING`. Returns `CURSUS_OK` for NULL. */
 cursus_code_t cursus_error_code(const cursus_error_t *error);
 
-/** Its stable name, the same in every language: "ERR_REBALANCING". "OK" for NULL. */
+/**
+ * Return the error's stable name, such as "ERR_REBALANCING", which is the same in every language.
+ * Returns "OK" for NULL.
+ */
 const char *cursus_error_name(const cursus_error_t *error);
 
-/** What happened, with what, and what to do about it. Empty for NULL. */
+/** Return the human-readable message. Returns an empty string for NULL. */
 const char *cursus_error_message(const cursus_error_t *error);
 
-/** Whether the same call may work later. */
+/** Return true if retrying the call may succeed. */
 bool cursus_error_is_retryable(const cursus_error_t *error);
 
-/** Whether the consumer is closed by it. */
+/** Return true if the error closed the consumer. */
 bool cursus_error_is_fatal(const cursus_error_t *error);
 
 /**
- * The partitions that are no longer this consumer's, and how many: drop what you still hold of
- * them. For `CURSUS_ERR_REBALANCING` and `CURSUS_ERR_MAX_POLL_INTERVAL`; others have none.
+ * Return the revoked partitions and store their number in `count`. Discard any unprocessed records
+ * from them. Set only for `CURSUS_ERR_REBALANCING` and `CURSUS_ERR_MAX_POLL_INTERVAL`.
  */
 const cursus_partition_t *cursus_error_stale(const cursus_error_t *error,
                                               size_t *count);
 
 /**
- * With `CURSUS_ERR_REBALANCING` from a commit: the partitions that still are this consumer's, and
- * how many.
+ * For a commit that failed with `CURSUS_ERR_REBALANCING`, return the partitions that are still
+ * assigned and store their number in `count`.
  */
 const cursus_partition_t *cursus_error_owned(const cursus_error_t *error,
                                               size_t *count);
 
-/** The code that a broker sent, where one caused this: "GEN_MISMATCH". Else NULL. */
+/**
+ * Return the broker's error code, such as "GEN_MISMATCH", or NULL if the error did not come from a
+ * broker.
+ */
 const char *cursus_error_broker_code(const cursus_error_t *error);
 
-/** The broker's class of the error: "fencing". NULL where it sent none. */
+/** Return the broker's error class, such as "fencing", or NULL if it sent none. */
 const char *cursus_error_broker_class(const cursus_error_t *error);
 
-/** Whether the broker thinks that trying again may help. False where it didn't say so. */
+/** Return true if the broker marked the error as retryable. */
 bool cursus_error_broker_is_retryable(const cursus_error_t *error);
 
 /**
- * What else the broker sent: the name and the value of field `i`, from 0. False behind the last
- * one.
+ * Get the name and value of additional field `i` of the broker's error response. Returns false if
+ * `i` is out of range.
  */
 bool cursus_error_broker_field(const cursus_error_t *error,
                                size_t i,
@@ -1453,23 +1446,20 @@ bool cursus_error_broker_field(const cursus_error_t *error,
                                const char **value);
 
 /**
- * The same error once more, for those who keep what a callback was given. Yours to free; NULL for
- * NULL.
+ * Copy an error, for example to keep one passed to a callback. The caller must free the copy.
+ * Returns NULL for NULL.
  */
 cursus_error_t *cursus_error_copy(const cursus_error_t *error);
 
 /** Free an error. NULL is allowed. */
 void cursus_error_free(cursus_error_t *error);
 
-/**
- * Which partition these are of, with its position as the offset. Valid until the statistics are
- * freed.
- */
+/** Return the partition, with its position in `offset`. Valid until the statistics are freed. */
 const cursus_partition_t *cursus_partition_stats_partition(const cursus_partition_stats_t *stats);
 
 /**
- * The name and the value of statistic `i` as text, from 0, for those who show them all; false
- * behind the last one. The value is NULL where it is absent. Partitions have their own. Valid until
+ * Get the name and formatted value of statistic `i`, to enumerate all except the per-partition
+ * ones. Returns false if `i` is out of range. An absent value is NULL. The strings are valid until
  * the statistics are freed.
  */
 bool cursus_stats_item(const cursus_stats_t *stats,
@@ -1477,7 +1467,7 @@ bool cursus_stats_item(const cursus_stats_t *stats,
                        const char **name,
                        const char **value);
 
-/** The same for those of a partition. */
+/** Like `cursus_stats_item`, for the statistics of a partition. */
 bool cursus_partition_stats_item(const cursus_partition_stats_t *stats,
                                  size_t i,
                                  const char **name,
@@ -1486,20 +1476,26 @@ bool cursus_partition_stats_item(const cursus_partition_stats_t *stats,
 /** Free statistics. NULL is allowed. */
 void cursus_stats_free(cursus_stats_t *stats);
 
+/**
+ * Take a snapshot of the consumer's statistics. Also works after close. The caller must free it.
+ */
+cursus_error_t *cursus_consumer_stats(cursus_consumer_t *consumer,
+                                      cursus_stats_t **stats);
+
 /** The lifecycle state. */
 cursus_state_t cursus_stats_state(const cursus_stats_t *stats);
 
 /**
  * The member id, once joined; absent if the consumer is in several groups.
  *
- * NULL where it is absent. Valid until the statistics are freed.
+ * Returns NULL if absent. Valid until the statistics are freed.
  */
 const char *cursus_stats_member(const cursus_stats_t *stats);
 
 /**
  * The group's generation, once joined; absent if the consumer is in several groups.
  *
- * False where it is absent, and then `value` is left as it is.
+ * Returns false, and leaves `value` unchanged, if absent.
  */
 bool cursus_stats_generation(const cursus_stats_t *stats, uint64_t *value);
 
@@ -1509,7 +1505,7 @@ uint64_t cursus_stats_local_generation(const cursus_stats_t *stats);
 /**
  * The coordinator's address, once discovered; absent if the consumer is in several groups.
  *
- * NULL where it is absent. Valid until the statistics are freed.
+ * Returns NULL if absent. Valid until the statistics are freed.
  */
 const char *cursus_stats_coordinator(const cursus_stats_t *stats);
 
@@ -1517,7 +1513,7 @@ const char *cursus_stats_coordinator(const cursus_stats_t *stats);
  * How long the coordinator has been unreachable, in seconds; absent while it responds, even with
  * errors.
  *
- * False where it is absent, and then `value` is left as it is.
+ * Returns false, and leaves `value` unchanged, if absent.
  */
 bool cursus_stats_coordinator_unreachable_seconds(const cursus_stats_t *stats,
                                                   double *value);
@@ -1525,7 +1521,7 @@ bool cursus_stats_coordinator_unreachable_seconds(const cursus_stats_t *stats,
 /**
  * The statistics of each assigned partition.
  *
- * Number `i` of them, from 0; NULL behind the last one. Valid until the statistics are freed.
+ * Returns entry `i`, or NULL if `i` is out of range. Valid until the statistics are freed.
  */
 const cursus_partition_stats_t *cursus_stats_partition(const cursus_stats_t *stats, size_t i);
 
@@ -1567,28 +1563,28 @@ uint64_t cursus_stats_held_bytes(const cursus_stats_t *stats);
 /**
  * The current or most recent error.
  *
- * NULL where it is absent. Valid until the statistics are freed.
+ * Returns NULL if absent. Valid until the statistics are freed.
  */
 const char *cursus_stats_last_error(const cursus_stats_t *stats);
 
 /**
  * How long the current failure has lasted, in seconds; absent after recovery.
  *
- * False where it is absent, and then `value` is left as it is.
+ * Returns false, and leaves `value` unchanged, if absent.
  */
 bool cursus_stats_failing_seconds(const cursus_stats_t *stats, double *value);
 
 /**
  * The work that close abandoned because of its timeout or a rebalance.
  *
- * Number `i` of them, from 0; NULL behind the last one. Valid until the statistics are freed.
+ * Returns entry `i`, or NULL if `i` is out of range. Valid until the statistics are freed.
  */
 const char *cursus_stats_given_up(const cursus_stats_t *stats, size_t i);
 
 /**
  * The wire protocol version that the brokers speak, 1 or 2; absent until a handshake has succeeded.
  *
- * False where it is absent, and then `value` is left as it is.
+ * Returns false, and leaves `value` unchanged, if absent.
  */
 bool cursus_stats_wire_version(const cursus_stats_t *stats, uint64_t *value);
 
@@ -1596,7 +1592,7 @@ bool cursus_stats_wire_version(const cursus_stats_t *stats, uint64_t *value);
  * The age of the oldest record that is delivered but not acknowledged, in seconds; absent if there
  * is none or `ack` is not used.
  *
- * False where it is absent, and then `value` is left as it is.
+ * Returns false, and leaves `value` unchanged, if absent.
  */
 bool cursus_stats_oldest_unacknowledged_seconds(const cursus_stats_t *stats,
                                                 double *value);
@@ -1610,7 +1606,7 @@ uint64_t cursus_partition_stats_fetched(const cursus_partition_stats_t *stats);
 /**
  * The last known committed offset; absent if there is none.
  *
- * False where it is absent, and then `value` is left as it is.
+ * Returns false, and leaves `value` unchanged, if absent.
  */
 bool cursus_partition_stats_committed(const cursus_partition_stats_t *stats, uint64_t *value);
 
@@ -1620,7 +1616,7 @@ uint64_t cursus_partition_stats_buffered_bytes(const cursus_partition_stats_t *s
 /**
  * The address of the partition's leader; absent while it is unknown.
  *
- * NULL where it is absent. Valid until the statistics are freed.
+ * Returns NULL if absent. Valid until the statistics are freed.
  */
 const char *cursus_partition_stats_leader(const cursus_partition_stats_t *stats);
 
@@ -1628,7 +1624,7 @@ const char *cursus_partition_stats_leader(const cursus_partition_stats_t *stats)
  * The oldest offset that is delivered but not acknowledged, at which commits stop; absent if there
  * is none or `ack` is not used.
  *
- * False where it is absent, and then `value` is left as it is.
+ * Returns false, and leaves `value` unchanged, if absent.
  */
 bool cursus_partition_stats_unacknowledged_offset(const cursus_partition_stats_t *stats,
                                                   uint64_t *value);

@@ -1,7 +1,7 @@
-// The consumer in C++17: what cursus_consumer.h has, with destructors, exceptions, ranges and std::chrono.
+// A C++17 wrapper for cursus_consumer.h, with RAII, exceptions, ranges and std::chrono.
 //
-// A function here calls the one of its name there, whose documentation says more. What has no class here, the statistics for instance, is
-// asked by the functions of C.
+// Each method calls the C function of the same name, which has the full documentation. Objects without a wrapper class,
+// such as statistics, are read with the C accessors.
 
 #pragma once
 
@@ -26,10 +26,10 @@
 
 namespace [[gnu::visibility("default")]] cursus {
 
-/** A consumer's settings, by their names: docs/settings.md lists them. */
+/** Consumer settings by name, as listed in docs/settings.md. */
 class settings {
 public:
-  /** A setting's value: text, a whole number, or true and false. */
+  /** A setting's value: a string, an integer or a boolean. */
   class value {
   public:
     /** Null, as `std::getenv` returns it, means not set. */
@@ -38,7 +38,7 @@ public:
     value(const std::string &text) : text_(text) {}
     template <class Number, class = std::enable_if_t<std::is_arithmetic_v<Number>>>
     value(Number number) : text_(std::to_string(number)) {}
-    value(bool truth) : text_(truth ? "true" : "false") {}
+    value(bool flag) : text_(flag ? "true" : "false") {}
 
     const char *text() const { return text_.c_str(); }
 
@@ -65,17 +65,17 @@ template <class Item>
 class iteration;
 
 /**
- * A consumer of a topic's partitions. Its destructor closes it, for 10 seconds at most: call `close` where you want to know how that went.
+ * A consumer. The destructor closes it, blocking for at most 10 seconds and ignoring errors. Call `close` to see them.
  *
- * What a callback throws is thrown by the function that has called it, and loses no record.
+ * An exception from a callback propagates from the method that ran the callback, and no records are lost.
  */
 class consumer {
 public:
-  explicit consumer(const settings &of)
+  explicit consumer(const settings &source)
       : hooks_(std::make_unique<hooks>()),
-        consumer_(detail::given<handle>([&](auto out) { return cursus_consumer_new(of.get(), out); })) {}
+        consumer_(detail::take_output<handle>([&](auto out) { return cursus_consumer_new(source.get(), out); })) {}
   consumer(consumer &&) = default;
-  /** Closes the one that was here. */
+  /** Closes the current consumer before taking over `other`. */
   consumer &operator=(consumer &&other) noexcept {
     if (this != &other) {
       consumer_.reset();
@@ -86,107 +86,107 @@ public:
   }
 
   cursus_state_t state() const { return cursus_consumer_state(get()); }
-  /** The error that closed the consumer, if one did. */
+  /** The fatal error that closed the consumer, if any. */
   std::optional<error> fatal_error() const {
     cursus_error_t *error = cursus_consumer_fatal_error(get());
     return error ? std::optional<cursus::error>(error) : std::nullopt;
   }
   void start(timeout limit = forever) { check(cursus_consumer_start(get(), limit.milliseconds())); }
 
-  /** The next records; none where the time is over first. */
+  /** Waits for records. Returns an empty batch on timeout. */
   batch poll(timeout limit = forever) { return poll_up_to(std::numeric_limits<std::size_t>::max(), limit); }
-  /** The next records, at most so many. */
+  /** Like `poll`, but returns at most `max_records` records. */
   batch poll_up_to(std::size_t max_records, timeout limit = forever) {
     cursus_batch_t *found = nullptr;
     cursus_error_t *error = cursus_consumer_poll_up_to(get(), max_records, limit.milliseconds(), &found);
     batch polled(found);
-    done(error);
+    check_with_callbacks(error);
     return polled;
   }
 
-  /** Goes through the records one by one, until the consumer is closed: `for (auto record : consumer.records())`. */
+  /** Iterates over records until the consumer is closed: `for (auto record : consumer.records())`. */
   iteration<record> records() &;
   iteration<record> records() && = delete;
-  /** Goes through them batch by batch. */
+  /** Iterates over batches until the consumer is closed. */
   iteration<batch> batches() &;
   iteration<batch> batches() && = delete;
 
-  void commit(const batch &what, timeout limit = forever) {
-    check(cursus_consumer_commit(get(), what.get(), limit.milliseconds()));
+  void commit(const batch &target, timeout limit = forever) {
+    check(cursus_consumer_commit(get(), target.get(), limit.milliseconds()));
   }
   void commit_all(timeout limit = forever) { check(cursus_consumer_commit_all(get(), limit.milliseconds())); }
-  void commit_offsets(const partitions &what, timeout limit = forever) {
-    check(cursus_consumer_commit_offsets(get(), what.data(), what.size(), limit.milliseconds()));
+  void commit_offsets(const partitions &target, timeout limit = forever) {
+    check(cursus_consumer_commit_offsets(get(), target.data(), target.size(), limit.milliseconds()));
   }
 
-  /** What comes of a commit: null, or the error. It is called by poll, dispatch or close. */
+  /** A commit callback. It receives null on success, and runs inside poll, dispatch or close. */
   using outcome = std::function<void(const error *)>;
-  void commit_async(const batch &what, outcome then = nullptr, timeout limit = forever) {
-    handed_over(std::move(then), [&](auto callback, void *data) {
-      return cursus_consumer_commit_async(get(), what.get(), limit.milliseconds(), callback, data);
+  void commit_async(const batch &target, outcome on_done = nullptr, timeout limit = forever) {
+    start_commit(std::move(on_done), [&](auto callback, void *data) {
+      return cursus_consumer_commit_async(get(), target.get(), limit.milliseconds(), callback, data);
     });
   }
-  void commit_all_async(outcome then = nullptr, timeout limit = forever) {
-    handed_over(std::move(then), [&](auto callback, void *data) {
+  void commit_all_async(outcome on_done = nullptr, timeout limit = forever) {
+    start_commit(std::move(on_done), [&](auto callback, void *data) {
       return cursus_consumer_commit_all_async(get(), limit.milliseconds(), callback, data);
     });
   }
-  void commit_offsets_async(const partitions &what, outcome then = nullptr, timeout limit = forever) {
-    handed_over(std::move(then), [&](auto callback, void *data) {
-      return cursus_consumer_commit_offsets_async(get(), what.data(), what.size(), limit.milliseconds(), callback,
+  void commit_offsets_async(const partitions &target, outcome on_done = nullptr, timeout limit = forever) {
+    start_commit(std::move(on_done), [&](auto callback, void *data) {
+      return cursus_consumer_commit_offsets_async(get(), target.data(), target.size(), limit.milliseconds(), callback,
                                                   data);
     });
   }
 
-  /** Says that record `i` of a batch is processed. */
-  void ack(const batch &of, std::size_t i) { check(cursus_consumer_ack(get(), of.get(), i)); }
+  /** Marks record `i` of a batch as processed. */
+  void ack(const batch &source, std::size_t i) { check(cursus_consumer_ack(get(), source.get(), i)); }
   /** Marks every record of a batch as processed. */
   void ack_batch(const batch &all) { check(cursus_consumer_ack_batch(get(), all.get())); }
   /** Redelivers the failed record `i` and all later records of its batch, in every partition. */
-  void nack(const batch &of, std::size_t i) { check(cursus_consumer_nack(get(), of.get(), i)); }
+  void nack(const batch &source, std::size_t i) { check(cursus_consumer_nack(get(), source.get(), i)); }
   /** Redelivers a whole batch. */
   void nack_batch(const batch &all) { check(cursus_consumer_nack_batch(get(), all.get())); }
   /** The records that may still be committed. */
-  batch owned(const batch &of) const {
-    return batch::made([&](auto out) { return cursus_consumer_owned(get(), of.get(), out); });
+  batch owned(const batch &source) const {
+    return batch::from_output([&](auto out) { return cursus_consumer_owned(get(), source.get(), out); });
   }
 
-  void seek(const partition &of, std::uint64_t offset) {
-    check(cursus_consumer_seek(get(), of.value.topic, of.value.partition, offset));
+  void seek(const partition &source, std::uint64_t offset) {
+    check(cursus_consumer_seek(get(), source.value.topic, source.value.partition, offset));
   }
-  /** Moves these partitions, or all assigned ones, to their earliest retained record. */
-  void seek_to_beginning(const partitions &these, timeout limit = forever) {
-    check(cursus_consumer_seek_to_beginning(get(), these.data(), these.size(), limit.milliseconds()));
+  /** Seeks the given partitions, or all assigned ones, to their earliest retained record. */
+  void seek_to_beginning(const partitions &list, timeout limit = forever) {
+    check(cursus_consumer_seek_to_beginning(get(), list.data(), list.size(), limit.milliseconds()));
   }
   void seek_to_beginning(timeout limit = forever) {
     check(cursus_consumer_seek_to_beginning(get(), nullptr, 0, limit.milliseconds()));
   }
-  /** Moves these partitions, or all assigned ones, to their end, so that only new records are delivered. */
-  void seek_to_end(const partitions &these, timeout limit = forever) {
-    check(cursus_consumer_seek_to_end(get(), these.data(), these.size(), limit.milliseconds()));
+  /** Seeks the given partitions, or all assigned ones, to their end, so that only new records are delivered. */
+  void seek_to_end(const partitions &list, timeout limit = forever) {
+    check(cursus_consumer_seek_to_end(get(), list.data(), list.size(), limit.milliseconds()));
   }
   void seek_to_end(timeout limit = forever) {
     check(cursus_consumer_seek_to_end(get(), nullptr, 0, limit.milliseconds()));
   }
-  void pause(const partitions &these) { check(cursus_consumer_pause(get(), these.data(), these.size())); }
-  void resume(const partitions &these) { check(cursus_consumer_resume(get(), these.data(), these.size())); }
+  void pause(const partitions &list) { check(cursus_consumer_pause(get(), list.data(), list.size())); }
+  void resume(const partitions &list) { check(cursus_consumer_resume(get(), list.data(), list.size())); }
   std::vector<topic_partition> paused() const {
     return detail::partitions_of([&](auto out) { return cursus_consumer_paused(get(), out); });
   }
-  /** Reads these, without a group; those without an offset where "auto_offset_reset" says. */
-  void assign(const partitions &these) { check(cursus_consumer_assign(get(), these.data(), these.size())); }
+  /** Assigns partitions manually. Those without an offset start according to "auto_offset_reset". */
+  void assign(const partitions &list) { check(cursus_consumer_assign(get(), list.data(), list.size())); }
   std::vector<topic_partition> assignment() const {
     return detail::partitions_of([&](auto out) { return cursus_consumer_assignment(get(), out); });
   }
-  /** Proves with this token who the consumer is, from the next connection on: see `cursus_consumer_set_auth_token`. */
+  /** Replaces the authentication token for new connections: see `cursus_consumer_set_auth_token`. */
   void set_auth_token(const std::string &token) { check(cursus_consumer_set_auth_token(get(), token.c_str())); }
-  /** Reads these topics, in a group, and no others: see `cursus_consumer_subscribe`. */
+  /** Replaces the subscription: see `cursus_consumer_subscribe`. */
   void subscribe(const std::vector<std::string> &topics) {
     std::vector<const char *> names;
     for (const auto &topic : topics) names.push_back(topic.c_str());
     check(cursus_consumer_subscribe(get(), names.data(), names.size()));
   }
-  /** Reads all topics whose names match, those that are made later too. */
+  /** Subscribes to all topics that match the pattern, including topics created later. */
   void subscribe_pattern(const std::string &pattern) {
     check(cursus_consumer_subscribe_pattern(get(), pattern.c_str()));
   }
@@ -196,25 +196,25 @@ public:
     return topics;
   }
 
-  std::optional<std::uint64_t> position(const partition &of) const {
+  std::optional<std::uint64_t> position(const partition &source) const {
     std::uint64_t offset;
-    check(cursus_consumer_position(get(), of.value.topic, of.value.partition, &offset));
-    return detail::some(offset);
+    check(cursus_consumer_position(get(), source.value.topic, source.value.partition, &offset));
+    return detail::optional_offset(offset);
   }
-  std::optional<std::uint64_t> committed(const partition &of, timeout limit = forever) const {
+  std::optional<std::uint64_t> committed(const partition &source, timeout limit = forever) const {
     std::uint64_t offset;
-    check(cursus_consumer_committed(get(), of.value.topic, of.value.partition, limit.milliseconds(), &offset));
-    return detail::some(offset);
+    check(cursus_consumer_committed(get(), source.value.topic, source.value.partition, limit.milliseconds(), &offset));
+    return detail::optional_offset(offset);
   }
-  /** Where the logs begin: of these partitions, or of all that are assigned. */
+  /** Fetches the log start offsets of the given partitions, or of all assigned ones. */
   offsets begin_offsets(timeout limit = forever) const { return begin_offsets(nullptr, 0, limit); }
-  offsets begin_offsets(const partitions &of, timeout limit = forever) const {
-    return begin_offsets(of.data(), of.size(), limit);
+  offsets begin_offsets(const partitions &source, timeout limit = forever) const {
+    return begin_offsets(source.data(), source.size(), limit);
   }
-  /** Where they end. */
+  /** Fetches the log end offsets of the given partitions, or of all assigned ones. */
   offsets end_offsets(timeout limit = forever) const { return end_offsets(nullptr, 0, limit); }
-  offsets end_offsets(const partitions &of, timeout limit = forever) const {
-    return end_offsets(of.data(), of.size(), limit);
+  offsets end_offsets(const partitions &source, timeout limit = forever) const {
+    return end_offsets(source.data(), source.size(), limit);
   }
   /** Lists the partitions of any topic. */
   std::vector<topic_partition> partitions_for(const std::string &topic, timeout limit = forever) const {
@@ -226,30 +226,33 @@ public:
   }
 
   cursus::group_metadata group_metadata() const {
-    return detail::given<cursus::group_metadata>([&](auto out) { return cursus_consumer_group_metadata(get(), out); });
+    return detail::take_output<cursus::group_metadata>(
+        [&](auto out) { return cursus_consumer_group_metadata(get(), out); });
   }
   group describe_group(timeout limit = forever) const {
-    return detail::given<group>(
+    return detail::take_output<group>(
         [&](auto out) { return cursus_consumer_describe_group(get(), limit.milliseconds(), out); });
   }
   statistics stats() const {
-    return detail::given<statistics>([&](auto out) { return cursus_consumer_stats(get(), out); });
+    return detail::take_output<statistics>([&](auto out) { return cursus_consumer_stats(get(), out); });
   }
 
-  /** What is told of a rebalance: the partitions. It is called by poll, dispatch or close, and may call anything but what takes records. */
+  /** A rebalance callback. It runs inside poll, dispatch or close, and must not poll or iterate. */
   using rebalance = std::function<void(const std::vector<topic_partition> &)>;
   void on_assigned(rebalance call) { listen(cursus_consumer_on_assigned, &hooks::assigned, std::move(call)); }
   void on_revoked(rebalance call) { listen(cursus_consumer_on_revoked, &hooks::revoked, std::move(call)); }
-  void dispatch() { done(cursus_consumer_dispatch(get())); }
+  void dispatch() { check_with_callbacks(cursus_consumer_dispatch(get())); }
 
-  /** A file descriptor that is readable while there is something to poll for. */
+  /** A file descriptor that is readable when a poll would make progress. */
   int event_fd() const {
     int fd;
     check(cursus_consumer_event_fd(get(), &fd));
     return fd;
   }
 
-  void close(timeout limit = std::chrono::seconds(10)) { done(cursus_consumer_close(get(), limit.milliseconds())); }
+  void close(timeout limit = std::chrono::seconds(10)) {
+    check_with_callbacks(cursus_consumer_close(get(), limit.milliseconds()));
+  }
 
   cursus_consumer_t *get() const { return consumer_.get(); }
 
@@ -280,17 +283,17 @@ private:
     hook assigned, revoked;
   };
 
-  struct closing {
+  struct closer {
     void operator()(cursus_consumer_t *consumer) const noexcept {
       cursus_error_free(cursus_consumer_close(consumer, 10'000));
       cursus_consumer_free(consumer);
-      // There is nobody left to throw it to.
+      // A destructor cannot throw, so discard any exception from a callback.
       detail::pending_exception() = nullptr;
     }
   };
-  using handle = std::unique_ptr<cursus_consumer_t, closing>;
+  using handle = std::unique_ptr<cursus_consumer_t, closer>;
 
-  static void done(cursus_error_t *error) {
+  static void check_with_callbacks(cursus_error_t *error) {
     if (detail::pending_exception()) {
       cursus_error_free(error);
       detail::rethrow();
@@ -299,53 +302,56 @@ private:
   }
 
   template <class Call>
-  static void handed_over(outcome then, Call call) {
-    if (!then) return check(call(nullptr, nullptr));
-    // Another thread may call it before this returns.
-    auto *kept = new outcome(std::move(then));
-    cursus_error_t *refused = call(
+  static void start_commit(outcome on_done, Call call) {
+    if (!on_done) return check(call(nullptr, nullptr));
+    // The callback frees this object, possibly on another thread before `call` returns.
+    auto *stored = new outcome(std::move(on_done));
+    cursus_error_t *failure = call(
         [](const cursus_error_t *error, void *data) {
           const std::unique_ptr<outcome> call_once(static_cast<outcome *>(data));
-          detail::caught([&] {
+          detail::catch_exception([&] {
             if (!error) return (*call_once)(nullptr);
             const cursus::error copy(cursus_error_copy(error));
             (*call_once)(&copy);
           });
         },
-        kept);
-    if (refused) delete kept;
-    check(refused);
+        stored);
+    if (failure) delete stored;
+    check(failure);
   }
 
   template <class Set>
   void listen(Set set, hook hooks::*which, rebalance call) {
-    // One that was moved from has no hooks: C says so.
+    // A moved-from consumer has no hooks. Let the C function report the null handle.
     if (!hooks_) return check(set(nullptr, nullptr, nullptr));
     hook &place = *hooks_.*which;
     place.set(std::move(call));
     check(set(
         get(),
         [](const cursus_partition_t *all, std::size_t count, void *data) {
-          detail::caught([&] { (*static_cast<hook *>(data))(detail::named(all, count)); });
+          detail::catch_exception([&] { (*static_cast<hook *>(data))(detail::to_partitions(all, count)); });
         },
         &place));
   }
 
-  offsets begin_offsets(const cursus_partition_t *of, std::size_t count, timeout limit) const {
+  offsets begin_offsets(const cursus_partition_t *source, std::size_t count, timeout limit) const {
     return detail::offsets_of(
-        [&](auto out) { return cursus_consumer_begin_offsets(get(), of, count, limit.milliseconds(), out); });
+        [&](auto out) { return cursus_consumer_begin_offsets(get(), source, count, limit.milliseconds(), out); });
   }
-  offsets end_offsets(const cursus_partition_t *of, std::size_t count, timeout limit) const {
+  offsets end_offsets(const cursus_partition_t *source, std::size_t count, timeout limit) const {
     return detail::offsets_of(
-        [&](auto out) { return cursus_consumer_end_offsets(get(), of, count, limit.milliseconds(), out); });
+        [&](auto out) { return cursus_consumer_end_offsets(get(), source, count, limit.milliseconds(), out); });
   }
 
-  // In this order: closing calls the hooks.
+  // Declared first, so that the hooks outlive the consumer, whose destructor runs them.
   std::unique_ptr<hooks> hooks_;
   handle consumer_;
 };
 
-/** A consumer's records, or its batches, until it is closed: a range to go through once. Leaving it says nothing of its last one. */
+/**
+ * A single-pass range over records or batches that ends when the consumer is closed. Leaving the loop does not mark the
+ * current item as processed.
+ */
 template <class Item>
 class iteration {
 public:
@@ -359,24 +365,24 @@ public:
     using pointer = const Item *;
     using reference = const Item &;
 
-    explicit iterator(iteration *of) : of_(of) {}
+    explicit iterator(iteration *source) : source_(source) {}
 
-    reference operator*() const { return *of_->item_; }
-    pointer operator->() const { return &*of_->item_; }
-    iterator &operator++() { return of_->next(), *this; }
-    void operator++(int) { of_->next(); }
-    friend bool operator==(const iterator &it, end_of_iteration) { return it.is_over(); }
-    friend bool operator!=(const iterator &it, end_of_iteration) { return !it.is_over(); }
+    reference operator*() const { return *source_->item_; }
+    pointer operator->() const { return &*source_->item_; }
+    iterator &operator++() { return source_->next(), *this; }
+    void operator++(int) { source_->next(); }
+    friend bool operator==(const iterator &it, end_of_iteration) { return it.at_end(); }
+    friend bool operator!=(const iterator &it, end_of_iteration) { return !it.at_end(); }
 
   private:
-    bool is_over() const { return !of_->item_; }
+    bool at_end() const { return !source_->item_; }
 
-    iteration *of_;
+    iteration *source_;
   };
 
-  /** The record that the loop has in hand, as a batch to keep, acknowledge or commit. */
+  /** The current record, as a batch that can be kept, acknowledged or committed. */
   batch last() const {
-    return batch::made([&](auto out) { return cursus_iteration_last(iteration_.get(), out); });
+    return batch::from_output([&](auto out) { return cursus_iteration_last(iteration_.get(), out); });
   }
 
   /** Decodes the optional fields of the current record. Views are valid until the next step. */
@@ -388,18 +394,18 @@ public:
 private:
   friend class consumer;
 
-  explicit iteration(cursus_consumer_t *of)
-      : iteration_(detail::given<handle>([&](auto out) { return cursus_iteration_new(of, out); })) {}
+  explicit iteration(cursus_consumer_t *source)
+      : iteration_(detail::take_output<handle>([&](auto out) { return cursus_iteration_new(source, out); })) {}
 
   void next() {
     item_.reset();
     if constexpr (std::is_same_v<Item, record>) {
       const cursus_record_t *found = nullptr;
-      consumer::done(cursus_iteration_next_record(iteration_.get(), CURSUS_WAIT_FOREVER, &found));
+      consumer::check_with_callbacks(cursus_iteration_next_record(iteration_.get(), CURSUS_WAIT_FOREVER, &found));
       if (found) item_.emplace(found);
     } else {
       cursus_batch_t *found = nullptr;
-      consumer::done(cursus_iteration_next_batch(iteration_.get(), CURSUS_WAIT_FOREVER, &found));
+      consumer::check_with_callbacks(cursus_iteration_next_batch(iteration_.get(), CURSUS_WAIT_FOREVER, &found));
       if (found) item_.emplace(found);
     }
   }

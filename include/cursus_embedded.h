@@ -1,6 +1,6 @@
-/* A Cursus cluster in your process, for tests, and a writer of transactions.
+/* An in-process Cursus cluster and a transactional writer, for tests.
  *
- * Generated from bindings/c/embedded/src by `make generate`: change that instead. */
+ * Generated from bindings/c/embedded/src by `make generate`. Do not edit. */
 
 #pragma once
 
@@ -11,73 +11,73 @@
 /** The version of this header. */
 #define CURSUS_EMBEDDED_VERSION "0.1.0"
 
-/** Where a broker is asked for and all are meant. */
+/** Selects all brokers, or automatic partitioning, in the functions that accept it. */
 #define CURSUS_EMBEDDED_ALL UINT32_MAX
 
 /**
- * What the cluster or a writer couldn't do. A function that can fail returns one, which is yours to
- * free; NULL is success.
+ * An error of the cluster or a writer. Fallible functions return NULL on success, or an error that
+ * the caller must free.
  */
 typedef struct cursus_embedded_error_t cursus_embedded_error_t;
 
 /**
- * A cluster in this process: brokers on loopback sockets that speak the real protocol, with topics,
- * partition leaders and a coordinator for each group. It keeps everything in memory.
+ * An in-process, in-memory cluster. Its brokers listen on loopback sockets and speak the real
+ * protocol, with topics, partition leaders and group coordinators.
  *
- * Its functions may be called from any thread, but for `cursus_embedded_free`. Some wait until what
- * they do is done.
+ * All functions except `cursus_embedded_free` are thread-safe. Some block until their effect is
+ * complete.
  */
 typedef struct cursus_embedded_t cursus_embedded_t;
 
-/** A text that is yours to free. */
+/** A string that the caller must free. */
 typedef struct cursus_embedded_text_t cursus_embedded_text_t;
 
 /**
- * Writes records, and a group's offsets with them, in transactions: all of one, or nothing. For
- * tests and examples.
+ * A producer for tests and examples that writes records and group offsets in atomic transactions.
  *
- * It works against any brokers. Its calls are carried out one after the other. A writer that starts
- * later with the same transactional id takes over: whatever this one does from then on fails with
- * "ERR_FENCED". What passes by itself is tried again.
+ * It works with embedded and real brokers. Concurrent calls are serialized, and transient errors
+ * are retried. A newer writer with the same transactional id fences this one, whose calls then fail
+ * with "ERR_FENCED".
  */
 typedef struct cursus_embedded_writer_t cursus_embedded_writer_t;
 
 /**
- * How a cluster is set up. What is 0 or NULL has its default, so that `{0}` is right for most
- * tests.
+ * The options of a cluster. A field that is 0 or NULL takes its default, so `{0}` suits most tests.
  */
 typedef struct {
-  /** How many brokers: 1 is a standalone broker, which answers a few commands differently. 3. */
-  uint32_t brokers;
-  /** The port of broker 0; broker n listens on the one n further. Free ones. */
-  uint16_t port;
-  /** How long a member may be silent before it expires. 10,000. */
-  uint64_t session_timeout_ms;
-  /** How often the coordinators look for members to expire. 5,000. */
-  uint64_t expiry_check_ms;
   /**
-   * Whether the brokers are as slow as real ones: in replacing leaders, in coming back, and in
-   * telling each other. `false`. The six times below then have the value in brackets where they are
-   * 0.
+   * The number of brokers. A single broker runs standalone and responds differently to a few
+   * commands. Default: 3.
    */
+  uint32_t brokers;
+  /** The port of broker 0. Broker n listens on `port + n`. Default: any free ports. */
+  uint16_t port;
+  /** The time without a heartbeat after which a member expires. Default: 10,000. */
+  uint64_t session_timeout_ms;
+  /** The interval at which coordinators check for expired members. Default: 5,000. */
+  uint64_t expiry_check_ms;
+  /** Use the delays of real brokers as the defaults of the next six fields. Default: false. */
   bool realistic;
-  /** How long nobody replaces a leader that went down. 500 (5,000). */
+  /** The time until a failed leader is replaced. Default: 500 (realistic: 5,000). */
   uint64_t leader_election_ms;
-  /** How long after its OK a commit may stay unseen. 0 (100). */
+  /** The time until an acknowledged commit is visible. Default: 0 (realistic: 100). */
   uint64_t coordinator_commit_lag_ms;
-  /** How long a group's coordinator doesn't know of who joins or leaves. 0 (85). */
+  /** The time until the coordinator sees a join or leave. Default: 0 (realistic: 85). */
   uint64_t rebalance_lag_ms;
-  /** How long most brokers don't know a new topic. 0 (100). */
+  /** The time until all brokers know a new topic. Default: 0 (realistic: 100). */
   uint64_t metadata_lag_ms;
-  /** How far behind a partition's leader other brokers may be with its end. 0 (100). */
+  /** The time by which followers lag the leader's log end. Default: 0 (realistic: 100). */
   uint64_t follower_lag_ms;
-  /** How long a broker that was restarted denies what there is. 0 (3,000). */
+  /**
+   * The time for which a restarted broker responds as if it had no data. Default: 0 (realistic:
+   * 3,000).
+   */
   uint64_t recovery_ms;
-  /** After how long without a request a connection is closed. 60,000. */
+  /** The idle time after which a connection is closed. Default: 60,000. */
   uint64_t idle_timeout_ms;
-  /** Whether the brokers have subscription groups, which today's real ones don't. `false`. */
+  /** Enable subscription groups, which no released broker supports. Default: false. */
   bool subscription_groups;
-  /** The host that brokers name to clients. As real brokers do. */
+  /** The host that brokers advertise to clients. Default: the same as real brokers. */
   const char *advertised_host;
 } cursus_embedded_options_t;
 
@@ -96,11 +96,11 @@ typedef struct {
 typedef struct {
   /** The key; NULL for none. */
   const uint8_t *key;
-  /** How many bytes the key has. */
+  /** The length of the key in bytes. */
   size_t key_length;
   /** The value; NULL for an empty one. */
   const uint8_t *value;
-  /** How many bytes the value has. */
+  /** The length of the value in bytes. */
   size_t value_length;
 } cursus_embedded_record_t;
 
@@ -108,7 +108,7 @@ typedef struct {
 extern "C" {
 #endif // __cplusplus
 
-/** Start a cluster. `options` may be NULL. It is yours to free. */
+/** Start a cluster. `options` may be NULL. The caller must free the cluster. */
 cursus_embedded_error_t *cursus_embedded_new(const cursus_embedded_options_t *options,
                                              cursus_embedded_t **cluster);
 
@@ -122,19 +122,19 @@ cursus_embedded_error_t *cursus_embedded_new_with(const cursus_embedded_options_
                                                   cursus_embedded_t **cluster);
 
 /**
- * Where the brokers listen, for `cursus_settings_set_brokers`: "127.0.0.1:41001,127.0.0.1:41002".
- * Valid until the cluster is freed.
+ * Return the broker addresses for `cursus_settings_set_brokers`, such as
+ * "127.0.0.1:41001,127.0.0.1:41002". Valid until the cluster is freed.
  */
 const char *cursus_embedded_brokers(cursus_embedded_t *cluster);
 
-/** End all brokers, and free the cluster. NULL is allowed. */
+/** Stop all brokers and free the cluster. NULL is allowed. */
 void cursus_embedded_free(cursus_embedded_t *cluster);
 
 /**
- * Write records, and put the offset behind the last one into `end`, which may be NULL.
+ * Append records and store the new end offset in `end`, which may be NULL.
  *
- * `partition` may be `CURSUS_EMBEDDED_ALL`: records with a key go where their key always goes,
- * those without one are dealt out in turn, and `end` stays as it is.
+ * If `partition` is `CURSUS_EMBEDDED_ALL`, records with a key are partitioned by its hash and the
+ * others round-robin, and `end` is left unchanged.
  */
 cursus_embedded_error_t *cursus_embedded_produce(cursus_embedded_t *cluster,
                                                  const char *topic,
@@ -143,7 +143,7 @@ cursus_embedded_error_t *cursus_embedded_produce(cursus_embedded_t *cluster,
                                                  size_t count,
                                                  uint64_t *end);
 
-/** What a group has committed of a partition: the next offset to read; 0 where nothing is. */
+/** Get a group's committed offset for a partition, or 0 if there is none. */
 cursus_embedded_error_t *cursus_embedded_committed(cursus_embedded_t *cluster,
                                                    const char *group,
                                                    const char *topic,
@@ -151,19 +151,18 @@ cursus_embedded_error_t *cursus_embedded_committed(cursus_embedded_t *cluster,
                                                    uint64_t *offset);
 
 /**
- * Carry out any command of the cluster's control port, which docs/embedded.md lists: its name, and
- * its arguments as a JSON object or NULL. The answer is JSON too, and yours to free by
- * `cursus_embedded_text_free`; `answer` may be NULL.
+ * Run any control command listed in docs/embedded.md. `arguments` is a JSON object or NULL. The
+ * JSON result is stored in `answer`, which may be NULL. Free it with `cursus_embedded_text_free`.
  */
 cursus_embedded_error_t *cursus_embedded_call(cursus_embedded_t *cluster,
                                               const char *command,
                                               const char *arguments,
                                               cursus_embedded_text_t **answer);
 
-/** The text itself. Valid until it is freed. */
+/** Return the string's contents. Valid until it is freed. */
 const char *cursus_embedded_text(const cursus_embedded_text_t *text);
 
-/** Free a text. NULL is allowed. */
+/** Free a string. NULL is allowed. */
 void cursus_embedded_text_free(cursus_embedded_text_t *text);
 
 /** Whether a broker exists and is running, paused or not. */
@@ -458,8 +457,8 @@ cursus_embedded_error_t *cursus_embedded_wait_for_connections(cursus_embedded_t 
                                                               uint64_t timeout_ms);
 
 /**
- * Make a writer to these brokers, several with commas between. Each of its calls is tried for
- * `timeout_ms`. It is yours to free.
+ * Create a writer for a comma-separated list of brokers. Each call retries for up to `timeout_ms`.
+ * The caller must free the writer.
  */
 cursus_embedded_error_t *cursus_embedded_writer_new(const char *brokers,
                                                     const char *transactional_id,
@@ -470,11 +469,11 @@ cursus_embedded_error_t *cursus_embedded_writer_new(const char *brokers,
 cursus_embedded_error_t *cursus_embedded_writer_begin(cursus_embedded_writer_t *writer);
 
 /**
- * Add a record to the transaction: text without white space at its ends, and a key that is one word
- * or NULL.
+ * Add a record to the transaction. The value must have no leading or trailing whitespace. The key
+ * may be NULL and must not contain whitespace.
  *
- * With `CURSUS_EMBEDDED_ALL` as the partition it goes where its key always goes, and without one to
- * the next in turn.
+ * If `partition` is `CURSUS_EMBEDDED_ALL`, a record with a key is partitioned by its hash, and
+ * others round-robin.
  */
 cursus_embedded_error_t *cursus_embedded_writer_publish(cursus_embedded_writer_t *writer,
                                                         const char *topic,
@@ -483,8 +482,8 @@ cursus_embedded_error_t *cursus_embedded_writer_publish(cursus_embedded_writer_t
                                                         const char *value);
 
 /**
- * Add a group's offsets to the transaction: for each partition the next one to read. The group, its
- * topic, the member and its generation are what the functions of `cursus_group_metadata_t` say.
+ * Add a group's offsets to the transaction: the next offset to read from each partition. Take
+ * `group`, `topic`, `member` and `generation` from a `cursus_group_metadata_t`.
  */
 cursus_embedded_error_t *cursus_embedded_writer_send_offsets(cursus_embedded_writer_t *writer,
                                                              const char *group,
@@ -496,28 +495,31 @@ cursus_embedded_error_t *cursus_embedded_writer_send_offsets(cursus_embedded_wri
                                                              size_t count);
 
 /**
- * Commit the transaction. With "ERR_COMMIT_OUTCOME_UNKNOWN" no answer came: call it again to learn
- * more.
+ * Commit the transaction. "ERR_COMMIT_OUTCOME_UNKNOWN" means that no response arrived: call it
+ * again to find out the result.
  */
 cursus_embedded_error_t *cursus_embedded_writer_commit(cursus_embedded_writer_t *writer);
 
-/** Drop the transaction: nothing of it is written. */
+/** Abort the transaction, discarding its records and offsets. */
 cursus_embedded_error_t *cursus_embedded_writer_abort(cursus_embedded_writer_t *writer);
 
 /** Free a writer. NULL is allowed. */
 void cursus_embedded_writer_free(cursus_embedded_writer_t *writer);
 
 /**
- * Its stable name: as `cursus_error_name` has it, and "ERR_FENCED" where another writer has taken
- * over. "OK" for NULL.
+ * Return the error's stable name, like `cursus_error_name`. It is "ERR_FENCED" if a newer writer
+ * has the same transactional id, and "OK" for NULL.
  */
 const char *cursus_embedded_error_name(const cursus_embedded_error_t *error);
 
-/** What happened, and what would be right. Valid until the error is freed. Empty for NULL. */
+/**
+ * Return the human-readable message, or an empty string for NULL. Valid until the error is freed.
+ */
 const char *cursus_embedded_error_message(const cursus_embedded_error_t *error);
 
 /**
- * The code that a broker sent, where one caused this. Valid until the error is freed. Else NULL.
+ * Return the broker's error code, or NULL if the error did not come from a broker. Valid until the
+ * error is freed.
  */
 const char *cursus_embedded_error_broker_code(const cursus_embedded_error_t *error);
 

@@ -1,4 +1,4 @@
-// The embedded cluster in C++17, for tests. Its commands are functions of C, which take a `cursus::embedded_cluster` as it is:
+// A C++17 wrapper for the embedded test cluster. Pass a `cursus::embedded_cluster` directly to the C functions:
 //
 //     cursus::embedded_cluster cluster;
 //     cursus::check(cursus_embedded_create_topic(cluster, "orders", 6));
@@ -14,28 +14,28 @@
 
 namespace cursus {
 
-/** What a cluster or a writer couldn't do. */
+/** An error of the cluster or a writer. */
 class embedded_error : public std::runtime_error {
 public:
-  /** Takes an error of C's over. */
+  /** Takes ownership of a C error. */
   explicit embedded_error(cursus_embedded_error_t *of)
       : runtime_error(cursus_embedded_error_message(of)), error_(of, cursus_embedded_error_free) {}
 
-  /** Its stable name: "ERR_TIMED_OUT". */
+  /** The stable name, such as "ERR_TIMED_OUT". */
   const char *name() const noexcept { return cursus_embedded_error_name(error_.get()); }
-  /** The code that a broker sent; null where none did. */
+  /** The broker's error code, or null if the error did not come from a broker. */
   const char *broker_code() const noexcept { return cursus_embedded_error_broker_code(error_.get()); }
 
 private:
   std::shared_ptr<cursus_embedded_error_t> error_;
 };
 
-/** Throws an error of C's. Does nothing for NULL. */
+/** Throws a C error as an `embedded_error`. Does nothing for NULL. */
 inline void check(cursus_embedded_error_t *of) {
   if (of) throw embedded_error(of);
 }
 
-/** A cluster in this process. Its brokers end with it. */
+/** An in-process cluster. The destructor stops its brokers. */
 class embedded_cluster {
 public:
   /** `embedded_cluster({}, {{"wire_version", 2}})` starts brokers that speak Wire v2. */
@@ -47,7 +47,7 @@ public:
     cluster_.reset(started);
   }
 
-  /** Where the brokers listen, for the setting "brokers". */
+  /** The broker addresses, for the "brokers" setting. */
   const char *brokers() const { return cursus_embedded_brokers(cluster_.get()); }
 
   operator cursus_embedded_t *() const { return cluster_.get(); }

@@ -15,9 +15,9 @@ export default defineConfig(
       // JavaScript callers can pass any type, so arguments are checked at run time.
       '@typescript-eslint/no-unnecessary-condition': 'off',
       '@typescript-eslint/no-empty-function': 'off',
-      // The addon can't be imported in another way.
+      // The addon can only be loaded with `require`.
       '@typescript-eslint/no-require-imports': ['error', { allowAsImport: true }],
-      // A class's own constants would be printed with every error.
+      // Getters keep constants out of printed errors, which list all instance fields.
       '@typescript-eslint/class-literal-property-style': 'off',
       '@typescript-eslint/consistent-indexed-object-style': 'off',
     },

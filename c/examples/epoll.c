@@ -1,8 +1,10 @@
-/* One thread for everything: records come in between connections, whom it tells how many there were. SIGINT and SIGTERM end it.
+/*
+ * A single-threaded epoll loop that consumes records and reports their count to each TCP client. SIGINT or SIGTERM
+ * stops it.
  *
  *     cc epoll.c $(pkg-config --cflags --libs cursus-consumer) -o epoll && ./epoll 127.0.0.1:9000 orders billing
  *
- * epoll is Linux's; elsewhere the consumer's file descriptor goes to poll or kqueue in the same way.
+ * epoll is specific to Linux. The consumer's file descriptor works the same way with poll or kqueue.
  */
 
 #define _POSIX_C_SOURCE 200809L
@@ -19,7 +21,7 @@
 
 #include <cursus_consumer.h>
 
-/* Says what went wrong, and whether something did. */
+/* Prints and frees an error. Returns true if there was one. */
 static bool failed(cursus_error_t *error) {
   if (!error) return false;
   fprintf(stderr, "%s: %s\n", cursus_error_name(error), cursus_error_message(error));
@@ -35,7 +37,7 @@ static void watch(int epoll, int fd) {
   epoll_ctl(epoll, EPOLL_CTL_ADD, fd, &event);
 }
 
-/* A server on a free port of this machine, which it prints. */
+/* Listens on a free loopback port and prints its address. */
 static int serve(void) {
   int server = socket(AF_INET, SOCK_STREAM | SOCK_CLOEXEC, 0);
   struct sockaddr_in address;
@@ -46,12 +48,15 @@ static int serve(void) {
   bind(server, (struct sockaddr *)&address, sizeof address);
   listen(server, 16);
   getsockname(server, (struct sockaddr *)&address, &length);
-  printf("ask 127.0.0.1:%d\n", ntohs(address.sin_port));
+  printf("listening on 127.0.0.1:%d\n", ntohs(address.sin_port));
   fflush(stdout);
   return server;
 }
 
-/* SIGINT and SIGTERM as something to wait for. Before the consumer is made: its threads inherit what is blocked. */
+/*
+ * Creates a descriptor for SIGINT and SIGTERM. Call it before creating the consumer, whose threads inherit the signal
+ * mask.
+ */
 static int signals(void) {
   sigset_t set;
   sigemptyset(&set);
@@ -61,13 +66,13 @@ static int signals(void) {
   return signalfd(-1, &set, SFD_CLOEXEC);
 }
 
-/* Takes what there is, without waiting, and counts it. Returns whether to go on. */
-static bool take(cursus_consumer_t *consumer, size_t *seen) {
+/* Polls without blocking and counts the records. Returns false after a non-retryable error. */
+static bool consume(cursus_consumer_t *consumer, size_t *seen) {
   cursus_batch_t *batch;
   cursus_error_t *error = cursus_consumer_poll(consumer, 0, &batch);
-  bool go_on = !error || cursus_error_is_retryable(error);
-  if (failed(error)) return go_on;
-  /* Here they would be worked on. With auto-commit the next poll says that they were. */
+  bool retry = !error || cursus_error_is_retryable(error);
+  if (failed(error)) return retry;
+  /* Process the records here. With auto-commit, the next poll marks them as processed. */
   *seen += cursus_batch_count(batch);
   cursus_batch_free(batch);
   return true;
@@ -94,14 +99,14 @@ int main(int count, char **arguments) {
   watch(epoll, records);
 
   size_t seen = 0;
-  bool going = true;
-  while (going) {
+  bool running = true;
+  while (running) {
     struct epoll_event event;
     if (epoll_wait(epoll, &event, 1, -1) != 1) continue;
     if (event.data.fd == stop) {
-      going = false;
+      running = false;
     } else if (event.data.fd == records) {
-      going = take(consumer, &seen);
+      running = consume(consumer, &seen);
     } else {
       int client = accept(server, NULL, NULL);
       if (client >= 0) {
@@ -110,7 +115,7 @@ int main(int count, char **arguments) {
       }
     }
   }
-  bool well = !failed(cursus_consumer_close(consumer, 10000));
+  bool ok = !failed(cursus_consumer_close(consumer, 10000));
   cursus_consumer_free(consumer);
-  return well ? 0 : 1;
+  return ok ? 0 : 1;
 }

@@ -1,4 +1,5 @@
-/* Reads a topic as a member of a group and commits what it has worked on, until SIGINT or SIGTERM comes.
+/*
+ * Consumes a topic in a group and commits each batch after processing it, until SIGINT or SIGTERM.
  *
  *     cc poll.c $(pkg-config --cflags --libs cursus-consumer) -o poll && ./poll 127.0.0.1:9000 orders billing
  */
@@ -16,7 +17,7 @@ static void stop(int number) {
   stopping = 1;
 }
 
-/* Says what went wrong, and whether something did. */
+/* Prints and frees an error. Returns true if there was one. */
 static bool failed(cursus_error_t *error) {
   if (!error) return false;
   fprintf(stderr, "%s: %s\n", cursus_error_name(error), cursus_error_message(error));
@@ -29,7 +30,7 @@ static void process(const cursus_record_t *record) {
          (int)record->value.length, (const char *)record->value.data);
 }
 
-/* Polls until it is told to stop. Returns whether all went well. */
+/* Polls until a signal arrives. Returns false after a failure. */
 static bool run(cursus_consumer_t *consumer) {
   while (!stopping) {
     cursus_batch_t *batch;
@@ -44,13 +45,16 @@ static bool run(cursus_consumer_t *consumer) {
         cursus_batch_free(batch);
         return false;
       }
-      /* With a time limit: a commit that waits for brokers wouldn't see the flag. What isn't committed comes again. */
+      /* Use a timeout, so that unreachable brokers cannot block shutdown. Uncommitted records are redelivered. */
       if (count > 0) error = cursus_consumer_commit(consumer, batch, 5000);
       cursus_batch_free(batch);
     }
-    /* After a rebalance, for one: whoever has the partitions now reads from their last commit. Drop what you hold of them, and poll again. */
-    bool go_on = cursus_error_is_retryable(error);
-    if (failed(error) && !go_on) return false;
+    /*
+     * After a retryable error such as a rebalance, poll again. Revoked partitions restart at their last commit, so
+     * discard any records that you still hold from them.
+     */
+    bool retry = cursus_error_is_retryable(error);
+    if (failed(error) && !retry) return false;
   }
   return true;
 }
@@ -73,8 +77,8 @@ int main(int count, char **arguments) {
   cursus_settings_free(settings);
   if (failed(error)) return 1;
 
-  bool well = run(consumer);
-  well = !failed(cursus_consumer_close(consumer, 10000)) && well;
+  bool ok = run(consumer);
+  ok = !failed(cursus_consumer_close(consumer, 10000)) && ok;
   cursus_consumer_free(consumer);
-  return well ? 0 : 1;
+  return ok ? 0 : 1;
 }

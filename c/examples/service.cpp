@@ -1,8 +1,8 @@
-// A service that ends well: at SIGINT or SIGTERM it finishes the record in hand, which is then committed with all before it.
+// Graceful shutdown: on SIGINT or SIGTERM the service finishes the current record and commits its progress.
 //
 //     c++ -std=c++17 service.cpp $(pkg-config --cflags --libs cursus-consumer) -o service && ./service 127.0.0.1:9000 orders billing
 //
-// To stop at once instead, let another thread call `consumer.close()`: then the record in hand is done again by whoever reads next.
+// To stop immediately instead, call `consumer.close()` from another thread. The current record is then redelivered.
 
 #include <csignal>
 #include <iostream>
@@ -24,12 +24,12 @@ static void run(cursus::consumer &consumer) {
       const cursus::batch batch = consumer.poll(std::chrono::seconds(1));
       for (std::size_t i = 0; i < batch.size() && !stopping; i++) {
         process(batch[i]);
-        consumer.ack(batch, i);  // committed soon, and when the consumer closes
+        consumer.ack(batch, i);  // committed periodically, and when the consumer closes
       }
     } catch (const cursus::rebalancing_error &) {
-      // Partitions were handed out anew: whoever has them now reads from their last commit. Drop what you hold of them.
+      // The new owners start at the last commit, so discard any records that you still hold from revoked partitions.
     } catch (const cursus::max_poll_interval_error &) {
-      // Nobody has polled for five minutes, and others read meanwhile. The next poll joins again.
+      // Processing exceeded max_poll_interval_ms, so the consumer left the group. The next poll rejoins.
     }
   }
 }

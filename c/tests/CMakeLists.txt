@@ -39,7 +39,7 @@ file(CONFIGURE OUTPUT functions.inc CONTENT "${functions}" @ONLY)
 include_directories(${CMAKE_CURRENT_BINARY_DIR})
 
 # Each test runs in its own process.
-set(sources access.cpp embedded.cpp events.cpp life.cpp processes.cpp reading.cpp versions.cpp wrong.cpp)
+set(sources arguments.cpp embedded.cpp events.cpp lifecycle.cpp polling.cpp processes.cpp security.cpp versions.cpp)
 add_executable(tests main.cpp ${sources})
 add_library(layout OBJECT layout.c)
 
@@ -47,7 +47,7 @@ add_library(layout OBJECT layout.c)
 add_executable(unload unload.c)
 set_property(TARGET unload PROPERTY LINK_LIBRARIES ${CMAKE_DL_LIBS} ${RUNTIME_NEEDS})
 get_target_property(library cursus::consumer IMPORTED_LOCATION)
-add_test(NAME a_plug_in_that_is_unloaded_leaves_its_threads_alone COMMAND unload ${library})
+add_test(NAME dlclose_keeps_library_threads_alive COMMAND unload ${library})
 foreach(source ${sources})
   set_property(DIRECTORY APPEND PROPERTY CMAKE_CONFIGURE_DEPENDS ${source})
   file(STRINGS ${source} lines REGEX "^TEST\\(")
@@ -65,7 +65,7 @@ foreach(standard 99 11 17)
   add_executable(headers_c${standard} ${CMAKE_CURRENT_BINARY_DIR}/headers.c)
   set_target_properties(headers_c${standard} PROPERTIES C_STANDARD ${standard} C_EXTENSIONS OFF)
 endforeach()
-add_library(cxx20 OBJECT reading.cpp)
+add_library(cxx20 OBJECT polling.cpp)
 set_target_properties(cxx20 PROPERTIES CXX_STANDARD 20 CXX_EXTENSIONS OFF)
 
 # Complete programs in the documentation.
@@ -89,8 +89,8 @@ execute_process(COMMAND awk "/^```/ { inside = /^```c$/; next } inside" ${pages}
   OUTPUT_FILE ${CMAKE_CURRENT_BINARY_DIR}/manual.inc COMMAND_ERROR_IS_FATAL ANY)
 add_executable(manual manual.c)
 file(MAKE_DIRECTORY ${CMAKE_CURRENT_BINARY_DIR}/manual-files)
-add_test(NAME the_manual_s_c_code_runs COMMAND manual WORKING_DIRECTORY ${CMAKE_CURRENT_BINARY_DIR}/manual-files)
-set_tests_properties(the_manual_s_c_code_runs PROPERTIES TIMEOUT 120)
+add_test(NAME manual_examples_run COMMAND manual WORKING_DIRECTORY ${CMAKE_CURRENT_BINARY_DIR}/manual-files)
+set_tests_properties(manual_examples_run PROPERTIES TIMEOUT 120)
 
 add_subdirectory(cases)
 add_subdirectory(installed)

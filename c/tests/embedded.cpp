@@ -1,4 +1,4 @@
-// The cluster that tests are written with.
+// The embedded test cluster: its commands and their errors.
 
 #include "test.hpp"
 
@@ -19,7 +19,7 @@ static std::string reply_to(const std::string &line, cursus_embedded_t *cluster,
   return call(cluster, "send", R"({"broker": )" + std::to_string(broker) + R"(, "text": ")" + line + R"("})");
 }
 
-TEST(subscription_groups_are_there_where_they_are_asked_for) {
+TEST(subscription_groups_are_opt_in) {
   const auto has_them = [](const cursus::embedded_cluster &cluster) {
     return reply_to("PROTOCOL_INFO", cluster).find("subscription_groups_v1") != std::string::npos;
   };
@@ -34,7 +34,7 @@ TEST(subscription_groups_are_there_where_they_are_asked_for) {
   CHECK(has_them(cluster));
   EQUAL(subscription_group(cluster), "null");
   cursus::check(cursus_embedded_create_topic(cluster, "t", 2));
-  // It joins, and then asks what it may read.
+  // The first request joins, and the second gets the assignment.
   for (const std::string heartbeat : {"epoch=0 heartbeat=1", "epoch=1 heartbeat=2"}) {
     reply_to("SUBSCRIBE group=g member=m " + heartbeat + " topics=t owned=-", cluster);
   }
@@ -42,7 +42,7 @@ TEST(subscription_groups_are_there_where_they_are_asked_for) {
   CHECK(group.find(R"("assigned":{"t":[0,1]})") != std::string::npos);
 }
 
-TEST(news_travel_slowly_in_a_realistic_cluster_only) {
+TEST(only_a_realistic_cluster_has_propagation_delays) {
   const auto last_broker_knows = [](const cursus::embedded_cluster &cluster) {
     return reply_to("METADATA topic=new", cluster, 2).rfind("\"OK", 0) == 0;
   };
@@ -59,7 +59,7 @@ TEST(news_travel_slowly_in_a_realistic_cluster_only) {
   CHECK(std::chrono::steady_clock::now() - began >= 100ms);
 }
 
-TEST(all_is_taken_for_a_broker_only_where_it_may_be_and_records_are_dealt_out_by_key) {
+TEST(embedded_all_selects_all_brokers_or_automatic_partitioning) {
   const cursus::embedded_cluster cluster;
   cursus::check(cursus_embedded_cut_connections(cluster, CURSUS_EMBEDDED_ALL));
   cursus_embedded_error_t *error = cursus_embedded_kill_broker(cluster, CURSUS_EMBEDDED_ALL);

@@ -9,14 +9,14 @@
 
 #include "test.hpp"
 
-/** Whether a file descriptor is readable by then. */
+/** Returns true if the descriptor becomes readable within the time limit. */
 static bool readable(int fd, std::chrono::milliseconds within = 0ms) {
   pollfd waiting{fd, POLLIN, 0};
   return ::poll(&waiting, 1, static_cast<int>(within.count())) == 1;
 }
 
-/** Polls without waiting until there is nothing more, and counts. */
-static std::size_t taken(cursus::consumer &consumer) {
+/** Polls without blocking until a batch is empty, and returns the number of records. */
+static std::size_t drain(cursus::consumer &consumer) {
   std::size_t count = 0;
   for (cursus::batch batch; !(batch = consumer.poll(0s)).empty();) count += batch.size();
   return count;
@@ -30,35 +30,35 @@ TEST(the_event_fd_is_readable_until_a_poll_finds_nothing) {
   for (int round = 0; round < 3; round++) {
     std::size_t seen = 0;
     while (round > 0 && seen < 100) {
-      CHECK(readable(fd, soon));
-      seen += taken(consumer);
+      CHECK(readable(fd, time_limit));
+      seen += drain(consumer);
     }
     EQUAL(seen, round > 0 ? 100u : 0u);
-    // The assignment may still be on its way: its state is news.
-    if (round == 0) consumer.start(soon);
-    while (readable(fd)) taken(consumer);
+    // Wait for the assignment first, because the state change also signals the descriptor.
+    if (round == 0) consumer.start(time_limit);
+    while (readable(fd)) drain(consumer);
     cluster.fill(100);
   }
-  CHECK(readable(fd, soon));
+  CHECK(readable(fd, time_limit));
 }
 
-TEST(who_waits_for_edges_hears_of_what_stands_behind_an_error) {
+TEST(edge_triggered_loop_is_woken_after_an_error) {
   cluster cluster;
   cursus::consumer consumer(cluster.settings());
   const int waiting = epoll_create1(0);
   epoll_event event{};
   event.events = EPOLLIN | EPOLLET;
   CHECK(epoll_ctl(waiting, EPOLL_CTL_ADD, consumer.event_fd(), &event) == 0);
-  consumer.start(soon);
+  consumer.start(time_limit);
   cursus::consumer other(cluster.settings());
-  std::thread joining([&] { other.start(soon); });
+  std::thread joining([&] { other.start(time_limit); });
   std::size_t seen = 0, errors = 0;
   while (seen < 10) {
     CHECK(epoll_wait(waiting, &event, 1, 20'000) == 1);
     try {
-      seen += taken(consumer);
+      seen += drain(consumer);
     } catch (const cursus::rebalancing_error &) {
-      // It goes on with the next edge, and none has to come from outside.
+      // After an error, the consumer must signal another edge by itself.
       if (errors++ == 0) cluster.fill(20);
     }
   }
@@ -67,7 +67,7 @@ TEST(who_waits_for_edges_hears_of_what_stands_behind_an_error) {
   close(waiting);
 }
 
-TEST(who_is_called_back_or_closed_is_woken_by_the_event_fd) {
+TEST(event_fd_signals_callbacks_and_close) {
   cluster cluster(1);
   cluster.fill(1);
   cursus::settings settings = cluster.settings();
@@ -78,121 +78,121 @@ TEST(who_is_called_back_or_closed_is_woken_by_the_event_fd) {
   consumer.on_assigned([&](auto &) { assigned++; });
   cursus::batch batch;
   while (batch.empty()) {
-    CHECK(readable(fd, soon));
+    CHECK(readable(fd, time_limit));
     batch = consumer.poll(0s);
   }
   EQUAL(assigned, 1);
-  while (readable(fd)) taken(consumer);
+  while (readable(fd)) drain(consumer);
   consumer.commit_async(batch, [&](auto *error) { committed += error == nullptr; });
   while (committed == 0) {
-    CHECK(readable(fd, soon));
+    CHECK(readable(fd, time_limit));
     consumer.dispatch();
   }
   CHECK(!readable(fd));
   std::thread closing([&] { consumer.close(); });
-  CHECK(readable(fd, soon));
+  CHECK(readable(fd, time_limit));
   closing.join();
   FAILS(CURSUS_ERR_CLOSED, "", consumer.poll(0s));
 }
 
-TEST(rebalances_are_told_in_order_and_raised_once) {
+TEST(rebalance_callbacks_run_in_order_and_poll_fails_once) {
   cluster cluster;
-  std::string told;
+  std::string received;
   cursus::consumer first(cluster.settings());
-  first.on_assigned([&](auto &partitions) { told += "+" + std::to_string(partitions.size()); });
-  first.on_revoked([&](auto &partitions) { told += "-" + std::to_string(partitions.size()); });
-  first.start(soon);
+  first.on_assigned([&](auto &partitions) { received += "+" + std::to_string(partitions.size()); });
+  first.on_revoked([&](auto &partitions) { received += "-" + std::to_string(partitions.size()); });
+  first.start(time_limit);
   CHECK(first.poll(0s).empty());
   cursus::consumer second(cluster.settings());
-  std::thread joining([&] { second.start(soon); });
+  std::thread joining([&] { second.start(time_limit); });
   try {
-    while (first.poll(soon).empty()) continue;
+    while (first.poll(time_limit).empty()) continue;
   } catch (const cursus::rebalancing_error &error) {
     EQUAL(error.stale().size(), 2u);
     CHECK(error.is_retryable() && !error.is_fatal());
   }
   joining.join();
-  while (told != "+2-2+1") first.poll(50ms);
+  while (received != "+2-2+1") first.poll(50ms);
   first.close();
-  EQUAL(told, "+2-2+1-1");
+  EQUAL(received, "+2-2+1-1");
 }
 
-TEST(what_a_callback_throws_comes_out_of_the_call_and_loses_no_record) {
+TEST(callback_exception_propagates_and_loses_no_record) {
   cluster cluster(1);
   cluster.fill(10);
   cursus::consumer consumer(cluster.settings());
   consumer.on_assigned([&](auto &) { throw std::logic_error("out of cheese"); });
   try {
-    consumer.poll(soon);
-    fail(__FILE__, __LINE__, "it goes well");
+    consumer.poll(time_limit);
+    fail(__FILE__, __LINE__, "the call should have failed");
   } catch (const std::logic_error &error) {
     EQUAL(std::string(error.what()), "out of cheese");
   }
   EQUAL(polled(consumer)[0].offset(), 0u);
 }
 
-TEST(what_came_of_commits_is_told_one_by_one_whatever_one_of_them_throws) {
+TEST(all_commit_callbacks_run_even_if_one_throws) {
   cluster cluster(1);
   cluster.fill(10);
   cursus::settings settings = cluster.settings();
   settings.set("enable_auto_commit", false);
   cursus::consumer consumer(settings);
   const cursus::batch batch = polled(consumer);
-  std::string told;
+  std::string received;
   consumer.commit_offsets_async({{0, 1}}, [](auto *) { throw std::logic_error("out of cheese"); });
   consumer.commit_async(batch, [&](auto *error) {
     CHECK(!error);
     consumer.seek(0, 0);
-    FAILS(CURSUS_ERR_INVALID_STATE, "inside of a callback", consumer.poll(0s));
-    told = "all";
+    FAILS(CURSUS_ERR_INVALID_STATE, "inside a callback", consumer.poll(0s));
+    received = "all";
   });
   try {
-    while (true) consumer.poll(soon);
+    while (true) consumer.poll(time_limit);
   } catch (const std::logic_error &error) {
     EQUAL(std::string(error.what()), "out of cheese");
   }
-  // Nothing was taken while it threw, and what the other one has done holds for the poll that called it.
+  // The exception lost no records, and the second callback's changes apply to the poll that ran it.
   cursus::batch next;
-  while (told.empty() || next.empty()) next = consumer.poll(10ms);
+  while (received.empty() || next.empty()) next = consumer.poll(10ms);
   EQUAL(next[0].offset(), 0u);
 }
 
-TEST(callbacks_may_be_replaced_and_ended_and_moved_with_their_consumer) {
+TEST(callbacks_can_be_replaced_removed_and_moved_with_their_consumer) {
   cluster cluster;
-  std::string told;
+  std::string received;
   cursus::consumer made(cluster.settings());
-  made.on_assigned([&](auto &) { told += "a"; });
-  made.on_revoked([&](auto &) { told += "r"; });
+  made.on_assigned([&](auto &) { received += "a"; });
+  made.on_revoked([&](auto &) { received += "r"; });
   cursus::consumer consumer = std::move(made);
-  consumer.on_assigned([&](auto &) { told += "b"; });
-  consumer.start(soon);
+  consumer.on_assigned([&](auto &) { received += "b"; });
+  consumer.start(time_limit);
   consumer.dispatch();
   consumer.on_revoked(nullptr);
   consumer.close();
-  EQUAL(told, "b");
+  EQUAL(received, "b");
 }
 
-TEST(logs_are_told_on_the_thread_that_waits) {
+TEST(log_callback_runs_on_the_waiting_thread) {
   cluster cluster;
-  std::string told;
+  std::string received;
   const auto here = std::this_thread::get_id();
   FAILS(CURSUS_ERR_INVALID_ARGUMENT, "error, warn, info, debug", cursus::log("loud", [](auto, auto) {}));
   cursus::log("info", [&](auto level, auto message) {
     CHECK(std::this_thread::get_id() == here);
-    told += std::string(level) + " " + std::string(message) + "\n";
+    received += std::string(level) + " " + std::string(message) + "\n";
   });
   for (std::uint32_t broker = 0; broker < 3; broker++) cursus::check(cursus_embedded_kill_broker(cluster, broker));
   cursus::consumer consumer(cluster.settings());
   const int fd = consumer.event_fd();
-  CHECK(readable(fd, soon));
-  // Nobody is there to give it records: it is lines that come, and they are told also by who doesn't wait.
-  while (told.find("warn ") == std::string::npos) {
-    CHECK(readable(fd, soon));
+  CHECK(readable(fd, time_limit));
+  // No records arrive, so only log messages signal the descriptor. A non-blocking call delivers them.
+  while (received.find("warn ") == std::string::npos) {
+    CHECK(readable(fd, time_limit));
     CHECK(consumer.poll(0s).empty());
   }
-  CHECK(told.find("group=g") != std::string::npos);
+  CHECK(received.find("group=g") != std::string::npos);
   cursus::log("info", nullptr);
-  told.clear();
+  received.clear();
   consumer.close(100ms);
-  EQUAL(told, "");
+  EQUAL(received, "");
 }

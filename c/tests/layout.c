@@ -1,44 +1,43 @@
-/* What programs were compiled with: the layout of structures and the value of constants. To compile this is the test. A change here is a change of the
- * ABI: docs/abi.md. */
+/* Compile-time checks of struct layouts and constants. A change here breaks the ABI: see docs/abi.md. */
 
 #include <assert.h>
 
 #include <cursus_consumer.h>
 
-#define LIES(type, field, at, bytes) \
+#define FIELD_AT(type, field, at, bytes) \
   static_assert(offsetof(type, field) == (at) && sizeof(((type *)0)->field) == (bytes), #type "." #field)
 
-/* Where a pointer has 8 bytes. */
+/* These sizes apply to 64-bit platforms. */
 #if UINTPTR_MAX == UINT64_MAX
 static_assert(sizeof(cursus_bytes_t) == 16, "cursus_bytes_t");
-LIES(cursus_bytes_t, data, 0, 8);
-LIES(cursus_bytes_t, length, 8, 8);
+FIELD_AT(cursus_bytes_t, data, 0, 8);
+FIELD_AT(cursus_bytes_t, length, 8, 8);
 
 static_assert(sizeof(cursus_record_t) == 56, "cursus_record_t");
-LIES(cursus_record_t, topic, 0, 8);
-LIES(cursus_record_t, partition, 8, 4);
-LIES(cursus_record_t, is_control, 12, 1);
-LIES(cursus_record_t, offset, 16, 8);
-LIES(cursus_record_t, key, 24, 16);
-LIES(cursus_record_t, value, 40, 16);
+FIELD_AT(cursus_record_t, topic, 0, 8);
+FIELD_AT(cursus_record_t, partition, 8, 4);
+FIELD_AT(cursus_record_t, is_control, 12, 1);
+FIELD_AT(cursus_record_t, offset, 16, 8);
+FIELD_AT(cursus_record_t, key, 24, 16);
+FIELD_AT(cursus_record_t, value, 40, 16);
 
 static_assert(sizeof(cursus_partition_t) == 24, "cursus_partition_t");
-LIES(cursus_partition_t, topic, 0, 8);
-LIES(cursus_partition_t, partition, 8, 4);
-LIES(cursus_partition_t, offset, 16, 8);
+FIELD_AT(cursus_partition_t, topic, 0, 8);
+FIELD_AT(cursus_partition_t, partition, 8, 4);
+FIELD_AT(cursus_partition_t, offset, 16, 8);
 
 static_assert(sizeof(cursus_group_member_t) == 24, "cursus_group_member_t");
-LIES(cursus_group_member_t, member, 0, 8);
-LIES(cursus_group_member_t, partitions, 8, 8);
-LIES(cursus_group_member_t, partition_count, 16, 8);
+FIELD_AT(cursus_group_member_t, member, 0, 8);
+FIELD_AT(cursus_group_member_t, partitions, 8, 8);
+FIELD_AT(cursus_group_member_t, partition_count, 16, 8);
 
 static_assert(sizeof(cursus_group_partition_t) == 40, "cursus_group_partition_t");
-LIES(cursus_group_partition_t, partition, 0, 24);
-LIES(cursus_group_partition_t, member, 24, 8);
-LIES(cursus_group_partition_t, lag, 32, 8);
+FIELD_AT(cursus_group_partition_t, partition, 0, 24);
+FIELD_AT(cursus_group_partition_t, member, 24, 8);
+FIELD_AT(cursus_group_partition_t, lag, 32, 8);
 #endif
 
-/* Programs store these. */
+/* Compiled programs contain these values. */
 static_assert(CURSUS_OK == 0 && CURSUS_ERR_INVALID_SETTING == 1 && CURSUS_ERR_REBALANCING == 5, "codes");
 static_assert(CURSUS_ERR_MAX_POLL_INTERVAL == 19 && CURSUS_ERR_OFFSET_GAP == 20, "codes");
 static_assert(CURSUS_STATE_NEW == 0 && CURSUS_STATE_RUNNING == 1 && CURSUS_STATE_REBALANCING == 2, "states");

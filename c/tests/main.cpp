@@ -1,4 +1,4 @@
-// Runs the test that is named.
+// Runs the test named on the command line.
 
 #include "test.hpp"
 

@@ -1,4 +1,4 @@
-// What happens to a consumer when its process forks or ends.
+// Forks and process exit with an open consumer.
 
 #include <sys/wait.h>
 #include <unistd.h>
@@ -7,7 +7,7 @@
 
 #include "test.hpp"
 
-/** Runs a function in a fork of this process, and gives its exit code; -1 for a signal. */
+/** Runs a function in a forked child. Returns its exit status, or -1 if a signal killed it. */
 template <class Run>
 static int forked(Run run) {
   const pid_t child = fork();
@@ -21,14 +21,14 @@ static int forked(Run run) {
   return WIFEXITED(status) ? WEXITSTATUS(status) : -1;
 }
 
-TEST(in_a_fork_each_call_says_so_and_a_new_consumer_works) {
+TEST(in_a_fork_inherited_consumers_fail_and_new_ones_work) {
   cluster cluster(1);
   cluster.fill(10);
   cursus::settings settings = cluster.settings();
   cursus::consumer consumer(settings);
   const cursus::batch batch = polled(consumer);
   const int code = forked([&] {
-    FAILS(CURSUS_ERR_FORKED, "make a new one here", consumer.poll(soon));
+    FAILS(CURSUS_ERR_FORKED, "create a new one in the child", consumer.poll(time_limit));
     FAILS(CURSUS_ERR_FORKED, "", consumer.commit(batch));
     FAILS(CURSUS_ERR_FORKED, "", consumer.close());
     EQUAL(consumer.state(), CURSUS_STATE_CLOSED);
@@ -38,13 +38,13 @@ TEST(in_a_fork_each_call_says_so_and_a_new_consumer_works) {
     EQUAL(polled(own)[0].offset(), 0u);
   });
   EQUAL(code, 0);
-  consumer.commit(batch, soon);
-  EQUAL(consumer.committed(0, soon).value_or(0), batch.size());
+  consumer.commit(batch, time_limit);
+  EQUAL(consumer.committed(0, time_limit).value_or(0), batch.size());
 }
 
-/** Reads all there is, and leaves the consumer to whoever destroys it. */
+/** Reads all ten records and leaves the consumer open. */
 static void read(cursus::consumer &consumer) {
-  for (std::size_t seen = 0; seen < 10;) seen += consumer.poll(soon).size();
+  for (std::size_t seen = 0; seen < 10;) seen += consumer.poll(time_limit).size();
   consumer.poll(0s);
 }
 
@@ -62,7 +62,7 @@ TEST(a_consumer_that_outlives_main_commits_and_leaves_when_it_is_destroyed) {
   }).join();
   for (const char *group : {"static", "thread"}) {
     cursus::check(cursus_embedded_wait_for_members(cluster, group, 0, 1'000));
-    EQUAL(cursus::consumer(cluster.settings(group)).committed(0, soon).value_or(0), 10u);
+    EQUAL(cursus::consumer(cluster.settings(group)).committed(0, time_limit).value_or(0), 10u);
   }
 }
 
@@ -77,8 +77,8 @@ TEST(the_destructor_of_a_global_can_use_the_whole_library) {
       cursus::consumer consumer(settings);
       consumer.on_revoked([](const auto &) { cursus::batch().slice(0, 1); });
       CHECK(polled(consumer)[0].offset() == 0 && cursus_batch_count(empty.get()) == 0);
-      consumer.commit(empty, soon);
-      FAILS(CURSUS_ERR_INVALID_ARGUMENT, "in a batch of 0", consumer.close());
+      consumer.commit(empty, time_limit);
+      FAILS(CURSUS_ERR_INVALID_ARGUMENT, "for a batch of 0", consumer.close());
     }
     ~global() { use(); }
   };
@@ -91,18 +91,18 @@ TEST(the_destructor_of_a_global_can_use_the_whole_library) {
   EQUAL(code, 0);
 }
 
-TEST(logs_are_told_in_a_fork_too) {
+TEST(logging_works_in_a_fork) {
   cluster cluster;
-  std::string told;
-  cursus::log("info", [&](auto, auto message) { told += message; });
+  std::string received;
+  cursus::log("info", [&](auto, auto message) { received += message; });
   cursus::consumer consumer(cluster.settings());
-  consumer.start(soon);
+  consumer.start(time_limit);
   const int code = forked([&] {
-    told.clear();
+    received.clear();
     cursus::consumer own(cluster.settings("child"));
-    own.start(soon);
+    own.start(time_limit);
     own.dispatch();
-    CHECK(told.find("group=child") != std::string::npos);
+    CHECK(received.find("group=child") != std::string::npos);
   });
   EQUAL(code, 0);
 }
@@ -126,7 +126,7 @@ TEST(a_process_may_end_in_the_middle_of_anything) {
   }
 }
 
-TEST(brokers_that_go_away_under_a_consumer_end_no_process) {
+TEST(lost_brokers_do_not_kill_the_process) {
   cluster cluster;
   cluster.fill(100'000);
   for (const char *mode : {"auto", "polling", "streaming"}) {
@@ -134,7 +134,7 @@ TEST(brokers_that_go_away_under_a_consumer_end_no_process) {
     settings.set("mode", mode);
     cursus::consumer consumer(settings);
     for (std::uint32_t round = 0; round < 6; round++) {
-      consumer.poll_up_to(1, soon);
+      consumer.poll_up_to(1, time_limit);
       cursus::check(cursus_embedded_kill_broker(cluster, round % 3));
       consumer.commit_all_async();
       cursus::check(cursus_embedded_restart_broker(cluster, round % 3));

@@ -1,4 +1,4 @@
-// What the tests share: a test is a function, run by its name in a process of its own; a cluster is there for as long as its object.
+// The test harness. Each test is a function that runs in its own process.
 
 #pragma once
 
@@ -13,8 +13,8 @@
 
 using namespace std::chrono_literals;
 
-/** Nothing here waits for longer: what takes that long hangs. */
-inline constexpr auto soon = 20s;
+/** The time limit for any expected event. */
+inline constexpr auto time_limit = 20s;
 
 inline std::map<std::string, void (*)()> &tests() {
   static std::map<std::string, void (*)()> all;
@@ -42,13 +42,12 @@ std::string shown(const Value &value) {
 
 template <class Found, class Expected>
 void equal(const char *file, int line, const char *what, const Found &found, const Expected &expected) {
-  if (found != expected)
-    fail(file, line, std::string(what) + " is " + shown(found) + ", and should be " + shown(expected));
+  if (found != expected) fail(file, line, std::string(what) + " is " + shown(found) + ", expected " + shown(expected));
 }
 
 #define EQUAL(found, expected) equal(__FILE__, __LINE__, #found, found, expected)
 
-/** What a call has to fail with. */
+/** Checks that a call fails with the given code and message text. */
 template <class Call>
 void fails(const char *file, int line, cursus_code_t code, const char *word, Call call) {
   try {
@@ -57,7 +56,7 @@ void fails(const char *file, int line, cursus_code_t code, const char *word, Cal
     if (error.code() == code && std::string(error.what()).find(word) != std::string::npos) return;
     fail(file, line, std::string(error.name()) + ": " + error.what());
   }
-  fail(file, line, "it goes well");
+  fail(file, line, "the call should have failed");
 }
 
 #define FAILS(code, word, ...) fails(__FILE__, __LINE__, code, word, [&] { __VA_ARGS__; })
@@ -70,22 +69,22 @@ public:
     cursus::check(cursus_embedded_create_topic(*this, "t", partitions));
   }
 
-  /** Writes so many records of some bytes, evenly over the partitions. */
+  /** Produces `count` records, spread evenly over the partitions. */
   void fill(std::uint64_t count, std::uint32_t value_size = 10) {
     cursus::check(cursus_embedded_fill(*this, "t", count, value_size));
   }
 
-  /** A consumer's settings: members of the group "g" where nothing else is said. */
+  /** Returns the settings of a consumer of this cluster. */
   cursus::settings settings(const char *group = "g") const {
     return {{"brokers", brokers()}, {"topic", "t"}, {"group_id", group}};
   }
 };
 
-/** Polls until there is something. */
+/** Polls until a batch has records. */
 inline cursus::batch polled(cursus::consumer &consumer) {
-  const auto deadline = std::chrono::steady_clock::now() + soon;
+  const auto deadline = std::chrono::steady_clock::now() + time_limit;
   for (;;) {
-    cursus::batch batch = consumer.poll(soon);
+    cursus::batch batch = consumer.poll(time_limit);
     if (!batch.empty()) return batch;
     CHECK(std::chrono::steady_clock::now() < deadline);
   }

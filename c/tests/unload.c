@@ -1,5 +1,7 @@
-/* Loads the library, has a consumer look for a broker that isn't there, and unloads it all: the library's threads are still there, and so must be
- * their code. */
+/*
+ * Loads the library, starts a consumer for an unreachable broker, and calls dlclose. The library's threads keep
+ * running, so its code must stay mapped.
+ */
 
 #define _POSIX_C_SOURCE 200809L
 
@@ -10,11 +12,13 @@
 
 #include "../../include/cursus_consumer.h"
 
-/* A function of the library. As POSIX has it: C knows no way from a pointer to data to one to a function. */
-#define FIND(name)                                         \
-  void *name##_found = dlsym(library, #name);              \
-  __typeof__(&name) name##_;                               \
-  if (!name##_found) return puts("there is no " #name), 1; \
+/*
+ * Looks up a library function. ISO C has no cast from a data pointer to a function pointer, so this copies the bytes.
+ */
+#define FIND(name)                                            \
+  void *name##_found = dlsym(library, #name);                 \
+  __typeof__(&name) name##_;                                  \
+  if (!name##_found) return puts("missing symbol " #name), 1; \
   memcpy(&name##_, &name##_found, sizeof name##_found)
 
 int main(int count, char **arguments) {
@@ -40,7 +44,7 @@ int main(int count, char **arguments) {
   cursus_error_free_(cursus_consumer_start_(consumer, 10));
   cursus_consumer_free_(consumer);
   dlclose(library);
-  /* Long enough for threads that look around. */
+  /* Give the library's threads time to wake up. */
   const struct timespec moment = {0, 200 * 1000 * 1000};
   nanosleep(&moment, NULL);
   return 0;

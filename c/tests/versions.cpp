@@ -82,7 +82,7 @@ static std::string stderr_during_outage(const bool &done) {
   close(ends[1]);
   {
     cursus::consumer healthy(alive.settings("healthy")), unreachable(dead.settings("unreachable"));
-    healthy.start(soon);
+    healthy.start(time_limit);
     for (pollfd output{ends[0], POLLIN, 0}; !done && poll(&output, 1, 0) == 0;) unreachable.poll(50ms);
   }
   dup2(original, STDERR_FILENO);

@@ -1,4 +1,4 @@
-//! `exactly_once` is killed: nothing of what it reads is missing behind it, nothing is there twice, and all is in order.
+//! Kills the exactly-once example, and checks that no result is missing, duplicated or out of order.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::process::{Child, Command, Stdio};
@@ -10,16 +10,16 @@ use tokio::time::timeout;
 
 const PARTITIONS: u32 = 4;
 
-/// How long anything may take that has to happen.
-const PATIENCE: Duration = Duration::from_secs(60);
+/// The time limit for any expected event.
+const TIMEOUT: Duration = Duration::from_secs(60);
 
 /// The commands of a transaction, in their order.
 const COMMANDS: [&str; 5] = ["INIT_PRODUCER_ID", "BEGIN_TXN", "SEND_OFFSETS_TO_TXN", "TXN_PUBLISH", "END_TXN"];
 
-/// A program of the example, killed where nobody needs it any more.
-struct Running(Child);
+/// A process of the example, which is killed on drop.
+struct ExampleProcess(Child);
 
-impl Running {
+impl ExampleProcess {
     fn start(cluster: &Cluster, transactional_id: &str) -> Self {
         let brokers = cluster.brokers().join(",");
         let child = Command::new(env!("CARGO_BIN_EXE_exactly_once"))
@@ -30,14 +30,14 @@ impl Running {
         Self(child)
     }
 
-    /// As SIGKILL does, and waits until nothing of it is left.
+    /// Sends SIGKILL and waits for the process to exit.
     fn kill(mut self) {
         self.end();
     }
 
-    /// Whether it ended by itself, which it does only where it can't go on.
+    /// Returns true if the process has exited, which it does only after an error.
     fn has_ended(&mut self) -> bool {
-        self.0.try_wait().expect("a child can be asked").is_some()
+        self.0.try_wait().expect("the child's status is readable").is_some()
     }
 
     fn end(&mut self) {
@@ -46,16 +46,16 @@ impl Running {
     }
 }
 
-impl Drop for Running {
+impl Drop for ExampleProcess {
     fn drop(&mut self) {
         self.end();
     }
 }
 
-/// Numbers that are the same in each run.
-struct Seeded(u64);
+/// A deterministic random number generator.
+struct SeededRng(u64);
 
-impl Seeded {
+impl SeededRng {
     fn below(&mut self, end: u64) -> usize {
         // SplitMix64.
         self.0 = self.0.wrapping_add(0x9e37_79b9_7f4a_7c15);
@@ -65,17 +65,17 @@ impl Seeded {
     }
 }
 
-async fn soon<T>(what: &str, future: impl Future<Output = T>) -> T {
-    timeout(PATIENCE, future).await.unwrap_or_else(|_| panic!("still waiting after {PATIENCE:?}: {what}"))
+async fn with_timeout<T>(what: &str, future: impl Future<Output = T>) -> T {
+    timeout(TIMEOUT, future).await.unwrap_or_else(|_| panic!("still waiting after {TIMEOUT:?}: {what}"))
 }
 
 async fn wait_for(cluster: &Cluster, what: &str, condition: impl FnMut(&Cluster) -> bool) {
-    soon(what, cluster.wait_for(what, condition)).await;
+    with_timeout(what, cluster.wait_for(what, condition)).await;
 }
 
-/// A cluster with so many records to process.
+/// Starts a cluster with `records` input records.
 async fn cluster(brokers: usize, records: u64) -> Cluster {
-    // Nobody expires but on command.
+    // Members expire only when the test expires them.
     let options = Options {
         brokers,
         session_timeout: Duration::from_secs(600),
@@ -89,15 +89,15 @@ async fn cluster(brokers: usize, records: u64) -> Cluster {
     cluster
 }
 
-/// How many commands of transactions the brokers have received.
+/// Counts the transaction commands that the brokers have received.
 fn commands(cluster: &Cluster) -> usize {
     cluster.requests().iter().filter(|request| COMMANDS.contains(&request.command.as_str())).count()
 }
 
-/// Who died has a session that ends at some time: now.
+/// Expires all members now, instead of waiting for the session timeout of killed ones.
 fn expire_all(cluster: &Cluster) {
     for member in members(cluster) {
-        // One that ended by itself may be leaving just now.
+        // The member may already have left.
         let _ = cluster.expire_member("g", &member);
     }
 }
@@ -106,22 +106,21 @@ fn all_is_processed(cluster: &Cluster) -> bool {
     cluster.committed("g", "in") == cluster.end_offsets("in")
 }
 
-/// The next of a command that is on its way. Of those that end a transaction it is a commit: a writer asks by an abort whether
-/// it was fenced.
+/// Holds the next request with a command. For END_TXN it skips aborts, which a writer also uses to probe for fencing.
 async fn held(cluster: &Cluster, command: &str) -> Hold {
     let mut held = cluster.hold(command);
     loop {
-        soon(command, held.reached()).await;
+        with_timeout(command, held.reached()).await;
         let is_abort = latest(cluster, command).is_some_and(|text| text.contains("result=abort"));
         if !is_abort {
             return held;
         }
-        // The next one is held before this one goes on.
+        // Place the next hold before releasing this one.
         held = cluster.hold(command);
     }
 }
 
-/// What the last one of a command said.
+/// Returns the text of the most recent request with this command.
 fn latest(cluster: &Cluster, command: &str) -> Option<String> {
     cluster.requests().into_iter().rev().find(|request| request.command == command).map(|request| request.text)
 }
@@ -131,13 +130,13 @@ fn received(cluster: &Cluster, command: &str) -> usize {
 }
 
 /// Starts the example again whenever it has ended, until it has processed everything.
-async fn finished(cluster: &Cluster, running: &mut Running) {
-    soon("everything to be processed", async {
-        // The cluster isn't told when a program ends, so that is looked at between waits.
+async fn finished(cluster: &Cluster, running: &mut ExampleProcess) {
+    with_timeout("everything to be processed", async {
+        // A process exit does not wake `wait_for`, so check for it periodically.
         while timeout(Duration::from_millis(100), cluster.wait_for("the end", all_is_processed)).await.is_err() {
             if running.has_ended() {
                 expire_all(cluster);
-                *running = Running::start(cluster, "worker");
+                *running = ExampleProcess::start(cluster, "worker");
             }
         }
     })
@@ -145,7 +144,7 @@ async fn finished(cluster: &Cluster, running: &mut Running) {
     running.end();
 }
 
-/// All that committed readers find in `out`, by partition, up to the end.
+/// Reads all committed records of `out`, by partition.
 async fn results(cluster: &Cluster) -> BTreeMap<u32, Vec<String>> {
     let settings = [
         ("brokers", cluster.brokers().join(",").into()),
@@ -155,9 +154,9 @@ async fn results(cluster: &Cluster) -> BTreeMap<u32, Vec<String>> {
     let reader = Consumer::new(Settings::from_values(settings).unwrap(), Environment::current());
     let topic = Topic::new("out").unwrap();
     reader.assign((0..PARTITIONS).map(|partition| (TopicPartition::new(topic.clone(), partition), None))).unwrap();
-    soon("the reader's start", reader.start(None)).await.unwrap();
+    with_timeout("the reader's start", reader.start(None)).await.unwrap();
     let mut found: BTreeMap<u32, Vec<String>> = BTreeMap::new();
-    soon("the results", async {
+    with_timeout("the results", async {
         while reader.lag(None).await.unwrap().values().any(|lag| *lag > 0) {
             match reader.poll(Some(Duration::from_millis(200))).await {
                 Ok(batch) => batch.iter().for_each(|record| {
@@ -169,78 +168,82 @@ async fn results(cluster: &Cluster) -> BTreeMap<u32, Vec<String>> {
         }
     })
     .await;
-    soon("the reader's end", reader.close(None)).await;
+    with_timeout("the reader's end", reader.close(None)).await;
     found
 }
 
-/// Each record of `in` has one result, and in a partition of `out` those of a partition of `in` are in its order.
+/// Each input record has exactly one result, and each output partition keeps the order of each input partition.
 async fn assert_exactly_once(cluster: &Cluster) {
-    let mut places = Vec::new();
+    let mut positions = Vec::new();
     for (partition, values) in results(cluster).await {
         let mut last: BTreeMap<u32, u64> = BTreeMap::new();
         for value in values {
-            let place = value.split(' ').next().and_then(|place| place.split_once('/')).expect("a place, then a value");
-            let place: (u32, u64) = (place.0.parse().unwrap(), place.1.parse().unwrap());
-            let before = last.insert(place.0, place.1);
-            assert!(before < Some(place.1), "in {partition}: {place:?} is behind {before:?}");
-            places.push(place);
+            let position = value
+                .split(' ')
+                .next()
+                .and_then(|position| position.split_once('/'))
+                .expect("a position, then a value");
+            let position: (u32, u64) = (position.0.parse().unwrap(), position.1.parse().unwrap());
+            let before = last.insert(position.0, position.1);
+            assert!(before < Some(position.1), "in {partition}: {position:?} came after {before:?}");
+            positions.push(position);
         }
     }
-    places.sort_unstable();
+    positions.sort_unstable();
     let ends = cluster.end_offsets("in");
     let expected: Vec<_> =
         ends.into_iter().flat_map(|(partition, end)| (0..end).map(move |offset| (partition, offset))).collect();
-    assert_eq!(places, expected);
+    assert_eq!(positions, expected);
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn killed_at_random_moments_it_writes_each_result_once() {
     let cluster = cluster(3, 0).await;
-    let mut seeded = Seeded(1);
+    let mut seeded = SeededRng(1);
     for _ in 0..12 {
         cluster.fill("in", 150, 20).unwrap();
         cluster.clear_requests();
-        let running = Running::start(&cluster, "worker");
+        let running = ExampleProcess::start(&cluster, "worker");
         let until = 1 + seeded.below(200);
         wait_for(&cluster, "commands", |cluster| commands(cluster) >= until || all_is_processed(cluster)).await;
         running.kill();
         expire_all(&cluster);
     }
-    finished(&cluster, &mut Running::start(&cluster, "worker")).await;
+    finished(&cluster, &mut ExampleProcess::start(&cluster, "worker")).await;
     assert_exactly_once(&cluster).await;
 }
 
-/// What becomes of a request that the killed program had sent.
+/// When the broker processes the killed program's last request.
 #[derive(Debug, Clone, Copy)]
-enum Fate {
-    /// It is carried out, and nobody hears of it.
-    DoneUnheard,
-    /// It lies somewhere until the next run is in the middle of a transaction.
+enum RequestTiming {
+    /// Immediately, but the response is lost.
+    ResponseLost,
+    /// Only once the restarted program is in the middle of a transaction.
     Late,
 }
 
-/// Kills the example while the first of a command inside its first real transaction is on its way.
-async fn kill_in(cluster: &Cluster, command: &str, fate: Fate) {
-    // What comes before the group is joined is no transaction with records.
+/// Kills the example while `command` is in flight in its first non-empty transaction.
+async fn kill_in(cluster: &Cluster, command: &str, timing: RequestTiming) {
+    // Skip the empty fencing transaction that precedes the join.
     let joining = cluster.hold("JOIN_GROUP");
-    let running = Running::start(cluster, "worker");
-    soon("the join", joining.reached()).await;
-    // Waiting for the hold makes it, and lets the join go on.
+    let running = ExampleProcess::start(cluster, "worker");
+    with_timeout("the join", joining.reached()).await;
+    // `join!` polls `held` first, so the hold is in place before the join is released.
     let (held, ()) = tokio::join!(held(cluster, command), async { joining.release() });
     running.kill();
     expire_all(cluster);
     cluster.clear_requests();
-    let mut next = match fate {
-        Fate::DoneUnheard => {
+    let mut next = match timing {
+        RequestTiming::ResponseLost => {
             held.release();
             wait_for(cluster, "the dead program's connections to end", |cluster| {
                 (0..cluster.options().brokers).all(|broker| cluster.connections(broker) == 0)
             })
             .await;
-            Running::start(cluster, "worker")
+            ExampleProcess::start(cluster, "worker")
         }
-        Fate::Late => {
-            let next = Running::start(cluster, "worker");
+        RequestTiming::Late => {
+            let next = ExampleProcess::start(cluster, "worker");
             wait_for(cluster, "the next run's records", |cluster| received(cluster, "TXN_PUBLISH") > 3).await;
             held.release();
             next
@@ -250,11 +253,11 @@ async fn kill_in(cluster: &Cluster, command: &str, fate: Fate) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn killed_while_a_command_is_on_its_way_it_writes_each_result_once() {
+async fn killed_with_a_command_in_flight_it_writes_each_result_once() {
     for command in COMMANDS {
-        for fate in [Fate::DoneUnheard, Fate::Late] {
+        for timing in [RequestTiming::ResponseLost, RequestTiming::Late] {
             let cluster = cluster(3, 200).await;
-            kill_in(&cluster, command, fate).await;
+            kill_in(&cluster, command, timing).await;
             assert_exactly_once(&cluster).await;
             cluster.stop().await;
         }
@@ -262,47 +265,49 @@ async fn killed_while_a_command_is_on_its_way_it_writes_each_result_once() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn what_is_lost_on_the_way_is_written_once_without_any_restart() {
+async fn lost_requests_are_written_once_without_a_restart() {
     let cluster = cluster(3, 400).await;
     for command in COMMANDS {
         cluster.lose_reply(command, 3).unwrap();
     }
-    let mut running = Running::start(&cluster, "worker");
+    let mut running = ExampleProcess::start(&cluster, "worker");
     wait_for(&cluster, "everything to be processed", all_is_processed).await;
     assert!(!running.has_ended());
     running.kill();
     assert_exactly_once(&cluster).await;
 }
 
-/// The group's members.
 fn members(cluster: &Cluster) -> BTreeSet<String> {
     cluster.group("g").map(|group| group.members.into_keys().collect()).unwrap_or_default()
 }
 
-/// Starts one more member of the group, and gives its name there.
-async fn joined(cluster: &Cluster, transactional_id: &str) -> (Running, String) {
+/// Starts another group member, and returns it with its member id.
+async fn joined(cluster: &Cluster, transactional_id: &str) -> (ExampleProcess, String) {
     let others = members(cluster);
-    let running = Running::start(cluster, transactional_id);
+    let running = ExampleProcess::start(cluster, transactional_id);
     wait_for(cluster, "one more member", |cluster| members(cluster).len() > others.len()).await;
     let name = members(cluster).difference(&others).next().cloned().unwrap();
     (running, name)
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn two_that_share_the_partitions_and_are_killed_in_turn_write_each_result_once() {
+async fn two_members_killed_in_turn_write_each_result_once() {
     let cluster = cluster(3, 0).await;
-    let mut seeded = Seeded(2);
+    let mut seeded = SeededRng(2);
     let mut elder = joined(&cluster, "a").await;
     for id in ["b", "a", "b", "a"] {
         cluster.fill("in", 300, 20).unwrap();
         cluster.clear_requests();
         let until = 1 + seeded.below(120);
         wait_for(&cluster, "commands", |cluster| commands(cluster) >= until || all_is_processed(cluster)).await;
-        // It joins while the other one works, and takes some of its partitions away.
+        // The new member takes over some partitions while the other is processing.
         let mut younger = joined(&cluster, id).await;
         cluster.fill("in", 300, 20).unwrap();
         let until = commands(&cluster) + 1 + seeded.below(120);
-        wait_for(&cluster, "commands of two", |cluster| commands(cluster) >= until || all_is_processed(cluster)).await;
+        wait_for(&cluster, "commands from both members", |cluster| {
+            commands(cluster) >= until || all_is_processed(cluster)
+        })
+        .await;
         assert!(!elder.0.has_ended() && !younger.0.has_ended());
         let (dead, name) = std::mem::replace(&mut elder, younger);
         dead.kill();
@@ -316,25 +321,25 @@ async fn two_that_share_the_partitions_and_are_killed_in_turn_write_each_result_
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_generation_that_is_over_is_refused_and_what_it_read_is_read_again() {
+async fn stale_generation_is_rejected_and_its_records_are_redelivered() {
     let cluster = cluster(3, 600).await;
-    let mut running = Running::start(&cluster, "worker");
+    let mut running = ExampleProcess::start(&cluster, "worker");
     for command in ["SEND_OFFSETS_TO_TXN", "TXN_PUBLISH", "END_TXN"] {
         let held = held(&cluster, command).await;
         let committed = cluster.committed("g", "in");
-        // Somebody comes and goes.
+        // Another member joins and leaves.
         let settings =
             [("brokers", cluster.brokers().join(",").into()), ("topic", "in".into()), ("group_id", "g".into())];
         let guest = Consumer::new(Settings::from_values(settings).unwrap(), Environment::current());
-        soon("the guest", guest.start(None)).await.unwrap();
-        soon("the guest's end", guest.close(None)).await;
+        with_timeout("the guest", guest.start(None)).await.unwrap();
+        with_timeout("the guest's end", guest.close(None)).await;
         let mut aborting = cluster.hold("END_TXN");
         held.release();
-        soon("the end of what is refused", aborting.reached()).await;
+        with_timeout("the rejected transaction's abort", aborting.reached()).await;
         if latest(&cluster, "END_TXN").is_some_and(|text| text.contains("result=commit")) {
             let refused = std::mem::replace(&mut aborting, cluster.hold("END_TXN"));
             refused.release();
-            soon("the abort", aborting.reached()).await;
+            with_timeout("the abort", aborting.reached()).await;
         }
         assert!(latest(&cluster, "END_TXN").is_some_and(|text| text.contains("result=abort")));
         assert_eq!(cluster.committed("g", "in"), committed);
@@ -347,11 +352,11 @@ async fn a_generation_that_is_over_is_refused_and_what_it_read_is_read_again() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn with_brokers_killed_under_it_and_itself_killed_it_writes_each_result_once() {
+async fn broker_and_process_crashes_write_each_result_once() {
     let cluster = cluster(3, 0).await;
-    let mut seeded = Seeded(3);
+    let mut seeded = SeededRng(3);
     for _ in 0..6 {
-        let mut running = Running::start(&cluster, "worker");
+        let mut running = ExampleProcess::start(&cluster, "worker");
         cluster.fill("in", 300, 20).unwrap();
         cluster.clear_requests();
         let until = 1 + seeded.below(150);
@@ -360,7 +365,7 @@ async fn with_brokers_killed_under_it_and_itself_killed_it_writes_each_result_on
         cluster.kill_broker(broker).await.unwrap();
         cluster.restart_broker(broker).await.unwrap();
         let committed = cluster.committed("g", "in");
-        // A commit that a broker's death has caught half-way has to be asked for again, while its member is known.
+        // Let the writer retry a commit that the broker's crash interrupted, while its member still exists.
         wait_for(&cluster, "a commit", |cluster| {
             cluster.committed("g", "in") != committed || all_is_processed(cluster)
         })
@@ -371,26 +376,26 @@ async fn with_brokers_killed_under_it_and_itself_killed_it_writes_each_result_on
         running.kill();
         expire_all(&cluster);
     }
-    finished(&cluster, &mut Running::start(&cluster, "worker")).await;
+    finished(&cluster, &mut ExampleProcess::start(&cluster, "worker")).await;
     assert_exactly_once(&cluster).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn who_starts_with_the_same_id_ends_the_one_before() {
+async fn new_process_with_the_same_id_fences_the_old_one() {
     let cluster = cluster(1, 400).await;
     let held = cluster.hold("TXN_PUBLISH");
     let (mut first, name) = joined(&cluster, "worker").await;
-    soon("the first one's record", held.reached()).await;
-    let second = Running::start(&cluster, "worker");
+    with_timeout("the first one's record", held.reached()).await;
+    let second = ExampleProcess::start(&cluster, "worker");
     wait_for(&cluster, "the second one to join", |cluster| received(cluster, "JOIN_GROUP") >= 2).await;
     held.release();
-    soon("the first one's end", async {
+    with_timeout("the first one's end", async {
         while !first.has_ended() {
             tokio::time::sleep(Duration::from_millis(10)).await;
         }
     })
     .await;
-    // Unless it has left.
+    // The member may already have left.
     let _ = cluster.expire_member("g", &name);
     wait_for(&cluster, "everything to be processed", all_is_processed).await;
     second.kill();
@@ -401,8 +406,8 @@ async fn who_starts_with_the_same_id_ends_the_one_before() {
 async fn a_failing_record_ends_the_program_and_is_not_committed() {
     let cluster = cluster(1, 0).await;
     cluster.produce("in", 0, [("the writer rejects spaces", "v"), ("k", "v")]).unwrap();
-    let mut running = Running::start(&cluster, "worker");
-    soon("the program to end", async {
+    let mut running = ExampleProcess::start(&cluster, "worker");
+    with_timeout("the program to end", async {
         while !running.has_ended() {
             tokio::time::sleep(Duration::from_millis(10)).await;
         }

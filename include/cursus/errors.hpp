@@ -1,4 +1,4 @@
-// An exception for each error, and what throws them. Part of cursus_consumer.hpp.
+// Exception classes and error checking. Part of cursus_consumer.hpp.
 
 #pragma once
 
@@ -16,38 +16,39 @@
 
 namespace [[gnu::visibility("default")]] cursus {
 
-/** What went wrong. Each code has a class of its own below: catch `rebalancing_error`, or this one for all. */
+/** The base class of all consumer exceptions. Each error code has a subclass, such as `rebalancing_error`. */
 class error : public std::runtime_error {
 public:
-  /** Takes an error of C's over. */
-  explicit error(cursus_error_t *of) : runtime_error(cursus_error_message(of)), error_(of, cursus_error_free) {}
+  /** Takes ownership of a C error. */
+  explicit error(cursus_error_t *source)
+      : runtime_error(cursus_error_message(source)), error_(source, cursus_error_free) {}
 
   cursus_code_t code() const noexcept { return cursus_error_code(get()); }
-  /** Its stable name: "ERR_REBALANCING". */
+  /** The stable name, such as "ERR_REBALANCING". */
   const char *name() const noexcept { return cursus_error_name(get()); }
   bool is_retryable() const noexcept { return cursus_error_is_retryable(get()); }
   bool is_fatal() const noexcept { return cursus_error_is_fatal(get()); }
 
-  /** The partitions that are no longer this consumer's: drop what you still hold of them. */
+  /** The revoked partitions. Discard any unprocessed records from them. */
   std::vector<topic_partition> stale() const { return partitions(cursus_error_stale); }
-  /** Those that still are, where a commit was refused. */
+  /** For a rejected commit, the partitions that are still assigned. */
   std::vector<topic_partition> owned() const { return partitions(cursus_error_owned); }
 
-  /** For the functions of C: what a broker said, for instance. */
+  /** The C error, for accessors such as `cursus_error_broker_code`. */
   const cursus_error_t *get() const noexcept { return error_.get(); }
 
 private:
-  template <class Ask>
-  std::vector<topic_partition> partitions(Ask ask) const {
+  template <class Accessor>
+  std::vector<topic_partition> partitions(Accessor accessor) const {
     std::size_t count;
-    const cursus_partition_t *all = ask(get(), &count);
-    return detail::named(all, count);
+    const cursus_partition_t *all = accessor(get(), &count);
+    return detail::to_partitions(all, count);
   }
 
   std::shared_ptr<cursus_error_t> error_;
 };
 
-/** The error of one code. */
+/** The exception class for one error code. */
 template <cursus_code_t Code>
 class error_of : public error {
   using error::error;
@@ -76,44 +77,44 @@ using offset_gap_error = error_of<CURSUS_ERR_OFFSET_GAP>;
 using tls_error = error_of<CURSUS_ERR_TLS>;
 using unsupported_error = error_of<CURSUS_ERR_UNSUPPORTED>;
 
-/** Throws an error of C's as that of its code. Does nothing for NULL. */
-inline void check(cursus_error_t *of) {
-  // Without a default: the compiler names a code that is missing here.
-  switch (cursus_error_code(of)) {
+/** Throws a C error as the exception class for its code. Does nothing for NULL. */
+inline void check(cursus_error_t *source) {
+  // There is no default case, so that the compiler warns about a missing code.
+  switch (cursus_error_code(source)) {
     case CURSUS_OK: return;
-    case CURSUS_ERR_INVALID_SETTING: throw invalid_setting_error(of);
-    case CURSUS_ERR_INVALID_ARGUMENT: throw invalid_argument_error(of);
-    case CURSUS_ERR_INVALID_STATE: throw invalid_state_error(of);
-    case CURSUS_ERR_CLOSED: throw closed_error(of);
-    case CURSUS_ERR_REBALANCING: throw rebalancing_error(of);
-    case CURSUS_ERR_TIMED_OUT: throw timed_out_error(of);
-    case CURSUS_ERR_COMMIT_OUTCOME_UNKNOWN: throw commit_outcome_unknown_error(of);
-    case CURSUS_ERR_OFFSET_REGRESSION: throw offset_regression_error(of);
-    case CURSUS_ERR_UNREACHABLE: throw unreachable_error(of);
-    case CURSUS_ERR_UNKNOWN_TOPIC: throw unknown_topic_error(of);
-    case CURSUS_ERR_GROUP_TOPIC_MISMATCH: throw group_topic_mismatch_error(of);
-    case CURSUS_ERR_AUTHENTICATION: throw authentication_error(of);
-    case CURSUS_ERR_AUTHORIZATION: throw authorization_error(of);
-    case CURSUS_ERR_RECORD_TOO_LARGE: throw record_too_large_error(of);
-    case CURSUS_ERR_BROKER: throw broker_response_error(of);
-    case CURSUS_ERR_PROTOCOL: throw protocol_error(of);
-    case CURSUS_ERR_FORKED: throw forked_error(of);
-    case CURSUS_ERR_INTERNAL: throw internal_error(of);
-    case CURSUS_ERR_MAX_POLL_INTERVAL: throw max_poll_interval_error(of);
-    case CURSUS_ERR_OFFSET_GAP: throw offset_gap_error(of);
-    case CURSUS_ERR_TLS: throw tls_error(of);
-    case CURSUS_ERR_UNSUPPORTED: throw unsupported_error(of);
+    case CURSUS_ERR_INVALID_SETTING: throw invalid_setting_error(source);
+    case CURSUS_ERR_INVALID_ARGUMENT: throw invalid_argument_error(source);
+    case CURSUS_ERR_INVALID_STATE: throw invalid_state_error(source);
+    case CURSUS_ERR_CLOSED: throw closed_error(source);
+    case CURSUS_ERR_REBALANCING: throw rebalancing_error(source);
+    case CURSUS_ERR_TIMED_OUT: throw timed_out_error(source);
+    case CURSUS_ERR_COMMIT_OUTCOME_UNKNOWN: throw commit_outcome_unknown_error(source);
+    case CURSUS_ERR_OFFSET_REGRESSION: throw offset_regression_error(source);
+    case CURSUS_ERR_UNREACHABLE: throw unreachable_error(source);
+    case CURSUS_ERR_UNKNOWN_TOPIC: throw unknown_topic_error(source);
+    case CURSUS_ERR_GROUP_TOPIC_MISMATCH: throw group_topic_mismatch_error(source);
+    case CURSUS_ERR_AUTHENTICATION: throw authentication_error(source);
+    case CURSUS_ERR_AUTHORIZATION: throw authorization_error(source);
+    case CURSUS_ERR_RECORD_TOO_LARGE: throw record_too_large_error(source);
+    case CURSUS_ERR_BROKER: throw broker_response_error(source);
+    case CURSUS_ERR_PROTOCOL: throw protocol_error(source);
+    case CURSUS_ERR_FORKED: throw forked_error(source);
+    case CURSUS_ERR_INTERNAL: throw internal_error(source);
+    case CURSUS_ERR_MAX_POLL_INTERVAL: throw max_poll_interval_error(source);
+    case CURSUS_ERR_OFFSET_GAP: throw offset_gap_error(source);
+    case CURSUS_ERR_TLS: throw tls_error(source);
+    case CURSUS_ERR_UNSUPPORTED: throw unsupported_error(source);
   }
-  throw error(of);
+  throw error(source);
 }
 
 namespace detail {
 
 using partition_list = unique<cursus_partitions_t, cursus_partitions_free>;
 
-/** What a call puts into its last argument. */
+/** Calls a C function and takes ownership of its output parameter. */
 template <class Owned, class Call>
-Owned given(Call call) {
+Owned take_output(Call call) {
   typename Owned::pointer object = nullptr;
   check(call(&object));
   return Owned(object);
@@ -121,15 +122,15 @@ Owned given(Call call) {
 
 template <class Call>
 std::vector<topic_partition> partitions_of(Call call) {
-  auto list = given<partition_list>(call);
+  auto list = take_output<partition_list>(call);
   std::size_t count;
   const cursus_partition_t *all = cursus_partitions_items(list.get(), &count);
-  return named(all, count);
+  return to_partitions(all, count);
 }
 
 template <class Call>
 offsets offsets_of(Call call) {
-  auto list = given<partition_list>(call);
+  auto list = take_output<partition_list>(call);
   std::size_t count;
   const cursus_partition_t *all = cursus_partitions_items(list.get(), &count);
   offsets found;
@@ -137,7 +138,7 @@ offsets offsets_of(Call call) {
   return found;
 }
 
-inline std::optional<std::uint64_t> some(std::uint64_t offset) {
+inline std::optional<std::uint64_t> optional_offset(std::uint64_t offset) {
   return offset == CURSUS_NO_OFFSET ? std::nullopt : std::optional(offset);
 }
 
@@ -154,7 +155,7 @@ inline std::exception_ptr &pending_exception() noexcept {
 }
 
 template <class Call>
-void caught(Call call) noexcept {
+void catch_exception(Call call) noexcept {
   // An earlier callback's exception belongs to the outer call, not to calls made by this callback.
   const std::exception_ptr before = std::exchange(pending_exception(), nullptr);
   try {

@@ -1,4 +1,4 @@
-// What the library tells of itself. Part of cursus_consumer.hpp.
+// Logging. Part of cursus_consumer.hpp.
 
 #pragma once
 
@@ -13,15 +13,15 @@
 
 namespace [[gnu::visibility("default")]] cursus {
 
-/** What is called with a line of the log: how grave it is, and what it says. What it throws is lost. */
+/** A log callback. Exceptions that it throws are ignored. */
 using log_function = std::function<void(std::string_view level, std::string_view message)>;
 
 namespace detail {
 
-/** The one that is called; shared, since another thread may be in it while it is replaced. */
+/** Holds the log callback in a shared pointer, because it may be replaced while another thread runs it. */
 class logger {
 public:
-  static logger &the() {
+  static logger &instance() {
     static auto *only = new logger;
     return *only;
   }
@@ -39,7 +39,7 @@ public:
     try {
       if (call && *call) (*call)(level, message);
     } catch (...) {
-      // A line of a log is worth nobody's records.
+      // A failing logger must not interrupt a poll.
     }
   }
 
@@ -50,11 +50,13 @@ private:
 
 }  // namespace detail
 
-/** Has a function called with every line that is logged from now on and as grave as `level`: "error", "warn", "info" or "debug". Null ends it. */
+/** Sets the callback for messages at `level` or above: "error", "warn", "info" or "debug". Null disables logging. */
 inline void log(const std::string &level, log_function call) {
-  const auto tell = [](const char *grave, const char *message, void *) { detail::logger::the()(grave, message); };
-  check(cursus_log(level.c_str(), call ? +tell : nullptr, nullptr));
-  detail::logger::the().set(std::move(call));
+  const auto forward = [](const char *severity, const char *message, void *) {
+    detail::logger::instance()(severity, message);
+  };
+  check(cursus_log(level.c_str(), call ? +forward : nullptr, nullptr));
+  detail::logger::instance().set(std::move(call));
 }
 
 }  // namespace cursus

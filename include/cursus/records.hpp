@@ -14,17 +14,17 @@
 
 namespace [[gnu::visibility("default")]] cursus {
 
-/** A record: a view of its batch's memory, valid for as long as a copy of the batch, or until an iteration's next step. */
+/** A view of a record. It is valid while any copy of its batch exists or, in an iteration, until the next step. */
 class record {
 public:
-  explicit record(const cursus_record_t *of) : record_(of) {}
+  explicit record(const cursus_record_t *source) : record_(source) {}
 
-  /** The topic's name. Valid for ever. */
+  /** The topic name. Valid for the lifetime of the process. */
   const char *topic() const { return record_->topic; }
   std::uint32_t partition() const { return record_->partition; }
   topic_partition place() const { return {topic(), partition()}; }
   std::uint64_t offset() const { return record_->offset; }
-  /** The key's bytes; empty where there is none. */
+  /** The key's bytes. Empty if the record has no key. */
   std::string_view key() const { return bytes(record_->key); }
   /** The value's bytes. */
   std::string_view value() const { return bytes(record_->value); }
@@ -33,14 +33,14 @@ public:
   const cursus_record_t *get() const { return record_; }
 
 private:
-  static std::string_view bytes(const cursus_bytes_t &of) {
-    return {reinterpret_cast<const char *>(of.data), of.length};
+  static std::string_view bytes(const cursus_bytes_t &source) {
+    return {reinterpret_cast<const char *>(source.data), source.length};
   }
 
   const cursus_record_t *record_;
 };
 
-/** What one poll returned: a range of records that never change. A copy copies none of them. */
+/** An immutable range of records. Copies share the record data. */
 class batch {
 public:
   class iterator {
@@ -79,10 +79,10 @@ public:
   using const_iterator = iterator;
   using value_type = record;
 
-  /** No records. */
+  /** Creates an empty batch. */
   batch() = default;
-  /** Takes a batch of C's over. */
-  explicit batch(cursus_batch_t *of) : batch_(of) { records_ = cursus_batch_records(of, &count_); }
+  /** Takes ownership of a C batch. */
+  explicit batch(cursus_batch_t *source) : batch_(source) { records_ = cursus_batch_records(source, &count_); }
   batch(const batch &other) : batch(cursus_batch_copy(other.get())) {}
   batch(batch &&other) noexcept { swap(other); }
   batch &operator=(batch other) noexcept { return swap(other), *this; }
@@ -101,36 +101,36 @@ public:
   /** Decodes the optional fields of record `i`: producer, event and transaction data. */
   record_details details(std::size_t i) const { return detail::read_details(get(), i); }
 
-  /** What committing it commits: partition by partition, the offset after the last record. */
+  /** The offsets that committing this batch would commit: the last offset plus one, per partition. */
   offsets next_offsets() const {
     return detail::offsets_of([&](auto out) { return cursus_batch_next_offsets(get(), out); });
   }
-  /** The records of several batches of one consumer as one. */
+  /** Concatenates batches of the same consumer. */
   static batch join(const std::vector<batch> &batches) {
     std::vector<const cursus_batch_t *> all;
     for (const auto &one : batches) all.push_back(one.get());
-    return made([&](auto out) { return cursus_batch_join(all.data(), all.size(), out); });
+    return from_output([&](auto out) { return cursus_batch_join(all.data(), all.size(), out); });
   }
-  /** The records from `first` up to, and without, `last`, to be committed by themselves. */
+  /** The records in the range [first, last), as a batch that can be committed separately. */
   batch slice(std::size_t first, std::size_t last) const {
-    return made([&](auto out) { return cursus_batch_slice(get(), first, last, out); });
+    return from_output([&](auto out) { return cursus_batch_slice(get(), first, last, out); });
   }
-  /** The records at these places, in this order. */
-  batch select(const std::vector<std::size_t> &places) const {
-    return made([&](auto out) { return cursus_batch_select(get(), places.data(), places.size(), out); });
+  /** The records at the given indices, in that order. */
+  batch select(const std::vector<std::size_t> &indices) const {
+    return from_output([&](auto out) { return cursus_batch_select(get(), indices.data(), indices.size(), out); });
   }
-  /** A copy in memory of its own, for those who keep a few records for long. */
+  /** A copy that does not keep whole fetch responses in memory. Use it to retain a few records. */
   batch detach() const {
-    return made([&](auto out) { return cursus_batch_detach(get(), out); });
+    return from_output([&](auto out) { return cursus_batch_detach(get(), out); });
   }
-  /** Who read these records; null where there are none, and without a group. */
+  /** The group membership under which the batch was read. Null if it is empty or was read without a group. */
   cursus::group_metadata group_metadata() const { return cursus::group_metadata(cursus_batch_group_metadata(get())); }
 
   const cursus_batch_t *get() const {
     if (batch_) return batch_.get();
     // Never freed: the destructor of a global may still use an empty batch.
     static const cursus_batch_t *const none =
-        detail::given<handle>([](auto out) { return cursus_batch_join(nullptr, 0, out); }).release();
+        detail::take_output<handle>([](auto out) { return cursus_batch_join(nullptr, 0, out); }).release();
     return none;
   }
 
@@ -142,8 +142,8 @@ private:
   using handle = unique<cursus_batch_t, cursus_batch_free>;
 
   template <class Call>
-  static batch made(Call call) {
-    return batch(detail::given<handle>(call).release());
+  static batch from_output(Call call) {
+    return batch(detail::take_output<handle>(call).release());
   }
 
   handle batch_;

@@ -1,4 +1,4 @@
-// Timeouts, partitions and offsets, and how objects of C's free themselves. Part of cursus_consumer.hpp.
+// Timeouts, partitions, offsets and smart pointers for C objects. Part of cursus_consumer.hpp.
 
 #pragma once
 
@@ -20,10 +20,10 @@
 
 #include "../cursus_consumer.h"
 
-// What is thrown by one library and caught by another has to be the same class in both, however they are compiled.
+// Default visibility lets exceptions cross shared libraries that are built with -fvisibility=hidden.
 namespace [[gnu::visibility("default")]] cursus {
 
-/** An object of C's that frees itself. */
+/** A `std::unique_ptr` deleter that calls a C function. */
 template <class T, void (*Free)(T *)>
 struct freed {
   void operator()(T *object) const noexcept { Free(object); }
@@ -31,14 +31,14 @@ struct freed {
 template <class T, void (*Free)(T *)>
 using unique = std::unique_ptr<T, freed<T, Free>>;
 
-/** What a consumer is doing, at one moment: ask it with `cursus_stats_records(stats.get())` and its like. */
+/** A snapshot of statistics. Read it with C accessors such as `cursus_stats_records(stats.get())`. */
 using statistics = unique<cursus_stats_t, cursus_stats_free>;
-/** A group and how far it is: ask it with `cursus_group_members(group.get(), &count)` and its like. */
+/** A group description. Read it with C accessors such as `cursus_group_members(group.get(), &count)`. */
 using group = unique<cursus_group_t, cursus_group_free>;
-/** Who read some records: ask it with `cursus_group_metadata_member(metadata.get())` and its like. */
+/** A group membership. Read it with C accessors such as `cursus_group_metadata_member(metadata.get())`. */
 using group_metadata = unique<cursus_group_metadata_t, cursus_group_metadata_free>;
 
-/** How long a call may take: any duration, or `forever`. */
+/** The time limit of a call: any `std::chrono` duration, or `forever`. */
 class timeout {
 public:
   template <class Rep, class Period>
@@ -52,7 +52,7 @@ private:
 
   template <class Duration>
   static std::int64_t count(Duration time) {
-    // One that is negative, or no number, is for the library to refuse. -1 would be for ever.
+    // Map negative values and NaN to -2, which the library rejects. -1 would mean no limit.
     if (!(time.count() >= 0)) return -2;
     if (time >= std::chrono::hours(24 * 365 * 50)) return CURSUS_WAIT_FOREVER;
     return std::chrono::ceil<std::chrono::milliseconds>(time).count();
@@ -61,7 +61,7 @@ private:
   std::int64_t milliseconds_;
 };
 
-/** Waits for as long as it takes. */
+/** The timeout that blocks indefinitely. */
 inline constexpr timeout forever = timeout::never();
 
 /** A partition of a topic. */
@@ -78,12 +78,12 @@ struct topic_partition {
   }
 };
 
-/** Offsets by partition, and what else there is by partition. */
+/** An offset or a lag per partition. */
 using offsets = std::map<topic_partition, std::uint64_t>;
 
-/** A partition as a call names it: in full, or by its number while there is one topic; with an offset where one belongs to it. */
+/** A partition argument with an optional offset. The topic can be omitted if the consumer has only one. */
 class partition {
-  // What `value` points to, for as long as a copy of this.
+  // Owns the string that `value.topic` points to.
   std::shared_ptr<const std::string> topic_;
 
 public:
@@ -92,13 +92,13 @@ public:
   partition(std::uint32_t number, std::uint64_t offset = CURSUS_NO_OFFSET) : value{nullptr, number, offset} {}
   partition(std::string_view topic, std::uint32_t number, std::uint64_t offset = CURSUS_NO_OFFSET)
       : partition(topic_partition{std::string(topic), number}, offset) {}
-  partition(const topic_partition &of, std::uint64_t offset = CURSUS_NO_OFFSET)
-      : topic_(std::make_shared<const std::string>(of.topic)), value{topic_->c_str(), of.partition, offset} {}
+  partition(const topic_partition &source, std::uint64_t offset = CURSUS_NO_OFFSET)
+      : topic_(std::make_shared<const std::string>(source.topic)), value{topic_->c_str(), source.partition, offset} {}
   template <class Of>
   partition(const std::pair<Of, std::uint64_t> &entry) : partition(entry.first, entry.second) {}
 };
 
-/** Partitions as a call names them: `{0, 1}`, `{{0, 100}, {1, 250}}`, a vector of them, what another call has returned. */
+/** A list of partition arguments: `{0, 1}`, `{{0, 100}, {1, 250}}`, or a range such as the result of another call. */
 class partitions {
 public:
   partitions(std::initializer_list<partition> all) { add(all); }
@@ -107,7 +107,7 @@ public:
     add(all);
   }
 
-  /** Never null: that would ask for all that are assigned. */
+  /** Never returns null, which the C API interprets as all assigned partitions. */
   const cursus_partition_t *data() const {
     static const cursus_partition_t none{};
     return all_.empty() ? &none : all_.data();
@@ -117,10 +117,10 @@ public:
 private:
   template <class Range>
   void add(const Range &all) {
-    for (const auto &one : all) all_.push_back(named_.emplace_back(one).value);
+    for (const auto &one : all) all_.push_back(owners_.emplace_back(one).value);
   }
 
-  std::vector<partition> named_;
+  std::vector<partition> owners_;
   std::vector<cursus_partition_t> all_;
 };
 
@@ -140,10 +140,10 @@ auto optional_field(bool (*read)(const cursus_batch_t *, std::size_t, T *), cons
   }
 }
 
-inline std::vector<topic_partition> named(const cursus_partition_t *all, std::size_t count) {
-  std::vector<topic_partition> named;
-  for (std::size_t i = 0; i < count; i++) named.push_back({all[i].topic, all[i].partition});
-  return named;
+inline std::vector<topic_partition> to_partitions(const cursus_partition_t *all, std::size_t count) {
+  std::vector<topic_partition> result;
+  for (std::size_t i = 0; i < count; i++) result.push_back({all[i].topic, all[i].partition});
+  return result;
 }
 
 }  // namespace detail

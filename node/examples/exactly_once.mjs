@@ -1,9 +1,9 @@
-// Consume, process, produce, each record once: the twin of examples/exactly_once.py and .rs, for Node.
+// An exactly-once consume-process-produce loop: the Node version of examples/exactly_once.py.
 //
 //     node examples/exactly_once.mjs BROKERS INPUT OUTPUT GROUP TRANSACTIONAL_ID
 //
-// A `read_committed` reader of the output sees the result of each record once, whenever this program is killed. Start it again, with the
-// same arguments. docs/transactions.md says why it is made like this.
+// A `read_committed` consumer of the output sees each result once, even if this program is killed and restarted with
+// the same arguments. docs/transactions.md explains the design.
 
 import { Consumer, BrokerResponseError, MaxPollIntervalError, RebalancingError } from 'cursus-consumer'
 import { TransactionalWriter } from 'cursus-consumer/testing'
@@ -11,10 +11,10 @@ import { TransactionalWriter } from 'cursus-consumer/testing'
 const [addresses, topic, output, groupId, transactionalId] = process.argv.slice(2)
 const brokers = addresses.split(',')
 
-/** Makes something of a record. The writer takes text, and keys that are one word. */
+/** Computes a record's result. The writer requires text values, and keys without whitespace. */
 const work = (record) => `${record.partition}/${record.offset} ${record.value.toString().toUpperCase()}`
 
-// First fence, then join. A killed run may have left a commit on its way, and beginning a transaction takes its right away.
+// Fence before joining. A killed run may have a commit in flight, and beginning a transaction fences it.
 const writer = new TransactionalWriter({ brokers, transactionalId })
 await writer.begin()
 await writer.abort()
@@ -24,8 +24,8 @@ const consumer = new Consumer({
   topic,
   groupId,
   commitMode: 'manual',
-  maxPollRecords: 50, // A transaction is a batch.
-  heartbeatIntervalMs: 500, // How soon a rebalance is noticed; until then transactions are refused.
+  maxPollRecords: 50, // Each batch becomes one transaction.
+  heartbeatIntervalMs: 500, // Detect rebalances quickly, because transactions fail until then.
 })
 for (;;) {
   let batch
@@ -44,8 +44,8 @@ for (;;) {
     })
     console.log(`${batch.length} records of generation ${member.generation}`)
   } catch (error) {
-    // The group is at a later generation: what was read under this one isn't this member's any more, and comes again from what is
-    // committed. Anything else ends the program, an unknown outcome included: to start again is what it can do best.
+    // If the group has a newer generation, the batch is redelivered from the committed offsets. Any other error ends
+    // the program, including an unknown commit outcome. Restart it to recover.
     const current = /\bGEN_MISMATCH .*?\bcurrent=(\d+)/.exec(error.message)
     if (!(error instanceof BrokerResponseError) || !(Number(current?.[1]) > member.generation)) throw error
   }

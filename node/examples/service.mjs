@@ -1,8 +1,8 @@
-// A service that finishes what it is at when SIGTERM comes, and repeats nothing.
+// Graceful shutdown: on SIGTERM the service finishes the current record and commits it, so nothing is reprocessed.
 //
 //     node examples/service.mjs BROKERS TOPIC GROUP
 //
-// Each record is acknowledged once it is processed; what is acknowledged without a gap is committed soon, and at the end.
+// Each record is acknowledged after processing. Acknowledged records are committed periodically and on close.
 
 import { setTimeout as sleep } from 'node:timers/promises'
 
@@ -34,7 +34,7 @@ try {
     }
   }
 } finally {
-  // Commits the acknowledged records, also if a record has failed.
+  // Commits the acknowledged records, even if a record has failed.
   await consumer.close()
 }
 console.log('stopped')

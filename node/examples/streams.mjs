@@ -1,8 +1,8 @@
-// Records through a pipeline of streams, as far as it takes them, and what a consumer tells on the way.
+// Feeds records through a stream pipeline with backpressure, and logs the consumer's events.
 //
 //     node examples/streams.mjs BROKERS TOPIC GROUP [COUNT]
 //
-// Streams ask for more than they have passed on. So what is processed is said at the end of the pipeline, and not by asking.
+// Streams read ahead, so auto-commit would commit unprocessed records. The last stage acknowledges them instead.
 
 import { Readable } from 'node:stream'
 import { pipeline } from 'node:stream/promises'
@@ -11,9 +11,9 @@ import { Consumer, RebalancingError } from 'cursus-consumer'
 
 const [brokers, topic, groupId, count = 'Infinity'] = process.argv.slice(2)
 const consumer = new Consumer({ brokers, topic, groupId, commitMode: 'ack' })
-consumer.on('state', (state) => console.error(`it is ${state}`))
-consumer.on('assigned', (partitions) => console.error(`it reads ${partitions.join(', ') || 'nothing'}`))
-consumer.on('revoked', (partitions) => console.error(`it no longer reads ${partitions.join(', ')}`))
+consumer.on('state', (state) => console.error(`state: ${state}`))
+consumer.on('assigned', (partitions) => console.error(`assigned: ${partitions.join(', ') || 'nothing'}`))
+consumer.on('revoked', (partitions) => console.error(`revoked: ${partitions.join(', ')}`))
 
 function acknowledge(record) {
   try {
@@ -38,6 +38,6 @@ try {
     },
   )
 } finally {
-  // Commits the acknowledged records, also if a stage has failed.
+  // Commits the acknowledged records, even if a stage has failed.
   await consumer.close()
 }

@@ -1,16 +1,16 @@
-// The simplest worker: one record after the other, until Ctrl-C.
+// A minimal worker that processes one record at a time until Ctrl-C.
 //
 //     node examples/worker.mjs BROKERS TOPIC GROUP
 //
-// Asking for the next record says that the one before is processed, and that is committed every few seconds and at the end. Start it
-// twice, and the two share the partitions.
+// Requesting the next record marks the previous one as processed. Offsets are committed every few seconds and on close.
+// Start two instances to see them share the partitions.
 
 import { Consumer } from 'cursus-consumer'
 
 const [brokers, topic, groupId] = process.argv.slice(2)
 const consumer = new Consumer({ brokers, topic, groupId, commitMode: 'auto' })
 
-// The loop ends once it is closed. The record that it is at then comes again, at whoever reads next.
+// Closing ends the loop. A record that is still being processed is redelivered to the next consumer.
 process.once('SIGINT', () => void consumer.close())
 
 try {
@@ -18,6 +18,6 @@ try {
     console.log(`${record.topicPartition}@${record.offset}: ${record.value}`)
   }
 } finally {
-  // Commits the processed records and leaves the group, also if a record has failed.
+  // Commits the processed records and leaves the group, even if a record has failed.
   await consumer.close()
 }

@@ -1,15 +1,15 @@
 /**
- * The embedded cluster's commands. Generated from the core's tables by `make generate`: change those instead.
+ * The embedded cluster's commands. Generated from the core's tables by `make generate`. Do not edit.
  *
  * @module
  */
 
 import { withJson } from './json.js'
 
-/** The commands that the cluster's control port has too. */
+/** Methods for the cluster's control commands. */
 export abstract class ClusterCommands {
   /** @internal */
-  abstract _call(command: string, given: Record<string, unknown>): Promise<unknown>
+  abstract _call(command: string, args: Record<string, unknown>): Promise<unknown>
 
   /** Whether a broker exists and is running, paused or not. */
   async isRunning(broker: number): Promise<boolean> {
@@ -257,7 +257,7 @@ export abstract class ClusterCommands {
   }
 }
 
-function offsets(answer: unknown): Map<number, bigint> {
-  const entries = Object.entries(answer as Record<string, number>)
+function offsets(result: unknown): Map<number, bigint> {
+  const entries = Object.entries(result as Record<string, number>)
   return withJson(new Map(entries.map(([partition, offset]) => [Number(partition), BigInt(offset)])))
 }

@@ -7,12 +7,12 @@
 import { EventEmitter } from 'node:events'
 import { inspect } from 'node:util'
 
-import { answer, type Described, errorOf, native } from './engine.js'
+import { awaitNative, type ErrorDescription, toError, native } from './engine.js'
 import { type CursusError, InvalidArgumentError } from './errors.js'
-import { breathe, deadlineAfter, Life, outOfBreath, within } from './eventloop.js'
+import { yieldToEventLoop, deadlineAfter, KeepAlive, shouldYield, withTimeout } from './eventloop.js'
 import type { GroupDescription, GroupMetadata } from './group.js'
 import { installDefaultLogger } from './logs.js'
-import { Batches, Records } from './loops.js'
+import { BatchIterator, RecordIterator } from './iterators.js'
 import { checkWait, warnOfExtraArguments, warnOfUnknownFields } from './options.js'
 import {
   byPartition,
@@ -22,271 +22,266 @@ import {
   type Offsets,
   type Partition,
   type PartitionStart,
-  type Place,
+  type PartitionArg,
   partitions,
-  place,
-  places,
+  partitionArg,
+  partitionArgs,
   type TopicPartition,
   typeName,
 } from './partition.js'
+import { PollDriver } from './poll.js'
 import { Batch, Record } from './records.js'
 import type { ConsumerSettings } from './settings.js'
+import type { State } from './state.js'
 import type { PartitionStatistics, Statistics } from './statistics.js'
-import { Taking } from './taking.js'
 
-/**
- * Where a consumer is in its life: `new -> running <-> rebalancing -> closing -> closed`.
- *
- * - `new`: made, and not started: nothing was sent yet.
- * - `running`: it has an assignment, an empty one included.
- * - `rebalancing`: it joins, or its assignment is being replaced.
- * - `closing`: close was called: commits are flushed and the group is left.
- * - `closed`: nothing of it runs any more.
- */
-export type State = 'new' | 'running' | 'rebalancing' | 'closing' | 'closed'
-
-/** For how long a call may wait. */
+/** The time limit of a call. */
 export interface TimeoutOptions {
-  /** In milliseconds; 0 doesn't wait. Without it the call waits for ever. */
+  /** In milliseconds. 0 returns immediately. By default the call waits indefinitely. */
   readonly timeoutMs?: number | undefined
 }
 
-/** For how long a call may wait, and what else ends it. */
+/** The time limit and the abort signal of a call. */
 export interface WaitOptions extends TimeoutOptions {
-  /** Ends the call with the signal's reason. */
+  /** Aborts the call, which then rejects with the signal's reason. */
   readonly signal?: AbortSignal | undefined
 }
 
-/** What a poll is given. */
+/** The options of {@link Consumer.poll}. */
 export interface PollOptions extends WaitOptions {
-  /** How many records at most, 1 or more; never more than the setting `maxPollRecords`. */
+  /** The maximum number of records, at least 1. The setting `maxPollRecords` also applies. */
   readonly maxRecords?: number | undefined
 }
 
-/** What a consumer tells of. */
+/** The events that a consumer emits. */
 export interface ConsumerEvents {
-  /** Partitions were assigned, perhaps none. Awaited: see {@link Consumer}. */
+  /** A new assignment, which may be empty. Listeners are awaited: see {@link Consumer}. */
   assigned: [partitions: TopicPartition[]]
-  /** Partitions were taken away. Awaited: see {@link Consumer}. */
+  /** Partitions were revoked. Listeners are awaited: see {@link Consumer}. */
   revoked: [partitions: TopicPartition[]]
-  /** The state is another one. One that passes quickly may be left out. */
+  /** The lifecycle state changed. A short-lived state may be skipped. */
   state: [state: State]
 }
 
-/** A listener. What one for `assigned` or `revoked` returns is awaited. */
-export type ConsumerListener<E extends keyof ConsumerEvents> = (...told: ConsumerEvents[E]) => unknown
+/** An event listener. For `assigned` and `revoked`, its return value is awaited. */
+export type ConsumerListener<E extends keyof ConsumerEvents> = (...args: ConsumerEvents[E]) => unknown
 
-/** A commit that was handed over. It is carried out whether anybody asks or not. */
+/** A commit in progress. It continues even if this object is discarded. */
 export interface PendingCommit {
-  /** Whether its outcome is known. */
+  /** True once the commit has succeeded or failed. */
   readonly done: boolean
   /**
-   * Wait for what comes of it: fails as {@link Consumer.commit} does. With a time-out that ends first it rejects with a
-   * `TimedOutError`; the commit goes on, and may be asked again.
+   * Wait for the commit to complete. Rejects like {@link Consumer.commit}, or with `TimedOutError` on timeout, in which
+   * case the commit continues and you can call `result` again.
    */
   result(options?: WaitOptions): Promise<void>
 }
 
 /**
- * A consumer of a topic's partitions: a member of the group that shares them, or one without a group.
+ * A consumer, either a member of a consumer group or with manually assigned partitions.
  *
- * `brokers` must be given; {@link ConsumerSettings} lists all settings. With a `groupId` the group hands out the
- * partitions, and `topic` may wait for {@link Consumer.subscribe}; without one {@link Consumer.assign} chooses them.
+ * {@link ConsumerSettings} lists the settings. Only `brokers` is required. With a `groupId`, the group assigns the
+ * partitions of `topic`, or of the topics passed to {@link Consumer.subscribe}. Without one, call {@link
+ * Consumer.assign}.
  *
- * Nothing is sent before the first of `start`, `poll`, `assign`, a loop or a question to the brokers. From then on the consumer keeps the
- * process alive, as an open socket does, until it is closed, or forgotten by everybody; {@link Consumer.unref} lets the process end.
+ * The consumer connects on the first `start`, `poll`, `assign`, iteration or broker query. It then keeps the process
+ * alive, like an open socket, until it is closed or garbage collected. {@link Consumer.unref} disables that.
  *
- * Listeners for `assigned` and `revoked` are called by `poll` or by a loop's step, one after the other, before any record of the new
- * assignment is returned. What they return is awaited, and what they throw comes out of the poll. So `assigned` is the place to seek and to
- * pause. Any other call may be made from inside, `close` included; only poll and loops reject with `InvalidStateError`. What was read from
- * partitions that are `revoked` can still be committed where {@link Consumer.subscribe} has dropped their topic, and in a subscription group.
- * Otherwise it is too late: another member may read them already. A listener that is added later is called for what happens from then on.
+ * Listeners for `assigned` and `revoked` run inside `poll` or iteration, one at a time, before any record of the new
+ * assignment is returned. Their results are awaited, and their errors reject the poll. Use `assigned` to seek or pause.
+ * A listener may call any method, including `close`, except that polling and iterating reject with `InvalidStateError`.
+ * A `revoked` listener can still commit the partitions if {@link Consumer.subscribe} removed their topic, or in a
+ * subscription group. Otherwise another member may already own them, and a commit fails. A listener receives only
+ * events that occur after it was added.
  *
- * A consumer that was closed by an error fails with it from then on, and one that was closed with `ClosedError`.
+ * After `close`, methods fail with `ClosedError`; after a fatal error they fail with that error.
  */
 export class Consumer extends EventEmitter<ConsumerEvents> implements AsyncIterable<Record>, AsyncDisposable {
   readonly #native: native.Consumer
-  /** From the first call to the end, and until whoever has called has an answer. */
-  readonly #life = new Life()
-  readonly #taking = new Taking(this, this.#life, () => {
+  /** Keeps the process alive from the first call until close, and while any call is pending. */
+  readonly #keepAlive = new KeepAlive()
+  readonly #driver: PollDriver = new PollDriver(this, this.#keepAlive, () => {
     this.#begin()
   })
-  /** Done once everybody has been told that it is closed. */
+  /** Resolves after the `closed` state has been emitted. */
   #watched: Promise<void> | undefined
 
-  /** @throws {InvalidSettingError} for a setting that is wrong; the message lists the right ones. */
+  /** @throws {InvalidSettingError} for an unknown or invalid setting. The message lists the valid choices. */
   constructor(settings: ConsumerSettings) {
     super()
     if (typeof settings !== 'object' || settings === null) {
-      throw new TypeError(`settings are an object, not ${typeName(settings)}`)
+      throw new TypeError(`settings must be an object, not ${typeName(settings)}`)
     }
     installDefaultLogger()
-    this.#native = new native.Consumer(readable(settings))
+    this.#native = new native.Consumer(withInherited(settings))
   }
 
-  /** Have a listener called for each of these events, as the class says. */
+  /** Add a listener for one of the {@link ConsumerEvents}. */
   override on<E extends keyof ConsumerEvents>(event: E, listener: ConsumerListener<E>): this {
     this.#listen(event)
     return super.on(event, listener as never)
   }
 
-  /** The same for the next one alone. */
+  /** Add a listener that is called only once. */
   override once<E extends keyof ConsumerEvents>(event: E, listener: ConsumerListener<E>): this {
     return super.once(event, listener as never)
   }
 
-  /** As {@link Consumer.on}. */
+  /** An alias of {@link Consumer.on}. */
   override addListener<E extends keyof ConsumerEvents>(event: E, listener: ConsumerListener<E>): this {
     return this.on(event, listener)
   }
 
-  /** As {@link Consumer.on}, before all others. */
+  /** Like {@link Consumer.on}, but the listener runs first. */
   override prependListener<E extends keyof ConsumerEvents>(event: E, listener: ConsumerListener<E>): this {
     this.#listen(event)
     return super.prependListener(event, listener as never)
   }
 
-  /** As {@link Consumer.once}, before all others. */
+  /** Like {@link Consumer.once}, but the listener runs first. */
   override prependOnceListener<E extends keyof ConsumerEvents>(event: E, listener: ConsumerListener<E>): this {
     return super.prependOnceListener(event, listener as never)
   }
 
-  /** Rebalances are told from the first one on who listens for them. */
+  /** Enables the engine's rebalance events when a listener needs them. */
   #listen(event: keyof ConsumerEvents): void {
-    if ((event === 'assigned' || event === 'revoked') && !this.#isOver()) this.#native.listen()
+    if ((event === 'assigned' || event === 'revoked') && !this.#isEnded()) this.#native.listen()
   }
 
-  /** Where the consumer is in its life. Readable at any time. */
+  /** The lifecycle state. Also available after close. */
   get state(): State {
     return this.#native.state as State
   }
 
-  #isOver(): boolean {
+  #isEnded(): boolean {
     return this.state === 'closing' || this.state === 'closed'
   }
 
-  /** The error that closed the consumer, if one did. Readable at any time. */
+  /** The fatal error that closed the consumer, if any. */
   get fatalError(): CursusError | undefined {
-    const described = this.#native.fatalError as Described | undefined
-    return described && errorOf(described)
+    const description = this.#native.fatalError as ErrorDescription | undefined
+    return description && toError(description)
   }
 
-  /** From now on it lives: it is told of its states, and the process stays for it. */
+  /** On first use, starts emitting `state` events and keeping the process alive. */
   #begin(): void {
-    if (this.#watched !== undefined || this.#isOver()) return
-    this.#life.hold()
-    this.#watched = watch(this.#taking.weak, this.#life)
+    if (this.#watched !== undefined || this.#isEnded()) return
+    this.#keepAlive.acquire()
+    this.#watched = watch(new WeakRef(this), this.#keepAlive)
   }
 
-  /** The promise of its state behind this one, which is `closed` where this is gone. @internal */
+  /** Returns the promise id for the next state after `known`. @internal */
   _watch(known: State): number {
     return this.#native.watch(known)
   }
 
-  async #ask(options: WaitOptions, question: (timeoutMs?: number) => number): Promise<unknown> {
+  async #request(options: WaitOptions, start: (timeoutMs?: number) => number): Promise<unknown> {
     checkWait(options, 'signal')
     const { timeoutMs, signal } = options
     signal?.throwIfAborted()
-    const promise = question(timeoutMs)
+    const promise = start(timeoutMs)
     this.#begin()
-    return this.#life.answer(promise, signal)
+    return this.#keepAlive.wait(promise, signal)
   }
 
   /**
-   * Join the group and wait for the first assignment, an empty one included.
+   * Join the group and wait for the first assignment, which may be empty.
    *
-   * Rejects with `UnreachableError` where no broker, or no coordinator, could be reached in the time. The consumer goes on trying, and so
-   * may you.
+   * Rejects with `UnreachableError` if no broker or coordinator is reached before the timeout. The consumer keeps
+   * retrying in the background, and you can call `start` again.
    */
   async start(options: WaitOptions = {}): Promise<void> {
-    await this.#ask(options, (timeoutMs) => this.#native.start(timeoutMs))
+    await this.#request(options, (timeoutMs) => this.#native.start(timeoutMs))
   }
 
   /**
-   * Wait for records and take them, from any of the assigned partitions.
+   * Wait for records from the assigned partitions and return them as a batch.
    *
-   * The batch is empty where the time is over first; what is more than `maxRecords` is the next poll's. With `enableAutoCommit` this says
-   * that what the poll before returned is processed, also where an error came in between: then `seek` back first, or loop, which knows.
+   * The batch has at most `maxRecords` records and is empty on timeout. With `enableAutoCommit`, this call marks the
+   * previous batch as processed, even if your code failed on it. In that case `seek` back first, or use `for await`,
+   * which redelivers after an error.
    *
-   * Rejects with `RebalancingError` once after each rebalance, and with `MaxPollIntervalError` once after `maxPollIntervalMs` without a
-   * poll; poll again to go on. Brokers out of reach reject nothing: the batch is empty, and {@link Consumer.stats} says what is wrong and
-   * for how long. With `enableAutoCommit` a poll beside another one rejects with `InvalidStateError`, as does a poll without a group before
-   * anything was assigned.
+   * Rejects with `RebalancingError` once after each rebalance, and with `MaxPollIntervalError` once if polls were more
+   * than `maxPollIntervalMs` apart. Poll again to continue. Unreachable brokers are not an error: the batch is empty,
+   * and {@link Consumer.stats} reports the cause and duration. Rejects with `InvalidStateError` for concurrent polls
+   * with `enableAutoCommit`, and if there is neither a group nor a manual assignment.
    *
-   * A listener that is still running at the timeout continues in the background. Later polls return no record until it has finished, and
-   * the next one rejects with its error if it fails.
+   * A listener that is still running at the timeout continues in the background. Later polls return no record until it
+   * has finished, and the next one rejects with its error if it fails.
    *
-   * A signal that ends it loses no record: they come with the next poll. To leave it behind in a `Promise.race` does, since it goes on.
+   * Aborting with `signal` loses no records. Abandoning the promise in `Promise.race` does, because the poll keeps
+   * running.
    */
   async poll(options: PollOptions = {}): Promise<Batch> {
     checkWait(options, 'signal', 'maxRecords')
     const { timeoutMs, maxRecords, signal } = options
     if (maxRecords !== undefined) checkCount(maxRecords)
     signal?.throwIfAborted()
-    const steps = this.#native.poll(timeoutMs, maxRecords)
+    const poller = this.#native.poll(timeoutMs, maxRecords)
     const deadline = deadlineAfter(timeoutMs)
-    if (outOfBreath()) await breathe()
-    const found = await this.#taking.next(steps, () => this.#taking.batch(steps), signal, deadline)
-    return found.value ?? new Batch([], this.#taking.weak)
+    if (shouldYield()) await yieldToEventLoop()
+    const found = await this.#driver.next(poller, () => this.#driver.batch(poller), signal, deadline)
+    return found.value ?? new Batch([], this.#driver.weak)
   }
 
   /**
-   * Commit a batch, an array of records, everything up to a record, offsets by partition, or all that poll has returned.
+   * Commit a batch, an array of records, a record and its predecessors, offsets, or all polled records.
    *
-   * It is handed over at once, and done when the group's coordinator has taken it. Offsets are the next ones to read; a partition's bare
-   * number is enough while there is one topic. All partitions of one call are committed, or none.
+   * The commit starts immediately and resolves when the coordinator acknowledges it. Offsets are the next ones to read.
+   * With a single topic, a partition can be given by its number. Either all partitions of a call are committed or none.
    *
-   * Rejects with `RebalancingError` where a partition's assignment has ended since it was read, and then nothing was sent;
-   * `OffsetRegressionError` for a step back; `InvalidArgumentError` for records of another consumer or an offset that wasn't read;
-   * `TimedOutError` where it couldn't be sent in time and was withdrawn; `CommitOutcomeUnknownError` where it was sent and not answered in
-   * time.
+   * Rejects with `RebalancingError`, without sending anything, if a partition was revoked after it was read;
+   * `OffsetRegressionError` for an offset below the committed one; `InvalidArgumentError` for records of another
+   * consumer or an offset that was not read; `TimedOutError` if the commit timed out before it was sent;
+   * `CommitOutcomeUnknownError` if it timed out after it was sent.
    */
   async commit(what?: Record | Iterable<Record> | Offsets, options: TimeoutOptions = {}): Promise<void> {
-    await this.#life.answer(this.#commit(what, options))
+    await this.#keepAlive.wait(this.#commit(what, options))
   }
 
   #commit(what: Record | Iterable<Record> | Offsets | undefined, options: TimeoutOptions): number {
     checkWait(options)
-    const promise = this.#handOver(what, options.timeoutMs)
+    const promise = this.#startCommit(what, options.timeoutMs)
     this.#begin()
     return promise
   }
 
-  #handOver(what: Record | Iterable<Record> | Offsets | undefined, timeoutMs: number | undefined): number {
+  #startCommit(what: Record | Iterable<Record> | Offsets | undefined, timeoutMs: number | undefined): number {
     if (what === undefined) return this.#native.commitAll(timeoutMs)
-    if (what instanceof Record) return this.#native.commitRecords([what._named()], timeoutMs)
-    const given = offsets(what)
-    if (given !== undefined) return this.#native.commitOffsets(given, timeoutMs)
+    if (what instanceof Record) return this.#native.commitRecords([what._ref()], timeoutMs)
+    const input = offsets(what)
+    if (input !== undefined) return this.#native.commitOffsets(input, timeoutMs)
     const batch = asBatch(what)
     if (batch !== undefined) return this.#native.commitRecords(batch._last(), timeoutMs)
-    const hint = what === null ? '. To commit all that poll has returned, give nothing' : ''
+    const hint = what === null ? '. To commit all polled records, omit the argument' : ''
     throw new TypeError(
-      `a commit is of a Batch, a Record or offsets by partition, or of an array of records, not ${typeName(what)}${hint}`,
+      `expected a Batch, a Record, an array of records or offsets by partition, not ${typeName(what)}${hint}`,
     )
   }
 
   /**
-   * Hand a commit over and go on: what `commit` does, for those who don't await it.
+   * Start a commit without awaiting it. Takes the same arguments as `commit`.
    *
-   * What can be known at once is thrown at once: a rebalance, records of another consumer, an offset that wasn't read. What fails later
-   * is told to who asks for the result, and is no unhandled rejection. `close` waits for it.
+   * Errors that are detected locally are thrown immediately: a revoked partition, records of another consumer, or an
+   * offset that was not read. A later failure is reported only by `result`, never as an unhandled rejection. `close`
+   * waits for the commit.
    */
   commitAsync(what?: Record | Iterable<Record> | Offsets, options: TimeoutOptions = {}): PendingCommit {
-    return pending(this.#life.answer(this.#commit(what, options)) as Promise<void>)
+    return pending(this.#keepAlive.wait(this.#commit(what, options)) as Promise<void>)
   }
 
   /**
-   * Mark a record, a batch or an array of records as processed, in any order. Never waits.
+   * Mark a record, a batch or an array of records as processed, in any order. Does not wait.
    *
-   * What is acknowledged without a gap is committed every `autoCommitIntervalMs` and at close, so that several workers can share a batch. It
-   * is for consumers with `commitMode: 'ack'`.
+   * Each partition is committed up to its first unacknowledged record, every `autoCommitIntervalMs` and on close, so
+   * several workers can share a batch. Use it with `commitMode: 'ack'`.
    *
-   * @throws {RebalancingError} where the partition's assignment has ended since the record was read.
+   * @throws {RebalancingError} if the partition was revoked after the record was read.
    * @throws {InvalidStateError} in the commit modes `auto` and `manual`, and without a group.
    * @throws {InvalidArgumentError} for a record of another consumer.
    */
   ack(records: Record | Iterable<Record>): void {
-    if (records instanceof Record) this.#native.ack(records._crossing.index, records._i)
+    if (records instanceof Record) this.#native.ack(records._chunk.index, records._i)
     else this.#native.ackBatch(spansOf(records))
   }
 
@@ -297,81 +292,81 @@ export class Consumer extends EventEmitter<ConsumerEvents> implements AsyncItera
    * commit mode. It has no effect on a revoked partition, and cannot undo a commit.
    */
   nack(records: Record | Iterable<Record>): void {
-    if (records instanceof Record) this.#native.nack(records._crossing.index, records._i)
+    if (records instanceof Record) this.#native.nack(records._chunk.index, records._i)
     else this.#native.nackBatch(spansOf(records))
   }
 
   /**
-   * Move a partition: the next record that poll returns of it is the first one at or behind this offset.
+   * Set a partition's position. The next record delivered is the first with this offset or a higher one.
    *
-   * What was fetched and not yet returned is dropped. Below the committed offset nothing is committed by itself until that is passed. A
-   * rebalance forgets it.
+   * Prefetched records are discarded. After a seek below the committed offset, automatic commits resume once the
+   * position passes it. A rebalance resets the position.
    *
-   * @throws {InvalidStateError} where the partition isn't assigned.
-   * @throws {RebalancingError} where a rebalance has just taken it.
+   * @throws {InvalidStateError} if the partition is not assigned.
+   * @throws {RebalancingError} if it was just revoked.
    */
   seek(partition: Partition, offset: Offset): void {
-    this.#native.seek(place(partition), checkedOffset(offset))
+    this.#native.seek(partitionArg(partition), checkedOffset(offset))
   }
 
   /**
-   * Move these partitions, or all assigned ones, to their earliest retained record.
+   * Seek the given partitions, or all assigned ones, to their earliest retained record.
    *
-   * Waits for the assignment if there is none yet, and asks the leaders for the offsets.
+   * Waits for the first assignment if necessary, then fetches the offsets from the leaders.
    */
   async seekToBeginning(partitions?: Partition | Iterable<Partition>, options: WaitOptions = {}): Promise<void> {
-    const named = partitions === undefined ? undefined : places(partitions)
-    await this.#ask(options, (timeoutMs) => this.#native.seekToBeginning(named, timeoutMs))
+    const target = partitions === undefined ? undefined : partitionArgs(partitions)
+    await this.#request(options, (timeoutMs) => this.#native.seekToBeginning(target, timeoutMs))
   }
 
   /**
-   * Move these partitions, or all assigned ones, to their end, so that only new records are delivered.
+   * Seek the given partitions, or all assigned ones, to their end, so that only new records are delivered.
    *
-   * Waits for the assignment if there is none yet, and asks the leaders for the offsets.
+   * Waits for the first assignment if necessary, then fetches the offsets from the leaders.
    */
   async seekToEnd(partitions?: Partition | Iterable<Partition>, options: WaitOptions = {}): Promise<void> {
-    const named = partitions === undefined ? undefined : places(partitions)
-    await this.#ask(options, (timeoutMs) => this.#native.seekToEnd(named, timeoutMs))
+    const target = partitions === undefined ? undefined : partitionArgs(partitions)
+    await this.#request(options, (timeoutMs) => this.#native.seekToEnd(target, timeoutMs))
   }
 
   /** List the partitions of any topic. Rejects with `BrokerResponseError` if the topic does not exist. */
   async partitionsFor(topic: string, options: WaitOptions = {}): Promise<TopicPartition[]> {
-    if (typeof topic !== 'string') throw new TypeError(`a topic is named by a string, not ${typeName(topic)}`)
-    const found = await this.#ask(options, (timeoutMs) => this.#native.partitionsFor(topic, timeoutMs))
+    if (typeof topic !== 'string') throw new TypeError(`a topic must be a string, not ${typeName(topic)}`)
+    const found = await this.#request(options, (timeoutMs) => this.#native.partitionsFor(topic, timeoutMs))
     return partitions(found as [string, number][])
   }
 
   /**
-   * Return nothing of these partitions until they are resumed, and ask for nothing new.
+   * Stop fetching and delivering records from the partitions until they are resumed.
    *
-   * The membership goes on, and so must polling, which returns what other partitions have. All of them are paused, or none. A rebalance
-   * forgets it. Throws what `seek` throws.
+   * Keep polling to stay in the group. A rebalance resumes all partitions. Throws the same errors as `seek`, and then
+   * pauses nothing.
    */
   pause(partitions: Partition | Iterable<Partition>, ...extra: []): void {
     warnOfExtraArguments('pause', extra, 'pass several partitions as an array')
-    this.#native.pause(places(partitions))
+    this.#native.pause(partitionArgs(partitions))
   }
 
-  /** End a pause. What isn't paused stays as it is. All of them or none; throws what `seek` throws. */
+  /** Resume paused partitions, ignoring the others. Throws the same errors as `seek`, and then resumes nothing. */
   resume(partitions: Partition | Iterable<Partition>, ...extra: []): void {
     warnOfExtraArguments('resume', extra, 'pass several partitions as an array')
-    this.#native.resume(places(partitions))
+    this.#native.resume(partitionArgs(partitions))
   }
 
-  /** The partitions that are paused. Readable at any time. */
+  /** The paused partitions. Also available after close. */
   paused(): TopicPartition[] {
     return partitions(this.#native.paused())
   }
 
   /**
-   * Read these partitions, without a group: nobody shares them, and nothing is committed. Doesn't wait.
+   * Assign partitions manually, without a group. Offsets are not committed. Does not wait.
    *
-   * Pass start offsets as `[{ topic, partition, offset }]`, or as a `Map` or an object by partition. A partition without one starts
-   * according to `autoOffsetReset`. A later call replaces what was read before, and
-   * no poll fails for that. `start` waits until it is in place. An empty one reads nothing. A partition that the topic doesn't have is
-   * waited for, and `stats` says so.
+   * Pass start offsets as `[{ topic, partition, offset }]`, or as a `Map` or an object by partition. A partition
+   * without one starts according to `autoOffsetReset`. Each call replaces the previous assignment, without a
+   * `RebalancingError`, and an empty assignment stops reading. `start` waits until the assignment takes effect. If a
+   * partition does not exist, the consumer waits for it and reports this in `stats`.
    *
-   * @throws {InvalidStateError} for a consumer that has a group: leave out `groupId` to choose partitions yourself.
+   * @throws {InvalidStateError} if `groupId` is set.
    */
   assign(partitions: PartitionStart | Iterable<PartitionStart> | Offsets<Offset | undefined>, ...extra: []): void {
     warnOfExtraArguments('assign', extra, 'pass start offsets as { topic, partition, offset }')
@@ -380,118 +375,119 @@ export class Consumer extends EventEmitter<ConsumerEvents> implements AsyncItera
   }
 
   /**
-   * Ask where the logs of these partitions begin: the first offset that is kept. Without any, of those assigned.
+   * Fetch the earliest retained offset of the given partitions, or of all assigned ones.
    *
-   * A partition that doesn't exist is left out.
+   * Partitions that do not exist are omitted.
    */
   async beginOffsets(
     partitions?: Partition | Iterable<Partition>,
     options: WaitOptions = {},
   ): Promise<Map<TopicPartition, bigint>> {
-    const asked = partitions === undefined ? undefined : places(partitions)
-    return byPartition(await this.#ask(options, (timeoutMs) => this.#native.beginOffsets(asked, timeoutMs)))
+    const target = partitions === undefined ? undefined : partitionArgs(partitions)
+    return byPartition(await this.#request(options, (timeoutMs) => this.#native.beginOffsets(target, timeoutMs)))
   }
 
   /**
-   * Ask where the logs of these partitions end: the offset behind the last. Without any, of those assigned.
+   * Fetch the end offset (the last offset plus one) of the given partitions, or of all assigned ones.
    *
-   * With `readIsolation: 'read_committed'` that is one past the last offset whose fate is known; where it is a control record, no
-   * position ever equals it. A partition that doesn't exist is left out.
+   * With `readIsolation: 'read_committed'`, this is the last stable offset. If the log ends in a control record, the
+   * position never reaches it. Partitions that do not exist are omitted.
    */
   async endOffsets(
     partitions?: Partition | Iterable<Partition>,
     options: WaitOptions = {},
   ): Promise<Map<TopicPartition, bigint>> {
-    const asked = partitions === undefined ? undefined : places(partitions)
-    return byPartition(await this.#ask(options, (timeoutMs) => this.#native.endOffsets(asked, timeoutMs)))
+    const target = partitions === undefined ? undefined : partitionArgs(partitions)
+    return byPartition(await this.#request(options, (timeoutMs) => this.#native.endOffsets(target, timeoutMs)))
   }
 
   /**
-   * Ask how many offsets each assigned partition has ahead of its position: 0 where nothing is left to read.
+   * Fetch the lag of each assigned partition: the number of offsets between its position and the log end.
    *
-   * Where the position is beyond the end of the log, as after a topic was made anew, it is how far the log has to grow before anything is
-   * read, and never 0.
+   * If the position is past the log end, for example after a topic was recreated, the value is never 0. It is then the
+   * number of offsets by which the log must grow before a record is delivered.
    */
   async lag(options: WaitOptions = {}): Promise<Map<TopicPartition, bigint>> {
-    return byPartition(await this.#ask(options, (timeoutMs) => this.#native.lag(timeoutMs)))
+    return byPartition(await this.#request(options, (timeoutMs) => this.#native.lag(timeoutMs)))
   }
 
   /**
-   * Prove with this token who the consumer is, from the next connection on.
+   * Replace the authentication token for new connections.
    *
-   * Connections that there are go on with the one before. Where brokers refuse a token that was good, the consumer tries for 30 seconds before
-   * it ends with `AuthenticationError`, so that there is time to exchange it on both sides.
+   * Existing connections are not affected. If brokers reject a previously valid token, the consumer retries for 30
+   * seconds before it fails with `AuthenticationError`, which leaves time to rotate the token on both sides.
    *
-   * @throws {InvalidStateError} without `principal`, and with `authTokenFile`, which is read again anyway.
+   * @throws {InvalidStateError} without `principal`, or with `authTokenFile`, which is reloaded automatically.
    */
   setAuthToken(token: string): void {
-    if (typeof token !== 'string') throw new TypeError(`a token is a string, not ${typeName(token)}`)
+    if (typeof token !== 'string') throw new TypeError(`a token must be a string, not ${typeName(token)}`)
     this.#native.setAuthToken(token)
   }
 
   /**
-   * Read these topics from now on, in a group, and no others. Doesn't wait, and may be called at any time.
+   * Replace the subscription with the given topics. Does not wait.
    *
-   * Once it returns, no record is polled of a topic that isn't among them; topics that stay are read on as they were. What was read of one that
-   * goes can be committed until the listeners for `revoked` have returned, for 10 seconds at most. A topic that doesn't exist is waited for, and
-   * `stats` says so; only where it is the one topic that a group can read, `UnknownTopicError` ends the consumer.
+   * After this returns, no records of removed topics are delivered. Retained topics are not interrupted. Records of a
+   * removed topic can be committed until the `revoked` listeners return, for at most 10 seconds. If a topic does not
+   * exist, the consumer waits for it and reports this in `stats`. In a single-topic group, a missing topic is a fatal
+   * `UnknownTopicError` instead.
    *
-   * A group reads one topic where the brokers don't offer subscription groups, and no released one does. So several need the setting
-   * `groupTemplate`, which says what the group of each is called. Without it the first poll throws `GroupTopicMismatchError`.
+   * A group is limited to one topic unless the brokers support subscription groups, which no released broker does. For
+   * several topics, set `groupTemplate` to name one group per topic. Without it, the first poll rejects with
+   * `GroupTopicMismatchError`.
    *
-   * @throws {InvalidStateError} without a group, and without `groupTemplate` once it is known that it is needed.
+   * @throws {InvalidStateError} without a group, or if `groupTemplate` is missing and already known to be required.
    */
   subscribe(topics: string | Iterable<string>, ...extra: []): void {
     warnOfExtraArguments('subscribe', extra, SUBSCRIBE_REMEDY)
     const names = typeof topics === 'string' ? [topics] : [...topics]
     for (const name of names) {
-      if (typeof name !== 'string') throw new TypeError(`a topic is named by a string, not ${typeName(name)}`)
+      if (typeof name !== 'string') throw new TypeError(`a topic must be a string, not ${typeName(name)}`)
     }
     this.#native.subscribe(names)
   }
 
   /**
-   * Read all topics whose whole name matches, those that are made later too.
+   * Subscribe to all topics whose full name matches a pattern, including topics created later.
    *
-   * The pattern is a regular expression in a string, without look-around and back references. It never matches a name that begins with `__`.
-   * Otherwise this is as {@link subscribe}, and one ends what the other began.
+   * The pattern is a string with a regular expression, without lookaround or backreferences. It never matches names
+   * that start with `__`. Otherwise this behaves like {@link subscribe}, and each replaces the other's subscription.
    *
-   * @throws {InvalidArgumentError} for what is no pattern.
+   * @throws {InvalidArgumentError} for an invalid pattern.
    */
   subscribePattern(pattern: string, ...extra: []): void {
     warnOfExtraArguments('subscribePattern', extra, SUBSCRIBE_REMEDY)
     if (typeof pattern !== 'string') {
-      const hint = (pattern as unknown) instanceof RegExp ? ': give its `source`' : ''
-      throw new TypeError(`a pattern is a string, not ${typeName(pattern)}${hint}`)
+      const hint = (pattern as unknown) instanceof RegExp ? ': pass its `source`' : ''
+      throw new TypeError(`a pattern must be a string, not ${typeName(pattern)}${hint}`)
     }
     this.#native.subscribePattern(pattern)
   }
 
-  /** The topics that this consumer reads. Readable at any time. */
+  /** The subscribed topics. Also available after close. */
   subscription(): string[] {
     return this.#native.subscription()
   }
 
   /**
-   * Who this consumer is in its group now, for a transaction that commits offsets on its behalf.
+   * The current group membership, for a transactional offset commit.
    *
-   * Where a batch is at hand, its own {@link Batch.groupMetadata} is safer: it is of the assignment that the records were read under,
-   * whatever has happened since.
+   * Prefer {@link Batch.groupMetadata}, which identifies the generation in which the records were read.
    *
    * @throws {RebalancingError} during a rebalance.
-   * @throws {InvalidStateError} before the first assignment and without a group.
+   * @throws {InvalidStateError} before the first assignment or without a group.
    */
   groupMetadata(): GroupMetadata {
     return this.#native.groupMetadata() as GroupMetadata
   }
 
   /**
-   * Ask the coordinator and the leaders for the group's members, their partitions and how far it is.
+   * Fetch the group's members, their assignments, and the committed offset and lag of each partition.
    *
    * Rejects with `InvalidStateError` without a group.
    */
   async describeGroup(options: WaitOptions = {}): Promise<GroupDescription> {
-    const found = await this.#ask(options, (timeoutMs) => this.#native.describeGroup(timeoutMs))
+    const found = await this.#request(options, (timeoutMs) => this.#native.describeGroup(timeoutMs))
     const {
       members,
       partitions: of,
@@ -506,97 +502,100 @@ export class Consumer extends EventEmitter<ConsumerEvents> implements AsyncItera
     }
   }
 
-  /** Ask the group's coordinator what is committed for a partition; `undefined` where nothing is. */
+  /** Fetch the group's committed offset for a partition, or `undefined` if there is none. */
   async committed(partition: Partition, options: WaitOptions = {}): Promise<bigint | undefined> {
-    const asked = place(partition)
-    return (await this.#ask(options, (timeoutMs) => this.#native.committed(asked, timeoutMs))) as bigint | undefined
+    const target = partitionArg(partition)
+    return (await this.#request(options, (timeoutMs) => this.#native.committed(target, timeoutMs))) as
+      bigint | undefined
   }
 
-  /** The next offset to poll of a partition; `undefined` where it isn't assigned to this consumer. */
+  /** The next offset to be polled from a partition, or `undefined` if the partition is not assigned. */
   position(partition: Partition): bigint | undefined {
-    return this.#native.position(place(partition))
+    return this.#native.position(partitionArg(partition))
   }
 
-  /** The partitions that are this consumer's now. Readable at any time. */
+  /** The currently assigned partitions. Also available after close. */
   assignment(): TopicPartition[] {
     return partitions(this.#native.assignment())
   }
 
   /** The records of a batch that may still be committed: see {@link Batch.owned}. */
   owned(batch: Batch): Batch {
-    if (!(batch instanceof Batch)) throw new TypeError(`what may be owned is a Batch, not ${typeName(batch)}`)
+    if (!(batch instanceof Batch)) throw new TypeError(`expected a Batch, not ${typeName(batch)}`)
     const owned = this.#native.owned(batch._last())
     return new Batch(
       batch._parts().filter((_, i) => owned[i]),
-      this.#taking.weak,
+      this.#driver.weak,
     )
   }
 
-  /** What the consumer is doing right now. Readable at any time. */
+  /** A snapshot of the consumer's statistics. Also available after close. */
   stats(): Statistics {
     const found = this.#native.stats() as Statistics
     return { ...found, partitions: byPartition<PartitionStatistics>(found.partitions) }
   }
 
   /**
-   * Commit what is waiting and what is proven processed, leave the group, and end everything that runs.
+   * Flush pending commits, commit processed records, leave the group and stop all background work.
    *
-   * Any number of calls are one; each is done once the consumer is closed, after 10 seconds at the latest where no other `timeoutMs` is
-   * given. What couldn't be done in the time is in `stats().givenUp`. A poll in progress rejects with `ClosedError`, and a loop ends. Last
-   * the listeners for `revoked` are called. One that is still running at the deadline continues in the background.
+   * This is idempotent: every call resolves once the consumer is closed. `timeoutMs` defaults to 10 seconds, and work
+   * abandoned at the timeout is listed in `stats().givenUp`. A poll in progress rejects with `ClosedError`, and an
+   * iteration ends. Finally, the `revoked` listeners run. One that is still running at the deadline continues in the
+   * background.
    */
   async close(options: TimeoutOptions = {}): Promise<void> {
     checkWait(options)
     const { timeoutMs = native.closeTimeoutMs() } = options
     const closing = this.#native.closing(timeoutMs)
     const deadline = deadlineAfter(timeoutMs)
-    // Whoever waits for this wants it to happen.
-    this.#life.counts = true
-    await this.#life.answer(this.#native.close(timeoutMs))
+    // Undo `unref`, so that the process does not exit before closing completes.
+    this.#keepAlive.enabled = true
+    await this.#keepAlive.wait(this.#native.close(timeoutMs))
     await this.#watched
-    await this.#taking.close(closing, deadline, () => this.#native.closing(Infinity))
+    await this.#driver.close(closing, deadline, () => this.#native.closing(Infinity))
   }
 
-  /** Let the process end while this consumer is open, as `unref` of a socket does. */
+  /** Allow the process to exit while this consumer is open, like `socket.unref()`. */
   unref(): this {
-    this.#life.counts = false
+    this.#keepAlive.enabled = false
     return this
   }
 
-  /** Keep the process alive while this consumer is open, as it does unless {@link Consumer.unref} was called. */
+  /** Undo {@link Consumer.unref}: keep the process alive while this consumer is open. */
   ref(): this {
-    this.#life.counts = true
+    this.#keepAlive.enabled = true
     return this
   }
 
   /**
-   * Loop batch by batch, until the consumer is closed. A rebalance is a boundary, and not an error.
+   * Iterate over batches until the consumer is closed, continuing across rebalances.
    *
-   * With `enableAutoCommit` asking for the next batch says that the last one is processed. Where the loop is left, by an error or `break`,
-   * that isn't: the next loop or poll begins with it. One loop at a time takes records then, and one that another has taken over from
-   * rejects with `InvalidStateError`. With `commitMode: 'ack'` the next loop begins with the unacknowledged records. Otherwise it continues
-   * after the last record returned, unless you call `nack`.
+   * With `enableAutoCommit`, requesting the next batch marks the previous one as processed. After an error or `break`,
+   * the next loop or poll redelivers the current batch. Only one loop can be active in this mode, and a superseded loop
+   * rejects with `InvalidStateError`. With `commitMode: 'ack'`, the next loop starts with the unacknowledged records.
+   * Otherwise it continues after the last record returned, unless you call `nack`.
    *
-   * After `maxPollIntervalMs` without a step it rejects with `MaxPollIntervalError` once, and the next loop joins anew.
+   * If the loop body exceeds `maxPollIntervalMs`, the iterator rejects with `MaxPollIntervalError` once. A new loop
+   * rejoins the group.
    */
   batches(...extra: []): AsyncIterableIterator<Batch> {
     warnOfExtraArguments('batches', extra, 'use poll for maxRecords, timeoutMs and signal')
     this.#native.checkOpen()
-    return new Batches(this.#taking, this.#native.batches())
+    return new BatchIterator(this.#driver, this.#native.batches())
   }
 
   /**
-   * Loop record by record, until the consumer is closed. Otherwise as {@link Consumer.batches}.
+   * Iterate over records until the consumer is closed. Otherwise like {@link Consumer.batches}.
    *
-   * A stream asks for more than it has passed on, which says that it is processed: for `Readable.from(consumer)` and `pipeline` set
-   * `commitMode` to `ack`, and acknowledge at the end of the pipeline.
+   * Streams read ahead, so auto-commit would commit records that are still buffered. With `Readable.from(consumer)` or
+   * `pipeline`, set `commitMode` to `ack` and acknowledge in the last stage.
    */
   [Symbol.asyncIterator](): AsyncIterableIterator<Record> {
     this.#native.checkOpen()
-    return new Records(this.#taking, this.#native.records())
+    return new RecordIterator(this.#driver, this.#native.records())
   }
 
-  /** Closes it at the end of `await using`. */
+  /** Closes the consumer at the end of `await using`. */
   async [Symbol.asyncDispose](): Promise<void> {
     await this.close()
   }
@@ -609,10 +608,10 @@ export class Consumer extends EventEmitter<ConsumerEvents> implements AsyncItera
 }
 
 /** Converts a batch or another iterable of records. Returns `undefined` for anything else. */
-function asBatch(given: unknown): Batch | undefined {
-  if (given instanceof Batch) return given
-  if (typeof given !== 'object' || given === null || !(Symbol.iterator in given)) return undefined
-  const items = [...(given as Iterable<unknown>)]
+function asBatch(input: unknown): Batch | undefined {
+  if (input instanceof Batch) return input
+  if (typeof input !== 'object' || input === null || !(Symbol.iterator in input)) return undefined
+  const items = [...(input as Iterable<unknown>)]
   return items.every((item) => item instanceof Record) ? Batch.from(items) : undefined
 }
 
@@ -620,63 +619,63 @@ function spansOf(records: unknown): native.Span[] {
   const batch = asBatch(records)
   if (batch === undefined)
     throw new TypeError(`expected a Record, a Batch or an array of records, not ${typeName(records)}`)
-  return batch._parts().map(({ crossing, from, to }) => ({ index: crossing.index, from, to }))
+  return batch._parts().map(({ chunk, from, to }) => ({ index: chunk.index, from, to }))
 }
 
 const SUBSCRIBE_REMEDY = 'pass several topics as an array, and settings such as autoOffsetReset to the constructor'
 
 /** Converts every form of the argument of `assign`. */
-function startPositions(given: unknown): Place[] {
-  const start = (partition: PartitionStart): Place => {
+function startPositions(input: unknown): PartitionArg[] {
+  const start = (partition: PartitionStart): PartitionArg => {
     warnOfUnknownFields('assign', partition, 'topic', 'partition', 'offset')
-    const named = place(partition)
+    const target = partitionArg(partition)
     const offset = typeof partition === 'object' ? (partition.offset ?? undefined) : undefined
-    return offset === undefined ? named : { ...named, offset: checkedOffset(offset) }
+    return offset === undefined ? target : { ...target, offset: checkedOffset(offset) }
   }
-  if (typeof given === 'object' && given !== null && !('topic' in given)) {
-    const byKey = offsets(given, true)
+  if (typeof input === 'object' && input !== null && !('topic' in input)) {
+    const byKey = offsets(input, true)
     if (byKey !== undefined) return byKey
-    if (Symbol.iterator in given) return Array.from(given as Iterable<PartitionStart>, start)
+    if (Symbol.iterator in input) return Array.from(input as Iterable<PartitionStart>, start)
   }
-  return [start(given as PartitionStart)]
+  return [start(input as PartitionStart)]
 }
 
 function checkCount(maxRecords: unknown): void {
-  if (typeof maxRecords !== 'number') throw new TypeError(`maxRecords is a number, not ${typeName(maxRecords)}`)
+  if (typeof maxRecords !== 'number') throw new TypeError(`maxRecords must be a number, not ${typeName(maxRecords)}`)
   if (maxRecords >= 1 && (Number.isInteger(maxRecords) || maxRecords === Infinity)) return
   throw new InvalidArgumentError(
-    `maxRecords=${maxRecords} is not accepted: it is 1 or more, or left out for as many as maxPollRecords says`,
+    `maxRecords=${maxRecords} is not accepted: it must be 1 or more, or omitted to use maxPollRecords`,
   )
 }
 
 const names = native.settingNames()
 
-/** Settings with those that an object has by its class: the engine looks at its own properties. */
-function readable(settings: object): object {
+/** Copies inherited settings, such as class getters, because the addon reads only own properties. */
+function withInherited(settings: object): object {
   const inherited = names.filter((name) => name in settings && !Object.hasOwn(settings, name))
   return { ...Object.fromEntries(inherited.map((name) => [name, settings[name as never]])), ...settings }
 }
 
 /**
- * Tells of each state, and lets the process end with the last one. It refers to the consumer weakly: one that everybody has forgotten
- * goes, and leaves its group.
+ * Emits `state` events and releases the keep-alive on close. The reference is weak, so that an unreferenced consumer is
+ * garbage collected and leaves its group.
  */
-async function watch(consumer: WeakRef<Consumer>, life: Life): Promise<void> {
+async function watch(consumer: WeakRef<Consumer>, keepAlive: KeepAlive): Promise<void> {
   let state: State = 'new'
   while (state !== 'closed') {
     const next = consumer.deref()?._watch(state)
     if (next === undefined) break
-    state = (await answer(next)) as State
+    state = (await awaitNative(next)) as State
     try {
       consumer.deref()?.emit('state', state)
     } catch (error) {
-      // As where any other emitter's listener throws: it is nobody's promise that this breaks.
+      // Report it as an uncaught exception, like any other emitter, and keep watching.
       process.nextTick(() => {
         throw error
       })
     }
   }
-  life.release()
+  keepAlive.release()
 }
 
 function pending(outcome: Promise<void>): PendingCommit {
@@ -689,6 +688,6 @@ function pending(outcome: Promise<void>): PendingCommit {
     get done() {
       return done
     },
-    result: (options) => within(outcome, options, "the commit's outcome isn't known yet. It goes on: ask again"),
+    result: (options) => withTimeout(outcome, options, 'the commit is still in progress: call result() again'),
   }
 }

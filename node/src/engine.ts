@@ -1,5 +1,5 @@
 /**
- * The engine, as this thread of JavaScript has it: its promises and its errors.
+ * Loads the native addon, and converts its promise ids and error descriptions to promises and errors.
  *
  * @module
  */
@@ -10,8 +10,8 @@ import { partitions } from './partition.js'
 
 export { native }
 
-/** An error, as the engine describes it. */
-export interface Described {
+/** The addon's description of an error. */
+export interface ErrorDescription {
   class: string
   message: string
   broker?: errors.BrokerFailure
@@ -19,9 +19,9 @@ export interface Described {
   owned?: [string, number][]
 }
 
-type Made = new (message: string, options: errors.StaleErrorOptions) => errors.CursusError
+type ErrorClass = new (message: string, options: errors.StaleErrorOptions) => errors.CursusError
 
-const classes = new Map<string, Made>()
+const classes = new Map<string, ErrorClass>()
 
 /** The name of an error class, on its prototype. Every copy of this package uses the same symbol. */
 const BRAND = Symbol.for('cursus-consumer.error')
@@ -30,12 +30,12 @@ const BRAND = Symbol.for('cursus-consumer.error')
  * Registers an error class under the name that the engine uses. The class keeps that name if a bundler minifies it, and `instanceof`
  * accepts the errors of another copy of this package, which test runners create when they reset modules.
  */
-export function registerError(name: string, error: Made): void {
+export function registerError(name: string, error: ErrorClass): void {
   classes.set(name, error)
   Object.defineProperty(error, 'name', { value: name })
   Object.defineProperty(error.prototype, BRAND, { value: name })
   Object.defineProperty(error, Symbol.hasInstance, {
-    value(this: Made, value: unknown): boolean {
+    value(this: ErrorClass, value: unknown): boolean {
       if (Function.prototype[Symbol.hasInstance].call(this, value)) return true
       const brand = (Object.getPrototypeOf(Object(value)) as { [BRAND]?: string } | null)?.[BRAND]
       // An application's subclass inherits this method, but has no brand of its own.
@@ -46,40 +46,44 @@ export function registerError(name: string, error: Made): void {
 
 for (const [name, error] of Object.entries(errors)) if (typeof error === 'function') registerError(name, error)
 
-/** Makes the error that the engine describes. It is made where it is thrown, so that its stack shows who has called. */
-export function errorOf({ class: name, message, broker, stale, owned }: Described): errors.CursusError {
-  const made = classes.get(name) ?? errors.CursusError
-  const error = new made(message, { broker, stale: stale && partitions(stale), owned: owned && partitions(owned) })
-  Error.captureStackTrace(error, errorOf)
+/** Builds an error from its description. Call it at the throw site, so that the stack trace shows the caller. */
+export function toError({ class: name, message, broker, stale, owned }: ErrorDescription): errors.CursusError {
+  const errorClass = classes.get(name) ?? errors.CursusError
+  const error = new errorClass(message, {
+    broker,
+    stale: stale && partitions(stale),
+    owned: owned && partitions(owned),
+  })
+  Error.captureStackTrace(error, toError)
   return error
 }
 
 interface Settled {
-  kept: boolean
+  ok: boolean
   value: unknown
 }
 
 /**
- * Who waits for which promise. The addon is loaded once, and keeps it: where these modules are loaded again, as between the files of some
- * test runners, what was begun before goes on.
+ * The pending promises by id. The map is stored on the addon, which is loaded only once, so that it survives when a
+ * test runner reloads these modules.
  */
 const SETTLERS = Symbol.for('cursus-consumer.settlers')
 const shared = native as { [SETTLERS]?: Map<number, (settled: Settled) => void> }
 const settlers = (shared[SETTLERS] ??= new Map())
 
-native.connect(errorOf as (described: unknown) => Error, (promise, kept, value: unknown) => {
+native.connect(toError as (description: unknown) => Error, (promise, ok, value: unknown) => {
   const settle = settlers.get(promise)
   settlers.delete(promise)
-  settle?.({ kept, value })
+  settle?.({ ok, value })
 })
 
 /**
- * Waits for what the engine has promised by this number.
+ * Waits for the addon to settle the promise with this id.
  *
- * An abort of the signal cancels the engine's work and rejects with the signal's reason.
+ * Aborting the signal cancels the engine's work and rejects with the signal's reason.
  */
-export async function answer(promise: number, signal?: AbortSignal): Promise<unknown> {
-  const { kept, value } = await new Promise<Settled>((settle, reject) => {
+export async function awaitNative(promise: number, signal?: AbortSignal): Promise<unknown> {
+  const { ok, value } = await new Promise<Settled>((settle, reject) => {
     if (signal === undefined) {
       settlers.set(promise, settle)
       return
@@ -95,6 +99,6 @@ export async function answer(promise: number, signal?: AbortSignal): Promise<unk
     })
     signal.addEventListener('abort', abort, { once: true })
   })
-  if (kept) return value
-  throw errorOf(value as Described)
+  if (ok) return value
+  throw toError(value as ErrorDescription)
 }

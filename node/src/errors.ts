@@ -1,91 +1,15 @@
 /**
- * The errors: one class for each row of the engine's table, all of them a {@link CursusError}.
+ * The error classes: one subclass of {@link CursusError} per error code.
  *
  * @module
  */
 
+import { CursusError, type CursusErrorOptions, type Traits } from './base-errors.js'
 import type { TopicPartition } from './partition.js'
 
-/** What a broker answered, where that caused an error. */
-export interface BrokerFailure {
-  /** The broker's own code: `GEN_MISMATCH`, `topic_not_found`, … */
-  readonly code: string
-  /** Its broad kind, where the broker said one: `authorization`, `fencing`, `not_found`, … */
-  readonly class: string | undefined
-  /** The broker's opinion, where it said one. The error's own `retryable` is the better one. */
-  readonly retryable: boolean | undefined
-  /** What else it said, by name. */
-  readonly fields: Readonly<Record<string, string>> | undefined
-}
+export * from './base-errors.js'
 
-/** What an error may be made with. */
-export interface CursusErrorOptions {
-  /** The broker's answer, where one caused this. */
-  readonly broker?: BrokerFailure | undefined
-  /** What caused this. Where a broker did, it is `broker`. */
-  readonly cause?: unknown
-}
-
-/** What all errors of a class have in common. @internal */
-export interface Traits {
-  readonly number: number
-  readonly retryable?: true
-  readonly fatal?: true
-}
-
-/** Whatever this package throws, wrong types of arguments aside: those are a `TypeError`. */
-export class CursusError extends Error {
-  /** @internal */
-  static readonly traits: Traits = { number: 0 }
-  /** The error's stable name, the same in every language. */
-  readonly code: string = 'ERR_CURSUS'
-  /** The broker's answer, where one caused this. */
-  declare readonly broker: BrokerFailure | undefined
-
-  constructor(message?: string, options: CursusErrorOptions = {}) {
-    const cause = options.broker ?? options.cause
-    super(message, cause === undefined ? undefined : { cause })
-    // Where it is printed, it stands there as the cause.
-    Object.defineProperty(this, 'broker', { value: options.broker, enumerable: false })
-    // Test runners and loggers copy an error's own properties, and some assign its name.
-    Object.defineProperty(this, 'name', { value: this.name, writable: true, configurable: true })
-  }
-
-  override get name(): string {
-    return this.constructor.name
-  }
-
-  /** The error's stable number, the same in every language. */
-  get number(): number {
-    return (this.constructor as typeof CursusError).traits.number
-  }
-
-  /** Whether the same call may work later. */
-  get retryable(): boolean {
-    return (this.constructor as typeof CursusError).traits.retryable ?? false
-  }
-
-  /** Whether the consumer is closed by it. */
-  get fatal(): boolean {
-    return (this.constructor as typeof CursusError).traits.fatal ?? false
-  }
-}
-
-/** A setting's name or value is wrong. The message lists the right ones. */
-export class InvalidSettingError extends CursusError {
-  /** @internal */
-  static override readonly traits: Traits = { number: 1 }
-  override readonly code = 'ERR_INVALID_SETTING'
-}
-
-/** An argument is wrong: a negative time-out, a batch of another consumer, an offset beyond the position. */
-export class InvalidArgumentError extends CursusError {
-  /** @internal */
-  static override readonly traits: Traits = { number: 2 }
-  override readonly code = 'ERR_INVALID_ARGUMENT'
-}
-
-/** The call isn't possible in the consumer's present state. */
+/** The call is not allowed in the consumer's current state. */
 export class InvalidStateError extends CursusError {
   /** @internal */
   static override readonly traits: Traits = { number: 3 }
@@ -99,26 +23,27 @@ export class ClosedError extends CursusError {
   override readonly code = 'ERR_CLOSED'
 }
 
-/** What an error may be made with that is about partitions. */
+/** The constructor options of errors that list revoked partitions. */
 export interface StaleErrorOptions extends CursusErrorOptions {
-  /** The partitions whose assignment has ended. */
+  /** The revoked partitions. */
   readonly stale?: readonly TopicPartition[] | undefined
-  /** Those that may still be committed. */
+  /** The partitions that can still be committed. */
   readonly owned?: readonly TopicPartition[] | undefined
 }
 
 /**
- * The partitions of what was asked are no longer this consumer's, or are being handed out anew. Poll again.
+ * The partitions were revoked, or a rebalance is in progress. Poll again to continue.
  *
- * `poll` rejects with it once after each rebalance, `commit` for whatever was read before it; then nothing was committed.
+ * `poll` fails with it once after each rebalance. `commit` fails with it for records read before a rebalance, and then
+ * commits nothing.
  */
 export class RebalancingError extends CursusError {
   /** @internal */
   static override readonly traits: Traits = { number: 5, retryable: true }
   override readonly code = 'ERR_REBALANCING'
-  /** The partitions whose assignment has ended, those that came back too: what was read there isn't committed. */
+  /** The revoked partitions, even if reassigned to this consumer. Their earlier records cannot be committed. */
   readonly stale: readonly TopicPartition[]
-  /** The partitions of what was asked that may still be committed: see {@link Consumer.owned}. */
+  /** The partitions of the failed call that can still be committed: see {@link Consumer.owned}. */
   readonly owned: readonly TopicPartition[]
 
   constructor(message?: string, options: StaleErrorOptions = {}) {
@@ -128,21 +53,21 @@ export class RebalancingError extends CursusError {
   }
 }
 
-/** The time given to a call was over before it was done. A commit was not sent; a start goes on trying. */
+/** The call timed out. A `commit` was not sent, and a `start` keeps retrying in the background. */
 export class TimedOutError extends CursusError {
   /** @internal */
   static override readonly traits: Traits = { number: 6, retryable: true }
   override readonly code = 'ERR_TIMED_OUT'
 }
 
-/** A commit was sent and not confirmed, or an earlier one of the same offsets: all or part of it may count. */
+/** A commit, or an earlier one of the same offsets, got no response. It may be fully or partly applied. */
 export class CommitOutcomeUnknownError extends CursusError {
   /** @internal */
   static override readonly traits: Traits = { number: 7, retryable: true }
   override readonly code = 'ERR_COMMIT_OUTCOME_UNKNOWN'
 }
 
-/** A commit is below what is committed. Nothing was changed, here or there. */
+/** A commit's offset is below the committed offset. Nothing was changed. */
 export class OffsetRegressionError extends CursusError {
   /** @internal */
   static override readonly traits: Traits = { number: 8 }
@@ -156,63 +81,63 @@ export class UnreachableError extends CursusError {
   override readonly code = 'ERR_UNREACHABLE'
 }
 
-/** Every reachable broker says that there is no such topic. */
+/** The topic does not exist on any reachable broker. */
 export class UnknownTopicError extends CursusError {
   /** @internal */
   static override readonly traits: Traits = { number: 10, fatal: true }
   override readonly code = 'ERR_UNKNOWN_TOPIC'
 }
 
-/** The group reads another topic: one group, one topic. */
+/** The group is registered for another topic, and a group can consume only one. */
 export class GroupTopicMismatchError extends CursusError {
   /** @internal */
   static override readonly traits: Traits = { number: 11, fatal: true }
   override readonly code = 'ERR_GROUP_TOPIC_MISMATCH'
 }
 
-/** The broker asks for credentials, or refuses these. */
+/** The broker requires credentials, or rejected those given. */
 export class AuthenticationError extends CursusError {
   /** @internal */
   static override readonly traits: Traits = { number: 12, fatal: true }
   override readonly code = 'ERR_AUTHENTICATION'
 }
 
-/** These credentials may not do this. */
+/** The principal is not authorized for this operation. */
 export class AuthorizationError extends CursusError {
   /** @internal */
   static override readonly traits: Traits = { number: 13, fatal: true }
   override readonly code = 'ERR_AUTHORIZATION'
 }
 
-/** A record is too large for any reply: at the protocol's frame limit it can't be read at all. */
+/** A record exceeds the protocol's maximum frame size and cannot be fetched. */
 export class RecordTooLargeError extends CursusError {
   /** @internal */
   static override readonly traits: Traits = { number: 14, fatal: true }
   override readonly code = 'ERR_RECORD_TOO_LARGE'
 }
 
-/** The broker answered with an error that has no class of its own here, or wouldn't answer a question. */
+/** The broker returned an error that has no more specific class, or rejected a query. */
 export class BrokerResponseError extends CursusError {
   /** @internal */
   static override readonly traits: Traits = { number: 15 }
   override readonly code = 'ERR_BROKER'
 }
 
-/** The broker sent what the protocol doesn't allow. */
+/** The broker sent a response that violates the protocol. */
 export class ProtocolError extends CursusError {
   /** @internal */
   static override readonly traits: Traits = { number: 16, retryable: true }
   override readonly code = 'ERR_PROTOCOL'
 }
 
-/** An object was made before a fork and belongs to the parent process. Node doesn't fork like that: no call meets it. */
+/** An object was used after a fork. Node never throws it; it exists for parity with the other languages. */
 export class ForkedError extends CursusError {
   /** @internal */
   static override readonly traits: Traits = { number: 17 }
   override readonly code = 'ERR_FORKED'
 }
 
-/** A defect of this library. Please report it. */
+/** A bug in this library. Please report it. */
 export class InternalError extends CursusError {
   /** @internal */
   static override readonly traits: Traits = { number: 18 }
@@ -220,15 +145,15 @@ export class InternalError extends CursusError {
 }
 
 /**
- * Nobody polled for `maxPollIntervalMs`, so the member left its group.
+ * The application did not poll within `maxPollIntervalMs`, so the consumer left its group.
  *
- * Thrown once, by `poll` and by a loop; poll again to join anew.
+ * It is thrown once, by `poll` or an iteration. Poll again to rejoin.
  */
 export class MaxPollIntervalError extends CursusError {
   /** @internal */
   static override readonly traits: Traits = { number: 19, retryable: true }
   override readonly code = 'ERR_MAX_POLL_INTERVAL'
-  /** The partitions that this consumer lost by it: what was read there and isn't committed comes again. */
+  /** The partitions that the consumer lost. Their uncommitted records are redelivered. */
   readonly stale: readonly TopicPartition[]
 
   constructor(message?: string, options: StaleErrorOptions = {}) {
@@ -237,7 +162,7 @@ export class MaxPollIntervalError extends CursusError {
   }
 }
 
-/** With `autoOffsetReset: 'error'`: nothing is committed for a partition, or its next record is no longer kept. */
+/** With `autoOffsetReset: 'error'`: a partition has no committed offset, or its next record was deleted. */
 export class OffsetGapError extends CursusError {
   /** @internal */
   static override readonly traits: Traits = { number: 20, fatal: true }
@@ -245,8 +170,9 @@ export class OffsetGapError extends CursusError {
 }
 
 /**
- * No secure connection can be made: a certificate has expired, is for another name or isn't trusted. It may be the broker's or this consumer's
- * own; the message says which, and what is wrong with it.
+ * The TLS handshake failed because a certificate is expired, untrusted or issued for another name.
+ *
+ * The message states the problem, and whether it is the broker's or the client's certificate.
  */
 export class TlsError extends CursusError {
   /** @internal */
@@ -254,7 +180,7 @@ export class TlsError extends CursusError {
   override readonly code = 'ERR_TLS'
 }
 
-/** The brokers lack a feature that the settings ask for. */
+/** The brokers do not support a feature that the settings require. */
 export class UnsupportedError extends CursusError {
   /** @internal */
   static override readonly traits: Traits = { number: 22, fatal: true }

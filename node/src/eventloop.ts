@@ -1,5 +1,5 @@
 /**
- * Node's event loop: that it has its turns however many records are there, and a reason to go on while somebody waits.
+ * Event loop utilities: keeping the process alive, timeouts, and yielding while records are buffered.
  *
  * @module
  */
@@ -7,7 +7,7 @@
 import { performance } from 'node:perf_hooks'
 import timers from 'node:timers'
 
-import { answer, native } from './engine.js'
+import { awaitNative, native } from './engine.js'
 import { TimedOutError } from './errors.js'
 import { checkWait } from './options.js'
 
@@ -15,59 +15,59 @@ import { checkWait } from './options.js'
 const { clearInterval, clearTimeout, setImmediate, setInterval, setTimeout } = timers
 const now = performance.now.bind(performance)
 
-/** As long as a timer can take, in milliseconds. */
-const FOR_LONG = 2 ** 31 - 1
+/** The longest delay that a Node timer supports, in milliseconds. */
+const MAX_TIMER_MS = 2 ** 31 - 1
 
-/** Keeps the process alive for as long as there is a reason to, as an open socket does. */
-export class Life {
+/** A reference count that keeps the process alive while it is above zero. */
+export class KeepAlive {
   #timer: NodeJS.Timeout | undefined
-  #reasons = 0
-  #counts = true
+  #count = 0
+  #enabled = true
 
-  /** One reason more. */
-  hold(): void {
-    this.#reasons += 1
+  acquire(): void {
+    this.#count += 1
     this.#timer ??= this.#begin()
   }
 
   #begin(): NodeJS.Timeout {
-    const timer = setInterval(nothing, FOR_LONG)
-    return this.#counts ? timer : timer.unref()
+    const timer = setInterval(noop, MAX_TIMER_MS)
+    return this.#enabled ? timer : timer.unref()
   }
 
-  /** One reason less. */
   release(): void {
-    if (--this.#reasons > 0) return
+    if (--this.#count > 0) return
     clearInterval(this.#timer)
     this.#timer = undefined
   }
 
-  /** Whether all of that counts. */
-  set counts(counts: boolean) {
-    this.#counts = counts
-    if (counts) this.#timer?.ref()
+  /** If false, the process may exit regardless of the count. */
+  set enabled(enabled: boolean) {
+    this.#enabled = enabled
+    if (enabled) this.#timer?.ref()
     else this.#timer?.unref()
   }
 
-  /** {@link answer}, until which it is held. */
-  async answer(promise: number, signal?: AbortSignal): Promise<unknown> {
-    this.hold()
+  /** Like {@link awaitNative}, but keeps the process alive during the wait. */
+  async wait(promise: number, signal?: AbortSignal): Promise<unknown> {
+    this.acquire()
     try {
-      return await answer(promise, signal)
+      return await awaitNative(promise, signal)
     } finally {
       this.release()
     }
   }
 }
 
-/** Refers to nobody: a timer must not keep what it was begun for. */
-export function nothing(): void {}
+/** Defined at the top level, because a closure passed to a timer could keep the consumer from being collected. */
+export function noop(): void {}
 
-/** Waits for a promise that others wait for too; `late` is said where the time is over first. */
-export async function within<T>(
+/**
+ * Waits for a promise with a timeout and a signal, without cancelling it. `timeoutMessage` is for the `TimedOutError`.
+ */
+export async function withTimeout<T>(
   promise: Promise<T>,
   options: { timeoutMs?: number | undefined; signal?: AbortSignal | undefined } = {},
-  late: string,
+  timeoutMessage: string,
 ): Promise<T> {
   checkWait(options, 'signal')
   const { timeoutMs, signal } = options
@@ -80,9 +80,9 @@ export async function within<T>(
     }
     signal?.addEventListener('abort', abort, { once: true })
     const out = () => {
-      reject(new TimedOutError(late))
+      reject(new TimedOutError(timeoutMessage))
     }
-    const timer = timeoutMs === undefined || timeoutMs > FOR_LONG ? undefined : setTimeout(out, timeoutMs)
+    const timer = timeoutMs === undefined || timeoutMs > MAX_TIMER_MS ? undefined : setTimeout(out, timeoutMs)
     end = () => {
       signal?.removeEventListener('abort', abort)
       clearTimeout(timer)
@@ -103,41 +103,40 @@ export function deadlineAfter(timeoutMs: number | undefined): number {
 /** Whether a promise settles before the deadline and before the signal aborts. Never rejects. */
 export async function settlesBy(promise: Promise<unknown>, deadline: number, signal?: AbortSignal): Promise<boolean> {
   try {
-    await within(promise.catch(nothing), { timeoutMs: Math.max(deadline - now(), 0), signal }, '')
+    await withTimeout(promise.catch(noop), { timeoutMs: Math.max(deadline - now(), 0), signal }, '')
     return true
   } catch {
     return false
   }
 }
 
-/** For how long JavaScript may run on without its event loop having a turn, in milliseconds. */
-const BREATH = 2
-/** When a step was taken first in this turn. */
-let since: number | undefined
+/** How long polling may run before it yields to the event loop, in milliseconds. */
+const TIME_SLICE_MS = 2
+/** The time of the first poll in the current event loop iteration. */
+let sliceStart: number | undefined
 
 /**
- * Whether it is time for the event loop to have a turn. Records that are there already come by promises that are kept at once, and
- * somebody who awaits nothing else would keep timers and sockets waiting for ever.
+ * Returns true if polling must yield. Buffered records resolve as microtasks, so a loop that awaits nothing else would
+ * starve timers and sockets.
  */
-export function outOfBreath(): boolean {
-  if (since === undefined) {
-    since = now()
-    setImmediate(turned)
+export function shouldYield(): boolean {
+  if (sliceStart === undefined) {
+    sliceStart = now()
+    setImmediate(resetTimeSlice)
     return false
   }
-  return now() - since >= BREATH
+  return now() - sliceStart >= TIME_SLICE_MS
 }
 
-function turned(): void {
-  since = undefined
+function resetTimeSlice(): void {
+  sliceStart = undefined
 }
 
-/** Lets the event loop have a turn. */
-export async function breathe(): Promise<void> {
+/** Lets timers and I/O callbacks run. */
+export async function yieldToEventLoop(): Promise<void> {
   await new Promise((resolve) => setImmediate(resolve))
 }
 
-/** Waits for so many milliseconds. */
 export async function sleep(ms: number): Promise<void> {
   await new Promise((resolve) => setTimeout(resolve, ms))
 }

@@ -1,18 +1,18 @@
 /**
- * What is known of a consumer group: who a consumer is in it, and who else is.
+ * Group membership metadata and group descriptions.
  *
  * @module
  */
 
 import type { TopicPartition } from './partition.js'
 
-/** Who a consumer is in its group, under one assignment: what a transaction that commits offsets for it names. */
+/** A consumer's group membership in one generation, which a transactional offset commit needs. */
 export interface GroupMetadata {
-  /** The group. */
+  /** The group id. */
   readonly group: string
-  /** The topic that it reads. */
+  /** The group's topic. */
   readonly topic: string
-  /** The member's id, as the broker gave it. */
+  /** The broker-assigned member id. */
   readonly member: string
   /** The group's generation. */
   readonly generation: number
@@ -20,39 +20,39 @@ export interface GroupMetadata {
 
 /** A member of a group. */
 export interface GroupMember {
-  /** Its id, as the broker gave it. */
+  /** The broker-assigned member id. */
   readonly member: string
-  /** What it reads; nothing where there are more members than partitions. */
+  /** The member's partitions. It may have none if the group has more members than partitions. */
   readonly partitions: readonly TopicPartition[]
 }
 
-/** How far a group is in a partition. */
+/** A group's progress in one partition. */
 export interface PartitionDescription {
-  /** The member that reads it; `undefined` where nobody does. */
+  /** The member that owns the partition, if any. */
   readonly member: string | undefined
-  /** The committed offset; `undefined` where none is, and the broker doesn't tell that from 0. */
+  /** The committed offset, if any. The broker does not distinguish a committed offset of 0 from none. */
   readonly committed: bigint | undefined
   /**
-   * How many offsets are behind the committed one; `undefined` where the partition's leader doesn't know the partition.
+   * The log end minus the committed offset. Absent if the leader does not know the partition.
    *
-   * Where the committed one is beyond the end of the log, as after a topic was made anew, it is how far the log has to grow to get
-   * there.
+   * If the committed offset is past the log end, for example after a topic was recreated, this is the number of offsets
+   * by which the log must grow to reach it.
    */
   readonly lag: bigint | undefined
 }
 
-/** A group, as its coordinator and the leaders of its topic describe it. */
+/** A group's members and its progress in each partition. */
 export interface GroupDescription {
-  /** The group. */
+  /** The group id. */
   readonly group: string
-  /** The topic that it reads. */
+  /** The group's topic. */
   readonly topic: string
-  /** `Stable` with members, `Dead` without. */
+  /** `Stable` if the group has members, otherwise `Dead`. */
   readonly state: string
-  /** Its generation. */
+  /** The group's generation. */
   readonly generation: number
-  /** Its members. */
+  /** The group's members. */
   readonly members: readonly GroupMember[]
-  /** Every partition of the topic, those that nobody reads included. */
+  /** Every partition of the topic, including unassigned ones. */
   readonly partitions: ReadonlyMap<TopicPartition, PartitionDescription>
 }

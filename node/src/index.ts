@@ -8,8 +8,8 @@
  *       console.log(record.partition, record.offset, record.value.toString())
  *     }
  *
- * {@link Consumer} is a member of a group; the members share a topic's partitions. Without a group it reads what it assigns to
- * itself. `cursus-consumer/testing` has a cluster for tests.
+ * A {@link Consumer} shares a topic's partitions with the other members of its group, or reads manually assigned
+ * partitions. `cursus-consumer/testing` has an embedded cluster for tests.
  *
  * @module
  */
@@ -20,7 +20,6 @@ export {
   type ConsumerListener,
   type PendingCommit,
   type PollOptions,
-  type State,
   type TimeoutOptions,
   type WaitOptions,
 } from './consumer.js'
@@ -58,4 +57,5 @@ export { type Logger, type LogLevel, setLogger } from './logs.js'
 export { type Offset, type Offsets, type Partition, type PartitionStart, TopicPartition } from './partition.js'
 export { Batch, Record, type RecordFields } from './records.js'
 export type { ConsumerSettings } from './settings.js'
+export type { State } from './state.js'
 export type { PartitionStatistics, Statistics } from './statistics.js'

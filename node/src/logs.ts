@@ -1,5 +1,5 @@
 /**
- * What consumers tell of themselves.
+ * Logging.
  *
  * @module
  */
@@ -8,10 +8,10 @@ import { native } from './engine.js'
 
 const LEVELS = ['error', 'warn', 'info', 'debug'] as const
 
-/** How grave something is, the gravest first. */
+/** The severity of a log message. */
 export type LogLevel = (typeof LEVELS)[number]
 
-/** Whatever has a method for each level, as `console` and most libraries' loggers have. */
+/** Any object with a method per level, such as `console` or the logger of most libraries. */
 export type Logger = Readonly<Record<LogLevel, (message: string) => void>>
 
 /** The listener is kept on the addon, so that a second copy of these modules replaces it instead of adding another. */
@@ -19,20 +19,19 @@ const LISTENER = Symbol.for('cursus-consumer.log-listener')
 const shared = native as { [LISTENER]?: native.LogListener }
 
 /**
- * Have this logger told what all consumers of the process do and what keeps them from it: one line for each change.
+ * Set the logger for all consumers in the process. It receives one message per state change or failure.
  *
  *     setLogger(console)
  *     setLogger(pino(), 'debug')
  *
- * Without a logger, which is the default, `process.emitWarning` reports two conditions: no broker has been usable for 10 seconds (code
- * `CURSUS_OUTAGE`), or an unacknowledged record blocks commits (`CURSUS_STALLED`).
+ * Without a logger, which is the default, `process.emitWarning` reports two conditions: no broker has been usable for
+ * 10 seconds (code `CURSUS_OUTAGE`), or an unacknowledged record blocks commits (`CURSUS_STALLED`).
  *
- * @throws {InvalidArgumentError} for a level that there isn't.
+ * @throws {InvalidArgumentError} for an unknown level.
  */
 export function setLogger(logger: Logger | undefined, level: LogLevel = 'info'): void {
   for (const needed of logger === undefined ? [] : LEVELS) {
-    if (typeof logger?.[needed] !== 'function')
-      throw new TypeError(`a logger has a method ${needed}, and this one hasn't`)
+    if (typeof logger?.[needed] !== 'function') throw new TypeError(`the logger must have a method ${needed}`)
   }
   const listener = new native.LogListener(logger && level, (level: string, text: string, target: string) => {
     // A line may still be in flight when the logger is replaced.

@@ -1,30 +1,31 @@
 /**
- * What calls are given beside their arguments.
+ * Validation of options objects.
  *
  * @module
  */
 
 import { isPlainObject, typeName } from './partition.js'
 
-/** Refuses options that there aren't: one that is misspelt would change what the call does, and nobody would know. */
-export function checkNames(given: object, ...names: string[]): void {
-  if (typeof given !== 'object' || given === null) throw new TypeError(`options are an object, not ${typeName(given)}`)
-  for (const name in given) {
-    if (!names.includes(name)) throw new TypeError(`there is no option ${name} here: there is ${names.join(', ')}`)
+/** Rejects unknown options, so that a misspelled one is not silently ignored. */
+export function checkNames(input: object, ...names: string[]): void {
+  if (typeof input !== 'object' || input === null)
+    throw new TypeError(`options must be an object, not ${typeName(input)}`)
+  for (const name in input) {
+    if (!names.includes(name)) throw new TypeError(`unknown option ${name}: choose from ${names.join(', ')}`)
   }
 }
 
-/** Refuses what no call can wait for, as far as names and types go; the engine refuses wrong numbers. */
-export function checkWait(given: { timeoutMs?: unknown; signal?: unknown }, ...more: string[]): void {
-  checkNames(given, 'timeoutMs', ...more)
-  const { timeoutMs, signal } = given
+/** Checks the names and types of wait options. The addon checks the timeout's range. */
+export function checkWait(input: { timeoutMs?: unknown; signal?: unknown }, ...more: string[]): void {
+  checkNames(input, 'timeoutMs', ...more)
+  const { timeoutMs, signal } = input
   if (timeoutMs !== undefined && typeof timeoutMs !== 'number') {
-    throw new TypeError(`timeoutMs is a number of milliseconds, not ${typeName(timeoutMs)}`)
+    throw new TypeError(`timeoutMs must be a number of milliseconds, not ${typeName(timeoutMs)}`)
   }
-  // By what it can do: one that was made elsewhere, as in a test runner's own world, is of another class.
+  // Use duck typing, because `instanceof` fails for a signal from another realm, such as a test runner's sandbox.
   const { aborted, throwIfAborted } = Object(signal) as Partial<AbortSignal>
   if (signal !== undefined && (typeof aborted !== 'boolean' || typeof throwIfAborted !== 'function')) {
-    throw new TypeError(`signal is an AbortSignal, not ${typeName(signal)}`)
+    throw new TypeError(`signal must be an AbortSignal, not ${typeName(signal)}`)
   }
 }
 
@@ -37,9 +38,9 @@ function warnOnce(message: string): void {
 }
 
 /** Warns about properties of an object literal that a call does not use. */
-export function warnOfUnknownFields(call: string, given: unknown, ...names: string[]): void {
-  if (!isPlainObject(given)) return
-  for (const name in given) {
+export function warnOfUnknownFields(call: string, input: unknown, ...names: string[]): void {
+  if (!isPlainObject(input)) return
+  for (const name in input) {
     if (!names.includes(name)) warnOnce(`${call} ignores the property ${name}; it accepts ${names.join(', ')}`)
   }
 }

@@ -1,21 +1,20 @@
 /**
- * Partitions, and how calls name them.
+ * `TopicPartition`, and the conversion of partition and offset arguments.
  *
  * @module
  */
 
 import { types } from 'node:util'
 
-import { InvalidArgumentError } from './errors.js'
+import { InvalidArgumentError } from './base-errors.js'
 import { withJson } from './json.js'
 
 const known = new Map<string, TopicPartition[]>()
 
 /**
- * A partition of a topic: what everything is keyed by.
+ * A topic name and a partition number.
  *
- * There is one for each partition, wherever it comes from: `new TopicPartition('orders', 3)` is the same object each time, and
- * finds what a `Map` has for it.
+ * Instances are interned: `new TopicPartition('orders', 3)` always returns the same object, so it works as a `Map` key.
  */
 export class TopicPartition {
   /** The topic's name. */
@@ -23,9 +22,9 @@ export class TopicPartition {
   /** The partition's number, from 0. */
   declare readonly partition: number
 
-  /** @throws {InvalidArgumentError} for a number that no partition has. */
+  /** @throws {InvalidArgumentError} if the partition number is out of range. */
   constructor(topic: string, partition: number) {
-    if (typeof topic !== 'string') throw new TypeError(`a topic is named by a string, not ${typeName(topic)}`)
+    if (typeof topic !== 'string') throw new TypeError(`a topic must be a string, not ${typeName(topic)}`)
     checkNumber(partition)
     const ofTopic = known.get(topic) ?? []
     const found = ofTopic[partition]
@@ -36,13 +35,15 @@ export class TopicPartition {
     known.set(topic, ofTopic)
   }
 
-  /** As in logs: `orders-3`. */
+  /** Formats the partition as `orders-3`. */
   toString(): string {
     return `${this.topic}-${this.partition}`
   }
 }
 
-/** A partition as a call may name it: anything with a topic and a number, a record too; or its number, while there is one topic. */
+/**
+ * A partition argument: an object with a topic and a partition, such as a record. With one topic, a number suffices.
+ */
 export type Partition = number | { readonly topic: string; readonly partition: number }
 
 /** A whole number from 0 to 2^64 - 1. A string has decimal digits only, as `JSON.stringify` writes offsets. */
@@ -57,13 +58,13 @@ export type PartitionStart =
   number | { readonly topic: string; readonly partition: number; readonly offset?: Offset | undefined }
 
 /** @internal */
-export interface Place {
+export interface PartitionArg {
   topic?: string
   partition: number
   offset?: bigint
 }
 
-/** What a value is called where it has the wrong type. @internal */
+/** Describes a value's type for an error message. @internal */
 export function typeName(value: unknown): string {
   if (value === null || value === undefined) return String(value)
   if (typeof value !== 'object') return `a ${typeof value}`
@@ -72,9 +73,11 @@ export function typeName(value: unknown): string {
 
 /** @internal */
 export function checkNumber(partition: unknown): asserts partition is number {
-  if (typeof partition !== 'number') throw new TypeError(`a partition is a number, not ${typeName(partition)}`)
+  if (typeof partition !== 'number') throw new TypeError(`a partition must be a number, not ${typeName(partition)}`)
   if (!Number.isInteger(partition) || partition < 0 || partition >= 2 ** 31) {
-    throw new InvalidArgumentError(`${partition} is not accepted: a partition is a whole number from 0 to 2**31 - 1`)
+    throw new InvalidArgumentError(
+      `${partition} is not accepted: a partition must be a whole number from 0 to 2**31 - 1`,
+    )
   }
 }
 
@@ -83,7 +86,7 @@ export function partitions(of: readonly [string, number][]): TopicPartition[] {
   return of.map(([topic, partition]) => new TopicPartition(topic, partition))
 }
 
-/** A `Map` by partition. @internal */
+/** Converts the addon's entries to a `Map` by partition. @internal */
 export function byPartition<T>(of: unknown): Map<TopicPartition, T> {
   const entries = of as [[string, number], T][]
   return withJson(
@@ -99,56 +102,59 @@ export function isPlainObject(value: unknown): value is object {
 }
 
 /** @internal */
-export function place(partition: Partition): Place {
+export function partitionArg(partition: Partition): PartitionArg {
   if (typeof partition === 'object' && partition !== null && typeof partition.topic === 'string') {
     checkNumber(partition.partition)
     return { topic: partition.topic, partition: partition.partition }
   }
   if (typeof partition !== 'number') {
-    throw new TypeError(`a partition is a TopicPartition or its number, not ${typeName(partition)}`)
+    throw new TypeError(`a partition must be a TopicPartition or its number, not ${typeName(partition)}`)
   }
   checkNumber(partition)
   return { partition }
 }
 
-/** One partition, or several. @internal */
-export function places(of: Partition | Iterable<Partition>): Place[] {
-  if (typeof of === 'object' && of !== null && Symbol.iterator in of) return Array.from(of, place)
-  return [place(of)]
+/** Converts one partition or an iterable of partitions. @internal */
+export function partitionArgs(of: Partition | Iterable<Partition>): PartitionArg[] {
+  if (typeof of === 'object' && of !== null && Symbol.iterator in of) return Array.from(of, partitionArg)
+  return [partitionArg(of)]
 }
 
 /** @internal */
-export function offset(given: unknown): bigint {
-  if (typeof given === 'string' && /^\d+$/.test(given)) return offset(BigInt(given))
-  if (typeof given === 'number') {
-    if (!Number.isSafeInteger(given)) {
+export function offset(input: unknown): bigint {
+  if (typeof input === 'string' && /^\d+$/.test(input)) return offset(BigInt(input))
+  if (typeof input === 'number') {
+    if (!Number.isSafeInteger(input)) {
       throw new InvalidArgumentError(
-        `${given} is not accepted: beyond 2**53 an offset is a bigint, and always a whole number`,
+        `${input} is not accepted: an offset must be a whole number, and a bigint from 2**53 on`,
       )
     }
-  } else if (typeof given !== 'bigint') {
-    const shown = typeof given === 'string' ? JSON.stringify(given) : typeName(given)
-    throw new TypeError(`an offset is a bigint or a number, or a string of its digits, not ${shown}`)
+  } else if (typeof input !== 'bigint') {
+    const shown = typeof input === 'string' ? JSON.stringify(input) : typeName(input)
+    throw new TypeError(`an offset must be a bigint, a number or a string of digits, not ${shown}`)
   }
-  if (given < 0 || given >= 2n ** 64n) {
-    throw new InvalidArgumentError(`${given} is not accepted: an offset is a whole number from 0 to 2**64 - 1`)
+  if (input < 0 || input >= 2n ** 64n) {
+    throw new InvalidArgumentError(`${input} is not accepted: an offset must be a whole number from 0 to 2**64 - 1`)
   }
-  return BigInt(given)
+  return BigInt(input)
 }
 
-/** Offsets by partition, each of them there unless `optional`; nothing where it is something else. @internal */
-export function offsets(given: unknown, optional = false): Place[] | undefined {
-  if (typeof given !== 'object' || given === null) return undefined
-  const start = (named: Place, at: unknown): Place =>
-    optional && (at === undefined || at === null) ? named : { ...named, offset: offset(at) }
-  if (types.isMap(given)) return Array.from(given as Map<Partition, unknown>, ([named, at]) => start(place(named), at))
-  if (!isPlainObject(given)) return undefined
-  return Object.entries(given).map(([named, at]) => {
-    const [, topic, number] = /^(?:(.+)-)?(\d+)$/.exec(named) ?? []
+/** Converts a `Map` or an object of offsets, or returns `undefined`. `optional` allows missing offsets. @internal */
+export function offsets(input: unknown, optional = false): PartitionArg[] | undefined {
+  if (typeof input !== 'object' || input === null) return undefined
+  const start = (target: PartitionArg, at: unknown): PartitionArg =>
+    optional && (at === undefined || at === null) ? target : { ...target, offset: offset(at) }
+  if (types.isMap(input))
+    return Array.from(input as Map<Partition, unknown>, ([target, at]) => start(partitionArg(target), at))
+  if (!isPlainObject(input)) return undefined
+  return Object.entries(input).map(([target, at]) => {
+    const [, topic, number] = /^(?:(.+)-)?(\d+)$/.exec(target) ?? []
     if (number === undefined) {
-      throw new TypeError(`offsets are by partition, and ${JSON.stringify(named)} is no partition's number`)
+      throw new TypeError(
+        `invalid offsets key ${JSON.stringify(target)}: use a partition number or a name like orders-3`,
+      )
     }
     const partition = Number(number)
-    return start(place(topic === undefined ? partition : { topic, partition }), at)
+    return start(partitionArg(topic === undefined ? partition : { topic, partition }), at)
   })
 }

@@ -1,6 +1,6 @@
 /**
- * Records and batches. They come from the engine in pairs of buffers, an index and their bytes, and each record is made when it is
- * looked at. `bindings/node/src/records.rs` writes what is read here.
+ * Records and batches. The addon delivers them in chunks, each an index buffer and a data buffer, and `Record` objects
+ * are created on access. `bindings/node/src/records.rs` documents the layout.
  *
  * @module
  */
@@ -10,7 +10,6 @@ import { createHash } from 'node:crypto'
 import { inspect, types } from 'node:util'
 import { markAsUntransferable } from 'node:worker_threads'
 
-import type { Consumer } from './consumer.js'
 import type { RecordDetails } from './details.js'
 import { native } from './engine.js'
 import { InvalidStateError } from './errors.js'
@@ -19,7 +18,7 @@ import { withJson } from './json.js'
 import { warnOfUnknownFields } from './options.js'
 import { offset as checkedOffset, type Offset, TopicPartition, typeName } from './partition.js'
 
-// Of the index, in numbers of 32 bits where nothing else is said.
+// The sizes of the index's sections in 32-bit words, and the flag of a control record.
 const HEAD = 8
 const PART = 8
 const RECORD = 8
@@ -32,18 +31,18 @@ const BufferView = Reflect.get(Buffer, Symbol.species) as new (
   length: number,
 ) => Buffer
 
-/** A record as the engine finds it again. @internal */
-export interface Named {
+/** A reference from which the addon can rebuild a record. @internal */
+export interface RecordRef {
   index: Buffer
   record: number
 }
 
-/** Records of one topic that have crossed together. @internal */
-export class Crossing {
+/** Records of one topic that share an index buffer and a data buffer. @internal */
+export class Chunk {
   readonly words: Uint32Array
   readonly longs: BigUint64Array
   readonly length: number
-  /** Where the first record stands, in numbers of 32 bits. */
+  /** The position of the first record entry in `words`. */
   readonly first: number
   readonly topic: string
   readonly #memory: ArrayBufferLike
@@ -53,7 +52,7 @@ export class Crossing {
     readonly index: Buffer,
     readonly bytes: Buffer,
   ) {
-    // Whoever pools its buffers may have put it anywhere.
+    // A pooled buffer may be misaligned for 64-bit access.
     if (index.byteOffset % 8 !== 0) this.index = index = Buffer.from(new Uint8Array(index).buffer)
     this.words = new Uint32Array(index.buffer, index.byteOffset, index.length >> 2)
     this.longs = new BigUint64Array(index.buffer, index.byteOffset, index.length >> 3)
@@ -68,10 +67,10 @@ export class Crossing {
     this.topic = this.#text(0, this.words[2]!)
   }
 
-  /** From the pairs of buffers that the engine gives. */
-  static all(buffers: readonly Buffer[]): Crossing[] {
-    const all: Crossing[] = []
-    for (let i = 0; i < buffers.length; i += 2) all.push(new Crossing(buffers[i]!, buffers[i + 1]!))
+  /** Wraps the alternating index and data buffers that the addon returns. */
+  static all(buffers: readonly Buffer[]): Chunk[] {
+    const all: Chunk[] = []
+    for (let i = 0; i < buffers.length; i += 2) all.push(new Chunk(buffers[i]!, buffers[i + 1]!))
     return all
   }
 
@@ -85,14 +84,17 @@ export class Crossing {
     return this.index.toString('utf8', names + from, names + from + length)
   }
 
-  /** These bytes as one text, where each byte is a character of it: to cut a text costs a fifth of what making one does. */
+  /**
+   * Decodes a range as one string if each byte is one character. Slicing it is five times as fast as decoding each
+   * value.
+   */
   text(from: number, to: number, encoding: BufferEncoding): string | undefined {
     const plain =
       encoding === 'latin1' || (['utf8', 'utf-8', 'ascii'].includes(encoding) && isAscii(this.bytes.subarray(from, to)))
     return plain ? this.bytes.toString('latin1', from, to) : undefined
   }
 
-  /** Where the part stands that record `i` is in, in numbers of 32 bits. */
+  /** The position in `words` of the part that contains record `i`. */
   part(i: number): number {
     return HEAD + PART * (this.words[this.first + RECORD * i + 5]! % CONTROL)
   }
@@ -109,61 +111,67 @@ export class Crossing {
   }
 }
 
-/** What a record may be made of. */
+/** The fields of a record constructed by the application. */
 export interface RecordFields {
   /** The topic's name. */
   readonly topic: string
   /** The partition's number, from 0. */
   readonly partition: number
-  /** Its position in the partition. */
+  /** The record's offset in its partition. */
   readonly offset: Offset
   /** The payload; text is written as UTF-8. */
   readonly value: Uint8Array | string
-  /** The key, up to 65,535 bytes; empty where it is left out. */
+  /** The key, up to 65,535 bytes. Empty by default. */
   readonly key?: Uint8Array | string
 }
 
-function payload(name: string, given: unknown): Uint8Array {
-  if (typeof given === 'string') return Buffer.from(given)
-  if (types.isUint8Array(given)) return given
-  throw new TypeError(`the ${name} is a Buffer, a Uint8Array or a string, not ${typeName(given)}`)
+function payload(name: string, input: unknown): Uint8Array {
+  if (typeof input === 'string') return Buffer.from(input)
+  if (types.isUint8Array(input)) return input
+  throw new TypeError(`the ${name} must be a Buffer, a Uint8Array or a string, not ${typeName(input)}`)
 }
 
 /**
- * A record. Its key and value are views of the memory that it came in with others. They are yours to write to, and what is written there shows
- * wherever this record is looked at.
+ * A consumed record. Its key and value are views into a buffer shared with neighbouring records. You may modify them,
+ * and the change is visible through every reference to this record.
  *
- * Compare records with {@link Record.equals} or with a test framework's deep equality. The fields are getters, so a spread or a structured
- * clone is empty: use {@link Record.detach} for a copy, {@link Record.toJSON} for plain data, and {@link Record.pack} for another thread.
+ * Compare records with {@link Record.equals} or with a test framework's deep equality. The fields are getters, so a
+ * spread or a structured clone is empty: use {@link Record.detach} for a copy, {@link Record.toJSON} for plain data,
+ * and {@link Record.pack} for another thread.
  *
- * To test your own code, make one: `new Record({ topic: 'orders', partition: 0, offset: 7n, value: '…' })`. No consumer has read it, so
- * that none can commit it.
+ * For tests, construct one with `new Record({ topic: 'orders', partition: 0, offset: 7n, value: '…' })`. Such a record
+ * cannot be committed.
  */
 export class Record {
   // Private, so that a spread or a structured clone does not carry the neighbouring records along.
-  readonly #crossing: Crossing
+  readonly #chunk: Chunk
   readonly #i: number
 
-  /** @throws {InvalidArgumentError} for what the protocol has no room for. */
+  /** @throws {InvalidArgumentError} if a field exceeds the protocol's limits. */
   constructor(fields: RecordFields)
   /** @internal */
-  constructor(crossing: Crossing, i: number)
-  constructor(from: Crossing | RecordFields, i = 0) {
-    if (from instanceof Crossing) {
-      this.#crossing = from
+  constructor(chunk: Chunk, i: number)
+  constructor(from: Chunk | RecordFields, i = 0) {
+    if (from instanceof Chunk) {
+      this.#chunk = from
     } else {
       warnOfUnknownFields('new Record', from, 'topic', 'partition', 'offset', 'key', 'value')
       const { topic, partition, offset, key = '', value } = from
-      const place = new TopicPartition(topic, partition)
-      const buffers = native.newRecord(place, checkedOffset(offset), payload('key', key), payload('value', value))
-      this.#crossing = Crossing.all(buffers)[0]!
+      const topicPartition = new TopicPartition(topic, partition)
+      const buffers = native.newRecord(
+        topicPartition,
+        checkedOffset(offset),
+        payload('key', key),
+        payload('value', value),
+      )
+      this.#chunk = Chunk.all(buffers)[0]!
     }
     this.#i = i
   }
 
   /** @internal */
-  get _crossing(): Crossing {
-    return this.#crossing
+  get _chunk(): Chunk {
+    return this.#chunk
   }
 
   /** @internal */
@@ -173,30 +181,30 @@ export class Record {
 
   /** See {@link contentTag}. @internal */
   get [Symbol.toStringTag](): string {
-    return #crossing in this ? contentTag('Record', [this]) : 'Record'
+    return #chunk in this ? contentTag('Record', [this]) : 'Record'
   }
 
   /** The topic's name. */
   get topic(): string {
-    return this.#crossing.topic
+    return this.#chunk.topic
   }
 
   /** The partition's number. */
   get partition(): number {
-    return this.#crossing.words[this.#crossing.part(this.#i) + 6]!
+    return this.#chunk.words[this.#chunk.part(this.#i) + 6]!
   }
 
-  /** Topic and partition together: what everything is keyed by. */
+  /** The topic and partition as a {@link TopicPartition}. */
   get topicPartition(): TopicPartition {
     return new TopicPartition(this.topic, this.partition)
   }
 
-  /** Its position in the partition. */
+  /** The record's offset in its partition. */
   get offset(): bigint {
-    return this.#crossing.longs[(this.#crossing.first + RECORD * this.#i) >> 1]!
+    return this.#chunk.longs[(this.#chunk.first + RECORD * this.#i) >> 1]!
   }
 
-  /** The key; empty where there is none, which the protocol doesn't tell apart. */
+  /** The key. The protocol does not distinguish an empty key from a missing one. */
   get key(): Buffer {
     return this.#bytes(2)
   }
@@ -207,44 +215,44 @@ export class Record {
   }
 
   #bytes(from: number): Buffer {
-    const { words, first } = this.#crossing
+    const { words, first } = this.#chunk
     const at = first + RECORD * this.#i + from
-    return this.#crossing.view(words[at]!, words[at + 1]!)
+    return this.#chunk.view(words[at]!, words[at + 1]!)
   }
 
-  /** Whether it is a transaction's control record, which only `readIsolation: 'read_uncommitted'` shows. */
+  /** True for a transaction control record. These are delivered only with `readIsolation: 'read_uncommitted'`. */
   get isControl(): boolean {
-    return this.#crossing.words[this.#crossing.first + RECORD * this.#i + 5]! >= CONTROL
+    return this.#chunk.words[this.#chunk.first + RECORD * this.#i + 5]! >= CONTROL
   }
 
   /** Decodes the optional fields: producer, event and transaction data. Invalid UTF-8 in a text field becomes U+FFFD. */
   details(): RecordDetails {
-    return withJson({ ...native.recordDetails(this.#crossing.index, this.#i, this.key, this.value) })
+    return withJson({ ...native.recordDetails(this.#chunk.index, this.#i, this.key, this.value) })
   }
 
   /**
-   * Copy it, so that it doesn't keep the memory alive in which the records around it came: up to a MiB, or a larger record's.
+   * Return a copy that does not keep the neighbouring records, about 1 MiB, in memory.
    *
-   * The copy can be committed like this one.
+   * The copy can be committed like the original.
    */
   detach(): Record {
-    return new Record(Crossing.all(native.copyRecord(this.#crossing.index, this.#i, this.key, this.value))[0]!, 0)
+    return new Record(Chunk.all(native.copyRecord(this.#chunk.index, this.#i, this.key, this.value))[0]!, 0)
   }
 
   /**
-   * Make bytes of it, for another thread or process: {@link Record.unpack} makes the record again. What comes back can be committed like
-   * the one that left, and is refused after a rebalance like that one.
+   * Serialize the record for another thread or process. The result of {@link Record.unpack} can be committed like the
+   * original, until its partition is revoked.
    */
   pack(): Buffer {
-    return native.packRecord(this.#crossing.index, this.#i, this.key, this.value)
+    return native.packRecord(this.#chunk.index, this.#i, this.key, this.value)
   }
 
-  /** @throws {InvalidArgumentError} for bytes that {@link Record.pack} hasn't made. */
+  /** @throws {InvalidArgumentError} if the bytes are not the output of {@link Record.pack}. */
   static unpack(packed: Uint8Array): Record {
-    return new Record(Crossing.all(native.unpackRecord(payload('packed record', packed)))[0]!, 0)
+    return new Record(Chunk.all(native.unpackRecord(payload('packed record', packed)))[0]!, 0)
   }
 
-  /** Whether it is of the same place as another one, and has the same bytes. */
+  /** True if both records have the same partition, offset, key and value. */
   equals(other: Record): boolean {
     return (
       this.offset === other.offset &&
@@ -254,18 +262,20 @@ export class Record {
     )
   }
 
-  /** As plain data: the offset as text, since JSON has no numbers that large, and key and value as UTF-8. */
+  /**
+   * Convert to plain data. The offset is a string, to keep its precision, and the key and value are decoded as UTF-8.
+   */
   toJSON(): { topic: string; partition: number; offset: string; key: string; value: string } {
     const { topic, partition, offset, key, value } = this
     return { topic, partition, offset: String(offset), key: key.toString(), value: value.toString() }
   }
 
   /** @internal */
-  _named(): Named {
-    return { index: this.#crossing.index, record: this.#i }
+  _ref(): RecordRef {
+    return { index: this.#chunk.index, record: this.#i }
   }
 
-  /** Without its bytes, which are nobody's business in a log. */
+  /** Describe the record without its contents, which may be sensitive. */
   toString(): string {
     return `Record ${this.topic}-${this.partition}@${this.offset}, key of ${this.key.length} bytes, value of ${this.value.length} bytes`
   }
@@ -286,29 +296,34 @@ function contentTag(type: string, records: Iterable<Record>): string {
   return `${type} ${hash.digest('base64url')}`
 }
 
-/** Neighbouring records that have crossed together. @internal */
+/** The consumer, as far as its batches need it. @internal */
+export interface BatchOwner {
+  owned(batch: Batch): Batch
+}
+
+/** A range of consecutive records in a chunk. @internal */
 export interface Span {
-  readonly crossing: Crossing
+  readonly chunk: Chunk
   readonly from: number
   readonly to: number
 }
 
 /**
- * What one poll returned: records in order per partition, and perhaps none. `[...batch]` is an array of them.
+ * The result of a poll: records ordered within each partition. It may be empty. `[...batch]` converts it to an array.
  *
- * It stays readable after a rebalance and after the consumer is gone; what ends is the right to commit it.
+ * A batch stays readable after a rebalance or close, but can then no longer be committed.
  */
 export class Batch implements Iterable<Record> {
-  /** How many records there are. */
+  /** The number of records. */
   readonly length: number
   readonly #spans: readonly Span[]
-  readonly #consumer: WeakRef<Consumer> | undefined
+  readonly #consumer: WeakRef<BatchOwner> | undefined
 
   /** @internal */
-  constructor(spans: readonly Span[], consumer?: WeakRef<Consumer>) {
-    // TypeScript doesn't let anybody; JavaScript does, and a batch of nothing would be committed.
+  constructor(spans: readonly Span[], consumer?: WeakRef<BatchOwner>) {
+    // Plain JavaScript can call `new Batch(records)`, which would silently produce an empty batch.
     if (!Array.isArray(spans) || spans[0] instanceof Record) {
-      throw new TypeError('a batch is put together by Batch.from(records)')
+      throw new TypeError('use Batch.from(records) to create a batch')
     }
     this.#spans = spans
     this.#consumer = consumer
@@ -323,24 +338,24 @@ export class Batch implements Iterable<Record> {
   }
 
   /** @internal */
-  static taken(buffers: readonly Buffer[], consumer: WeakRef<Consumer>): Batch {
-    const whole = (crossing: Crossing): Span => ({ crossing, from: 0, to: crossing.length })
-    return new Batch(Crossing.all(buffers).map(whole), consumer)
+  static fromBuffers(buffers: readonly Buffer[], consumer: WeakRef<BatchOwner>): Batch {
+    const whole = (chunk: Chunk): Span => ({ chunk, from: 0, to: chunk.length })
+    return new Batch(Chunk.all(buffers).map(whole), consumer)
   }
 
   /**
-   * Put one together: of records that one consumer has read, or that you have made for a test.
+   * Build a batch from the records of one consumer, or from records constructed for a test.
    *
-   * Committing it commits what they allow, each partition up to its furthest record.
+   * Committing it commits each partition up to its highest offset.
    */
   static from(records: Iterable<Record>): Batch {
     const spans: Span[] = []
     for (const record of records) {
-      if (!(record instanceof Record)) throw new TypeError(`a batch is made of records, not of ${typeName(record)}`)
-      const { _crossing: crossing, _i: i } = record
+      if (!(record instanceof Record)) throw new TypeError(`a batch can contain only records, not ${typeName(record)}`)
+      const { _chunk: chunk, _i: i } = record
       const last = spans.at(-1)
-      if (last?.crossing === crossing && last.to === i) spans[spans.length - 1] = { ...last, to: i + 1 }
-      else spans.push({ crossing, from: i, to: i + 1 })
+      if (last?.chunk === chunk && last.to === i) spans[spans.length - 1] = { ...last, to: i + 1 }
+      else spans.push({ chunk, from: i, to: i + 1 })
     }
     return new Batch(spans)
   }
@@ -353,7 +368,7 @@ export class Batch implements Iterable<Record> {
       next: () => {
         while (at < spans.length && i >= spans[at]!.to) i = spans[++at]?.from ?? 0
         if (at >= spans.length) return { done: true, value: undefined }
-        return { done: false, value: new Record(spans[at]!.crossing, i++) }
+        return { done: false, value: new Record(spans[at]!.chunk, i++) }
       },
       [Symbol.iterator]() {
         return this
@@ -361,41 +376,41 @@ export class Batch implements Iterable<Record> {
     }
   }
 
-  /** The record at an index, from the end where that is negative; `undefined` where there is none. */
+  /** The record at an index, or `undefined` if it is out of range. A negative index counts from the end. */
   at(index: number): Record | undefined {
     let i = Math.trunc(index) || 0
     if (i < 0) i += this.length
     if (i < 0) return undefined
-    for (const { crossing, from, to } of this.#spans) {
-      if (i < to - from) return new Record(crossing, from + i)
+    for (const { chunk, from, to } of this.#spans) {
+      if (i < to - from) return new Record(chunk, from + i)
       i -= to - from
     }
     return undefined
   }
 
-  /** The records between two indices, as `Array.prototype.slice` has them. It is a batch too, and can be committed. */
+  /** Like `Array.prototype.slice`. The result is a batch and can be committed. */
   slice(start = 0, end = this.length): Batch {
-    const place = (index: number) => Math.min(Math.max(index < 0 ? index + this.length : index, 0), this.length)
-    let [skip, left] = [place(start), place(end) - place(start)]
+    const clamp = (index: number) => Math.min(Math.max(index < 0 ? index + this.length : index, 0), this.length)
+    let [skip, left] = [clamp(start), clamp(end) - clamp(start)]
     const spans: Span[] = []
-    for (const { crossing, from, to } of this.#spans) {
+    for (const { chunk, from, to } of this.#spans) {
       const begin = Math.min(from + skip, to)
       const finish = Math.min(begin + Math.max(left, 0), to)
-      if (finish > begin) spans.push({ crossing, from: begin, to: finish })
+      if (finish > begin) spans.push({ chunk, from: begin, to: finish })
       skip -= begin - from
       left -= finish - begin
     }
     return new Batch(spans, this.#consumer)
   }
 
-  /** The same records, divided where they were read at different times or places. @internal */
+  /** Splits the batch into runs of records that come from the same fetch of the same partition. @internal */
   _parts(): Span[] {
-    return this.#spans.flatMap(({ crossing, from, to }) => {
+    return this.#spans.flatMap(({ chunk, from, to }) => {
       const parts: Span[] = []
       for (let i = from; i < to;) {
-        // Each part says where it ends.
-        const end = Math.min(crossing.words[crossing.part(i) + 7]!, to)
-        parts.push({ crossing, from: i, to: end })
+        // Word 7 of a part is its end record index.
+        const end = Math.min(chunk.words[chunk.part(i) + 7]!, to)
+        parts.push({ chunk, from: i, to: end })
         i = end
       }
       return parts
@@ -403,10 +418,11 @@ export class Batch implements Iterable<Record> {
   }
 
   /**
-   * Every record's value, in order, or text made of it: `batch.values('utf8').map((text) => JSON.parse(text))`.
+   * Every record's value, in order, as buffers or decoded strings: `batch.values('utf8').map((text) =>
+   * JSON.parse(text))`.
    *
-   * As text they cost a fraction of what they cost as buffers, where all of it is ASCII. They are cut out of one text then, and each
-   * keeps all of it: where you keep a few for long, take those of the records, `record.value.toString()`.
+   * For ASCII data, strings are much faster than buffers. They are then slices of one large string and keep all of it
+   * in memory, so use `record.value.toString()` for values that you retain.
    */
   values(): Buffer[]
   values(encoding: BufferEncoding): string[]
@@ -414,7 +430,7 @@ export class Batch implements Iterable<Record> {
     return this.#fields(3, encoding)
   }
 
-  /** Every record's key, in order; empty where there is none. What is said of the values' text holds for that of keys. */
+  /** Every record's key, in order, like {@link Batch.values}. A record without a key has an empty one. */
   keys(): Buffer[]
   keys(encoding: BufferEncoding): string[]
   keys(encoding?: BufferEncoding): (Buffer | string)[] {
@@ -423,32 +439,32 @@ export class Batch implements Iterable<Record> {
 
   #fields(field: number, encoding: BufferEncoding | undefined): (Buffer | string)[] {
     if (encoding !== undefined && !Buffer.isEncoding(encoding)) {
-      throw new TypeError(`${String(encoding)} is no encoding that Node knows, as 'utf8' is`)
+      throw new TypeError(`unknown encoding ${String(encoding)}: use a Buffer encoding such as 'utf8'`)
     }
     const all = new Array<Buffer | string>(this.length)
     let i = 0
-    for (const { crossing, from, to } of this.#spans) {
-      const { words, bytes, first } = crossing
-      // Key and value lie side by side, record by record.
+    for (const { chunk, from, to } of this.#spans) {
+      const { words, bytes, first } = chunk
+      // Keys and values are stored contiguously, in record order.
       const begin = words[first + RECORD * from + 2]!
-      const text = encoding && crossing.text(begin, words[first + RECORD * (to - 1) + 4]!, encoding)
+      const text = encoding && chunk.text(begin, words[first + RECORD * (to - 1) + 4]!, encoding)
       for (let at = first + RECORD * from + field; at < first + RECORD * to; at += RECORD) {
         const [start, end] = [words[at]!, words[at + 1]!]
         if (text !== undefined) all[i++] = text.slice(start - begin, end - begin)
-        else all[i++] = encoding === undefined ? crossing.view(start, end) : bytes.toString(encoding, start, end)
+        else all[i++] = encoding === undefined ? chunk.view(start, end) : bytes.toString(encoding, start, end)
       }
     }
     return all
   }
 
-  /** Every record's offset, in order. Where the batch is of several partitions, ask those of {@link Batch.byPartition}. */
+  /** Every record's offset, in order. For the offsets of one partition, use {@link Batch.byPartition} first. */
   offsets(): BigUint64Array {
     const all = new BigUint64Array(this.length)
-    // In halves: no number is made for each.
+    // Copy 32-bit halves, to avoid allocating a bigint per record.
     const halves = new Uint32Array(all.buffer)
     let i = 0
-    for (const { crossing, from, to } of this.#spans) {
-      const { words, first } = crossing
+    for (const { chunk, from, to } of this.#spans) {
+      const { words, first } = chunk
       for (let at = first + RECORD * from; at < first + RECORD * to; at += RECORD) {
         halves[i++] = words[at]!
         halves[i++] = words[at + 1]!
@@ -457,11 +473,11 @@ export class Batch implements Iterable<Record> {
     return all
   }
 
-  /** The same records, each partition's by itself: batches that can be committed one by one. */
+  /** Split the batch into one batch per partition. Each can be committed separately. */
   byPartition(): Map<TopicPartition, Batch> {
     const all = new Map<TopicPartition, Span[]>()
     for (const part of this._parts()) {
-      const { topicPartition } = new Record(part.crossing, part.from)
+      const { topicPartition } = new Record(part.chunk, part.from)
       const spans = all.get(topicPartition)
       if (spans === undefined) all.set(topicPartition, [part])
       else spans.push(part)
@@ -470,51 +486,49 @@ export class Batch implements Iterable<Record> {
   }
 
   /** The last record of each part: all that a commit needs. @internal */
-  _last(): Named[] {
-    return this._parts().map(({ crossing, to }) => ({ index: crossing.index, record: to - 1 }))
+  _last(): RecordRef[] {
+    return this._parts().map(({ chunk, to }) => ({ index: chunk.index, record: to - 1 }))
   }
 
-  /** What committing this batch commits: partition by partition, the offset after the last record. */
+  /** The offsets that committing this batch would commit: the last offset plus one, per partition. */
   nextOffsets(): Map<TopicPartition, bigint> {
     const next = new Map<TopicPartition, bigint>()
-    for (const { crossing, to } of this._parts()) {
-      const { topicPartition, offset } = new Record(crossing, to - 1)
+    for (const { chunk, to } of this._parts()) {
+      const { topicPartition, offset } = new Record(chunk, to - 1)
       if (offset >= (next.get(topicPartition) ?? 0n)) next.set(topicPartition, offset + 1n)
     }
     return withJson(next)
   }
 
   /**
-   * Who read these records: what a transaction that commits their offsets has to name.
+   * The group membership under which these records were read, for a transactional offset commit.
    *
-   * The broker refuses it once a rebalance has come, as it refuses a commit. `undefined` for an empty batch, for one that was read
-   * without a group, and for one that was put together: ask the batch that `poll` returned.
+   * The broker rejects it after a rebalance. It is `undefined` if the batch is empty, was read without a group, or was
+   * built with {@link Batch.from}.
    */
   groupMetadata(): GroupMetadata | undefined {
-    return this.#consumer && this.#spans[0]?.crossing.member()
+    return this.#consumer && this.#spans[0]?.chunk.member()
   }
 
   /**
-   * The records that may still be committed: of partitions whose assignment hasn't ended since.
+   * The records that can still be committed, because their partitions have not been revoked.
    *
-   * @throws {InvalidStateError} for a batch that was put together, which doesn't know its consumer: ask {@link Consumer.owned}.
+   * @throws {InvalidStateError} for a batch built with {@link Batch.from}. Use {@link Consumer.owned} for those.
    */
   owned(): Batch {
     if (this.#consumer === undefined) {
-      throw new InvalidStateError(
-        "this batch was put together and doesn't know its consumer: ask consumer.owned(batch)",
-      )
+      throw new InvalidStateError('a batch built with Batch.from has no consumer: use consumer.owned(batch)')
     }
-    // Where it is gone nobody is left who could commit anything.
+    // If the consumer was garbage collected, nothing can be committed.
     return this.#consumer.deref()?.owned(this) ?? new Batch([])
   }
 
-  /** As plain data: see {@link Record.toJSON}. */
+  /** Convert to plain data: see {@link Record.toJSON}. */
   toJSON(): ReturnType<Record['toJSON']>[] {
     return Array.from(this, (record) => record.toJSON())
   }
 
-  /** Its size and where it is from. */
+  /** Describe the batch by its size and partitions. */
   toString(): string {
     const partitions = [...this.nextOffsets().keys()].join(', ')
     if (this.length === 0) return 'Batch, empty'

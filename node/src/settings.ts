@@ -1,23 +1,23 @@
 /**
- * A consumer's settings. Generated from the core's tables by `make generate`: change those instead.
+ * A consumer's settings. Generated from the core's tables by `make generate`. Do not edit.
  *
  * @module
  */
 
-/** What a `Consumer` is made with. */
+/** The options of the `Consumer` constructor. */
 export interface ConsumerSettings {
   /** The bootstrap brokers, as one or more `host:port` addresses. The consumer discovers the rest of the cluster. */
   readonly brokers: readonly string[] | string
-  /** The topic to read. Required without `groupId`; a group member may call `subscribe` instead. Not given by default. */
+  /** The topic to read. Required without `groupId`; a group member may call `subscribe` instead. Not set by default. */
   readonly topic?: string | null | undefined
   /**
    * The consumer group, whose members share the partitions. A classic group reads one topic. Without a group, the consumer reads
-   * the partitions passed to `assign` and cannot commit. Not given by default.
+   * the partitions passed to `assign` and cannot commit. Not set by default.
    */
   readonly groupId?: string | null | undefined
   /**
    * The name of each topic's group when reading several topics, such as `{group}.{topic}`. The placeholders stand for `groupId`
-   * and the topic. Each group has its own offsets. The template also applies to a single topic. Not given by default.
+   * and the topic. Each group has its own offsets. The template also applies to a single topic. Not set by default.
    */
   readonly groupTemplate?: string | null | undefined
   /**
@@ -121,30 +121,29 @@ export interface ConsumerSettings {
   readonly tls?: boolean | null | undefined
   /**
    * A PEM file with the CA or self-signed certificates to trust instead of the system's. Each new connection rereads it, and also
-   * the client certificate and key. Not given by default.
+   * the client certificate and key. Not set by default.
    */
   readonly tlsCaFile?: string | null | undefined
-  /** A PEM file with the client certificate for mutual TLS. Requires `tlsKeyFile`. Not given by default. */
+  /** A PEM file with the client certificate for mutual TLS. Requires `tlsKeyFile`. Not set by default. */
   readonly tlsCertFile?: string | null | undefined
-  /** A PEM file with the unencrypted private key of the client certificate. Not given by default. */
+  /** A PEM file with the unencrypted private key of the client certificate. Not set by default. */
   readonly tlsKeyFile?: string | null | undefined
-  /** The host name to verify in the brokers' certificates, if it differs from their address. Not given by default. */
+  /** The host name to verify in the brokers' certificates, if it differs from their address. Not set by default. */
   readonly tlsServerName?: string | null | undefined
   /** The minimum TLS version. `1.2` by default. */
   readonly tlsMinVersion?: '1.2' | '1.3' | null | undefined
-  /** The user name for authentication. Requires `authToken` or `authTokenFile`. Not given by default. */
+  /** The user name for authentication. Requires `authToken` or `authTokenFile`. Not set by default. */
   readonly principal?: string | null | undefined
   /**
-   * The authentication token, sent when a connection opens. `set_auth_token` replaces it for new connections. Not given by
-   * default.
+   * The authentication token, sent when a connection opens. `set_auth_token` replaces it for new connections. Not set by default.
    */
   readonly authToken?: string | null | undefined
-  /** A file that contains only the authentication token. Each new connection rereads it. Not given by default. */
+  /** A file that contains only the authentication token. Each new connection rereads it. Not set by default. */
   readonly authTokenFile?: string | null | undefined
   /** Whether to allow sending the token to remote hosts without `tls`, which exposes it to eavesdroppers. `false` by default. */
   readonly sendTokenUnencrypted?: boolean | null | undefined
   /**
-   * Protocol features that the brokers must support. If one is missing, the consumer closes with an error. Not given by default.
+   * Protocol features that the brokers must support. If one is missing, the consumer closes with an error. Not set by default.
    */
   readonly requiredFeatures?: readonly string[] | string | null | undefined
   /**
@@ -160,7 +159,7 @@ export interface ConsumerSettings {
   /**
    * How records become committed. `auto`: each poll or loop step marks the previous records as processed. `manual`: only `commit`
    * commits. `ack`: only records passed to `ack` are ever committed, periodically, at close and by `commit`. If unset,
-   * `enableAutoCommit` decides, and without auto-commit the first `ack` limits `commit()` to acknowledged records. Not given by
+   * `enableAutoCommit` decides, and without auto-commit the first `ack` limits `commit()` to acknowledged records. Not set by
    * default.
    */
   readonly commitMode?: 'auto' | 'manual' | 'ack' | null | undefined

@@ -1,13 +1,13 @@
 /**
- * What `Consumer.stats` returns. Generated from the core's tables by `make generate`: change those instead.
+ * The result of `Consumer.stats`. Generated from the core's tables by `make generate`. Do not edit.
  *
  * @module
  */
 
-import type { State } from './consumer.js'
+import type { State } from './state.js'
 import type { TopicPartition } from './partition.js'
 
-/** What a consumer is doing with one partition. */
+/** The statistics of one partition. */
 export interface PartitionStatistics {
   /** The next offset that poll will return. */
   readonly position: bigint
@@ -26,7 +26,7 @@ export interface PartitionStatistics {
   readonly unacknowledgedOffset: bigint | undefined
 }
 
-/** What a consumer is doing, at one moment. */
+/** A snapshot of a consumer's statistics. */
 export interface Statistics {
   /** The lifecycle state. */
   readonly state: State

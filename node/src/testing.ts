@@ -11,9 +11,9 @@
  *     const batch = await consumer.poll({ timeoutMs: 10_000 })
  *     assert.equal(batch.at(0).value.toString(), 'two apples')
  *
- * It speaks the real protocol on loopback sockets and holds everything in memory. What a client can see is what real brokers do; beside
- * that a test can kill and pause brokers, move coordinators and leaders, fail, lose, damage, delay or hold any command, freeze
- * connections, swap addresses, and put the brokers' clock forward.
+ * The cluster speaks the real protocol on loopback sockets and keeps all data in memory. A test can kill or pause
+ * brokers, move coordinators and leaders, fail, drop, corrupt, delay or hold any command, freeze connections, swap
+ * addresses, and advance the brokers' clock.
  *
  * @module
  */
@@ -23,24 +23,26 @@ import { types } from 'node:util'
 import { ClusterCommands } from './cluster.js'
 import { native, registerError } from './engine.js'
 import { CursusError, InvalidArgumentError } from './errors.js'
-import { Life, sleep, within } from './eventloop.js'
+import { KeepAlive, sleep, withTimeout } from './eventloop.js'
 import type { GroupMetadata } from './group.js'
 import { withJson } from './json.js'
 import { checkNames, checkWait, warnOfUnknownFields } from './options.js'
 import { checkNumber, type Offsets, offsets, typeName } from './partition.js'
 
-/** Nothing else keeps the process alive until an answer is there. */
-const life = new Life()
+/** Keeps the process alive while a cluster or writer call is pending. */
+const keepAlive = new KeepAlive()
 
 export { ClusterCommands }
 
-/** Another writer has taken over this one's transactional id: this one is done. */
+/** A newer writer has the same transactional id, so this writer can no longer be used. */
 export class FencedError extends CursusError {}
 registerError('FencedError', FencedError)
 
-/** How a cluster is set up. */
+/** The options of {@link EmbeddedCluster.start}. */
 export interface ClusterOptions {
-  /** How many brokers, 3 by default. One is a standalone broker, which answers a few commands differently. */
+  /**
+   * The number of brokers, 3 by default. A single broker runs standalone and responds differently to a few commands.
+   */
   readonly brokers?: number
   /** The protocol and behaviour of the brokers: 2 is that of current brokers. 1 by default, and required for subscription groups. */
   readonly wireVersion?: 1 | 2
@@ -50,40 +52,37 @@ export interface ClusterOptions {
   readonly requestTimeoutMs?: number
   /** Wire v2: the time after which an open transaction is aborted. 60,000 by default. */
   readonly transactionTimeoutMs?: number
-  /** How long a member may be silent before it expires. 10,000 by default. */
+  /** The time without a heartbeat after which a member expires. 10,000 by default. */
   readonly sessionTimeoutMs?: number
-  /** How often silent members are looked for. 5,000 by default. */
+  /** The interval at which coordinators check for expired members. 5,000 by default. */
   readonly expiryCheckMs?: number
-  /**
-   * Whether the brokers are as slow as real ones: in replacing leaders, in coming back, and in telling each other. `false` by default. The
-   * six times below that don't say otherwise then have the value in brackets.
-   */
+  /** Use the delays of real brokers as the defaults of the next six options. `false` by default. */
   readonly realistic?: boolean
-  /** How long nobody replaces a leader that went down. 500 by default (5,000). */
+  /** The time until a failed leader is replaced. 500 by default, or 5,000 if `realistic`. */
   readonly leaderElectionMs?: number
-  /** How long a commit may stay unseen. 0 by default (100). */
+  /** The time until an acknowledged commit is visible. 0 by default, or 100 if `realistic`. */
   readonly coordinatorCommitLagMs?: number
-  /** How long a group's coordinator doesn't know of who joins or leaves. 0 by default (85). */
+  /** The time until the coordinator sees a join or leave. 0 by default, or 85 if `realistic`. */
   readonly rebalanceLagMs?: number
-  /** How long most brokers don't know a new topic. 0 by default (100). */
+  /** The time until all brokers know a new topic. 0 by default, or 100 if `realistic`. */
   readonly metadataLagMs?: number
-  /** How far behind a partition's leader other brokers may be with its end. 0 by default (100). */
+  /** The time by which followers lag the leader's log end. 0 by default, or 100 if `realistic`. */
   readonly followerLagMs?: number
-  /** How long a broker that was restarted denies what there is. 0 by default (3,000). */
+  /** The time for which a restarted broker responds as if it had no data. 0 by default, or 3,000 if `realistic`. */
   readonly recoveryMs?: number
-  /** After how long without a request a connection is closed. 60,000 by default. */
+  /** The idle time after which a connection is closed. 60,000 by default. */
   readonly idleTimeoutMs?: number
-  /** Whether the brokers have subscription groups, which today's real ones don't. `false` by default. */
+  /** Enable subscription groups, which no released broker supports. `false` by default. */
   readonly subscriptionGroups?: boolean
-  /** The first broker's port, where free ones won't do. */
+  /** The port of the first broker. By default, any free ports are used. */
   readonly port?: number
-  /** The host that brokers name instead of the address where they listen. */
+  /** The host that brokers advertise instead of their listening address. */
   readonly advertisedHost?: string
-  /** What single brokers name instead of where they listen, by their index, as `host:port`. */
+  /** The `host:port` that individual brokers advertise, by broker index. */
   readonly advertised?: Readonly<Record<number, string>>
 }
 
-/** What each option is, and for numbers the largest. */
+/** The type of each option or, for a number, its maximum. */
 const OPTIONS = {
   brokers: 2 ** 32 - 1,
   wireVersion: Number.MAX_SAFE_INTEGER,
@@ -108,24 +107,24 @@ const OPTIONS = {
 
 function checkOptions(options: ClusterOptions): void {
   checkNames(options, ...Object.keys(OPTIONS))
-  for (const [name, most] of Object.entries(OPTIONS)) {
+  for (const [name, max] of Object.entries(OPTIONS)) {
     const value = options[name as keyof ClusterOptions]
-    const type = typeof most === 'number' ? 'number' : most
+    const type = typeof max === 'number' ? 'number' : max
     if (value === undefined) continue
     if (typeof value !== type || value === null) {
-      throw new TypeError(`${name} is ${type === 'object' ? 'an' : 'a'} ${type}, not ${typeName(value)}`)
+      throw new TypeError(`${name} must be ${type === 'object' ? 'an' : 'a'} ${type}, not ${typeName(value)}`)
     }
-    if (typeof value === 'number' && !(Number.isInteger(value) && value >= 0 && value <= Number(most))) {
-      throw new InvalidArgumentError(`${name} ${value} is not accepted: it is a whole number from 0 to ${most}`)
+    if (typeof value === 'number' && !(Number.isInteger(value) && value >= 0 && value <= Number(max))) {
+      throw new InvalidArgumentError(`${name} ${value} is not accepted: it must be a whole number from 0 to ${max}`)
     }
   }
 }
 
-/** A record to be written: its value alone, or with a key. */
+/** A record to produce: a value, or an object with a key and a value. */
 export type NewRecord =
   | Payload
   | {
-      /** The key; without one it has none. */
+      /** The optional key. */
       readonly key?: Payload | undefined
       /** The payload. */
       readonly value: Payload
@@ -138,9 +137,9 @@ export type Payload = Uint8Array | string
 export interface Group {
   /** The topic that the group reads. */
   readonly topic: string
-  /** The generation; 0 while nobody has joined. */
+  /** The generation, or 0 before the first member joins. */
   readonly generation: number
-  /** `Stable` with members, `Dead` without. */
+  /** `Stable` if the group has members, otherwise `Dead`. */
   readonly state: string
   /** The members' partitions by member id. */
   readonly members: Readonly<Record<string, readonly number[]>>
@@ -148,9 +147,9 @@ export interface Group {
 
 /** A subscription group as its coordinator sees it. */
 export interface SubscriptionGroup {
-  /** Raised by each change of what should be assigned. */
+  /** The group epoch, incremented by each change that affects the assignment. */
   readonly epoch: number
-  /** Of which epoch the target assignment is. */
+  /** The group epoch for which the target assignment was computed. */
   readonly targetEpoch: number
   /** The members by id. */
   readonly members: Readonly<Record<string, SubscriptionMember>>
@@ -158,13 +157,13 @@ export interface SubscriptionGroup {
 
 /** A member of a subscription group. */
 export interface SubscriptionMember {
-  /** The target that it has reached. */
+  /** The epoch of the last target assignment that the member has reached. */
   readonly epoch: number
   /** `Stable`, `UnrevokedPartitions` or `UnreleasedPartitions`. */
   readonly state: string
-  /** What it may read: partitions by topic. */
+  /** The member's current partitions, by topic. */
   readonly assigned: Readonly<Record<string, readonly number[]>>
-  /** What it was told to give up and hasn't yet: partitions by topic. */
+  /** The partitions that the member must still release, by topic. */
   readonly pendingRevocation: Readonly<Record<string, readonly number[]>>
 }
 
@@ -172,7 +171,7 @@ export interface SubscriptionMember {
 export interface Request {
   /** The broker that received it. */
   readonly broker: number
-  /** The connection it came by; each has a number of its own in the whole cluster. */
+  /** The id of the connection, which is unique within the cluster. */
   readonly connection: number
   /** The command's name; `BATCH` for a batch of records. */
   readonly command: string
@@ -180,14 +179,15 @@ export interface Request {
   readonly text: string
 }
 
-/** How long a test waits for something where nothing is said, in milliseconds. */
-const PATIENCE = 10_000
+/** The default timeout of the cluster's waits, in milliseconds. */
+const DEFAULT_TIMEOUT_MS = 10_000
 
 /**
- * A Cursus cluster in this process: brokers that speak the real protocol, with faults on command.
+ * An in-process Cursus cluster that speaks the real protocol and supports fault injection.
  *
- * They listen on loopback sockets and hold everything in memory, until `stop` or the end of `await using`. Brokers are named by their
- * index. What doesn't exist is an `InvalidArgumentError` that says what does. It doesn't keep the process alive.
+ * The brokers listen on loopback sockets and keep all data in memory, until `stop` or the end of `await using`. Brokers
+ * are identified by index. An unknown broker, topic or group causes an `InvalidArgumentError` that lists the existing
+ * ones. The cluster does not keep the process alive.
  */
 export class EmbeddedCluster extends ClusterCommands implements AsyncDisposable {
   readonly #native = new native.Cluster()
@@ -196,60 +196,61 @@ export class EmbeddedCluster extends ClusterCommands implements AsyncDisposable 
     super()
   }
 
-  /** Start one. */
+  /** Start a cluster. */
   static async start(options: ClusterOptions = {}): Promise<EmbeddedCluster> {
     checkOptions(options)
     const cluster = new EmbeddedCluster()
-    await life.answer(cluster.#native.start(options))
+    await keepAlive.wait(cluster.#native.start(options))
     return cluster
   }
 
-  /** Where the brokers listen, as `host:port`, for a consumer's `brokers`. */
+  /** The brokers' `host:port` addresses, for a consumer's `brokers` setting. */
   get brokers(): string[] {
     return this.#native.brokers
   }
 
   /** @internal */
-  override _call(command: string, given: Record<string, unknown>): Promise<unknown> {
+  override _call(command: string, input: Record<string, unknown>): Promise<unknown> {
     const asJson = (name: string, value: unknown) => {
-      // JSON has no such numbers, and would leave the argument out.
+      // JSON would turn NaN and Infinity into null, which means that the argument is omitted.
       if (typeof value === 'number' && !Number.isFinite(value)) {
-        throw new InvalidArgumentError(`${name} ${value} is not accepted: it is a whole number`)
+        throw new InvalidArgumentError(`${name} ${value} is not accepted: it must be a whole number`)
       }
       return typeof value === 'bigint' ? Number(value) : value
     }
-    return life.answer(this.#native.call(command, JSON.stringify(given, asJson)))
+    return keepAlive.wait(this.#native.call(command, JSON.stringify(input, asJson)))
   }
 
   /**
-   * Write records, and give the offset behind the last one of each partition that was written to.
+   * Append records and return the new end offset of each partition written to.
    *
-   * Without a partition records with a key go where their key always goes, and those without one are dealt out in turn.
+   * Without `partition`, records with a key are partitioned by its hash, and the others round-robin.
    */
   async produce(topic: string, records: Iterable<NewRecord>, partition?: number): Promise<Map<number, bigint>> {
     if (partition !== undefined) checkNumber(partition)
-    const ends = await life.answer(this.#native.produce(topic, written(records), partition))
+    const ends = await keepAlive.wait(this.#native.produce(topic, recordArgs(records), partition))
     return withJson(new Map(ends as [number, bigint][]))
   }
 
   /**
-   * Write records of an aborted transaction and its control record, and give the offset behind that.
+   * Append an aborted transaction's records and its control record, and return the new end offset.
    *
-   * Committed readers see none of it. Today's brokers write nothing when a transaction is aborted; their format allows it.
+   * A `read_committed` consumer skips them. Current brokers write nothing for an aborted transaction, but their log
+   * format allows it.
    */
   async appendAborted(topic: string, records: Iterable<NewRecord>, partition: number): Promise<bigint> {
     checkNumber(partition)
-    return (await life.answer(this.#native.appendAborted(topic, written(records), partition))) as bigint
+    return (await keepAlive.wait(this.#native.appendAborted(topic, recordArgs(records), partition))) as bigint
   }
 
-  /** A group as its coordinator sees it; `undefined` where there is none of that name. */
+  /** The coordinator's view of a group, or `undefined` if it does not exist. */
   async group(group: string): Promise<Group | undefined> {
     return (await this._call('group', { group })) as Group | undefined
   }
 
-  /** A subscription group as its coordinator sees it; `undefined` where there is none of that name. */
+  /** The coordinator's view of a subscription group, or `undefined` if it does not exist. */
   async subscriptionGroup(group: string): Promise<SubscriptionGroup | undefined> {
-    const found = (await this._call('subscription_group', { group })) as ToldGroup | undefined
+    const found = (await this._call('subscription_group', { group })) as RawSubscriptionGroup | undefined
     if (found === undefined) return undefined
     const members = Object.entries(found.members).map(([id, member]): [string, SubscriptionMember] => {
       const { pending_revocation: pendingRevocation, ...rest } = member
@@ -268,38 +269,38 @@ export class EmbeddedCluster extends ClusterCommands implements AsyncDisposable 
     return (await this._call('requests', {})) as Request[]
   }
 
-  /** Hold the next of a command until the hold is released. */
+  /** Block the next request with this command until the hold is released. */
   async hold(command: string): Promise<Hold> {
     return new Hold(this, (await this._call('hold', { command })) as number)
   }
 
   /**
-   * Wait until a condition is true. It is asked again every few milliseconds.
+   * Wait until a condition is true. It is checked every few milliseconds.
    *
-   * Rejects with `TimedOutError` where that takes longer than `timeoutMs`, 10,000 by default.
+   * Rejects with `TimedOutError` after `timeoutMs`, 10,000 by default.
    */
   async waitFor(condition: () => unknown, wait: { readonly timeoutMs?: number } = {}): Promise<void> {
     checkWait(wait)
-    const { timeoutMs = PATIENCE } = wait
-    let isOver = false
+    const { timeoutMs = DEFAULT_TIMEOUT_MS } = wait
+    let isEnded = false
     const holds = async () => {
-      while (!isOver && !(await condition())) await sleep(5)
+      while (!isEnded && !(await condition())) await sleep(5)
     }
     try {
-      // The condition may ask somebody who doesn't answer.
-      await within(holds(), { timeoutMs }, `the condition did not come true in ${timeoutMs} ms: ${String(condition)}`)
+      // Apply the timeout from outside, because an async condition may never settle.
+      await withTimeout(holds(), { timeoutMs }, `timed out after ${timeoutMs} ms waiting for ${String(condition)}`)
     } finally {
-      isOver = true
+      isEnded = true
     }
   }
 
-  /** Stops it at the end of `await using`. */
+  /** Stops the cluster at the end of `await using`. */
   async [Symbol.asyncDispose](): Promise<void> {
     await this.stop()
   }
 }
 
-/** A hold on the next request of some command. */
+/** Blocks the next request with a given command. */
 export class Hold implements AsyncDisposable {
   readonly #cluster: EmbeddedCluster
   readonly #hold: number
@@ -310,31 +311,31 @@ export class Hold implements AsyncDisposable {
     this.#hold = hold
   }
 
-  /** Whether a request is held. */
+  /** True if a request is currently blocked. */
   async isReached(): Promise<boolean> {
     return (await this.#cluster._call('is_held', { hold: this.#hold })) as boolean
   }
 
-  /** Wait until a request is held; `TimedOutError` where that takes longer than `timeoutMs`, 10,000 by default. */
+  /** Wait until a request is blocked. Rejects with `TimedOutError` after `timeoutMs`, 10,000 by default. */
   async reached(wait: { readonly timeoutMs?: number } = {}): Promise<void> {
     checkWait(wait)
-    const { timeoutMs = PATIENCE } = wait
+    const { timeoutMs = DEFAULT_TIMEOUT_MS } = wait
     await this.#cluster._call('wait_held', { hold: this.#hold, timeout_ms: timeoutMs })
   }
 
-  /** Let the held request go on; without one, the hold is taken back. */
+  /** Unblock the request, or cancel the hold if no request has arrived. */
   async release(): Promise<void> {
     await this.#cluster._call('release', { hold: this.#hold })
   }
 
-  /** Releases it at the end of `await using`. */
+  /** Releases the hold at the end of `await using`. */
   async [Symbol.asyncDispose](): Promise<void> {
     await this.release()
   }
 }
 
-/** A subscription group in the words of the control port. */
-interface ToldGroup {
+/** A subscription group as the control command returns it, with snake_case keys. */
+interface RawSubscriptionGroup {
   epoch: number
   target_epoch: number
   members: Record<
@@ -343,49 +344,49 @@ interface ToldGroup {
   >
 }
 
-function bytes(given: unknown): Buffer | undefined {
-  if (typeof given === 'string') return Buffer.from(given)
-  return types.isUint8Array(given) ? Buffer.from(given.buffer, given.byteOffset, given.byteLength) : undefined
+function bytes(input: unknown): Buffer | undefined {
+  if (typeof input === 'string') return Buffer.from(input)
+  return types.isUint8Array(input) ? Buffer.from(input.buffer, input.byteOffset, input.byteLength) : undefined
 }
 
-function written(records: Iterable<NewRecord>): { key: Buffer; value: Buffer }[] {
+function recordArgs(records: Iterable<NewRecord>): { key: Buffer; value: Buffer }[] {
   if (typeof records === 'string' || types.isUint8Array(records)) {
-    throw new TypeError('records is a list of records, not a single one: put it into a list')
+    throw new TypeError('records must be a list of records: put a single record into a list')
   }
   return Array.from(records, (record, i) => {
-    const alone = bytes(record)
-    if (alone !== undefined) return { key: Buffer.alloc(0), value: alone }
+    const bareValue = bytes(record)
+    if (bareValue !== undefined) return { key: Buffer.alloc(0), value: bareValue }
     warnOfUnknownFields('a record to produce', record, 'key', 'value')
     const { key, value } = (record ?? {}) as { key?: unknown; value?: unknown }
-    const [named, content] = [key === undefined ? Buffer.alloc(0) : bytes(key), bytes(value)]
-    if (named !== undefined && content !== undefined) return { key: named, value: content }
-    throw new TypeError(`record ${i} is bytes, a string, or a key and a value of these, not ${typeName(record)}`)
+    const [keyBytes, valueBytes] = [key === undefined ? Buffer.alloc(0) : bytes(key), bytes(value)]
+    if (keyBytes !== undefined && valueBytes !== undefined) return { key: keyBytes, value: valueBytes }
+    throw new TypeError(`record ${i} must be bytes, a string, or a key and a value of these, not ${typeName(record)}`)
   })
 }
 
-/** What a transactional writer is made with. */
+/** The options of the {@link TransactionalWriter} constructor. */
 export interface WriterOptions {
-  /** Where the brokers are, `host:port` each. */
+  /** The brokers' `host:port` addresses. */
   readonly brokers: readonly string[]
-  /** Whose transactions these are: a writer that starts later with the same id takes over. */
+  /** The transactional id. A newer writer with the same id fences this one. */
   readonly transactionalId: string
-  /** For how long each call is tried, in milliseconds; 30,000 by default. */
+  /** How long each call retries, in milliseconds. 30,000 by default. */
   readonly timeoutMs?: number
 }
 
-/** What a record of a transaction may have beside its value. */
+/** The options of {@link TransactionalWriter.publish}. */
 export interface PublishOptions {
-  /** One word. */
+  /** The key, which must not contain whitespace. */
   readonly key?: Payload | undefined
-  /** Where it goes, if that isn't left to the key. */
+  /** The partition. By default it is derived from the key. */
   readonly partition?: number | undefined
 }
 
 /**
- * Writes records, and a group's offsets with them, in transactions: all of one, or nothing. For tests and examples.
+ * A producer for tests and examples that writes records and group offsets in atomic transactions.
  *
- * It works against any brokers. One writer has one transaction at a time, and carries its calls out in their order. Where another writer
- * has taken over, calls reject with `FencedError`. What passes by itself is tried again.
+ * It works with embedded and real brokers. A writer runs one transaction at a time, serializes its calls and retries
+ * transient errors. After a newer writer with the same transactional id has started, calls reject with `FencedError`.
  */
 export class TransactionalWriter {
   readonly #native: native.Writer
@@ -394,60 +395,62 @@ export class TransactionalWriter {
     checkWait(options, 'brokers', 'transactionalId')
     const { brokers, transactionalId, timeoutMs = 30_000 } = options
     if (typeof transactionalId !== 'string') {
-      throw new TypeError(`transactionalId is a string, not ${typeName(transactionalId)}`)
+      throw new TypeError(`transactionalId must be a string, not ${typeName(transactionalId)}`)
     }
     this.#native = new native.Writer([...brokers], transactionalId, timeoutMs)
   }
 
   /** Begin a transaction. */
   async begin(): Promise<void> {
-    await life.answer(this.#native.begin())
+    await keepAlive.wait(this.#native.begin())
   }
 
   /**
-   * Add a record to the transaction, and give the partition it will be in.
+   * Add a record to the transaction and return its partition.
    *
-   * That is the given one, else the one that its key has with every writer, else the next in turn. The value is text, without white space
-   * at its ends.
+   * Without `partition`, a record with a key is partitioned by its hash, and others round-robin. The value must be text
+   * without leading or trailing whitespace.
    */
   async publish(topic: string, value: Payload, options: PublishOptions = {}): Promise<number> {
     checkNames(options, 'key', 'partition')
     const { key, partition } = options
     if (partition !== undefined) checkNumber(partition)
     const promise = this.#native.publish(topic, text('key', key ?? ''), text('value', value), partition)
-    return (await life.answer(promise)) as number
+    return (await keepAlive.wait(promise)) as number
   }
 
   /**
-   * Add a group's offsets to the transaction: for each partition the next one to read.
+   * Add a group's offsets to the transaction: the next offset to read from each partition.
    *
-   * `metadata` says whose. Rejects with `BrokerResponseError` where that member doesn't have the partitions, or no longer; then abort.
+   * `metadata` identifies the member. Rejects with `BrokerResponseError` if that member does not own the partitions.
+   * Abort the transaction in that case.
    */
   async sendOffsets(metadata: GroupMetadata, next: Offsets): Promise<void> {
-    const places = offsets(next)
-    if (places === undefined) throw new TypeError(`offsets are a Map or an object by partition, not ${typeName(next)}`)
-    await life.answer(this.#native.sendOffsets(metadata, places))
+    const entries = offsets(next)
+    if (entries === undefined)
+      throw new TypeError(`offsets must be a Map or an object by partition, not ${typeName(next)}`)
+    await keepAlive.wait(this.#native.sendOffsets(metadata, entries))
   }
 
   /**
    * Commit the transaction.
    *
-   * Rejects with `BrokerResponseError` where the brokers refuse it: then nothing was written, and it can be aborted; with
-   * `CommitOutcomeUnknownError` where no answer came: call it again to learn more.
+   * Rejects with `BrokerResponseError` if the broker rejects it: nothing was written, and you can abort. Rejects with
+   * `CommitOutcomeUnknownError` if no response arrived: call `commit` again to find out the result.
    */
   async commit(): Promise<void> {
-    await life.answer(this.#native.commit())
+    await keepAlive.wait(this.#native.commit())
   }
 
-  /** Drop the transaction: nothing of it is written. */
+  /** Abort the transaction, discarding its records and offsets. */
   async abort(): Promise<void> {
-    await life.answer(this.#native.abort())
+    await keepAlive.wait(this.#native.abort())
   }
 
   /**
-   * Run something in a transaction: committed at its end, aborted where it fails.
+   * Run a function in a transaction, which is committed if the function succeeds and aborted if it fails.
    *
-   * A commit that is refused aborts it too. One whose outcome is unknown doesn't: call `commit` to learn more.
+   * A rejected commit also aborts it. After `CommitOutcomeUnknownError` it is not aborted: call `commit` again.
    */
   async transaction<T>(run: (writer: this) => T | Promise<T>): Promise<T> {
     await this.begin()
@@ -456,7 +459,7 @@ export class TransactionalWriter {
       await this.commit()
       return result
     } catch (error) {
-      // What has ended it is what matters; the next one drops what this one left.
+      // Report the original error even if the abort fails. The next transaction discards any leftovers.
       if (!(error instanceof CursusError && error.code === 'ERR_COMMIT_OUTCOME_UNKNOWN'))
         await this.abort().catch(() => {})
       throw error
@@ -464,9 +467,9 @@ export class TransactionalWriter {
   }
 }
 
-/** What the protocol takes: text. */
-function text(what: string, given: unknown): string {
-  if (typeof given === 'string') return given
-  if (types.isUint8Array(given)) return new TextDecoder('utf-8', { fatal: true }).decode(given)
-  throw new TypeError(`the ${what} is a string or bytes, not ${typeName(given)}`)
+/** Converts a key or value to text, which the transaction commands require. */
+function text(what: string, input: unknown): string {
+  if (typeof input === 'string') return input
+  if (types.isUint8Array(input)) return new TextDecoder('utf-8', { fatal: true }).decode(input)
+  throw new TypeError(`the ${what} must be a string or bytes, not ${typeName(input)}`)
 }

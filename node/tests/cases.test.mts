@@ -1,14 +1,14 @@
-/** What every language's consumer does alike: the cases of tests/cases, on this package. */
+/** Runs the shared cases in tests/cases against this package. */
 
 import assert from 'node:assert/strict'
 import { readdirSync } from 'node:fs'
 import { test } from 'node:test'
 
-import { checkShape, Failure, FOLDER, load, type Step } from './cases/cases.mjs'
+import { Failure, FOLDER, load } from './cases/cases.mjs'
 import { runCase } from './cases/runner.mjs'
 
 const files = readdirSync(`${FOLDER}data`).sort()
-/** Longer than any case may take, its own last resort included. */
+/** Longer than any case, including its watchdog. */
 const limit = { timeout: 120_000 }
 const ran = new Set<string>()
 
@@ -16,7 +16,6 @@ for (const file of files) {
   const testCase = load(`${FOLDER}data/${file}`)
   for (const mode of (testCase.modes ?? ['auto']) as string[]) {
     void test(`case ${file.replace('.json', '')}, ${mode}`, limit, async () => {
-      checkShape(testCase)
       await runCase(testCase, mode)
       ran.add(file)
     })
@@ -24,27 +23,17 @@ for (const file of files) {
 }
 
 for (const file of readdirSync(`${FOLDER}wrong`).sort()) {
-  void test(`a wrong case is found out: ${file.replace('.json', '')}`, limit, async () => {
-    const wrong = load(`${FOLDER}wrong/${file}`)
-    const problem = await found(wrong)
-    assert.ok(problem instanceof Error, 'nothing was found wrong with it')
-    if (wrong.fails_at !== undefined) {
-      assert.ok(problem instanceof Failure)
-      assert.equal(problem.step, wrong.fails_at, problem.message)
-      assert.ok(problem.message.includes(wrong.case.name as string), problem.message)
+  const wrong = load(`${FOLDER}wrong/${file}`)
+  // Such a case violates the schema, which the Python tests check.
+  if (wrong.fails_at === undefined) continue
+  void test(`the runner detects a wrong case: ${file.replace('.json', '')}`, limit, async () => {
+    const problem = await runCase(wrong.case, 'auto').catch((error: unknown) => error)
+    assert.ok(problem instanceof Failure, 'the case should have failed')
+    assert.equal(problem.step, wrong.fails_at, problem.message)
+    for (const word of [wrong.case.name, ...wrong.says] as string[]) {
+      assert.ok(problem.message.includes(word), `${word}: ${problem.message}`)
     }
-    for (const word of wrong.says as string[]) assert.ok(problem.message.includes(word), `${word}: ${problem.message}`)
   })
-}
-
-async function found(wrong: Step): Promise<unknown> {
-  try {
-    checkShape(wrong.case)
-    await runCase(wrong.case, 'auto')
-  } catch (problem) {
-    return problem
-  }
-  return undefined
 }
 
 void test('every file is a case that ran', () => {

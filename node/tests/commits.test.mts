@@ -1,4 +1,4 @@
-/** Commits, and what they are given. */
+/** Commits, acknowledgements and their arguments. */
 
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
@@ -28,18 +28,18 @@ void test('a commit takes a batch, a record, offsets in any shape, or all', asyn
   assert.equal(batch.nextOffsets().get(here), consumer.position(here))
   await assert.rejects(consumer.commit({ [here.partition]: 1 }), OffsetRegressionError)
   await assert.rejects(consumer.commit({ [here.partition]: 999 }), InvalidArgumentError)
-  for (const [wrong, says] of [
-    [null, /give nothing/],
+  for (const [wrong, expected] of [
+    [null, /omit the argument/],
     ['t', /not a string/],
     [[1], /not an object of Array/],
-    [{ a: 1 }, /"a" is no partition's number/],
-    [{ 0: 'x' }, /an offset is a bigint or a number/],
+    [{ a: 1 }, /invalid offsets key "a"/],
+    [{ 0: 'x' }, /an offset must be a bigint, a number/],
   ] as [Offsets, RegExp][]) {
-    await assert.rejects(consumer.commit(wrong), says)
+    await assert.rejects(consumer.commit(wrong), expected)
   }
 })
 
-void test('a commit that nobody awaits tells who asks, and no one else', async (t) => {
+void test('commitAsync reports a failure only through result()', async (t) => {
   const cluster = await startCluster(t, { records: 3 })
   const consumer = consume(cluster)
   const batch = await consumer.poll()
@@ -47,7 +47,7 @@ void test('a commit that nobody awaits tells who asks, and no one else', async (
   const commit = consumer.commitAsync(batch)
   await hold.reached()
   assert.equal(commit.done, false)
-  await assert.rejects(commit.result({ timeoutMs: 5 }), { code: 'ERR_TIMED_OUT', message: /goes on/ })
+  await assert.rejects(commit.result({ timeoutMs: 5 }), { code: 'ERR_TIMED_OUT', message: /still in progress/ })
   await assert.rejects(commit.result({ timeoutMs: -1 }), InvalidArgumentError)
   await hold.release()
   await commit.result()
@@ -58,7 +58,7 @@ void test('a commit that nobody awaits tells who asks, and no one else', async (
   await commit.result()
 })
 
-void test('fifty thousand commits that nobody awaits are one after a while', async (t) => {
+void test('fifty thousand asynchronous commits are coalesced', async (t) => {
   const cluster = await startCluster(t)
   await cluster.fill('t', 50_000, 10)
   const consumer = consume(cluster)
@@ -72,7 +72,7 @@ void test('fifty thousand commits that nobody awaits are one after a while', asy
   assert.equal(await consumer.committed(0), 50_000n)
 })
 
-void test('what is acknowledged without a gap is committed', async (t) => {
+void test('acks commit up to the first gap', async (t) => {
   const cluster = await startCluster(t, { records: 5 })
   const consumer = consume(cluster, { autoCommitIntervalMs: 10 })
   const batch = await consumer.poll()
@@ -87,7 +87,7 @@ void test('partitions are named in full or by their number, one or several', asy
   const consumer = consume(cluster)
   await consumer.start()
   const [zero, one] = [new TopicPartition('t', 0), new TopicPartition('t', 1)]
-  assert.equal(zero, consumer.assignment()[0], 'there is one of each')
+  assert.equal(zero, consumer.assignment()[0], 'partitions are interned')
   consumer.pause([zero, 1])
   assert.deepEqual(consumer.paused(), [zero, one])
   consumer.resume(one)

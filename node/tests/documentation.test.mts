@@ -8,7 +8,7 @@ import { test, type TestContext } from 'node:test'
 
 import type { EmbeddedCluster } from 'cursus-consumer/testing'
 
-import { type Ended, PACKAGE, run, runNode, startCluster } from './support.mjs'
+import { type ExitResult, PACKAGE, run, runNode, startCluster } from './support.mjs'
 
 const DOCS = join(PACKAGE, '../docs')
 const IMPORTS =
@@ -39,7 +39,7 @@ async function startOrders(t: TestContext): Promise<EmbeddedCluster> {
   return cluster
 }
 
-function runFragment(cluster: EmbeddedCluster, code: string): Promise<Ended> {
+function runFragment(cluster: EmbeddedCluster, code: string): Promise<ExitResult> {
   const setup = `const brokers = process.argv[1]
     const consumer = new Consumer({ brokers, topic: 'orders', groupId: 'billing', commitMode: '${code.includes('.ack(') ? 'ack' : 'manual'}' })
     const print = (...values) => console.log(values.join(' '))

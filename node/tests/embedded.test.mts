@@ -1,4 +1,4 @@
-/** The cluster that tests are written with. */
+/** The embedded test cluster: its commands and their errors. */
 
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
@@ -7,14 +7,14 @@ import { EmbeddedCluster, TransactionalWriter, type WriterOptions } from 'cursus
 
 import { startCluster } from './support.mjs'
 
-void test('subscription groups are there where they are asked for', async (t) => {
+void test('subscription groups are opt-in', async (t) => {
   const today = await startCluster(t, { brokers: 1 })
   assert.doesNotMatch(await today.send(0, 'PROTOCOL_INFO'), /subscription_groups_v1/)
   assert.equal(await today.subscriptionGroup('g'), undefined)
   const cluster = await startCluster(t, { brokers: 1, partitions: 2, subscriptionGroups: true })
   assert.match(await cluster.send(0, 'PROTOCOL_INFO'), /subscription_groups_v1/)
   assert.equal(await cluster.subscriptionGroup('g'), undefined)
-  // It joins, and then asks what it may read.
+  // The first request joins, and the second gets the assignment.
   for (const epoch of [0, 1]) {
     const subscribe = `SUBSCRIBE group=g member=m epoch=${epoch} heartbeat=${epoch + 1} topics=t owned=-`
     assert.match(await cluster.send(0, subscribe), /"status":"OK"/)
@@ -23,7 +23,7 @@ void test('subscription groups are there where they are asked for', async (t) =>
   assert.deepEqual(await cluster.subscriptionGroup('g'), { epoch: 2, targetEpoch: 2, members: { m: member } })
 })
 
-void test('news travel slowly in a realistic cluster only', async (t) => {
+void test('only a realistic cluster has propagation delays', async (t) => {
   const [quick, realistic] = [await startCluster(t), await startCluster(t, { realistic: true })]
   await quick.createTopic('new', 1)
   assert.match(await quick.send(1, 'METADATA topic=new'), /^OK/)
@@ -33,12 +33,12 @@ void test('news travel slowly in a realistic cluster only', async (t) => {
   assert.ok(performance.now() - began >= 100)
 })
 
-void test('a condition that nobody answers ends in time, too', async (t) => {
+void test('waitFor times out if its condition never settles', async (t) => {
   const cluster = await startCluster(t)
   const never = new Promise(() => {})
   await assert.rejects(
     cluster.waitFor(() => never, { timeoutMs: 10 }),
-    /^TimedOutError: the condition did not come true in 10 ms/,
+    /^TimedOutError: timed out after 10 ms/,
   )
   await assert.rejects(
     cluster.waitFor(() => false, { timeoutMs: NaN }),
@@ -46,13 +46,13 @@ void test('a condition that nobody answers ends in time, too', async (t) => {
   )
 })
 
-void test('what the cluster and the writer are not told right is refused', async (t) => {
+void test('the cluster and the writer reject invalid arguments', async (t) => {
   const cluster = await startCluster(t)
   await assert.rejects(cluster.cutConnections(NaN), /broker NaN is not accepted/)
   const misspelt = { timeout: 5 } as object
   await assert.rejects(
     cluster.waitFor(() => true, misspelt),
-    /no option timeout here: there is timeoutMs/,
+    /unknown option timeout: choose from timeoutMs/,
   )
   await assert.rejects(EmbeddedCluster.start({ brokers: -1 }), /brokers -1 is not accepted/)
   await assert.rejects(EmbeddedCluster.start({ sessionTimeoutMs: 1.5 }), /sessionTimeoutMs 1.5 is not accepted/)
@@ -60,16 +60,19 @@ void test('what the cluster and the writer are not told right is refused', async
   await assert.rejects(EmbeddedCluster.start({ brokers: 2 ** 32 + 1 }), /brokers 4294967297 is not accepted/)
   await assert.rejects(
     EmbeddedCluster.start({ brokers: '3' } as never),
-    /^TypeError: brokers is a number, not a string/,
+    /^TypeError: brokers must be a number, not a string/,
   )
-  await assert.rejects(EmbeddedCluster.start({ realistic: 1 } as never), /realistic is a boolean, not a number/)
-  await assert.rejects(EmbeddedCluster.start({ advertised: '' }), /advertised is an object, not a string/)
+  await assert.rejects(EmbeddedCluster.start({ realistic: 1 } as never), /realistic must be a boolean, not a number/)
+  await assert.rejects(EmbeddedCluster.start({ advertised: '' }), /advertised must be an object, not a string/)
   const first = { first: 'proxy:9000' } as Record<string, string>
-  await assert.rejects(EmbeddedCluster.start({ advertised: first }), /"first": brokers are numbers/)
+  await assert.rejects(EmbeddedCluster.start({ advertised: first }), /"first" in advertised: use a broker index/)
   const { brokers } = cluster
   const transactionalId = 'x'
-  assert.throws(() => new TransactionalWriter({ brokers, transactionalId, ...misspelt }), /no option timeout here/)
-  assert.throws(() => new TransactionalWriter({ brokers } as unknown as WriterOptions), /transactionalId is a string/)
+  assert.throws(() => new TransactionalWriter({ brokers, transactionalId, ...misspelt }), /unknown option timeout/)
+  assert.throws(
+    () => new TransactionalWriter({ brokers } as unknown as WriterOptions),
+    /transactionalId must be a string/,
+  )
   const writer = new TransactionalWriter({ brokers, transactionalId })
-  await assert.rejects(writer.publish('t', 'x', { partitions: 1 } as object), /no option partitions here/)
+  await assert.rejects(writer.publish('t', 'x', { partitions: 1 } as object), /unknown option partitions/)
 })

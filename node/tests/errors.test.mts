@@ -1,4 +1,4 @@
-/** The engine's tables, and the errors made of them. */
+/** The package matches the core's tables of errors, settings and statistics. */
 
 import assert from 'node:assert/strict'
 import { createRequire } from 'node:module'
@@ -12,7 +12,7 @@ import { consume, startCluster } from './support.mjs'
 
 const require = createRequire(import.meta.url)
 const native = require('../native.cjs') as typeof import('../native.cjs')
-const { Life } = require('../dist/eventloop.js') as typeof import('../dist/eventloop.js')
+const { KeepAlive } = require('../dist/eventloop.js') as typeof import('../dist/eventloop.js')
 
 type Made = new (message: string) => cursus.CursusError
 
@@ -23,19 +23,19 @@ void test('each row of the table is a class with its code, number and traits, th
     const made = (cursus as unknown as Record<string, Made>)[name]
     assert.ok(made, `the package exports no ${name}`)
     const caught = [
-      new made('said'),
-      await new Life().answer(native.rejectError(number, 'said')).catch((error: unknown) => error),
+      new made('message'),
+      await new KeepAlive().wait(native.rejectError(number, 'message')).catch((error: unknown) => error),
       await Promise.resolve()
         .then(() => {
-          native.throwError(number, 'said')
+          native.throwError(number, 'message')
         })
         .catch((error: unknown) => error),
     ] as cursus.CursusError[]
     for (const error of caught) {
       assert.ok(error instanceof made && error instanceof cursus.CursusError && error instanceof Error)
       const found: unknown[] = [error.number, error.code, error.name, error.retryable, error.fatal, error.message]
-      assert.deepEqual(found, [number, code, name, retryable, fatal, 'said'])
-      assert.match(inspect(error), new RegExp(`^${name}: said[^]*code: '${code}'`))
+      assert.deepEqual(found, [number, code, name, retryable, fatal, 'message'])
+      assert.match(inspect(error), new RegExp(`^${name}: message[^]*code: '${code}'`))
     }
   }
   const errors = Object.values(cursus).filter((it) => it.prototype instanceof cursus.CursusError)
@@ -46,13 +46,13 @@ void test('a panic is an error, thrown and rejected', async () => {
   assert.throws(() => {
     native.throwError(999, '')
   }, cursus.InternalError)
-  await assert.rejects(new Life().answer(native.rejectError(999, '')), {
+  await assert.rejects(new KeepAlive().wait(native.rejectError(999, '')), {
     code: 'ERR_INTERNAL',
-    message: /report it: a number/,
+    message: /report it: a known error number/,
   })
 })
 
-void test('an error shows who has called, also behind an await', async (t) => {
+void test('an error has the stack trace of its caller, even after an await', async (t) => {
   const cluster = await startCluster(t)
   const consumer = consume(cluster, { topic: 'missing', topicMissingTimeoutMs: 50 })
   async function theCaller() {
@@ -64,7 +64,7 @@ void test('an error shows who has called, also behind an await', async (t) => {
   })
 })
 
-void test('a broker that caused an error is named with all that it said', async (t) => {
+void test('an error carries the response of the broker that caused it', async (t) => {
   const cluster = await startCluster(t, { records: 1 })
   const consumer = consume(cluster)
   const batch = await consumer.poll()
@@ -76,15 +76,15 @@ void test('a broker that caused an error is named with all that it said', async 
   assert.equal(error.cause, error.broker)
 })
 
-void test('every setting is there by its name, and a wrong one is refused with the right ones', async () => {
+void test('every setting is accepted, and an invalid one lists the choices', async () => {
   assert.ok(native.settingNames().includes('maxPollIntervalMs'))
   const settings = { brokers: ['127.0.0.1:1'], topic: 't' }
-  const refused = (more: object, ...says: string[]) => {
+  const refused = (more: object, ...expected: string[]) => {
     assert.throws(
       () => new cursus.Consumer({ ...settings, ...more }),
       (error: Error) => {
         assert.ok(error instanceof cursus.InvalidSettingError, String(error))
-        for (const word of says) assert.ok(error.message.includes(word), `${word}: ${error.message}`)
+        for (const word of expected) assert.ok(error.message.includes(word), `${word}: ${error.message}`)
         return true
       },
     )
@@ -100,8 +100,8 @@ void test('every setting is there by its name, and a wrong one is refused with t
   refused({ enableAutoCommit: 'perhaps' }, 'enableAutoCommit')
   assert.throws(() => new cursus.Consumer(undefined as never), TypeError)
   const consumer = new cursus.Consumer(settings)
-  assert.throws(() => consumer.subscribePattern(/a.*/ as never), /^TypeError: a pattern is a string, .*`source`/)
-  assert.throws(() => consumer.subscribe([5] as never), /^TypeError: a topic is named by a string, not a number/)
+  assert.throws(() => consumer.subscribePattern(/a.*/ as never), /^TypeError: a pattern must be a string, .*`source`/)
+  assert.throws(() => consumer.subscribe([5] as never), /^TypeError: a topic must be a string, not a number/)
   const Batch = cursus.Batch as unknown as new (records: unknown) => unknown
   for (const records of [[new cursus.Record({ topic: 't', partition: 0, offset: 0, value: '' })], new Set()]) {
     assert.throws(() => new Batch(records), /^TypeError: .*Batch\.from/)
@@ -129,7 +129,7 @@ void test('statistics have every name and the right kinds of numbers', async (t)
   assert.equal(partition.position, 3n)
 })
 
-void test('the cluster says what there is not', async () => {
+void test('the cluster reports unknown names', async () => {
   await using cluster = await EmbeddedCluster.start({ brokers: 1 })
   await assert.rejects(cluster.killBroker(4), { name: 'InvalidArgumentError', message: /no broker 4/ })
   await assert.rejects(cluster.produce('missing', ['x']), { message: /no topic "missing"/ })

@@ -1,4 +1,4 @@
-/** The example programs, as they stand there. */
+/** Runs the example programs. */
 
 import assert from 'node:assert/strict'
 import { type ChildProcess, spawn } from 'node:child_process'
@@ -9,13 +9,13 @@ import { test, type TestContext } from 'node:test'
 import { Consumer } from 'cursus-consumer'
 import type { EmbeddedCluster } from 'cursus-consumer/testing'
 
-import { consume, PACKAGE, PATIENCE, produce, startCluster } from './support.mjs'
+import { consume, PACKAGE, TIMEOUT, produce, startCluster } from './support.mjs'
 
 interface Program {
   process: ChildProcess
-  /** What it has printed, line by line. */
+  /** The lines of its standard output. */
   lines: string[]
-  complaints: string[]
+  errorOutput: string[]
 }
 
 function start(t: TestContext, name: string, cluster: EmbeddedCluster, ...given: string[]): Program {
@@ -35,29 +35,29 @@ function launch(t: TestContext, ...nodeArguments: string[]): Program {
     })
     return lines
   }
-  return { process: program, lines: text(program.stdout), complaints: text(program.stderr) }
+  return { process: program, lines: text(program.stdout), errorOutput: text(program.stderr) }
 }
 
 /** Waits for a program's end. */
-async function end({ process: program, complaints }: Program): Promise<number | string> {
+async function end({ process: program, errorOutput }: Program): Promise<number | string> {
   if (program.exitCode === null && program.signalCode === null) await once(program, 'exit')
-  return complaints.join('\n') || (program.exitCode ?? program.signalCode!)
+  return errorOutput.join('\n') || (program.exitCode ?? program.signalCode!)
 }
 
 void test('the worker prints each record until Ctrl-C', async (t) => {
   const cluster = await startCluster(t, { wireVersion: 2, records: 100 })
   const worker = start(t, 'worker.mjs', cluster, 't', 'g')
-  await cluster.waitFor(() => worker.lines.length === 100, { timeoutMs: PATIENCE })
+  await cluster.waitFor(() => worker.lines.length === 100, { timeoutMs: TIMEOUT })
   assert.equal(worker.lines[99], 't-0@99: 99')
   worker.process.kill('SIGINT')
   assert.equal(await end(worker), 0)
   assert.equal(Object.keys((await cluster.group('g'))!.members).length, 0)
 })
 
-void test('the service finishes what it is at on SIGTERM, and repeats nothing', async (t) => {
+void test('the service finishes its current record on SIGTERM and reprocesses nothing', async (t) => {
   const cluster = await startCluster(t, { wireVersion: 2, partitions: 2, records: 2000 })
   const service = start(t, 'service.mjs', cluster, 't', 'g')
-  await cluster.waitFor(() => service.lines.length > 50, { timeoutMs: PATIENCE })
+  await cluster.waitFor(() => service.lines.length > 50, { timeoutMs: TIMEOUT })
   service.process.kill('SIGTERM')
   assert.equal(await end(service), 0)
   assert.equal(service.lines.pop(), 'stopped')
@@ -72,22 +72,22 @@ void test('the service finishes what it is at on SIGTERM, and repeats nothing', 
   assert.deepEqual(
     rest.filter((place) => worked.has(place)),
     [],
-    'what was processed came again',
+    'a processed record was redelivered',
   )
   assert.equal(worked.size + rest.length, 2000)
 })
 
-void test('streams take records as they go', async (t) => {
+void test('the streams example reads on demand', async (t) => {
   const cluster = await startCluster(t, { wireVersion: 2 })
   await cluster.produce('t', ['one', 'two', 'three', 'four'])
   const program = start(t, 'streams.mjs', cluster, 't', 'g', '3')
   await once(program.process, 'exit')
   assert.deepEqual(program.lines, ['ONE', 'TWO', 'THREE'])
-  assert.deepEqual(program.complaints.at(-1), 'it no longer reads t-0')
+  assert.deepEqual(program.errorOutput.at(-1), 'revoked: t-0')
   assert.equal(program.process.exitCode, 0)
 })
 
-void test('killed at any moment, the hand-off writes each result once', async (t) => {
+void test('the exactly-once example writes each result once, whenever it is killed', async (t) => {
   const cluster = await startCluster(t, { wireVersion: 2, partitions: 2 })
   await cluster.createTopic('out', 1)
   const begin = () => start(t, 'exactly_once.mjs', cluster, 't', 'out', 'g', 'transactions')
@@ -101,7 +101,7 @@ void test('killed at any moment, the hand-off writes each result once', async (t
     await cluster.waitFor(async () => (await cluster.requests()).length >= before + more || program.lines.length > 2)
     program.process.kill('SIGKILL')
     await once(program.process, 'exit')
-    // Its session ends at some time: now.
+    // Expire the killed member now, instead of waiting for its session timeout.
     for (const member of Object.keys((await cluster.group('g'))?.members ?? {})) {
       await cluster.expireMember('g', member).catch(() => {})
     }
@@ -111,13 +111,13 @@ void test('killed at any moment, the hand-off writes each result once', async (t
     const committed = await cluster.committed('g', 't')
     return [...(await cluster.endOffsets('t'))].every(([partition, offset]) => committed.get(partition) === offset)
   }
-  await cluster.waitFor(async () => (await isDone()) || last.process.exitCode !== null, { timeoutMs: PATIENCE })
-  assert.equal(last.process.exitCode, null, last.complaints.join('\n'))
+  await cluster.waitFor(async () => (await isDone()) || last.process.exitCode !== null, { timeoutMs: TIMEOUT })
+  assert.equal(last.process.exitCode, null, last.errorOutput.join('\n'))
   const reader = new Consumer({ brokers: cluster.brokers, topic: 'out' })
   reader.assign([0])
   const results: string[] = []
   while (results.length < written) {
-    const batch = await reader.poll({ timeoutMs: PATIENCE })
+    const batch = await reader.poll({ timeoutMs: TIMEOUT })
     assert.ok(batch.length > 0, `${results.length} of ${written} results have come`)
     for (const record of batch) results.push(record.value.toString().split(' ')[0]!)
   }
@@ -140,15 +140,15 @@ for (const name of ['worker.mjs', 'service.mjs', 'streams.mjs']) {
   void test(`${name} survives a rebalance while it processes a record`, async (t) => {
     const cluster = await startCluster(t, { wireVersion: 2, records: 20 })
     const program = startWithFault(t, name, cluster, "log('blocked'); readSync(0, Buffer.alloc(1))")
-    await cluster.waitFor(() => program.lines.includes('blocked'), { timeoutMs: PATIENCE })
+    await cluster.waitFor(() => program.lines.includes('blocked'), { timeoutMs: TIMEOUT })
     const members = async () => Object.keys((await cluster.group('g'))!.members)
     await cluster.expireMember('g', (await members())[0]!)
-    await cluster.waitFor(async () => (await members()).length === 1, { timeoutMs: PATIENCE })
+    await cluster.waitFor(async () => (await members()).length === 1, { timeoutMs: TIMEOUT })
     await cluster.produce('t', ['20'])
     program.process.stdin!.end()
     const printed = (offset: number) => program.lines.some((line) => new RegExp(`\\b${offset}$`).test(line))
-    await cluster.waitFor(() => printed(20) || program.process.exitCode !== null, { timeoutMs: PATIENCE })
-    assert.equal(program.process.exitCode, null, program.complaints.join('\n'))
+    await cluster.waitFor(() => printed(20) || program.process.exitCode !== null, { timeoutMs: TIMEOUT })
+    assert.equal(program.process.exitCode, null, program.errorOutput.join('\n'))
     assert.ok(printed(3), 'the interrupted record is redelivered')
   })
 
@@ -161,18 +161,18 @@ for (const name of ['worker.mjs', 'service.mjs', 'streams.mjs']) {
   })
 }
 
-void test('the hand-off survives a rebalance, and commits nothing of a failing batch', async (t) => {
+void test('the exactly-once example survives a rebalance, and commits nothing of a failing batch', async (t) => {
   const cluster = await startCluster(t, { wireVersion: 2, records: 5 })
   await cluster.createTopic('out', 1)
   const hold = await cluster.hold('SEND_OFFSETS_TO_TXN')
   const program = start(t, 'exactly_once.mjs', cluster, 't', 'out', 'g', 'transactions')
-  await hold.reached({ timeoutMs: PATIENCE })
+  await hold.reached({ timeoutMs: TIMEOUT })
   const other = consume(cluster)
   await other.start()
   await other.close()
   await hold.release()
-  await cluster.waitFor(() => program.lines.length > 0 || program.process.exitCode !== null, { timeoutMs: PATIENCE })
-  assert.equal(program.process.exitCode, null, program.complaints.join('\n'))
+  await cluster.waitFor(() => program.lines.length > 0 || program.process.exitCode !== null, { timeoutMs: TIMEOUT })
+  assert.equal(program.process.exitCode, null, program.errorOutput.join('\n'))
   await cluster.produce('t', [{ key: 'the writer rejects spaces', value: 'v' }, 'next'])
   assert.match(String(await end(program)), /InvalidArgumentError/)
   assert.deepEqual(await cluster.committed('g', 't'), new Map([[0, 5n]]))

@@ -1,4 +1,4 @@
-/** From the first call to the last one. */
+/** The consumer's lifecycle: creating, starting and closing it. */
 
 import assert from 'node:assert/strict'
 import { once } from 'node:events'
@@ -6,9 +6,9 @@ import { test } from 'node:test'
 
 import { ClosedError, Consumer, InvalidStateError, setLogger, type State } from 'cursus-consumer'
 
-import { consume, PATIENCE, produce, startCluster } from './support.mjs'
+import { consume, TIMEOUT, produce, startCluster } from './support.mjs'
 
-void test('a life is told state by state', async (t) => {
+void test('each state change is emitted', async (t) => {
   const cluster = await startCluster(t, { records: 1 })
   const consumer = consume(cluster)
   const states: State[] = []
@@ -17,11 +17,11 @@ void test('a life is told state by state', async (t) => {
   await consumer.start()
   await cluster.waitFor(() => states.includes('running'))
   await consumer.close()
-  // Before that is done everybody has been told.
+  // The last state is emitted before close resolves.
   assert.equal(states.at(-1), 'closed')
 })
 
-void test('after close each call says so, and what can be read can be read', async (t) => {
+void test('calls after close fail, but state remains readable', async (t) => {
   const cluster = await startCluster(t, { records: 2 })
   const consumer = consume(cluster)
   const batch = await consumer.poll()
@@ -67,14 +67,14 @@ void test('close ends a poll that waits, and a loop', async (t) => {
   await consumer.start()
   const polled = assert.rejects(consumer.poll(), ClosedError)
   const looped = (async () => {
-    for await (const record of consumer) assert.fail(`there is no ${record}`)
+    for await (const record of consumer) assert.fail(`unexpected ${record}`)
   })()
   await consumer.close()
   await Promise.all([polled, looped])
   assert.equal(Object.keys((await cluster.group('g'))!.members).length, 0, 'it has left its group')
 })
 
-void test('a close that nobody answers ends in its time', async (t) => {
+void test('close keeps its timeout if brokers do not respond', async (t) => {
   const cluster = await startCluster(t, { records: 1 })
   const consumer = consume(cluster)
   const batch = await consumer.poll()
@@ -82,12 +82,12 @@ void test('a close that nobody answers ends in its time', async (t) => {
   const commit = consumer.commitAsync(batch)
   const begun = performance.now()
   await consumer.close({ timeoutMs: 200 })
-  assert.ok(performance.now() - begun < PATIENCE / 3, 'it took longer than it was given')
-  assert.ok(consumer.stats().givenUp.length > 0, 'what was given up is told')
+  assert.ok(performance.now() - begun < TIMEOUT / 3, 'close exceeded its timeout')
+  assert.ok(consumer.stats().givenUp.length > 0, 'abandoned work is reported')
   await assert.rejects(commit.result())
 })
 
-void test('a commit that nobody awaits is carried out by close', async (t) => {
+void test('close flushes an asynchronous commit', async (t) => {
   const cluster = await startCluster(t, { records: 5 })
   const consumer = consume(cluster)
   const batch = await consumer.poll()
@@ -96,7 +96,7 @@ void test('a commit that nobody awaits is carried out by close', async (t) => {
   assert.deepEqual(await cluster.committed('g', 't'), new Map([[0, BigInt(batch.length)]]))
 })
 
-void test('it is closed at the end of its scope', async (t) => {
+void test('await using closes the consumer', async (t) => {
   const cluster = await startCluster(t, { records: 1 })
   let left: Consumer
   {
@@ -107,7 +107,7 @@ void test('it is closed at the end of its scope', async (t) => {
   assert.equal(left.state, 'closed')
 })
 
-void test('an error that closes it is thrown by the poll in progress and kept', async (t) => {
+void test('a fatal error rejects the current poll and is kept', async (t) => {
   const cluster = await startCluster(t)
   const consumer = consume(cluster, { topic: 'missing', topicMissingTimeoutMs: 100 })
   const closed = once(consumer, 'state')
@@ -117,19 +117,19 @@ void test('an error that closes it is thrown by the poll in progress and kept', 
   await assert.rejects(consumer.poll(), { name: 'UnknownTopicError' })
 })
 
-void test('brokers that are not there end no poll, and are told of', async (t) => {
+void test('unreachable brokers are reported without failing a poll', async (t) => {
   const cluster = await startCluster(t)
   await cluster.stop()
   const consumer = consume(cluster)
   const begun = performance.now()
   assert.equal((await consumer.poll({ timeoutMs: 300 })).length, 0)
   const took = performance.now() - begun
-  assert.ok(took > 298 && took < PATIENCE / 3, `a poll of 300 ms took ${took}`)
+  assert.ok(took > 298 && took < TIMEOUT / 3, `a poll of 300 ms took ${took}`)
   assert.match(String(consumer.stats().lastError), /connect|refused|reach/i)
   await assert.rejects(consumer.start({ timeoutMs: 50 }), { code: 'ERR_UNREACHABLE', retryable: true })
 })
 
-void test('without a group there is nothing to read before it is assigned', async (t) => {
+void test('without a group, poll before assign fails', async (t) => {
   const cluster = await startCluster(t, { partitions: 2 })
   await produce(cluster, 4)
   const consumer = consume(cluster, { groupId: undefined })
@@ -145,33 +145,33 @@ void test('without a group there is nothing to read before it is assigned', asyn
   assert.equal(String(consumer.assignment()), 't-0,t-1')
 })
 
-void test('a logger is told of changes, and of nothing before it is set and after it is gone', async (t) => {
+void test('a logger receives messages only while it is set', async (t) => {
   const cluster = await startCluster(t)
   const lines: string[] = []
   const logger = (level: string) => (message: string) => lines.push(`${level} ${message}`)
   const levels = { error: logger('error'), warn: logger('warn'), info: logger('info'), debug: logger('debug') }
   t.after(() => setLogger(undefined))
   assert.throws(() => setLogger(levels, 'loud' as never), /error, warn, info, debug/)
-  assert.throws(() => setLogger({ info() {} } as never), /a logger has a method error/)
+  assert.throws(() => setLogger({ info() {} } as never), /the logger must have a method error/)
   setLogger(levels, 'warn')
   const consumer = consume(cluster, { groupId: 'logged' })
   await consumer.start()
   assert.deepEqual(lines, [])
   for (const broker of cluster.brokers.keys()) await cluster.killBroker(broker)
   await cluster.waitFor(() => lines.length > 0)
-  assert.match(lines[0]!, /^warn cursus: .* fails: .* topic=t group=logged$/)
+  assert.match(lines[0]!, /^warn cursus: .* failed: .* topic=t group=logged$/)
   setLogger(undefined)
-  const told = lines.length
+  const events = lines.length
   for (const broker of cluster.brokers.keys()) await cluster.restartBroker(broker)
   await cluster.waitFor(() => consumer.stats().failingSeconds === undefined)
-  assert.equal(lines.length, told)
+  assert.equal(lines.length, events)
 })
 
-void test('a program that computes for long stays in its group', async (t) => {
+void test('a blocked event loop does not stop heartbeats', async (t) => {
   const cluster = await startCluster(t, { records: 3, sessionTimeoutMs: 600, expiryCheckMs: 50 })
   const consumer = consume(cluster, { heartbeatIntervalMs: 50 })
   const batch = await consumer.poll()
-  // Nothing else of JavaScript runs meanwhile.
+  // Block the event loop.
   for (const begun = performance.now(); performance.now() - begun < 1500;);
   await consumer.commit(batch)
   assert.equal((await cluster.group('g'))!.generation, 1)

@@ -1,4 +1,4 @@
-/** The package as it is installed: in a folder that knows nothing of this one. */
+/** The packed package, installed in an unrelated directory. */
 
 import assert from 'node:assert/strict'
 import { copyFile, cp, mkdir, mkdtemp, readdir, rm, symlink, writeFile } from 'node:fs/promises'
@@ -63,7 +63,7 @@ void test('it is installed, imported, required and compiled strictly', async (t)
       const { EmbeddedCluster } = require('cursus-consumer/testing')
       ${PROGRAM}
       main()`,
-    // An error that one kind of module throws is the other kind's too, and both offer the same.
+    // The ESM and CommonJS entry points export the same objects, including error classes.
     'both.mjs': `import { createRequire } from 'node:module'
       const require = createRequire(import.meta.url)
       for (const name of ['cursus-consumer', 'cursus-consumer/testing']) {
@@ -113,7 +113,7 @@ void test('it is installed, imported, required and compiled strictly', async (t)
   assert.deepEqual(compiled, { code: 0, out: '' })
   assert.deepEqual(await run('node', ['typed.mjs'], folder), { code: 0, out: expected })
   assert.deepEqual(await run('node', ['typed.cjs'], folder), { code: 0, out: expected })
-  // As compilers did it before there were `exports`.
+  // The legacy module resolution, which ignores `exports`.
   const old = [
     '--strict',
     '--target',
@@ -133,9 +133,9 @@ void test('it is installed, imported, required and compiled strictly', async (t)
   assert.deepEqual(older, { code: 0, out: '' })
 })
 
-void test("where it has no addon of its own it takes that of the platform's package", async (t) => {
+void test("without a bundled addon, the platform's package is used", async (t) => {
   const folder = await install(t)
-  // The tool makes them within the project alone.
+  // The napi CLI can create these directories only inside the project.
   const folders = join(PACKAGE, 'build/npm')
   t.after(() => rm(folders, { recursive: true, force: true }))
   const made = await run(join(tools, '.bin/napi'), ['create-npm-dirs', '--npm-dir', 'build/npm'], PACKAGE)

@@ -1,4 +1,4 @@
-/** Whole processes: how they end, what threads do to them, and what they hold. */
+/** Process exit, worker threads and garbage collection. */
 
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
@@ -17,11 +17,11 @@ void test('a process ends by itself once its consumer is closed, and no earlier'
   const ended = await runNode(
     `${BEGIN}
     await consumer.poll()
-    // Nothing else keeps it alive, and this may take a while.
+    // Only the consumer keeps the process alive during this wait.
     const polled = consumer.poll().catch((error) => error.code)
     setTimeout(async () => {
       await consumer.close()
-      // The collector's own are over in a moment.
+      // Ignore the garbage collector's short-lived immediates.
       const left = process.getActiveResourcesInfo().filter((it) => it !== 'PipeWrap' && it !== 'Immediate')
       console.log(await polled, consumer.state, left)
     }, 300).unref()`,
@@ -30,7 +30,7 @@ void test('a process ends by itself once its consumer is closed, and no earlier'
   assert.deepEqual(ended, { code: 0, out: 'ERR_CLOSED closed []\n' })
 })
 
-void test('a loop that close ends is heard of, however often', async (t) => {
+void test('code after a loop runs when close ends the loop', async (t) => {
   const cluster = await startCluster(t)
   const ended = await runNode(
     `import { Consumer } from 'cursus-consumer'
@@ -47,7 +47,7 @@ void test('a loop that close ends is heard of, however often', async (t) => {
   assert.deepEqual(ended, { code: 0, out: 'all\n' })
 })
 
-void test('modules that are loaded again leave what was begun before as it is', async (t) => {
+void test('reloading the modules does not affect pending calls', async (t) => {
   const cluster = await startCluster(t, { records: 3 })
   const ended = await runNode(
     `import { createRequire } from 'node:module'
@@ -69,7 +69,7 @@ void test('modules that are loaded again leave what was begun before as it is', 
   assert.deepEqual(ended, { code: 0, out: '3\nclosed\n' })
 })
 
-void test('a process may end while a consumer is open, where that is said', async (t) => {
+void test('unref lets the process exit with an open consumer', async (t) => {
   const cluster = await startCluster(t, { records: 3 })
   const ended = await runNode(
     `${BEGIN}
@@ -83,7 +83,7 @@ void test('a process may end while a consumer is open, where that is said', asyn
   assert.deepEqual(ended, { code: 0, out: '3\n' })
 })
 
-void test('a process may exit in the middle, whatever the brokers do', async (t) => {
+void test('process.exit works in any broker state', async (t) => {
   const cluster = await startCluster(t, { records: 3 })
   for (const state of ['up', 'paused', 'down']) {
     if (state === 'paused') for (const broker of cluster.brokers.keys()) await cluster.pauseBroker(broker)
@@ -100,7 +100,7 @@ void test('a process may exit in the middle, whatever the brokers do', async (t)
   }
 })
 
-void test('a consumer that everybody forgets leaves its group', async (t) => {
+void test('a garbage-collected consumer leaves its group', async (t) => {
   const cluster = await startCluster(t, { records: 3 })
   const ended = await runNode(
     `import { Consumer } from 'cursus-consumer'
@@ -109,7 +109,7 @@ void test('a consumer that everybody forgets leaves its group', async (t) => {
       const consumer = new Consumer({ brokers, topic: 't', groupId: 'g', heartbeatIntervalMs: 50 })
       console.log((await consumer.poll()).length)
     })()
-    // Its timer is gone with it, or this would never end.
+    // The process exits only if the consumer's keep-alive timer is released too.
     const collect = setInterval(() => gc(), 20).unref()`,
     '--expose-gc',
     String(cluster.brokers),
@@ -118,7 +118,7 @@ void test('a consumer that everybody forgets leaves its group', async (t) => {
   await cluster.waitForMembers('g', 0)
 })
 
-void test('workers use it beside each other, and may be terminated in the middle', async (t) => {
+void test('worker threads consume concurrently and can be terminated', async (t) => {
   const cluster = await startCluster(t, { partitions: 4, records: 400 })
   const source = `
     const { parentPort, workerData } = require('node:worker_threads')
@@ -140,7 +140,7 @@ void test('workers use it beside each other, and may be terminated in the middle
   const workers = ['a', 'b', 'c', 'd'].map(begin)
   await cluster.waitFor(() => workers.every(({ seen }) => seen.size === 401))
   await Promise.all(workers.map(({ worker }) => worker.terminate()))
-  // In the middle of whatever they are at.
+  // Terminate workers at arbitrary points.
   for (let i = 0; i < 20; i++) {
     const { worker } = begin(`e${i}`)
     await new Promise((resolve) => setTimeout(resolve, 5 * i))
@@ -151,7 +151,7 @@ void test('workers use it beside each other, and may be terminated in the middle
   await worker.terminate()
 })
 
-void test('what is read and forgotten is collected, however little JavaScript itself needs', async (t) => {
+void test('record memory is collected even if the JavaScript heap is small', async (t) => {
   const cluster = await startCluster(t)
   await cluster.fill('t', 200, 1 << 20)
   const ended = await runNode(
@@ -174,7 +174,7 @@ void test('what is read and forgotten is collected, however little JavaScript it
   assert.deepEqual(ended, { code: 0, out: 'bounded\n' })
 })
 
-void test('views are there after the batch, its consumer and everything else is gone', async (t) => {
+void test('buffer views outlive their batch and consumer', async (t) => {
   const cluster = await startCluster(t, { records: 1000 })
   const ended = await runNode(
     `${BEGIN}
@@ -196,7 +196,7 @@ void test('views are there after the batch, its consumer and everything else is 
   assert.deepEqual(ended, { code: 0, out: 'true\n' })
 })
 
-void test('nothing of it runs on the threads that files and names need', async (t) => {
+void test('the consumer does not use the libuv thread pool', async (t) => {
   const cluster = await startCluster(t, { records: 3 })
   process.env.UV_THREADPOOL_SIZE = '1'
   t.after(() => {
@@ -205,12 +205,12 @@ void test('nothing of it runs on the threads that files and names need', async (
   const ended = await runNode(
     `${BEGIN}
     import { pbkdf2 } from 'node:crypto'
-    // The pool's one thread is taken for long.
+    // Occupy the pool's only thread.
     pbkdf2('a', 'b', 1e9, 64, 'sha512', () => {})
     console.log((await consumer.poll({ timeoutMs: 20_000 })).length)
     await consumer.commit()
     await consumer.close()
-    // Any other end would wait for that thread.
+    // A normal exit would wait for that thread.
     process.kill(process.pid, 'SIGKILL')`,
     String(cluster.brokers),
   )

@@ -1,4 +1,4 @@
-/** Rebalances, and the listeners that hear of them. */
+/** Rebalances and their listeners. */
 
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
@@ -7,14 +7,14 @@ import { InvalidStateError, RebalancingError, TopicPartition } from 'cursus-cons
 
 import { consume, produce, startCluster } from './support.mjs'
 
-void test('a rebalance is one error, and what was read before it is refused', async (t) => {
+void test('a rebalance rejects one poll, and earlier records cannot be committed', async (t) => {
   const cluster = await startCluster(t, { partitions: 2, records: 10 })
   const consumer = consume(cluster, { heartbeatIntervalMs: 50 })
   const batch = await consumer.poll()
   const other = consume(cluster, { heartbeatIntervalMs: 50 })
   await other.start()
   let error: unknown
-  // What was there before it is returned first.
+  // Polls return records until the consumer notices the rebalance.
   while (error === undefined) await consumer.poll().catch((thrown: unknown) => (error = thrown))
   assert.ok(error instanceof RebalancingError)
   assert.deepEqual([error.code, error.number, error.retryable, error.fatal], ['ERR_REBALANCING', 5, true, false])
@@ -30,23 +30,23 @@ void test('a rebalance is one error, and what was read before it is refused', as
 void test('listeners are awaited in order, before a record of the new assignment comes', async (t) => {
   const cluster = await startCluster(t, { records: 10 })
   const consumer = consume(cluster)
-  const told: string[] = []
+  const events: string[] = []
   consumer.once('assigned', async function (this: unknown, partitions) {
     assert.equal(this, consumer)
-    told.push(`assigned ${partitions.join()}`)
+    events.push(`assigned ${partitions.join()}`)
     await new Promise((resolve) => setTimeout(resolve, 20))
     consumer.seek(partitions[0]!, 6)
-    told.push('sought')
+    events.push('sought')
   })
-  consumer.on('assigned', () => told.push('the next one'))
-  consumer.on('revoked', (partitions) => told.push(`revoked ${partitions.join()}`))
+  consumer.on('assigned', () => events.push('the next one'))
+  consumer.on('revoked', (partitions) => events.push(`revoked ${partitions.join()}`))
   const batch = await consumer.poll()
   assert.equal(batch.at(0)!.offset, 6n)
   await consumer.close()
-  assert.deepEqual(told, ['assigned t-0', 'sought', 'the next one', 'revoked t-0'])
+  assert.deepEqual(events, ['assigned t-0', 'sought', 'the next one', 'revoked t-0'])
 })
 
-void test('a listener that polls is refused, where it would wait for itself', async (t) => {
+void test('polling inside a listener is rejected', async (t) => {
   const cluster = await startCluster(t, { records: 3 })
   const consumer = consume(cluster)
   const loop = consumer[Symbol.asyncIterator]()
@@ -65,23 +65,23 @@ void test('a listener that polls is refused, where it would wait for itself', as
   assert.equal((await consumer.poll()).length, 2)
 })
 
-void test('a signal ends a poll whose listener is still at it, and nothing is lost', async (t) => {
+void test('aborting a poll during a listener loses nothing', async (t) => {
   const cluster = await startCluster(t, { records: 3 })
   const consumer = consume(cluster)
   const abort = new AbortController()
-  let goOn = () => {}
+  let proceed = () => {}
   consumer.once('assigned', async () => {
     abort.abort(new Error('enough'))
-    await new Promise<void>((resolve) => (goOn = resolve))
-    throw new Error('nobody hears this, and the process goes on')
+    await new Promise<void>((resolve) => (proceed = resolve))
+    throw new Error('this error is dropped after the abort')
   })
   await assert.rejects(consumer.poll({ signal: abort.signal }), /^Error: enough$/)
   assert.equal((await consumer.poll({ timeoutMs: 0 })).length, 0, 'others wait until the listener has returned')
-  goOn()
+  proceed()
   assert.equal((await consumer.poll()).length, 3)
 })
 
-void test('what a listener throws comes out of the poll, and no record is lost', async (t) => {
+void test('a listener error rejects the poll and loses no record', async (t) => {
   const cluster = await startCluster(t, { records: 3 })
   const consumer = consume(cluster)
   consumer.once('assigned', () => Promise.reject(new Error('not today')))
@@ -98,7 +98,7 @@ void test('a listener may close the consumer', async (t) => {
   assert.deepEqual([records, consumer.state], [0, 'closed'])
 })
 
-void test('a loop goes on through rebalances', async (t) => {
+void test('a loop continues across rebalances', async (t) => {
   const cluster = await startCluster(t, { partitions: 4 })
   const consumer = consume(cluster, { heartbeatIntervalMs: 50, enableAutoCommit: true, autoCommitIntervalMs: 10 })
   const seen = new Set<string>()
@@ -121,12 +121,12 @@ void test('a loop goes on through rebalances', async (t) => {
   assert.equal(seen.size, 60)
 })
 
-void test('a busy loop with listeners goes on through rebalances', async (t) => {
+void test('a busy loop with listeners continues across rebalances', async (t) => {
   const cluster = await startCluster(t, { partitions: 2 })
   await cluster.fill('t', 100_000, 10)
   const consumer = consume(cluster, { heartbeatIntervalMs: 20, maxPollRecords: 10 })
-  let [told, isOver] = [0, false]
-  consumer.on('assigned', () => (told += 1))
+  let [events, isOver] = [0, false]
+  consumer.on('assigned', () => (events += 1))
   consumer.on('revoked', () => Promise.resolve())
   const loop = (async () => {
     for await (const record of consumer) {
@@ -135,79 +135,79 @@ void test('a busy loop with listeners goes on through rebalances', async (t) => 
       try {
         consumer.seek(record, 0)
       } catch (error) {
-        assert.ok(error instanceof RebalancingError, 'one may have come just now')
+        assert.ok(error instanceof RebalancingError, 'only a concurrent rebalance may fail the call')
       }
     }
   })()
   for (const round of [1, 2, 3]) {
-    const [other, before] = [consume(cluster, { consumerId: `other-${round}` }), told]
+    const [other, before] = [consume(cluster, { consumerId: `other-${round}` }), events]
     await other.start()
-    await cluster.waitFor(() => told > before)
+    await cluster.waitFor(() => events > before)
     await other.close()
   }
   isOver = true
   await loop
 })
 
-void test('a loop that its own listener leaves is over, and everybody else is told', async (t) => {
+void test('a listener can end its own loop without losing events', async (t) => {
   const cluster = await startCluster(t, { records: 3 })
   const consumer = consume(cluster)
   const loop = consumer[Symbol.asyncIterator]()
-  let told = 0
+  let events = 0
   consumer.on('assigned', async () => {
-    told += 1
+    events += 1
     await loop.return!()
     await new Promise((resolve) => setTimeout(resolve, 10))
   })
   assert.deepEqual(await loop.next(), { done: true, value: undefined })
   assert.equal((await consumer.poll()).length, 3)
-  assert.equal(told, 1)
+  assert.equal(events, 1)
 })
 
-void test('listeners are heard that come after all others were removed', async (t) => {
+void test('listeners work after removeAllListeners', async (t) => {
   const cluster = await startCluster(t, { records: 1 })
   const consumer = consume(cluster)
   consumer.removeAllListeners()
-  const told: string[] = []
-  consumer.prependOnceListener('assigned', (partitions) => told.push(`first ${partitions.join()}`))
-  consumer.addListener('assigned', () => told.push('second'))
+  const events: string[] = []
+  consumer.prependOnceListener('assigned', (partitions) => events.push(`first ${partitions.join()}`))
+  consumer.addListener('assigned', () => events.push('second'))
   await consumer.poll()
-  assert.deepEqual(told, ['first t-0', 'second'])
+  assert.deepEqual(events, ['first t-0', 'second'])
 })
 
-void test('what a listener has begun is like any other call once it has returned', async (t) => {
+void test('work started by a listener may poll after the listener returns', async (t) => {
   const cluster = await startCluster(t, { records: 3 })
   const consumer = consume(cluster)
   let begun: Promise<number> | undefined
-  let isAnotherTelling = false
+  let isOtherListenerRunning = false
   consumer.once('assigned', () => {
     begun = (async () => {
-      await cluster.waitFor(() => isAnotherTelling)
+      await cluster.waitFor(() => isOtherListenerRunning)
       return (await consumer.poll()).length
     })()
   })
   const first = await consumer.poll({ maxRecords: 1 })
-  // Asynchronous calls are followed again now, and what was begun then still runs in that one's.
+  // This re-enables async context tracking, while the earlier work still has the first listener's context.
   const other = consume(cluster, { groupId: 'other' })
   other.on('assigned', async () => {
-    isAnotherTelling = true
+    isOtherListenerRunning = true
     assert.equal(await begun, 2)
   })
   await other.poll()
   assert.equal(first.length, 1)
 })
 
-void test('a loop that is left while a rebalance waits to be told leaves that to the next', async (t) => {
+void test('an undelivered rebalance event passes to the next loop', async (t) => {
   const cluster = await startCluster(t, { records: 3 })
   const consumer = consume(cluster)
-  const told: string[] = []
-  consumer.on('assigned', (partitions) => told.push(partitions.join()))
+  const events: string[] = []
+  consumer.on('assigned', (partitions) => events.push(partitions.join()))
   await consumer.start()
   const loop = consumer[Symbol.asyncIterator]()
   const [step] = [loop.next(), loop.return!()]
   await step
   assert.equal((await consumer.poll({ timeoutMs: 5000 })).length, 3)
-  assert.deepEqual(told, ['t-0'])
+  assert.deepEqual(events, ['t-0'])
 })
 
 void test('poll keeps its timeout while a listener waits, and the next poll gets its error', async (t) => {

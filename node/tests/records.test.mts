@@ -11,7 +11,7 @@ import { consume, produce, startCluster } from './support.mjs'
 const made = (fields: Partial<ConstructorParameters<typeof Record>[0]> = {}) =>
   new Record({ topic: 't', partition: 0, offset: 7, value: 'v', ...fields })
 
-void test('a record has what was written, whatever bytes it is made of', async (t) => {
+void test('a record preserves arbitrary bytes', async (t) => {
   const cluster = await startCluster(t, { partitions: 2 })
   const bytes = Buffer.from(Array.from({ length: 256 }, (_, i) => i))
   await cluster.produce('t', [{ key: bytes, value: bytes }, new Uint8Array(0), { value: 'ü' }], 1)
@@ -25,7 +25,7 @@ void test('a record has what was written, whatever bytes it is made of', async (
   assert.equal(JSON.stringify(text), '{"topic":"t","partition":1,"offset":"2","key":"","value":"ü"}')
 })
 
-void test('offsets are whole numbers however large they are', () => {
+void test('large offsets are exact', () => {
   const record = made({ offset: 2n ** 63n + 1n, key: 'k' })
   assert.equal(record.offset, 9223372036854775809n)
   assert.equal(Record.unpack(record.pack()).offset, record.offset)
@@ -36,7 +36,7 @@ void test('offsets are whole numbers however large they are', () => {
   assert.throws(() => made({ offset: '7.0' }), TypeError)
 })
 
-void test('a batch is a sequence of records, and so is a part of it', async (t) => {
+void test('a batch and its slices are sequences of records', async (t) => {
   const cluster = await startCluster(t, { partitions: 3, records: 30 })
   const consumer = consume(cluster)
   let batch = await consumer.poll()
@@ -58,12 +58,12 @@ void test('a batch is a sequence of records, and so is a part of it', async (t) 
   assert.match(inspect(batch), /^<Batch of 30 records from t-/)
   assert.equal(inspect(batch.slice(0, 0)), '<Batch, empty>')
   assert.equal(JSON.stringify(batch), JSON.stringify(all))
-  // What is committed of a part is what lies in it.
+  // Committing a subset commits only up to its records.
   await consumer.commit(Batch.from(all.filter((record) => record.offset < 4n)))
   assert.deepEqual([...(await cluster.committed('g', 't')).values()], [4n, 4n, 4n])
 })
 
-void test('a value that is given to another thread leaves the others where they are', async (t) => {
+void test('transferring a value to another thread does not detach the others', async (t) => {
   const cluster = await startCluster(t)
   const consumer = consume(cluster)
   await cluster.produce('t', ['one', 'two', 'three'], 0)
@@ -71,7 +71,7 @@ void test('a value that is given to another thread leaves the others where they 
   while (batch.length < 3) batch = Batch.from([...batch, ...(await consumer.poll())])
   const alone = [...batch].map((record) => record.detach())
   for (const value of [batch.values()[0]!, alone[0]!.value]) {
-    // It is copied, or refused: that depends on Node's version.
+    // Depending on the version, Node copies the buffer or throws.
     try {
       structuredClone(value, { transfer: [value.buffer as ArrayBuffer] })
     } catch (error) {
@@ -85,7 +85,7 @@ void test('a value that is given to another thread leaves the others where they 
   }
 })
 
-void test('bulk access gives what the records give', async (t) => {
+void test('bulk access matches the records', async (t) => {
   const cluster = await startCluster(t, { partitions: 3 })
   const consumer = consume(cluster)
   for (const partition of [0, 1, 2]) {
@@ -117,7 +117,7 @@ void test('bulk access gives what the records give', async (t) => {
     )
   }
   assert.equal(Batch.from([made({ offset: 2n ** 63n + 1n })]).offsets()[0], 2n ** 63n + 1n)
-  assert.throws(() => batch.values('utf9' as BufferEncoding), /utf9 is no encoding/)
+  assert.throws(() => batch.values('utf9' as BufferEncoding), /unknown encoding utf9/)
   const byPartition = batch.byPartition()
   assert.equal(byPartition.size, 3)
   for (const [partition, part] of byPartition) {
@@ -130,7 +130,7 @@ void test('bulk access gives what the records give', async (t) => {
   assert.deepEqual([await consumer.committed(1), await consumer.committed(2)], [20n, undefined])
 })
 
-void test('a batch knows who read it, and what of it is still owned', async (t) => {
+void test('a batch has its group metadata and its owned records', async (t) => {
   const cluster = await startCluster(t, { partitions: 2, records: 2 })
   const consumer = consume(cluster)
   const batch = await consumer.poll()
@@ -157,10 +157,10 @@ void test('a record that was packed is committed like the one that was read', as
   await consumer.commit(Record.unpack(structuredClone(record.pack())))
   assert.deepEqual([...(await cluster.committed('g', 't')).values()], [3n])
   assert.throws(() => Record.unpack(record.pack().subarray(1)), InvalidArgumentError)
-  await assert.rejects(consumer.commit(made()), /made by hand|another consumer/)
+  await assert.rejects(consumer.commit(made()), /constructed by the application|another consumer/)
 })
 
-void test('two records are never taken for the same by who compares fields', async (t) => {
+void test('different records are never deeply equal', async (t) => {
   assert.ok(!isDeepStrictEqual(made(), made({ value: 'w' })))
   assert.ok(made().equals(made()))
   assert.equal(Batch.from(Array.from({ length: 200_000 }, () => made())).length, 200_000)
@@ -170,23 +170,23 @@ void test('two records are never taken for the same by who compares fields', asy
   assert.ok(!isDeepStrictEqual(a, b))
 })
 
-void test('wrong things to make records of are refused by name', () => {
+void test('invalid record fields are rejected by name', () => {
   assert.throws(
     () => made({ value: 5 as unknown as string }),
-    /the value is a Buffer, a Uint8Array or a string, not a number/,
+    /the value must be a Buffer, a Uint8Array or a string, not a number/,
   )
   assert.throws(() => made({ partition: -1 }), /whole number from 0/)
   for (const partition of ['map', 'length', '0'] as never[])
     assert.throws(() => new TopicPartition('t', partition), TypeError)
   for (const packed of [null, new ArrayBuffer(8), new Float64Array(8)] as never[]) {
-    assert.throws(() => Record.unpack(packed), /the packed record is a Buffer/)
+    assert.throws(() => Record.unpack(packed), /the packed record must be a Buffer/)
   }
   assert.throws(() => made({ topic: 'no topic' }), InvalidArgumentError)
   assert.throws(() => made({ key: 'k'.repeat(70_000) }), /70000/)
-  assert.throws(() => Batch.from('x' as never), /a batch is made of records, not of a string/)
+  assert.throws(() => Batch.from('x' as never), /a batch can contain only records, not a string/)
 })
 
-void test('a batch of several topics names the right one of each record, and commits them', async (t) => {
+void test('a batch of several topics keeps the topic of each record and commits them', async (t) => {
   const cluster = await startCluster(t, { partitions: 1, records: 3 })
   await cluster.createTopic('u', 1)
   await cluster.produce('u', ['of u'], 0)

@@ -1,4 +1,4 @@
-/** What tests begin with. */
+/** Shared test helpers. */
 
 import { execFile } from 'node:child_process'
 import type { TestContext } from 'node:test'
@@ -10,8 +10,8 @@ import { type ClusterOptions, EmbeddedCluster } from 'cursus-consumer/testing'
 /** The package's folder. */
 export const PACKAGE = fileURLToPath(new URL('..', import.meta.url))
 
-/** Longer than anything here takes on a crowded machine, in milliseconds. */
-export const PATIENCE = 30_000
+/** The time limit for any expected event, in milliseconds. */
+export const TIMEOUT = 30_000
 
 /** The consumers of a cluster, which are closed before it ends. */
 const consumers = new WeakMap<EmbeddedCluster, Consumer[]>()
@@ -32,7 +32,7 @@ export async function startCluster(
   return cluster
 }
 
-/** Writes so many records, each with its number in all as its value, dealt out over the partitions. */
+/** Produces `count` records round-robin, each with its sequence number as its value. */
 export async function produce(cluster: EmbeddedCluster, count: number): Promise<void> {
   await cluster.produce(
     't',
@@ -40,7 +40,7 @@ export async function produce(cluster: EmbeddedCluster, count: number): Promise<
   )
 }
 
-/** A consumer of the topic `t` in the group `g`, which is closed with it. */
+/** Creates a consumer of the topic `t` in the group `g`. It is closed with the cluster. */
 export function consume(cluster: EmbeddedCluster, settings: Partial<ConsumerSettings> = {}): Consumer {
   const made = { brokers: cluster.brokers, topic: 't', groupId: 'g', enableAutoCommit: false, fetchWaitMs: 100 }
   const consumer = new Consumer({ ...made, ...settings })
@@ -48,24 +48,24 @@ export function consume(cluster: EmbeddedCluster, settings: Partial<ConsumerSett
   return consumer
 }
 
-/** What a program has printed, and how it ended. */
-export interface Ended {
+/** A program's exit status and output. */
+export interface ExitResult {
   code: number | string
   out: string
 }
 
-/** Runs a module in a Node of its own, from text, with these arguments behind it. */
-export function runNode(source: string, ...given: string[]): Promise<Ended> {
+/** Runs module source code in a new Node process with the given arguments. */
+export function runNode(source: string, ...given: string[]): Promise<ExitResult> {
   const [flags, rest] = [given.filter((it) => it.startsWith('--')), given.filter((it) => !it.startsWith('--'))]
   return run(process.execPath, [...flags, '--input-type=module', '--eval', source, ...rest], PACKAGE)
 }
 
-export function run(command: string, given: readonly string[], cwd: string): Promise<Ended> {
+export function run(command: string, given: readonly string[], cwd: string): Promise<ExitResult> {
   return new Promise((resolve) => {
-    // What runs tests of its own reports them by itself.
+    // Unset this, so that a child that runs tests prints its own report.
     const env = { ...process.env, NODE_TEST_CONTEXT: undefined }
-    execFile(command, given, { cwd, env, timeout: 4 * PATIENCE }, (error, out, complaints) => {
-      resolve({ code: error === null ? 0 : (error.code ?? error.signal ?? 'killed'), out: out + complaints })
+    execFile(command, given, { cwd, env, timeout: 4 * TIMEOUT }, (error, out, errorOutput) => {
+      resolve({ code: error === null ? 0 : (error.code ?? error.signal ?? 'killed'), out: out + errorOutput })
     })
   })
 }

@@ -6,8 +6,8 @@
         for record in consumer:
             print(record.partition, record.offset, record.value)
 
-`Consumer` is a member of a group; the members share a topic's partitions. Without a group it reads what it assigns to
-itself. `AsyncConsumer` is the same for asyncio. `errors` has the exceptions, `testing` a cluster for tests.
+`Consumer` shares a topic's partitions with the other members of its group, or reads manually assigned partitions.
+`AsyncConsumer` is its asyncio form. `errors` has the exceptions, and `testing` an embedded cluster for tests.
 """
 
 from typing import TYPE_CHECKING, Any
@@ -99,7 +99,7 @@ __all__ = [
 
 
 def __getattr__(name: str) -> Any:
-    # Who doesn't need it doesn't wait for asyncio to be loaded, which takes longer than everything else here.
+    # Imported lazily, because importing asyncio takes longer than importing this package.
     if name == "AsyncConsumer":
         from cursus_consumer._asyncio import AsyncConsumer
 

@@ -1,7 +1,7 @@
-"""`AsyncConsumer`: the consumer for event loops.
+"""`AsyncConsumer`: the consumer for asyncio.
 
-What it does is done by the same native code as `Consumer`; here is only how it waits. The engine tells the end of each
-wait by a file that the loop watches, so that no thread is needed, and any loop of asyncio's kind will do.
+It shares its native code with `Consumer` and differs only in how it waits. The engine signals completion through a file
+descriptor, so it needs no extra thread and works on any event loop with `add_reader`.
 """
 
 import asyncio
@@ -16,29 +16,29 @@ from typing import Any, Generic, TypeVar, final, overload
 
 from cursus_consumer._callbacks import finish
 from cursus_consumer._group import GroupDescription
-from cursus_consumer._native import Awaited, BaseConsumer, Batch, Record, Steps, Telling, TopicPartition
+from cursus_consumer._native import AsyncResult, BaseConsumer, Batch, Poller, RebalanceEvent, Record, TopicPartition
 from cursus_consumer._typing import K, Partitions, Timeout, V
 from cursus_consumer.errors import ForkedError
 
 _T = TypeVar("_T")
 
 
-def _settle(over: "asyncio.Future[None]") -> None:
-    if not over.done():
-        over.set_result(None)
+def _settle(ready: "asyncio.Future[None]") -> None:
+    if not ready.done():
+        ready.set_result(None)
 
 
-async def outcome(awaited: Awaited[_T]) -> _T:
-    """Wait for something of the engine's, and return or raise what came of it."""
+async def await_result(operation: AsyncResult[_T]) -> _T:
+    """Wait for a native operation, and return its result or raise its error."""
     loop = asyncio.get_running_loop()
-    over = loop.create_future()
-    with awaited as file:
-        loop.add_reader(file, _settle, over)
+    ready = loop.create_future()
+    with operation as fd:
+        loop.add_reader(fd, _settle, ready)
         try:
-            await over
+            await ready
         finally:
-            loop.remove_reader(file)
-        return awaited.result()
+            loop.remove_reader(fd)
+        return operation.result()
 
 
 def _deadline(timeout: Timeout) -> float | None:
@@ -47,39 +47,38 @@ def _deadline(timeout: Timeout) -> float | None:
     return time.monotonic() + (timeout.total_seconds() if isinstance(timeout, timedelta) else float(min(timeout, 1e9)))
 
 
-class _Call:
-    """A call that waits for a callback: whatever the callback calls is inside of it until it has returned."""
+class _CallbackContext:
+    """The context of a running callback. It identifies the outer poller, so that reentrant polls are rejected."""
 
-    __slots__ = ("given_up", "steps")
+    __slots__ = ("abandoned", "poller")
 
-    def __init__(self, steps: Steps[Any]) -> None:
-        self.steps: Steps[Any] | None = steps
-        self.given_up = False
+    def __init__(self, poller: Poller[Any]) -> None:
+        self.poller: Poller[Any] | None = poller
+        self.abandoned = False
 
 
-_inside: ContextVar[_Call | None] = ContextVar("cursus_consumer_inside", default=None)
-# An event loop alone doesn't keep a task from being collected.
-_callbacks: dict["asyncio.Task[None]", Telling] = {}
+_current_callback: ContextVar[_CallbackContext | None] = ContextVar("cursus_consumer_callback", default=None)
+# Strong references to background tasks, because the event loop keeps only weak ones.
+_callbacks: dict["asyncio.Task[None]", RebalanceEvent] = {}
 _closing: set["asyncio.Task[None]"] = set()
 
 
 @final
 class AsyncConsumer(BaseConsumer[K, V]):
-    """A consumer for asyncio: `Consumer` with `await`, `async for` and `async with`, and otherwise the same.
+    """The asyncio form of `Consumer`, used with `await`, `async for` and `async with`.
 
         async with AsyncConsumer(brokers=["127.0.0.1:9000"], topic="orders", group_id="billing") as consumer:
             async for record in consumer:
                 await process(record)
 
-    It takes no thread for that, and works on asyncio's own event loops, also on several in one process, and on uvloop.
+    It needs no extra thread, and works with uvloop and with several event loops in one process.
 
-    A call that is cancelled has taken nothing: what it would have returned is the next one's. Of a commit that is
-    cancelled the outcome stays unknown, and `close` goes on by itself. However many records are there already, others
-    have a turn every few milliseconds.
+    Cancelling a poll loses no records. A cancelled `commit` or `close` continues in the background, and its result is
+    discarded. Polling yields to the event loop every few milliseconds, even while records are buffered.
 
-    Callbacks may be coroutine functions. Each runs in a task of its own, which goes on where the call that waits for it
-    is cancelled or reaches its timeout. No record of the new assignment is returned before the callback is done. If it
-    then fails, the next call raises its error; after `close` has returned, the event loop logs it.
+    Callbacks may be coroutine functions. Each runs in its own task, which continues if the call that awaits it is
+    cancelled or times out. No record of the new assignment is returned before the callback is done. If it then fails,
+    the next call raises its error; after `close` has returned, the event loop logs it.
     """
 
     __slots__ = ("_close_returned", "_late_errors")
@@ -97,21 +96,21 @@ class AsyncConsumer(BaseConsumer[K, V]):
 
     async def start(self, timeout: Timeout = None) -> None:
         """Join the group and wait for the first assignment: see `Consumer.start`."""
-        await outcome(self._asking.start(timeout))
+        await await_result(self._async_calls.start(timeout))
 
     async def poll(self, timeout: Timeout = None, *, max_records: int | None = None) -> Batch[K, V]:
-        """Wait for records and take them: see `Consumer.poll`."""
-        steps = self._asking.poll(timeout, max_records)
+        """Wait for records and return them as a batch: see `Consumer.poll`."""
+        poller = self._async_calls.poll(timeout, max_records)
         try:
             if self._failures:
                 raise self._failures.pop(0)
-            batch = await self._found(steps, steps.next(), _deadline(timeout))
+            batch = await self._drive(poller, poller.next(), _deadline(timeout))
         finally:
-            steps.leave()
+            poller.cancel()
         # None means that a callback is still running. A new poll does not own it, and returns an empty batch.
         return await self.poll(0, max_records=max_records) if batch is None else batch
 
-    # A mapping's keys are invariant: what `next_offsets` returns has to fit as well.
+    # Mapping keys are invariant, so the result of `next_offsets` needs its own overload.
     @overload
     async def commit(
         self,
@@ -121,149 +120,149 @@ class AsyncConsumer(BaseConsumer[K, V]):
     @overload
     async def commit(self, what: Mapping[TopicPartition, int] | Mapping[int, int], timeout: Timeout = None) -> None: ...
     async def commit(self, what: Any = ..., timeout: Timeout = None) -> None:
-        """Commit a batch, up to a record, offsets by partition, or all that was returned: see `Consumer.commit`.
+        """Commit a batch, records, offsets, or all polled records: see `Consumer.commit`.
 
-        It is carried out also where this is cancelled.
+        The commit continues if this call is cancelled.
         """
-        await outcome(self._asking.commit(what, timeout))
+        await await_result(self._async_calls.commit(what, timeout))
 
     async def committed(self, partition: TopicPartition | int, timeout: Timeout = None) -> int | None:
-        """Ask the group's coordinator what is committed for a partition; None where nothing is."""
-        return await outcome(self._asking.committed(partition, timeout))
+        """Fetch the group's committed offset for a partition, or None if there is none."""
+        return await await_result(self._async_calls.committed(partition, timeout))
 
     async def begin_offsets(
         self, partitions: Partitions | None = None, timeout: Timeout = None
     ) -> dict[TopicPartition, int]:
-        """Ask where the logs of these partitions begin: see `Consumer.begin_offsets`."""
-        return await outcome(self._asking.begin_offsets(partitions, timeout))
+        """Fetch the partitions' earliest retained offsets: see `Consumer.begin_offsets`."""
+        return await await_result(self._async_calls.begin_offsets(partitions, timeout))
 
     async def end_offsets(
         self, partitions: Partitions | None = None, timeout: Timeout = None
     ) -> dict[TopicPartition, int]:
-        """Ask where the logs of these partitions end: see `Consumer.end_offsets`."""
-        return await outcome(self._asking.end_offsets(partitions, timeout))
+        """Fetch the partitions' end offsets: see `Consumer.end_offsets`."""
+        return await await_result(self._async_calls.end_offsets(partitions, timeout))
 
     async def seek_to_beginning(self, partitions: Partitions | None = None, timeout: Timeout = None) -> None:
-        """Move these partitions, or all assigned ones, to their beginning: see `Consumer.seek_to_beginning`."""
-        await outcome(self._asking.seek_to_beginning(partitions, timeout))
+        """Seek the given partitions, or all assigned ones, to their beginning: see `Consumer.seek_to_beginning`."""
+        await await_result(self._async_calls.seek_to_beginning(partitions, timeout))
 
     async def seek_to_end(self, partitions: Partitions | None = None, timeout: Timeout = None) -> None:
-        """Move these partitions, or all assigned ones, to their end: see `Consumer.seek_to_end`."""
-        await outcome(self._asking.seek_to_end(partitions, timeout))
+        """Seek the given partitions, or all assigned ones, to their end: see `Consumer.seek_to_end`."""
+        await await_result(self._async_calls.seek_to_end(partitions, timeout))
 
     async def partitions_for(self, topic: str, timeout: Timeout = None) -> list[TopicPartition]:
         """List the partitions of any topic: see `Consumer.partitions_for`."""
-        return await outcome(self._asking.partitions_for(topic, timeout))
+        return await await_result(self._async_calls.partitions_for(topic, timeout))
 
     async def lag(self, timeout: Timeout = None) -> dict[TopicPartition, int]:
-        """Ask how many offsets each assigned partition has ahead of its position: see `Consumer.lag`."""
-        return await outcome(self._asking.lag(timeout))
+        """Fetch the lag of each assigned partition: see `Consumer.lag`."""
+        return await await_result(self._async_calls.lag(timeout))
 
     async def describe_group(self, timeout: Timeout = None) -> GroupDescription:
-        """Ask for the group's members, their partitions and how far it is: see `Consumer.describe_group`."""
-        return await outcome(self._asking.describe_group(timeout))
+        """Fetch the group's members, assignments and committed offsets: see `Consumer.describe_group`."""
+        return await await_result(self._async_calls.describe_group(timeout))
 
     async def close(self, timeout: Timeout = 10.0) -> None:
-        """Commit what is proven processed, leave the group, and end everything that runs: see `Consumer.close`."""
-        closed, untold = self._asking.close(timeout)
+        """Commit processed records, leave the group and stop all background work: see `Consumer.close`."""
+        closed, poller = self._async_calls.close(timeout)
         deadline = _deadline(timeout)
-        await outcome(closed)
-        await self._found(untold, untold.next(), deadline, closing=True)
+        await await_result(closed)
+        await self._drive(poller, poller.next(), deadline, closing=True)
         self._close_returned = True
         if self._failures:
             raise self._failures.pop(0)
 
     def batches(self) -> "AsyncIterator[Batch[K, V]]":
-        """Iterate batch by batch, until the consumer is closed: see `Consumer.batches`."""
-        return _Loop(self, self._asking.batches())
+        """Iterate over batches until the consumer is closed: see `Consumer.batches`."""
+        return _Iterator(self, self._async_calls.batches())
 
     def __aiter__(self) -> "AsyncIterator[Record[K, V]]":
-        """Iterate record by record, until the consumer is closed: as `for` does over a `Consumer`."""
-        return _Loop(self, self._asking.records())
+        """Iterate over records until the consumer is closed, like `for` over a `Consumer`."""
+        return _Iterator(self, self._async_calls.records())
 
     async def __aenter__(self) -> "AsyncConsumer[K, V]":
         self._enter()
         return self
 
     async def __aexit__(self, *exception: type[BaseException] | BaseException | TracebackType | None) -> None:
-        # A fork that leaves the block is done with it: the consumer is the parent's.
+        # A forked child must not close the parent's consumer.
         with suppress(ForkedError):
             await self.close()
 
-    async def _found(
+    async def _drive(
         self,
-        steps: Steps[_T],
-        found: _T | Telling | Awaited[None] | None,
+        poller: Poller[_T],
+        step: _T | RebalanceEvent | AsyncResult[None] | None,
         deadline: float | None = None,
         *,
         closing: bool = False,
     ) -> _T | None:
-        """Take steps until there is something, taken in the moment in which this returns, or nothing more comes."""
-        if isinstance(found, Awaited):
-            outer = call.steps if (call := _inside.get()) else None
+        """Step the poller until it has an item or ends. Nothing is awaited after an item is dequeued."""
+        if isinstance(step, AsyncResult):
+            outer = context.poller if (context := _current_callback.get()) else None
             if outer is not None:
-                steps.within(outer)
-            if outer is not None or _has_told_again():
-                # It may be to wait for this very callback, or for one that is gone.
-                found = steps.next()
+                poller.nest_in(outer)
+            if outer is not None or _requeue_orphaned_events():
+                # Step again: the wait may be for the enclosing callback or an orphaned one, and would never end.
+                step = poller.next()
         while True:
-            if isinstance(found, Awaited):
-                await outcome(found)
-            elif isinstance(found, Telling):
-                if not await self._tell(found, _Call(steps), deadline):
+            if isinstance(step, AsyncResult):
+                await await_result(step)
+            elif isinstance(step, RebalanceEvent):
+                if not await self._dispatch(step, _CallbackContext(poller), deadline):
                     return None
             else:
-                return found
+                return step
             # Close delivers its events first.
             if self._failures and not closing:
                 raise self._failures.pop(0)
-            found = steps.next()
+            step = poller.next()
 
-    async def _tell(self, telling: Telling, call: _Call, deadline: float | None) -> bool:
+    async def _dispatch(self, event: RebalanceEvent, context: _CallbackContext, deadline: float | None) -> bool:
         """Start a callback and return whether it finished by the deadline. If not, it continues in the background."""
-        calling = asyncio.create_task(self._call(telling, call))
-        _callbacks[calling] = telling
-        calling.add_done_callback(lambda done: _callbacks.pop(done, None))
+        task = asyncio.create_task(self._callback_task(event, context))
+        _callbacks[task] = event
+        task.add_done_callback(lambda done: _callbacks.pop(done, None))
         try:
-            await asyncio.wait([calling], timeout=None if deadline is None else max(deadline - time.monotonic(), 0))
+            await asyncio.wait([task], timeout=None if deadline is None else max(deadline - time.monotonic(), 0))
         except asyncio.CancelledError:
-            call.given_up = True
-            done = calling.done() and not calling.cancelled()
-            if done and isinstance(error := calling.exception(), Exception):
+            context.abandoned = True
+            done = task.done() and not task.cancelled()
+            if done and isinstance(error := task.exception(), Exception):
                 self._failures.append(error)
             raise
-        if not calling.done():
-            call.given_up = True
+        if not task.done():
+            context.abandoned = True
             return False
-        calling.result()
+        task.result()
         return True
 
-    async def _call(self, telling: Telling, call: _Call) -> None:
-        """Call a callback, in a task of its own, whose context is nobody else's."""
-        _inside.set(call)
+    async def _callback_task(self, event: RebalanceEvent, context: _CallbackContext) -> None:
+        """Run a callback. This is its own task, so the context variable affects only calls made by the callback."""
+        _current_callback.set(context)
         try:
-            await self._run_callback(telling)
+            await self._run_callback(event)
         except Exception as error:
-            if not call.given_up:
+            if not context.abandoned:
                 raise
             self._failures.append(error)
         except BaseException:
-            # It was cancelled, if only as its event loop ends: whoever comes next is told again.
-            telling.drop()
+            # The task was cancelled, for example at loop shutdown. The next poll delivers the event again.
+            event.requeue()
             raise
         finally:
-            # What it has begun, and goes on, is like any other call from now on.
-            call.steps = None
-            telling.done()
-        if call.given_up and getattr(self, "_close_returned", False):
+            # Background tasks that the callback started no longer count as reentrant.
+            context.poller = None
+            event.done()
+        if context.abandoned and getattr(self, "_close_returned", False):
             # No call is left to deliver the remaining events.
             closing = asyncio.create_task(self.close(None))
             _closing.add(closing)
             closing.add_done_callback(_closing.discard)
 
-    async def _run_callback(self, telling: Telling) -> None:
+    async def _run_callback(self, event: RebalanceEvent) -> None:
         try:
-            result = telling.callback(self, telling.partitions)
+            result = event.callback(self, event.partitions)
             if isawaitable(result):
                 await result
             else:
@@ -273,34 +272,34 @@ class AsyncConsumer(BaseConsumer[K, V]):
             raise RuntimeError(f"a rebalance callback raised {type(error).__name__}") from error
 
 
-def _has_told_again() -> bool:
-    """Have told again what no event loop will ever tell to its end, and say whether there was any."""
-    dead = [calling for calling in list(_callbacks) if calling.get_loop().is_closed()]
-    for calling in dead:
-        # Another event loop's thread may have come to it first.
-        if telling := _callbacks.pop(calling, None):
-            telling.drop()
+def _requeue_orphaned_events() -> bool:
+    """Requeue the events of callbacks whose event loop was closed. Returns True if there were any."""
+    dead = [task for task in list(_callbacks) if task.get_loop().is_closed()]
+    for task in dead:
+        # Another thread may have requeued it already.
+        if event := _callbacks.pop(task, None):
+            event.requeue()
     return bool(dead)
 
 
 @final
-class _Loop(Generic[_T]):
-    """Goes through what a consumer reads."""
+class _Iterator(Generic[_T]):
+    """An async iterator over a consumer's records or batches."""
 
-    __slots__ = ("_consumer", "_failures", "_steps")
+    __slots__ = ("_consumer", "_failures", "_poller")
 
-    def __init__(self, consumer: AsyncConsumer[Any, Any], steps: Steps[_T]) -> None:
-        self._consumer, self._failures, self._steps = consumer, consumer._failures, steps
+    def __init__(self, consumer: AsyncConsumer[Any, Any], poller: Poller[_T]) -> None:
+        self._consumer, self._failures, self._poller = consumer, consumer._failures, poller
 
-    def __aiter__(self) -> "_Loop[_T]":
+    def __aiter__(self) -> "_Iterator[_T]":
         return self
 
     async def __anext__(self) -> _T:
         if self._failures:
             raise self._failures.pop(0)
-        found = self._steps.next()
-        if not isinstance(found, (Record, Batch)):
-            found = await self._consumer._found(self._steps, found)
-            if found is None:
+        step = self._poller.next()
+        if not isinstance(step, (Record, Batch)):
+            step = await self._consumer._drive(self._poller, step)
+            if step is None:
                 raise StopAsyncIteration
-        return found
+        return step

@@ -1,4 +1,4 @@
-"""The embedded cluster's commands. Generated from the core's tables by `make generate`: change those instead."""
+"""The embedded cluster's commands. Generated from the core's tables by `make generate`. Do not edit."""
 
 from os import PathLike
 
@@ -6,24 +6,24 @@ from cursus_consumer._native import EmbeddedCluster
 
 
 class ClusterCommands(EmbeddedCluster):
-    """The commands that the cluster's control port has too."""
+    """Methods for the cluster's control commands."""
 
     __slots__ = ()
 
     def is_running(self, broker: int) -> bool:
         """Whether a broker exists and is running, paused or not."""
-        answer: bool = self._call("is_running", broker=broker)
-        return answer
+        result: bool = self._call("is_running", broker=broker)
+        return result
 
     def is_paused(self, broker: int) -> bool:
         """Whether a broker is paused."""
-        answer: bool = self._call("is_paused", broker=broker)
-        return answer
+        result: bool = self._call("is_paused", broker=broker)
+        return result
 
     def connections(self, broker: int) -> int:
         """How many connections a broker has."""
-        answer: int = self._call("connections", broker=broker)
-        return answer
+        result: int = self._call("connections", broker=broker)
+        return result
 
     def stop_broker(self, broker: int) -> None:
         """Stops a broker as SIGTERM does: requests in progress finish first."""
@@ -125,16 +125,16 @@ class ClusterCommands(EmbeddedCluster):
 
         Returns the end offset.
         """
-        answer: int = self._call("produce_record", topic=topic, partition=partition, value=value, fields=fields)
-        return answer
+        result: int = self._call("produce_record", topic=topic, partition=partition, value=value, fields=fields)
+        return result
 
     def append_marker(self, topic: str, partition: int) -> int:
         """Appends a transaction's control record, which committed readers skip.
 
         Returns the end offset.
         """
-        answer: int = self._call("append_marker", topic=topic, partition=partition)
-        return answer
+        result: int = self._call("append_marker", topic=topic, partition=partition)
+        return result
 
     def fill(self, topic: str, count: int, value_size: int) -> None:
         """Appends `count` records of `value_size` bytes, round-robin over all partitions, with keys from `0`."""
@@ -146,8 +146,8 @@ class ClusterCommands(EmbeddedCluster):
 
     def end_offsets(self, topic: str) -> dict[int, int]:
         """The end offset of each partition; empty if the topic does not exist."""
-        answer: dict[str, int] = self._call("end_offsets", topic=topic)
-        return {int(partition): offset for partition, offset in answer.items()}
+        result: dict[str, int] = self._call("end_offsets", topic=topic)
+        return {int(partition): offset for partition, offset in result.items()}
 
     def move_leader(self, topic: str, partition: int, broker: int) -> None:
         """Makes another broker a partition's leader, under the next epoch."""
@@ -155,8 +155,8 @@ class ClusterCommands(EmbeddedCluster):
 
     def leader(self, topic: str, partition: int) -> int:
         """The broker that leads a partition, running or not."""
-        answer: int = self._call("leader", topic=topic, partition=partition)
-        return answer
+        result: int = self._call("leader", topic=topic, partition=partition)
+        return result
 
     def move_coordinator(self, group: str, broker: int) -> None:
         """Makes another broker a group's coordinator."""
@@ -164,8 +164,8 @@ class ClusterCommands(EmbeddedCluster):
 
     def coordinator(self, group: str) -> int:
         """The broker that coordinates a group, running or not."""
-        answer: int = self._call("coordinator", group=group)
-        return answer
+        result: int = self._call("coordinator", group=group)
+        return result
 
     def expire_member(self, group: str, member: str) -> None:
         """Expires a member now, as if its session had ended."""
@@ -173,8 +173,8 @@ class ClusterCommands(EmbeddedCluster):
 
     def committed(self, group: str, topic: str) -> dict[int, int]:
         """A group's committed offsets in a topic, by partition."""
-        answer: dict[str, int] = self._call("committed", group=group, topic=topic)
-        return {int(partition): offset for partition, offset in answer.items()}
+        result: dict[str, int] = self._call("committed", group=group, topic=topic)
+        return {int(partition): offset for partition, offset in result.items()}
 
     def fail_next(self, command: str, times: int, error: str) -> None:
         """Answers the next `times` requests of a command with this error, without executing them."""

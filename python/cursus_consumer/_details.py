@@ -1,4 +1,4 @@
-"""The optional fields of a record. Generated from the core's tables by `make generate`: change those instead."""
+"""The optional fields of a record. Generated from the core's tables by `make generate`. Do not edit."""
 
 from dataclasses import dataclass
 

@@ -1,4 +1,4 @@
-"""What is known of a consumer group: who a consumer is in it, and who else is."""
+"""Group membership metadata and group descriptions."""
 
 from dataclasses import dataclass
 
@@ -8,14 +8,14 @@ from cursus_consumer._native import TopicPartition
 
 @dataclass(frozen=True)
 class GroupMetadata(JsonForm):
-    """Who a consumer is in its group, under one assignment: what a transaction that commits offsets for it names."""
+    """A consumer's group membership in one generation, which a transactional offset commit needs."""
 
     group: str
-    """The group."""
+    """The group id."""
     topic: str
-    """The topic that it reads."""
+    """The group's topic."""
     member: str
-    """The member's id, as the broker gave it."""
+    """The broker-assigned member id."""
     generation: int
     """The group's generation."""
 
@@ -25,40 +25,40 @@ class GroupMember(JsonForm):
     """A member of a group."""
 
     member: str
-    """Its id, as the broker gave it."""
+    """The broker-assigned member id."""
     partitions: list[TopicPartition]
-    """What it reads; nothing where there are more members than partitions."""
+    """The member's partitions. It may have none if the group has more members than partitions."""
 
 
 @dataclass(frozen=True)
 class PartitionDescription(JsonForm):
-    """How far a group is in a partition."""
+    """A group's progress in one partition."""
 
     member: str | None
-    """The member that reads it; None where nobody does."""
+    """The member that owns the partition, if any."""
     committed: int | None
-    """The committed offset; None where none is, and the broker doesn't tell that from 0."""
+    """The committed offset, if any. The broker does not distinguish a committed offset of 0 from none."""
     lag: int | None
-    """How many offsets are behind the committed one; None where the partition's leader doesn't know the partition.
+    """The log end minus the committed offset. Absent if the leader does not know the partition.
 
-    Where the committed one is beyond the end of the log, as after a topic was made anew, it is how far the log has to
-    grow to get there.
+    If the committed offset is past the log end, for example after a topic was recreated, this is the number of offsets
+    by which the log must grow to reach it.
     """
 
 
 @dataclass(frozen=True)
 class GroupDescription(JsonForm):
-    """A group, as its coordinator and the leaders of its topic describe it."""
+    """A group's members and its progress in each partition."""
 
     group: str
-    """The group."""
+    """The group id."""
     topic: str
-    """The topic that it reads."""
+    """The group's topic."""
     state: str
-    """`Stable` with members, `Dead` without."""
+    """`Stable` if the group has members, otherwise `Dead`."""
     generation: int
-    """Its generation."""
+    """The group's generation."""
     members: list[GroupMember]
-    """Its members."""
+    """The group's members."""
     partitions: dict[TopicPartition, PartitionDescription]
-    """Every partition of the topic, those that nobody reads included."""
+    """Every partition of the topic, including unassigned ones."""

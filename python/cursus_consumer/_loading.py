@@ -27,27 +27,27 @@ def load_settings(
     brokers: Sequence[str] | str | None = None,
     **over: "Unpack[OptionalSettings]",
 ) -> ConsumerSettings:
-    """Return the settings of a TOML file, with those of the environment over them, for `Consumer(**load_settings())`.
+    """Load settings from a TOML file and the environment, for `Consumer(**load_settings())`.
 
-    In the file they stand in the table `[cursus_consumer]`, or in another: `table="tool.billing.consumer"`. In the
-    environment `CURSUS_CONSUMER_GROUP_ID` is `group_id`, and so on; a list has commas between its entries.
-    `environment={}` leaves it out. What is given here goes over both: `load_settings(topic="orders")`. An empty
-    value or None counts as not set, and overrides nothing.
+    The file's table is `[cursus_consumer]`, unless you pass another, such as `table="tool.billing.consumer"`.
+    Environment variables override the file: `CURSUS_CONSUMER_GROUP_ID` sets `group_id`, and lists are comma-separated.
+    Pass `environment={}` to ignore them. Keyword arguments override both, as in `load_settings(topic="orders")`. An
+    empty value or None counts as not set, and overrides nothing.
 
-    Each is checked here, and what is wrong raises an `InvalidSettingError` that says where it stands. What has to be
-    there, and what has to fit together, only the consumer checks, which is given all of it. The path of a file is one
-    from where the program runs, also where it stands in a file itself.
+    An invalid value raises an `InvalidSettingError` that names its source. Missing and conflicting settings are
+    detected only when the consumer is created. Relative paths, including those in the file, are relative to the working
+    directory.
     """
-    settings = [] if file is None else list(_of_file(os.fspath(file), table).items())
+    settings = [] if file is None else list(_read_file(os.fspath(file), table).items())
     for variable, text in (os.environ if environment is None else environment).items():
         if variable.startswith(PREFIX) and not SERVICE.fullmatch(variable.removeprefix(PREFIX)):
             name = variable.removeprefix(PREFIX).lower()
-            settings.append((name, _checked(f"the environment's {variable}", name, text)))
+            settings.append((name, _validate(f"environment variable {variable}", name, text)))
     settings += [(name, _read_setting(name, value)) for name, value in {"brokers": brokers, **over}.items()]
     return cast("ConsumerSettings", {name: value for name, value in settings if value is not None})
 
 
-def _of_file(file: str, table: str) -> dict[str, Any]:
+def _read_file(file: str, table: str) -> dict[str, Any]:
     if sys.version_info >= (3, 11):
         import tomllib
     else:
@@ -62,17 +62,17 @@ def _of_file(file: str, table: str) -> dict[str, Any]:
     except (tomllib.TOMLDecodeError, UnicodeDecodeError) as error:
         is_misencoded = isinstance(error, UnicodeDecodeError) or (encoding != "utf-16" and 0 in content)
         remedy = ". Save the file as UTF-8" if is_misencoded else ""
-        raise InvalidSettingError(f"{file} is no TOML: {error}{remedy}") from None
+        raise InvalidSettingError(f"{file} is not valid TOML: {error}{remedy}") from None
     for name in table.split("."):
         if not isinstance(found, dict) or not isinstance(found.get(name), dict):
-            there = ", ".join(found) if isinstance(found, dict) and found else "nothing"
-            raise InvalidSettingError(f"{file} has no table [{table}]: where {name!r} should be there is {there}")
+            keys = ", ".join(found) if isinstance(found, dict) and found else "nothing"
+            raise InvalidSettingError(f"{file} has no table [{table}]: expected {name!r}, found {keys}")
         found = found[name]
-    return {name: _checked(f"{name} in {file}", name, value) for name, value in found.items()}
+    return {name: _validate(f"{name} in {file}", name, value) for name, value in found.items()}
 
 
-def _checked(where: str, name: str, given: Any) -> Any:
+def _validate(source: str, name: str, value: Any) -> Any:
     try:
-        return _read_setting(name, given)
+        return _read_setting(name, value)
     except InvalidSettingError as error:
-        raise InvalidSettingError(f"{where}: {error}") from None
+        raise InvalidSettingError(f"{source}: {error}") from None

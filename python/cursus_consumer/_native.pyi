@@ -16,8 +16,8 @@ from cursus_consumer.errors import CursusError
 
 __version__: str
 __all__ = [
-    "Asking",
-    "Awaited",
+    "AsyncCalls",
+    "AsyncResult",
     "BaseConsumer",
     "Batch",
     "BatchIterator",
@@ -27,21 +27,21 @@ __all__ = [
     "EmbeddedCluster",
     "Hold",
     "PendingCommit",
+    "Poller",
+    "RebalanceEvent",
     "Record",
     "Records",
-    "Steps",
-    "Telling",
     "TopicPartition",
     "Transaction",
     "TransactionalWriter",
     "__version__",
-    "_end",
-    "_end_logs",
     "_error_table",
     "_raise_error",
     "_read_setting",
     "_setting_names",
+    "_shutdown",
     "_statistic_names",
+    "_stop_logging",
     "_unpack_batch",
     "_unpack_record",
 ]
@@ -54,7 +54,7 @@ _T = TypeVar("_T")
 
 @final
 class TopicPartition:
-    """A partition of a topic. Hashable, ordered, and the same wherever it comes from."""
+    """A topic name and a partition number. Hashable, ordered and compared by value."""
 
     __match_args__: tuple[Literal["topic"], Literal["partition"]]
 
@@ -79,16 +79,16 @@ class TopicPartition:
 
 @final
 class Record(Generic[_K, _V]):
-    """A record. Its key and value are made when they are first asked for, and not before.
+    """A consumed record. Its key and value are created on first access.
 
-    They are `bytes`, or what the consumer's `key_deserializer` and `value_deserializer` make of those. What these raise
-    is raised where the key or the value is asked for, so that the record can still be committed.
+    They are `bytes`, or the results of the consumer's `key_deserializer` and `value_deserializer`. A deserializer's
+    exception is raised on that access, so a malformed record can still be committed.
 
-    Equal records are of the same place and have the same bytes. One can be pickled, with its deserializers: what comes
-    back from another process can be committed like the one that left, and is refused after a rebalance like that one.
+    Records are equal if their partition, offset, key and value are equal. A record can be pickled, with its
+    deserializers. An unpickled record can be committed like the original, until its partition is revoked.
 
-    To test your own code, make one: `Record(topic="orders", partition=0, offset=7, value=b"...")`. No consumer has
-    read it, so that none can commit it.
+    For tests, construct one with `Record(topic="orders", partition=0, offset=7, value=b"...")`. Such a record cannot be
+    committed.
     """
 
     __match_args__: tuple[Literal["topic"], Literal["partition"], Literal["offset"], Literal["key"], Literal["value"]]
@@ -114,15 +114,15 @@ class Record(Generic[_K, _V]):
 
     @property
     def topic_partition(self) -> TopicPartition:
-        """Topic and partition together: what everything is keyed by."""
+        """The topic and partition as a `TopicPartition`."""
 
     @property
     def offset(self) -> int:
-        """Its position in the partition."""
+        """The record's offset in its partition."""
 
     @property
     def key(self) -> _K:
-        """The key; empty where there is none, which the protocol doesn't tell apart."""
+        """The key. The protocol does not distinguish an empty key from a missing one."""
 
     @property
     def value(self) -> _V:
@@ -130,15 +130,15 @@ class Record(Generic[_K, _V]):
 
     @property
     def key_bytes(self) -> bytes:
-        """The key as it came, whatever a deserializer makes of it."""
+        """The raw key, without deserialization."""
 
     @property
     def value_bytes(self) -> bytes:
-        """The payload as it came, whatever a deserializer makes of it."""
+        """The raw value, without deserialization."""
 
     @property
     def is_control(self) -> bool:
-        """Whether it is a transaction's control record, which only `read_isolation="read_uncommitted"` shows."""
+        """True for a transaction control record. These are delivered only with `read_isolation="read_uncommitted"`."""
 
     def details(self) -> RecordDetails:
         """Decode the optional fields: producer, event and transaction data.
@@ -147,9 +147,9 @@ class Record(Generic[_K, _V]):
         """
 
     def detach(self) -> Self:
-        """Copy it, so that it doesn't keep the memory alive in which the records around it came.
+        """Return a copy that does not keep the whole fetch response in memory.
 
-        The copy can be committed like this one.
+        The copy can be committed like the original.
         """
 
     def __reduce__(self) -> tuple[Callable[..., Self], tuple[Any, ...]]: ...
@@ -159,16 +159,16 @@ class Record(Generic[_K, _V]):
 
 @final
 class Batch(Sequence[Record[_K, _V]]):
-    """What one poll returned: an immutable sequence of records, in order per partition, and perhaps empty.
+    """An immutable sequence of records, ordered within each partition. `poll` returns one, which may be empty.
 
-    A slice of it is a batch too, and can be committed. It stays readable after a rebalance and after the consumer is
-    gone; what ends is the right to commit it.
+    A slice is also a batch and can be committed. A batch stays readable after a rebalance or close, but can then no
+    longer be committed.
 
-    `Batch(records)` puts one together: of records that one consumer has read, or that you have made for a test.
-    Committing it commits what they allow, each partition up to its furthest record.
+    `Batch(records)` builds a batch from the records of one consumer, or from records constructed for a test. Committing
+    it commits each partition up to its highest offset.
 
-    A batch can be pickled as a record can, for a process that works on all of it. What comes back doesn't know its
-    consumer: ask `Consumer.owned`.
+    A batch can be pickled, for example for a worker process. An unpickled batch has no reference to its consumer, so
+    use `Consumer.owned` instead of `Batch.owned`.
     """
 
     def __new__(cls, records: Iterable[Record[_K, _V]], /) -> Self: ...
@@ -187,58 +187,57 @@ class Batch(Sequence[Record[_K, _V]]):
     def values(self) -> list[_V]:
         """Return every record's value, in order.
 
-        It takes a fraction of what going through the records takes: there is no object for each.
+        This is much faster than iterating, because it creates no `Record` objects.
         """
 
     def keys(self) -> list[_K]:
-        """Return every record's key, in order; empty where there is none."""
+        """Return every record's key, in order. A record without a key has an empty one."""
 
     @property
     def offsets(self) -> memoryview[int]:
-        """Every record's offset, in order: a sequence, and an array of 64-bit integers for numpy, without a copy.
+        """Every record's offset, in order, as a memoryview of 64-bit integers that NumPy can use without copying.
 
-        It is made when it is asked for. Where the batch is of several partitions, ask those of `by_partition`.
+        It is built on each access. For the offsets of one partition, use `by_partition` first.
         """
 
     def by_partition(self) -> dict[TopicPartition, Self]:
-        """Return the same records, each partition's by itself: batches that can be committed one by one."""
+        """Split the batch into one batch per partition. Each can be committed separately."""
 
     def columns(self, *, copy: bool = True, details: bool | Sequence[str] = False) -> Columns:
-        """Return the batch as Arrow data and nothing else: `polars.DataFrame(batch.columns())`.
+        """Return the batch as an Arrow-only object: `polars.DataFrame(batch.columns())`.
 
-        Some libraries take the batch itself for a list of objects; all of them take this. Without `copy`, keys and
-        values stay where they are: they are of the type `binary_view`, which not every library knows, and keep the
-        memory of whole frames, up to some MiB each, for as long as the data lives.
+        Use this for libraries that would treat the batch itself as a list of objects. With `copy=False`, keys and
+        values have the type `binary_view`, which not every library supports, and keep whole fetch responses of up to
+        several MiB each in memory.
 
         `details` appends nullable columns for the fields of `RecordDetails`: True for all, or a list of their names.
         These columns are always copied.
         """
 
     def __arrow_c_array__(self, requested_schema: object | None = None) -> tuple[CapsuleType, CapsuleType]:
-        """Give the batch to a library that takes Arrow data: `pyarrow.record_batch(batch)`, for one.
+        """Export the batch as an Arrow array, for example to `pyarrow.record_batch(batch)`.
 
-        The columns are topic, partition, offset, key and value; each of them is made at once, with one copy. Which
-        schema is wanted isn't looked at: who wants another casts.
+        The columns are topic, partition, offset, key and value. The data is copied once. `requested_schema` is ignored,
+        so cast the result if you need other types.
         """
 
     def __arrow_c_stream__(self, requested_schema: object | None = None) -> CapsuleType:
-        """Give the same as a stream, for DuckDB and `pandas.DataFrame.from_arrow(batch)` among others."""
+        """Export the batch as an Arrow stream, for example to DuckDB or `pandas.DataFrame.from_arrow(batch)`."""
 
     def next_offsets(self) -> dict[TopicPartition, int]:
-        """Return what committing this batch commits: partition by partition, the offset after the last record."""
+        """Return the offsets that committing this batch would commit: the last offset plus one, per partition."""
 
     def group_metadata(self) -> GroupMetadata | None:
-        """Return who read these records: what a transaction that commits their offsets has to name.
+        """Return the group membership under which these records were read, for a transactional offset commit.
 
-        The broker refuses it once a rebalance has come, as it refuses a commit. None for an empty batch, for one that
-        was read without a group, and for one that was put together: ask the batch that `poll` returned.
+        The broker rejects it after a rebalance. Returns None if the batch is empty, was read without a group, or was
+        built with `Batch(records)`.
         """
 
     def owned(self) -> Self:
-        """Return the records that may still be committed: of partitions whose assignment hasn't ended since.
+        """Return the records that can still be committed, because their partitions have not been revoked.
 
-        Raises `InvalidStateError` for a batch that was put together, which doesn't know its consumer: ask
-        `Consumer.owned`.
+        Raises `InvalidStateError` for a constructed or unpickled batch. Use `Consumer.owned` for those.
         """
 
     def __reduce__(self) -> tuple[Callable[..., Self], tuple[Any, ...]]: ...
@@ -252,7 +251,7 @@ class Columns:
 
 @final
 class BatchIterator(Iterator[Record[_K, _V]]):
-    """Goes through a batch."""
+    """An iterator over the records of a batch."""
 
     def __iter__(self) -> Self: ...
     def __next__(self) -> Record[_K, _V]: ...
@@ -262,7 +261,7 @@ _Callback = TypeVar("_Callback", bound=Callable[[Any, list[TopicPartition]], obj
 
 @disjoint_base
 class BaseConsumer(Generic[_K, _V]):
-    """What `Consumer` and `AsyncConsumer` have in common: all that doesn't wait. Make one of these two."""
+    """The non-blocking methods of `Consumer` and `AsyncConsumer`. Instantiate one of those instead."""
 
     def __new__(
         cls,
@@ -273,25 +272,25 @@ class BaseConsumer(Generic[_K, _V]):
     ) -> Self: ...
     @property
     def state(self) -> State:
-        """Where the consumer is in its life. Readable at any time."""
+        """The lifecycle state. Also available after close."""
 
     @property
     def fatal_error(self) -> CursusError | None:
-        """The error that closed the consumer, if one did. Readable at any time."""
+        """The fatal error that closed the consumer, or None."""
 
-    # A mapping's keys are invariant: what `next_offsets` returns has to fit as well.
+    # Mapping keys are invariant, so the result of `next_offsets` needs its own overload.
     @overload
     def commit_async(
         self,
         what: Sequence[Record[_K, _V]] | Record[_K, _V] | Mapping[TopicPartition | int, int] | EllipsisType = ...,
         timeout: Timeout = None,
     ) -> PendingCommit:
-        """Hand a commit over and go on: what `commit` does, without waiting for it.
+        """Start a commit without waiting for it. Takes the same arguments as `commit`.
 
-        What can be known at once is raised at once: a rebalance, records of another consumer, an offset that wasn't
-        read. Those that are given while one is on its way go together in the next request. With a timeout, one that
-        can't be sent in time is withdrawn. It is carried out whether anybody asks for the outcome or not, and `close`
-        waits for it.
+        Errors that are detected locally are raised immediately: a revoked partition, records of another consumer, or an
+        offset that was not read. Commits started while another is in flight are merged into the next request. A commit
+        that cannot be sent before the timeout is cancelled. The commit proceeds even if you discard the result, and
+        `close` waits for it.
         """
 
     @overload
@@ -299,14 +298,13 @@ class BaseConsumer(Generic[_K, _V]):
         self, what: Mapping[TopicPartition, int] | Mapping[int, int], timeout: Timeout = None
     ) -> PendingCommit: ...
     def ack(self, record: Record[_K, _V] | Collection[Record[_K, _V]]) -> None:
-        """Mark a record, a batch or a list of records as processed, in any order. Never waits.
+        """Mark a record, a batch or a list of records as processed, in any order. Does not block.
 
-        What is acknowledged without a gap is committed every `auto_commit_interval_ms` and at close, so that several
-        workers can share a batch. Use it with `commit_mode="ack"`.
+        Each partition is committed up to its first unacknowledged record, every `auto_commit_interval_ms` and on close,
+        so several workers can share a batch. Use it with `commit_mode="ack"`.
 
-        Raises `RebalancingError` where the partition's assignment has ended since the record was read;
-        `InvalidStateError` in the commit modes `auto` and `manual`, and without a group; `InvalidArgumentError` for a
-        record of another consumer.
+        Raises `RebalancingError` if the partition was revoked after the record was read; `InvalidStateError` in the
+        commit modes `auto` and `manual`, and without a group; `InvalidArgumentError` for a record of another consumer.
         """
 
     def nack(self, record: Record[_K, _V] | Collection[Record[_K, _V]]) -> None:
@@ -317,370 +315,377 @@ class BaseConsumer(Generic[_K, _V]):
         """
 
     def seek(self, partition: TopicPartition | int, offset: int) -> None:
-        """Move a partition: the next record that poll returns of it is the first one at or behind this offset.
+        """Set a partition's position. The next record delivered is the first with this offset or a higher one.
 
-        What was fetched and not yet returned is dropped. Below the committed offset nothing is committed by itself
-        until that is passed. A rebalance forgets it.
+        Prefetched records are discarded. After a seek below the committed offset, automatic commits resume once the
+        position passes it. A rebalance resets the position.
 
-        Raises `InvalidStateError` where the partition isn't assigned, and `RebalancingError` where a rebalance has just
-        taken it.
+        Raises `InvalidStateError` if the partition is not assigned, and `RebalancingError` if it was just revoked.
         """
 
     def pause(self, partitions: Partitions) -> None:
-        """Return nothing of these partitions until they are resumed, and ask for nothing new.
+        """Stop fetching and delivering records from the partitions until they are resumed.
 
-        The membership goes on, and so must polling, which returns what other partitions have. All of them are paused,
-        or none. A rebalance forgets it. Raises what `seek` raises.
+        Keep polling to stay in the group. A rebalance resumes all partitions. Raises the same errors as `seek`, and
+        then pauses nothing.
         """
 
     def resume(self, partitions: Partitions) -> None:
-        """End a pause. What isn't paused stays as it is. All of them or none; raises what `seek` raises."""
+        """Resume paused partitions, ignoring those that are not paused.
+
+        Raises the same errors as `seek`, and then resumes nothing.
+        """
 
     def paused(self) -> list[TopicPartition]:
-        """Return the partitions that are paused. Readable at any time."""
+        """Return the paused partitions. Also available after close."""
 
     def assign(self, partitions: Partitions | Mapping[TopicPartition | int, int | None]) -> None:
-        """Read these partitions, without a group: nobody shares them, and nothing is committed. Doesn't wait.
+        """Assign partitions manually, without a group. Offsets are not committed. Does not block.
 
-        A mapping says where each begins; without an offset, and with None, `auto_offset_reset` does. A later call
-        replaces what was read before, and no poll raises for that. `start` waits until it is in place.
-        An empty one reads nothing. A partition that the topic doesn't have is waited for, and `stats` says so.
+        Pass a mapping to set start offsets. A partition without an offset, or with None, starts according to
+        `auto_offset_reset`. Each call replaces the previous assignment, without a `RebalancingError`, and an empty
+        assignment stops reading. `start` waits until the assignment takes effect. If a partition does not exist, the
+        consumer waits for it and reports this in `stats`.
 
-        Raises `InvalidStateError` for a consumer that has a group: leave out `group_id` to choose partitions yourself.
+        Raises `InvalidStateError` if `group_id` is set.
         """
 
     def set_auth_token(self, token: str) -> None:
-        """Prove with this token who the consumer is, from the next connection on.
+        """Replace the authentication token for new connections.
 
-        Connections that there are go on with the one before. Where brokers refuse a token that was good, the consumer
-        tries for 30 seconds before it ends with `AuthenticationError`, so that there is time to exchange it on both
-        sides. Raises `InvalidStateError` for a consumer without `principal`, and for one with `auth_token_file`, which
-        is read again anyway.
+        Existing connections are not affected. If brokers reject a previously valid token, the consumer retries for 30
+        seconds before it fails with `AuthenticationError`, which leaves time to rotate the token on both sides. Raises
+        `InvalidStateError` without `principal`, or with `auth_token_file`, which is reloaded automatically.
         """
 
     def subscribe(self, topics: str | Iterable[str]) -> None:
-        """Read these topics from now on, in a group, and no others. Doesn't wait, and may be called at any time.
+        """Replace the subscription with the given topics. Requires a group. Does not block.
 
-        Once it returns, no record is polled of a topic that isn't among them; topics that stay are read on as they
-        were. What was read of one that goes can be committed until `on_revoked`'s callback has returned, for 10 seconds
-        at most. A topic that doesn't exist is waited for, and `stats` says so; only where it is the one topic that a
-        group can read, `UnknownTopicError` ends the consumer.
+        After this returns, no records of removed topics are delivered. Retained topics are not interrupted. Records of
+        a removed topic can be committed until the `on_revoked` callback returns, for at most 10 seconds. If a topic
+        does not exist, the consumer waits for it and reports this in `stats`. In a single-topic group, a missing topic
+        is a fatal `UnknownTopicError` instead.
 
-        A group reads one topic where the brokers don't offer subscription groups, and no released one does. So several
-        need the setting `group_template`, which says what the group of each is called. Without it the first poll raises
-        `GroupTopicMismatchError`, or this `InvalidStateError` once that is known.
+        A group is limited to one topic unless the brokers support subscription groups, which no released broker does.
+        For several topics, set `group_template` to name one group per topic. Without it, the first poll raises
+        `GroupTopicMismatchError`, or this method raises `InvalidStateError` if the limit is already known.
         """
 
     def subscribe_pattern(self, pattern: str) -> None:
-        """Read all topics whose whole name matches, those that are made later too.
+        """Subscribe to all topics whose full name matches a pattern, including topics created later.
 
-        The pattern is a regular expression without look-around and back references. It never matches a name that
-        begins with `__`. Otherwise this is as `subscribe`, and one ends what the other began. Raises
-        `InvalidArgumentError` for what is no pattern.
+        The pattern is a regular expression without lookaround or backreferences. It never matches names that start with
+        `__`. Otherwise this behaves like `subscribe`, and each replaces the other's subscription. Raises
+        `InvalidArgumentError` for an invalid pattern.
         """
 
     def subscription(self) -> list[str]:
-        """Return the topics that this consumer reads. Readable at any time."""
+        """Return the subscribed topics. Also available after close."""
 
     def group_metadata(self) -> GroupMetadata:
-        """Return who this consumer is in its group now, for a transaction that commits offsets on its behalf.
+        """Return the current group membership, for a transactional offset commit.
 
-        Where a batch is at hand, its own `group_metadata` is safer: it is of the assignment that the records were read
-        under, whatever has happened since.
+        Prefer `Batch.group_metadata`, which identifies the generation in which the records were read.
 
-        Raises `RebalancingError` during a rebalance, `InvalidStateError` before the first assignment and without a
+        Raises `RebalancingError` during a rebalance, and `InvalidStateError` before the first assignment or without a
         group.
         """
 
     def on_assigned(self, callback: _Callback) -> _Callback:
-        """Have `callback(consumer, partitions)` called whenever partitions were assigned, perhaps none. Returns it.
+        """Register `callback(consumer, partitions)` for new assignments, which may be empty. Returns the callback.
 
-        It is called by `poll` or by an iteration's step, on the thread that does that, before any record of the new
-        assignment is returned, and behind `on_revoked` for what it replaces. So it is the place to seek and to pause.
-        An assignment that none of them has told when the consumer is closed is never told. Any other call may be made
-        from inside, `close` included; only poll and iteration raise `InvalidStateError`. Its time counts for
-        `max_poll_interval_ms`. Another rebalance may have begun meanwhile; then what it does to the partitions raises
-        `RebalancingError`. What it raises comes out of the poll, and whatever else happened is told by the next.
+        It runs inside `poll` or iteration, on the calling thread, after the `on_revoked` callback and before any record
+        of the new assignment is delivered. Use it to seek or pause. It is not called for an assignment that is still
+        undelivered at close.
+
+        The callback may call any method, including `close`, except that polling and iterating raise
+        `InvalidStateError`. Its run time counts against `max_poll_interval_ms`. If another rebalance has started,
+        operations on the partitions raise `RebalancingError`. An exception from the callback propagates from the poll,
+        and the next poll delivers any remaining events.
 
         `Consumer` runs an `async def` callback on a temporary event loop. If the thread already runs a loop, it warns
         instead: use `AsyncConsumer` there.
 
-        A callback that is set later is called for what happens from then on, and takes the place of the one before.
+        A new callback replaces the previous one and receives only later events.
         """
 
     def on_revoked(self, callback: _Callback) -> _Callback:
-        """Have `callback(consumer, partitions)` called whenever partitions were taken away, at close too. Returns it.
+        """Register `callback(consumer, partitions)` for revoked partitions, also on close. Returns the callback.
 
-        It is called as `on_assigned` is, and by `close` for the last ones, before the poll raises `RebalancingError` or
-        `MaxPollIntervalError`. What was read from these partitions can still be committed where `subscribe` has dropped
-        their topic, and in a subscription group. Otherwise it is too late: another member may read them already.
+        It runs like the `on_assigned` callback, before the poll raises `RebalancingError` or `MaxPollIntervalError`,
+        and inside `close`. It can still commit the partitions if `subscribe` removed their topic, or in a subscription
+        group. Otherwise another member may already own them, and a commit fails.
         """
 
     def position(self, partition: TopicPartition | int) -> int | None:
-        """Return the next offset to poll of a partition; None where it isn't assigned to this consumer."""
+        """Return the next offset to be polled from a partition, or None if the partition is not assigned."""
 
     def assignment(self) -> list[TopicPartition]:
-        """Return the partitions that are this consumer's now. Readable at any time."""
+        """Return the currently assigned partitions. Also available after close."""
 
     def owned(self, batch: Batch[_K, _V]) -> Batch[_K, _V]:
         """Return the records of a batch that may still be committed: see `Batch.owned`."""
 
     def stats(self) -> Statistics:
-        """Tell what the consumer is doing right now. Readable at any time."""
+        """Return a snapshot of the consumer's statistics. Also available after close."""
 
     def _enter(self) -> None:
-        """Begin, inside of `with`."""
+        """Enter a `with` block, and start joining the group if there is a subscription."""
 
     @property
-    def _asking(self) -> Asking[_K, _V]:
-        """What takes time, for an event loop to wait for."""
+    def _async_calls(self) -> AsyncCalls[_K, _V]:
+        """The native calls that `AsyncConsumer` awaits."""
 
 @final
 class Consumer(BaseConsumer[_K, _V]):
-    """A consumer of a topic's partitions: a member of the group that shares them, or one without a group.
+    """A blocking consumer, either a member of a consumer group or with manually assigned partitions.
 
-    Settings are keyword arguments; `brokers` must be given, `ConsumerSettings` lists them all. With a
-    `group_id` the group hands out the partitions, and `topic` may wait for `subscribe`;
-    without one `assign` chooses them.
+    Settings are keyword arguments, listed in `ConsumerSettings`. Only `brokers` is required. With a `group_id`, the
+    group assigns the partitions of `topic`, or of the topics passed to `subscribe`. Without one, call `assign`.
 
-    Iterating over a consumer gives records one by one until it is closed; a rebalance is a boundary, and not an error.
-    Asking for the next record says that the one before is processed.
+    Iterating yields records until the consumer is closed, and continues across rebalances. With `enable_auto_commit`,
+    requesting the next record marks the previous one as processed.
 
-    All methods may be called from any thread. Nothing is sent before the first of `start`, `poll`, `assign`, iteration,
-    `with` or a question to the brokers. With `enable_auto_commit`, poll or iterate from one thread only: each step says
-    that what was given out before is processed, whoever works on it.
+    All methods are thread-safe. With `enable_auto_commit`, poll or iterate from one thread only, because each call
+    marks all earlier records as processed. The consumer connects on the first `start`, `poll`, `assign`, iteration,
+    `with` or broker query.
 
-    Leaving `with` closes it. One that nobody closes is dropped with a `ResourceWarning`, and commits nothing more.
+    Leaving `with` closes the consumer. If it is garbage collected while open, it emits a `ResourceWarning` and makes no
+    final commit.
 
-    Time-outs are in seconds. None waits for ever and 0 doesn't wait; Ctrl-C ends every wait, and what it had taken
-    comes again. A consumer that was closed by an error raises that error from then on, and one that was closed raises
-    `ClosedError`; a consumer that was made before a fork raises `ForkedError` in the child.
+    Timeouts are in seconds. None blocks indefinitely and 0 returns immediately. Ctrl-C interrupts any wait without
+    losing records. After `close`, methods raise `ClosedError`; after a fatal error they raise that error. In a forked
+    child they raise `ForkedError`.
     """
 
     def start(self, timeout: Timeout = None) -> None:
-        """Join the group and wait for the first assignment, an empty one included.
+        """Join the group and wait for the first assignment, which may be empty.
 
-        Raises `UnreachableError` where no broker, or no coordinator, could be reached in the time. The consumer goes on
-        trying, and so may you.
+        Raises `UnreachableError` if no broker or coordinator is reached before the timeout. The consumer keeps retrying
+        in the background, and you can call `start` again.
         """
 
     def poll(self, timeout: Timeout = None, *, max_records: int | None = None) -> Batch[_K, _V]:
-        """Wait for records and take them, from any of the assigned partitions.
+        """Wait for records from the assigned partitions and return them as a batch.
 
-        At most `max_records`, and never more than the setting `max_poll_records`; what is left is the next poll's. The
-        batch is empty where the time is over first. With `enable_auto_commit` this says that what the poll before
-        returned is processed, also where an error came in between: then `seek` back first, or iterate, which knows.
+        The batch has at most `max_records` records, and never more than `max_poll_records`. It is empty on timeout.
+        With `enable_auto_commit`, this call marks the previous batch as processed, even if your code failed on it. In
+        that case `seek` back first, or use iteration, which redelivers after an exception.
 
-        Raises `RebalancingError` once after each rebalance, and `MaxPollIntervalError` once after
-        `max_poll_interval_ms` without a poll; poll again to go on. Brokers out of reach raise nothing: the batch is
-        empty, and `stats` says what is wrong and for how long. With `enable_auto_commit` a poll beside another one
-        raises `InvalidStateError`, as does a poll without a group before anything was assigned.
+        Raises `RebalancingError` once after each rebalance, and `MaxPollIntervalError` once if polls were more than
+        `max_poll_interval_ms` apart. Poll again to continue. Unreachable brokers raise nothing: the batch is empty, and
+        `stats` reports the cause and duration. Raises `InvalidStateError` for concurrent polls with
+        `enable_auto_commit`, and if there is neither a group nor a manual assignment.
         """
 
-    # A mapping's keys are invariant: what `next_offsets` returns has to fit as well.
+    # Mapping keys are invariant, so the result of `next_offsets` needs its own overload.
     @overload
     def commit(
         self,
         what: Sequence[Record[_K, _V]] | Record[_K, _V] | Mapping[TopicPartition | int, int] | EllipsisType = ...,
         timeout: Timeout = None,
     ) -> None:
-        """Commit a batch, a list of records, everything up to a record, offsets, or all that poll has returned.
+        """Commit a batch, a list of records, a record and its predecessors, offsets, or all polled records.
 
-        It waits until the group's coordinator has taken it. Offsets are the next ones to read; a partition's bare
-        number is enough while there is one topic. All partitions of one call are committed, or none.
+        Blocks until the coordinator acknowledges the commit. Offsets are the next ones to read. With a single topic, a
+        partition can be given by its number. Either all partitions of a call are committed or none.
 
-        Raises `RebalancingError` where a partition's assignment has ended since it was read, and then nothing was sent;
-        `OffsetRegressionError` for a step back; `InvalidArgumentError` for records of another consumer or an offset
-        that wasn't read; `TimedOutError` where it couldn't be sent in time and was withdrawn;
-        `CommitOutcomeUnknownError` where it was sent and not answered in time.
+        Raises `RebalancingError`, without sending anything, if a partition was revoked after it was read;
+        `OffsetRegressionError` for an offset below the committed one; `InvalidArgumentError` for records of another
+        consumer or an offset that was not read; `TimedOutError` if the commit timed out before it was sent;
+        `CommitOutcomeUnknownError` if it timed out after it was sent.
         """
 
     @overload
     def commit(self, what: Mapping[TopicPartition, int] | Mapping[int, int], timeout: Timeout = None) -> None: ...
     def begin_offsets(self, partitions: Partitions | None = None, timeout: Timeout = None) -> dict[TopicPartition, int]:
-        """Ask where the logs of these partitions begin: the first offset that is kept. Without any, of those assigned.
+        """Fetch the earliest retained offset of the given partitions, or of all assigned ones.
 
-        A partition that doesn't exist is left out.
+        Partitions that do not exist are omitted.
         """
 
     def end_offsets(self, partitions: Partitions | None = None, timeout: Timeout = None) -> dict[TopicPartition, int]:
-        """Ask where the logs of these partitions end: the offset behind the last. Without any, of those assigned.
+        """Fetch the end offset (the last offset plus one) of the given partitions, or of all assigned ones.
 
-        With `read_committed` that is one past the last offset whose fate is known; where it is a control record, no
-        position ever equals it. A partition that doesn't exist is left out.
+        With `read_committed`, this is the last stable offset. If the log ends in a control record, the position never
+        reaches it. Partitions that do not exist are omitted.
         """
 
     def seek_to_beginning(self, partitions: Partitions | None = None, timeout: Timeout = None) -> None:
-        """Move these partitions, or all assigned ones, to their earliest retained record.
+        """Seek the given partitions, or all assigned ones, to their earliest retained record.
 
-        Waits for the assignment if there is none yet, and asks the leaders for the offsets.
+        Waits for the first assignment if necessary, then fetches the offsets from the leaders.
         """
 
     def seek_to_end(self, partitions: Partitions | None = None, timeout: Timeout = None) -> None:
-        """Move these partitions, or all assigned ones, to their end, so that only new records are delivered.
+        """Seek the given partitions, or all assigned ones, to their end, so that only new records are delivered.
 
-        Waits for the assignment if there is none yet, and asks the leaders for the offsets.
+        Waits for the first assignment if necessary, then fetches the offsets from the leaders.
         """
 
     def partitions_for(self, topic: str, timeout: Timeout = None) -> list[TopicPartition]:
         """List the partitions of any topic. Raises `BrokerResponseError` if the topic does not exist."""
 
     def lag(self, timeout: Timeout = None) -> dict[TopicPartition, int]:
-        """Ask how many offsets each assigned partition has ahead of its position: 0 where nothing is left to read.
+        """Fetch the lag of each assigned partition: the number of offsets between its position and the log end.
 
-        Where the position is beyond the end of the log, as after a topic was made anew, it is how far the log has to
-        grow before anything is read, and never 0.
+        If the position is past the log end, for example after a topic was recreated, the value is never 0. It is then
+        the number of offsets by which the log must grow before a record is delivered.
         """
 
     def describe_group(self, timeout: Timeout = None) -> GroupDescription:
-        """Ask the coordinator and the leaders for the group's members, their partitions and how far it is.
+        """Fetch the group's members, their assignments, and the committed offset and lag of each partition.
 
         Raises `InvalidStateError` without a group.
         """
 
     def committed(self, partition: TopicPartition | int, timeout: Timeout = None) -> int | None:
-        """Ask the group's coordinator what is committed for a partition; None where nothing is."""
+        """Fetch the group's committed offset for a partition, or None if there is none."""
 
     def close(self, timeout: Timeout = 10.0) -> None:
-        """Commit what is waiting and what is proven processed, leave the group, and end everything that runs.
+        """Flush pending commits, commit processed records, leave the group and stop all background work.
 
-        Any number of calls from any threads are one; each returns once the consumer is closed. What couldn't be done in
-        the time is in `stats().given_up`. A poll in progress ends with `ClosedError`, and an iteration ends. Last it
-        calls `on_revoked`, and waits for callbacks of other threads. Interrupted, closing goes on in the background.
+        This is idempotent and thread-safe: every call returns once the consumer is closed. Work abandoned at the
+        timeout is listed in `stats().given_up`. A poll in progress raises `ClosedError`, and an iteration ends.
+        Finally, `close` calls the `on_revoked` callback and waits for callbacks on other threads. If it is interrupted,
+        closing continues in the background.
         """
 
     def batches(self) -> Batches[_K, _V]:
-        """Iterate batch by batch, until the consumer is closed. A rebalance is a boundary, and not an error.
+        """Iterate over batches until the consumer is closed, continuing across rebalances.
 
-        With `enable_auto_commit` asking for the next batch says that the last one is processed. Where the loop is
-        left, by an error or `break`, that isn't: the next loop or poll begins with it. One loop at a time takes
-        records then, and one that another has taken over from raises `InvalidStateError`. With `commit_mode="ack"`
-        the next loop begins with the unacknowledged records. Otherwise it continues after the last record returned,
-        unless you call `nack`.
+        With `enable_auto_commit`, requesting the next batch marks the previous one as processed. After an exception or
+        `break`, the next loop or poll redelivers the current batch. Only one loop can be active in this mode, and a
+        superseded loop raises `InvalidStateError`. With `commit_mode="ack"`, the next loop starts with the
+        unacknowledged records. Otherwise it continues after the last record returned, unless you call `nack`.
 
-        After `max_poll_interval_ms` without a step it raises `MaxPollIntervalError` once, and the next step joins anew.
+        If the loop body exceeds `max_poll_interval_ms`, the iterator raises `MaxPollIntervalError` once. Iterating
+        again rejoins the group.
         """
 
     def __iter__(self) -> Records[_K, _V]:
-        """Iterate record by record, until the consumer is closed. A rebalance is a boundary, and not an error.
+        """Iterate over records until the consumer is closed, continuing across rebalances.
 
-        With `enable_auto_commit` asking for the next record says that the last one is processed. Where the loop is
-        left, by an error or `break`, that isn't: the next loop or poll begins with it. One loop at a time takes
-        records then, and one that another has taken over from raises `InvalidStateError`. With `commit_mode="ack"`
-        the next loop begins with the unacknowledged records. Otherwise it continues after the last record returned,
-        unless you call `nack`.
+        With `enable_auto_commit`, requesting the next record marks the previous one as processed. After an exception or
+        `break`, the next loop or poll redelivers the current record. Only one loop can be active in this mode, and a
+        superseded loop raises `InvalidStateError`. With `commit_mode="ack"`, the next loop starts with the
+        unacknowledged records. Otherwise it continues after the last record returned, unless you call `nack`.
 
-        After `max_poll_interval_ms` without a step it raises `MaxPollIntervalError` once, and the next step joins anew.
+        If the loop body exceeds `max_poll_interval_ms`, the iterator raises `MaxPollIntervalError` once. Iterating
+        again rejoins the group.
         """
 
     def __enter__(self) -> Self: ...
     def __exit__(self, *exception: type[BaseException] | BaseException | TracebackType | None) -> None: ...
 
 @final
-class Asking(Generic[_K, _V]):
-    """A consumer's calls that take time. They are those of `Consumer`, and what comes of them has to be awaited."""
+class AsyncCalls(Generic[_K, _V]):
+    """The non-blocking forms of the `Consumer` methods that wait."""
 
-    def start(self, timeout: Timeout) -> Awaited[None]: ...
+    def start(self, timeout: Timeout) -> AsyncResult[None]: ...
     def commit(
         self,
         what: Sequence[Record[_K, _V]] | Record[_K, _V] | Mapping[TopicPartition | int, int] | EllipsisType,
         timeout: Timeout,
-    ) -> Awaited[None]: ...
-    def committed(self, partition: TopicPartition | int, timeout: Timeout) -> Awaited[int | None]: ...
-    def begin_offsets(self, partitions: Partitions | None, timeout: Timeout) -> Awaited[dict[TopicPartition, int]]: ...
-    def end_offsets(self, partitions: Partitions | None, timeout: Timeout) -> Awaited[dict[TopicPartition, int]]: ...
-    def seek_to_beginning(self, partitions: Partitions | None, timeout: Timeout) -> Awaited[None]: ...
-    def seek_to_end(self, partitions: Partitions | None, timeout: Timeout) -> Awaited[None]: ...
-    def partitions_for(self, topic: str, timeout: Timeout) -> Awaited[list[TopicPartition]]: ...
-    def lag(self, timeout: Timeout) -> Awaited[dict[TopicPartition, int]]: ...
-    def describe_group(self, timeout: Timeout) -> Awaited[GroupDescription]: ...
-    def close(self, timeout: Timeout = 10.0) -> tuple[Awaited[None], Steps[None]]:
-        """Begin to close, and return what has to be awaited, and then what is still to be told."""
+    ) -> AsyncResult[None]: ...
+    def committed(self, partition: TopicPartition | int, timeout: Timeout) -> AsyncResult[int | None]: ...
+    def begin_offsets(
+        self, partitions: Partitions | None, timeout: Timeout
+    ) -> AsyncResult[dict[TopicPartition, int]]: ...
+    def end_offsets(
+        self, partitions: Partitions | None, timeout: Timeout
+    ) -> AsyncResult[dict[TopicPartition, int]]: ...
+    def seek_to_beginning(self, partitions: Partitions | None, timeout: Timeout) -> AsyncResult[None]: ...
+    def seek_to_end(self, partitions: Partitions | None, timeout: Timeout) -> AsyncResult[None]: ...
+    def partitions_for(self, topic: str, timeout: Timeout) -> AsyncResult[list[TopicPartition]]: ...
+    def lag(self, timeout: Timeout) -> AsyncResult[dict[TopicPartition, int]]: ...
+    def describe_group(self, timeout: Timeout) -> AsyncResult[GroupDescription]: ...
+    def close(self, timeout: Timeout = 10.0) -> tuple[AsyncResult[None], Poller[None]]:
+        """Start closing. Return the result to await and a poller for the remaining rebalance callbacks."""
 
-    def poll(self, timeout: Timeout, max_records: int | None) -> Steps[Batch[_K, _V]]: ...
-    def records(self) -> Steps[Record[_K, _V]]: ...
-    def batches(self) -> Steps[Batch[_K, _V]]: ...
+    def poll(self, timeout: Timeout, max_records: int | None) -> Poller[Batch[_K, _V]]: ...
+    def records(self) -> Poller[Record[_K, _V]]: ...
+    def batches(self) -> Poller[Batch[_K, _V]]: ...
 
 @final
-class Awaited(Generic[_T]):
-    """Something under way.
+class AsyncResult(Generic[_T]):
+    """An operation in progress.
 
-    It is entered by `with`, which gives a file that can be read from once it is over. Who leaves that waits no longer.
+    Entering `with` returns a file descriptor that becomes readable on completion. Leaving it cancels the wait.
     """
 
     def __enter__(self) -> int: ...
     def __exit__(self, *exception: type[BaseException] | BaseException | TracebackType | None) -> None: ...
     def result(self) -> _T:
-        """Return what came of it, or raise it: once."""
+        """Return the result or raise the error. Can be called only once."""
 
 @final
-class Steps(Generic[_T]):
-    """A poll, a loop, or what is still to be told at close, step by step."""
+class Poller(Generic[_T]):
+    """Drives a poll, an iteration, or the callbacks that remain after close, without blocking."""
 
-    def next(self) -> _T | Telling | Awaited[None] | None:
-        """Take a step, and return what it has found.
+    def next(self) -> _T | RebalanceEvent | AsyncResult[None] | None:
+        """Advance the operation.
 
-        That is a record or a batch, what has to be told or awaited first, or None where nothing more comes.
+        Returns a record or a batch, a `RebalanceEvent` to handle, an `AsyncResult` to await, or None at the end.
         """
 
-    def leave(self) -> None:
-        """Wait for nothing any more."""
+    def cancel(self) -> None:
+        """Cancel the operation."""
 
-    def within(self, outer: Steps[Any]) -> None:
-        """Say that the call was made by a callback that these others wait for."""
+    def nest_in(self, outer: Poller[Any]) -> None:
+        """Mark this operation as started from inside a callback that `outer` is running."""
 
 @final
-class Telling:
-    """A rebalance that is being told, by the callback for it."""
+class RebalanceEvent:
+    """A rebalance callback to run, and the partitions to pass to it."""
 
     @property
     def callback(self) -> Callable[[Any, list[TopicPartition]], Awaitable[object] | object]: ...
     @property
     def partitions(self) -> list[TopicPartition]: ...
-    def drop(self) -> None:
-        """Leave it to be told again, since the callback didn't come to its end."""
+    def requeue(self) -> None:
+        """Deliver the event again later, because the callback was cancelled."""
 
     def done(self) -> None:
-        """Say that it was told, also where the callback failed."""
+        """Mark the event as delivered. Call this even if the callback failed."""
 
 @final
 class PendingCommit:
-    """A commit that was handed over. It is carried out whether anybody asks or not, also if this is dropped.
+    """A commit in progress. It continues even if this object is discarded.
 
-    A commit that nobody asks about fails in silence; what isn't committed is delivered again after a rebalance or a
-    restart.
+    A failure is raised only by `result` or `await`. Uncommitted records are redelivered after a rebalance or a restart.
     """
 
     def done(self) -> bool:
-        """Tell whether the outcome is known, a failure included. Never waits."""
+        """Return True if the commit has succeeded or failed. Does not block."""
 
     def result(self, timeout: Timeout = None) -> None:
-        """Wait until the group's coordinator has taken the commit, and raise what `commit` would where it hasn't.
+        """Wait for the commit to complete. Raises the same errors as `Consumer.commit`.
 
-        Raises `TimedOutError` where the outcome isn't known in the time: the commit goes on, and may be asked again.
-        Any number of threads may wait, each as often as it likes.
+        Raises `TimedOutError` on timeout, in which case the commit continues. This method can be called repeatedly and
+        from several threads.
         """
 
     def __await__(self) -> Generator[Any]:
-        """Wait for it on an event loop, as `result` does on a thread."""
+        """Await the commit. This is the asyncio form of `result`."""
 
 @final
 class Records(Iterator[Record[_K, _V]]):
-    """Goes through a consumer's records, one by one."""
+    """An iterator over a consumer's records."""
 
     def __iter__(self) -> Self: ...
     def __next__(self) -> Record[_K, _V]: ...
 
 @final
 class Batches(Iterator[Batch[_K, _V]]):
-    """Goes through a consumer's records, batch by batch."""
+    """An iterator over a consumer's batches."""
 
     def __iter__(self) -> Self: ...
     def __next__(self) -> Batch[_K, _V]: ...
 
 @disjoint_base
 class EmbeddedCluster:
-    """What `cursus_consumer.testing.EmbeddedCluster` is made from: all that its table of commands can't have."""
+    """The native base class of `cursus_consumer.testing.EmbeddedCluster`."""
 
     def __new__(
         cls,
@@ -707,10 +712,10 @@ class EmbeddedCluster:
     ) -> Self: ...
     @property
     def brokers(self) -> list[str]:
-        """Where the brokers listen, as `host:port`, for a consumer's `brokers`."""
+        """The brokers' `host:port` addresses, for a consumer's `brokers` setting."""
 
     def _call(self, command: str, /, **arguments: object) -> Any:
-        """Carry out a command of the cluster's table, and return its answer. The methods generated from it do."""
+        """Run a control command and return its result. The generated methods call this."""
 
     def produce(
         self,
@@ -718,10 +723,10 @@ class EmbeddedCluster:
         records: Iterable[bytes | bytearray | str | tuple[bytes | bytearray | str | None, bytes | bytearray | str]],
         partition: int | None = None,
     ) -> dict[int, int]:
-        """Write records, and give the offset behind the last one of each partition that was written to.
+        """Append records and return the new end offset of each partition written to.
 
-        A record is its value, or a pair of key and value. Without a partition records with a key go where their key
-        always goes, and those without one are dealt out in turn.
+        Each record is a value or a `(key, value)` pair. Without `partition`, records with a key are partitioned by its
+        hash, and the others round-robin.
         """
 
     def append_aborted(
@@ -730,71 +735,71 @@ class EmbeddedCluster:
         records: Iterable[bytes | bytearray | str | tuple[bytes | bytearray | str | None, bytes | bytearray | str]],
         partition: int,
     ) -> int:
-        """Write records of an aborted transaction and its control record, and give the offset behind that.
+        """Append an aborted transaction's records and its control record, and return the new end offset.
 
-        Records are as for `produce`. Committed readers see none of it. Today's brokers write nothing when a transaction
-        is aborted; their format allows it.
+        Records are given as for `produce`. A `read_committed` consumer skips them. Current brokers write nothing for an
+        aborted transaction, but their log format allows it.
         """
 
     def hold(self, command: str) -> Hold:
-        """Hold the next of a command until the hold is released."""
+        """Block the next request with this command until the hold is released."""
 
     def wait_for(self, condition: Callable[[], object], timeout: Timeout = 10.0) -> None:
-        """Wait until `condition()` is true. It is called every few milliseconds, and may ask whatever it likes.
+        """Wait until `condition()` is true. It is called every few milliseconds and may query the cluster.
 
-        Raises `TimedOutError` where that takes longer than `timeout`.
+        Raises `TimedOutError` after `timeout` seconds.
         """
 
     def stop(self) -> None:
-        """End all brokers. What is still asked of the cluster afterwards is answered from what it was."""
+        """Stop all brokers. The cluster's final state can still be queried."""
 
     def __enter__(self) -> Self: ...
     def __exit__(self, *exception: type[BaseException] | BaseException | TracebackType | None) -> None: ...
 
 @final
 class Hold:
-    """A hold on the next request of some command. Leaving `with` releases it."""
+    """Blocks the next request with a given command. Leaving `with` releases it."""
 
     def is_reached(self) -> bool:
-        """Tell whether a request is held."""
+        """Return True if a request is currently blocked."""
 
     def release(self) -> None:
-        """Let the held request go on; without one, the hold is taken back."""
+        """Unblock the request, or cancel the hold if no request has arrived."""
 
     def __enter__(self) -> Self: ...
     def __exit__(self, *exception: type[BaseException] | BaseException | TracebackType | None) -> None: ...
 
 @final
 class TransactionalWriter:
-    """Writes records, and a group's offsets with them, in transactions: all of one, or nothing. For tests and examples.
+    """A producer for tests and examples that writes records and group offsets in atomic transactions.
 
-    It works against any brokers, `host:port` each. One writer has one transaction at a time, and one thread uses it at
-    a time. A writer that starts later with the same transactional id takes over: whatever this one does from then on
-    raises `FencedError`. What passes by itself is tried again, for `timeout` seconds in each call.
+    It works with embedded and real brokers, given as `host:port`. A writer runs one transaction at a time and must not
+    be used concurrently. A newer writer with the same transactional id fences this one, which then raises
+    `FencedError`. Each call retries transient errors for up to `timeout` seconds.
 
-    An exception in the middle of a call, Ctrl-C for instance, leaves a transaction that can only be aborted.
+    If a call is interrupted, for example by Ctrl-C, the transaction can only be aborted.
     """
 
     def __new__(cls, brokers: str | Sequence[str], transactional_id: str, *, timeout: Timeout = 30.0) -> Self: ...
     def begin(self) -> None:
-        """Begin a transaction. Raises `FencedError` where another writer has taken over."""
+        """Begin a transaction. Raises `FencedError` if a newer writer has the same transactional id."""
 
     def publish(
         self, topic: str, value: str | bytes, *, key: str | bytes | None = None, partition: int | None = None
     ) -> int:
-        """Add a record to the transaction, and return the partition it will be in.
+        """Add a record to the transaction and return its partition.
 
-        That is the given one, else the one that its key has with every writer, else the next in turn. The value is
-        text, without white space at its ends; the key is one word.
+        Without `partition`, a record with a key is partitioned by its hash, and others round-robin. The value must be
+        text without leading or trailing whitespace. The key must not contain whitespace.
         """
 
-    # A mapping's keys are invariant: what `next_offsets` returns has to fit as well.
+    # Mapping keys are invariant, so the result of `next_offsets` needs its own overload.
     @overload
     def send_offsets(self, metadata: GroupMetadata, offsets: Mapping[TopicPartition | int, int]) -> None:
-        """Add a group's offsets to the transaction: for each partition the next one to read.
+        """Add a group's offsets to the transaction: the next offset to read from each partition.
 
-        `metadata` says whose: its `group`, `topic`, `member` and `generation`. Raises `BrokerResponseError` where that
-        member doesn't have the partitions, or no longer; then abort.
+        `metadata` identifies the member by `group`, `topic`, `member` and `generation`. Raises `BrokerResponseError` if
+        that member does not own the partitions. Abort the transaction in that case.
         """
 
     @overload
@@ -804,29 +809,29 @@ class TransactionalWriter:
     def commit(self) -> None:
         """Commit the transaction.
 
-        Raises `BrokerResponseError` where the brokers refuse it: then nothing was written, and it can be aborted.
-        Raises `CommitOutcomeUnknownError` where no answer came: call it again to learn more.
+        Raises `BrokerResponseError` if the broker rejects it: nothing was written, and you can abort. Raises
+        `CommitOutcomeUnknownError` if no response arrived: call `commit` again to find out the result.
         """
 
     def abort(self) -> None:
-        """Drop the transaction: nothing of it is written."""
+        """Abort the transaction, discarding its records and offsets."""
 
     def transaction(self) -> Transaction:
-        """Return a context in which a transaction is open: committed at the end, aborted by an exception.
+        """Return a context manager that begins a transaction, commits it on exit, and aborts it on an exception.
 
-        A commit that is refused aborts it too. One whose outcome is unknown doesn't: call `commit` to learn more.
+        A rejected commit also aborts it. After `CommitOutcomeUnknownError` it is not aborted: call `commit` again.
         """
 
 @final
 class Transaction:
-    """A transaction, as a context: committed at the end, aborted by an exception."""
+    """A context manager that commits a transaction on exit and aborts it on an exception."""
 
     def publish(
         self, topic: str, value: str | bytes, *, key: str | bytes | None = None, partition: int | None = None
     ) -> int:
         """Add a record: see `TransactionalWriter.publish`."""
 
-    # A mapping's keys are invariant: what `next_offsets` returns has to fit as well.
+    # Mapping keys are invariant, so the result of `next_offsets` needs its own overload.
     @overload
     def send_offsets(self, metadata: GroupMetadata, offsets: Mapping[TopicPartition | int, int]) -> None:
         """Add a group's offsets: see `TransactionalWriter.send_offsets`."""
@@ -838,19 +843,19 @@ class Transaction:
     def __enter__(self) -> Self: ...
     def __exit__(self, *exception: type[BaseException] | BaseException | TracebackType | None) -> None: ...
 
-def _end() -> None:
-    """Let other threads out of Python code that was called from here, and none in again: the interpreter ends."""
+def _shutdown() -> None:
+    """Prepare for interpreter shutdown: wait for other threads' calls into Python, and delay new ones."""
 
-def _end_logs() -> None:
-    """Tell what is left, and nothing after it."""
+def _stop_logging() -> None:
+    """Flush queued log messages and stop the logging thread."""
 
 def _error_table() -> list[tuple[int, str, str, bool, bool]]:
     """Return the table of errors: number, code, class, retryable, fatal. For the package's tests."""
 
 def _raise_error(number: int, message: str) -> None:
-    """Raise the error of a number with a message; without such a number it panics. For the package's tests."""
+    """Raise the error with the given number, or panic if there is none. For the package's tests."""
 
-def _read_setting(name: str, given: Any, /) -> Any:
+def _read_setting(name: str, object: Any, /) -> Any:
     """Validate a setting and return its canonical value, or None if it is not set."""
 
 def _setting_names() -> list[str]:
@@ -865,7 +870,7 @@ def _unpack_batch(
     value_deserializer: Callable[[bytes], Any] | None = None,
     /,
 ) -> Batch[Any, Any]:
-    """Return the batch that pickling one has made these bytes of."""
+    """Unpickle a batch."""
 
 def _unpack_record(
     packed: bytes,
@@ -873,4 +878,4 @@ def _unpack_record(
     value_deserializer: Callable[[bytes], Any] | None = None,
     /,
 ) -> Record[Any, Any]:
-    """Return the record that pickling one has made these bytes of."""
+    """Unpickle a record."""

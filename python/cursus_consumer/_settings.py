@@ -1,4 +1,4 @@
-"""A consumer's settings as types. Generated from the core's tables by `make generate`: change those instead."""
+"""Type hints for the consumer settings. Generated from the core's tables by `make generate`. Do not edit."""
 
 from collections.abc import Sequence
 from os import PathLike
@@ -6,21 +6,21 @@ from typing import Literal, TypedDict
 
 
 class OptionalSettings(TypedDict, total=False):
-    """What of `ConsumerSettings` may be left out."""
+    """The optional keys of `ConsumerSettings`."""
 
     topic: str | None
     """The topic to read. Required without `group_id`; a group member may call `subscribe` instead.
-    Not given by default.
+    Not set by default.
     """
     group_id: str | None
     """The consumer group, whose members share the partitions. A classic group reads one topic. Without a group, the
     consumer reads the partitions passed to `assign` and cannot commit.
-    Not given by default.
+    Not set by default.
     """
     group_template: str | None
     """The name of each topic's group when reading several topics, such as `{group}.{topic}`. The placeholders stand for
     `group_id` and the topic. Each group has its own offsets. The template also applies to a single topic.
-    Not given by default.
+    Not set by default.
     """
     group_protocol: Literal["auto", "classic", "subscription"] | None
     """The rebalance protocol. `classic`: one topic per group, and each rebalance revokes all partitions.
@@ -126,31 +126,31 @@ class OptionalSettings(TypedDict, total=False):
     tls_ca_file: str | PathLike[str] | None
     """A PEM file with the CA or self-signed certificates to trust instead of the system's. Each new connection rereads
     it, and also the client certificate and key.
-    Not given by default.
+    Not set by default.
     """
     tls_cert_file: str | PathLike[str] | None
-    """A PEM file with the client certificate for mutual TLS. Requires `tls_key_file`. Not given by default."""
+    """A PEM file with the client certificate for mutual TLS. Requires `tls_key_file`. Not set by default."""
     tls_key_file: str | PathLike[str] | None
-    """A PEM file with the unencrypted private key of the client certificate. Not given by default."""
+    """A PEM file with the unencrypted private key of the client certificate. Not set by default."""
     tls_server_name: str | None
-    """The host name to verify in the brokers' certificates, if it differs from their address. Not given by default."""
+    """The host name to verify in the brokers' certificates, if it differs from their address. Not set by default."""
     tls_min_version: Literal["1.2", "1.3"] | None
     """The minimum TLS version. `1.2` by default."""
     principal: str | None
-    """The user name for authentication. Requires `auth_token` or `auth_token_file`. Not given by default."""
+    """The user name for authentication. Requires `auth_token` or `auth_token_file`. Not set by default."""
     auth_token: str | None
     """The authentication token, sent when a connection opens. `set_auth_token` replaces it for new connections.
-    Not given by default.
+    Not set by default.
     """
     auth_token_file: str | PathLike[str] | None
-    """A file that contains only the authentication token. Each new connection rereads it. Not given by default."""
+    """A file that contains only the authentication token. Each new connection rereads it. Not set by default."""
     send_token_unencrypted: bool | None
     """Whether to allow sending the token to remote hosts without `tls`, which exposes it to eavesdroppers.
     False by default.
     """
     required_features: Sequence[str] | str | None
     """Protocol features that the brokers must support. If one is missing, the consumer closes with an error.
-    Not given by default.
+    Not set by default.
     """
     compression: Literal["none", "gzip", "snappy", "lz4"] | None
     """The compression of network traffic. With Wire v2 any choice works, and applies to requests and responses. With
@@ -167,7 +167,7 @@ class OptionalSettings(TypedDict, total=False):
     only `commit` commits. `ack`: only records passed to `ack` are ever committed, periodically, at close and by
     `commit`. If unset, `enable_auto_commit` decides, and without auto-commit the first `ack` limits `commit()` to
     acknowledged records.
-    Not given by default.
+    Not set by default.
     """
     max_poll_bytes: int | None
     """The maximum number of bytes that one poll returns, as encoded by the broker. A larger record is returned alone.
@@ -176,7 +176,7 @@ class OptionalSettings(TypedDict, total=False):
 
 
 class ConsumerSettings(OptionalSettings):
-    """The keyword arguments of `Consumer`, for those who put them together first."""
+    """The keyword arguments of `Consumer`, as a typed dictionary."""
 
     brokers: Sequence[str] | str
     """The bootstrap brokers, as one or more `host:port` addresses. The consumer discovers the rest of the cluster."""

@@ -1,21 +1,21 @@
-"""Where a consumer is in its life."""
+"""The consumer's lifecycle states."""
 
 from enum import Enum
 
 
 class State(str, Enum):
-    """Where a consumer is in its life: `new -> running <-> rebalancing -> closing -> closed`."""
+    """The lifecycle state of a consumer: `new -> running <-> rebalancing -> closing -> closed`."""
 
     NEW = "new"
-    """Made, and not started: nothing was sent yet."""
+    """Created but not started. Nothing has been sent."""
     RUNNING = "running"
-    """It has an assignment, an empty one included."""
+    """The consumer has an assignment, which may be empty."""
     REBALANCING = "rebalancing"
-    """It joins, or its assignment is being replaced."""
+    """The consumer is joining its group or waiting for a new assignment."""
     CLOSING = "closing"
-    """Close was called: commits are flushed and the group is left."""
+    """The consumer is flushing commits and leaving its group."""
     CLOSED = "closed"
-    """Nothing of it runs any more."""
+    """All background work has stopped."""
 
     def __str__(self) -> str:
         """Return the state's name, as in the other languages."""

@@ -1,4 +1,4 @@
-"""What `Consumer.stats` returns. Generated from the core's tables by `make generate`: change those instead."""
+"""The result of `Consumer.stats`. Generated from the core's tables by `make generate`. Do not edit."""
 
 from dataclasses import dataclass
 
@@ -9,19 +9,19 @@ from cursus_consumer._state import State
 
 @dataclass(frozen=True, kw_only=True)
 class PartitionStatistics(JsonForm):
-    """What a consumer is doing with one partition."""
+    """The statistics of one partition."""
 
     position: int
     """The next offset that poll will return."""
     fetched: int
     """The next offset to fetch. Records between the position and this offset are buffered."""
-    committed: int | None
+    committed: int | None = None
     """The last known committed offset; absent if there is none."""
     buffered_bytes: int
     """Bytes fetched and not yet returned by poll."""
-    leader: str | None
+    leader: str | None = None
     """The address of the partition's leader; absent while it is unknown."""
-    unacknowledged_offset: int | None
+    unacknowledged_offset: int | None = None
     """The oldest offset that is delivered but not acknowledged, at which commits stop; absent if there is none or `ack`
     is not used.
     """
@@ -29,19 +29,19 @@ class PartitionStatistics(JsonForm):
 
 @dataclass(frozen=True, kw_only=True)
 class Statistics(JsonForm):
-    """What a consumer is doing, at one moment."""
+    """A snapshot of a consumer's statistics."""
 
     state: State
     """The lifecycle state."""
-    member: str | None
+    member: str | None = None
     """The member id, once joined; absent if the consumer is in several groups."""
-    generation: int | None
+    generation: int | None = None
     """The group's generation, once joined; absent if the consumer is in several groups."""
     local_generation: int
     """A local counter that increases with every assignment."""
-    coordinator: str | None
+    coordinator: str | None = None
     """The coordinator's address, once discovered; absent if the consumer is in several groups."""
-    coordinator_unreachable_seconds: float | None
+    coordinator_unreachable_seconds: float | None = None
     """How long the coordinator has been unreachable, in seconds; absent while it responds, even with errors."""
     partitions: dict[TopicPartition, PartitionStatistics]
     """The statistics of each assigned partition."""
@@ -67,15 +67,15 @@ class Statistics(JsonForm):
     """Bytes fetched and not yet returned by poll."""
     held_bytes: int
     """Bytes of frames that the application still holds through batches and records."""
-    last_error: str | None
+    last_error: str | None = None
     """The current or most recent error."""
-    failing_seconds: float | None
+    failing_seconds: float | None = None
     """How long the current failure has lasted, in seconds; absent after recovery."""
     given_up: list[str]
     """The work that close abandoned because of its timeout or a rebalance."""
-    wire_version: int | None
+    wire_version: int | None = None
     """The wire protocol version that the brokers speak, 1 or 2; absent until a handshake has succeeded."""
-    oldest_unacknowledged_seconds: float | None
+    oldest_unacknowledged_seconds: float | None = None
     """The age of the oldest record that is delivered but not acknowledged, in seconds; absent if there is none or `ack`
     is not used.
     """

@@ -1,4 +1,4 @@
-"""Types that several signatures name."""
+"""Type aliases shared by several signatures."""
 
 from collections.abc import Iterable
 from datetime import timedelta
@@ -7,10 +7,10 @@ from typing import TYPE_CHECKING, TypeAlias
 from cursus_consumer._native import TopicPartition
 
 Timeout = float | timedelta | None
-"""How long something may take: seconds or a `timedelta`. None waits for ever, and 0 doesn't wait."""
+"""A time limit in seconds or as a `timedelta`. None blocks indefinitely, and 0 returns immediately."""
 
 Partitions: TypeAlias = TopicPartition | int | Iterable[TopicPartition | int]
-"""One partition or several, in full or by their bare numbers, which are enough while there is one topic."""
+"""One partition or several. With a single topic, a partition can be given by its number."""
 
 if TYPE_CHECKING:
     from typing_extensions import TypeVar
@@ -18,7 +18,7 @@ if TYPE_CHECKING:
     K = TypeVar("K", default=bytes)
     V = TypeVar("V", default=bytes)
 else:
-    # Here nobody needs the defaults, nor a package that brings them to older Pythons.
+    # Defaults matter only to type checkers, so avoid a runtime dependency on typing_extensions.
     from typing import TypeVar
 
     K, V = TypeVar("K"), TypeVar("V")

@@ -1,7 +1,7 @@
-"""The exceptions of cursus_consumer: one class for each error of the core's table, all of them a `CursusError`.
+"""The exceptions of cursus_consumer: one subclass of `CursusError` per error code.
 
-Each class has its stable `code` and `number`, and says whether the same call may work later (`retryable`) and whether
-the consumer is closed by it (`fatal`).
+Each class has a stable `code` and `number`, and flags for whether a retry may succeed (`retryable`) and whether the
+error closes the consumer (`fatal`).
 """
 
 from collections.abc import Iterable
@@ -41,32 +41,32 @@ __all__ = [
 
 @dataclass(frozen=True)
 class BrokerFailure:
-    """What a broker answered, where that caused an error."""
+    """A broker's error response."""
 
     code: str
-    """The broker's own code: `GEN_MISMATCH`, `topic_not_found`, …"""
+    """The broker's error code, such as `GEN_MISMATCH` or `topic_not_found`."""
     class_: str | None
-    """Its broad kind, where the broker said one: `authorization`, `fencing`, `not_found`, …"""
+    """The error's category, if the broker sent one, such as `authorization`, `fencing` or `not_found`."""
     retryable: bool | None
-    """The broker's opinion, where it said one. The exception's own `retryable` is the better one."""
+    """The broker's retry hint, if it sent one. Prefer `CursusError.retryable`."""
     fields: dict[str, str] | None
-    """What else it said, by name."""
+    """The other fields of the response, by name."""
 
 
 class CursusError(Exception):
-    """Whatever this package raises, wrong types of arguments aside: those are a `TypeError`."""
+    """The base class of this package's errors. An argument of the wrong type causes a `TypeError` instead."""
 
     code: ClassVar[str] = "ERR_CURSUS"
     """The error's stable name, the same in every language."""
     number: ClassVar[int] = 0
     """The error's stable number, the same in every language."""
     retryable: ClassVar[bool] = False
-    """Whether the same call may work later."""
+    """True if retrying the call may succeed."""
     fatal: ClassVar[bool] = False
-    """Whether the consumer is closed by it."""
+    """True if the error closes the consumer."""
 
     broker: BrokerFailure | None
-    """The broker's answer, where one caused this."""
+    """The broker's error response, if one caused this error."""
 
     def __init__(self, message: str = "", *, broker: BrokerFailure | None = None) -> None:
         super().__init__(message)
@@ -74,21 +74,21 @@ class CursusError(Exception):
 
 
 class InvalidSettingError(CursusError, ValueError):
-    """A setting's name or value is wrong. The message lists the right ones."""
+    """A setting is unknown or has an invalid value. The message lists the valid choices."""
 
     code = "ERR_INVALID_SETTING"
     number = 1
 
 
 class InvalidArgumentError(CursusError, ValueError):
-    """An argument is wrong: a negative time-out, a batch of another consumer, an offset beyond the position."""
+    """An argument is invalid, such as a negative timeout, another consumer's batch or an offset past the position."""
 
     code = "ERR_INVALID_ARGUMENT"
     number = 2
 
 
 class InvalidStateError(CursusError):
-    """The call isn't possible in the consumer's present state."""
+    """The call is not allowed in the consumer's current state."""
 
     code = "ERR_INVALID_STATE"
     number = 3
@@ -102,9 +102,10 @@ class ClosedError(CursusError):
 
 
 class RebalancingError(CursusError):
-    """The partitions of what was asked are no longer this consumer's, or are being handed out anew. Poll again.
+    """The partitions were revoked, or a rebalance is in progress. Poll again to continue.
 
-    `poll` raises it once after each rebalance, `commit` for whatever was read before it; then nothing was committed.
+    `poll` fails with it once after each rebalance. `commit` fails with it for records read before a rebalance, and then
+    commits nothing.
     """
 
     code = "ERR_REBALANCING"
@@ -112,9 +113,9 @@ class RebalancingError(CursusError):
     retryable = True
 
     stale: list["TopicPartition"]
-    """The partitions whose assignment has ended, those that came back too: what was read there isn't committed."""
+    """The revoked partitions, even if reassigned to this consumer. Their earlier records cannot be committed."""
     owned: list["TopicPartition"]
-    """The partitions of what was asked that may still be committed: see `Consumer.owned`."""
+    """The partitions of the failed call that can still be committed: see `Consumer.owned`."""
 
     def __init__(
         self,
@@ -130,7 +131,7 @@ class RebalancingError(CursusError):
 
 
 class TimedOutError(CursusError, TimeoutError):
-    """The time given to a call was over before it was done; it had no effect."""
+    """The call timed out. A `commit` was not sent, and a `start` keeps retrying in the background."""
 
     code = "ERR_TIMED_OUT"
     number = 6
@@ -138,7 +139,7 @@ class TimedOutError(CursusError, TimeoutError):
 
 
 class CommitOutcomeUnknownError(CursusError):
-    """A commit was sent and not confirmed, or an earlier one of the same offsets: all or part of it may count."""
+    """A commit, or an earlier one of the same offsets, got no response. It may be fully or partly applied."""
 
     code = "ERR_COMMIT_OUTCOME_UNKNOWN"
     number = 7
@@ -146,7 +147,7 @@ class CommitOutcomeUnknownError(CursusError):
 
 
 class OffsetRegressionError(CursusError):
-    """A commit is below what is committed. Nothing was changed, here or there."""
+    """A commit's offset is below the committed offset. Nothing was changed."""
 
     code = "ERR_OFFSET_REGRESSION"
     number = 8
@@ -161,7 +162,7 @@ class UnreachableError(CursusError, ConnectionError):
 
 
 class UnknownTopicError(CursusError):
-    """Every reachable broker says that there is no such topic."""
+    """The topic does not exist on any reachable broker."""
 
     code = "ERR_UNKNOWN_TOPIC"
     number = 10
@@ -169,7 +170,7 @@ class UnknownTopicError(CursusError):
 
 
 class GroupTopicMismatchError(CursusError):
-    """The group reads another topic: one group, one topic."""
+    """The group is registered for another topic, and a group can consume only one."""
 
     code = "ERR_GROUP_TOPIC_MISMATCH"
     number = 11
@@ -177,7 +178,7 @@ class GroupTopicMismatchError(CursusError):
 
 
 class AuthenticationError(CursusError):
-    """The broker asks for credentials, or refuses these."""
+    """The broker requires credentials, or rejected those given."""
 
     code = "ERR_AUTHENTICATION"
     number = 12
@@ -185,7 +186,7 @@ class AuthenticationError(CursusError):
 
 
 class AuthorizationError(CursusError):
-    """These credentials may not do this."""
+    """The principal is not authorized for this operation."""
 
     code = "ERR_AUTHORIZATION"
     number = 13
@@ -193,7 +194,7 @@ class AuthorizationError(CursusError):
 
 
 class RecordTooLargeError(CursusError):
-    """A record is too large for any reply: at the protocol's frame limit it can't be read at all."""
+    """A record exceeds the protocol's maximum frame size and cannot be fetched."""
 
     code = "ERR_RECORD_TOO_LARGE"
     number = 14
@@ -201,14 +202,14 @@ class RecordTooLargeError(CursusError):
 
 
 class BrokerResponseError(CursusError):
-    """The broker answered with an error that has no class of its own here."""
+    """The broker returned an error that has no more specific class, or rejected a query."""
 
     code = "ERR_BROKER"
     number = 15
 
 
 class ProtocolError(CursusError):
-    """The broker sent what the protocol doesn't allow."""
+    """The broker sent a response that violates the protocol."""
 
     code = "ERR_PROTOCOL"
     number = 16
@@ -216,23 +217,23 @@ class ProtocolError(CursusError):
 
 
 class ForkedError(CursusError):
-    """An object was made before a fork and belongs to the parent process. Make a new one in the child."""
+    """An object created before a fork was used in the child. Create a new one there."""
 
     code = "ERR_FORKED"
     number = 17
 
 
 class InternalError(CursusError):
-    """A defect of this library. Please report it."""
+    """A bug in this library. Please report it."""
 
     code = "ERR_INTERNAL"
     number = 18
 
 
 class MaxPollIntervalError(CursusError):
-    """Nobody polled for `max_poll_interval_ms`, so the member left its group.
+    """The application did not poll within `max_poll_interval_ms`, so the consumer left its group.
 
-    Raised once, by `poll` and by an iteration; poll again to join anew.
+    It is raised once, by `poll` or an iteration. Poll again to rejoin.
     """
 
     code = "ERR_MAX_POLL_INTERVAL"
@@ -240,7 +241,7 @@ class MaxPollIntervalError(CursusError):
     retryable = True
 
     stale: list["TopicPartition"]
-    """The partitions that this consumer lost by it: what was read there and isn't committed comes again."""
+    """The partitions that the consumer lost. Their uncommitted records are redelivered."""
 
     def __init__(
         self,
@@ -254,7 +255,7 @@ class MaxPollIntervalError(CursusError):
 
 
 class OffsetGapError(CursusError):
-    """With `auto_offset_reset=error`: nothing is committed for a partition, or its next record is no longer kept."""
+    """With `auto_offset_reset=error`: a partition has no committed offset, or its next record was deleted."""
 
     code = "ERR_OFFSET_GAP"
     number = 20
@@ -262,9 +263,9 @@ class OffsetGapError(CursusError):
 
 
 class TlsError(CursusError):
-    """No secure connection can be made: a certificate has expired, is for another name or isn't trusted.
+    """The TLS handshake failed because a certificate is expired, untrusted or issued for another name.
 
-    It may be the broker's or this consumer's own; the message says which, and what is wrong with it.
+    The message states the problem, and whether it is the broker's or the client's certificate.
     """
 
     code = "ERR_TLS"
@@ -273,7 +274,7 @@ class TlsError(CursusError):
 
 
 class UnsupportedError(CursusError):
-    """The brokers lack a feature that the settings ask for."""
+    """The brokers do not support a feature that the settings require."""
 
     code = "ERR_UNSUPPORTED"
     number = 22

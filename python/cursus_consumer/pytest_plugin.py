@@ -1,6 +1,6 @@
-"""The pytest plugin: fixtures with a cluster, and with what can happen to it.
+"""The pytest plugin, with fixtures for an embedded cluster and for fault injection.
 
-`cursus_consumer.testing` says how to use them.
+See `cursus_consumer.testing` for their usage.
 """
 
 from collections.abc import Callable, Generator, Iterator
@@ -12,23 +12,21 @@ if TYPE_CHECKING:
     from cursus_consumer.testing import EmbeddedCluster
 
 SHOWN = 30
-"""How many of the last requests a failed test shows."""
+"""The number of recent requests in a failed test's report."""
 
 _clusters = pytest.StashKey[list["EmbeddedCluster"]]()
 
 
 def pytest_configure(config: pytest.Config) -> None:
-    """Name the marker."""
-    marker = (
-        "cursus(**options): what the fixture cursus_cluster is made with, as cursus_consumer.testing.EmbeddedCluster"
-    )
+    """Register the `cursus` marker."""
+    marker = "cursus(**options): the EmbeddedCluster options of the cursus_cluster fixture"
     config.addinivalue_line("markers", marker)
 
 
 @pytest.fixture
 def make_cursus_cluster(request: pytest.FixtureRequest) -> "Iterator[Callable[..., EmbeddedCluster]]":
-    """Make clusters with options of your own. They end with the test."""
-    # Whoever has other tests doesn't wait for it.
+    """Return a factory for clusters with custom options. They are stopped after the test."""
+    # Imported lazily, so that test runs without a cluster do not pay for it.
     from cursus_consumer.testing import EmbeddedCluster
 
     clusters: list[EmbeddedCluster] = request.node.stash.setdefault(_clusters, [])
@@ -40,7 +38,7 @@ def make_cursus_cluster(request: pytest.FixtureRequest) -> "Iterator[Callable[..
     yield make
     for cluster in clusters:
         cluster.stop()
-    # The test is kept until all have run, and their records with it.
+    # pytest keeps the test item until the session ends, so release the clusters' memory now.
     clusters.clear()
 
 
@@ -48,15 +46,15 @@ def make_cursus_cluster(request: pytest.FixtureRequest) -> "Iterator[Callable[..
 def cursus_cluster(
     request: pytest.FixtureRequest, make_cursus_cluster: "Callable[..., EmbeddedCluster]"
 ) -> "EmbeddedCluster":
-    """Start a cluster of three brokers, or as the marker `cursus` says. It ends with the test."""
+    """Start a cluster with the options of the `cursus` marker, or three brokers. It is stopped after the test."""
     marker = request.node.get_closest_marker("cursus")
     return make_cursus_cluster(**(marker.kwargs if marker else {}))
 
 
 def _kill_a_broker(cluster: "EmbeddedCluster") -> None:
     if len(cluster.brokers) < 2:
-        pytest.skip("with one broker nobody takes over from it")
-    # On Wire v1 a coordinator that is gone is never replaced: what its groups commit would wait for it.
+        pytest.skip("failover needs at least two brokers")
+    # Spare coordinators: on Wire v1 a dead one is never replaced, so its groups could not commit.
     coordinating = {request.broker for request in cluster.requests() if request.command in ("JOIN_GROUP", "SUBSCRIBE")}
     others = [broker for broker in range(len(cluster.brokers)) if broker not in coordinating]
     cluster.kill_broker(others[0] if others else 0)
@@ -80,20 +78,22 @@ FAULTS: dict[str, "Callable[[EmbeddedCluster], None]"] = {
 
 @pytest.fixture(params=list(FAULTS))
 def cursus_fault(request: pytest.FixtureRequest, cursus_cluster: "EmbeddedCluster") -> Callable[[], None]:
-    """Something that happens to clusters, at the moment in which it is called; the test runs once with each.
+    """Return a function that injects a fault. The test runs once per fault.
 
-    All connections are `cut`, or `frozen`; a broker is `killed`, or `restarted`; all replies are `slow`; a commit is
-    `unanswered`; all members have `expired`, so that a rebalance comes.
+    All connections are `cut` or `frozen`; a broker is `killed` or `restarted`; all replies are `slow`; a commit is
+    `unanswered`; or all members have `expired`, which causes a rebalance.
     """
     return lambda: FAULTS[request.param](cursus_cluster)
 
 
 @pytest.hookimpl(hookwrapper=True)
 def pytest_runtest_makereport(item: pytest.Item) -> Generator[None, Any, None]:
-    """Show beside a failure what the brokers were asked last."""
+    """Add the brokers' most recent requests to a failed test's report."""
     report = (yield).get_result()
     if report.when == "call" and report.failed:
         for cluster in item.stash.get(_clusters, []):
-            asked = [request for request in cluster.requests() if request.command != "AUTH"]
-            lines = [f"broker {request.broker}, connection {request.connection}: {request.text}" for request in asked]
-            report.sections.append((f"{cluster!r} was asked last", "\n".join(lines[-SHOWN:])))
+            requests = [request for request in cluster.requests() if request.command != "AUTH"]
+            lines = [
+                f"broker {request.broker}, connection {request.connection}: {request.text}" for request in requests
+            ]
+            report.sections.append((f"last requests to {cluster!r}", "\n".join(lines[-SHOWN:])))

@@ -9,21 +9,21 @@
         with Consumer(brokers=cluster.brokers, topic="orders", group_id="billing") as consumer:
             assert consumer.poll(timeout=10.0)[0].value == b"two apples"
 
-It speaks the real protocol on loopback sockets and holds everything in memory. What a client can see is what real
-brokers do; beside that a test can kill and pause brokers, move coordinators and leaders, fail, lose, damage, delay or
-hold any command, freeze connections, swap addresses, and put the brokers' clock forward.
+The cluster speaks the real protocol on loopback sockets and keeps all data in memory. A test can kill or pause
+brokers, move coordinators and leaders, fail, drop, corrupt, delay or hold any command, freeze connections, swap
+addresses, and advance the brokers' clock.
 
-pytest has it as a fixture once this package is installed:
+Installing this package also registers pytest fixtures:
 
     @pytest.mark.cursus(wire_version=2, realistic=True)  # default: three quick Wire v1 brokers
     def test_my_service(cursus_cluster, cursus_fault):
         cursus_cluster.create_topic("orders", 6)
-        ...  # let it read, and in the middle
+        ...  # start consuming, then inject the fault
         cursus_fault()
 
-`make_cursus_cluster(**options)` is for tests that need several. `cursus_fault` has the test run once with each of
-several things that happen to clusters: connections are cut or frozen, a broker dies or restarts, replies are slow, a
-commit isn't answered, all members expire. Beside a failure stands what the brokers were asked last.
+`make_cursus_cluster(**options)` creates additional clusters. `cursus_fault` runs the test once per fault: cut or frozen
+connections, a killed or restarted broker, slow replies, an unanswered commit, and expired members. The report of a
+failed test includes the brokers' most recent requests.
 """
 
 from dataclasses import dataclass
@@ -47,7 +47,7 @@ __all__ = [
 
 
 class FencedError(CursusError):
-    """Another writer has taken over this one's transactional id: this one is done."""
+    """A newer writer has the same transactional id, so this writer can no longer be used."""
 
 
 @dataclass(frozen=True)
@@ -57,9 +57,9 @@ class Group:
     topic: str
     """The topic that the group reads."""
     generation: int
-    """The generation; 0 while nobody has joined."""
+    """The generation, or 0 before the first member joins."""
     state: str
-    """`Stable` with members, `Dead` without."""
+    """`Stable` if the group has members, otherwise `Dead`."""
     members: dict[str, list[int]]
     """The members' partitions by member id."""
 
@@ -69,13 +69,13 @@ class SubscriptionMember:
     """A member of a subscription group."""
 
     epoch: int
-    """The target that it has reached."""
+    """The epoch of the last target assignment that the member has reached."""
     state: str
     """`Stable`, `UnrevokedPartitions` or `UnreleasedPartitions`."""
     assigned: dict[str, list[int]]
-    """What it may read: partitions by topic."""
+    """The member's current partitions, by topic."""
     pending_revocation: dict[str, list[int]]
-    """What it was told to give up and hasn't yet: partitions by topic."""
+    """The partitions that the member must still release, by topic."""
 
 
 @dataclass(frozen=True)
@@ -83,9 +83,9 @@ class SubscriptionGroup:
     """A subscription group as its coordinator sees it."""
 
     epoch: int
-    """Raised by each change of what should be assigned."""
+    """The group epoch, incremented by each change that affects the assignment."""
     target_epoch: int
-    """Of which epoch the target assignment is."""
+    """The group epoch for which the target assignment was computed."""
     members: dict[str, SubscriptionMember]
     """The members by id."""
 
@@ -97,7 +97,7 @@ class Request:
     broker: int
     """The broker that received it."""
     connection: int
-    """The connection it came by; each has a number of its own in the whole cluster."""
+    """The id of the connection, which is unique within the cluster."""
     command: str
     """The command's name; `BATCH` for a batch of records."""
     text: str
@@ -106,39 +106,43 @@ class Request:
 
 @final
 class EmbeddedCluster(ClusterCommands):
-    """A Cursus cluster in this process: brokers that speak the real protocol, with faults on command.
+    """An in-process Cursus cluster that speaks the real protocol and supports fault injection.
 
-    They listen on loopback sockets and hold everything in memory. The cluster runs once it is made, and ends with
-    `with` or `stop`. Brokers are named by their index. What doesn't exist is an `InvalidArgumentError` that says what
-    does.
+    The brokers listen on loopback sockets and keep all data in memory, from construction until `stop` or the end of
+    `with`. Brokers are identified by index. An unknown broker, topic or group raises an `InvalidArgumentError` that
+    lists the existing ones.
 
-    With one broker it is a standalone one, which answers a few commands differently. `session_timeout_ms` is how long a
-    member may be silent, `expiry_check_ms` how often silent ones are looked for, `idle_timeout_ms` how long a
-    connection may be, and `port` the first broker's port, where free ones won't do. `advertised` has what single
-    brokers name instead of where they listen, as with `advertise`. With `subscription_groups` the brokers have these,
-    which today's real ones don't.
+    - `brokers`: the number of brokers. A single one runs standalone and responds differently to a few commands.
+    - `session_timeout_ms`: the time without a heartbeat after which a member expires.
+    - `expiry_check_ms`: the interval at which coordinators check for expired members.
+    - `idle_timeout_ms`: the idle time after which a connection is closed.
+    - `port`: the port of the first broker. By default, any free ports are used.
+    - `advertised`: the address that individual brokers advertise, by index, as with `advertise`.
+    - `subscription_groups`: enables subscription groups, which no released broker supports.
 
     `wire_version=2` selects the protocol and behaviour of current brokers; the default is 1, and subscription groups
     require it. `record_version` (2 or 3), `request_timeout_ms` and `transaction_timeout_ms` apply to Wire v2 only.
 
-    A cluster is quicker than a real one unless it is told otherwise. `realistic=True` makes it as slow: what passes
-    without it and fails with it would fail in production. Each time that this sets can be given by itself, too:
-    `leader_election_ms`, how long nobody replaces a leader that went down (500; 5,000 if realistic),
-    `coordinator_commit_lag_ms`, how long a commit may stay unseen (0; 100), `rebalance_lag_ms`, how long a group's
-    coordinator doesn't know of who joins or leaves (0; 85), `metadata_lag_ms`, how long most brokers don't know a new
-    topic (0; 100), `follower_lag_ms`, how far behind a partition's leader others may be with its end (0; 100), and
-    `recovery_ms`, how long a broker that was restarted denies what there is (0; 3,000).
+    By default the cluster reacts faster than a real one. `realistic=True` uses the delays of real brokers, which can
+    expose bugs that would occur in production. Each delay can also be set individually (default; realistic):
+
+    - `leader_election_ms`: until a failed leader is replaced (500; 5,000).
+    - `coordinator_commit_lag_ms`: until an acknowledged commit is visible (0; 100).
+    - `rebalance_lag_ms`: until the coordinator sees a join or leave (0; 85).
+    - `metadata_lag_ms`: until all brokers know a new topic (0; 100).
+    - `follower_lag_ms`: the time by which followers lag the leader's log end (0; 100).
+    - `recovery_ms`: the time for which a restarted broker responds as if it had no data (0; 3,000).
     """
 
     __slots__ = ()
 
     def group(self, group: str) -> Group | None:
-        """Return a group as its coordinator sees it; None where there is none of that name."""
+        """Return the coordinator's view of a group, or None if it does not exist."""
         found = self._call("group", group=group)
         return None if found is None else Group(**found)
 
     def subscription_group(self, group: str) -> SubscriptionGroup | None:
-        """Return a subscription group as its coordinator sees it; None where there is none of that name."""
+        """Return the coordinator's view of a subscription group, or None if it does not exist."""
         found = self._call("subscription_group", group=group)
         if found is None:
             return None

@@ -1,4 +1,4 @@
-"""What the tests share: clusters that move quickly, and consumers that are closed behind every test."""
+"""Shared fixtures: clusters with short timeouts, and consumers that are closed after each test."""
 
 import uuid
 from collections.abc import Callable, Iterator
@@ -22,7 +22,7 @@ def wire_version() -> int:
 
 @pytest.fixture
 def make_cluster(wire_version: int) -> Iterator[MakeCluster]:
-    """Start clusters with short sessions, so that little has to be waited for."""
+    """Return a factory for clusters with short session timeouts."""
     clusters: list[EmbeddedCluster] = []
 
     def make(**options: Any) -> EmbeddedCluster:
@@ -52,16 +52,16 @@ def group() -> str:
 
 @pytest.fixture
 def make_consumer(request: pytest.FixtureRequest, group: str) -> Iterator[MakeConsumer]:
-    """Make consumers that notice things soon: of the test's cluster, topic and group where nothing else is said.
+    """Return a factory for consumers with short intervals. They default to the test's cluster, topic and group.
 
-    One that is `alone` has no group.
+    With `standalone=True`, the consumer has no group.
     """
     consumers: list[Consumer] = []
 
     def make(**settings: Any) -> Consumer:
         if "brokers" not in settings:
             settings["brokers"] = request.getfixturevalue("cluster").brokers
-        if not settings.pop("alone", False):
+        if not settings.pop("standalone", False):
             settings.setdefault("group_id", group)
         quick: dict[str, Any] = {
             "topic": "orders",
@@ -82,11 +82,11 @@ def make_consumer(request: pytest.FixtureRequest, group: str) -> Iterator[MakeCo
 
 @pytest.fixture
 def consumer(make_consumer: MakeConsumer) -> Consumer:
-    """A consumer of `orders` that commits only what it is told."""
+    """A consumer of `orders` without auto-commit."""
     return make_consumer(enable_auto_commit=False)
 
 
 @pytest.fixture
-def alone(make_consumer: MakeConsumer) -> Consumer:
+def standalone(make_consumer: MakeConsumer) -> Consumer:
     """A consumer of `orders` without a group."""
-    return make_consumer(alone=True)
+    return make_consumer(standalone=True)

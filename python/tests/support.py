@@ -1,4 +1,4 @@
-"""How the tests read, wait and run other Pythons."""
+"""Test helpers for polling, waiting and running Python subprocesses."""
 
 import os
 import subprocess
@@ -14,16 +14,16 @@ from typing import Any
 from cursus_consumer import Consumer, RebalancingError, Record, TopicPartition
 from cursus_consumer.testing import EmbeddedCluster
 
-PATIENCE = 20.0
-"""How long anything may take that has to happen, in seconds."""
+TIMEOUT = 20.0
+"""The time limit for any expected event, in seconds."""
 SLACK = 1.5
-"""How long this machine may do other things where nobody tells how long it does, in seconds."""
+"""The scheduling delay to allow for, in seconds, if the system does not report it."""
 
 
-def take(consumer: Consumer[Any, Any], count: int) -> list[Record]:
-    """Poll until there are `count` records. Rebalances on the way are none of the caller's business."""
+def poll_records(consumer: Consumer[Any, Any], count: int) -> list[Record]:
+    """Poll until `count` records have arrived, ignoring rebalances."""
     records: list[Record] = []
-    deadline = time.monotonic() + PATIENCE
+    deadline = time.monotonic() + TIMEOUT
     while len(records) < count:
         assert time.monotonic() < deadline, f"{len(records)} of {count} records: {consumer.stats()}"
         try:
@@ -34,8 +34,8 @@ def take(consumer: Consumer[Any, Any], count: int) -> list[Record]:
 
 
 def fetched(cluster: EmbeddedCluster, consumer: Consumer, topic: str) -> None:
-    """Start the consumer and wait until it has fetched, and not yet returned, all that the topic has."""
-    consumer.start(timeout=PATIENCE)
+    """Start the consumer and wait until it has prefetched the whole topic."""
+    consumer.start(timeout=TIMEOUT)
     ends = cluster.end_offsets(topic)
 
     def at_the_ends() -> bool:
@@ -45,12 +45,12 @@ def fetched(cluster: EmbeddedCluster, consumer: Consumer, topic: str) -> None:
             for partition, end in ends.items()
         )
 
-    cluster.wait_for(at_the_ends, timeout=PATIENCE)
+    cluster.wait_for(at_the_ends, timeout=TIMEOUT)
 
 
 def rebalanced(consumer: Consumer) -> RebalancingError:
-    """Poll until it raises, which it has to."""
-    deadline = time.monotonic() + PATIENCE
+    """Poll until a RebalancingError is raised, and return it."""
+    deadline = time.monotonic() + TIMEOUT
     while time.monotonic() < deadline:
         try:
             consumer.poll(timeout=1.0)
@@ -61,7 +61,7 @@ def rebalanced(consumer: Consumer) -> RebalancingError:
 
 @contextmanager
 def held_in_a_rebalance(cluster: EmbeddedCluster, consumer: Consumer, group: str) -> Iterator[None]:
-    """Expire a consumer, and hold its next JOIN_GROUP meanwhile."""
+    """Keep a consumer rebalancing, by expiring it and holding its next JOIN_GROUP."""
     member = consumer.stats().member
     assert member is not None
     with cluster.hold("JOIN_GROUP") as hold:
@@ -76,34 +76,34 @@ def partitions(*numbers: int) -> list[TopicPartition]:
     return [TopicPartition("orders", number) for number in numbers]
 
 
-def places(records: Any) -> list[tuple[int, int]]:
+def positions(records: Any) -> list[tuple[int, int]]:
     """Partition and offset of each record, in order."""
     return sorted((record.partition, record.offset) for record in records)
 
 
 def until(condition: Callable[[], object], what: str) -> None:
-    """Look until it is true. For what has no event to wait for."""
-    deadline = time.monotonic() + PATIENCE
+    """Poll a condition until it is true. Use this only if there is no event to wait for."""
+    deadline = time.monotonic() + TIMEOUT
     while not condition():
-        assert time.monotonic() < deadline, f"in vain: {what}"
+        assert time.monotonic() < deadline, f"timed out waiting until {what}"
         time.sleep(0.005)
 
 
 @contextmanager
-def took(at_least: float, at_most: float) -> Iterator[None]:
-    """Check how long something takes, in seconds. What the machine did otherwise meanwhile is added."""
+def duration(at_least: float, at_most: float) -> Iterator[None]:
+    """Assert how many seconds a block takes, allowing for scheduling delays."""
     begun, before = time.monotonic(), waits()
     yield
     seconds, after = time.monotonic() - begun, waits()
-    held_up = sum(after[who] - before.get(who, 0.0) for who in after) + 0.7 if before and after else SLACK
-    within = f"{at_least} to {at_most} s, and {held_up:.3f} s for the machine"
-    assert at_least <= seconds <= at_most + held_up, f"it took {seconds:.3f} s, not {within}"
+    scheduling_delay = sum(after[who] - before.get(who, 0.0) for who in after) + 0.7 if before and after else SLACK
+    within = f"{at_least} to {at_most} s plus {scheduling_delay:.3f} s of scheduling delay"
+    assert at_least <= seconds <= at_most + scheduling_delay, f"it took {seconds:.3f} s, not {within}"
 
 
 def waits() -> dict[str, float]:
-    """How many seconds each of this process's threads has waited for a processor, and this machine for its host's.
+    """Return each thread's run-queue wait and the machine's steal time, in seconds.
 
-    Nothing where the system doesn't tell.
+    The result is empty if the system does not report them.
     """
     try:
         tasks = {task.name: (task / "schedstat").read_text().split() for task in Path("/proc/self/task").iterdir()}
@@ -116,7 +116,7 @@ def waits() -> dict[str, float]:
 
 
 class Background:
-    """Something that runs in another thread, and what came of it."""
+    """Runs a function on another thread and keeps its result or exception."""
 
     def __init__(self, run: Callable[[], Any]) -> None:
         self.outcome: Any = None
@@ -132,8 +132,8 @@ class Background:
         self.thread.start()
 
     def result(self) -> Any:
-        """Wait for its end."""
-        self.thread.join(PATIENCE)
+        """Wait for the function, and return its result or raise its exception."""
+        self.thread.join(TIMEOUT)
         assert not self.thread.is_alive(), "the thread didn't end"
         if self.error is not None:
             raise self.error
@@ -150,10 +150,9 @@ SETTINGS = {
 
 
 def start_python(program: str, *arguments: str, ctrl_c: bool = True) -> "subprocess.Popen[str]":
-    """Start a Python program that says something on its standard output once it is ready.
+    """Start a Python program that prints a line once it is ready.
 
-    Whether Ctrl-C interrupts it is said here, since it is inherited: what a shell or a service starts in the background
-    ignores it, these tests included.
+    The SIGINT handler is set explicitly, because a test run started in the background inherits an ignored SIGINT.
     """
     handler = "signal.default_int_handler" if ctrl_c else "signal.SIG_IGN"
     prelude = (
@@ -184,16 +183,16 @@ def line_of(process: "subprocess.Popen[str]") -> str:
     assert process.stdout is not None
     line = process.stdout.readline()
     if not line:
-        _, errors = process.communicate(timeout=PATIENCE)
+        _, errors = process.communicate(timeout=TIMEOUT)
         raise AssertionError(f"the program ended with {process.returncode}:\n{errors}")
     return line.strip()
 
 
 def run_python(program: str, *arguments: str) -> str:
-    """Run a Python program that has to end well and silently, and give what it printed."""
+    """Run a Python program and return its output. It must exit with status 0 and write nothing to stderr."""
     process = start_python(program, *arguments)
     try:
-        output, errors = process.communicate(timeout=PATIENCE)
+        output, errors = process.communicate(timeout=TIMEOUT)
     except subprocess.TimeoutExpired:
         process.kill()
         output, errors = process.communicate()
@@ -202,6 +201,6 @@ def run_python(program: str, *arguments: str) -> str:
     return output.strip()
 
 
-def naming(argument: str) -> str:
+def argument_pattern(argument: str) -> str:
     """Match a TypeError about an argument: its name is in a note, and Python 3.10 has no notes."""
-    return argument if sys.version_info >= (3, 11) else "it must be"
+    return argument if sys.version_info >= (3, 11) else "must be"

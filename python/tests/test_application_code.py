@@ -8,7 +8,7 @@ import pytest
 from conftest import MakeConsumer
 from cursus_consumer import AsyncConsumer, Consumer, RebalancingError
 from cursus_consumer.testing import EmbeddedCluster
-from support import PATIENCE
+from support import TIMEOUT
 
 each_stop = pytest.mark.parametrize("stop", [StopIteration, StopAsyncIteration])
 
@@ -30,7 +30,7 @@ def test_a_deserializer_cannot_end_a_loop(
     cluster: EmbeddedCluster, make_consumer: MakeConsumer, part: str, stop: type[Exception]
 ) -> None:
     cluster.produce("orders", [("k", "v")])
-    batch = make_consumer(**{f"{part}_deserializer": raising(stop)}).poll(PATIENCE)
+    batch = make_consumer(**{f"{part}_deserializer": raising(stop)}).poll(TIMEOUT)
     with pytest.raises(RuntimeError, match=f"a deserializer raised {stop.__name__}") as raised:
         list(map(attrgetter(part), batch))
     assert isinstance(raised.value.__cause__, stop)
@@ -62,7 +62,7 @@ def test_the_sync_consumer_runs_an_async_callback(cluster: EmbeddedCluster, cons
         await asyncio.sleep(0.001)
         consumer.seek(0, 1)
 
-    assert consumer.poll(PATIENCE).values() == [b"b"]
+    assert consumer.poll(TIMEOUT).values() == [b"b"]
 
 
 def test_a_callback_that_cannot_run_causes_a_warning(cluster: EmbeddedCluster, consumer: Consumer) -> None:
@@ -74,7 +74,7 @@ def test_a_callback_that_cannot_run_causes_a_warning(cluster: EmbeddedCluster, c
         yield
 
     async def main() -> None:
-        assert consumer.poll(PATIENCE)
+        assert consumer.poll(TIMEOUT)
 
     with pytest.warns(RuntimeWarning, match="use AsyncConsumer"):
         asyncio.run(main())

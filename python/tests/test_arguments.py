@@ -1,4 +1,4 @@
-"""What is wrong is refused, with a message that says what is right."""
+"""Invalid settings and arguments are rejected with a message that lists the valid values."""
 
 import math
 from collections.abc import Callable
@@ -10,7 +10,7 @@ import pytest
 from conftest import MakeConsumer
 from cursus_consumer import Consumer, InvalidArgumentError, InvalidSettingError, TimedOutError, TopicPartition
 from cursus_consumer.testing import EmbeddedCluster
-from support import took
+from support import duration
 
 NEEDED: dict[str, Any] = {"brokers": ["127.0.0.1:9000"], "topic": "orders", "group_id": "billing"}
 
@@ -20,54 +20,60 @@ NEEDED: dict[str, Any] = {"brokers": ["127.0.0.1:9000"], "topic": "orders", "gro
     [
         ({"grup_id": "x"}, 'no setting "grup_id": did you mean group_id'),
         ({"bootstrap_servers": "x"}, "The settings are brokers, topic, group_id"),
-        ({"mode": "push"}, "it is one of auto, polling, streaming"),
-        ({"max_poll_interval_ms": 99}, "max_poll_interval_ms=99 is not accepted: it is a whole number from 100 to"),
+        ({"mode": "push"}, "it must be one of auto, polling, streaming"),
+        (
+            {"max_poll_interval_ms": 99},
+            "max_poll_interval_ms=99 is not accepted: it must be a whole number from 100 to",
+        ),
         ({"brokers": None}, "missing: brokers"),
-        ({"max_poll_records": True}, "max_poll_records=true is not accepted: it is a whole number"),
-        ({"max_poll_records": 0}, "max_poll_records=0 is not accepted: it is a whole number from 1 to 1000000"),
+        ({"max_poll_records": True}, "max_poll_records=true is not accepted: it must be a whole number"),
+        ({"max_poll_records": 0}, "max_poll_records=0 is not accepted: it must be a whole number from 1 to 1000000"),
         ({"max_poll_records": 2.5}, "max_poll_records=2.5 is not accepted"),
         ({"max_poll_records": 2**200}, "max_poll_records=a number of over 127 bits is not accepted"),
-        ({"enable_auto_commit": 2}, "enable_auto_commit=2 is not accepted: it is true or false"),
-        ({"auto_offset_reset": "newest"}, "it is one of earliest, latest, error"),
-        ({"read_isolation": b"read_committed"}, "a value of type bytes is not accepted: it is one of read_committed"),
+        ({"enable_auto_commit": 2}, "enable_auto_commit=2 is not accepted: it must be true or false"),
+        ({"auto_offset_reset": "newest"}, "it must be one of earliest, latest, error"),
+        (
+            {"read_isolation": b"read_committed"},
+            "a value of type bytes is not accepted: it must be one of read_committed",
+        ),
         ({"brokers": "localhost"}, 'brokers has "localhost", which is not host:port'),
         ({"brokers": []}, "missing: brokers"),
-        ({"brokers": ["127.0.0.1:1", 2]}, "a list with a int in it is not accepted"),
+        ({"brokers": ["127.0.0.1:1", 2]}, "a list containing a int is not accepted"),
         ({"topic": "a\ud800"}, "topic=text with a lone surrogate is not accepted"),
-        ({"brokers": ["a\ud800:1"]}, "brokers=a list with text with a lone surrogate"),
-        # The same as the engine's own tests have for its other ways to give a setting.
+        ({"brokers": ["a\ud800:1"]}, "brokers=a list containing text with a lone surrogate"),
+        # These messages must match those in the engine's own settings tests.
         ({"topic": "a b"}, "^topic is not accepted: .*' ' at byte 1"),
         (
             {"topic": "a*"},
-            r"^topic=\"a\*\" is not accepted: it is a pattern, and a group can't join one: name the topic$",
+            r"^topic=\"a\*\" is not accepted: it is a pattern: use a topic name without wildcards$",
         ),
         (
             {"heartbeat_interval_ms": "0"},
-            '^heartbeat_interval_ms="0" is not accepted: it is a whole number from 10 to 300000$',
+            '^heartbeat_interval_ms="0" is not accepted: it must be a whole number from 10 to 300000$',
         ),
         ({"brokers": "nowhere"}, '^brokers has "nowhere", which is not host:port: the port is missing$'),
-        ({"mode": "push"}, '^mode="push" is not accepted: it is one of auto, polling, streaming$'),
+        ({"mode": "push"}, '^mode="push" is not accepted: it must be one of auto, polling, streaming$'),
         ({"heartbeat_interval_ms": 9000}, "more than a third of expected_session_timeout_ms=10000"),
     ],
     ids=lambda value: str(next(iter(value.items()))) if isinstance(value, dict) else "",
 )
-def test_a_wrong_setting_is_named_with_its_value_and_the_right_ones(settings: dict[str, Any], message: str) -> None:
+def test_invalid_setting_error_shows_the_value_and_the_choices(settings: dict[str, Any], message: str) -> None:
     with pytest.raises(InvalidSettingError, match=message) as caught:
         Consumer(**{**NEEDED, **settings})
     assert isinstance(caught.value, ValueError)
 
 
-def test_what_must_be_given_is_asked_for() -> None:
+def test_missing_required_settings_are_reported() -> None:
     make: Any = Consumer
     with pytest.raises(InvalidSettingError, match="missing: brokers"):
         make(topic="orders", group_id="billing")
-    with pytest.raises(InvalidSettingError, match="topic is missing: only with group_id"):
+    with pytest.raises(InvalidSettingError, match="topic is missing: set it, or set group_id"):
         make(brokers="127.0.0.1:9000")
     with pytest.raises(TypeError):
         make("127.0.0.1:9000")
 
 
-def test_brokers_are_a_list_a_tuple_or_one_text() -> None:
+def test_brokers_accepts_a_list_tuple_or_string() -> None:
     for brokers in (["a:1", "b:2"], ("a:1", "b:2"), "a:1, b:2"):
         Consumer(brokers=brokers, topic="orders", group_id="billing")
 
@@ -87,18 +93,18 @@ TIMED: dict[str, Callable[[Consumer, Any], object]] = {
 
 
 @pytest.mark.parametrize("call", TIMED.values(), ids=TIMED)
-def test_time_outs_that_mean_nothing_are_refused(call: Callable[[Consumer, Any], object]) -> None:
+def test_invalid_timeouts_are_rejected(call: Callable[[Consumer, Any], object]) -> None:
     consumer = Consumer(**NEEDED)
     for time in (-1, -0.001, math.nan, -math.inf, -(10**400), timedelta(seconds=-1)):
-        with pytest.raises(InvalidArgumentError, match=r"a timeout of .* is not accepted: it is 0 or more"):
+        with pytest.raises(InvalidArgumentError, match=r"invalid timeout of .*: use 0 or more"):
             call(consumer, time)
     for wrong in ("1", b"1", True, [1], object()):
         with pytest.raises(TypeError, match="a number of seconds, a timedelta or None, not"):
             call(consumer, wrong)
-    assert consumer.state == "new", "a refused call has no effect"
+    assert consumer.state == "new", "a rejected call has no effect"
 
 
-def test_a_time_out_of_none_or_more_than_a_life_waits(make_consumer: MakeConsumer, cluster: EmbeddedCluster) -> None:
+def test_none_or_huge_timeout_waits_indefinitely(make_consumer: MakeConsumer, cluster: EmbeddedCluster) -> None:
     cluster.produce("orders", ["x"], partition=0)
     consumer = make_consumer()
     consumer.start(timeout=None)
@@ -108,29 +114,29 @@ def test_a_time_out_of_none_or_more_than_a_life_waits(make_consumer: MakeConsume
     consumer.close(timeout=math.inf)
 
 
-def test_time_outs_mean_what_they_say(make_consumer: MakeConsumer) -> None:
+def test_timeouts_are_honoured(make_consumer: MakeConsumer) -> None:
     consumer = make_consumer()
     consumer.start(timeout=10.0)
     for seconds in (0, 0.0, -0.0):
-        with took(0.0, 0.1):
+        with duration(0.0, 0.1):
             assert len(consumer.poll(seconds)) == 0
     for seconds in (0.03, 0.3):
         for timeout in (seconds, timedelta(seconds=seconds)):
-            with took(seconds, seconds + 0.15):
+            with duration(seconds, seconds + 0.15):
                 assert len(consumer.poll(timeout)) == 0
 
 
-def test_a_start_of_no_time_does_not_wait(cluster: EmbeddedCluster, make_consumer: MakeConsumer) -> None:
+def test_start_with_zero_timeout_does_not_block(cluster: EmbeddedCluster, make_consumer: MakeConsumer) -> None:
     consumer = make_consumer()
-    with cluster.hold("JOIN_GROUP"), took(0.0, 0.1), pytest.raises(TimedOutError, match="Still trying"):
+    with cluster.hold("JOIN_GROUP"), duration(0.0, 0.1), pytest.raises(TimedOutError, match="Still trying"):
         consumer.start(timeout=0)
     consumer.start(timeout=10)
 
 
-def test_partitions_and_offsets_are_what_they_must_be(consumer: Consumer) -> None:
+def test_invalid_partitions_and_offsets_are_rejected(consumer: Consumer) -> None:
     consumer.start(timeout=10)
     for name in ("orders", 0.5, True, None, ("orders", 0)):
-        with pytest.raises(TypeError, match="a partition is a TopicPartition or its number, not"):
+        with pytest.raises(TypeError, match="a partition must be a TopicPartition or its number, not"):
             consumer.position(name)  # type: ignore[arg-type]
     for wrong in (-1, 2**32):
         with pytest.raises(InvalidArgumentError, match=r"whole number from 0 to 2\*\*32 - 1"):
@@ -141,24 +147,24 @@ def test_partitions_and_offsets_are_what_they_must_be(consumer: Consumer) -> Non
     for wrong in (-1, 2**64):
         with pytest.raises(InvalidArgumentError, match=r"whole number from 0 to 2\*\*64 - 1"):
             consumer.commit({0: wrong})
-    with pytest.raises(InvalidArgumentError, match="orders-0 is given twice"):
+    with pytest.raises(InvalidArgumentError, match="orders-0 is listed more than once"):
         consumer.commit({0: 0, TopicPartition("orders", 0): 0})
     for what in (None, 7, "orders", [1]):
-        with pytest.raises(TypeError, match="a commit is of a Batch, a Record or a mapping"):
+        with pytest.raises(TypeError, match="expected a Batch, a Record, a list of records or a mapping"):
             consumer.commit(what)  # type: ignore[arg-type]
-    with pytest.raises(TypeError, match="give nothing"):
+    with pytest.raises(TypeError, match="omit the argument"):
         consumer.commit(None)  # type: ignore[call-overload]
     with pytest.raises(TypeError):
         consumer.owned([])  # type: ignore[arg-type]
 
 
-def test_another_topic_s_partition_is_refused(consumer: Consumer) -> None:
-    with pytest.raises(InvalidArgumentError, match="not of the topic that this consumer reads"):
+def test_partition_of_another_topic_is_rejected(consumer: Consumer) -> None:
+    with pytest.raises(InvalidArgumentError, match="does not belong to the topic that this consumer reads"):
         consumer.committed(TopicPartition("returns", 0), timeout=10)
     assert consumer.position(TopicPartition("returns", 0)) is None
 
 
-def test_an_enum_of_texts_is_its_value() -> None:
+def test_string_enum_is_accepted_as_its_value() -> None:
     class Topics(str, Enum):
         ORDERS = "orders"
 
@@ -166,12 +172,12 @@ def test_an_enum_of_texts_is_its_value() -> None:
     assert "Topics" not in repr(Consumer(brokers="127.0.0.1:9", topic=Topics.ORDERS, group_id="g"))
 
 
-def test_half_a_character_is_named_as_such() -> None:
+def test_lone_surrogate_is_reported() -> None:
     with pytest.raises(UnicodeEncodeError, match="surrogates not allowed"):
         Consumer(brokers=["127.0.0.1:9000"], group_id="billing").subscribe(["orders", "a\ud800"])
 
 
-def test_an_error_keeps_what_was_handled_when_it_came() -> None:
+def test_error_chains_the_exception_being_handled() -> None:
     handled = KeyError("first")
     try:
         raise handled
@@ -182,6 +188,6 @@ def test_an_error_keeps_what_was_handled_when_it_came() -> None:
 
 
 @pytest.mark.parametrize(("topics", "kind"), [(b"orders", "bytes"), (5, "int"), (["orders", 5], "int")])
-def test_topics_are_texts(topics: Any, kind: str) -> None:
-    with pytest.raises(TypeError, match=f"topics are a str, or an iterable of those, not {kind}"):
+def test_topics_must_be_strings(topics: Any, kind: str) -> None:
+    with pytest.raises(TypeError, match=f"topics must be a str or an iterable of str, not {kind}"):
         Consumer(brokers=["127.0.0.1:9000"], group_id="billing").subscribe(topics)

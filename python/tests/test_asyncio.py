@@ -1,4 +1,4 @@
-"""What is `AsyncConsumer`'s own. The cases of tests/cases show that it does what `Consumer` does."""
+"""Behaviour specific to `AsyncConsumer`. The shared cases cover its parity with `Consumer`."""
 
 import asyncio
 import gc
@@ -21,7 +21,7 @@ from cursus_consumer import (
     TopicPartition,
 )
 from cursus_consumer.testing import EmbeddedCluster
-from support import PATIENCE, Background, partitions, places, run_python
+from support import TIMEOUT, Background, partitions, positions, run_python
 
 _T = TypeVar("_T")
 Run = Callable[[Coroutine[Any, Any, None]], None]
@@ -36,26 +36,26 @@ QUICK: dict[str, Any] = {
 
 @pytest.fixture(params=["asyncio", "uvloop"])
 def run(request: pytest.FixtureRequest) -> Iterator[Run]:
-    """Run a coroutine on an event loop of each kind, which has nothing left to say behind it."""
+    """Run a coroutine on each kind of event loop, and check that the loop reports no errors."""
     loop = uvloop.new_event_loop() if request.param == "uvloop" else asyncio.new_event_loop()
-    said: list[dict[str, Any]] = []
-    loop.set_exception_handler(lambda _, context: said.append(context))
+    messages: list[dict[str, Any]] = []
+    loop.set_exception_handler(lambda _, context: messages.append(context))
     loop.set_debug(True)
-    yield lambda main: loop.run_until_complete(asyncio.wait_for(main, PATIENCE))
+    yield lambda main: loop.run_until_complete(asyncio.wait_for(main, TIMEOUT))
     left = asyncio.all_tasks(loop)
     loop.run_until_complete(loop.shutdown_asyncgens())
     loop.close()
     gc.collect()
-    assert (left, said) == (set(), [])
+    assert (left, messages) == (set(), [])
 
 
 @pytest.fixture
 def consumer(cluster: EmbeddedCluster, group: str) -> AsyncConsumer:
-    """A consumer of `orders` that commits only what it is told."""
+    """A consumer of `orders` without auto-commit."""
     return AsyncConsumer(brokers=cluster.brokers, group_id=group, enable_auto_commit=False, **QUICK)
 
 
-async def take(consumer: AsyncConsumer, count: int) -> list[Record]:
+async def poll_records(consumer: AsyncConsumer, count: int) -> list[Record]:
     """Poll until there are `count` records."""
     records: list[Record] = []
     while len(records) < count:
@@ -64,12 +64,12 @@ async def take(consumer: AsyncConsumer, count: int) -> list[Record]:
 
 
 async def until(condition: Callable[[], object]) -> None:
-    """Let the others go on until it is true. For what has no event to wait for."""
+    """Poll a condition until it is true. Use this only if there is no event to wait for."""
     while not condition():
         await asyncio.sleep(0.005)
 
 
-def test_its_first_example(cluster: EmbeddedCluster, run: Run, group: str) -> None:
+def test_docstring_example(cluster: EmbeddedCluster, run: Run, group: str) -> None:
     cluster.produce("orders", ["one", "two"], partition=0)
     seen = []
 
@@ -82,7 +82,7 @@ def test_its_first_example(cluster: EmbeddedCluster, run: Run, group: str) -> No
 
     run(main())
     assert seen == [b"one", b"two"]
-    assert cluster.committed(group, "orders") == {0: 1}, "closed inside of the second one's turn"
+    assert cluster.committed(group, "orders") == {0: 1}, "the second record was still being processed at close"
 
 
 def test_cancelled_polls_lose_nothing(cluster: EmbeddedCluster, run: Run, consumer: AsyncConsumer) -> None:
@@ -98,16 +98,16 @@ def test_cancelled_polls_lose_nothing(cluster: EmbeddedCluster, run: Run, consum
                 if i % 3:
                     await asyncio.sleep(0)
                 poll.cancel()
-                # It may have been done already: then it has what it took.
+                # If the poll completed before the cancellation, it still returns its records.
                 with suppress(asyncio.CancelledError):
                     records += await poll
-            records += await take(consumer, 300 - len(records))
+            records += await poll_records(consumer, 300 - len(records))
         assert sorted(int(record.value) for record in records) == list(range(300))
 
     run(main())
 
 
-def test_a_poll_that_somebody_else_times_loses_nothing(
+def test_poll_under_an_external_timeout_loses_nothing(
     cluster: EmbeddedCluster, run: Run, consumer: AsyncConsumer
 ) -> None:
     cluster.fill("orders", 400, 10)
@@ -118,12 +118,12 @@ def test_a_poll_that_somebody_else_times_loses_nothing(
             while len(records) < 400:
                 with suppress(asyncio.TimeoutError):
                     records += await asyncio.wait_for(consumer.poll(max_records=7), 0.001)
-        assert len(set(places(records))) == 400
+        assert len(set(positions(records))) == 400
 
     run(main())
 
 
-def test_behind_a_cancelled_wait_the_next_goes_on(cluster: EmbeddedCluster, run: Run, group: str) -> None:
+def test_poll_works_after_a_cancelled_wait(cluster: EmbeddedCluster, run: Run, group: str) -> None:
     async def main() -> None:
         async with AsyncConsumer(brokers=cluster.brokers, group_id=group, **QUICK) as consumer:
             loop = consumer.__aiter__()
@@ -132,7 +132,7 @@ def test_behind_a_cancelled_wait_the_next_goes_on(cluster: EmbeddedCluster, run:
                     try:
                         await asyncio.wait_for(wait(), 0.01)
                     except asyncio.TimeoutError as error:
-                        # Whoever keeps it keeps nothing else.
+                        # Keeping the exception must not keep the cancelled wait active.
                         kept.append(error)
             cluster.produce("orders", ["a"])
             assert (await loop.__anext__()).value == b"a"
@@ -141,7 +141,7 @@ def test_behind_a_cancelled_wait_the_next_goes_on(cluster: EmbeddedCluster, run:
     run(main())
 
 
-def test_a_cancelled_loop_had_not_finished_what_it_was_at(cluster: EmbeddedCluster, run: Run, group: str) -> None:
+def test_cancelled_loop_redelivers_its_current_record(cluster: EmbeddedCluster, run: Run, group: str) -> None:
     cluster.produce("orders", [str(i) for i in range(5)], partition=0)
 
     async def main() -> None:
@@ -168,7 +168,7 @@ def test_a_cancelled_loop_had_not_finished_what_it_was_at(cluster: EmbeddedClust
     run(main())
 
 
-def test_any_number_of_waits_take_no_thread_and_leave_no_file(
+def test_waits_use_no_threads_and_leak_no_descriptors(
     cluster: EmbeddedCluster, run: Run, consumer: AsyncConsumer
 ) -> None:
     async def main() -> None:
@@ -187,7 +187,7 @@ def test_any_number_of_waits_take_no_thread_and_leave_no_file(
 
     def open_pipes() -> int:
         count = 0
-        # Where the system doesn't tell, there are none.
+        # Without /proc, the result is empty.
         for file in Path("/proc/self/fd").glob("*"):
             with suppress(OSError):
                 count += str(file.readlink()).startswith("pipe:")
@@ -196,9 +196,7 @@ def test_any_number_of_waits_take_no_thread_and_leave_no_file(
     run(main())
 
 
-def test_others_have_their_turn_while_there_is_always_a_record(
-    cluster: EmbeddedCluster, run: Run, consumer: AsyncConsumer
-) -> None:
+def test_busy_loop_yields_to_other_tasks(cluster: EmbeddedCluster, run: Run, consumer: AsyncConsumer) -> None:
     cluster.fill("orders", 200_000, 10)
 
     async def main() -> None:
@@ -211,7 +209,7 @@ def test_others_have_their_turn_while_there_is_always_a_record(
                 turns += 1
 
         async with consumer:
-            beside, read = asyncio.create_task(others()), 0
+            background, read = asyncio.create_task(others()), 0
             async for _ in consumer:
                 read += 1
                 if read == 100_000:
@@ -219,13 +217,13 @@ def test_others_have_their_turn_while_there_is_always_a_record(
             in_loop, turns = turns, 0
             while read < 200_000:
                 read += len(await consumer.poll(max_records=20))
-            beside.cancel()
+            background.cancel()
         assert in_loop > 10 and turns > 0, "nothing else ran"
 
     run(main())
 
 
-def test_a_consumer_goes_from_one_event_loop_to_the_next(cluster: EmbeddedCluster, consumer: AsyncConsumer) -> None:
+def test_consumer_can_move_between_event_loops(cluster: EmbeddedCluster, consumer: AsyncConsumer) -> None:
     cluster.produce("orders", ["a", "b"], partition=0)
     first = asyncio.run(consumer.poll(10.0, max_records=1))
     second = uvloop.run(consumer.poll(10.0, max_records=1))
@@ -239,18 +237,18 @@ def test_two_event_loops_share_a_consumer(cluster: EmbeddedCluster, consumer: As
     async def read() -> None:
         with suppress(ClosedError):
             while True:
-                seen.extend(places(await consumer.poll(max_records=10)))
+                seen.extend(positions(await consumer.poll(max_records=10)))
 
     running = [Background(lambda: asyncio.run(read())) for _ in range(2)]
     cluster.fill("orders", 1000, 10)
-    cluster.wait_for(lambda: len(seen) == 1000, timeout=PATIENCE)
+    cluster.wait_for(lambda: len(seen) == 1000, timeout=TIMEOUT)
     asyncio.run(consumer.close())
     for each in running:
         each.result()
     assert len(set(seen)) == 1000
 
 
-def test_close_ends_what_waits(run: Run, consumer: AsyncConsumer) -> None:
+def test_close_ends_pending_calls(run: Run, consumer: AsyncConsumer) -> None:
     async def read() -> int:
         return len([record async for record in consumer])
 
@@ -268,9 +266,7 @@ def test_close_ends_what_waits(run: Run, consumer: AsyncConsumer) -> None:
     run(main())
 
 
-def test_a_commit_that_was_handed_over_can_be_awaited(
-    cluster: EmbeddedCluster, run: Run, consumer: AsyncConsumer, group: str
-) -> None:
+def test_pending_commit_can_be_awaited(cluster: EmbeddedCluster, run: Run, consumer: AsyncConsumer, group: str) -> None:
     cluster.produce("orders", ["a", "b"], partition=0)
 
     async def main() -> None:
@@ -287,39 +283,39 @@ def test_a_callback_is_awaited_before_the_first_record(
     cluster: EmbeddedCluster, run: Run, consumer: AsyncConsumer
 ) -> None:
     cluster.produce("orders", [str(i) for i in range(5)], partition=0)
-    told: list[tuple[str, list[TopicPartition]]] = []
+    events: list[tuple[str, list[TopicPartition]]] = []
 
     @consumer.on_assigned
     async def begin(its_consumer: AsyncConsumer, assigned: list[TopicPartition]) -> None:
         assert its_consumer is consumer
         assert await consumer.end_offsets(0) == {partitions(0)[0]: 5}
         consumer.seek(0, 3)
-        told.append(("assigned", assigned))
+        events.append(("assigned", assigned))
 
     @consumer.on_revoked
     def end(_: AsyncConsumer, revoked: list[TopicPartition]) -> None:
-        told.append(("revoked", revoked))
+        events.append(("revoked", revoked))
 
     async def main() -> None:
         async with consumer:
-            assert [record.offset for record in await take(consumer, 2)] == [3, 4]
-            assert told == [("assigned", partitions(0, 1, 2, 3))]
+            assert [record.offset for record in await poll_records(consumer, 2)] == [3, 4]
+            assert events == [("assigned", partitions(0, 1, 2, 3))]
 
     run(main())
-    assert told[1:] == [("revoked", partitions(0, 1, 2, 3))]
+    assert events[1:] == [("revoked", partitions(0, 1, 2, 3))]
 
 
-def test_a_callback_goes_on_where_the_poll_that_waits_for_it_is_cancelled(
+def test_callback_continues_if_its_poll_is_cancelled(
     cluster: EmbeddedCluster, run: Run, consumer: AsyncConsumer
 ) -> None:
     cluster.produce("orders", [str(i) for i in range(5)], partition=0)
 
     async def main() -> None:
-        begun, go_on = asyncio.Event(), asyncio.Event()
+        begun, proceed = asyncio.Event(), asyncio.Event()
 
         async def begin(*_: object) -> None:
             begun.set()
-            await go_on.wait()
+            await proceed.wait()
             consumer.seek(0, 4)
 
         consumer.on_assigned(begin)
@@ -330,14 +326,14 @@ def test_a_callback_goes_on_where_the_poll_that_waits_for_it_is_cancelled(
             again = asyncio.create_task(consumer.poll())
             await asyncio.sleep(0)
             assert not again.done()
-            go_on.set()
+            proceed.set()
             assert [record.offset for record in await again] == [4]
 
     run(main())
 
 
 @pytest.mark.parametrize("call", [lambda it: it.poll(), lambda it: it.__aiter__().__anext__()], ids=["poll", "loop"])
-def test_inside_of_a_callback_nothing_is_taken(
+def test_polling_inside_a_callback_is_rejected(
     cluster: EmbeddedCluster, run: Run, consumer: AsyncConsumer, call: Callable[[AsyncConsumer], Awaitable[object]]
 ) -> None:
     cluster.produce("orders", ["a"], partition=0)
@@ -346,14 +342,14 @@ def test_inside_of_a_callback_nothing_is_taken(
         later: list[asyncio.Task[Any]] = []
 
         async def begin(*_: object) -> None:
-            with pytest.raises(InvalidStateError, match="inside of a callback"):
+            with pytest.raises(InvalidStateError, match="inside a callback"):
                 await call(consumer)
 
             async def read() -> object:
                 await asyncio.sleep(0.05)
                 return await call(consumer)
 
-            # What it has begun is like any other call once it has returned.
+            # A task started by the callback may poll once the callback has returned.
             later.append(asyncio.create_task(read()))
 
         consumer.on_assigned(begin)
@@ -381,12 +377,12 @@ def test_a_callback_may_read_from_another_consumer(
             names: list[Record] = []
 
             async def begin(*_: object) -> None:
-                names.extend(await take(other, 100))
-                with pytest.raises(InvalidStateError, match="inside of a callback"):
+                names.extend(await poll_records(other, 100))
+                with pytest.raises(InvalidStateError, match="inside a callback"):
                     await consumer.poll()
 
             async def nested(*_: object) -> None:
-                with pytest.raises(InvalidStateError, match="inside of a callback"):
+                with pytest.raises(InvalidStateError, match="inside a callback"):
                     await consumer.poll()
 
             other.on_assigned(nested)
@@ -398,13 +394,13 @@ def test_a_callback_may_read_from_another_consumer(
     run(main())
 
 
-def test_close_tells_what_is_revoked_also_where_a_callback_had_failed(run: Run, consumer: AsyncConsumer) -> None:
+def test_close_calls_on_revoked_after_a_failed_callback(run: Run, consumer: AsyncConsumer) -> None:
     async def main() -> None:
-        begun, go_on, revoked = asyncio.Event(), asyncio.Event(), asyncio.Event()
+        begun, proceed, revoked = asyncio.Event(), asyncio.Event(), asyncio.Event()
 
         async def begin(*_: object) -> None:
             begun.set()
-            await go_on.wait()
+            await proceed.wait()
             raise KeyError("out of cheese")
 
         consumer.on_assigned(begin)
@@ -413,7 +409,7 @@ def test_close_tells_what_is_revoked_also_where_a_callback_had_failed(run: Run, 
         await begun.wait()
         poll.cancel()
         await asyncio.sleep(0)
-        go_on.set()
+        proceed.set()
         await until(lambda: len(asyncio.all_tasks()) == 2)
         with pytest.raises(KeyError, match="out of cheese"):
             await consumer.close()
@@ -422,7 +418,7 @@ def test_close_tells_what_is_revoked_also_where_a_callback_had_failed(run: Run, 
     run(main())
 
 
-def test_what_a_callback_raises_comes_out_of_the_poll(run: Run, consumer: AsyncConsumer) -> None:
+def test_callback_exception_propagates_from_poll(run: Run, consumer: AsyncConsumer) -> None:
     async def begin(*_: object) -> None:
         raise KeyError("out of cheese")
 
@@ -436,18 +432,18 @@ def test_what_a_callback_raises_comes_out_of_the_poll(run: Run, consumer: AsyncC
     run(main())
 
 
-def test_what_a_callback_raises_is_heard_where_its_poll_was_given_up(
+def test_callback_exception_after_a_cancelled_poll_reaches_the_next_call(
     cluster: EmbeddedCluster, run: Run, consumer: AsyncConsumer
 ) -> None:
     cluster.produce("orders", ["a"], partition=0)
 
     async def main() -> None:
-        begun, go_on = asyncio.Event(), asyncio.Event()
+        begun, proceed = asyncio.Event(), asyncio.Event()
 
         @consumer.on_assigned
         async def begin(*_: object) -> None:
             begun.set()
-            await go_on.wait()
+            await proceed.wait()
             raise KeyError("out of cheese")
 
         async with consumer:
@@ -456,7 +452,7 @@ def test_what_a_callback_raises_is_heard_where_its_poll_was_given_up(
             poll.cancel()
             again = asyncio.create_task(consumer.poll())
             await asyncio.sleep(0)
-            go_on.set()
+            proceed.set()
             with pytest.raises(KeyError, match="out of cheese"):
                 await again
             assert len(await consumer.poll()) == 1
@@ -486,12 +482,12 @@ def test_a_callback_whose_event_loop_was_closed_is_called_again(
     closed.set_exception_handler(lambda *_: None)
     left = closed.run_until_complete(until_it_waits())
     closed.close()
-    assert len(asyncio.run(consumer.poll(PATIENCE))) == 1
+    assert len(asyncio.run(consumer.poll(TIMEOUT))) == 1
     assert len(calls) == 2 and not left.done()
     asyncio.run(consumer.close())
 
 
-def test_a_rebalance_is_an_error_of_polls_and_a_boundary_of_loops(
+def test_rebalance_fails_a_poll_but_not_an_iteration(
     cluster: EmbeddedCluster, run: Run, consumer: AsyncConsumer, group: str
 ) -> None:
     cluster.produce("orders", ["a"], partition=0)
@@ -515,13 +511,13 @@ def test_a_rebalance_is_an_error_of_polls_and_a_boundary_of_loops(
     run(main())
 
 
-def test_wrong_arguments_are_refused_as_on_a_thread(run: Run, consumer: AsyncConsumer) -> None:
+def test_invalid_arguments_are_rejected_as_by_consumer(run: Run, consumer: AsyncConsumer) -> None:
     async def main() -> None:
         with pytest.raises(InvalidArgumentError, match="0 or more"):
             await consumer.poll(-1)
-        with pytest.raises(TypeError, match="a commit is of a Batch"):
+        with pytest.raises(TypeError, match="expected a Batch"):
             await consumer.commit(None)  # type: ignore[call-overload]
-        with pytest.raises(TypeError, match="partitions are"):
+        with pytest.raises(TypeError, match="partitions must be"):
             await consumer.end_offsets(consumer)  # type: ignore[arg-type]
         await consumer.close()
 
@@ -547,14 +543,15 @@ def test_a_consumer_that_its_own_callback_refers_to_is_collected(cluster: Embedd
     assert gone[0]() is None
 
 
-def test_a_program_that_ends_while_it_reads_is_silent(cluster: EmbeddedCluster) -> None:
+def test_exit_while_reading_is_silent(cluster: EmbeddedCluster) -> None:
     cluster.fill("orders", 1000, 10)
     run_python(
         """
         import asyncio
 
         async def main():
-            consumers = [AsyncConsumer(brokers=sys.argv[1].split(","), **SETTINGS) for _ in range(4)]
+            # Separate groups, because a rebalance would fail a poll, and asyncio would report that.
+            consumers = [AsyncConsumer(brokers=sys.argv[1], **SETTINGS | {"group_id": f"g{i}"}) for i in range(4)]
             polls = [asyncio.create_task(consumer.poll()) for consumer in consumers]
             await asyncio.wait(polls, return_when=asyncio.FIRST_COMPLETED)
 

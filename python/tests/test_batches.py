@@ -12,10 +12,10 @@ import pytest
 from conftest import MakeConsumer
 from cursus_consumer import Batch, Consumer, InvalidArgumentError, InvalidStateError, Record, TopicPartition
 from cursus_consumer.testing import EmbeddedCluster
-from support import fetched, naming, places, take
+from support import argument_pattern, fetched, poll_records, positions
 
 
-def test_a_partition_is_a_value() -> None:
+def test_topic_partition_has_value_semantics() -> None:
     first, second, other = TopicPartition("a", 0), TopicPartition("a", 1), TopicPartition("b", 0)
     assert first == TopicPartition("a", 0) and hash(first) == hash(TopicPartition("a", 0))
     assert first != second and first != "a-0" and first != ("a", 0)
@@ -34,7 +34,7 @@ def test_a_partition_is_a_value() -> None:
         first.partition = 2  # type: ignore[misc]
 
 
-def test_what_is_no_partition_is_refused() -> None:
+def test_invalid_partition_is_rejected() -> None:
     for topic in ("", "a b", "a=b", "a\n"):
         with pytest.raises(InvalidArgumentError, match="topic "):
             TopicPartition(topic, 0)
@@ -57,12 +57,12 @@ def read(cluster: EmbeddedCluster, consumer: Consumer) -> Batch:
     return batch
 
 
-def test_a_record_has_its_place_and_its_bytes(cluster: EmbeddedCluster, consumer: Consumer) -> None:
+def test_record_fields(cluster: EmbeddedCluster, consumer: Consumer) -> None:
     record = read(cluster, consumer)[3]
     assert (record.topic, record.partition, record.offset) == ("orders", 2, 3)
     assert record.topic_partition == TopicPartition("orders", 2)
     assert (record.key, record.value) == (b"key-3", b"\x03\x00\xff")
-    assert record.value is record.value, "copied once, when it is first asked for"
+    assert record.value is record.value, "the value is copied once and cached"
     assert record.is_control is False
     assert repr(record) == "<Record orders-2@3, key=b'key-3', value=b'\\x03\\x00\\xff'>"
     match record:
@@ -76,11 +76,11 @@ def test_a_record_has_its_place_and_its_bytes(cluster: EmbeddedCluster, consumer
 
 def test_a_record_without_a_key_has_an_empty_one(cluster: EmbeddedCluster, consumer: Consumer) -> None:
     cluster.produce("orders", [b"", (None, b"x"), "é"], partition=0)
-    records = take(consumer, 3)
+    records = poll_records(consumer, 3)
     assert [(record.key, record.value) for record in records] == [(b"", b""), (b"", b"x"), (b"", "é".encode())]
 
 
-def test_records_are_equal_by_place_and_bytes(cluster: EmbeddedCluster, consumer: Consumer) -> None:
+def test_records_compare_by_position_and_content(cluster: EmbeddedCluster, consumer: Consumer) -> None:
     batch = read(cluster, consumer)
     assert batch[1] is not batch[1] and batch[1] == batch[1] and hash(batch[1]) == hash(batch[1])
     assert batch[1] != batch[2] and batch[1] != b"key-1"
@@ -99,7 +99,7 @@ def test_a_batch_is_a_sequence(cluster: EmbeddedCluster, consumer: Consumer) -> 
         with pytest.raises(IndexError):
             batch[out]
     for wrong in ("0", 1.0, None):
-        with pytest.raises(TypeError, match="indices are ints or slices"):
+        with pytest.raises(TypeError, match="indices must be ints or slices"):
             batch[wrong]  # type: ignore[call-overload]
     assert batch[2] in batch and b"x" not in batch
     assert batch.index(batch[3]) == 3 and batch.index(batch[3], -2) == 3 and batch.count(batch[3]) == 1
@@ -117,7 +117,7 @@ def test_a_batch_is_a_sequence(cluster: EmbeddedCluster, consumer: Consumer) -> 
     assert repr(batch) == "<Batch of 5 records from orders-2>"
 
 
-def test_two_iterations_of_a_batch_are_each_their_own(cluster: EmbeddedCluster, consumer: Consumer) -> None:
+def test_batch_iterators_are_independent(cluster: EmbeddedCluster, consumer: Consumer) -> None:
     batch = read(cluster, consumer)
     first, second = iter(batch), iter(batch)
     assert next(first).offset == 0 and next(first).offset == 1 and next(second).offset == 0
@@ -148,7 +148,7 @@ def test_an_empty_batch(consumer: Consumer) -> None:
     consumer.commit(batch)
 
 
-def test_next_offsets_are_behind_the_last_of_each_partition(cluster: EmbeddedCluster, consumer: Consumer) -> None:
+def test_next_offsets_follow_the_last_record_of_each_partition(cluster: EmbeddedCluster, consumer: Consumer) -> None:
     cluster.produce("orders", ["a", "b", "c"], partition=0)
     cluster.produce("orders", ["d"], partition=1)
     cluster.produce("orders", ["e", "f"], partition=3)
@@ -159,10 +159,10 @@ def test_next_offsets_are_behind_the_last_of_each_partition(cluster: EmbeddedClu
         records += batch
         furthest.update(batch.next_offsets())
     assert furthest == {TopicPartition("orders", p): offset for p, offset in ((0, 3), (1, 1), (3, 2))}
-    assert places(records) == [(0, 0), (0, 1), (0, 2), (1, 0), (3, 0), (3, 1)]
+    assert positions(records) == [(0, 0), (0, 1), (0, 2), (1, 0), (3, 0), (3, 1)]
 
 
-def test_a_record_made_by_hand_is_a_record_that_nobody_has_read(cluster: EmbeddedCluster, consumer: Consumer) -> None:
+def test_constructed_record_cannot_be_committed(cluster: EmbeddedCluster, consumer: Consumer) -> None:
     record = Record(topic="orders", partition=2, offset=3, value=b"\x03\x00\xff", key=bytearray(b"key-3"))
     assert (record.topic_partition, record.offset) == (TopicPartition("orders", 2), 3)
     assert (record.key, record.value, record.is_control) == (b"key-3", b"\x03\x00\xff", False)
@@ -170,14 +170,14 @@ def test_a_record_made_by_hand_is_a_record_that_nobody_has_read(cluster: Embedde
     assert record == batch[3] and record in batch
     assert Record(topic="orders", partition=0, offset=0, value=b"").key == b""
     for commit in (consumer.commit, consumer.commit_async, consumer.ack):
-        with pytest.raises(InvalidArgumentError, match="made by hand"):
+        with pytest.raises(InvalidArgumentError, match="constructed by the application"):
             commit(record)
-    with pytest.raises(InvalidArgumentError, match="made by hand"):
+    with pytest.raises(InvalidArgumentError, match="constructed by the application"):
         consumer.commit(Batch([record]))
     consumer.commit(batch)
 
 
-def test_a_record_that_there_can_not_be_is_refused() -> None:
+def test_invalid_record_fields_are_rejected() -> None:
     needed: dict[str, Any] = {"topic": "orders", "partition": 0, "offset": 0, "value": b""}
     for wrong, message in (
         ({"topic": "a b"}, "topic"),
@@ -189,11 +189,11 @@ def test_a_record_that_there_can_not_be_is_refused() -> None:
         with pytest.raises(InvalidArgumentError, match=message):
             Record(**{**needed, **wrong})
     for name, value in (("value", "text"), ("value", None), ("key", None), ("offset", 1.0), ("partition", True)):
-        with pytest.raises(TypeError, match=naming(name)):
+        with pytest.raises(TypeError, match=argument_pattern(name)):
             Record(**{**needed, name: value})
 
 
-def test_a_batch_is_put_together_of_one_consumer_s_records(
+def test_batch_is_built_from_the_records_of_one_consumer(
     cluster: EmbeddedCluster, consumer: Consumer, make_consumer: MakeConsumer, group: str
 ) -> None:
     batch = read(cluster, consumer)
@@ -205,7 +205,7 @@ def test_a_batch_is_put_together_of_one_consumer_s_records(
         some.owned()
     consumer.commit(some)
     assert cluster.committed(group, "orders") == {2: 4}
-    other = take(make_consumer(group_id="other"), 1)
+    other = poll_records(make_consumer(group_id="other"), 1)
     with pytest.raises(InvalidArgumentError, match="several consumers"):
         Batch([batch[0], *other])
     for wrong in (None, 1, [b"x"], "ab"):
@@ -214,7 +214,7 @@ def test_a_batch_is_put_together_of_one_consumer_s_records(
     assert not Batch([])
 
 
-def test_records_are_pickled_and_nothing_else_is_taken_for_one(cluster: EmbeddedCluster, consumer: Consumer) -> None:
+def test_records_pickle_and_corrupt_pickles_are_rejected(cluster: EmbeddedCluster, consumer: Consumer) -> None:
     batch = read(cluster, consumer)
     for protocol in range(pickle.HIGHEST_PROTOCOL + 1):
         assert pickle.loads(pickle.dumps(batch[3], protocol)) == batch[3]
@@ -223,27 +223,25 @@ def test_records_are_pickled_and_nothing_else_is_taken_for_one(cluster: Embedded
     assert pickle.loads(pickle.dumps(by_hand)) == by_hand
     unpack, (packed,) = batch[3].__reduce__()
     for wrong in (b"", b"\x07" + packed[1:], packed[:-1]):
-        with pytest.raises(InvalidArgumentError, match="no packed record"):
+        with pytest.raises(InvalidArgumentError, match="cannot unpack records"):
             unpack(wrong)
     for wrong in (b"", pickle.dumps(batch)):
-        with pytest.raises(InvalidArgumentError, match="no packed record"):
+        with pytest.raises(InvalidArgumentError, match="cannot unpack records"):
             batch.__reduce__()[0](wrong)
 
 
-def test_a_record_shows_the_beginning_of_its_bytes() -> None:
+def test_record_repr_shows_a_prefix_of_its_bytes() -> None:
     record = Record(topic="orders", partition=0, offset=7, key=b"", value=b"secret" * 100)
     assert repr(record) == f"<Record orders-0@7, key=b'', value={b'secretsecretsecretsecretsecretse'!r}… of 600 bytes>"
 
 
-def test_a_batch_is_pickled_and_what_comes_back_is_committed_like_it(
-    cluster: EmbeddedCluster, consumer: Consumer, group: str
-) -> None:
+def test_unpickled_batch_can_be_committed(cluster: EmbeddedCluster, consumer: Consumer, group: str) -> None:
     batch = read(cluster, consumer)
     for protocol in range(pickle.HIGHEST_PROTOCOL + 1):
         again = pickle.loads(pickle.dumps(batch[1:4], protocol))
         assert isinstance(again, Batch) and list(again) == list(batch[1:4])
     assert again.group_metadata() == batch.group_metadata()
-    with pytest.raises(InvalidStateError, match=r"ask consumer\.owned"):
+    with pytest.raises(InvalidStateError, match=r"use consumer\.owned"):
         again.owned()
     assert list(consumer.owned(again)) == list(again)
     consumer.commit(again)
@@ -251,19 +249,17 @@ def test_a_batch_is_pickled_and_what_comes_back_is_committed_like_it(
     assert list(copy.deepcopy(batch)) == list(copy.copy(batch)) == list(batch)
 
 
-def test_keys_and_values_are_what_deserializers_make_of_them(
-    cluster: EmbeddedCluster, make_consumer: MakeConsumer
-) -> None:
+def test_deserializers_apply_to_keys_and_values(cluster: EmbeddedCluster, make_consumer: MakeConsumer) -> None:
     cluster.produce("orders", [("a", '{"id": 1}'), ("b", "no JSON"), ("c", '{"id": 3}')], partition=0)
     consumer: Any = make_consumer(key_deserializer=bytes.decode, value_deserializer=json.loads)
     fetched(cluster, consumer, "orders")
     batch = consumer.poll(timeout=10.0)
     first, broken, last = batch
     assert (first.key, first.value, first.key_bytes, first.value_bytes) == ("a", {"id": 1}, b"a", b'{"id": 1}')
-    assert first.value is first.value, "made once, when it is first asked for"
+    assert first.value is first.value, "the value is deserialized once and cached"
     with pytest.raises(json.JSONDecodeError):
         print(broken.value)
-    assert broken.value_bytes == b"no JSON", "and it can be processed in another way, and committed"
+    assert broken.value_bytes == b"no JSON", "the raw value is still available"
     assert batch.keys() == ["a", "b", "c"] and batch[::2].values() == [{"id": 1}, {"id": 3}]
     for copied in (
         pickle.loads(pickle.dumps(last)),
@@ -276,11 +272,11 @@ def test_keys_and_values_are_what_deserializers_make_of_them(
     assert by_hand.value == 7
     with pytest.raises(InvalidArgumentError, match="different deserializers"):
         Batch([last, by_hand])
-    with pytest.raises(TypeError, match="value_deserializer is a function that is called with bytes; str can't be"):
+    with pytest.raises(TypeError, match="value_deserializer must be a callable that takes bytes, not str"):
         make_consumer(value_deserializer="json")
 
 
-def test_what_an_index_raises_is_raised() -> None:
+def test_exception_from_an_index_object_propagates() -> None:
     class Index:
         def __index__(self) -> int:
             raise KeyError("out of cheese")
@@ -322,7 +318,7 @@ def test_a_consumer_that_its_deserializer_refers_to_is_collected(cluster: Embedd
     del reader
     gc.collect()
     value: Any = record.value
-    assert value == 7, "whoever has a record has what makes its value"
+    assert value == 7, "a record keeps its deserializer alive"
     del record
     gc.collect()
     assert gone() is None
@@ -342,23 +338,23 @@ def test_batches_outlive_their_consumer_and_do_not_hold_it(
     assert len(batch.owned()) == 0
 
 
-def test_a_detached_record_is_the_same_and_lets_go_of_the_others(
+def test_detached_record_is_equal_and_releases_its_frame(
     cluster: EmbeddedCluster, make_consumer: MakeConsumer, group: str
 ) -> None:
     cluster.fill("orders", 1000, 1000)
-    # All in one batch: what is only partly taken is still in the consumer's own hands.
+    # Poll everything at once, because the consumer keeps a partly delivered frame alive.
     consumer = make_consumer(max_poll_records=1000)
     fetched(cluster, consumer, "orders")
     batch = consumer.poll(timeout=10.0)
-    # The first frames of a consumer have few records; the last one is of a frame with many.
+    # The first frames are small, so use the last record, which is in a large one.
     record = batch[-1]
-    alone = record.detach()
-    assert alone == record and alone.is_control == record.is_control
+    detached = record.detach()
+    assert detached == record and detached.is_control == record.is_control
     held = consumer.stats().held_bytes
     del batch, record
     after = consumer.stats().held_bytes
     assert after < held / 10 and after >= 1000
-    consumer.commit(alone)
-    assert cluster.committed(group, "orders") == {alone.partition: alone.offset + 1}
-    del alone
+    consumer.commit(detached)
+    assert cluster.committed(group, "orders") == {detached.partition: detached.offset + 1}
+    del detached
     assert consumer.stats().held_bytes == 0

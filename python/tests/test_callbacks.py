@@ -1,4 +1,4 @@
-"""Callbacks about rebalances: on the thread that polls, in order, and before anything that a new assignment brings."""
+"""Rebalance callbacks run on the polling thread, in order, and before the new assignment's records."""
 
 import gc
 import threading
@@ -18,21 +18,21 @@ from cursus_consumer import (
     TopicPartition,
 )
 from cursus_consumer.testing import EmbeddedCluster
-from support import PATIENCE, Background, fetched, partitions, places, rebalanced, take, took, until
+from support import TIMEOUT, Background, duration, fetched, partitions, poll_records, positions, rebalanced, until
 
 ALL = partitions(0, 1, 2, 3)
-Told = list[tuple[str, list[TopicPartition]]]
+Events = list[tuple[str, list[TopicPartition]]]
 
 
-def telling(consumer: Consumer) -> Told:
-    """Keep what the consumer tells."""
-    told: Told = []
-    consumer.on_assigned(lambda _, partitions: told.append(("assigned", partitions)))
-    consumer.on_revoked(lambda _, partitions: told.append(("revoked", partitions)))
-    return told
+def record_events(consumer: Consumer) -> Events:
+    """Register callbacks that append their events to the returned list."""
+    events: Events = []
+    consumer.on_assigned(lambda _, partitions: events.append(("assigned", partitions)))
+    consumer.on_revoked(lambda _, partitions: events.append(("revoked", partitions)))
+    return events
 
 
-def test_they_get_the_consumer_and_a_list_and_are_given_back(consumer: Consumer) -> None:
+def test_callbacks_get_the_consumer_and_partitions_and_work_as_decorators(consumer: Consumer) -> None:
     calls: list[tuple[Any, ...]] = []
 
     @consumer.on_assigned
@@ -41,7 +41,7 @@ def test_they_get_the_consumer_and_a_list_and_are_given_back(consumer: Consumer)
 
     assert callable(assigned) and assigned.__name__ == "assigned"
     consumer.start(timeout=10.0)
-    assert calls == [], "a start calls nobody back"
+    assert calls == [], "start runs no callbacks"
     consumer.poll(timeout=0)
     assert calls == [(consumer, ALL)]
     consumer.poll(timeout=0)
@@ -57,43 +57,43 @@ def test_they_get_the_consumer_and_a_list_and_are_given_back(consumer: Consumer)
     ],
     ids=["poll", "records", "batches"],
 )
-def test_the_assignment_is_told_before_its_first_record_on_the_same_thread(
+def test_on_assigned_runs_on_the_polling_thread_before_the_first_record(
     cluster: EmbeddedCluster, consumer: Consumer, step: Callable[[Consumer], Any]
 ) -> None:
     cluster.fill("orders", 40, 10)
-    told: list[tuple[int, list[int | None]]] = []
+    events: list[tuple[int, list[int | None]]] = []
     consumer.on_assigned(
-        lambda consumer, given: told.append(
+        lambda consumer, given: events.append(
             (threading.get_ident(), [consumer.position(partition) for partition in given])
         )
     )
     fetched(cluster, consumer, "orders")
     step(consumer)
-    assert told == [(threading.get_ident(), [0, 0, 0, 0])]
+    assert events == [(threading.get_ident(), [0, 0, 0, 0])]
 
 
-def test_revoked_is_told_before_the_poll_raises_and_before_what_is_assigned_next(
+def test_on_revoked_runs_before_the_rebalancing_error_and_on_assigned(
     cluster: EmbeddedCluster, make_consumer: MakeConsumer, consumer: Consumer
 ) -> None:
-    told = telling(consumer)
+    events = record_events(consumer)
     consumer.start(timeout=10.0)
     consumer.poll(timeout=0)
     other = make_consumer(enable_auto_commit=False)
     other.start(timeout=10.0)
     rebalanced(consumer)
-    assert told[:2] == [("assigned", ALL), ("revoked", ALL)]
-    until(lambda: consumer.poll(timeout=0.1) is not None and len(told) == 3, "the new assignment is told")
-    assert told[2] == ("assigned", consumer.assignment())
-    assert len(told[2][1]) == 2
+    assert events[:2] == [("assigned", ALL), ("revoked", ALL)]
+    until(lambda: consumer.poll(timeout=0.1) is not None and len(events) == 3, "on_assigned has run")
+    assert events[2] == ("assigned", consumer.assignment())
+    assert len(events[2][1]) == 2
     other.close()
     rebalanced(consumer)
-    assert told[3] == ("revoked", told[2][1])
+    assert events[3] == ("revoked", events[2][1])
 
 
-def test_an_iteration_tells_all_of_it_and_goes_on(
+def test_iteration_runs_all_callbacks_and_continues(
     cluster: EmbeddedCluster, make_consumer: MakeConsumer, consumer: Consumer
 ) -> None:
-    told = telling(consumer)
+    events = record_events(consumer)
     cluster.produce("orders", ["x"], partition=0)
     records = iter(consumer)
     next(records)
@@ -101,12 +101,12 @@ def test_an_iteration_tells_all_of_it_and_goes_on(
         other.start(timeout=10.0)
         until(lambda: len(consumer.assignment()) == 2, "the partitions are shared")
         shared = consumer.assignment()
-    until(lambda: len(consumer.assignment()) == 4, "they are its own again")
+    until(lambda: len(consumer.assignment()) == 4, "all partitions are reassigned")
     next(records)
-    assert told == [("assigned", ALL), ("revoked", ALL), ("assigned", shared), ("revoked", shared), ("assigned", ALL)]
+    assert events == [("assigned", ALL), ("revoked", ALL), ("assigned", shared), ("revoked", shared), ("assigned", ALL)]
 
 
-def test_inside_of_one_the_consumer_can_be_used(cluster: EmbeddedCluster, consumer: Consumer, group: str) -> None:
+def test_callback_can_call_the_consumer(cluster: EmbeddedCluster, consumer: Consumer, group: str) -> None:
     cluster.fill("orders", 40, 10)
     seen: list[Any] = []
 
@@ -121,7 +121,7 @@ def test_inside_of_one_the_consumer_can_be_used(cluster: EmbeddedCluster, consum
         )
 
     fetched(cluster, consumer, "orders")
-    assert places(take(consumer, 3)) == [(0, 7), (0, 8), (0, 9)]
+    assert positions(poll_records(consumer, 3)) == [(0, 7), (0, 8), (0, 9)]
     assert seen == [7, 6, ALL[1:], dict(zip(ALL, [3, 10, 10, 10], strict=True))]
     assert cluster.committed(group, "orders") == {0: 6}
 
@@ -135,81 +135,79 @@ def test_inside_of_one_the_consumer_can_be_used(cluster: EmbeddedCluster, consum
     ],
     ids=["poll", "records", "batches"],
 )
-def test_inside_of_one_nothing_is_polled(consumer: Consumer, call: Callable[[Consumer], object]) -> None:
+def test_polling_inside_a_callback_is_rejected(consumer: Consumer, call: Callable[[Consumer], object]) -> None:
     @consumer.on_assigned
     def assigned(consumer: Consumer, _: object) -> None:
         call(consumer)
 
     consumer.start(timeout=10.0)
-    with pytest.raises(InvalidStateError, match="inside of a callback"):
+    with pytest.raises(InvalidStateError, match="inside a callback"):
         consumer.poll(timeout=0)
-    assert len(consumer.poll(timeout=0)) == 0, "it goes on"
+    assert len(consumer.poll(timeout=0)) == 0, "the consumer is still usable"
 
 
-def test_closing_inside_of_one_waits_for_everything_else(
-    cluster: EmbeddedCluster, consumer: Consumer, group: str
-) -> None:
-    told: list[object] = []
+def test_close_inside_a_callback_completes(cluster: EmbeddedCluster, consumer: Consumer, group: str) -> None:
+    events: list[object] = []
 
     @consumer.on_assigned
     def assigned(consumer: Consumer, _: object) -> None:
         consumer.close()
         found = cluster.group(group)
-        told.append((consumer.state, found is not None and found.members))
+        events.append((consumer.state, found is not None and found.members))
 
-    consumer.on_revoked(lambda _, partitions: told.append(partitions))
+    consumer.on_revoked(lambda _, partitions: events.append(partitions))
     consumer.start(timeout=10.0)
     with pytest.raises(ClosedError):
         consumer.poll(timeout=10.0)
-    assert told == [(State.CLOSED, {}), ALL], "what is revoked by it is told by the poll, once the callback returned"
+    assert events == [(State.CLOSED, {}), ALL], "the poll runs on_revoked after the callback returns"
     consumer.close()
-    assert len(told) == 2
+    assert len(events) == 2
 
 
-def test_close_tells_what_is_revoked_and_it_is_too_late_to_commit(cluster: EmbeddedCluster, consumer: Consumer) -> None:
+def test_close_calls_on_revoked_too_late_to_commit(cluster: EmbeddedCluster, consumer: Consumer) -> None:
     cluster.produce("orders", ["x"], partition=0)
-    told: list[object] = []
+    events: list[object] = []
 
     @consumer.on_revoked
     def revoked(consumer: Consumer, given: list[TopicPartition]) -> None:
-        told.append((consumer.state, given))
+        events.append((consumer.state, given))
         consumer.commit()
 
-    batch = take(consumer, 1)
+    batch = poll_records(consumer, 1)
     with pytest.raises(ClosedError):
         consumer.close()
-    assert told == [(State.CLOSED, ALL)]
+    assert events == [(State.CLOSED, ALL)]
     consumer.close()
     with pytest.raises(ClosedError):
         consumer.commit(batch[0])
-    assert len(told) == 1
+    assert len(events) == 1
 
 
-def test_with_tells_it_too(consumer: Consumer) -> None:
-    told = telling(consumer)
+def test_leaving_with_calls_on_revoked(consumer: Consumer) -> None:
+    events = record_events(consumer)
     with consumer:
         consumer.start(timeout=10.0)
         consumer.poll(timeout=0.0)
-    assert told == [("assigned", ALL), ("revoked", ALL)]
+    assert events == [("assigned", ALL), ("revoked", ALL)]
 
 
-def test_what_no_poll_has_told_before_it_is_closed_is_not_told_at_all(consumer: Consumer) -> None:
-    told = telling(consumer)
-    # As in the documentation: on a closed consumer it would raise, and that would come out of `with`.
+def test_undelivered_assignment_is_dropped_on_close(consumer: Consumer) -> None:
+    events = record_events(consumer)
+    # This callback is from the manual. If it ran during close, its seek would raise out of `with`.
     consumer.on_assigned(lambda consumer, partitions: [consumer.seek(partition, 7) for partition in partitions])
     with consumer:
         consumer.start(timeout=10.0)
-    assert told == []
+    assert events == []
 
 
-def test_what_one_raises_comes_out_of_the_poll_and_nothing_else_is_lost(
+def test_callback_exception_propagates_and_loses_no_events(
     cluster: EmbeddedCluster, make_consumer: MakeConsumer, consumer: Consumer
 ) -> None:
-    told: Told = []
+    events: Events = []
 
     def failing(name: str) -> Callable[[Consumer, list[TopicPartition]], None]:
         def callback(_: Consumer, given: list[TopicPartition]) -> None:
-            told.append((name, given))
+            events.append((name, given))
             raise ZeroDivisionError(name)
 
         return callback
@@ -220,7 +218,7 @@ def test_what_one_raises_comes_out_of_the_poll_and_nothing_else_is_lost(
     fetched(cluster, consumer, "orders")
     with pytest.raises(ZeroDivisionError, match="assigned"):
         consumer.poll(timeout=10.0)
-    assert places(consumer.poll(timeout=10.0)) == [(0, 0)]
+    assert positions(consumer.poll(timeout=10.0)) == [(0, 0)]
     with make_consumer() as other:
         other.start(timeout=10.0)
         until(lambda: len(consumer.assignment()) == 2, "the partitions are shared")
@@ -232,73 +230,73 @@ def test_what_one_raises_comes_out_of_the_poll_and_nothing_else_is_lost(
         assert caught.value.stale == ALL
         with pytest.raises(ZeroDivisionError, match="assigned"):
             consumer.poll(timeout=10.0)
-    assert told == [("assigned", ALL), ("revoked", ALL), ("assigned", shared)]
+    assert events == [("assigned", ALL), ("revoked", ALL), ("assigned", shared)]
     with pytest.raises(ZeroDivisionError, match="revoked"):
         consumer.close()
     assert consumer.state is State.CLOSED
 
 
-def test_a_poll_of_another_thread_gets_nothing_while_one_runs(cluster: EmbeddedCluster, consumer: Consumer) -> None:
+def test_running_callback_blocks_polls_on_other_threads(cluster: EmbeddedCluster, consumer: Consumer) -> None:
     cluster.fill("orders", 40, 10)
     inside, leave = threading.Event(), threading.Event()
 
     @consumer.on_assigned
     def assigned(consumer: Consumer, _: object) -> None:
         inside.set()
-        assert leave.wait(PATIENCE)
+        assert leave.wait(TIMEOUT)
         consumer.seek(0, 10)
 
     fetched(cluster, consumer, "orders")
-    # One of the two may get everything, and the other wait in vain.
-    telling = Background(lambda: consumer.poll(timeout=2.0))
-    assert inside.wait(PATIENCE)
-    with took(0.1, 0.3):
+    # One poll may get all records, so the other needs a short timeout.
+    first_poll = Background(lambda: consumer.poll(timeout=2.0))
+    assert inside.wait(TIMEOUT)
+    with duration(0.1, 0.3):
         assert len(consumer.poll(timeout=0.1)) == 0
     waiting = Background(lambda: consumer.poll(timeout=2.0))
     leave.set()
-    seen = places([*telling.result(), *waiting.result()])
+    seen = positions([*first_poll.result(), *waiting.result()])
     assert seen and all(partition != 0 for partition, _ in seen)
 
 
-def test_close_of_another_thread_waits_for_one_that_runs(consumer: Consumer) -> None:
+def test_close_waits_for_a_callback_on_another_thread(consumer: Consumer) -> None:
     inside, leave = threading.Event(), threading.Event()
-    told: list[str] = []
+    events: list[str] = []
 
     @consumer.on_assigned
     def assigned(*_: object) -> None:
         inside.set()
-        assert leave.wait(PATIENCE)
-        told.append("assigned")
+        assert leave.wait(TIMEOUT)
+        events.append("assigned")
 
-    consumer.on_revoked(lambda *_: told.append("revoked"))
+    consumer.on_revoked(lambda *_: events.append("revoked"))
     consumer.start(timeout=10.0)
     poll = Background(lambda: consumer.poll(timeout=10.0))
-    assert inside.wait(PATIENCE)
-    with took(0.2, 0.5):
+    assert inside.wait(TIMEOUT)
+    with duration(0.2, 0.5):
         consumer.close(timeout=0.2)
-    assert consumer.state is State.CLOSED and told == [], "it has a deadline"
+    assert consumer.state is State.CLOSED and events == [], "close honours its timeout"
     close = Background(lambda: consumer.close(timeout=None))
     leave.set()
     close.result()
-    assert told == ["assigned", "revoked"]
+    assert events == ["assigned", "revoked"]
     with pytest.raises(ClosedError):
         poll.result()
 
 
-def test_the_last_one_is_called_by_who_closes_and_an_iteration_beside_it_just_ends(
+def test_closing_thread_runs_the_last_callback_while_an_iteration_ends(
     cluster: EmbeddedCluster, make_consumer: MakeConsumer
 ) -> None:
     for _ in range(10):
         consumer = make_consumer()
         lock, begun = threading.Lock(), threading.Event()
-        told: list[int] = []
+        events: list[int] = []
 
-        def revoked(*_: object, lock: threading.Lock = lock, told: list[int] = told) -> None:
+        def revoked(*_: object, lock: threading.Lock = lock, events: list[int] = events) -> None:
             with lock:
-                told.append(threading.get_ident())
+                events.append(threading.get_ident())
 
         def read(consumer: Consumer = consumer, lock: threading.Lock = lock, begun: threading.Event = begun) -> None:
-            # Whoever is told needs what this has until the iteration ends.
+            # The callback needs this lock, which is held until the iteration ends.
             with lock:
                 begun.set()
                 assert list(consumer) == []
@@ -307,68 +305,68 @@ def test_the_last_one_is_called_by_who_closes_and_an_iteration_beside_it_just_en
         consumer.start(timeout=10.0)
         consumer.poll(timeout=0.0)
         reading = Background(read)
-        assert begun.wait(PATIENCE)
+        assert begun.wait(TIMEOUT)
         consumer.close(timeout=10.0)
         reading.result()
-        assert told == [threading.get_ident()]
+        assert events == [threading.get_ident()]
 
 
-def test_one_that_is_set_later_hears_of_what_comes(
+def test_late_callback_receives_only_later_events(
     cluster: EmbeddedCluster, make_consumer: MakeConsumer, consumer: Consumer
 ) -> None:
     consumer.start(timeout=10.0)
-    told = telling(consumer)
+    events = record_events(consumer)
     consumer.poll(timeout=0)
-    assert told == []
+    assert events == []
     with make_consumer() as other:
         other.start(timeout=10.0)
         rebalanced(consumer)
-    assert told[0] == ("revoked", ALL)
+    assert events[0] == ("revoked", ALL)
 
 
-def test_a_new_one_takes_the_place_of_the_one_before(consumer: Consumer) -> None:
-    told: list[str] = []
-    consumer.on_assigned(lambda *_: told.append("first"))
-    consumer.on_assigned(lambda *_: told.append("second"))
+def test_new_callback_replaces_the_previous_one(consumer: Consumer) -> None:
+    events: list[str] = []
+    consumer.on_assigned(lambda *_: events.append("first"))
+    consumer.on_assigned(lambda *_: events.append("second"))
     consumer.start(timeout=10.0)
     consumer.poll(timeout=0)
-    assert told == ["second"]
+    assert events == ["second"]
 
 
-def test_who_took_too_long_hears_that_it_lost_its_partitions_before_the_poll_raises(
+def test_on_revoked_runs_before_the_poll_interval_error(
     cluster: EmbeddedCluster, make_consumer: MakeConsumer, group: str
 ) -> None:
     consumer = make_consumer(enable_auto_commit=False, max_poll_interval_ms=200)
-    told: list[object] = []
+    events: list[object] = []
 
     @consumer.on_assigned
     def assigned(*_: object) -> None:
-        if not told:
-            # The time that a callback takes is the application's.
+        if not events:
+            # Time spent in a callback counts against the poll interval.
             cluster.wait_for(lambda: (found := cluster.group(group)) is not None and not found.members)
-        told.append("assigned")
+        events.append("assigned")
 
-    consumer.on_revoked(lambda _, given: told.append(given))
+    consumer.on_revoked(lambda _, given: events.append(given))
     consumer.start(timeout=10.0)
     with pytest.raises(MaxPollIntervalError):
         consumer.poll(timeout=10.0)
-    assert told == ["assigned", ALL]
-    until(lambda: consumer.poll(timeout=0.1) is not None and len(told) == 3, "it joins anew")
+    assert events == ["assigned", ALL]
+    until(lambda: consumer.poll(timeout=0.1) is not None and len(events) == 3, "the consumer has rejoined")
 
 
-def test_a_consumer_without_a_group_tells_what_it_assigned_to_itself(alone: Consumer) -> None:
-    told = telling(alone)
-    alone.assign([0, 1])
-    until(lambda: alone.poll(timeout=0.1) is not None and told, "it is told")
-    alone.assign([2])
-    until(lambda: alone.poll(timeout=0.1) is not None and len(told) == 3, "the next one is told")
-    assert told == [("assigned", ALL[:2]), ("revoked", ALL[:2]), ("assigned", ALL[2:3])]
+def test_manual_assignment_runs_callbacks(standalone: Consumer) -> None:
+    events = record_events(standalone)
+    standalone.assign([0, 1])
+    until(lambda: standalone.poll(timeout=0.1) is not None and events, "on_assigned has run")
+    standalone.assign([2])
+    until(lambda: standalone.poll(timeout=0.1) is not None and len(events) == 3, "on_assigned has run")
+    assert events == [("assigned", ALL[:2]), ("revoked", ALL[:2]), ("assigned", ALL[2:3])]
 
 
 @pytest.mark.parametrize("name", ["on_assigned", "on_revoked"])
-def test_what_can_not_be_called_is_refused(consumer: Consumer, name: str) -> None:
+def test_non_callable_is_rejected(consumer: Consumer, name: str) -> None:
     for wrong in (None, 1, "print"):
-        with pytest.raises(TypeError, match="a callback is called with the consumer and a list of partitions"):
+        with pytest.raises(TypeError, match="callback must be callable"):
             getattr(consumer, name)(wrong)
     consumer.close()
     with pytest.raises(ClosedError):
@@ -411,7 +409,7 @@ def test_a_consumer_that_its_own_callback_refers_to_is_collected(
 
 @pytest.fixture(autouse=True)
 def no_thread_stays_in_a_callback() -> Iterator[None]:
-    """A thread that is left in a callback would hold up the consumer's end for ever."""
+    """Check that no thread is stuck in a callback, which would block closing the consumer."""
     before = set(threading.enumerate())
     yield
     until(lambda: set(threading.enumerate()) <= before, "the test's threads end")

@@ -1,16 +1,14 @@
-"""A batch all at once: lists, numbers, and Arrow data for libraries that compute."""
+"""Bulk access to a batch: lists, offset arrays and Arrow data."""
 
 import json
 
-import duckdb
 import pandas as pd  # type: ignore[import-untyped]
-import polars as pl
 import pyarrow as pa  # type: ignore[import-untyped]
 import pytest
 from conftest import MakeConsumer
 from cursus_consumer import Batch, Consumer, Record, TopicPartition
 from cursus_consumer.testing import EmbeddedCluster
-from support import fetched, places
+from support import fetched, positions
 
 
 @pytest.fixture
@@ -21,34 +19,34 @@ def batch(cluster: EmbeddedCluster, consumer: Consumer) -> Batch:
         cluster.produce("orders", records, partition=partition)
     fetched(cluster, consumer, "orders")
     batch = consumer.poll(timeout=10.0)
-    assert len(batch.by_partition()) == 3, "all of it in one poll"
+    assert len(batch.by_partition()) == 3, "one poll returns every partition"
     return batch
 
 
-def test_bulk_access_gives_what_the_records_give(batch: Batch) -> None:
+def test_bulk_access_matches_the_records(batch: Batch) -> None:
     for part in (batch, batch[5:-7], batch[::-3], batch[:0]):
         assert part.values() == [record.value for record in part]
         assert part.keys() == [record.key for record in part]
         assert part.offsets.tolist() == [record.offset for record in part]
-    assert batch.offsets.format == "q", "numbers to compute with: 0 - 1 is -1"
+    assert batch.offsets.format == "q", "offsets are signed"
     beyond = Batch([Record(topic="t", partition=0, offset=2**63, value=b"")])
     for refused in (lambda: beyond.offsets, lambda: pa.table(beyond)):
         with pytest.raises(OverflowError, match=r"2\*\*63"):
             refused()
 
 
-def test_a_batch_falls_apart_into_partitions_that_are_committed_alone(
+def test_by_partition_batches_commit_separately(
     cluster: EmbeddedCluster, consumer: Consumer, batch: Batch, group: str
 ) -> None:
     by_partition = batch.by_partition()
-    assert sorted(place for part in by_partition.values() for place in places(part)) == sorted(places(batch))
+    assert sorted(place for part in by_partition.values() for place in positions(part)) == sorted(positions(batch))
     assert all({record.topic_partition for record in part} == {of} for of, part in by_partition.items())
     consumer.commit(by_partition[TopicPartition("orders", 1)], timeout=10.0)
     assert cluster.committed(group, "orders") == {1: 40}
 
 
 def rows(batch: Batch) -> list[tuple[str, int, int, bytes, bytes]]:
-    """What each row of a table has to be."""
+    """Return the expected table rows of a batch."""
     return [(record.topic, record.partition, record.offset, record.key, record.value) for record in batch]
 
 
@@ -72,7 +70,7 @@ def test_batches_of_any_topics_go_into_one_file(batch: Batch) -> None:
     assert [tuple(row.values()) for row in written.to_pylist()] == rows(batch) + rows(other)
 
 
-def test_what_was_made_of_a_batch_outlives_it(make_consumer: MakeConsumer, cluster: EmbeddedCluster) -> None:
+def test_arrow_data_outlives_its_batch(make_consumer: MakeConsumer, cluster: EmbeddedCluster) -> None:
     cluster.produce("orders", [bytes([i]) * 1000 for i in range(50)], partition=0)
     consumer = make_consumer(topic="orders", group_id="short-lived")
     batch = consumer.poll(timeout=10.0)
@@ -80,7 +78,7 @@ def test_what_was_made_of_a_batch_outlives_it(make_consumer: MakeConsumer, clust
     copied, viewed = pa.record_batch(batch), pa.record_batch(batch.columns(copy=False))
     held = consumer.stats().held_bytes
     del batch
-    assert consumer.stats().held_bytes == held > 0, "the views keep the memory, and it counts"
+    assert consumer.stats().held_bytes == held > 0, "views keep their frames in held_bytes"
     assert viewed["value"].to_pylist() == expected
     del viewed
     assert consumer.stats().held_bytes == 0
@@ -89,6 +87,7 @@ def test_what_was_made_of_a_batch_outlives_it(make_consumer: MakeConsumer, clust
 
 
 def test_polars_duckdb_and_pandas_take_a_batch(batch: Batch) -> None:
+    pl, duckdb = pytest.importorskip("polars"), pytest.importorskip("duckdb")
     for given in (batch.columns(), batch.columns(copy=False)):
         assert pl.DataFrame(given).rows() == rows(batch)
         sums = duckdb.sql('SELECT partition, max("offset"), sum(octet_length(value)) FROM given GROUP BY 1 ORDER BY 1')
@@ -97,6 +96,6 @@ def test_polars_duckdb_and_pandas_take_a_batch(batch: Batch) -> None:
             (partition, 39, length) for partition, length in enumerate(lengths)
         ]
     if not hasattr(pd.DataFrame, "from_arrow"):
-        return  # This is the last pandas that there is for Python 3.10.
+        return  # Python 3.10 has no pandas version with from_arrow.
     frames = pd.DataFrame.from_arrow(batch)
     assert [tuple(row) for row in frames.itertuples(index=False)] == rows(batch)

@@ -1,4 +1,4 @@
-"""`python -m cursus_consumer`, as a shell and a terminal see it."""
+"""The command line `python -m cursus_consumer`, in pipes and on a terminal."""
 
 import json
 import os
@@ -9,14 +9,14 @@ from collections.abc import Callable
 
 import pytest
 from cursus_consumer.testing import EmbeddedCluster
-from support import PATIENCE, line_of
+from support import TIMEOUT, line_of
 
 Run = Callable[..., "subprocess.CompletedProcess[str]"]
 
 
 @pytest.fixture
 def run(cluster: EmbeddedCluster) -> Run:
-    """Run it on records of partitions 0 and 1, and give what came of it."""
+    """Produce records to partitions 0 and 1, and return a function that runs the command."""
     cluster.produce("orders", [("k", "hällo"), (None, b"\xff\x00"), ("a", '{"id": 1}')], partition=1)
     cluster.produce("orders", ["0"], partition=0)
 
@@ -27,7 +27,7 @@ def run(cluster: EmbeddedCluster) -> Run:
             capture_output=True,
             encoding="utf-8",
             errors="surrogateescape",
-            timeout=PATIENCE,
+            timeout=TIMEOUT,
             check=False,
         )
 
@@ -38,7 +38,7 @@ COMMAND = [sys.executable, "-W", "error", "-m", "cursus_consumer"]
 
 
 def lines(found: "subprocess.CompletedProcess[str]") -> list[str]:
-    """Give the lines of a run that went well and said nothing else."""
+    """Return the output lines of a run, which must have succeeded without writing to stderr."""
     assert (found.returncode, found.stderr) == (0, "")
     return found.stdout.splitlines()
 
@@ -47,7 +47,7 @@ def test_a_pipe_gets_the_values_and_nothing_else(run: Run) -> None:
     assert sorted(lines(run())) == sorted(["hällo", "\udcff\x00", '{"id": 1}', "0"])
 
 
-def test_json_and_hex_have_all_of_a_record(run: Run) -> None:
+def test_json_and_hex_include_all_fields(run: Run) -> None:
     records = {
         (record["partition"], record["offset"]): record for record in map(json.loads, lines(run("--format=json")))
     }
@@ -60,32 +60,32 @@ def test_json_and_hex_have_all_of_a_record(run: Run) -> None:
     ("where", "offsets"),
     [("beginning", "0@0 1@0 1@1 1@2"), ("end", ""), ("1", "1@1 1@2"), ("-1", "0@0 1@2"), ("99", "")],
 )
-def test_it_begins_where_it_is_told(run: Run, where: str, offsets: str) -> None:
+def test_from_sets_the_start_position(run: Run, where: str, offsets: str) -> None:
     found = sorted(line.split()[0] for line in lines(run("--format", "hex", "--from", where)))
     assert " ".join(found) == offsets
 
 
-def test_it_ends_after_so_many(run: Run) -> None:
+def test_count_limits_the_output(run: Run) -> None:
     assert len(lines(run("--count=2"))) == 2
 
 
-def test_a_group_gets_each_record_once_and_can_be_looked_at(cluster: EmbeddedCluster, run: Run) -> None:
-    assert lines(run("--group=billing", "--lag"))[-1] == "4 behind in all, 0 members"
-    assert cluster.group("billing") is None, "to look doesn't join"
+def test_group_prints_each_record_once_and_reports_lag(cluster: EmbeddedCluster, run: Run) -> None:
+    assert lines(run("--group=billing", "--lag"))[-1] == "total lag 4, 0 members"
+    assert cluster.group("billing") is None, "--lag does not join"
     assert len(lines(run("--group=billing"))) == 4
     assert lines(run("--group=billing")) == []
-    told = [json.loads(line) for line in lines(run("--group=billing", "--lag", "--format=json"))]
-    assert told[1] == {"topic": "orders", "partition": 1, "committed": 3, "lag": 0, "member": None}
+    events = [json.loads(line) for line in lines(run("--group=billing", "--lag", "--format=json"))]
+    assert events[1] == {"topic": "orders", "partition": 1, "committed": 3, "lag": 0, "member": None}
 
 
 @pytest.mark.parametrize(
-    ("arguments", "code", "said"),
+    ("arguments", "code", "expected"),
     [
-        (["--from=x"], 2, "--from x is neither beginning nor end nor a number"),
-        (["--lag"], 2, "--lag wants the --group"),
-        (["--group=g", "--from=7"], 2, "a group goes on where it has committed"),
+        (["--from=x"], 2, "--from x is invalid"),
+        (["--lag"], 2, "--lag requires --group"),
+        (["--group=g", "--from=7"], 2, "with --group, --from must be beginning or end"),
         (["--set=commit_mode=ack"], 2, "commit_mode can only be manual"),
-        (["--count=0"], 2, "--count is 1 or more"),
+        (["--count=0"], 2, "--count must be 1 or more"),
         (["--set=topic=returns"], 2, "topic is given twice: by --set, and as orders"),
         (["--set=grup_id=x"], 1, "did you mean group_id?"),
         (["--set=value_deserializer=x"], 1, "there is no setting"),
@@ -93,25 +93,25 @@ def test_a_group_gets_each_record_once_and_can_be_looked_at(cluster: EmbeddedClu
         (["--brokers=nowhere"], 1, "not host:port"),
     ],
 )
-def test_what_is_wrong_is_said_in_a_line(run: Run, arguments: list[str], code: int, said: str) -> None:
+def test_invalid_arguments_print_a_short_error(run: Run, arguments: list[str], code: int, expected: str) -> None:
     found = run(*arguments)
     assert (found.returncode, found.stdout) == (code, "")
-    assert said in found.stderr.splitlines()[-1] and "Traceback" not in found.stderr
+    assert expected in found.stderr.splitlines()[-1] and "Traceback" not in found.stderr
 
 
-def test_members_of_a_group_print_all_of_it_between_them(cluster: EmbeddedCluster) -> None:
+def test_group_members_together_print_every_record(cluster: EmbeddedCluster) -> None:
     cluster.fill("orders", 50_000, 20)
     command = [*COMMAND, "orders", "--group=billing", "--brokers", ",".join(cluster.brokers), "--format=hex"]
     command += ["--set=heartbeat_interval_ms=50"]
     both = [subprocess.Popen(command, stdout=subprocess.PIPE, stderr=subprocess.PIPE, text=True) for _ in range(2)]
-    seen = {line.split()[0] for each in both for line in each.communicate(timeout=PATIENCE)[0].splitlines()}
-    # One may have ended before the other had its partitions: what is left is there for the next.
-    last = subprocess.run(command, capture_output=True, text=True, timeout=PATIENCE, check=True)
+    seen = {line.split()[0] for each in both for line in each.communicate(timeout=TIMEOUT)[0].splitlines()}
+    # One member may exit before the other is assigned, so a final run reads the rest.
+    last = subprocess.run(command, capture_output=True, text=True, timeout=TIMEOUT, check=True)
     assert len(seen | {line.split()[0] for line in last.stdout.splitlines()}) == 50_000
     assert cluster.committed("billing", "orders") == cluster.end_offsets("orders")
 
 
-def test_a_commit_that_is_refused_is_an_error(cluster: EmbeddedCluster, run: Run) -> None:
+def test_a_commit_that_is_rejected_is_an_error(cluster: EmbeddedCluster, run: Run) -> None:
     cluster.fail_next("BATCH_COMMIT", 1000, 'disk_full class=internal reason="no space"')
     found = run("--group=billing")
     assert found.returncode == 1 and "disk_full" in found.stderr
@@ -123,14 +123,14 @@ def test_a_topic_that_does_not_exist_is_an_error(run: Run) -> None:
 
 
 @pytest.mark.parametrize("closed", [">&-", "2>&-", ">&- 2>&-"])
-def test_without_an_output_it_is_quiet(run: Run, cluster: EmbeddedCluster, closed: str) -> None:
+def test_closed_stdout_is_silent(run: Run, cluster: EmbeddedCluster, closed: str) -> None:
     command = f'exec "$0" -m cursus_consumer orders --brokers {",".join(cluster.brokers)} {closed}'
-    found = subprocess.run(["sh", "-c", command, sys.executable], capture_output=True, timeout=PATIENCE, check=False)
+    found = subprocess.run(["sh", "-c", command, sys.executable], capture_output=True, timeout=TIMEOUT, check=False)
     assert (found.returncode, found.stderr) == (0, b"")
     assert (found.stdout == b"") == closed.startswith(">")
 
 
-def test_who_has_seen_enough_ends_it_silently(cluster: EmbeddedCluster) -> None:
+def test_broken_pipe_is_silent(cluster: EmbeddedCluster) -> None:
     cluster.fill("orders", 100_000, 100)
     reading = subprocess.Popen(
         [*COMMAND, "orders", "--follow", "--brokers", ",".join(cluster.brokers)],
@@ -141,18 +141,18 @@ def test_who_has_seen_enough_ends_it_silently(cluster: EmbeddedCluster) -> None:
     assert reading.stdout is not None and reading.stderr is not None
     line_of(reading)
     reading.stdout.close()
-    assert (reading.wait(PATIENCE), reading.stderr.read()) == (0, "")
+    assert (reading.wait(TIMEOUT), reading.stderr.read()) == (0, "")
     reading.stderr.close()
 
 
 @pytest.mark.parametrize("ending", [signal.SIGINT, signal.SIGTERM])
-def test_it_follows_until_it_is_told_to_end_and_has_committed(cluster: EmbeddedCluster, ending: signal.Signals) -> None:
+def test_follow_commits_when_stopped_by_a_signal(cluster: EmbeddedCluster, ending: signal.Signals) -> None:
     reading = subprocess.Popen(
         [*COMMAND, "orders", "--follow", "--group=billing", "--brokers", ",".join(cluster.brokers)],
         stdout=subprocess.PIPE,
         stderr=subprocess.PIPE,
         text=True,
-        # What runs in the background, these tests perhaps, hands on that it ignores Ctrl-C.
+        # A test run started in the background ignores SIGINT, and its children would inherit that.
         preexec_fn=lambda: signal.signal(signal.SIGINT, signal.default_int_handler),
     )
     for i in range(3):
@@ -160,13 +160,13 @@ def test_it_follows_until_it_is_told_to_end_and_has_committed(cluster: EmbeddedC
         assert line_of(reading) == str(i)
     cluster.wait_for(lambda: cluster.committed("billing", "orders") == {0: 3})
     reading.send_signal(ending)
-    assert reading.communicate(timeout=PATIENCE) == ("", "")
+    assert reading.communicate(timeout=TIMEOUT) == ("", "")
     assert reading.returncode == 128 + ending
     assert not (found := cluster.group("billing")) or not found.members, "it has left the group"
 
 
-def test_a_terminal_sees_how_far_it_is_and_nothing_that_controls_it(cluster: EmbeddedCluster) -> None:
-    pty = pytest.importorskip("pty", reason="there are no terminals here")
+def test_terminal_gets_progress_and_escaped_control_characters(cluster: EmbeddedCluster) -> None:
+    pty = pytest.importorskip("pty", reason="requires pseudo-terminals")
     cluster.produce("orders", [b"\x1b[2Jboo"], partition=0)
     ours, theirs = pty.openpty()
     with subprocess.Popen(
@@ -191,7 +191,7 @@ def test_a_configured_offset_reset_applies_unless_from_is_given(run: Run, monkey
 def test_set_can_name_the_group(cluster: EmbeddedCluster, run: Run) -> None:
     assert len(lines(run("--set=group_id=billing"))) == 4
     assert cluster.committed("billing", "orders") == {0: 1, 1: 3}
-    assert lines(run("--set=group_id=billing", "--lag"))[-1] == "0 behind in all, 0 members"
+    assert lines(run("--set=group_id=billing", "--lag"))[-1] == "total lag 0, 0 members"
 
 
 def test_a_configured_group_template_works_with_and_without_a_group(
@@ -201,7 +201,7 @@ def test_a_configured_group_template_works_with_and_without_a_group(
     monkeypatch.setenv("CURSUS_CONSUMER_GROUP_TEMPLATE", "{group}.{topic}")
     assert len(lines(run())) == len(lines(run("--group=billing"))) == 4
     assert cluster.committed("billing.orders", "orders") == {0: 1, 1: 3}
-    assert lines(run("--group=billing", "--lag"))[-1] == "0 behind in all, 0 members"
+    assert lines(run("--group=billing", "--lag"))[-1] == "total lag 0, 0 members"
 
 
 @pytest.mark.parametrize(("count", "offsets"), [(0, ""), (1, "0@0 1@24"), (2, "0@0 1@2 1@24")])

@@ -1,4 +1,4 @@
-"""``make demo`` on a cluster that others use: it reads, and joins a group only where somebody wants that."""
+"""``make demo`` against an existing cluster: it joins a group only after confirmation."""
 
 import os
 import signal
@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 from cursus_consumer.testing import EmbeddedCluster
-from support import PATIENCE
+from support import TIMEOUT
 
 DEMO = Path(__file__).parent.parent.parent / "demo"
 
@@ -21,9 +21,9 @@ def wire_version() -> int:
 def demo(
     cluster: EmbeddedCluster, *arguments: str, stdin: int = subprocess.DEVNULL
 ) -> "subprocess.CompletedProcess[str]":
-    """Run the demo's entry on the cluster's `orders`."""
+    """Run the demo on the cluster's topic `orders`."""
     command = [sys.executable, str(DEMO), "--brokers", ",".join(cluster.brokers), "--topic", "orders", *arguments]
-    return subprocess.run(command, stdin=stdin, capture_output=True, text=True, timeout=PATIENCE, check=False)
+    return subprocess.run(command, stdin=stdin, capture_output=True, text=True, timeout=TIMEOUT, check=False)
 
 
 def test_without_a_group_it_reads_everything_and_leaves_no_trace(cluster: EmbeddedCluster) -> None:
@@ -31,23 +31,23 @@ def test_without_a_group_it_reads_everything_and_leaves_no_trace(cluster: Embedd
     ended = demo(cluster)
     assert (ended.returncode, ended.stderr) == (0, ""), ended
     assert "40 records" in ended.stdout, ended.stdout
-    # Whatever the name of a group would be: these are all that were asked, and none of them makes one.
+    # None of these commands creates a group.
     asked = {request.command for request in cluster.requests()}
     assert asked - {"STREAM", "HELP", "BROWSE_MESSAGES"} == {"NEGOTIATE", "METADATA", "LIST_OFFSETS", "CONSUME"}
 
 
-def test_nobody_joins_a_group_where_there_is_nobody_to_ask(cluster: EmbeddedCluster, group: str) -> None:
+def test_does_not_join_without_a_terminal(cluster: EmbeddedCluster, group: str) -> None:
     cluster.fill("orders", 40, 10)
     ended = demo(cluster, "--group", group)
     assert (ended.returncode, ended.stderr) == (1, ""), ended
     assert "COMMIT=1" in ended.stdout, ended.stdout
-    assert list(cluster.requests()) == [], "it has asked the brokers for something"
+    assert list(cluster.requests()) == [], "the demo contacted the brokers"
     assert (cluster.group(group), cluster.committed(group, "orders")) == (None, {})
 
 
-@pytest.mark.skipif(not hasattr(os, "openpty"), reason="there are no terminals to make here")
+@pytest.mark.skipif(not hasattr(os, "openpty"), reason="requires pseudo-terminals")
 @pytest.mark.parametrize("answer", [b"n\n", b"\n", b"\x04"], ids=["no", "nothing", "end of input"])
-def test_nobody_joins_a_group_without_a_yes(cluster: EmbeddedCluster, group: str, answer: bytes) -> None:
+def test_does_not_join_without_confirmation(cluster: EmbeddedCluster, group: str, answer: bytes) -> None:
     keyboard, terminal = os.openpty()
     try:
         os.write(keyboard, answer)
@@ -57,7 +57,7 @@ def test_nobody_joins_a_group_without_a_yes(cluster: EmbeddedCluster, group: str
         os.close(terminal)
     assert (ended.returncode, ended.stderr) == (1, ""), ended
     assert "Join and commit?" in ended.stdout, ended.stdout
-    assert list(cluster.requests()) == [], "it has asked the brokers for something"
+    assert list(cluster.requests()) == [], "the demo contacted the brokers"
 
 
 def test_with_consent_it_joins_and_commits(cluster: EmbeddedCluster, group: str) -> None:
@@ -67,13 +67,13 @@ def test_with_consent_it_joins_and_commits(cluster: EmbeddedCluster, group: str)
     assert cluster.committed(group, "orders") == dict.fromkeys(range(4), 10)
 
 
-@pytest.mark.skipif(not hasattr(os, "killpg"), reason="there are no process groups here")
-@pytest.mark.parametrize("moment", ["Three brokers start", "A consumer process starts", "reads partitions"])
-def test_ctrl_c_ends_the_story_and_its_workers_without_a_word(moment: str) -> None:
-    # What a shell or a service starts in the background ignores Ctrl-C, these tests included, and hands that down.
-    heed = "import runpy, signal, sys; signal.signal(signal.SIGINT, signal.default_int_handler); "
+@pytest.mark.skipif(not hasattr(os, "killpg"), reason="requires process groups")
+@pytest.mark.parametrize("moment", ["Three brokers start", "The first consumer joins", "reads partitions"])
+def test_ctrl_c_stops_the_demo_and_its_workers_silently(moment: str) -> None:
+    # A test run started in the background ignores SIGINT, and its children would inherit that.
+    enable_sigint = "import runpy, signal, sys; signal.signal(signal.SIGINT, signal.default_int_handler); "
     with subprocess.Popen(
-        [sys.executable, "-c", heed + "runpy.run_path(sys.argv.pop(), run_name='__main__')", str(DEMO)],
+        [sys.executable, "-c", enable_sigint + "runpy.run_path(sys.argv.pop(), run_name='__main__')", str(DEMO)],
         stdin=subprocess.DEVNULL,
         stdout=subprocess.PIPE,
         stderr=subprocess.PIPE,
@@ -83,6 +83,6 @@ def test_ctrl_c_ends_the_story_and_its_workers_without_a_word(moment: str) -> No
         assert running.stdout
         assert any(moment in line for line in running.stdout)
         os.killpg(running.pid, signal.SIGINT)  # as a terminal does
-        # It ends when the last worker has let go of it.
-        _, complaints = running.communicate(timeout=PATIENCE)
-    assert (running.returncode, complaints) == (130, "")
+        # The workers inherit stderr, so this also waits for them to exit.
+        _, error_output = running.communicate(timeout=TIMEOUT)
+    assert (running.returncode, error_output) == (130, "")

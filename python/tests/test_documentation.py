@@ -15,15 +15,13 @@ from types import SimpleNamespace
 from typing import Any
 
 import cursus_consumer
-import duckdb
 import pandas  # type: ignore[import-untyped]
-import polars
 import pyarrow  # type: ignore[import-untyped]
 import pytest
 from conftest import MakeConsumer
 from cursus_consumer import AsyncConsumer, ClosedError, Consumer, Record, testing
 from cursus_consumer.testing import EmbeddedCluster
-from support import PATIENCE, Background, line_of, start_python, take, until
+from support import TIMEOUT, Background, line_of, poll_records, start_python, until
 
 REPOSITORY = Path(__file__).parent.parent.parent
 MIGRATING = REPOSITORY / "docs" / "migrating.md"
@@ -56,7 +54,7 @@ def wire_version() -> int:
 
 @pytest.fixture
 def begun(cluster: EmbeddedCluster, monkeypatch: pytest.MonkeyPatch) -> list[Consumer]:
-    """Have programs read from this test's cluster, which has one record, and give the consumers that they make."""
+    """Redirect examples to this test's cluster, which has one record, and return the consumers they create."""
     made: list[Consumer] = []
 
     def here(**settings: Any) -> Consumer:
@@ -117,7 +115,7 @@ def test_example_runs(cluster: EmbeddedCluster, make_consumer: MakeConsumer, nam
     cluster.fill("orders", 40, 10)
     consumer = make_consumer(commit_mode="ack" if "ack(" in example else "manual")
     if "on_assigned" not in example:
-        consumer.start(timeout=PATIENCE)
+        consumer.start(timeout=TIMEOUT)
     processed: list[Record] = []
     commits = "commit(" in example
 
@@ -131,14 +129,14 @@ def test_example_runs(cluster: EmbeddedCluster, make_consumer: MakeConsumer, nam
 
     names = run_example(
         example,
-        batch=consumer.poll(timeout=PATIENCE) if "batch.values" in example or "batch.columns" in example else None,
+        batch=consumer.poll(timeout=TIMEOUT) if "batch.values" in example or "batch.columns" in example else None,
         json=SimpleNamespace(loads=lambda value: {"id": value}),
         asyncio=asyncio,
         load_settings=lambda _: {"brokers": cluster.brokers, "topic": "orders"},
         handle=handle,
-        duckdb=duckdb,
+        duckdb=pytest.importorskip("duckdb") if "duckdb" in example else None,
         pandas=pandas,
-        polars=polars,
+        polars=pytest.importorskip("polars") if "polars" in example else None,
         pyarrow=pyarrow,
         ProcessPoolExecutor=partial(ProcessPoolExecutor, mp_context=get_context("spawn")),
         work=copy,
@@ -152,7 +150,7 @@ def test_example_runs(cluster: EmbeddedCluster, make_consumer: MakeConsumer, nam
     if commits:
         assert consumer.committed(processed[-1].partition) == processed[-1].offset + 1
     if "offset_in_my_database" in example:
-        assert take(consumer, 1)[0].offset == 7
+        assert poll_records(consumer, 1)[0].offset == 7
     names["consumer"].close()
 
 
@@ -209,7 +207,7 @@ def test_read_ahead_example_resumes_at_the_failed_chunk(
         example, consumer=consumer, process=fail_at_30, itertools=itertools, ThreadPoolExecutor=ThreadPoolExecutor
     )
     consumer.commit()
-    resumed = take(consumer, 1)[0].offset
+    resumed = poll_records(consumer, 1)[0].offset
     assert consumer.committed(0) == resumed and 20 < resumed <= 30
 
 
@@ -235,7 +233,7 @@ def test_shared_iterator_example_commits_up_to_the_failed_record(cluster: Embedd
 
 def test_lag_example_exports_every_partition(cluster: EmbeddedCluster, consumer: Consumer) -> None:
     cluster.fill("orders", 40, 10)
-    consumer.start(timeout=PATIENCE)
+    consumer.start(timeout=TIMEOUT)
     gauges: list[tuple[object, ...]] = []
     run_example(example_with("set_gauge"), consumer=consumer, set_gauge=lambda *gauge: gauges.append(gauge))
     assert sorted(gauges) == [("orders", partition, 10) for partition in range(4)]
@@ -246,7 +244,7 @@ def test_tls_examples_connect(cluster: EmbeddedCluster, tmp_path: Path, monkeypa
     cluster.produce("orders", ["hello"], partition=0)
     run_example(example_with("use_tls"), cluster=cluster, Path=Path)
     with run_example(example_with("tls=True"), brokers=cluster.brokers)["secure"] as secure:
-        assert take(secure, 1)[0].value == b"hello"
+        assert poll_records(secure, 1)[0].value == b"hello"
 
 
 def test_logging_example_logs_the_assignment(cluster: EmbeddedCluster) -> None:
@@ -258,7 +256,7 @@ with Consumer(brokers=sys.argv[1], topic="orders", group_id="billing") as consum
     consumer.poll()
 """
     cluster.produce("orders", ["hello"], partition=0)
-    _, log = start_python(program, cluster.brokers[0]).communicate(timeout=PATIENCE)
+    _, log = start_python(program, cluster.brokers[0]).communicate(timeout=TIMEOUT)
     assert "INFO:cursus_consumer.group:" in log
 
 
@@ -297,14 +295,14 @@ def process(record):
     process.terminate()
     assert process.stdout is not None
     seen += [line.strip() for line in process.stdout]
-    _, errors = process.communicate(timeout=PATIENCE)
+    _, errors = process.communicate(timeout=TIMEOUT)
     assert (process.returncode, errors) == (0, "")
-    assert len(seen) < 20_000, "it was told in the middle"
+    assert len(seen) < 20_000, "the signal arrived before the end"
     committed = cluster.committed("billing", "orders")
     done = {f"{partition} {offset}" for partition, end in committed.items() for offset in range(end)}
     assert len(seen) == len(done) and set(seen) == done, "each record is processed once, and committed"
 
 
-def test_the_cluster_s_example_runs() -> None:
+def test_embedded_cluster_example_runs() -> None:
     [example] = examples(testing.__doc__)
     exec(example, {})

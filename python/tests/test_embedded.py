@@ -1,4 +1,4 @@
-"""The cluster that tests are written with: what it does, and what it says where it can't."""
+"""The embedded test cluster: its commands and their errors."""
 
 import threading
 import time
@@ -8,7 +8,7 @@ import pytest
 from conftest import MakeCluster, MakeConsumer
 from cursus_consumer import Consumer, CursusError, InvalidArgumentError, InvalidStateError, TimedOutError
 from cursus_consumer.testing import EmbeddedCluster, Group, Request, SubscriptionGroup, SubscriptionMember
-from support import Background, take, took
+from support import Background, duration, poll_records
 
 
 def test_a_cluster_has_its_brokers(make_cluster: MakeCluster) -> None:
@@ -21,7 +21,7 @@ def test_a_cluster_has_its_brokers(make_cluster: MakeCluster) -> None:
     cluster.stop()
 
 
-def test_records_are_dealt_out_or_put_where_they_are_told(cluster: EmbeddedCluster) -> None:
+def test_produce_partitions_round_robin_by_key_or_explicitly(cluster: EmbeddedCluster) -> None:
     assert cluster.produce("orders", [b"a", "b", bytearray(b"c"), ("k", b"d"), (None, "e")], partition=2) == {2: 5}
     assert cluster.produce("orders", (str(i) for i in range(8))) == {0: 2, 1: 2, 2: 7, 3: 2}
     assert cluster.produce("orders", []) == {}
@@ -36,20 +36,22 @@ def test_records_are_dealt_out_or_put_where_they_are_told(cluster: EmbeddedClust
 @pytest.mark.parametrize(
     ("records", "message"),
     [
-        ("abc", "not a single one"),
-        (b"abc", "not a single one"),
-        (["a", 1], "record 1 is bytes, str or a .key, value. pair of these, not int"),
-        ([("k", None)], "record 0 is bytes"),
-        ([("a", "b", "c")], "record 0 is bytes"),
+        ("abc", "put a single record into a list"),
+        (b"abc", "put a single record into a list"),
+        (["a", 1], "record 1 must be bytes, str or a .key, value. pair of these, not int"),
+        ([("k", None)], "record 0 must be bytes"),
+        ([("a", "b", "c")], "record 0 must be bytes"),
         (7, "not iterable"),
     ],
 )
-def test_what_is_no_record_is_refused(cluster: EmbeddedCluster, records: object, message: str) -> None:
+def test_invalid_records_are_rejected(cluster: EmbeddedCluster, records: object, message: str) -> None:
     with pytest.raises(TypeError, match=message):
         cluster.produce("orders", records)  # type: ignore[arg-type]
 
 
-def test_what_does_not_exist_is_named_with_what_does(cluster: EmbeddedCluster, consumer: Consumer, group: str) -> None:
+def test_unknown_names_are_reported_with_the_known_ones(
+    cluster: EmbeddedCluster, consumer: Consumer, group: str
+) -> None:
     consumer.start(timeout=10.0)
     cases: list[tuple[object, str]] = [
         (lambda: cluster.produce("ordres", ["x"]), 'no topic "ordres"; there are: orders'),
@@ -67,7 +69,7 @@ def test_what_does_not_exist_is_named_with_what_does(cluster: EmbeddedCluster, c
         (lambda: cluster.delay(1, 3), "no broker 3"),
         (lambda: cluster.advertise(3), "no broker 3"),
         (lambda: cluster.swap_addresses(0, 3), "no broker 3"),
-        (lambda: cluster.advertise(0, "localhost"), '"localhost" is no address to advertise: expected HOST:PORT'),
+        (lambda: cluster.advertise(0, "localhost"), 'cannot advertise "localhost": expected HOST:PORT'),
         (lambda: EmbeddedCluster(advertised={3: "localhost:1"}), "there is no broker 3 to advertise"),
         (lambda: cluster.advance(-1), "whole number"),
         (lambda: cluster.fail_next("COMSUME", 1, "x"), 'no command "COMSUME"; there are: '),
@@ -75,11 +77,11 @@ def test_what_does_not_exist_is_named_with_what_does(cluster: EmbeddedCluster, c
         (lambda: cluster.expire_member("nobody", "x"), f'no group "nobody"; there are: {group}'),
         (lambda: cluster.expire_member(group, "x"), f'no member "x" in group "{group}"; its members are: consumer-'),
         (lambda: cluster.create_topic("a b", 1), "a topic can't be named"),
-        (lambda: cluster.create_topic("orders", 1), "it has 4 and can't lose any"),
+        (lambda: cluster.create_topic("orders", 1), "it has 4, and partitions cannot be removed"),
         (lambda: cluster.delete_topic("ordres"), 'no topic "ordres"'),
         (lambda: cluster.produce("orders", ["x", ("k" * 70_000, "x")], partition=0), "record 1 has a key of 70000"),
         (lambda: EmbeddedCluster(brokers=0), "at least one broker"),
-        (lambda: cluster.kill_broker(-1), "argument 'broker': -1 is not accepted: it is a whole number"),
+        (lambda: cluster.kill_broker(-1), "argument 'broker': -1 is not accepted: it must be a whole number"),
         (lambda: EmbeddedCluster(session_timeout_ms=-5), "argument 'session_timeout_ms': -5 is not accepted"),
     ]
     for call, message in cases:
@@ -91,18 +93,18 @@ def test_what_does_not_exist_is_named_with_what_does(cluster: EmbeddedCluster, c
         cluster.kill_broker(True)
     with pytest.raises(TypeError):
         EmbeddedCluster(3)  # type: ignore[call-arg]
-    with pytest.raises(TypeError, match="no option 'host'; there are brokers"):
+    with pytest.raises(TypeError, match="no option 'host'; choose from brokers"):
         EmbeddedCluster(host="0.0.0.0")  # type: ignore[call-arg]
 
 
 @pytest.mark.parametrize(
     ("call", "message"),
     [
-        (lambda cluster: cluster.kill_broker(True), "argument 'broker': it must be an int, not bool"),
-        (lambda cluster: cluster.kill_broker("0"), "argument 'broker': it must be an int, not str"),
-        (lambda cluster: cluster.kill_broker(None), "argument 'broker': it must be an int, not NoneType"),
-        (lambda cluster: cluster.lose_reply("LIST", None), "argument 'times': it must be an int, not NoneType"),
-        (lambda cluster: cluster.produce("orders", {"key": "value"}), "a list of records, not a dict: its items"),
+        (lambda cluster: cluster.kill_broker(True), "argument 'broker': must be an int, not bool"),
+        (lambda cluster: cluster.kill_broker("0"), "argument 'broker': must be an int, not str"),
+        (lambda cluster: cluster.kill_broker(None), "argument 'broker': must be an int, not NoneType"),
+        (lambda cluster: cluster.lose_reply("LIST", None), "argument 'times': must be an int, not NoneType"),
+        (lambda cluster: cluster.produce("orders", {"key": "value"}), "a list of records, not a dict: pass its items"),
         (lambda cluster: cluster.delete_topic(7), "argument 'name': 'int' object .* 'str'"),
         (lambda cluster: cluster.delete_topic(), "missing 1 required positional argument: 'name'"),
         (lambda cluster: cluster.delete_topic("orders", force=True), "unexpected keyword argument 'force'"),
@@ -115,7 +117,7 @@ def test_arguments_of_a_wrong_type_are_named(
         call(cluster)
 
 
-def test_a_broker_is_down_or_running_and_not_both(cluster: EmbeddedCluster) -> None:
+def test_invalid_broker_state_changes_are_rejected(cluster: EmbeddedCluster) -> None:
     with pytest.raises(InvalidStateError, match="broker 1 is running already"):
         cluster.restart_broker(1)
     cluster.stop_broker(1)
@@ -137,7 +139,7 @@ def test_a_broker_is_down_or_running_and_not_both(cluster: EmbeddedCluster) -> N
             change()
 
 
-def test_a_condition_may_be_about_anything(cluster: EmbeddedCluster) -> None:
+def test_wait_for_accepts_conditions_outside_the_cluster(cluster: EmbeddedCluster) -> None:
     done = threading.Event()
     timer = threading.Timer(0.05, done.set)
     timer.start()
@@ -146,16 +148,16 @@ def test_a_condition_may_be_about_anything(cluster: EmbeddedCluster) -> None:
     timer.join()
 
 
-def test_faults_are_taken_back(cluster: EmbeddedCluster, consumer: Consumer) -> None:
+def test_faults_can_be_cleared(cluster: EmbeddedCluster, consumer: Consumer) -> None:
     cluster.produce("orders", ["x"])
     cluster.fail_next("BATCH_COMMIT", 1_000, "disk_full")
     cluster.clear_faults()
-    consumer.commit(take(consumer, 1)[-1])
+    consumer.commit(poll_records(consumer, 1)[-1])
 
 
-def test_a_paused_broker_waits_and_its_leadership_goes(cluster: EmbeddedCluster, consumer: Consumer) -> None:
+def test_paused_broker_stalls_and_loses_leadership(cluster: EmbeddedCluster, consumer: Consumer) -> None:
     cluster.produce("orders", [("k", "v")], partition=1)
-    take(consumer, 1)
+    poll_records(consumer, 1)
     assert cluster.leader("orders", 1) == 1 and not cluster.is_paused(1)
     cluster.pause_broker(1)
     assert cluster.is_paused(1) and cluster.is_running(1)
@@ -172,7 +174,9 @@ def test_a_paused_broker_waits_and_its_leadership_goes(cluster: EmbeddedCluster,
         cluster.pause_broker(1)
 
 
-def test_the_clock_ends_sessions(cluster: EmbeddedCluster, make_consumer: MakeConsumer, group: str) -> None:
+def test_advancing_the_clock_expires_sessions(
+    cluster: EmbeddedCluster, make_consumer: MakeConsumer, group: str
+) -> None:
     consumer = make_consumer()
     consumer.start(timeout=10.0)
     with cluster.hold("HEARTBEAT"), cluster.hold("JOIN_GROUP"):
@@ -181,7 +185,7 @@ def test_the_clock_ends_sessions(cluster: EmbeddedCluster, make_consumer: MakeCo
         assert found is not None and found.members == {}
         assert found.generation == 2
     cluster.produce("orders", ["x"])
-    assert [record.value for record in take(consumer, 1)] == [b"x"], "it joined again"
+    assert [record.value for record in poll_records(consumer, 1)] == [b"x"], "it joined again"
 
 
 def test_replies_are_delayed(cluster: EmbeddedCluster, make_consumer: MakeConsumer) -> None:
@@ -194,19 +198,19 @@ def test_replies_are_delayed(cluster: EmbeddedCluster, make_consumer: MakeConsum
     consumer.start(timeout=10.0)
 
 
-def test_frozen_connections_bring_nothing_and_new_ones_do(cluster: EmbeddedCluster, consumer: Consumer) -> None:
+def test_frozen_connections_stall_and_new_ones_work(cluster: EmbeddedCluster, consumer: Consumer) -> None:
     cluster.produce("orders", ["before"], partition=0)
-    take(consumer, 1)
+    poll_records(consumer, 1)
     cluster.freeze_connections(0)
     frozen = cluster.connections(0)
-    assert frozen > 0, "they stay open"
+    assert frozen > 0, "frozen connections stay open"
     cluster.clear_requests()
     cluster.produce("orders", ["after"], partition=0)
-    assert [record.value for record in take(consumer, 1)] == [b"after"]
-    assert cluster.connections(0) > frozen, "it came by a new one"
+    assert [record.value for record in poll_records(consumer, 1)] == [b"after"]
+    assert cluster.connections(0) > frozen, "the consumer opened a new connection"
 
 
-def test_brokers_name_other_addresses(make_cluster: MakeCluster, make_consumer: MakeConsumer) -> None:
+def test_brokers_advertise_other_addresses(make_cluster: MakeCluster, make_consumer: MakeConsumer) -> None:
     with make_cluster(brokers=2, advertised={1: "127.0.0.1:1"}) as cluster:
         cluster.create_topic("orders", 2)
         cluster.produce("orders", ["x"], partition=1)
@@ -215,17 +219,17 @@ def test_brokers_name_other_addresses(make_cluster: MakeCluster, make_consumer: 
         with pytest.raises(CursusError):
             consumer.start(timeout=0.2)
         cluster.advertise(1)
-        assert [record.value for record in take(consumer, 1)] == [b"x"]
+        assert [record.value for record in poll_records(consumer, 1)] == [b"x"]
 
 
 def test_brokers_swap_their_addresses(cluster: EmbeddedCluster, consumer: Consumer) -> None:
     cluster.produce("orders", ["x"], partition=0)
-    take(consumer, 1)
+    poll_records(consumer, 1)
     before = cluster.brokers
     cluster.swap_addresses(0, 1)
     assert cluster.brokers == [before[1], before[0], before[2]]
     cluster.produce("orders", ["y"], partition=0)
-    assert [record.value for record in take(consumer, 1)] == [b"y"]
+    assert [record.value for record in poll_records(consumer, 1)] == [b"y"]
     cluster.stop_broker(0)
     with pytest.raises(InvalidStateError, match="broker 0 is down; restart it first"):
         cluster.swap_addresses(0, 1)
@@ -237,7 +241,7 @@ def test_a_port_that_is_taken_is_an_os_error(cluster: EmbeddedCluster) -> None:
         EmbeddedCluster(brokers=1, port=port)
 
 
-def test_leaders_and_coordinators_are_where_they_were_put(cluster: EmbeddedCluster) -> None:
+def test_leaders_and_coordinators_can_be_moved(cluster: EmbeddedCluster) -> None:
     assert [cluster.leader("orders", partition) for partition in range(4)] == [0, 1, 2, 0]
     cluster.move_leader("orders", 3, 2)
     assert cluster.leader("orders", 3) == 2
@@ -246,7 +250,7 @@ def test_leaders_and_coordinators_are_where_they_were_put(cluster: EmbeddedClust
         assert cluster.coordinator("g") == broker
 
 
-def test_groups_and_requests_can_be_looked_at(cluster: EmbeddedCluster, consumer: Consumer, group: str) -> None:
+def test_groups_and_requests_can_be_inspected(cluster: EmbeddedCluster, consumer: Consumer, group: str) -> None:
     assert cluster.group(group) is None
     consumer.start(timeout=10.0)
     member = consumer.stats().member
@@ -259,7 +263,7 @@ def test_groups_and_requests_can_be_looked_at(cluster: EmbeddedCluster, consumer
     assert not [request for request in cluster.requests() if request.command == "JOIN_GROUP"]
 
 
-def test_subscription_groups_are_there_where_they_are_asked_for(make_cluster: MakeCluster) -> None:
+def test_subscription_groups_are_opt_in(make_cluster: MakeCluster) -> None:
     today = make_cluster(brokers=1)
     assert "subscription_groups_v1" not in today.send(0, "PROTOCOL_INFO")
     assert today.subscription_group("g") is None
@@ -267,7 +271,7 @@ def test_subscription_groups_are_there_where_they_are_asked_for(make_cluster: Ma
     cluster.create_topic("orders", 2)
     assert "subscription_groups_v1" in cluster.send(0, "PROTOCOL_INFO")
     assert cluster.subscription_group("g") is None
-    # It joins, and then asks what it may read.
+    # The first request joins, and the second gets the assignment.
     for epoch in (0, 1):
         subscribe = f"SUBSCRIBE group=g member=m epoch={epoch} heartbeat={epoch + 1} topics=orders owned=-"
         assert '"status":"OK"' in cluster.send(0, subscribe)
@@ -275,7 +279,7 @@ def test_subscription_groups_are_there_where_they_are_asked_for(make_cluster: Ma
     assert cluster.subscription_group("g") == SubscriptionGroup(2, 2, {"m": member})
 
 
-def test_news_travel_slowly_in_a_realistic_cluster_only(make_cluster: MakeCluster) -> None:
+def test_only_a_realistic_cluster_has_propagation_delays(make_cluster: MakeCluster) -> None:
     quick, realistic = make_cluster(), make_cluster(realistic=True)
     quick.create_topic("new", 1)
     assert quick.send(1, "METADATA topic=new").startswith("OK")
@@ -297,26 +301,29 @@ def test_a_hold_holds_until_it_is_released(cluster: EmbeddedCluster, make_consum
     hold.release()
 
 
-def test_retention_forgets(cluster: EmbeddedCluster, consumer: Consumer) -> None:
+def test_retention_deletes_records(cluster: EmbeddedCluster, consumer: Consumer) -> None:
     cluster.produce("orders", [str(i) for i in range(10)], partition=0)
     cluster.delete_records("orders", 0, 6)
-    assert [record.offset for record in take(consumer, 4)] == [6, 7, 8, 9]
+    assert [record.offset for record in poll_records(consumer, 4)] == [6, 7, 8, 9]
 
 
-def test_what_transactions_leave_in_a_log_is_written_on_command(cluster: EmbeddedCluster, consumer: Consumer) -> None:
+def test_transaction_records_can_be_appended(cluster: EmbeddedCluster, consumer: Consumer) -> None:
     assert cluster.append_marker("orders", 0) == 1
     assert cluster.append_aborted("orders", ["never", ("k", b"seen")], 0) == 4
     cluster.produce("orders", ["x"], partition=0)
-    assert [record.offset for record in take(consumer, 1)] == [4]
+    assert [record.offset for record in poll_records(consumer, 1)] == [4]
     with pytest.raises(InvalidArgumentError, match="no partition 7"):
         cluster.append_marker("orders", 7)
-    with pytest.raises(TypeError, match="put it into a list"):
+    with pytest.raises(TypeError, match="put a single record into a list"):
         cluster.append_aborted("orders", "x", 0)
 
 
 def test_waiting_for_a_condition(cluster: EmbeddedCluster) -> None:
     cluster.wait_for(lambda: True, timeout=0)
-    with took(0.1, 0.3), pytest.raises(TimedOutError, match=r"did not come true in time; there is Cluster \{"):
+    with (
+        duration(0.1, 0.3),
+        pytest.raises(TimedOutError, match=r"timed out waiting for the condition; cluster state: Cluster \{"),
+    ):
         cluster.wait_for(lambda: False, timeout=0.1)
     with pytest.raises(ZeroDivisionError):
         cluster.wait_for(lambda: 1 / 0)
@@ -325,13 +332,13 @@ def test_waiting_for_a_condition(cluster: EmbeddedCluster) -> None:
     waiting.result()
 
 
-def test_a_forgotten_cluster_ends(make_consumer: MakeConsumer) -> None:
+def test_garbage_collected_cluster_stops(make_consumer: MakeConsumer) -> None:
     cluster = EmbeddedCluster(brokers=1)
     cluster.create_topic("orders", 1)
     cluster.produce("orders", ["x"])
     consumer = make_consumer(brokers=cluster.brokers)
-    take(consumer, 1)
+    poll_records(consumer, 1)
     del cluster
-    with took(0.1, 0.3):
+    with duration(0.1, 0.3):
         assert len(consumer.poll(timeout=0.1)) == 0
     consumer.close(timeout=1.0)

@@ -1,4 +1,4 @@
-"""`examples/exactly_once.py` is killed: of what it reads nothing is missing behind it, twice there or out of order."""
+"""Kills the exactly-once example, and checks that no result is missing, duplicated or out of order."""
 
 import random
 import subprocess
@@ -11,7 +11,7 @@ import pytest
 from conftest import MakeCluster
 from cursus_consumer import Consumer, InvalidArgumentError
 from cursus_consumer.testing import EmbeddedCluster, Hold
-from support import PATIENCE, until
+from support import TIMEOUT, until
 
 EXAMPLE = Path(__file__).parent.parent.parent / "examples" / "exactly_once.py"
 COMMANDS = ["INIT_PRODUCER_ID", "BEGIN_TXN", "SEND_OFFSETS_TO_TXN", "TXN_PUBLISH", "END_TXN"]
@@ -28,7 +28,7 @@ def wire_version() -> int:
 
 @pytest.fixture
 def processing(make_cluster: MakeCluster) -> EmbeddedCluster:
-    """Three brokers with something to process. Nobody expires but on command."""
+    """Three brokers with input records. Members expire only when the test expires them."""
     cluster = make_cluster(session_timeout_ms=600_000)
     for topic in ("in", "out"):
         cluster.create_topic(topic, 4)
@@ -60,19 +60,19 @@ def all_is_processed(cluster: EmbeddedCluster) -> bool:
 
 
 def wait_for_commands(cluster: EmbeddedCluster, more: int) -> None:
-    """Wait until the brokers have received so many more commands of transactions, or all is processed."""
+    """Wait for `more` additional transaction commands, or until all records are processed."""
     cluster.clear_requests()
 
     def received() -> bool:
         requests = cluster.requests()
         return sum(request.command in COMMANDS for request in requests) >= more or all_is_processed(cluster)
 
-    cluster.wait_for(received, timeout=PATIENCE)
+    cluster.wait_for(received, timeout=TIMEOUT)
 
 
 def wait_for_a_commit(cluster: EmbeddedCluster, before: dict[int, int]) -> None:
-    """Wait until the group has committed more than it had, or all there is."""
-    cluster.wait_for(lambda: cluster.committed("g", "in") != before or all_is_processed(cluster), timeout=PATIENCE)
+    """Wait until the committed offsets differ from `before`, or all records are processed."""
+    cluster.wait_for(lambda: cluster.committed("g", "in") != before or all_is_processed(cluster), timeout=TIMEOUT)
 
 
 def members(cluster: EmbeddedCluster) -> set[str]:
@@ -81,9 +81,9 @@ def members(cluster: EmbeddedCluster) -> set[str]:
 
 
 def expire_all(cluster: EmbeddedCluster) -> None:
-    """End the sessions of those who died, which happens at some time: now."""
+    """Expire all members now, instead of waiting for the session timeout of killed ones."""
     for member in members(cluster):
-        with suppress(InvalidArgumentError):  # One that ended by itself may be leaving just now.
+        with suppress(InvalidArgumentError):  # The member may already have left.
             cluster.expire_member("g", member)
 
 
@@ -92,9 +92,9 @@ def latest(cluster: EmbeddedCluster, command: str) -> str:
 
 
 def reached(cluster: EmbeddedCluster, command: str, held: Hold) -> Hold:
-    """Wait for a command to be held. Of those that end a transaction it is a commit: an abort may be a question."""
+    """Wait until a command is held. For END_TXN, skip aborts, which a writer also uses to probe for fencing."""
     while True:
-        cluster.wait_for(held.is_reached, timeout=PATIENCE)
+        cluster.wait_for(held.is_reached, timeout=TIMEOUT)
         if "result=abort" not in latest(cluster, command):
             return held
         following = cluster.hold(command)
@@ -103,22 +103,22 @@ def reached(cluster: EmbeddedCluster, command: str, held: Hold) -> Hold:
 
 
 def assert_exactly_once(cluster: EmbeddedCluster) -> None:
-    """Each record of `in` has one result, and in a partition of `out` those of a partition of `in` are in order."""
+    """Each input record has exactly one result, and each output partition keeps the order of each input partition."""
     found: dict[int, list[tuple[int, int]]] = {partition: [] for partition in range(4)}
     with Consumer(brokers=cluster.brokers, topic="out", read_isolation="read_committed") as reader:
         reader.assign(dict.fromkeys(found))
-        reader.start(timeout=PATIENCE)
-        while any(reader.lag(timeout=PATIENCE).values()):
+        reader.start(timeout=TIMEOUT)
+        while any(reader.lag(timeout=TIMEOUT).values()):
             for record in reader.poll(timeout=0.2):
                 place = record.value.split()[0].split(b"/")
                 found[record.partition].append((int(place[0]), int(place[1])))
-    for places in found.values():
+    for positions in found.values():
         for partition in range(4):
-            offsets = [place[1] for place in places if place[0] == partition]
+            offsets = [place[1] for place in positions if place[0] == partition]
             assert offsets == sorted(offsets)
     ends = cluster.end_offsets("in")
     expected = [(partition, offset) for partition, end in ends.items() for offset in range(end)]
-    assert sorted(place for places in found.values() for place in places) == expected
+    assert sorted(place for positions in found.values() for place in positions) == expected
 
 
 def test_killed_at_random_moments_it_writes_each_result_once(processing: EmbeddedCluster, start: Start) -> None:
@@ -130,20 +130,20 @@ def test_killed_at_random_moments_it_writes_each_result_once(processing: Embedde
         kill(program)
         expire_all(processing)
     start("worker")
-    processing.wait_for(lambda: all_is_processed(processing), timeout=PATIENCE)
+    processing.wait_for(lambda: all_is_processed(processing), timeout=TIMEOUT)
     assert_exactly_once(processing)
 
 
 @pytest.mark.parametrize("command", COMMANDS)
 @pytest.mark.parametrize("fate", ["done unheard", "late"])
-def test_killed_while_a_command_is_on_its_way_it_writes_each_result_once(
+def test_killed_with_a_command_in_flight_it_writes_each_result_once(
     processing: EmbeddedCluster, start: Start, command: str, fate: str
 ) -> None:
     processing.fill("in", 200, 20)
     with processing.hold("JOIN_GROUP") as joining:
         program = start("worker")
-        # What comes before the group is joined is no transaction with records.
-        processing.wait_for(joining.is_reached, timeout=PATIENCE)
+        # Skip the empty fencing transaction that precedes the join.
+        processing.wait_for(joining.is_reached, timeout=TIMEOUT)
         held = processing.hold(command)
     held = reached(processing, command, held)
     kill(program)
@@ -151,18 +151,18 @@ def test_killed_while_a_command_is_on_its_way_it_writes_each_result_once(
     processing.clear_requests()
     if fate == "done unheard":
         held.release()
-        processing.wait_for(lambda: not any(map(processing.connections, range(3))), timeout=PATIENCE)
+        processing.wait_for(lambda: not any(map(processing.connections, range(3))), timeout=TIMEOUT)
         program = start("worker")
     else:
         program = start("worker")
         processing.wait_for(
-            lambda: sum(request.command == "TXN_PUBLISH" for request in processing.requests()) > 3, timeout=PATIENCE
+            lambda: sum(request.command == "TXN_PUBLISH" for request in processing.requests()) > 3, timeout=TIMEOUT
         )
         held.release()
 
     def finished() -> bool:
         nonlocal program
-        # What comes late may fence the one that is at work.
+        # The delayed request may fence the new process.
         if program.poll() is not None:
             expire_all(processing)
             program = start("worker")
@@ -173,49 +173,47 @@ def test_killed_while_a_command_is_on_its_way_it_writes_each_result_once(
     assert_exactly_once(processing)
 
 
-def test_what_is_lost_on_the_way_is_written_once_without_any_restart(processing: EmbeddedCluster, start: Start) -> None:
+def test_lost_requests_are_written_once_without_a_restart(processing: EmbeddedCluster, start: Start) -> None:
     processing.fill("in", 400, 20)
     for command in COMMANDS:
         processing.lose_reply(command, 3)
     program = start("worker")
-    processing.wait_for(lambda: all_is_processed(processing), timeout=PATIENCE)
+    processing.wait_for(lambda: all_is_processed(processing), timeout=TIMEOUT)
     assert program.poll() is None
     kill(program)
     assert_exactly_once(processing)
 
 
-def test_two_that_are_killed_in_turn_write_each_result_once(processing: EmbeddedCluster, start: Start) -> None:
+def test_two_members_killed_in_turn_write_each_result_once(processing: EmbeddedCluster, start: Start) -> None:
     chance = random.Random(2)
 
     def joined(transactional_id: str) -> tuple[Program, str]:
         others = members(processing)
         program = start(transactional_id)
-        processing.wait_for(lambda: len(members(processing)) > len(others), timeout=PATIENCE)
+        processing.wait_for(lambda: len(members(processing)) > len(others), timeout=TIMEOUT)
         [name] = members(processing) - others
         return program, name
 
-    elder = joined("a")
+    older = joined("a")
     for transactional_id in "baba":
         processing.fill("in", 300, 20)
         wait_for_commands(processing, chance.randint(1, 120))
-        # It joins while the other one works, and takes some of its partitions away.
+        # The new member takes over some partitions while the other is processing.
         younger = joined(transactional_id)
         processing.fill("in", 300, 20)
         wait_for_commands(processing, chance.randint(1, 120))
-        assert elder[0].poll() is None and younger[0].poll() is None
-        kill(elder[0])
-        processing.expire_member("g", elder[1])
-        elder = younger
-    processing.wait_for(lambda: all_is_processed(processing), timeout=PATIENCE)
-    assert elder[0].poll() is None
+        assert older[0].poll() is None and younger[0].poll() is None
+        kill(older[0])
+        processing.expire_member("g", older[1])
+        older = younger
+    processing.wait_for(lambda: all_is_processed(processing), timeout=TIMEOUT)
+    assert older[0].poll() is None
     # A killed program may have left a transaction open, which hides all later results until it times out.
     processing.advance(120_000)
     assert_exactly_once(processing)
 
 
-def test_with_brokers_killed_under_it_and_itself_killed_it_writes_each_result_once(
-    processing: EmbeddedCluster, start: Start
-) -> None:
+def test_broker_and_process_crashes_write_each_result_once(processing: EmbeddedCluster, start: Start) -> None:
     chance = random.Random(3)
     for _ in range(5):
         program = start("worker")
@@ -224,12 +222,12 @@ def test_with_brokers_killed_under_it_and_itself_killed_it_writes_each_result_on
         broker = chance.randrange(3)
         processing.kill_broker(broker)
         processing.restart_broker(broker)
-        # A commit that a broker's death has caught half-way has to be asked for again, while its member is known.
+        # Let the writer retry a commit that the broker's crash interrupted, while its member still exists.
         wait_for_a_commit(processing, processing.committed("g", "in"))
         assert program.poll() is None
         wait_for_commands(processing, chance.randint(0, 60))
         kill(program)
         expire_all(processing)
     start("worker")
-    processing.wait_for(lambda: all_is_processed(processing), timeout=PATIENCE)
+    processing.wait_for(lambda: all_is_processed(processing), timeout=TIMEOUT)
     assert_exactly_once(processing)

@@ -1,4 +1,4 @@
-"""The programs in `examples` do what they say; test_exactly_once.py kills the one that it is about."""
+"""Runs the programs in `examples`. test_exactly_once.py covers the exactly-once example."""
 
 import importlib.util
 import json
@@ -19,7 +19,6 @@ from types import ModuleType
 from typing import Any
 from urllib.request import urlopen
 
-import psycopg
 import pytest
 from cursus_consumer import ClosedError, Consumer
 from cursus_consumer.testing import EmbeddedCluster
@@ -27,7 +26,7 @@ from opentelemetry import trace
 from opentelemetry.sdk.trace import TracerProvider
 from opentelemetry.sdk.trace.export import SimpleSpanProcessor
 from opentelemetry.sdk.trace.export.in_memory_span_exporter import InMemorySpanExporter
-from support import PATIENCE, Background, line_of, until
+from support import TIMEOUT, Background, line_of, until
 
 EXAMPLES = Path(__file__).parent.parent.parent / "examples"
 Start = Callable[..., "subprocess.Popen[str]"]
@@ -70,7 +69,7 @@ def start(cluster: EmbeddedCluster) -> Iterator[Start]:
         program.communicate()
 
 
-def test_the_web_service_works_beside_its_requests(cluster: EmbeddedCluster, group: str) -> None:
+def test_web_service_consumes_while_serving_requests(cluster: EmbeddedCluster, group: str) -> None:
     settings = {"BROKERS": ",".join(cluster.brokers), "TOPIC": "orders", "GROUP_ID": group}
     cluster.produce("orders", [("ann", "1"), ("ben", "2"), ("ann", "3")])
     server = subprocess.Popen(
@@ -84,34 +83,34 @@ def test_the_web_service_works_beside_its_requests(cluster: EmbeddedCluster, gro
         [address] = next(filter(None, (re.findall(r"running on (http://\S+)", line) for line in server.stderr)))
 
         def get(path: str) -> Any:
-            with urlopen(address + path, timeout=PATIENCE) as answer:
+            with urlopen(address + path, timeout=TIMEOUT) as answer:
                 return json.load(answer)
 
         until(lambda: get("/totals") == {"ann": 2, "ben": 1}, "all are counted")
         assert get("/health") == {"state": "running", "partitions": 4, "last_error": None}
         server.terminate()
-        said = server.stderr.read()
-    assert "Application shutdown complete" in said and "Traceback" not in said, said
-    assert sum(cluster.committed(group, "orders").values()) == 3, "what was processed is committed at the end"
+        messages = server.stderr.read()
+    assert "Application shutdown complete" in messages and "Traceback" not in messages, messages
+    assert sum(cluster.committed(group, "orders").values()) == 3, "processed records are committed on shutdown"
 
 
 def test_the_pool_keeps_the_order_of_each_partition(cluster: EmbeddedCluster, start: Start, group: str) -> None:
     cluster.fill("orders", 20_000, 10)
     pool = start("process_pool", "orders", group)
-    told: dict[str, list[int]] = {}
-    while sum(offsets[-1] + 1 for offsets in told.values()) < 20_000:
+    events: dict[str, list[int]] = {}
+    while sum(offsets[-1] + 1 for offsets in events.values()) < 20_000:
         partition, _, rest = line_of(pool).partition(": ")
-        told.setdefault(partition, []).append(int(rest.split()[4].rstrip(",")))
-    assert all(offsets == sorted(offsets) for offsets in told.values())
+        events.setdefault(partition, []).append(int(rest.split()[4].rstrip(",")))
+    assert all(offsets == sorted(offsets) for offsets in events.values())
     pool.send_signal(signal.SIGTERM)
-    assert pool.communicate(timeout=PATIENCE) == ("", "")
+    assert pool.communicate(timeout=TIMEOUT) == ("", "")
     assert pool.returncode == 0
     assert cluster.committed(group, "orders") == cluster.end_offsets("orders")
 
 
 @pytest.fixture(params=["sqlite", "postgresql"])
 def database(request: pytest.FixtureRequest, tmp_path: Path) -> Iterator[str]:
-    """A database of this test's own: a file, or a server where PostgreSQL is installed."""
+    """A temporary SQLite file or, if it is installed, a PostgreSQL server."""
     if request.param == "sqlite":
         yield str(tmp_path / "orders.db")
         return
@@ -119,7 +118,7 @@ def database(request: pytest.FixtureRequest, tmp_path: Path) -> Iterator[str]:
     programs = next((initdb.parent for initdb in found if initdb.exists()), None)
     if programs is None:
         pytest.skip("PostgreSQL isn't installed here")
-    # It refuses to run as root, and is reached by a socket in this folder alone.
+    # PostgreSQL refuses to run as root. It listens only on a Unix socket in this directory.
     user = "nobody" if os.geteuid() == 0 else None
     with TemporaryDirectory() as folder:
         if user:
@@ -135,8 +134,8 @@ def database(request: pytest.FixtureRequest, tmp_path: Path) -> Iterator[str]:
         server: list[Any] = [programs / "postgres", "-D", f"{folder}/data", "-k", folder, "-c", "listen_addresses="]
         with subprocess.Popen(server, cwd=folder, user=user, stderr=subprocess.PIPE, text=True) as running:
             assert running.stderr is not None
-            said = next((line for line in running.stderr if "ready to accept" in line), "")
-            assert said, "the server has ended"
+            messages = next((line for line in running.stderr if "ready to accept" in line), "")
+            assert messages, "the server has ended"
             yield f"postgresql:///postgres?host={folder}&user=test"
             running.send_signal(signal.SIGINT)
             running.communicate()
@@ -149,12 +148,13 @@ def test_the_sink_stores_each_record_once_however_often_it_is_killed(
     cluster.create_topic(topic, 4)
     connection: Any
     if database.startswith("postgresql://"):
-        connection = psycopg.connect(database, autocommit=True)
+        psycopg = pytest.importorskip("psycopg")
+        connection, no_table = psycopg.connect(database, autocommit=True), psycopg.errors.UndefinedTable
     else:
-        connection = sqlite3.connect(database, timeout=30.0)
+        connection, no_table = sqlite3.connect(database, timeout=30.0), sqlite3.OperationalError
 
     def stored() -> int:
-        with suppress(sqlite3.OperationalError, psycopg.errors.UndefinedTable):
+        with suppress(no_table):
             return int(connection.execute(f"select count(*) from orders where topic = '{topic}'").fetchone()[0])
         return 0
 
@@ -176,7 +176,7 @@ def test_the_sink_stores_each_record_once_however_often_it_is_killed(
         assert stored() == 2500
 
 
-def test_a_span_tells_of_each_partition_and_of_what_failed(
+def test_tracing_emits_a_span_per_partition_and_records_failures(
     cluster: EmbeddedCluster, monkeypatch: pytest.MonkeyPatch, group: str
 ) -> None:
     spans = InMemorySpanExporter()

@@ -1,21 +1,21 @@
-"""What a consumer held is given back when it closes."""
+"""Closed consumers release their threads, descriptors and memory."""
 
 import time
 from pathlib import Path
 
 import pytest
 from cursus_consumer.testing import EmbeddedCluster
-from support import PATIENCE, line_of, start_python
+from support import TIMEOUT, line_of, start_python
 
-pytestmark = pytest.mark.skipif(not Path("/proc/self/task").exists(), reason="what a process holds is asked of /proc")
+pytestmark = pytest.mark.skipif(not Path("/proc/self/task").exists(), reason="requires /proc")
 
 CONSUMERS = 1000
-"""More than it takes to find a thread or a descriptor, so that memory shows too."""
+"""Enough consumers to make a memory leak measurable."""
 GROWTH = 1024
-"""How many KiB more a process may have after so many consumers.
+"""The allowed growth of resident memory, in KiB.
 
-What its allocator does with the same memory moves it by up to 250 KiB. A closed consumer that something still holds
-costs 5 KiB, a batch of this size 60 KiB: a thousand of either are well above.
+Allocator noise is up to 250 KiB. A leaked consumer costs 5 KiB and a leaked batch 60 KiB, so a thousand of either
+exceed the limit.
 """
 
 
@@ -25,15 +25,15 @@ def held(process: int) -> dict[str, int]:
 
 
 def memory(process: int) -> int:
-    """Tell how many KiB of a process are in memory."""
+    """Return a process's resident memory in KiB."""
     status = Path(f"/proc/{process}/status").read_text()
     return next(int(line.split()[1]) for line in status.splitlines() if line.startswith("VmRSS:"))
 
 
 @pytest.mark.parametrize("mode", ["auto", "polling", "streaming"])
-def test_consumers_come_and_go_and_leave_nothing_behind(cluster: EmbeddedCluster, mode: str) -> None:
+def test_closed_consumers_leak_nothing(cluster: EmbeddedCluster, mode: str) -> None:
     cluster.fill("orders", 400, 1000)
-    # A process of its own, since the cluster's threads, sockets and memory would count here.
+    # Use a subprocess, so that the cluster's threads, sockets and memory are not counted.
     process = start_python(
         """
         for count in sys.stdin:
@@ -53,14 +53,14 @@ def test_consumers_come_and_go_and_leave_nothing_behind(cluster: EmbeddedCluster
         process.stdin.flush()
         assert line_of(process) == "done"
 
-    run(200)  # What is made once and kept is there after these: the engine's thread, the allocator's pools.
+    run(200)  # Warm up the engine's threads and the allocator's pools.
     before, kib = held(process.pid), memory(process.pid)
     run(CONSUMERS)
-    deadline = time.monotonic() + PATIENCE
+    deadline = time.monotonic() + TIMEOUT
     while (after := held(process.pid)) != before and time.monotonic() < deadline:
         time.sleep(0.005)
     assert after == before, f"threads and descriptors after {CONSUMERS} consumers"
     grown = memory(process.pid) - kib
     assert grown < GROWTH, f"{grown} KiB more after {CONSUMERS} consumers, from {kib} KiB"
-    output, errors = process.communicate(timeout=PATIENCE)
+    output, errors = process.communicate(timeout=TIMEOUT)
     assert (output, errors, process.returncode) == ("", "", 0)

@@ -1,4 +1,4 @@
-"""From new to closed: what may be called when, from where, and what it leaves behind."""
+"""The consumer's lifecycle: creating, starting and closing it."""
 
 import gc
 import threading
@@ -11,7 +11,7 @@ import pytest
 from conftest import MakeConsumer
 from cursus_consumer import ClosedError, Consumer, InvalidStateError, State
 from cursus_consumer.testing import EmbeddedCluster
-from support import Background, take, took, until
+from support import Background, duration, poll_records, until
 
 
 def test_making_a_consumer_sends_nothing(cluster: EmbeddedCluster, consumer: Consumer) -> None:
@@ -49,14 +49,14 @@ def test_with_starts_and_closes(cluster: EmbeddedCluster, consumer: Consumer, gr
     assert consumer.state is State.CLOSED
 
 
-def test_with_closes_behind_an_exception(consumer: Consumer) -> None:
+def test_with_closes_after_an_exception(consumer: Consumer) -> None:
     with pytest.raises(ZeroDivisionError), consumer:
         raise ZeroDivisionError
     assert consumer.state is State.CLOSED
 
 
 def test_with_is_entered_once(consumer: Consumer) -> None:
-    with consumer, pytest.raises(InvalidStateError, match="inside of `with` already"):
+    with consumer, pytest.raises(InvalidStateError, match="already in a `with` block"):
         consumer.__enter__()
     with pytest.raises(ClosedError):
         consumer.__enter__()
@@ -87,7 +87,9 @@ CALLS: dict[str, Callable[[Consumer], object]] = {
 
 @pytest.mark.parametrize("started", [True, False], ids=["started", "never started"])
 @pytest.mark.parametrize("call", CALLS.values(), ids=CALLS)
-def test_after_close_every_call_says_so(consumer: Consumer, call: Callable[[Consumer], object], started: bool) -> None:
+def test_calls_after_close_raise_closed_error(
+    consumer: Consumer, call: Callable[[Consumer], object], started: bool
+) -> None:
     if started:
         consumer.start(timeout=10.0)
     consumer.close()
@@ -119,7 +121,7 @@ def test_close_ends_a_poll_of_another_thread(consumer: Consumer, timeout: float 
     consumer.start(timeout=10.0)
     poll = Background(lambda: consumer.poll(timeout=timeout))
     time.sleep(0.05)
-    with took(0.0, 1.0):
+    with duration(0.0, 1.0):
         consumer.close()
         with pytest.raises(ClosedError):
             poll.result()
@@ -138,7 +140,7 @@ def test_close_ends_an_iteration_of_another_thread(consumer: Consumer, iterate: 
 
 
 @pytest.mark.parametrize("iterate", [iter, Consumer.batches], ids=["records", "batches"])
-def test_close_inside_of_an_iteration_ends_it(
+def test_close_inside_an_iteration_ends_it(
     cluster: EmbeddedCluster, consumer: Consumer, iterate: Callable[[Consumer], Any]
 ) -> None:
     cluster.fill("orders", 100, 10)
@@ -149,7 +151,7 @@ def test_close_inside_of_an_iteration_ends_it(
     assert turns == 1
 
 
-def test_close_from_many_threads_is_one(cluster: EmbeddedCluster, consumer: Consumer, group: str) -> None:
+def test_concurrent_closes_are_idempotent(cluster: EmbeddedCluster, consumer: Consumer, group: str) -> None:
     consumer.start(timeout=10.0)
     barrier = threading.Barrier(8)
 
@@ -167,22 +169,22 @@ def test_close_while_it_joins(cluster: EmbeddedCluster, consumer: Consumer) -> N
     with cluster.hold("JOIN_GROUP") as hold:
         start = Background(lambda: consumer.start(timeout=None))
         cluster.wait_for(hold.is_reached)
-        with took(0.0, 1.0):
+        with duration(0.0, 1.0):
             consumer.close(timeout=0.5)
         with pytest.raises(ClosedError):
             start.result()
     assert consumer.state is State.CLOSED
 
 
-def test_close_keeps_its_deadline_where_nobody_answers(
+def test_close_keeps_its_timeout_if_brokers_do_not_respond(
     cluster: EmbeddedCluster, consumer: Consumer, group: str
 ) -> None:
     cluster.fill("orders", 40, 10)
-    take(consumer, 40)
+    poll_records(consumer, 40)
     with cluster.hold("BATCH_COMMIT") as hold, cluster.hold("LEAVE_GROUP"):
         commit = Background(consumer.commit)
         cluster.wait_for(hold.is_reached)
-        with took(0.3, 0.6):
+        with duration(0.3, 0.6):
             consumer.close(timeout=0.4)
         with pytest.raises(Exception, match="not confirmed in time"):
             commit.result()
@@ -194,21 +196,21 @@ def test_close_with_the_cluster_gone(cluster: EmbeddedCluster, consumer: Consume
     consumer.start(timeout=10.0)
     for broker in range(3):
         cluster.kill_broker(broker)
-    with took(0.0, 1.0):
+    with duration(0.0, 1.0):
         consumer.close(timeout=1.0)
     assert consumer.state is State.CLOSED
 
 
-def test_close_of_no_time_does_not_wait(consumer: Consumer) -> None:
+def test_close_with_zero_timeout_does_not_block(consumer: Consumer) -> None:
     consumer.start(timeout=10.0)
-    with took(0.0, 0.2):
+    with duration(0.0, 0.2):
         consumer.close(timeout=0)
     assert consumer.state is State.CLOSED
 
 
 @pytest.mark.filterwarnings("ignore:unclosed")
 @pytest.mark.parametrize("what", ["records", "batches", "poll", "nothing"])
-def test_a_forgotten_consumer_goes_at_once_and_leaves(
+def test_garbage_collected_consumer_leaves_its_group(
     cluster: EmbeddedCluster, capfd: pytest.CaptureFixture[str], what: str
 ) -> None:
     cluster.fill("orders", 1000, 10)
@@ -218,7 +220,7 @@ def test_a_forgotten_consumer_goes_at_once_and_leaves(
     elif what != "nothing":
         next(iter(consumer) if what == "records" else consumer.batches())
     gone = weakref.ref(consumer)
-    with took(0.0, 0.1):
+    with duration(0.0, 0.1):
         del consumer
         gc.collect()
     assert gone() is None
@@ -227,19 +229,19 @@ def test_a_forgotten_consumer_goes_at_once_and_leaves(
     assert capfd.readouterr() == ("", "")
 
 
-def test_a_default_start_says_nothing(
+def test_default_start_prints_nothing(
     cluster: EmbeddedCluster, make_consumer: MakeConsumer, capfd: pytest.CaptureFixture[str]
 ) -> None:
     cluster.fill("orders", 10, 10)
     with make_consumer() as consumer:
-        take(consumer, 10)
+        poll_records(consumer, 10)
         cluster.cut_connections()
         cluster.fill("orders", 10, 10)
-        take(consumer, 10)
+        poll_records(consumer, 10)
     assert capfd.readouterr() == ("", "")
 
 
-def test_nothing_of_a_closed_consumer_runs_on(cluster: EmbeddedCluster, make_consumer: MakeConsumer) -> None:
+def test_close_stops_all_background_work(cluster: EmbeddedCluster, make_consumer: MakeConsumer) -> None:
     def connections() -> int:
         return sum(cluster.connections(broker) for broker in range(3))
 

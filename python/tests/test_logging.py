@@ -1,4 +1,4 @@
-"""What consumers tell `logging` of themselves, and `warnings`."""
+"""Output through `logging` and `warnings`."""
 
 import gc
 import logging
@@ -8,11 +8,11 @@ import pytest
 from conftest import MakeConsumer
 from cursus_consumer import Consumer
 from cursus_consumer.testing import EmbeddedCluster
-from support import PATIENCE, line_of, run_python, start_python, until
+from support import TIMEOUT, line_of, run_python, start_python, until
 
 
-def heard(caplog: pytest.LogCaptureFixture, logger: str, level: int, text: str) -> None:
-    """Wait for a line, which is told by a thread of its own."""
+def wait_for_log(caplog: pytest.LogCaptureFixture, logger: str, level: int, text: str) -> None:
+    """Wait for a log message, which a background thread delivers."""
 
     def is_there() -> bool:
         return any(
@@ -20,20 +20,20 @@ def heard(caplog: pytest.LogCaptureFixture, logger: str, level: int, text: str) 
             for record in list(caplog.records)
         )
 
-    until(is_there, f"{logger} says {text!r}; it was {[record.getMessage() for record in caplog.records]}")
+    until(is_there, f"{logger} logs {text!r}; got {[record.getMessage() for record in caplog.records]}")
 
 
-def test_its_loggers_tell_of_groups_and_of_brokers(
+def test_group_and_broker_events_are_logged(
     cluster: EmbeddedCluster, make_consumer: MakeConsumer, group: str, caplog: pytest.LogCaptureFixture
 ) -> None:
     caplog.set_level(logging.INFO, "cursus_consumer")
     consumer = make_consumer()
     consumer.start(timeout=10.0)
-    heard(caplog, "cursus_consumer.group", logging.INFO, "reads orders-0, orders-1")
-    heard(caplog, "cursus_consumer.group", logging.INFO, f"group={group}")
+    wait_for_log(caplog, "cursus_consumer.group", logging.INFO, "assigned orders-0, orders-1")
+    wait_for_log(caplog, "cursus_consumer.group", logging.INFO, f"group={group}")
     for broker in range(3):
         cluster.kill_broker(broker)
-    heard(caplog, "cursus_consumer.brokers", logging.WARNING, "fails")
+    wait_for_log(caplog, "cursus_consumer.brokers", logging.WARNING, "failed")
     assert not [record for record in caplog.records if record.levelno < logging.INFO]
 
 
@@ -48,14 +48,14 @@ def test_by_default_a_short_failure_prints_nothing() -> None:
     assert run_python(program.format("logging")) == run_python(program.format("sys")) == ""
 
 
-def test_a_line_of_per_cents_and_a_handler_that_fails_harm_nothing() -> None:
-    said = run_python(
+def test_percent_signs_and_failing_handlers_are_harmless() -> None:
+    messages = run_python(
         """
         import logging, queue, threading
         from cursus_consumer.testing import EmbeddedCluster
 
-        told = queue.Queue()
-        sys.unraisablehook = lambda unraisable: told.put(repr(unraisable.exc_value))
+        events = queue.Queue()
+        sys.unraisablehook = lambda unraisable: events.put(repr(unraisable.exc_value))
 
         class Broken(logging.Handler):
             def handle(self, record):
@@ -67,15 +67,15 @@ def test_a_line_of_per_cents_and_a_handler_that_fails_harm_nothing() -> None:
             cluster.create_topic("orders", 1)
             with Consumer(brokers=cluster.brokers, topic="orders", group_id="100%s") as consumer:
                 consumer.start(timeout=10.0)
-                print(told.get(timeout=10.0))
+                print(events.get(timeout=10.0))
         """
     )
-    assert said.startswith("KeyError(") and "group=100%s" in said
+    assert messages.startswith("KeyError(") and "group=100%s" in messages
 
 
-@pytest.mark.skipif(not hasattr(os, "fork"), reason="there is no fork here")
-def test_a_fork_logs_for_itself(cluster: EmbeddedCluster) -> None:
-    said = run_python(
+@pytest.mark.skipif(not hasattr(os, "fork"), reason="requires fork")
+def test_forked_child_has_its_own_logging(cluster: EmbeddedCluster) -> None:
+    messages = run_python(
         """
         import logging
         logging.basicConfig(level="INFO", stream=sys.stdout, format=f"%(process)d %(message)s")
@@ -94,15 +94,17 @@ def test_a_fork_logs_for_itself(cluster: EmbeddedCluster) -> None:
         """,
         ",".join(cluster.brokers),
     )
-    *lines, last = said.splitlines()
+    *lines, last = messages.splitlines()
     child = last.rpartition(" ")[2]
-    assert any(line.startswith(child) and "reads orders" in line and "group=second" in line for line in lines), said
+    assert any(line.startswith(child) and "assigned orders" in line and "group=second" in line for line in lines), (
+        messages
+    )
 
 
-def test_a_consumer_that_nobody_closed_is_warned_of(cluster: EmbeddedCluster, group: str) -> None:
+def test_unclosed_consumer_emits_a_resource_warning(cluster: EmbeddedCluster, group: str) -> None:
     consumer = Consumer(brokers=cluster.brokers, topic="orders", group_id=group)
     consumer.start(timeout=10.0)
-    with pytest.warns(ResourceWarning, match=f"unclosed consumer of orders in group {group}, running: close it"):
+    with pytest.warns(ResourceWarning, match=f"unclosed consumer of orders in group {group}, running: call close"):
         del consumer
         gc.collect()
     unused = Consumer(brokers=cluster.brokers, topic="orders")
@@ -132,7 +134,7 @@ def test_an_outage_is_reported_once_without_configuration(cluster: EmbeddedClust
         assert default.stderr is not None
         warning = default.stderr.readline()
         assert "refused" in warning and "topic=unreachable" in warning
-        assert default.communicate(timeout=PATIENCE) == ("", "")
+        assert default.communicate(timeout=TIMEOUT) == ("", "")
         while not line_of(configured).startswith("WARNING:cursus_consumer.outage:"):
             pass
-        assert configured.communicate(timeout=PATIENCE)[1] == ""
+        assert configured.communicate(timeout=TIMEOUT)[1] == ""

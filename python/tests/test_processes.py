@@ -1,4 +1,4 @@
-"""Forks, and interpreters that end with a consumer in the middle of something."""
+"""Forks, and interpreter exits while a consumer is active."""
 
 import multiprocessing
 import os
@@ -9,13 +9,13 @@ from pathlib import Path
 
 import pytest
 from cursus_consumer.testing import EmbeddedCluster
-from support import PATIENCE, line_of, run_python, start_python
+from support import TIMEOUT, line_of, run_python, start_python
 
-forks = pytest.mark.skipif(not hasattr(os, "fork"), reason="there is no fork here")
+forks = pytest.mark.skipif(not hasattr(os, "fork"), reason="requires fork")
 
 CHILD = """
 import warnings
-warnings.simplefilter("ignore", DeprecationWarning)  # Newer Pythons warn of forks beside threads, which these are.
+warnings.simplefilter("ignore", DeprecationWarning)  # Newer Pythons warn about forking with threads.
 
 def in_child(run):
     sys.stdout.flush()
@@ -32,9 +32,9 @@ def in_child(run):
     assert status == 0, "the child hung" if status == -signal.SIGALRM else f"the child ended with {status}"
 
 def ends(run):
-    # A lock that nobody will ever release would stop the child for good.
+    # An inherited lock would hang the child, so set an alarm.
     def run_in_time():
-        signal.signal(signal.SIGALRM, signal.SIG_DFL)  # A handler of Python's would wait too.
+        signal.signal(signal.SIGALRM, signal.SIG_DFL)  # A Python handler could not run during the hang.
         signal.alarm(5)
         run()
     in_child(run_in_time)
@@ -43,14 +43,14 @@ def refused(call):
     try:
         call()
     except ForkedError as error:
-        assert "make a new one here" in str(error), error
+        assert "create a new one in the child" in str(error), error
     else:
-        raise AssertionError("it isn't refused")
+        raise AssertionError("the call should have failed")
 """
 
 
 @forks
-def test_a_child_can_not_use_what_it_inherited_and_does_not_harm_the_parent(cluster: EmbeddedCluster) -> None:
+def test_child_cannot_use_inherited_objects_or_harm_the_parent(cluster: EmbeddedCluster) -> None:
     cluster.fill("orders", 40, 10)
     output = run_python(
         CHILD
@@ -78,7 +78,7 @@ def child():
         refused(call)
     for inherited in (consumer, pending):
         assert repr(inherited).endswith("of another process>"), repr(inherited)
-    assert all(record.value for record in batch), "bytes are only bytes"
+    assert all(record.value for record in batch), "records stay readable"
     del consumer, records, batches, pending, inherited
     gc.collect()
 
@@ -97,7 +97,7 @@ print("well")
 
 
 @forks
-def test_a_child_may_leave_what_was_entered_before_the_fork(cluster: EmbeddedCluster) -> None:
+def test_child_can_exit_an_inherited_with_block(cluster: EmbeddedCluster) -> None:
     output = run_python(
         """
 import warnings
@@ -146,7 +146,7 @@ print("well")
 
 
 @forks
-def test_forks_beside_busy_consumers(cluster: EmbeddedCluster) -> None:
+def test_fork_while_consumers_are_busy(cluster: EmbeddedCluster) -> None:
     cluster.fill("orders", 20_000, 10)
     output = run_python(
         CHILD
@@ -173,10 +173,10 @@ print("well")
 
 
 @forks
-def test_a_child_drops_and_uses_large_batches_whatever_the_parent_s_threads_were_doing(
+def test_child_can_use_and_drop_large_batches_while_parent_threads_read(
     cluster: EmbeddedCluster,
 ) -> None:
-    # Frames of 64 KiB and more are the ones whose memory is used again.
+    # Only frames of 64 KiB or more use the buffer pool.
     cluster.produce("orders", [bytes(200_000)] * 200)
     output = run_python(
         CHILD
@@ -206,7 +206,7 @@ for _ in range(100):
     ends(child)
 stop.set()
 reading.join()
-assert turns > 20, f"the parent has hardly read meanwhile: {turns} batches"
+assert turns > 20, f"the parent read only {turns} batches meanwhile"
 consumer.close()
 print("well")
 """,
@@ -244,7 +244,7 @@ print("well")
 
 
 @forks
-def test_a_fork_in_the_middle_of_a_wait_leaves_the_parent_its_connections(cluster: EmbeddedCluster) -> None:
+def test_fork_during_a_wait_keeps_the_parent_connected(cluster: EmbeddedCluster) -> None:
     process = start_python(
         CHILD
         + """
@@ -264,17 +264,17 @@ print(os.waitstatus_to_exitcode(os.waitpid(children[0], 0)[1]))
     )
     with cluster.hold("INIT_PRODUCER_ID") as hold:
         assert line_of(process) == "ready"
-        cluster.wait_for(hold.is_reached, timeout=PATIENCE)
+        cluster.wait_for(hold.is_reached, timeout=TIMEOUT)
         process.send_signal(signal.SIGUSR1)
         assert line_of(process) == "in the child"
-    output, errors = process.communicate(timeout=PATIENCE)
+    output, errors = process.communicate(timeout=TIMEOUT)
     assert (output, errors, process.returncode) == ("0\n", "", 0)
     asked = [request.text for request in cluster.requests() if request.command == "INIT_PRODUCER_ID"]
-    assert len(asked) == 1, f"the parent didn't hear the answer and has asked again: {asked}"
+    assert len(asked) == 1, f"the parent missed the response and retried: {asked}"
 
 
 @forks
-def test_a_child_that_ends_like_any_program_is_silent_and_leaves_the_parent_in_the_group(
+def test_normal_child_exit_is_silent_and_keeps_the_parent_in_the_group(
     cluster: EmbeddedCluster,
 ) -> None:
     cluster.fill("orders", 40, 10)
@@ -301,7 +301,7 @@ print("well")
 
 
 @forks
-def test_a_child_can_not_use_a_cluster(cluster: EmbeddedCluster) -> None:
+def test_a_child_cannot_use_a_cluster(cluster: EmbeddedCluster) -> None:
     output = run_python(
         CHILD
         + """
@@ -355,17 +355,17 @@ if __name__ == "__main__":
 @pytest.mark.parametrize("method", ["fork", "spawn", "forkserver"])
 def test_workers_of_a_pool(cluster: EmbeddedCluster, tmp_path: Path, method: str) -> None:
     if method not in multiprocessing.get_all_start_methods():
-        pytest.skip(f"there is no {method} here")
+        pytest.skip(f"the start method {method} is unavailable")
     cluster.fill("orders", 40, 10)
     program = tmp_path / "program.py"
     program.write_text(MULTIPROCESSING)
     command = [sys.executable, "-W", "error", str(program), ",".join(cluster.brokers), method]
-    ended = subprocess.run(command, capture_output=True, text=True, timeout=PATIENCE * 2, check=False)
+    ended = subprocess.run(command, capture_output=True, text=True, timeout=TIMEOUT * 2, check=False)
     assert (ended.stderr, ended.returncode, ended.stdout.strip()) == ("", 0, "[40, 40, 40, 40]")
 
 
 @forks
-def test_a_broker_is_down_though_a_fork_has_its_sockets() -> None:
+def test_killed_broker_is_down_even_if_a_child_inherited_its_sockets() -> None:
     run_python(
         CHILD
         + """
@@ -415,7 +415,7 @@ def refused(error, commit):
         commit()
     except error as raised:
         return raised
-    raise AssertionError("it isn't refused")
+    raise AssertionError("the call should have failed")
 
 if __name__ == "__main__":
     context = multiprocessing.get_context(sys.argv[1])
@@ -454,13 +454,13 @@ if __name__ == "__main__":
 
 
 @pytest.mark.parametrize("method", ["fork", "spawn", "forkserver"])
-def test_records_go_to_a_pool_and_come_back_with_the_right_that_they_left_with(tmp_path: Path, method: str) -> None:
+def test_records_returned_from_a_pool_are_committable_until_a_rebalance(tmp_path: Path, method: str) -> None:
     if method not in multiprocessing.get_all_start_methods():
-        pytest.skip(f"there is no {method} here")
+        pytest.skip(f"the start method {method} is unavailable")
     program = tmp_path / "program.py"
     program.write_text(WORKERS)
     command = [sys.executable, "-W", "error", str(program), method]
-    ended = subprocess.run(command, capture_output=True, text=True, timeout=PATIENCE * 2, check=False)
+    ended = subprocess.run(command, capture_output=True, text=True, timeout=TIMEOUT * 2, check=False)
     assert (ended.stderr, ended.returncode, ended.stdout.strip()) == ("", 0, "well")
 
 
@@ -522,8 +522,8 @@ def test_an_exit_with_the_cluster_down_is_silent(what: str) -> None:
     run_python(f'consumer = Consumer(brokers="127.0.0.1:1", **SETTINGS)\n{what}')
 
 
-def test_an_exit_handler_may_wait_for_a_thread_that_is_called_back() -> None:
-    """Registered before the package was loaded, it runs behind all that this does at an exit."""
+def test_exit_handler_can_wait_for_a_thread_that_runs_callbacks() -> None:
+    """The handler is registered before the import, so it runs after the package's own exit handlers."""
     program = """
 import atexit, sys, threading, time
 stop = threading.Event()
@@ -542,7 +542,7 @@ reading.start()
 time.sleep(0.05)
 """
     ended = subprocess.run(
-        [sys.executable, "-c", program], capture_output=True, text=True, timeout=PATIENCE, check=False
+        [sys.executable, "-c", program], capture_output=True, text=True, timeout=TIMEOUT, check=False
     )
     assert (ended.returncode, ended.stdout, ended.stderr) == (0, "joined\n", "")
 

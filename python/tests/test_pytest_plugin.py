@@ -1,4 +1,4 @@
-"""The fixtures that pytest finds in this package, in tests of somebody else."""
+"""The pytest plugin, as used from another project."""
 
 import pytest
 
@@ -38,7 +38,7 @@ def my_service(brokers):
 
 @pytest.fixture(autouse=True)
 def elsewhere(pytester: pytest.Pytester) -> None:
-    """Somebody else's project."""
+    """A separate project with strict pytest settings."""
     pytester.makeini(
         "[pytest]\naddopts = --strict-markers\nfilterwarnings = error\nasyncio_default_fixture_loop_scope = function"
     )
@@ -80,7 +80,7 @@ def test_my_service_survives(cursus_cluster, cursus_fault):
     pytester.runpytest_subprocess("-v").assert_outcomes(passed=7)
 
 
-def test_a_failure_shows_what_the_brokers_were_asked_and_no_secret(pytester: pytest.Pytester) -> None:
+def test_failure_report_shows_requests_without_secrets(pytester: pytest.Pytester) -> None:
     pytester.makepyfile(
         """
         from cursus_consumer import Consumer
@@ -100,11 +100,11 @@ def test_a_failure_shows_what_the_brokers_were_asked_and_no_secret(pytester: pyt
     )
     result = pytester.runpytest_subprocess("--timeout=30", "-p", "no:unraisableexception")
     result.assert_outcomes(failed=2)
-    result.stdout.fnmatch_lines(["*<EmbeddedCluster of 127.0.0.1:*> was asked last*", "*LIST_OFFSETS topic=orders*"])
+    result.stdout.fnmatch_lines(["*last requests to <EmbeddedCluster of 127.0.0.1:*>*", "*LIST_OFFSETS topic=orders*"])
     result.stdout.no_fnmatch_line("broker 0*token=*")
 
 
-def test_who_has_no_cluster_in_its_tests_loads_none(pytester: pytest.Pytester) -> None:
+def test_cluster_module_is_imported_only_if_used(pytester: pytest.Pytester) -> None:
     pytester.makepyfile(
         """
         import sys
@@ -116,7 +116,7 @@ def test_who_has_no_cluster_in_its_tests_loads_none(pytester: pytest.Pytester) -
     pytester.runpytest_subprocess().assert_outcomes(passed=1)
 
 
-def test_it_serves_tests_that_are_coroutines(pytester: pytest.Pytester) -> None:
+def test_fixtures_work_in_async_tests(pytester: pytest.Pytester) -> None:
     pytester.makepyfile(
         """
         import pytest

@@ -1,4 +1,4 @@
-"""What an application sees when partitions change hands."""
+"""Rebalances as the application sees them."""
 
 from collections.abc import Callable, Iterator
 from itertools import islice
@@ -7,7 +7,7 @@ import pytest
 from conftest import MakeConsumer
 from cursus_consumer import Consumer, MaxPollIntervalError, RebalancingError, State, TopicPartition
 from cursus_consumer.testing import EmbeddedCluster
-from support import Background, places, rebalanced, take, until
+from support import Background, poll_records, positions, rebalanced, until
 
 ALL = [TopicPartition("orders", partition) for partition in range(4)]
 
@@ -25,32 +25,32 @@ def test_two_consumers_share_the_partitions_and_read_everything(
     assert sorted(first.assignment() + second.assignment()) == ALL
     assert len(first.assignment()) == len(second.assignment()) == 2
     cluster.fill("orders", 400, 10)
-    records = take(first, 200) + take(second, 200)
-    assert places(records) == [(partition, offset) for partition in range(4) for offset in range(100)]
+    records = poll_records(first, 200) + poll_records(second, 200)
+    assert positions(records) == [(partition, offset) for partition in range(4) for offset in range(100)]
     first.commit()
     second.commit()
     assert cluster.committed(group, "orders") == cluster.end_offsets("orders")
 
 
-def test_poll_raises_once_and_goes_on(cluster: EmbeddedCluster, make_consumer: MakeConsumer) -> None:
+def test_poll_raises_once_per_rebalance(cluster: EmbeddedCluster, make_consumer: MakeConsumer) -> None:
     consumer = make_consumer(enable_auto_commit=False)
     cluster.produce("orders", ["a"], partition=0)
-    take(consumer, 1)
+    poll_records(consumer, 1)
     other = make_consumer(enable_auto_commit=False)
     other.start(timeout=10.0)
     until(lambda: len(consumer.assignment()) == 2, "the partitions are shared")
     other.close()
-    until(lambda: len(consumer.assignment()) == 4, "they are all its own again")
+    until(lambda: len(consumer.assignment()) == 4, "all partitions are reassigned")
     rebalanced(consumer)
     before = consumer.stats()
     cluster.produce("orders", ["b"], partition=0)
-    seen = [record.value for record in take(consumer, 2)]
+    seen = [record.value for record in poll_records(consumer, 2)]
     assert seen == [b"a", b"b"], "nothing was committed, so it is read again"
     assert consumer.state is State.RUNNING
     assert consumer.stats().local_generation >= before.local_generation
 
 
-def test_what_was_read_before_cannot_be_committed_after(
+def test_records_from_before_a_rebalance_cannot_be_committed(
     cluster: EmbeddedCluster, make_consumer: MakeConsumer, group: str
 ) -> None:
     consumer = make_consumer(enable_auto_commit=False)
@@ -74,14 +74,14 @@ def test_what_was_read_before_cannot_be_committed_after(
     commits = [request for request in cluster.requests() if "COMMIT" in request.command]
     assert commits == [], "a stale commit isn't sent"
     after = cluster.group(group)
-    assert after is not None and after.generation == generation.generation, "and costs no generation"
+    assert after is not None and after.generation == generation.generation, "a stale commit causes no rebalance"
 
 
-def test_a_rebalance_is_a_boundary_of_an_iteration(cluster: EmbeddedCluster, make_consumer: MakeConsumer) -> None:
+def test_record_iteration_continues_across_a_rebalance(cluster: EmbeddedCluster, make_consumer: MakeConsumer) -> None:
     consumer = make_consumer()
     cluster.fill("orders", 40, 10)
     records = iter(consumer)
-    seen = set(places(islice(records, 40)))
+    seen = set(positions(islice(records, 40)))
     other = make_consumer()
     other.start(timeout=10.0)
     until(lambda: len(consumer.assignment()) == 2, "the partitions are shared")
@@ -92,13 +92,13 @@ def test_a_rebalance_is_a_boundary_of_an_iteration(cluster: EmbeddedCluster, mak
         seen.add((record.partition, record.offset))
 
 
-def test_a_rebalance_is_a_boundary_between_batches(cluster: EmbeddedCluster, make_consumer: MakeConsumer) -> None:
+def test_batch_iteration_continues_across_a_rebalance(cluster: EmbeddedCluster, make_consumer: MakeConsumer) -> None:
     consumer = make_consumer()
     cluster.fill("orders", 40, 10)
     seen: set[tuple[int, int]] = set()
     other = None
     for batch in consumer.batches():
-        seen.update(places(batch))
+        seen.update(positions(batch))
         if other is None and len(seen) == 40:
             other = make_consumer()
             other.start(timeout=10.0)
@@ -119,9 +119,9 @@ def test_a_spare_member_idles_and_takes_over(cluster: EmbeddedCluster, make_cons
     assert spare.state is State.RUNNING and spare.assignment() == []
     assert len(spare.poll(timeout=0.05)) == 0
     cluster.produce("single", ["x"])
-    assert len(take(first, 1)) == 1
+    assert len(poll_records(first, 1)) == 1
     first.close()
-    assert [record.value for record in take(spare, 1)] == [b"x"]
+    assert [record.value for record in poll_records(spare, 1)] == [b"x"]
 
 
 def test_an_expired_member_rejoins(cluster: EmbeddedCluster, consumer: Consumer, group: str) -> None:
@@ -134,7 +134,7 @@ def test_an_expired_member_rejoins(cluster: EmbeddedCluster, consumer: Consumer,
     assert consumer.stats().member != member
     assert consumer.assignment() == ALL
     cluster.produce("orders", ["x"])
-    take(consumer, 1)
+    poll_records(consumer, 1)
 
 
 def test_commits_during_rebalances_never_end_the_membership(
@@ -149,7 +149,7 @@ def test_commits_during_rebalances_never_end_the_membership(
             try:
                 batch = consumer.poll(timeout=10.0)
                 consumer.commit(batch)
-                seen.update(places(batch))
+                seen.update(positions(batch))
             except RebalancingError:
                 pass
         return seen
@@ -162,23 +162,23 @@ def test_commits_during_rebalances_never_end_the_membership(
     assert consumer.state in (State.RUNNING, State.REBALANCING)
 
 
-def test_who_does_not_poll_leaves_the_group_and_hears_of_it_once(
+def test_exceeding_the_poll_interval_leaves_the_group_and_raises_once(
     cluster: EmbeddedCluster, make_consumer: MakeConsumer, group: str
 ) -> None:
     cluster.produce("orders", ["x"], partition=0)
     consumer = make_consumer(enable_auto_commit=False, max_poll_interval_ms=200)
-    [record] = take(consumer, 1)
+    [record] = poll_records(consumer, 1)
     cluster.wait_for(lambda: (found := cluster.group(group)) is not None and not found.members)
     with pytest.raises(MaxPollIntervalError, match="max_poll_interval_ms=200") as caught:
         consumer.poll(timeout=10.0)
     assert caught.value.stale == ALL and caught.value.retryable and not caught.value.fatal
     with pytest.raises(RebalancingError):
         consumer.commit(record)
-    assert places(consumer.poll(timeout=10.0)) == [(0, 0)], "it joined anew, and reads again what wasn't committed"
+    assert positions(consumer.poll(timeout=10.0)) == [(0, 0)], "the consumer rejoins and rereads the uncommitted record"
 
 
 @pytest.mark.parametrize("iterate", [iter, Consumer.batches], ids=["records", "batches"])
-def test_an_iteration_hears_once_that_it_took_too_long_and_goes_on(
+def test_iteration_raises_the_poll_interval_error_once_and_continues(
     cluster: EmbeddedCluster, make_consumer: MakeConsumer, group: str, iterate: Callable[[Consumer], Iterator[object]]
 ) -> None:
     cluster.produce("orders", ["x"], partition=0)
@@ -199,7 +199,7 @@ def test_an_iteration_may_wait_for_longer_than_the_poll_interval(
     consumer = make_consumer(max_poll_interval_ms=200)
     consumer.start(timeout=10.0)
     waiting = Background(lambda: next(iterate(consumer)))
-    # At 50 ms each, for five times as long as the interval.
+    # Twenty heartbeats of 50 ms are five times the poll interval.
     cluster.wait_for(lambda: sum(request.command == "HEARTBEAT" for request in cluster.requests()) >= 20)
     cluster.produce("orders", ["x"], partition=0)
     waiting.result()

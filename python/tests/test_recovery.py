@@ -1,4 +1,4 @@
-"""Clusters that fail: reading goes on, nothing is lost, and what is wrong can be seen."""
+"""Recovery from cluster failures: no records are lost, and the statistics show the failure."""
 
 import pytest
 from conftest import MakeCluster, MakeConsumer
@@ -10,7 +10,7 @@ from cursus_consumer import (
     UnreachableError,
 )
 from cursus_consumer.testing import EmbeddedCluster
-from support import Background, places, take, took, until
+from support import Background, duration, poll_records, positions, until
 
 
 def everything(cluster: EmbeddedCluster) -> list[tuple[int, int]]:
@@ -20,11 +20,11 @@ def everything(cluster: EmbeddedCluster) -> list[tuple[int, int]]:
 def test_a_leader_dies(cluster: EmbeddedCluster, consumer: Consumer, group: str) -> None:
     cluster.move_coordinator(group, 0)
     cluster.fill("orders", 40, 10)
-    records = take(consumer, 40)
+    records = poll_records(consumer, 40)
     cluster.kill_broker(cluster.leader("orders", 1))
     cluster.fill("orders", 40, 10)
-    records += take(consumer, 40)
-    assert places(records) == everything(cluster)
+    records += poll_records(consumer, 40)
+    assert positions(records) == everything(cluster)
     assert consumer.stats().reconnects > 0
     consumer.commit()
     assert cluster.committed(group, "orders") == cluster.end_offsets("orders")
@@ -36,8 +36,8 @@ def test_a_leader_moves(cluster: EmbeddedCluster, consumer: Consumer) -> None:
         for partition in range(4):
             cluster.move_leader("orders", partition, broker)
         cluster.fill("orders", 40, 10)
-        records += take(consumer, 40)
-    assert places(records) == everything(cluster)
+        records += poll_records(consumer, 40)
+    assert positions(records) == everything(cluster)
     until(
         lambda: {found.leader for found in consumer.stats().partitions.values()} == {cluster.brokers[0]},
         "the statistics name the new leader",
@@ -49,7 +49,7 @@ def test_the_coordinator_moves(cluster: EmbeddedCluster, consumer: Consumer, gro
     for broker in (1, 2, 0):
         cluster.move_coordinator(group, broker)
         cluster.fill("orders", 40, 10)
-        take(consumer, 40)
+        poll_records(consumer, 40)
         consumer.commit(timeout=10.0)
         assert cluster.committed(group, "orders") == cluster.end_offsets("orders")
     assert consumer.stats().rebalances == 0, "moving the coordinator ends no assignment"
@@ -57,18 +57,18 @@ def test_the_coordinator_moves(cluster: EmbeddedCluster, consumer: Consumer, gro
 
 def test_the_coordinator_is_gone_for_a_while(cluster: EmbeddedCluster, consumer: Consumer, group: str) -> None:
     cluster.fill("orders", 40, 10)
-    records = take(consumer, 40)
+    records = poll_records(consumer, 40)
     coordinator = cluster.coordinator(group)
     cluster.kill_broker(coordinator)
-    until(lambda: consumer.stats().coordinator_unreachable_seconds is not None, "it is missed")
+    until(lambda: consumer.stats().coordinator_unreachable_seconds is not None, "the coordinator is unreachable")
     cluster.fill("orders", 40, 10)
-    records += take(consumer, 40)
-    assert places(records) == everything(cluster), "reading goes on without it"
+    records += poll_records(consumer, 40)
+    assert positions(records) == everything(cluster), "fetching continues without the coordinator"
     commit = Background(consumer.commit)
     cluster.restart_broker(coordinator)
     commit.result()
     assert cluster.committed(group, "orders") == cluster.end_offsets("orders")
-    until(lambda: consumer.stats().coordinator_unreachable_seconds is None, "it is no longer missed")
+    until(lambda: consumer.stats().coordinator_unreachable_seconds is None, "the coordinator is reachable again")
 
 
 def test_connections_are_cut(cluster: EmbeddedCluster, consumer: Consumer) -> None:
@@ -76,14 +76,14 @@ def test_connections_are_cut(cluster: EmbeddedCluster, consumer: Consumer) -> No
     for _ in range(5):
         cluster.cut_connections()
         cluster.fill("orders", 40, 10)
-        records += take(consumer, 40)
-    assert places(records) == everything(cluster)
+        records += poll_records(consumer, 40)
+    assert positions(records) == everything(cluster)
 
 
 def test_corrupt_frames_are_counted_and_lose_nothing(cluster: EmbeddedCluster, consumer: Consumer) -> None:
     cluster.corrupt_next("CONSUME", 3)
     cluster.fill("orders", 400, 10)
-    assert places(take(consumer, 400)) == everything(cluster)
+    assert positions(poll_records(consumer, 400)) == everything(cluster)
     stats = consumer.stats()
     assert stats.corrupt_frames == 3 and stats.reconnects >= 3
 
@@ -93,7 +93,7 @@ def test_lost_and_refused_replies_lose_nothing(cluster: EmbeddedCluster, consume
         cluster.lose_reply(command)
     cluster.fail_next("CONSUME", 2, "raft_apply_failed reason=test")
     cluster.fill("orders", 40, 10)
-    assert set(places(take(consumer, 40))) == set(everything(cluster))
+    assert set(positions(poll_records(consumer, 40))) == set(everything(cluster))
     consumer.commit(timeout=10.0)
     assert cluster.committed(group, "orders") == cluster.end_offsets("orders")
 
@@ -105,7 +105,7 @@ def test_a_rolling_restart(cluster: EmbeddedCluster, consumer: Consumer, group: 
         cluster.fill("orders", 40, 10)
         cluster.restart_broker(broker)
         while len(seen) < len(everything(cluster)):
-            seen.update(places(take(consumer, 1)))
+            seen.update(positions(poll_records(consumer, 1)))
     assert seen == set(everything(cluster))
     consumer.commit(timeout=10.0)
 
@@ -118,29 +118,29 @@ def gone(make_cluster: MakeCluster) -> EmbeddedCluster:
     return cluster
 
 
-def test_no_broker_in_reach_and_then_there_is_one(make_cluster: MakeCluster, make_consumer: MakeConsumer) -> None:
+def test_recovers_when_a_broker_becomes_reachable(make_cluster: MakeCluster, make_consumer: MakeConsumer) -> None:
     cluster = gone(make_cluster)
     consumer = make_consumer(brokers=cluster.brokers)
-    with took(0.5, 0.7), pytest.raises(UnreachableError, match=cluster.brokers[0]) as caught:
+    with duration(0.5, 0.7), pytest.raises(UnreachableError, match=cluster.brokers[0]) as caught:
         consumer.start(timeout=0.5)
     assert isinstance(caught.value, ConnectionError) and caught.value.retryable and not caught.value.fatal
-    with took(0.3, 0.5):
+    with duration(0.3, 0.5):
         assert len(consumer.poll(timeout=0.3)) == 0
     stats = consumer.stats()
     assert stats.last_error and stats.failing_seconds is not None and stats.failing_seconds > 0.5
     assert consumer.state is State.REBALANCING
     cluster.restart_broker(0)
     cluster.produce("orders", ["back"])
-    assert [record.value for record in take(consumer, 1)] == [b"back"]
+    assert [record.value for record in poll_records(consumer, 1)] == [b"back"]
     until(lambda: consumer.stats().failing_seconds is None, "nothing fails any more")
 
 
-def test_a_poll_keeps_its_time_while_the_cluster_dies(cluster: EmbeddedCluster, consumer: Consumer) -> None:
+def test_poll_keeps_its_timeout_while_the_cluster_dies(cluster: EmbeddedCluster, consumer: Consumer) -> None:
     consumer.start(timeout=10.0)
     for broker in range(3):
         cluster.kill_broker(broker)
     for _ in range(3):
-        with took(0.2, 0.4):
+        with duration(0.2, 0.4):
             assert len(consumer.poll(timeout=0.2)) == 0
     assert consumer.stats().last_error is not None
 
@@ -149,17 +149,17 @@ def test_a_name_that_does_not_resolve(make_consumer: MakeConsumer) -> None:
     consumer = make_consumer(brokers=["no-such-host.invalid:9000"])
     with pytest.raises(UnreachableError, match=r"no-such-host\.invalid:9000"):
         consumer.start(timeout=0.5)
-    with took(0.2, 0.4):
+    with duration(0.2, 0.4):
         assert len(consumer.poll(timeout=0.2)) == 0
 
 
 def test_one_good_broker_of_several_is_enough(cluster: EmbeddedCluster, make_consumer: MakeConsumer) -> None:
     consumer = make_consumer(brokers=["127.0.0.1:1", "no-such-host.invalid:9000", cluster.brokers[2]])
     cluster.produce("orders", ["x"])
-    take(consumer, 1)
+    poll_records(consumer, 1)
 
 
-def test_an_unknown_topic_is_an_error_that_stays(cluster: EmbeddedCluster, make_consumer: MakeConsumer) -> None:
+def test_unknown_topic_is_fatal(cluster: EmbeddedCluster, make_consumer: MakeConsumer) -> None:
     consumer = make_consumer(topic="no-such-topic", topic_missing_timeout_ms=200)
     with pytest.raises(UnknownTopicError, match='there is no topic "no-such-topic"') as caught:
         consumer.poll(timeout=None)
@@ -182,12 +182,12 @@ def test_an_unknown_topic_ends_start_and_iteration(cluster: EmbeddedCluster, mak
         list(make_consumer(topic="no-such-topic", topic_missing_timeout_ms=100))
 
 
-def test_a_topic_that_comes_in_time_is_read(cluster: EmbeddedCluster, make_consumer: MakeConsumer) -> None:
+def test_topic_created_before_the_timeout_is_read(cluster: EmbeddedCluster, make_consumer: MakeConsumer) -> None:
     consumer = make_consumer(topic="late")
     assert len(consumer.poll(timeout=0.1)) == 0
     cluster.create_topic("late", 1)
     cluster.produce("late", ["x"])
-    take(consumer, 1)
+    poll_records(consumer, 1)
 
 
 def test_a_group_reads_one_topic(cluster: EmbeddedCluster, make_consumer: MakeConsumer, group: str) -> None:

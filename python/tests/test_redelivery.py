@@ -11,7 +11,7 @@ import pytest
 from conftest import MakeConsumer
 from cursus_consumer import AsyncConsumer, Batch, Consumer, Record
 from cursus_consumer.testing import EmbeddedCluster
-from support import PATIENCE, places, start_python, take, until
+from support import TIMEOUT, poll_records, positions, start_python, until
 
 
 @pytest.fixture
@@ -39,16 +39,16 @@ def test_nack_redelivers_in_every_partition(
 ) -> None:
     cluster.fill("orders", 40, 1)
     consumer = make_consumer(commit_mode=mode)
-    consumer.start(PATIENCE)
+    consumer.start(TIMEOUT)
     until(lambda: sum(each.fetched for each in consumer.stats().partitions.values()) == 40, "all are fetched")
-    batch = consumer.poll(PATIENCE)
+    batch = consumer.poll(TIMEOUT)
     assert len(batch) == 40
     consumer.nack(failed(batch))
-    assert places(take(consumer, 40 - first)) == places(batch[first:])
+    assert positions(poll_records(consumer, 40 - first)) == positions(batch[first:])
 
 
 def test_ack_mode_commits_only_acknowledged_records(cluster: EmbeddedCluster, acking: Consumer, group: str) -> None:
-    records = take(acking, 100)
+    records = poll_records(acking, 100)
     acking.commit()
     assert not any(cluster.committed(group, "orders").values())
     for several in (Batch(records[:2]), records[2:4], deque(records[4:6]), set(records[7:]), ()):

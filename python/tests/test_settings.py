@@ -26,7 +26,7 @@ def file(tmp_path: Path) -> Path:
     return path
 
 
-def test_a_file_has_them_in_its_table(file: Path) -> None:
+def test_settings_load_from_a_toml_table(file: Path) -> None:
     settings = load_settings(file, environment={})
     assert settings == {
         "brokers": ["a:1", "b:2"],
@@ -38,14 +38,14 @@ def test_a_file_has_them_in_its_table(file: Path) -> None:
     assert load_settings(str(file), table="tool.billing.consumer", environment={}) == {"topic": "bills"}
 
 
-def test_the_environment_goes_over_the_file(file: Path) -> None:
+def test_environment_overrides_the_file(file: Path) -> None:
     environment = {
         "CURSUS_CONSUMER_TOPIC": "returns",
         "CURSUS_CONSUMER_ENABLE_AUTO_COMMIT": "True",
         "CURSUS_CONSUMER_MAX_POLL_RECORDS": "7",
         "CURSUS_CONSUMER_BROKERS": "c:3,d:4",
         "CURSUS_HOME": "is not ours",
-        # Kubernetes, of a service that is called cursus-consumer.
+        # Kubernetes sets these for a service named cursus-consumer.
         "CURSUS_CONSUMER_SERVICE_HOST": "10.0.0.1",
         "CURSUS_CONSUMER_SERVICE_PORT_HTTP": "80",
         "CURSUS_CONSUMER_PORT": "tcp://10.0.0.1:80",
@@ -60,31 +60,31 @@ def test_the_environment_goes_over_the_file(file: Path) -> None:
     }
 
 
-def test_what_is_given_goes_over_both_and_is_checked_too(file: Path) -> None:
+def test_keywords_override_both_and_are_validated(file: Path) -> None:
     settings = load_settings(file, environment={"CURSUS_CONSUMER_TOPIC": "returns"}, topic="bills", brokers="c:3")
     assert (settings["topic"], settings["brokers"], settings["request_timeout_ms"]) == ("bills", "c:3", 20000)
     with pytest.raises(InvalidSettingError, match="max_poll_records=0 is not accepted"):
         load_settings(environment={}, max_poll_records=0)
 
 
-def test_the_process_s_own_environment_is_read(cluster: EmbeddedCluster, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_process_environment_is_the_default(cluster: EmbeddedCluster, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setenv("CURSUS_CONSUMER_BROKERS", ",".join(cluster.brokers))
     with Consumer(**load_settings(topic="orders")) as consumer:
         assert consumer.end_offsets([0], timeout=10.0) == {TopicPartition("orders", 0): 0}
 
 
 @pytest.mark.parametrize(
-    ("variable", "text", "said"),
+    ("variable", "text", "expected"),
     [
-        ("CURSUS_CONSUMER_MAX_POLL_RECORDS", "many", "it is a whole number from 1"),
-        ("CURSUS_CONSUMER_TLS", "perhaps", "it is true or false"),
+        ("CURSUS_CONSUMER_MAX_POLL_RECORDS", "many", "it must be a whole number from 1"),
+        ("CURSUS_CONSUMER_TLS", "perhaps", "it must be true or false"),
         ("CURSUS_CONSUMER_GROUP", "billing", "did you mean group_id?"),
     ],
 )
-def test_a_wrong_variable_is_named(variable: str, text: str, said: str) -> None:
+def test_a_wrong_variable_is_named(variable: str, text: str, expected: str) -> None:
     with pytest.raises(InvalidSettingError, match=variable) as raised:
         load_settings(environment={variable: text})
-    assert said in str(raised.value)
+    assert expected in str(raised.value)
 
 
 @pytest.mark.parametrize("token", ["hunter 2", "hunter2\udcff"])
@@ -98,11 +98,11 @@ def test_a_wrong_variable_with_a_secret_does_not_show_it(token: str) -> None:
 
 
 @pytest.mark.parametrize(
-    ("text", "said"),
+    ("text", "expected"),
     [
-        ("[cursus_consumer]\ntopic = 7 7", "is no TOML"),
-        ("[cursus_consumers]\n[billing]", r"has no table \[cursus_consumer\]: .* there is cursus_consumers, billing"),
-        ("", r"has no table \[cursus_consumer\]: .* there is nothing"),
+        ("[cursus_consumer]\ntopic = 7 7", "is not valid TOML"),
+        ("[cursus_consumers]\n[billing]", r"has no table \[cursus_consumer\]: .* found cursus_consumers, billing"),
+        ("", r"has no table \[cursus_consumer\]: .* found nothing"),
         ("cursus_consumer = 7", "has no table"),
         ("[cursus_consumer]\nmax_poll_records = 0", "max_poll_records in .*service.toml: .* whole number from 1"),
         ("[cursus_consumer]\nmax_poll_records = 1.5", "whole number from 1"),
@@ -111,9 +111,9 @@ def test_a_wrong_variable_with_a_secret_does_not_show_it(token: str) -> None:
         ("[cursus_consumer]\nbrokers = ['a']", "host:port"),
     ],
 )
-def test_a_wrong_file_is_told_where(file: Path, text: str, said: str) -> None:
+def test_file_errors_name_their_location(file: Path, text: str, expected: str) -> None:
     file.write_text(text)
-    with pytest.raises(InvalidSettingError, match=said):
+    with pytest.raises(InvalidSettingError, match=expected):
         load_settings(file, environment={})
     with pytest.raises(FileNotFoundError):
         load_settings(file.with_name("other.toml"))
@@ -146,7 +146,7 @@ def test_an_unmarked_encoding_is_named_as_the_cause(file: Path, encoding: str) -
         ("brokers", '["a:1", "b:2"]', "a:1,b:2"),
     ],
 )
-def test_a_typed_value_gives_its_clean_form(name: str, typed: str, clean: object) -> None:
+def test_values_are_normalized(name: str, typed: str, clean: object) -> None:
     assert dict(load_settings(environment={f"CURSUS_CONSUMER_{name.upper()}": typed})) == {name: clean}
 
 

@@ -1,4 +1,4 @@
-"""Ctrl-C ends every wait at once, and no record is lost by it."""
+"""Ctrl-C interrupts every wait promptly and loses no records."""
 
 import os
 import signal
@@ -9,9 +9,9 @@ import time
 import pytest
 from cursus_consumer import Consumer
 from cursus_consumer.testing import EmbeddedCluster
-from support import PATIENCE, SLACK, Background, line_of, start_python
+from support import SLACK, TIMEOUT, Background, line_of, start_python
 
-pytestmark = pytest.mark.skipif(sys.platform == "win32", reason="signals are sent as Unix has them")
+pytestmark = pytest.mark.skipif(sys.platform == "win32", reason="requires Unix signals")
 
 
 def interrupt(process: "subprocess.Popen[str]") -> None:
@@ -23,7 +23,7 @@ def interrupt(process: "subprocess.Popen[str]") -> None:
 
 WAITS = {
     "poll": "consumer.poll(timeout=None)",
-    "poll with a time-out": "consumer.poll(timeout=60)",
+    "poll with a timeout": "consumer.poll(timeout=60)",
     "iteration": "for record in consumer: pass",
     "batches": "for batch in consumer.batches(): pass",
     "commit": "consumer.commit({0: 1})",
@@ -61,7 +61,7 @@ def test_ctrl_c_ends_every_wait(cluster: EmbeddedCluster, wait: str) -> None:
         interrupt(process)
         sent = time.time()
         words = line_of(process).split()
-        output = process.communicate(timeout=PATIENCE)
+        output = process.communicate(timeout=TIMEOUT)
     assert words[0] == "interrupted"
     assert float(words[1]) - sent < 0.3 + SLACK
     assert (output, process.returncode) == (("", ""), 0)
@@ -78,13 +78,13 @@ def test_ctrl_c_ends_a_wait_for_a_cluster_that_is_gone(wait: str) -> None:
     )
     interrupt(process)
     sent = time.time()
-    _, errors = process.communicate(timeout=PATIENCE)
+    _, errors = process.communicate(timeout=TIMEOUT)
     assert time.time() - sent < 0.3 + SLACK
     assert errors.strip().endswith("KeyboardInterrupt") and "Traceback" in errors
     assert process.returncode in (130, -signal.SIGINT)
 
 
-def test_an_interrupted_close_goes_on_in_the_background(cluster: EmbeddedCluster) -> None:
+def test_interrupted_close_continues_in_the_background(cluster: EmbeddedCluster) -> None:
     process = start_python(
         """
         consumer = Consumer(brokers=sys.argv[1].split(","), **SETTINGS)
@@ -104,7 +104,7 @@ def test_an_interrupted_close_goes_on_in_the_background(cluster: EmbeddedCluster
         interrupt(process)
         assert line_of(process) == "closing"
     cluster.wait_for(lambda: (found := cluster.group("children")) is not None and not found.members)
-    output, errors = process.communicate("\n", timeout=PATIENCE)
+    output, errors = process.communicate("\n", timeout=TIMEOUT)
     assert (output.strip(), errors, process.returncode) == ("closed", "", 0)
 
 
@@ -117,7 +117,7 @@ def test_ctrl_c_loses_no_record(cluster: EmbeddedCluster) -> None:
         poll = partial(consumer.poll, timeout=10)
         batches, interrupts, polling = [], 0, False
         def interrupt(*_):
-            # What comes between two polls, or behind another one, is none of what is tested.
+            # Only the first signal during each poll raises.
             global polling
             if polling:
                 polling = False
@@ -127,7 +127,7 @@ def test_ctrl_c_loses_no_record(cluster: EmbeddedCluster) -> None:
         while sum(map(len, batches)) < 400:
             try:
                 polling = True
-                # In one step for the interpreter: in `batch = poll()` a signal may come before the `=`.
+                # Poll and store in one bytecode, because a signal could interrupt `batch = poll()` before the `=`.
                 batches.extend(starmap(poll, [()]))
                 polling = False
             except KeyboardInterrupt:
@@ -142,7 +142,7 @@ def test_ctrl_c_loses_no_record(cluster: EmbeddedCluster) -> None:
         time.sleep(0.01)
         process.send_signal(signal.SIGINT)
         cluster.fill("orders", 10, 10)
-    output, errors = process.communicate(timeout=PATIENCE)
+    output, errors = process.communicate(timeout=TIMEOUT)
     assert (output.strip(), errors, process.returncode) == ("400 True", "", 0)
 
 
@@ -163,11 +163,11 @@ def test_a_signal_handler_may_close(cluster: EmbeddedCluster) -> None:
     assert line_of(process) == "ready"
     time.sleep(0.1)
     process.send_signal(signal.SIGTERM)
-    output, errors = process.communicate(timeout=PATIENCE)
+    output, errors = process.communicate(timeout=TIMEOUT)
     assert (output.strip(), errors, process.returncode) == ("closed", "", 0)
 
 
-def test_ctrl_c_ends_a_callback_and_comes_out_of_the_poll(cluster: EmbeddedCluster) -> None:
+def test_ctrl_c_in_a_callback_propagates_from_poll(cluster: EmbeddedCluster) -> None:
     process = start_python(
         """
         consumer = Consumer(brokers=sys.argv[1].split(","), **SETTINGS)
@@ -187,11 +187,11 @@ def test_ctrl_c_ends_a_callback_and_comes_out_of_the_poll(cluster: EmbeddedClust
         ",".join(cluster.brokers),
     )
     interrupt(process)
-    output, errors = process.communicate(timeout=PATIENCE)
+    output, errors = process.communicate(timeout=TIMEOUT)
     assert (output.split("\n"), errors) == (["interrupted 0", "revoked 4", ""], "")
 
 
-def test_where_ctrl_c_is_ignored_every_wait_ends_as_it_would_without_it(cluster: EmbeddedCluster) -> None:
+def test_ignored_sigint_does_not_affect_waits(cluster: EmbeddedCluster) -> None:
     process = start_python(
         """
         consumer = Consumer(brokers=sys.argv[1].split(","), **SETTINGS)
@@ -205,8 +205,8 @@ def test_where_ctrl_c_is_ignored_every_wait_ends_as_it_would_without_it(cluster:
         ",".join(cluster.brokers),
         ctrl_c=False,
     )
-    # Nobody but a poll that waits has anything fetched.
-    cluster.wait_for(lambda: any(request.command == "CONSUME" for request in cluster.requests()), timeout=PATIENCE)
+    # A fetch request shows that the program is inside poll.
+    cluster.wait_for(lambda: any(request.command == "CONSUME" for request in cluster.requests()), timeout=TIMEOUT)
     process.send_signal(signal.SIGINT)
     cluster.produce("orders", ["one"], partition=0)
     assert line_of(process) == "1"
@@ -216,15 +216,15 @@ def test_where_ctrl_c_is_ignored_every_wait_ends_as_it_would_without_it(cluster:
     with cluster.hold("LEAVE_GROUP") as leaving:
         cluster.produce("orders", ["two"], partition=0)
         assert line_of(process) == "two"
-        cluster.wait_for(leaving.is_reached, timeout=PATIENCE)
+        cluster.wait_for(leaving.is_reached, timeout=TIMEOUT)
         process.send_signal(signal.SIGINT)
-    output, errors = process.communicate(timeout=PATIENCE)
+    output, errors = process.communicate(timeout=TIMEOUT)
     assert (output, errors, process.returncode) == ("", "", 0)
 
 
 def test_ctrl_c_ends_a_wait_in_the_child_of_a_thread_that_was_not_the_main_one(cluster: EmbeddedCluster) -> None:
     if not hasattr(os, "fork"):
-        pytest.skip("there is no fork here")
+        pytest.skip("requires fork")
     process = start_python(
         """
         import threading, warnings
@@ -259,37 +259,37 @@ def test_ctrl_c_ends_a_wait_in_the_child_of_a_thread_that_was_not_the_main_one(c
     words = line_of(process).split()
     assert words[0] == "interrupted", f"Ctrl-C didn't end the wait: the next word was {words}"
     assert float(words[1]) - sent < 0.3 + SLACK
-    output, errors = process.communicate(timeout=PATIENCE)
+    output, errors = process.communicate(timeout=TIMEOUT)
     assert (output.strip(), errors, process.returncode) == ("ended", "", 0)
 
 
 @pytest.mark.skipif(sys.platform != "linux", reason="only Linux counts the waits of a single thread")
-def test_a_thread_that_waits_is_not_woken_to_look_at_signals_that_it_never_sees(consumer: Consumer) -> None:
+def test_background_threads_are_not_woken_to_check_signals(consumer: Consumer) -> None:
     import resource
 
-    consumer.start(timeout=PATIENCE)
+    consumer.start(timeout=TIMEOUT)
 
     def waits() -> int:
         before = resource.getrusage(resource.RUSAGE_THREAD).ru_nvcsw
         assert not consumer.poll(timeout=2.0)
         return resource.getrusage(resource.RUSAGE_THREAD).ru_nvcsw - before
 
-    # The main thread is in a wait of the interpreter's meanwhile.
+    # The main thread is blocked in Thread.join meanwhile.
     elsewhere, here = Background(waits).result(), waits()
     assert elsewhere < 6, f"a thread that sees no signals was woken {elsewhere} times in a poll of 2 s"
     assert here < 20, f"the main thread was woken {here} times in a poll of 2 s"
 
 
-def test_other_threads_run_while_one_waits(consumer: Consumer) -> None:
+def test_waiting_releases_the_gil(consumer: Consumer) -> None:
     consumer.start(timeout=10.0)
     poll = Background(lambda: consumer.poll(timeout=0.5))
     turns = 0
     while poll.thread.is_alive():
         turns += 1
-    assert turns > 1000, "the interpreter wasn't released"
+    assert turns > 1000, "the GIL was not released"
 
 
-def test_a_signal_s_last_commit_leaves_out_what_the_poll_has_not_returned(cluster: EmbeddedCluster) -> None:
+def test_commit_in_a_signal_handler_excludes_undelivered_records(cluster: EmbeddedCluster) -> None:
     cluster.fill("orders", 20_000, 10)
     process = start_python(
         """
@@ -303,11 +303,11 @@ def test_a_signal_s_last_commit_leaves_out_what_the_poll_has_not_returned(cluste
         for run in range(60):
             settings = {**SETTINGS, "group_id": f"last-{run}", "enable_auto_commit": False, "max_poll_records": 10}
             consumer = Consumer(brokers=sys.argv[1].split(","), **settings)
-            take = consumer.poll if run % 2 else lambda records=iter(consumer): next(records)
+            poll_records = consumer.poll if run % 2 else lambda records=iter(consumer): next(records)
             try:
                 consumer.start()
                 signal.setitimer(signal.ITIMER_REAL, random.uniform(0.002, 0.01))
-                while True: take()
+                while True: poll_records()
             except Stop:
                 pass
             for partition in consumer.assignment():
@@ -318,5 +318,5 @@ def test_a_signal_s_last_commit_leaves_out_what_the_poll_has_not_returned(cluste
         """,
         ",".join(cluster.brokers),
     )
-    output, errors = process.communicate(timeout=PATIENCE * 2)
+    output, errors = process.communicate(timeout=TIMEOUT * 2)
     assert (output.strip(), errors) == ("well", "")

@@ -1,4 +1,4 @@
-"""The table of docs/consuming.md: what a call does before an assignment, during a rebalance and after it."""
+"""The result of each call before the first assignment, during a rebalance, and for revoked partitions."""
 
 from collections.abc import Callable
 from contextlib import nullcontext
@@ -7,7 +7,7 @@ import pytest
 from conftest import MakeConsumer
 from cursus_consumer import Batch, Consumer, InvalidStateError, RebalancingError
 from cursus_consumer.testing import EmbeddedCluster
-from support import held_in_a_rebalance, partitions, rebalanced, take
+from support import held_in_a_rebalance, partitions, poll_records, rebalanced
 
 Call = Callable[[Consumer, Batch], object]
 
@@ -33,15 +33,15 @@ EMPTY: dict[str, object] = {"position": None, "assignment": [], "paused": [], "e
 
 @pytest.fixture
 def batch(cluster: EmbeddedCluster, consumer: Consumer) -> Batch:
-    """What the consumer has read of an assignment that it still has."""
+    """A batch from the consumer's current assignment."""
     cluster.produce("orders", ["x", "y"], partition=0)
-    take(consumer, 2)
+    poll_records(consumer, 2)
     consumer.seek(0, 0)
     return consumer.poll(timeout=10.0)
 
 
 def answer(call: Call, consumer: Consumer, batch: Batch) -> object:
-    """What a call gives, or the class of what it raises."""
+    """Return a call's result, or the class of its exception."""
     try:
         return call(consumer, batch)
     except (InvalidStateError, RebalancingError) as error:
@@ -50,29 +50,29 @@ def answer(call: Call, consumer: Consumer, batch: Batch) -> object:
 
 @pytest.mark.parametrize("joining", [False, True], ids=["new", "joining"])
 def test_before_the_first_assignment(cluster: EmbeddedCluster, consumer: Consumer, joining: bool) -> None:
-    said: dict[str, object] = {}
+    messages: dict[str, object] = {}
     with cluster.hold("JOIN_GROUP") if joining else nullcontext() as hold:
         if hold is not None:
             consumer.poll(timeout=0)
             cluster.wait_for(hold.is_reached)
         for name, call in CALLS.items():
-            # There is no record yet to commit or acknowledge, and a question starts a consumer that is new.
+            # Skip calls that need a record, and queries, which would start a new consumer.
             if name not in {"ack", "commit of a batch", "commit of a record"} and (
                 joining or name not in {"lag", "end_offsets"}
             ):
-                said[name] = answer(call, consumer, None)  # type: ignore[arg-type]
+                messages[name] = answer(call, consumer, None)  # type: ignore[arg-type]
     moves = dict.fromkeys(["seek", "pause", "resume", "group_metadata"], InvalidStateError)
     commits = {"commit": None, "commit_async": None, "commit of offsets": RebalancingError}
-    assert said == {name: {**EMPTY, **moves, **commits}[name] for name in said}
+    assert messages == {name: {**EMPTY, **moves, **commits}[name] for name in messages}
 
 
 def test_while_rebalancing(cluster: EmbeddedCluster, consumer: Consumer, group: str, batch: Batch) -> None:
     with held_in_a_rebalance(cluster, consumer, group):
-        said = {name: answer(call, consumer, batch) for name, call in CALLS.items()}
-    assert said == {name: EMPTY.get(name, RebalancingError) for name in CALLS}
+        messages = {name: answer(call, consumer, batch) for name, call in CALLS.items()}
+    assert messages == {name: EMPTY.get(name, RebalancingError) for name in CALLS}
 
 
-def test_of_what_was_revoked(cluster: EmbeddedCluster, make_consumer: MakeConsumer) -> None:
+def test_revoked_partitions(cluster: EmbeddedCluster, make_consumer: MakeConsumer) -> None:
     cluster.produce("orders", ["x", "y"], partition=0)
     # Partitions go to members in the order of their ids.
     consumer = make_consumer(consumer_id="b", enable_auto_commit=False)
@@ -82,10 +82,10 @@ def test_of_what_was_revoked(cluster: EmbeddedCluster, make_consumer: MakeConsum
     consumer.start(timeout=10.0)
     mine = partitions(2, 3)
     assert consumer.assignment() == mine
-    said = {name: answer(call, consumer, batch) for name, call in CALLS.items()}
+    messages = {name: answer(call, consumer, batch) for name, call in CALLS.items()}
     me = consumer.group_metadata()
     assert batch.group_metadata() != me
-    told: dict[str, object] = {
+    events: dict[str, object] = {
         "commit": None,
         "commit_async": None,
         "seek": InvalidStateError,
@@ -98,4 +98,4 @@ def test_of_what_was_revoked(cluster: EmbeddedCluster, make_consumer: MakeConsum
         "lag": dict.fromkeys(mine, 0),
         "group_metadata": me,
     }
-    assert said == {name: told.get(name, RebalancingError) for name in CALLS}
+    assert messages == {name: events.get(name, RebalancingError) for name in CALLS}

@@ -1,4 +1,4 @@
-"""The package has everything that the core's tables have."""
+"""The package matches the core's tables of errors, settings and statistics."""
 
 import dataclasses
 import importlib.metadata
@@ -37,22 +37,22 @@ def test_every_error_has_its_class(number: int, code: str, name: str, retryable:
     assert error_class.__doc__
     assert getattr(cursus_consumer, name) is error_class
     assert name in errors.__all__ and name in cursus_consumer.__all__
-    with pytest.raises(error_class, match="said why") as caught:
-        _native._raise_error(number, "said why")
+    with pytest.raises(error_class, match="test message") as caught:
+        _native._raise_error(number, "test message")
     assert type(caught.value) is error_class
     assert caught.value.broker is None
 
 
-def test_no_class_is_without_its_row() -> None:
+def test_every_error_class_is_in_the_table() -> None:
     classes = {cls.__name__ for cls in vars(errors).values() if isinstance(cls, type) and issubclass(cls, CursusError)}
     assert classes - {"CursusError"} == {row[2] for row in TABLE}
 
 
 def test_a_panic_is_an_ordinary_exception(capfd: pytest.CaptureFixture[str]) -> None:
-    with pytest.raises(InternalError, match="please report it: a number of the table") as caught:
+    with pytest.raises(InternalError, match="please report it: a known error number") as caught:
         _native._raise_error(999, "")
     assert isinstance(caught.value, Exception)
-    capfd.readouterr()  # Where it happened is Rust's own message, which nobody can raise.
+    capfd.readouterr()  # Discard the message of Rust's panic hook.
 
 
 def test_errors_pickle() -> None:
@@ -75,21 +75,21 @@ def test_every_statistic_has_its_field() -> None:
     assert [field.name for field in dataclasses.fields(PartitionStatistics)] == partition
 
 
-def test_states_are_texts() -> None:
+def test_states_are_strings() -> None:
     assert [str(state) for state in State] == ["new", "running", "rebalancing", "closing", "closed"]
     assert "running" in {State.RUNNING} and f"{State.RUNNING}" == "running"
 
 
-def test_the_version_is_the_distribution_s() -> None:
+def test_version_matches_the_distribution() -> None:
     assert cursus_consumer.__version__ == importlib.metadata.version("cursus-consumer")
 
 
-def test_everything_public_is_there_and_documented() -> None:
+def test_public_names_exist_and_are_documented() -> None:
     for module in (cursus_consumer, errors, testing):
         assert sorted(module.__all__) == module.__all__
         for name in module.__all__:
-            assert inspect.getdoc(getattr(module, name)) or name == "__version__", f"{name} says nothing"
+            assert inspect.getdoc(getattr(module, name)) or name == "__version__", f"{name} has no docstring"
 
 
-def test_type_checkers_are_told_that_there_are_types() -> None:
+def test_package_has_a_py_typed_marker() -> None:
     assert (Path(cursus_consumer.__file__).parent / "py.typed").exists()

@@ -1,4 +1,4 @@
-"""Transactions: all of one is written, or nothing, whatever ends it."""
+"""The transactional writer: a transaction is atomic, however it ends."""
 
 import os
 import signal
@@ -23,7 +23,7 @@ from cursus_consumer import (
     TopicPartition,
 )
 from cursus_consumer.testing import EmbeddedCluster, FencedError, TransactionalWriter
-from support import PATIENCE, Background, line_of, run_python, start_python, take
+from support import TIMEOUT, Background, line_of, poll_records, run_python, start_python
 
 
 @pytest.fixture(params=[1, 2], ids=["v1", "v2"])
@@ -40,7 +40,7 @@ def writer(cluster: EmbeddedCluster) -> TransactionalWriter:
 @pytest.fixture
 def member(cluster: EmbeddedCluster, make_consumer: MakeConsumer, group: str) -> GroupMetadata:
     """The one member of the test's group."""
-    make_consumer(enable_auto_commit=False).start(timeout=PATIENCE)
+    make_consumer(enable_auto_commit=False).start(timeout=TIMEOUT)
     known = cluster.group(group)
     assert known is not None
     [name] = known.members
@@ -52,13 +52,13 @@ def visible(cluster: EmbeddedCluster) -> list[bytes]:
     values: list[bytes] = []
     with Consumer(brokers=cluster.brokers, topic="orders") as reader:
         reader.assign(range(4))
-        reader.start(PATIENCE)
-        while any(reader.lag(PATIENCE).values()):
+        reader.start(TIMEOUT)
+        while any(reader.lag(TIMEOUT).values()):
             values += reader.poll(0.05).values()
     return values
 
 
-def test_what_a_transaction_holds_is_read_after_its_end(
+def test_records_are_visible_only_after_commit(
     cluster: EmbeddedCluster, writer: TransactionalWriter, member: GroupMetadata, make_consumer: MakeConsumer
 ) -> None:
     with writer.transaction() as transaction:
@@ -68,16 +68,16 @@ def test_what_a_transaction_holds_is_read_after_its_end(
         assert visible(cluster) == []
     assert cluster.committed(member.group, "orders") == {0: 5, 1: 7}
     reader = make_consumer(group_id="reader")
-    records = take(reader, 2)
+    records = poll_records(reader, 2)
     assert [(record.partition, record.key, record.value) for record in records] == [(2, b"k", b"one"), (2, b"", b"two")]
 
 
-def test_an_exception_aborts_and_is_what_is_raised(cluster: EmbeddedCluster, writer: TransactionalWriter) -> None:
+def test_exception_aborts_and_propagates(cluster: EmbeddedCluster, writer: TransactionalWriter) -> None:
     with pytest.raises(ZeroDivisionError), writer.transaction() as transaction:
         transaction.publish("orders", "never")
         raise ZeroDivisionError
     assert visible(cluster) == []
-    # Also where the abort itself isn't possible any more.
+    # The exception also propagates if the abort fails.
     with pytest.raises(ZeroDivisionError), writer.transaction():
         writer.abort()
         raise ZeroDivisionError
@@ -86,7 +86,7 @@ def test_an_exception_aborts_and_is_what_is_raised(cluster: EmbeddedCluster, wri
     assert visible(cluster) == [b"kept"]
 
 
-def test_without_a_context_each_step_is_a_call(cluster: EmbeddedCluster, writer: TransactionalWriter) -> None:
+def test_explicit_begin_commit_and_abort(cluster: EmbeddedCluster, writer: TransactionalWriter) -> None:
     for end in (writer.abort, writer.commit):
         writer.begin()
         writer.publish("orders", "x", partition=0)
@@ -111,7 +111,7 @@ def test_a_newer_writer_fences_the_older_one(cluster: EmbeddedCluster, writer: T
     assert visible(cluster) == [b"new"]
 
 
-def test_refusals_carry_what_the_broker_said(
+def test_rejections_carry_the_broker_error(
     cluster: EmbeddedCluster, writer: TransactionalWriter, member: GroupMetadata
 ) -> None:
     with pytest.raises(BrokerResponseError, match="partition_not_found") as caught, writer.transaction() as transaction:
@@ -130,7 +130,7 @@ def test_refusals_carry_what_the_broker_said(
     assert cluster.committed(member.group, "orders") == {0: 5}
 
 
-def test_wrong_arguments_are_refused_by_name(cluster: EmbeddedCluster, writer: TransactionalWriter) -> None:
+def test_wrong_arguments_are_rejected_by_name(cluster: EmbeddedCluster, writer: TransactionalWriter) -> None:
     with pytest.raises(InvalidArgumentError, match="at least one broker"):
         TransactionalWriter([], "x")
     with pytest.raises(InvalidArgumentError, match="host:port"):
@@ -142,7 +142,7 @@ def test_wrong_arguments_are_refused_by_name(cluster: EmbeddedCluster, writer: T
     writer.begin()
     wrong: list[tuple[type[Exception], str, Callable[[], object]]] = [
         (TypeError, "str or bytes, not int", lambda: writer.publish("orders", 1)),  # type: ignore[arg-type]
-        (InvalidArgumentError, "text", lambda: writer.publish("orders", b"\xff")),
+        (InvalidArgumentError, "UTF-8", lambda: writer.publish("orders", b"\xff")),
         (InvalidArgumentError, "empty", lambda: writer.publish("orders", "")),
         (InvalidArgumentError, "white space", lambda: writer.publish("orders", "x\n")),
         (InvalidArgumentError, "key|value", lambda: writer.publish("orders", "x", key="two words")),
@@ -159,7 +159,7 @@ def test_wrong_arguments_are_refused_by_name(cluster: EmbeddedCluster, writer: T
     assert cluster.end_offsets("orders")[0] == 2
 
 
-def test_a_call_ends_with_its_time(cluster: EmbeddedCluster) -> None:
+def test_calls_time_out(cluster: EmbeddedCluster) -> None:
     writer = TransactionalWriter(cluster.brokers, "billing", timeout=0.3)
     writer.begin()
     writer.publish("orders", "x", partition=0)
@@ -175,7 +175,7 @@ def test_a_call_ends_with_its_time(cluster: EmbeddedCluster) -> None:
     assert cluster.end_offsets("orders")[0] == 2
 
 
-def test_the_interpreter_is_free_while_a_call_waits(cluster: EmbeddedCluster, writer: TransactionalWriter) -> None:
+def test_waiting_releases_the_gil(cluster: EmbeddedCluster, writer: TransactionalWriter) -> None:
     with cluster.hold("BEGIN_TXN") as hold:
         begun = Background(writer.begin)
         cluster.wait_for(hold.is_reached)
@@ -189,7 +189,7 @@ def test_the_interpreter_is_free_while_a_call_waits(cluster: EmbeddedCluster, wr
     writer.abort()
 
 
-@pytest.mark.skipif(sys.platform == "win32", reason="signals are sent as Unix has them")
+@pytest.mark.skipif(sys.platform == "win32", reason="requires Unix signals")
 def test_ctrl_c_ends_a_call_and_the_transaction_with_it(cluster: EmbeddedCluster) -> None:
     process: subprocess.Popen[str] = start_python(
         """
@@ -206,16 +206,16 @@ def test_ctrl_c_ends_a_call_and_the_transaction_with_it(cluster: EmbeddedCluster
         ",".join(cluster.brokers),
     )
     with cluster.hold("TXN_PUBLISH") as hold:
-        cluster.wait_for(hold.is_reached, timeout=PATIENCE)
+        cluster.wait_for(hold.is_reached, timeout=TIMEOUT)
         process.send_signal(signal.SIGINT)
         assert line_of(process) == "interrupted"
-    _, errors = process.communicate(timeout=PATIENCE)
+    _, errors = process.communicate(timeout=TIMEOUT)
     assert (process.returncode, errors) == (0, "")
     assert visible(cluster) == [b"kept"]
 
 
-@pytest.mark.skipif(sys.platform == "win32", reason="signals are sent as Unix has them")
-def test_a_record_that_an_interrupt_kept_out_ends_its_transaction(cluster: EmbeddedCluster) -> None:
+@pytest.mark.skipif(sys.platform == "win32", reason="requires Unix signals")
+def test_interrupted_publish_prevents_the_commit(cluster: EmbeddedCluster) -> None:
     process: subprocess.Popen[str] = start_python(
         """
         from cursus_consumer import InvalidStateError
@@ -237,16 +237,16 @@ def test_a_record_that_an_interrupt_kept_out_ends_its_transaction(cluster: Embed
         ",".join(cluster.brokers),
     )
     with cluster.hold("METADATA") as hold:
-        cluster.wait_for(hold.is_reached, timeout=PATIENCE)
+        cluster.wait_for(hold.is_reached, timeout=TIMEOUT)
         process.send_signal(signal.SIGINT)
         assert line_of(process) == "interrupted"
     assert line_of(process) == "aborted"
-    _, errors = process.communicate(timeout=PATIENCE)
+    _, errors = process.communicate(timeout=TIMEOUT)
     assert (process.returncode, errors) == (0, "")
 
 
-@pytest.mark.skipif(not hasattr(os, "fork"), reason="there is no fork here")
-def test_a_child_can_not_use_a_writer_that_it_inherited(cluster: EmbeddedCluster) -> None:
+@pytest.mark.skipif(not hasattr(os, "fork"), reason="requires fork")
+def test_a_child_cannot_use_a_writer_that_it_inherited(cluster: EmbeddedCluster) -> None:
     run_python(
         """
         import warnings
@@ -264,7 +264,7 @@ def test_a_child_can_not_use_a_writer_that_it_inherited(cluster: EmbeddedCluster
                 try:
                     call()
                 except ForkedError as error:
-                    assert "make a new one here" in str(error)
+                    assert "create a new one in the child" in str(error)
                 else:
                     os._exit(1)
             assert "another process" in repr(writer)

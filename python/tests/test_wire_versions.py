@@ -6,13 +6,12 @@ import pickle
 from dataclasses import asdict, replace
 from typing import Any
 
-import polars as pl
 import pyarrow as pa  # type: ignore[import-untyped]
 import pytest
 from conftest import MakeCluster, MakeConsumer
 from cursus_consumer import Batch, Consumer, InvalidArgumentError, InvalidSettingError, Record, RecordDetails
 from cursus_consumer.testing import EmbeddedCluster
-from support import take
+from support import poll_records
 
 both_versions = pytest.mark.parametrize("wire_version", [1, 2])
 
@@ -51,7 +50,7 @@ def batch(cluster: EmbeddedCluster, make_consumer: MakeConsumer) -> Batch:
     produce_all_fields(cluster)
     for _ in range(3):
         cluster.produce_record("orders", 0, "", "{}")
-    return Batch(take(make_consumer(read_isolation="read_uncommitted"), 4))
+    return Batch(poll_records(make_consumer(read_isolation="read_uncommitted"), 4))
 
 
 @both_versions
@@ -60,9 +59,9 @@ def test_the_version_is_detected_or_pinned(
 ) -> None:
     cluster.produce("orders", ["a"], 0)
     for setting in ("auto", wire_version, str(wire_version)):
-        consumer = make_consumer(alone=True, wire_version=setting, mode="polling")
+        consumer = make_consumer(standalone=True, wire_version=setting, mode="polling")
         consumer.assign([0])
-        assert take(consumer, 1)[0].value == b"a"
+        assert poll_records(consumer, 1)[0].value == b"a"
         assert (consumer.stats().wire_version, consumer.stats().corrupt_frames) == (wire_version, 0)
     assert Consumer(brokers=cluster.brokers, topic="orders", wire_version="auto").stats().wire_version is None
 
@@ -71,7 +70,7 @@ def test_the_version_is_detected_or_pinned(
 def test_a_corrupt_frame_is_counted(cluster: EmbeddedCluster, consumer: Consumer) -> None:
     cluster.produce("orders", ["a"], 0)
     cluster.corrupt_next("CONSUME")
-    assert take(consumer, 1)[0].value == b"a"
+    assert poll_records(consumer, 1)[0].value == b"a"
     cluster.wait_for(lambda: consumer.stats().corrupt_frames == 1)
 
 
@@ -96,7 +95,7 @@ def test_record_version_2_lacks_the_newest_fields(make_cluster: MakeCluster, mak
     cluster = make_cluster(wire_version=2, record_version=2)
     cluster.create_topic("orders", 1)
     produce_all_fields(cluster)
-    (record,) = take(make_consumer(brokers=cluster.brokers, read_isolation="read_uncommitted"), 1)
+    (record,) = poll_records(make_consumer(brokers=cluster.brokers, read_isolation="read_uncommitted"), 1)
     assert record.details() == replace(V2, event_id=None, payload_digest=None)
     cluster.truncate_topic("orders")
     assert cluster.end_offsets("orders") == {0: 0}
@@ -113,11 +112,12 @@ def test_detail_columns_are_opt_in(batch: Batch, copied: bool) -> None:
     for part in (batch, batch[:1], batch[1:], batch[::-1], batch[:0]):
         assert pa.record_batch(part).column_names == pa.table(part.columns(copy=copied)).column_names == default
         assert pa.record_batch(part.columns(copy=copied, details=True)).to_pylist() == [row(record) for record in part]
+    with pytest.raises(InvalidArgumentError, match='unknown field "headers" in details: choose from timestamp'):
+        batch.columns(details=["headers"])
+    pl = pytest.importorskip("polars")
     frame = pl.DataFrame(batch.columns(copy=copied, details=["event_type", "sequence", "event_type"]))
     assert frame.columns == [*default, "event_type", "sequence"]
     assert frame["event_type"].to_list() == ["créé", None, None, None]
-    with pytest.raises(InvalidArgumentError, match='unknown field "headers": choose from timestamp'):
-        batch.columns(details=["headers"])
 
 
 @pytest.mark.parametrize("wire_version", [2])
@@ -126,6 +126,6 @@ def test_a_record_too_large_for_a_v1_frame_is_read_and_copied(
 ) -> None:
     value = b"v" * (16 << 20)
     cluster.produce("orders", [(b"k", value)])
-    (record,) = take(make_consumer(request_timeout_ms=20_000), 1)
+    (record,) = poll_records(make_consumer(request_timeout_ms=20_000), 1)
     assert pickle.loads(pickle.dumps(record.detach())) == record
     assert pa.record_batch(Batch([record]))["value"].to_pylist() == [value]

@@ -1,30 +1,29 @@
-//! What every binding needs once, whatever its language: the process's runtime, values that must not cross a fork, panics
-//! that must not cross a language, waits on a foreign thread, timeouts, outcomes that are asked for later or watched by an event loop, whose turn it is to
-//! tell of rebalances, and above these the consumer as a binding holds it ([`client`]), with what every language does to take
-//! something from it ([`taking`]); and the cluster for tests. Nothing here knows any of the languages.
+//! Language-independent support for the Python, Node and C bindings.
+//!
+//! [`Client`] is the consumer handle, [`poll`] the state machine behind poll and iteration, and [`callbacks`] orders
+//! rebalance callbacks. [`future`] lets foreign threads and event loops wait for Rust futures. The other modules
+//! provide the shared runtime, fork and panic guards, timeouts, logging and the test cluster.
 #![deny(unsafe_code)]
 
+pub mod callbacks;
 pub mod client;
 pub mod details;
-pub mod forks;
-pub mod logs;
-pub mod panics;
-pub mod pending;
-pub mod process;
+pub mod fork;
+pub mod future;
+pub mod logging;
+pub mod panic;
+pub mod poll;
 pub mod runtime;
 #[cfg(feature = "testing")]
 pub mod testing;
 pub mod timeout;
-pub mod turns;
-pub mod wait;
-pub mod watched;
 
-pub use client::steps::{Found, Steps};
-pub use client::taking::{self, Step, Taking};
-pub use client::{Client, Named};
-pub use panics::{guard, guard_awaited};
-pub use pending::Pending;
-pub use process::OfProcess;
+pub use callbacks::Caller;
+pub use client::{Client, PartitionRef};
+pub use fork::ForkGuard;
+pub use future::fd::FdFuture;
+pub use future::shared::SharedFuture;
+pub use panic::{guard, guard_async};
+pub use poll::event_loop::{PollEvent, Poller};
+pub use poll::{PollState, Step};
 pub use timeout::Timeout;
-pub use turns::Caller;
-pub use watched::Watched;

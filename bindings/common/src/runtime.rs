@@ -1,4 +1,4 @@
-//! The process's runtime: made with the first consumer or cluster, shared by all of them, never dropped.
+//! The Tokio runtime that all consumers and clusters of a process share. It is created on first use and never dropped.
 
 use std::sync::{Arc, Mutex};
 use std::{io, mem, thread};
@@ -7,9 +7,9 @@ use arc_swap::ArcSwapOption;
 use cursus_consumer::{Environment, Error, ErrorKind, Result};
 use tokio::runtime::{Builder, Handle, Runtime};
 
-use crate::forks;
+use crate::fork;
 
-/// Enough for the brokers' sockets: decoding is cheap, and applications want their cores for themselves.
+/// Two threads are enough for network I/O and decoding, and leave the other cores to the application.
 const WORKERS: usize = 2;
 
 struct Slot {
@@ -17,34 +17,34 @@ struct Slot {
     runtime: Runtime,
 }
 
-/// No lock guards this: a fork while another thread holds a lock would leave it held in the child for ever.
+/// Lock-free, because a lock held by another thread during a fork would stay locked in the child.
 static SLOT: ArcSwapOption<Slot> = ArcSwapOption::const_empty();
 
-/// The runtime of this process. After a fork the child gets one of its own.
+/// Returns the runtime of this process. A forked child gets a new one.
 pub fn handle() -> Result<Handle> {
     loop {
         let found = SLOT.load();
-        if let Some(slot) = found.as_ref().filter(|slot| slot.process == forks::process()) {
+        if let Some(slot) = found.as_ref().filter(|slot| slot.process == fork::process_id()) {
             return Ok(slot.runtime.handle().clone());
         }
-        let made = Arc::new(Slot { process: forks::process(), runtime: build()? });
-        let before = SLOT.compare_and_swap(&found, Some(Arc::clone(&made)));
+        let created = Arc::new(Slot { process: fork::process_id(), runtime: build()? });
+        let before = SLOT.compare_and_swap(&found, Some(Arc::clone(&created)));
         let installed = match (before.as_ref(), found.as_ref()) {
             (None, None) => true,
             (Some(before), Some(found)) => Arc::ptr_eq(before, found),
             _ => false,
         };
         if installed {
-            // The parent's runtime, if there was one: its threads don't exist here, and its sockets are the parent's.
+            // Leak an inherited runtime: its threads do not exist here, and its sockets belong to the parent.
             mem::forget(found.clone());
-        } else if let Ok(lost) = Arc::try_unwrap(made).map_err(drop) {
-            // Another thread was faster.
+        } else if let Ok(lost) = Arc::try_unwrap(created).map_err(drop) {
+            // Another thread installed its runtime first.
             lost.runtime.shutdown_background();
         }
     }
 }
 
-/// The real world on this process's runtime, for a consumer to live in.
+/// Returns a consumer environment that uses the real network and the shared runtime.
 pub fn environment() -> Result<Environment> {
     Ok(Environment::on(handle()?))
 }
@@ -56,10 +56,10 @@ fn build() -> Result<Runtime> {
         .thread_name("cursus")
         .enable_all()
         .build()
-        .map_err(|error| starved("files", &error))
+        .map_err(|error| resource_exhausted("files", &error))
 }
 
-/// Fails where the system has no threads left, for which Tokio would panic.
+/// Checks that the worker threads can be spawned, because Tokio panics if they cannot.
 fn check_threads() -> Result<()> {
     let gate = Mutex::new(());
     thread::scope(|threads| {
@@ -67,12 +67,12 @@ fn check_threads() -> Result<()> {
         let wait = || drop(gate.lock());
         (0..WORKERS).try_for_each(|_| thread::Builder::new().spawn_scoped(threads, wait).map(drop))
     })
-    .map_err(|error| starved("threads", &error))
+    .map_err(|error| resource_exhausted("threads", &error))
 }
 
-/// The error where the system gives no more of something.
-pub(crate) fn starved(what: &str, error: &io::Error) -> Error {
-    let message = format!("the system gives this process no more {what}: {error}. Raise its limits, or use fewer");
+/// Builds the error for an exhausted operating system resource.
+pub(crate) fn resource_exhausted(resource: &str, error: &io::Error) -> Error {
+    let message = format!("the process has run out of {resource}: {error}. Raise its resource limits or use fewer");
     Error::new(ErrorKind::Internal, message)
 }
 
@@ -81,7 +81,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn threads_that_ask_at_once_get_the_same_runtime() {
+    fn concurrent_threads_get_the_same_runtime() {
         let ids: Vec<_> = thread::scope(|scope| {
             let threads: Vec<_> = (0..8).map(|_| scope.spawn(|| handle().unwrap().id())).collect();
             threads.into_iter().map(|thread| thread.join().unwrap()).collect()
@@ -90,10 +90,10 @@ mod tests {
     }
 
     #[test]
-    fn what_is_spawned_runs_on_its_named_threads() {
+    fn tasks_run_on_named_threads() {
         let name = handle().unwrap().spawn(async { thread::current().name().map(str::to_owned) });
         let name = std::pin::pin!(name);
-        let name = crate::wait::for_at_most(name, std::time::Duration::from_secs(10)).expect("it ends");
+        let name = crate::future::blocking::block_for(name, std::time::Duration::from_secs(10)).expect("it ends");
         assert_eq!(name.unwrap().as_deref(), Some("cursus"));
     }
 }

@@ -1,50 +1,52 @@
-//! The embedded cluster and its writer, as every language offers them for tests.
+//! Wrappers for the embedded test cluster and its transactional writer, shared by all bindings.
 
 use std::collections::BTreeMap;
 use std::io;
 use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
-use cursus_consumer::{BrokerError, Error, ErrorKind, Result};
+use cursus_consumer::{BrokerError, Error, ErrorKind, Result, Topic};
 use cursus_embedded::control_port::{Failure, Session};
 use cursus_embedded::{Cluster, ClusterConfig, ControlError, Meaning, NewRecord, WriterError, partition_of};
 use serde_json::{Map, Value};
 use tokio::time::sleep;
 
-use crate::{OfProcess, Timeout};
+use crate::client::{PartitionRef, by_partition};
+use crate::fork::ForkGuard;
+use crate::timeout::Timeout;
 
-/// How often a test's condition is looked at.
-const LOOK: Duration = Duration::from_millis(5);
+/// The interval at which [`until`] checks its condition.
+const POLL_INTERVAL: Duration = Duration::from_millis(5);
 
-/// How long a test waits for something where nothing is said.
-pub const PATIENCE: Timeout = Timeout::from_duration(Duration::from_secs(10));
+/// The default timeout of the test cluster's waits.
+pub const DEFAULT_TIMEOUT: Timeout = Timeout::from_duration(Duration::from_secs(10));
 
-/// What the cluster or a writer couldn't do, for a language to raise.
+/// An error of the cluster or a writer, which the binding converts to an exception or a code.
 #[derive(Debug)]
-pub enum Failed {
-    /// One of the engine's errors.
-    Engine(Error),
-    /// The same, caused by what a broker answered.
+pub enum ClusterError {
+    /// An error that has a consumer error kind.
+    Consumer(Error),
+    /// A consumer error and the broker's error response that caused it.
     Broker(Error, BrokerError),
-    /// What the operating system refused.
+    /// An operating system error.
     System(io::Error),
-    /// Another writer has taken over, with what is to be said of it. The engine has no such error.
+    /// A newer writer with the same transactional id fenced this one. Holds the error message.
     Fenced(String),
 }
 
-impl Failed {
-    fn engine(kind: ErrorKind, message: impl Into<String>) -> Self {
-        Self::Engine(Error::new(kind, message))
+impl ClusterError {
+    fn consumer(kind: ErrorKind, message: impl Into<String>) -> Self {
+        Self::Consumer(Error::new(kind, message))
     }
 }
 
-impl From<Error> for Failed {
+impl From<Error> for ClusterError {
     fn from(error: Error) -> Self {
-        Self::Engine(error)
+        Self::Consumer(error)
     }
 }
 
-impl From<ControlError> for Failed {
+impl From<ControlError> for ClusterError {
     fn from(error: ControlError) -> Self {
         let kind = match &error {
             ControlError::Listen { source, .. } => {
@@ -56,11 +58,11 @@ impl From<ControlError> for Failed {
             | ControlError::Stopped => ErrorKind::InvalidState,
             _ => ErrorKind::InvalidArgument,
         };
-        Self::engine(kind, error.to_string())
+        Self::consumer(kind, error.to_string())
     }
 }
 
-impl From<Failure> for Failed {
+impl From<Failure> for ClusterError {
     fn from(failure: Failure) -> Self {
         let kind = match failure {
             Failure::Refused(error) => return error.into(),
@@ -71,11 +73,11 @@ impl From<Failure> for Failed {
             "internal" => ErrorKind::Internal,
             _ => ErrorKind::InvalidArgument,
         };
-        Self::engine(kind, failure.to_string())
+        Self::consumer(kind, failure.to_string())
     }
 }
 
-impl From<WriterError> for Failed {
+impl From<WriterError> for ClusterError {
     fn from(error: WriterError) -> Self {
         let message = error.to_string();
         let kind = match error {
@@ -92,7 +94,7 @@ impl From<WriterError> for Failed {
             WriterError::OutcomeUnknown { .. } => ErrorKind::CommitOutcomeUnknown,
             _ => ErrorKind::TimedOut,
         };
-        Self::engine(kind, message)
+        Self::consumer(kind, message)
     }
 }
 
@@ -119,83 +121,95 @@ pub fn set_option(options: &mut ClusterConfig, name: &str, value: u64) -> Result
     Ok(())
 }
 
-/// A cluster of this process.
+/// An embedded cluster with a fork guard.
 #[derive(Debug)]
 pub struct TestCluster {
-    session: OfProcess<Session>,
-    /// How many records without key and partition each topic was given: they are dealt out in turn.
-    dealt: Mutex<BTreeMap<String, usize>>,
+    session: ForkGuard<Session>,
+    /// The round-robin counter per topic, for records that have neither a key nor a partition.
+    round_robin: Mutex<BTreeMap<String, usize>>,
 }
 
 impl TestCluster {
-    /// Starts one.
-    pub async fn start(options: impl Into<ClusterConfig>) -> Result<Self, Failed> {
+    /// Starts a cluster.
+    pub async fn start(options: impl Into<ClusterConfig>) -> Result<Self, ClusterError> {
         match Cluster::start_with(options.into()).await {
-            Ok(cluster) => Ok(Self { session: OfProcess::new(Session::new(cluster)), dealt: Mutex::default() }),
+            Ok(cluster) => Ok(Self { session: ForkGuard::new(Session::new(cluster)), round_robin: Mutex::default() }),
             Err(error) if error.kind() == io::ErrorKind::InvalidInput => {
-                Err(Failed::engine(ErrorKind::InvalidArgument, error.to_string()))
+                Err(ClusterError::consumer(ErrorKind::InvalidArgument, error.to_string()))
             }
-            Err(error) => Err(Failed::System(error)),
+            Err(error) => Err(ClusterError::System(error)),
         }
     }
 
-    /// The cluster; [`ErrorKind::Forked`] in a process that inherited it.
+    /// Returns the cluster, or [`ErrorKind::Forked`] in a forked child.
     pub fn cluster(&self) -> Result<&Cluster> {
         self.session.get().map(Session::cluster)
     }
 
-    /// Carries one of the control port's commands out.
-    pub async fn call(&self, command: &str, arguments: Map<String, Value>) -> Result<Value, Failed> {
+    /// Runs a control-port command.
+    pub async fn call(&self, command: &str, arguments: Map<String, Value>) -> Result<Value, ClusterError> {
         Ok(self.session.get()?.call(command, arguments).await?)
     }
 
-    /// Writes records, and gives the offset behind the last one of each partition that was written to. Without a
-    /// partition those with a key go where their key always goes, and those without one are dealt out in turn.
+    /// Appends records and returns the new end offset of each partition written to. Without `partition`, records with a
+    /// key are partitioned by its hash, and the others round-robin.
     pub fn produce(
         &self,
         topic: &str,
         records: Vec<NewRecord>,
         partition: Option<u32>,
-    ) -> Result<BTreeMap<u32, u64>, Failed> {
+    ) -> Result<BTreeMap<u32, u64>, ClusterError> {
         let cluster = self.cluster()?;
-        // A topic that doesn't exist is reported by producing to it.
+        // For an unknown topic, `cluster.produce` below returns the error.
         let count = cluster.end_offsets(topic).len().max(1);
-        let mut dealt = self.dealt.lock().unwrap_or_else(PoisonError::into_inner);
-        let turn = dealt.entry(topic.to_owned()).or_default();
-        let mut shares: BTreeMap<u32, (Vec<usize>, Vec<NewRecord>)> = BTreeMap::new();
+        let mut round_robin = self.round_robin.lock().unwrap_or_else(PoisonError::into_inner);
+        let counter = round_robin.entry(topic.to_owned()).or_default();
+        let mut batches: BTreeMap<u32, (Vec<usize>, Vec<NewRecord>)> = BTreeMap::new();
         for (i, record) in records.into_iter().enumerate() {
             let target = partition.unwrap_or_else(|| {
                 if !record.key.is_empty() {
                     return partition_of(&record.key, count as u32);
                 }
-                *turn += 1;
-                ((*turn - 1) % count) as u32
+                *counter += 1;
+                ((*counter - 1) % count) as u32
             });
-            let share = shares.entry(target).or_default();
-            share.0.push(i);
-            share.1.push(record);
+            let batch = batches.entry(target).or_default();
+            batch.0.push(i);
+            batch.1.push(record);
         }
         let mut ends = BTreeMap::new();
-        for (target, (places, share)) in shares {
-            let end = cluster.produce(topic, target, share).map_err(|error| in_place(error, &places))?;
+        for (target, (indices, batch)) in batches {
+            let end = cluster.produce(topic, target, batch).map_err(|error| with_original_index(error, &indices))?;
             ends.insert(target, end);
         }
         Ok(ends)
     }
 }
 
-/// Waits for what a test asks of whatever it likes, most of which nobody tells of when it changes.
+/// Converts a transaction's offsets to a map by partition number. All must belong to the group's topic.
+pub fn transaction_offsets(topic: &str, offsets: Vec<(PartitionRef, u64)>) -> Result<BTreeMap<u32, u64>> {
+    let topic = Topic::new(topic)?;
+    let offsets = by_partition(offsets, std::slice::from_ref(&topic))?;
+    if let Some(partition) = offsets.keys().find(|partition| partition.topic != topic) {
+        let message = format!("{partition} does not belong to the group's topic {topic}");
+        return Err(Error::new(ErrorKind::InvalidArgument, message));
+    }
+    Ok(offsets.into_iter().map(|(partition, offset)| (partition.partition, offset)).collect())
+}
+
+/// Polls a condition until it is true. Arbitrary conditions have no change notification.
 pub async fn until(condition: impl Fn() -> bool) {
     while !condition() {
-        sleep(LOOK).await;
+        sleep(POLL_INTERVAL).await;
     }
 }
 
-/// The cluster counts the records of one partition; who gave them counts all.
-fn in_place(error: ControlError, places: &[usize]) -> ControlError {
+/// Converts the record index in an error from a position within one partition's records to a position in the caller's
+/// list.
+fn with_original_index(error: ControlError, indices: &[usize]) -> ControlError {
     match error {
         ControlError::RecordTooLarge { index, problem } => {
-            ControlError::RecordTooLarge { index: places.get(index).copied().unwrap_or(index), problem }
+            ControlError::RecordTooLarge { index: indices.get(index).copied().unwrap_or(index), problem }
         }
         other => other,
     }
@@ -209,24 +223,24 @@ mod tests {
     use serde_json::json;
 
     use super::*;
-    use crate::wait::for_at_most;
+    use crate::future::blocking::block_for;
 
-    fn done<T>(future: impl Future<Output = T>) -> T {
-        for_at_most(pin!(future), Duration::from_secs(10)).expect("it ends")
+    fn block<T>(future: impl Future<Output = T>) -> T {
+        block_for(pin!(future), Duration::from_secs(10)).expect("it completes")
     }
 
-    fn kind(failed: Failed) -> (ErrorKind, String) {
+    fn kind(failed: ClusterError) -> (ErrorKind, String) {
         match failed {
-            Failed::Engine(error) => (error.kind(), error.to_string()),
+            ClusterError::Consumer(error) => (error.kind(), error.to_string()),
             other => panic!("{other:?}"),
         }
     }
 
     #[test]
-    fn what_a_call_fails_with_is_of_the_engine_s_kinds() {
-        let test = done(TestCluster::start(Options { brokers: 2, ..Options::default() })).unwrap();
+    fn command_errors_map_to_consumer_error_kinds() {
+        let test = block(TestCluster::start(Options { brokers: 2, ..Options::default() })).unwrap();
         let call =
-            |command, arguments| done(test.call(command, serde_json::from_value(arguments).unwrap())).map_err(kind);
+            |command, arguments| block(test.call(command, serde_json::from_value(arguments).unwrap())).map_err(kind);
         assert_eq!(call("create_topic", json!({"name": "t", "partitions": 2})), Ok(json!(true)));
         for (command, arguments, expected, message) in [
             ("kill_broker", json!({"broker": 2}), ErrorKind::InvalidArgument, "no broker 2; there are 2"),
@@ -240,32 +254,32 @@ mod tests {
                 "timed out after 1 ms",
             ),
         ] {
-            let (kind, said) = call(command, arguments).unwrap_err();
-            assert!(kind == expected && said.contains(message), "{command}: {kind:?} {said}");
+            let (kind, text) = call(command, arguments).unwrap_err();
+            assert!(kind == expected && text.contains(message), "{command}: {kind:?} {text}");
         }
         let port = test.cluster().unwrap().brokers()[0].rsplit_once(':').unwrap().1.parse().unwrap();
-        let taken = done(TestCluster::start(Options { brokers: 1, port: Some(port), ..Options::default() }));
-        assert!(matches!(taken, Err(Failed::System(_))), "{taken:?}");
-        done(test.cluster().unwrap().stop());
+        let taken = block(TestCluster::start(Options { brokers: 1, port: Some(port), ..Options::default() }));
+        assert!(matches!(taken, Err(ClusterError::System(_))), "{taken:?}");
+        block(test.cluster().unwrap().stop());
     }
 
     #[test]
-    fn records_go_where_their_key_goes_or_in_turn_and_are_counted_in_all() {
-        let test = done(TestCluster::start(Options { brokers: 1, ..Options::default() })).unwrap();
+    fn produce_partitions_by_key_or_round_robin_and_reports_original_indices() {
+        let test = block(TestCluster::start(Options { brokers: 1, ..Options::default() })).unwrap();
         test.cluster().unwrap().create_topic("t", 3).unwrap();
         let records = |key: &'static str| -> Vec<NewRecord> { (0..6).map(|i| (key, i.to_string()).into()).collect() };
         assert_eq!(test.produce("t", records(""), None).unwrap(), BTreeMap::from([(0, 2), (1, 2), (2, 2)]));
-        // The next call goes on where this one ended.
+        // The round-robin position carries over between calls.
         assert_eq!(test.produce("t", records("").split_off(5), None).unwrap(), BTreeMap::from([(0, 3)]));
         assert_eq!(test.produce("t", records("").split_off(5), None).unwrap(), BTreeMap::from([(1, 3)]));
-        // Where brokers and writers put it too.
+        // A key maps to the same partition as on a broker.
         assert_eq!(test.produce("t", records("k"), None).unwrap(), BTreeMap::from([(partition_of(b"k", 3), 8)]));
         let mut large = records("");
         large[4].key = vec![b'k'; 70_000].into();
-        let (_, said) = kind(test.produce("t", large, Some(1)).unwrap_err());
-        assert!(said.starts_with("record 4 has a key of 70000"), "{said}");
-        let (kind, said) = kind(test.produce("other", records(""), None).unwrap_err());
-        assert!(kind == ErrorKind::InvalidArgument && said.contains("no topic \"other\""), "{said}");
-        done(test.cluster().unwrap().stop());
+        let (_, text) = kind(test.produce("t", large, Some(1)).unwrap_err());
+        assert!(text.starts_with("record 4 has a key of 70000"), "{text}");
+        let (kind, text) = kind(test.produce("other", records(""), None).unwrap_err());
+        assert!(kind == ErrorKind::InvalidArgument && text.contains("no topic \"other\""), "{text}");
+        block(test.cluster().unwrap().stop());
     }
 }

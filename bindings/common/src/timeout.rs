@@ -1,13 +1,13 @@
-//! Timeouts as applications give them.
+//! Validated timeout arguments and deadlines.
 
 use std::time::{Duration, Instant};
 
 use cursus_consumer::{Error, ErrorKind, Result};
 
-/// Longer than any process lives, and short enough to add to any clock.
-const FOR_EVER: Duration = Duration::from_secs(50 * 365 * 24 * 3600);
+/// Stands in for an infinite timeout without overflowing an `Instant`.
+const FOREVER: Duration = Duration::from_secs(50 * 365 * 24 * 3600);
 
-/// How long a call may take. It means what it says: for ever waits for ever, zero doesn't wait.
+/// The time limit of a call. Zero means that the call does not block.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Timeout(Option<Duration>);
 
@@ -15,66 +15,66 @@ impl Timeout {
     /// No limit.
     pub const NEVER: Self = Self(None);
 
-    /// How long closing may take where nothing is said.
+    /// The default timeout of `close`.
     pub const CLOSE: Self = Self(Some(Duration::from_secs(10)));
 
-    /// This long; more than a process can live through is for ever.
+    /// Converts a duration. Fifty years or more means no limit.
     pub const fn from_duration(time: Duration) -> Self {
-        Self(if time.as_secs() < FOR_EVER.as_secs() { Some(time) } else { None })
+        Self(if time.as_secs() < FOREVER.as_secs() { Some(time) } else { None })
     }
 
-    /// So many seconds. Negative ones and NaN are refused; more than a process can live through is for ever.
+    /// Converts seconds. Rejects negative values and NaN.
     pub fn from_seconds(seconds: f64) -> Result<Self> {
         Self::from_number(seconds, "seconds", 1.0)
     }
 
-    /// The same for languages that count in milliseconds.
+    /// Converts milliseconds. Rejects negative values and NaN.
     pub fn from_milliseconds(milliseconds: f64) -> Result<Self> {
         Self::from_number(milliseconds, "milliseconds", 1000.0)
     }
 
-    fn from_number(number: f64, unit: &str, in_a_second: f64) -> Result<Self> {
+    fn from_number(number: f64, unit: &str, per_second: f64) -> Result<Self> {
         if number.is_nan() || number < 0.0 {
             let message =
-                format!("a timeout of {number} {unit} is not accepted: it is 0 or more, or nothing to wait for ever");
+                format!("invalid timeout of {number} {unit}: use 0 or more, or no timeout to wait indefinitely");
             return Err(Error::new(ErrorKind::InvalidArgument, message));
         }
-        Ok(Duration::try_from_secs_f64(number / in_a_second).map_or(Self::NEVER, Self::from_duration))
+        Ok(Duration::try_from_secs_f64(number / per_second).map_or(Self::NEVER, Self::from_duration))
     }
 
-    /// As the engine takes it.
+    /// Returns the duration, or `None` if there is no limit.
     pub fn limit(self) -> Option<Duration> {
         self.0
     }
 
-    /// As a time that can be added to any clock, for calls that always have a limit.
-    pub fn or_for_ever(self) -> Duration {
-        self.0.unwrap_or(FOR_EVER)
+    /// Returns a finite duration, for calls that require one.
+    pub fn or_forever(self) -> Duration {
+        self.0.unwrap_or(FOREVER)
     }
 
-    /// The moment at which it is over, counted from now.
+    /// Returns the deadline of a call that starts now.
     pub fn deadline(self) -> Deadline {
         Deadline(self.0.and_then(|time| Instant::now().checked_add(time)))
     }
 }
 
-/// When a call has to end, if ever.
+/// The optional instant at which a call times out.
 #[derive(Debug, Clone, Copy)]
 pub struct Deadline(Option<Instant>);
 
 impl Deadline {
-    /// How much time is left, at most `slice`.
+    /// Returns the remaining time, capped at `slice`.
     pub fn slice(self, slice: Duration) -> Duration {
-        self.left().map_or(slice, |left| left.min(slice))
+        self.remaining().map_or(slice, |remaining| remaining.min(slice))
     }
 
-    /// How much time is left; nothing where there is no limit.
-    pub fn left(self) -> Option<Duration> {
+    /// Returns the remaining time, or `None` if there is no limit.
+    pub fn remaining(self) -> Option<Duration> {
         self.0.map(|deadline| deadline.saturating_duration_since(Instant::now()))
     }
 
-    /// Whether it has passed.
-    pub fn is_over(self) -> bool {
+    /// Returns true if the deadline has passed.
+    pub fn has_passed(self) -> bool {
         self.0.is_some_and(|deadline| deadline <= Instant::now())
     }
 }
@@ -84,7 +84,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_no_clock_can_tell_is_refused_or_for_ever() {
+    fn invalid_timeouts_are_rejected_and_huge_ones_are_unlimited() {
         for wrong in [f64::NAN, -0.001, f64::NEG_INFINITY] {
             let error = Timeout::from_seconds(wrong).unwrap_err();
             assert_eq!(error.kind(), ErrorKind::InvalidArgument);
@@ -99,16 +99,16 @@ mod tests {
         assert_eq!(Timeout::from_milliseconds(250.0).unwrap(), Timeout::from_seconds(0.25).unwrap());
         let error = Timeout::from_milliseconds(-1.0).unwrap_err();
         assert!(error.to_string().contains("-1 milliseconds"), "{error}");
-        assert!(Instant::now().checked_add(Timeout::NEVER.or_for_ever()).is_some());
+        assert!(Instant::now().checked_add(Timeout::NEVER.or_forever()).is_some());
     }
 
     #[test]
-    fn a_slice_is_never_longer_than_what_is_left() {
+    fn slice_never_exceeds_the_remaining_time() {
         let slice = Duration::from_millis(50);
         assert_eq!(Timeout::NEVER.deadline().slice(slice), slice);
-        assert!(!Timeout::NEVER.deadline().is_over());
+        assert!(!Timeout::NEVER.deadline().has_passed());
         let over = Timeout::from_seconds(0.0).unwrap().deadline();
-        assert!(over.is_over() && over.slice(slice).is_zero());
+        assert!(over.has_passed() && over.slice(slice).is_zero());
         let soon = Timeout::from_seconds(0.01).unwrap().deadline();
         assert!(soon.slice(slice) <= Duration::from_millis(10));
     }

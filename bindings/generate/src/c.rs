@@ -1,17 +1,17 @@
-//! The parts of the C library that name every error, setting and statistic. As `cargo fmt` would have them.
+//! Generates the C library's error codes, setters and statistics accessors. The output matches `cargo fmt`.
 
 use std::fmt::Write as _;
 
 use cursus_consumer::error::ERRORS;
 use cursus_consumer::settings::{Kind, SETTINGS, Setting};
-use cursus_consumer::statistics::{Kind as Measured, PARTITION_STATISTICS, STATISTICS, Statistic};
+use cursus_consumer::statistics::{Kind as StatisticKind, PARTITION_STATISTICS, STATISTICS, Statistic};
 
 use crate::{NOTICE, lines};
 
-/// The longest line of the repository's Rust files.
+/// The `max_width` of rustfmt.toml.
 const WIDTH: usize = 120;
 
-/// An exported function with its documentation.
+/// Appends an exported function and its documentation.
 pub(crate) fn function(module: &mut String, docs: &[&str], name: &str, arguments: &[&str], returns: &str, body: &str) {
     module.push('\n');
     for doc in docs {
@@ -26,11 +26,10 @@ pub(crate) fn function(module: &mut String, docs: &[&str], name: &str, arguments
 }
 
 pub(crate) fn codes() -> String {
-    let mut module = format!("//! The errors' codes. {NOTICE}\n\nuse cursus_consumer::ErrorKind;\n");
-    module
-        .push_str("\n/// What went wrong. Numbers are never used again; a later version may have more.\n#[repr(C)]\n");
+    let mut module = format!("//! Error codes. {NOTICE}\n\nuse cursus_consumer::ErrorKind;\n");
+    module.push_str("\n/// An error code. Values are never reused, and later versions may add more.\n#[repr(C)]\n");
     module.push_str("#[derive(Clone, Copy, Debug, PartialEq, Eq)]\npub enum cursus_code_t {\n");
-    module.push_str("    /// Nothing: the code of an error that is NULL.\n    CURSUS_OK = 0,\n");
+    module.push_str("    /// Success: the code of a NULL error.\n    CURSUS_OK = 0,\n");
     for row in ERRORS {
         for line in lines(row.doc) {
             let _ = writeln!(module, "    /// {line}");
@@ -43,19 +42,19 @@ pub(crate) fn codes() -> String {
     for row in ERRORS {
         let _ = writeln!(module, "            ErrorKind::{:?} => Self::CURSUS_{},", row.kind, row.name);
     }
-    module.push_str("            other => unreachable!(\"{other:?} has a row and no code\"),\n        }\n    }\n}\n");
+    module.push_str("            other => unreachable!(\"{other:?} has no C error code\"),\n        }\n    }\n}\n");
     module
 }
 
 pub(crate) fn setters() -> String {
-    let mut module = format!("//! The settings' own functions. {NOTICE}\n\nuse cursus_c_pointers::Text;\n\n");
+    let mut module = format!("//! Typed setters for the settings. {NOTICE}\n\nuse cursus_c_pointers::Text;\n\n");
     module.push_str("use crate::settings::cursus_settings_t;\n");
     for row in SETTINGS {
         let argument = match row.kind {
             Kind::Text | Kind::Choice(_) | Kind::List | Kind::Path => "Text<'_>",
             Kind::Integer { .. } => "u64",
             Kind::Boolean => "bool",
-            other => unreachable!("{} is of a kind that C has no type for: {other:?}", row.name),
+            other => unreachable!("no C type for {}: {other:?}", row.name),
         };
         let accepted = accepted(row);
         let docs: Vec<_> = lines(row.doc).chain(["", &accepted]).collect();
@@ -67,111 +66,71 @@ pub(crate) fn setters() -> String {
             &name,
             &arguments,
             "",
-            &format!("cursus_settings_t::keep(settings, \"{}\", value);", row.name),
+            &format!("cursus_settings_t::set_deferred(settings, \"{}\", value);", row.name),
         );
     }
     module
 }
 
-/// What a setting takes, and what it is where it isn't set.
+/// Describes a setting's valid values and its default.
 fn accepted(row: &Setting) -> String {
     let values = match row.kind {
         Kind::Choice(choices) => format!("One of {}. ", choices.join(", ")),
-        Kind::List => "Several with commas between. ".to_owned(),
+        Kind::List => "A comma-separated list. ".to_owned(),
         Kind::Integer { min, max } => format!("From {min} to {max}. "),
         _ => String::new(),
     };
     match row.default {
-        None => format!("{values}It must be given."),
-        Some("") => format!("{values}Not given by default."),
-        Some(default) => format!("{values}By default {default}."),
+        None => format!("{values}Required."),
+        Some("") => format!("{values}Not set by default."),
+        Some(default) => format!("{values}Default: {default}."),
     }
 }
 
 pub(crate) fn statistics() -> String {
     let mut module =
-        format!("//! The statistics' own functions. {NOTICE}\n\nuse cursus_c_pointers::{{Out, Text}};\n\n");
+        format!("//! Typed accessors for the statistics. {NOTICE}\n\nuse cursus_c_pointers::{{Out, Text}};\n\n");
     module.push_str(
         "use crate::consumer::cursus_state_t;\nuse crate::statistics::{cursus_partition_stats_t, cursus_stats_t};\n",
     );
-    for (of, rows) in [("stats", STATISTICS), ("partition_stats", PARTITION_STATISTICS)] {
+    for (owner, rows) in [("stats", STATISTICS), ("partition_stats", PARTITION_STATISTICS)] {
         for row in rows {
-            getter(&mut module, of, row);
+            getter(&mut module, owner, row);
         }
     }
     module
 }
 
-fn getter(module: &mut String, of: &str, row: &Statistic) {
-    let name = format!("cursus_{of}_{}", row.name);
-    let of = format!("stats: Option<&cursus_{of}_t>");
-    let text = |method: &str| format!("stats.map_or(Text::NULL, |stats| stats.{method}(\"{}\"))", row.name);
-    let mut docs: Vec<_> = lines(row.doc).collect();
-    let (arguments, returns, body) = match (row.kind, row.optional) {
-        (Measured::Text, _) => {
-            docs.extend([
-                "",
-                if row.optional {
-                    "NULL where it is absent. Valid until the statistics are freed."
-                } else {
-                    "Valid until the statistics are freed."
-                },
-            ]);
-            (vec![of.as_str()], "Text<'_>", text("text"))
+/// Appends the accessor of one statistic.
+fn getter(module: &mut String, owner: &str, row: &Statistic) {
+    use StatisticKind::{Integer, Number, Offset, Partitions, State, Text, Texts};
+    const BORROWED: &str = "Valid until the statistics are freed.";
+    const NULLABLE: &str = "Returns NULL if absent. Valid until the statistics are freed.";
+    const OPTIONAL: &str = "Returns false, and leaves `value` unchanged, if absent.";
+    const INDEXED: &str = "Returns entry `i`, or NULL if `i` is out of range. Valid until the statistics are freed.";
+
+    let mut name = row.name;
+    let or = |default: &str, call: String| format!("stats.map_or({default}, |stats| stats.{call})");
+    let put = |method: &str| format!("value.put_some(stats.and_then(|stats| stats.{method}({name:?})))");
+    let (note, argument, returns, body) = match (row.kind, row.optional) {
+        (Text, false) => (Some(BORROWED), None, "Text<'_>", or("Text::NULL", format!("text({name:?})"))),
+        (Text, true) => (Some(NULLABLE), None, "Text<'_>", or("Text::NULL", format!("text({name:?})"))),
+        (Texts, false) => (Some(INDEXED), Some("i: usize"), "Text<'_>", or("Text::NULL", format!("nth({name:?}, i)"))),
+        (Integer | Offset, false) => (None, None, "u64", or("0", format!("integer({name:?}).unwrap_or_default()"))),
+        (Integer | Offset, true) => (Some(OPTIONAL), Some("value: Out<'_, u64>"), "bool", put("integer")),
+        (Number, true) => (Some(OPTIONAL), Some("value: Out<'_, f64>"), "bool", put("number")),
+        (State, false) => {
+            let body = "stats.map_or(cursus_state_t::CURSUS_STATE_CLOSED, cursus_stats_t::state)";
+            (None, None, "cursus_state_t", body.to_owned())
         }
-        (Measured::Integer | Measured::Offset, false) => (
-            vec![of.as_str()],
-            "u64",
-            format!("stats.map_or(0, |stats| stats.integer(\"{}\").unwrap_or_default())", row.name),
-        ),
-        (Measured::Integer | Measured::Offset, true) => {
-            docs.extend(["", "False where it is absent, and then `value` is left as it is."]);
-            (
-                vec![of.as_str(), "value: Out<'_, u64>"],
-                "bool",
-                format!("value.put_some(stats.and_then(|stats| stats.integer(\"{}\")))", row.name),
-            )
+        (Partitions, false) => {
+            name = name.strip_suffix('s').expect("the name is a plural");
+            (Some(INDEXED), Some("i: usize"), "Option<&cursus_partition_stats_t>", "stats?.partition(i)".to_owned())
         }
-        (Measured::Number, true) => {
-            docs.extend(["", "False where it is absent, and then `value` is left as it is."]);
-            (
-                vec![of.as_str(), "value: Out<'_, f64>"],
-                "bool",
-                format!("value.put_some(stats.and_then(|stats| stats.number(\"{}\")))", row.name),
-            )
-        }
-        (Measured::State, false) => (
-            vec![of.as_str()],
-            "cursus_state_t",
-            "stats.map_or(cursus_state_t::CURSUS_STATE_CLOSED, cursus_stats_t::state)".to_owned(),
-        ),
-        (Measured::Texts, false) => {
-            docs.extend([
-                "",
-                "Number `i` of them, from 0; NULL behind the last one. Valid until the statistics are freed.",
-            ]);
-            (
-                vec![of.as_str(), "i: usize"],
-                "Text<'_>",
-                format!("stats.map_or(Text::NULL, |stats| stats.nth(\"{}\", i))", row.name),
-            )
-        }
-        (Measured::Partitions, false) => {
-            docs.extend([
-                "",
-                "Number `i` of them, from 0; NULL behind the last one. Valid until the statistics are freed.",
-            ]);
-            let name = name.strip_suffix('s').expect("it is a plural");
-            return function(
-                module,
-                &docs,
-                name,
-                &[&of, "i: usize"],
-                "Option<&cursus_partition_stats_t>",
-                "stats?.partition(i)",
-            );
-        }
-        other => unreachable!("{} is of a kind that C has no type for: {other:?}", row.name),
+        other => unreachable!("no C type for {name}: {other:?}"),
     };
-    function(module, &docs, &name, &arguments, returns, &body);
+    let docs: Vec<_> = lines(row.doc).chain(note.into_iter().flat_map(|note| ["", note])).collect();
+    let stats = format!("stats: Option<&cursus_{owner}_t>");
+    let arguments: Vec<_> = [stats.as_str()].into_iter().chain(argument).collect();
+    function(module, &docs, &format!("cursus_{owner}_{name}"), &arguments, returns, &body);
 }

@@ -1,4 +1,4 @@
-//! The embedded cluster's commands as methods of the packages. In Python as `ruff format` would have them.
+//! Generates Python, TypeScript and C wrappers for the embedded cluster's control commands.
 
 use std::fmt::Write as _;
 
@@ -7,30 +7,22 @@ use cursus_embedded::control_port::{Answer, Argument, Command, Kind, TABLE};
 
 use crate::NOTICE;
 
-/// What Python's cluster has in a shape of its own, by hand: records as bytes, holds as objects, classes for groups and
-/// requests, what ends with `with`. Conditions in Python do all the waiting.
-const BY_HAND: &[&str] = &[
-    "commands",
-    "options",
-    "brokers",
-    "produce",
-    "append_aborted",
-    "group",
-    "subscription_group",
-    "hold",
-    "release",
-    "is_held",
-    "requests",
-    "send",
-    "stop",
-];
+/// Commands whose arguments or results need bytes or custom types, so that no language has a generated wrapper.
+const SKIPPED: &[&str] =
+    &["commands", "options", "brokers", "produce", "append_aborted", "group", "subscription_group", "requests", "send"];
 
+/// Returns the commands to generate wrappers for, leaving out those that one language implements by hand.
+fn commands(hand_written: &[&str]) -> impl Iterator<Item = &'static Command> {
+    TABLE.iter().filter(|command| !SKIPPED.contains(&command.name) && !hand_written.contains(&command.name))
+}
+
+/// Generates the Python class. Commands that wait are left out, because `wait_for` replaces them.
 pub(crate) fn python() -> String {
     let mut module = format!("\"\"\"The embedded cluster's commands. {NOTICE}\"\"\"\n\n");
     module.push_str("from os import PathLike\n\nfrom cursus_consumer._native import EmbeddedCluster\n\n\n");
     module.push_str("class ClusterCommands(EmbeddedCluster):\n");
-    module.push_str("    \"\"\"The commands that the cluster's control port has too.\"\"\"\n\n    __slots__ = ()\n");
-    for command in TABLE.iter().filter(|command| !command.waits() && !BY_HAND.contains(&command.name)) {
+    module.push_str("    \"\"\"Methods for the cluster's control commands.\"\"\"\n\n    __slots__ = ()\n");
+    for command in commands(&["hold", "release", "is_held", "stop"]).filter(|command| !command.waits()) {
         method(&mut module, command);
     }
     module
@@ -46,16 +38,16 @@ fn method(module: &mut String, Command { name, arguments, about, answer, .. }: &
     let (signature, call) = (signature.join(", "), format!("self._call({})", call.join(", ")));
     let (kind, body) = match answer {
         Answer::Nothing => ("None", call),
-        Answer::Truth => ("bool", format!("answer: bool = {call}\n        return answer")),
-        Answer::Number | Answer::Offset => ("int", format!("answer: int = {call}\n        return answer")),
+        Answer::Truth => ("bool", format!("result: bool = {call}\n        return result")),
+        Answer::Number | Answer::Offset => ("int", format!("result: int = {call}\n        return result")),
         Answer::Offsets => (
             "dict[int, int]",
             format!(
-                "answer: dict[str, int] = {call}\n        \
-                 return {{int(partition): offset for partition, offset in answer.items()}}"
+                "result: dict[str, int] = {call}\n        \
+                 return {{int(partition): offset for partition, offset in result.items()}}"
             ),
         ),
-        Answer::Other => unreachable!("{name} answers what Python has no type for: write it by hand"),
+        Answer::Other => unreachable!("no Python type for the result of {name}: write the method by hand"),
     };
     let _ = write!(module, "\n    def {name}({signature}) -> {kind}:\n");
     let about = match about.split_once(". ") {
@@ -65,7 +57,7 @@ fn method(module: &mut String, Command { name, arguments, about, answer, .. }: &
     let _ = write!(module, "        \"\"\"{about}\"\"\"\n        {body}\n");
 }
 
-fn parameter(argument: &Argument, may_be_left_out: bool) -> String {
+fn parameter(argument: &Argument, is_optional: bool) -> String {
     let name = argument.name;
     let kind = match argument.kind {
         Kind::Number | Kind::Large | Kind::Millis => "int",
@@ -74,44 +66,25 @@ fn parameter(argument: &Argument, may_be_left_out: bool) -> String {
         Kind::Records => unreachable!("records are given as bytes: write the method by hand"),
     };
     match argument.default() {
-        _ if !may_be_left_out => format!("{name}: {kind}"),
+        _ if !is_optional => format!("{name}: {kind}"),
         Some(number) => format!("{name}: {kind} = {number}"),
         None => format!("{name}: {kind} | None = None"),
     }
 }
 
-/// What JavaScript's cluster has in a shape of its own, by hand: records as bytes, holds as objects, types for groups and requests.
-const BY_HAND_IN_NODE: &[&str] = &[
-    "commands",
-    "options",
-    "brokers",
-    "produce",
-    "append_aborted",
-    "group",
-    "subscription_group",
-    "hold",
-    "release",
-    "is_held",
-    "wait_held",
-    "requests",
-    "send",
-];
-
-/// In TypeScript.
+/// Generates the TypeScript class.
 pub(crate) fn node() -> String {
     let mut module = format!("/**\n * The embedded cluster's commands. {NOTICE}\n *\n * @module\n */\n\n");
     module.push_str("import { withJson } from './json.js'\n\n");
+    module.push_str("/** Methods for the cluster's control commands. */\nexport abstract class ClusterCommands {\n");
     module.push_str(
-        "/** The commands that the cluster's control port has too. */\nexport abstract class ClusterCommands {\n",
+        "  /** @internal */\n  abstract _call(command: string, args: Record<string, unknown>): Promise<unknown>\n",
     );
-    module.push_str(
-        "  /** @internal */\n  abstract _call(command: string, given: Record<string, unknown>): Promise<unknown>\n",
-    );
-    for command in TABLE.iter().filter(|command| !BY_HAND_IN_NODE.contains(&command.name)) {
+    for command in commands(&["hold", "release", "is_held", "wait_held"]) {
         method_in_node(&mut module, command);
     }
-    module.push_str("}\n\nfunction offsets(answer: unknown): Map<number, bigint> {\n");
-    module.push_str("  const entries = Object.entries(answer as Record<string, number>)\n");
+    module.push_str("}\n\nfunction offsets(result: unknown): Map<number, bigint> {\n");
+    module.push_str("  const entries = Object.entries(result as Record<string, number>)\n");
     module.push_str(
         "  return withJson(new Map(entries.map(([partition, offset]) => [Number(partition), BigInt(offset)])))\n}\n",
     );
@@ -119,7 +92,7 @@ pub(crate) fn node() -> String {
 }
 
 fn method_in_node(module: &mut String, Command { name, arguments, about, answer, .. }: &Command) {
-    let (mut signature, mut given) = (Vec::new(), Vec::new());
+    let (mut signature, mut passed) = (Vec::new(), Vec::new());
     for (i, argument) in arguments.iter().enumerate() {
         let parameter = Spelling::Camel.spell(argument.name);
         let kind = match argument.kind {
@@ -128,60 +101,44 @@ fn method_in_node(module: &mut String, Command { name, arguments, about, answer,
             Kind::Text | Kind::Folder => "string",
             Kind::Records => unreachable!("records are given as bytes: write the method by hand"),
         };
-        let may_be_left_out = arguments[i..].iter().all(Argument::is_optional);
+        let is_optional = arguments[i..].iter().all(Argument::is_optional);
         signature.push(match argument.default() {
-            _ if !may_be_left_out => format!("{parameter}: {kind}"),
+            _ if !is_optional => format!("{parameter}: {kind}"),
             Some(number) => format!("{parameter} = {number}"),
             None => format!("{parameter}?: {kind}"),
         });
-        given.push(if parameter == argument.name {
+        passed.push(if parameter == argument.name {
             parameter.into_owned()
         } else {
             format!("{}: {parameter}", argument.name)
         });
     }
-    let given = if given.is_empty() { "{}".to_owned() } else { format!("{{ {} }}", given.join(", ")) };
-    let (kind, call) = (Spelling::Camel.spell(name), format!("this._call('{name}', {given})"));
-    let (answered, body) = match answer {
+    let passed = if passed.is_empty() { "{}".to_owned() } else { format!("{{ {} }}", passed.join(", ")) };
+    let (kind, call) = (Spelling::Camel.spell(name), format!("this._call('{name}', {passed})"));
+    let (return_type, body) = match answer {
         Answer::Nothing => ("void", format!("await {call}")),
         Answer::Truth => ("boolean", format!("return (await {call}) as boolean")),
         Answer::Number => ("number", format!("return (await {call}) as number")),
         Answer::Offset => ("bigint", format!("return BigInt((await {call}) as number)")),
         Answer::Offsets => ("Map<number, bigint>", format!("return offsets(await {call})")),
-        Answer::Other => unreachable!("{name} answers what TypeScript has no type for: write it by hand"),
+        Answer::Other => unreachable!("no TypeScript type for the result of {name}: write the method by hand"),
     };
-    let about = crate::node::spelled(about);
+    let about = crate::node::to_camel_case(about);
     let signature = signature.join(", ");
-    let _ = write!(module, "\n  /** {about} */\n  async {kind}({signature}): Promise<{answered}> {{\n");
+    let _ = write!(module, "\n  /** {about} */\n  async {kind}({signature}): Promise<{return_type}> {{\n");
     let _ = write!(module, "    {body}\n  }}\n");
 }
 
-/// What C's cluster has in a shape of its own, by hand, or by `cursus_embedded_call` as JSON.
-const BY_HAND_IN_C: &[&str] = &[
-    "commands",
-    "options",
-    "brokers",
-    "produce",
-    "append_aborted",
-    "end_offsets",
-    "committed",
-    "group",
-    "subscription_group",
-    "requests",
-    "send",
-    "stop",
-];
-
-/// As functions of the C library's crate.
+/// Generates the Rust source of the C functions. The other commands are available through `cursus_embedded_call`.
 pub(crate) fn c() -> String {
     let mut module =
         format!("//! The embedded cluster's commands. {NOTICE}\n\nuse cursus_c_pointers::{{Out, Text}};\n\n");
     module.push_str(
-        "use crate::cluster::{ask, cursus_embedded_t, given, tell};\nuse crate::errors::cursus_embedded_error_t;\n",
+        "use crate::cluster::{arguments, cursus_embedded_t, execute, query};\nuse crate::errors::cursus_embedded_error_t;\n",
     );
-    for Command { name, arguments, about, answer, .. } in TABLE.iter().filter(|it| !BY_HAND_IN_C.contains(&it.name)) {
+    for Command { name, arguments, about, answer, .. } in commands(&["end_offsets", "committed", "stop"]) {
         let mut signature = vec!["cluster: Option<&cursus_embedded_t>".to_owned()];
-        let mut given = Vec::new();
+        let mut passed = Vec::new();
         let mut docs = vec![(*about).to_owned()];
         for argument in *arguments {
             let kind = match argument.kind {
@@ -191,23 +148,23 @@ pub(crate) fn c() -> String {
                 Kind::Records => unreachable!("records are given as bytes: write the function by hand"),
             };
             signature.push(format!("{}: {kind}", argument.name));
-            given.push(argument.name);
+            passed.push(argument.name);
             if argument.is_optional() && argument.default().is_none() {
                 let left_out = if argument.kind == Kind::Text { "NULL" } else { "`CURSUS_EMBEDDED_ALL`" };
                 docs.push(format!("`{}` may be {left_out}: {}.", argument.name, argument.otherwise));
             }
         }
         let (call, out) = match answer {
-            Answer::Nothing => ("tell", None),
-            Answer::Truth => ("ask", Some("bool")),
-            Answer::Number => ("ask", Some("u32")),
-            Answer::Offset => ("ask", Some("u64")),
-            _ => unreachable!("{name} answers what C has no type for: write it by hand"),
+            Answer::Nothing => ("execute", None),
+            Answer::Truth => ("query", Some("bool")),
+            Answer::Number => ("query", Some("u32")),
+            Answer::Offset => ("query", Some("u64")),
+            _ => unreachable!("no C type for the result of {name}: write the function by hand"),
         };
         signature.extend(out.map(|kind| format!("answer: Out<'_, {kind}>")));
         let out = if out.is_some() { ", answer" } else { "" };
         let docs: Vec<_> = docs.iter().flat_map(|doc| ["", doc]).skip(1).collect();
-        let body = format!("{call}(cluster, \"{name}\", given![{}]{out})", given.join(", "));
+        let body = format!("{call}(cluster, \"{name}\", arguments![{}]{out})", passed.join(", "));
         let arguments: Vec<_> = signature.iter().map(String::as_str).collect();
         let returns = "Option<Box<cursus_embedded_error_t>>";
         crate::c::function(&mut module, &docs, &format!("cursus_embedded_{name}"), &arguments, returns, &body);

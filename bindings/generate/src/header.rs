@@ -6,8 +6,8 @@ use std::path::Path;
 use cbindgen::{Builder, Config, DocumentationStyle, Language, Style};
 
 pub(crate) fn consumer(root: &Path) -> String {
-    let about = "Read a partitioned log of the Cursus message broker, as a member of a consumer group or alone.";
-    // In the order in which a reader needs them.
+    let about = "A consumer for the Cursus message broker, with consumer groups or manual partition assignment.";
+    // This is the order of the declarations in the header.
     let files = [
         "version",
         "settings",
@@ -15,15 +15,16 @@ pub(crate) fn consumer(root: &Path) -> String {
         "consumer",
         "batch",
         "generated/details",
-        "committing",
-        "moving",
-        "asking",
+        "commit_callbacks",
+        "commit",
+        "assignment",
+        "queries",
         "group",
+        "rebalance_callbacks",
         "callbacks",
-        "reading",
-        "events",
-        "iterating",
-        "logs",
+        "shared",
+        "iteration",
+        "logging",
         "partitions",
         "errors",
         "generated/codes",
@@ -34,7 +35,7 @@ pub(crate) fn consumer(root: &Path) -> String {
 }
 
 pub(crate) fn embedded(root: &Path) -> String {
-    let about = "A Cursus cluster in your process, for tests, and a writer of transactions.";
+    let about = "An in-process Cursus cluster and a transactional writer, for tests.";
     header(root, "embedded", &["cluster", "commands", "writer", "errors"], about)
 }
 
@@ -51,7 +52,7 @@ fn header(root: &Path, library: &str, files: &[&str], about: &str) -> String {
         no_includes: true,
         sys_includes: ["stdbool.h", "stddef.h", "stdint.h"].map(str::to_owned).to_vec(),
         header: Some(format!(
-            "/* {about}\n *\n * Generated from bindings/c/{library}/src by `make generate`: change that instead. */"
+            "/* {about}\n *\n * Generated from bindings/c/{library}/src by `make generate`. Do not edit. */"
         )),
         after_includes: Some(version),
         ..Config::default()
@@ -60,40 +61,40 @@ fn header(root: &Path, library: &str, files: &[&str], about: &str) -> String {
     let builder = Builder::new().with_config(config).with_src(all.join("pointers/src/lib.rs"));
     let builder =
         files.iter().fold(builder, |builder, file| builder.with_src(all.join(format!("{library}/src/{file}.rs"))));
-    let bindings = builder.generate().unwrap_or_else(|error| panic!("the header of {library} can't be made: {error}"));
+    let bindings = builder.generate().unwrap_or_else(|error| panic!("cannot generate the {library} header: {error}"));
     let mut text = Vec::new();
     bindings.write(&mut text);
-    plain(String::from_utf8(text).expect("a header is text"))
+    to_idiomatic_c(String::from_utf8(text).expect("cbindgen writes UTF-8"))
 }
 
-/// The types that say in Rust what a pointer is. C sees the pointer.
-const POINTERS: [&str; 5] = ["Address", "Out", "Several", "Text", "UserData"];
+/// The pointer wrappers of `cursus-c-pointers`, which the header shows as plain pointers.
+const POINTERS: [&str; 5] = ["Address", "Out", "Array", "Text", "UserData"];
 
-/// What several threads may share, and calls change behind a pointer that Rust has no need to call mutable.
+/// Types with interior mutability. Rust takes them by shared reference, but `const` would mislead C callers.
 const SHARED: [&str; 5] =
     ["cursus_consumer_t", "cursus_settings_t", "cursus_iteration_t", "cursus_embedded_t", "cursus_embedded_writer_t"];
 
-/// A header as a C programmer would have written it.
-fn plain(mut header: String) -> String {
-    // `typedef size_t *Out_usize;` with its documentation goes, and `Out_usize count` becomes `size_t *count`.
+/// Rewrites cbindgen's output as idiomatic C.
+fn to_idiomatic_c(mut header: String) -> String {
+    // Remove `typedef size_t *Out_usize;` and its comment, and turn `Out_usize count` into `size_t *count`.
     while let Some((begin, end, name, pointer)) = typedef(&header) {
         header.replace_range(begin..end, "");
-        header = renamed(&header, &name, &pointer);
+        header = inline_typedef(&header, &name, &pointer);
     }
-    // Several texts, none of which changes.
+    // Fix the declaration of a constant array of constant strings.
     let header = header.replace("const const char **", "const char *const *");
-    // Beside another sign it would be a part of a difference.
+    // Parenthesize the negative macro, so that it cannot parse as a subtraction.
     let header = header.replace("_FOREVER -1", "_FOREVER (-1)");
     let header =
         SHARED.iter().fold(header, |header, name| header.replace(&format!("const {name} *"), &format!("{name} *")));
-    documented(&header)
+    rewrite_comments(&header)
 }
 
-/// The longest line of a comment.
+/// The maximum width of a comment line.
 const WIDTH: usize = 100;
 
-/// The header with its comments filled anew: the functions' own are wider, and a short one is one line.
-fn documented(header: &str) -> String {
+/// Rewraps the header's comments to [`WIDTH`], and puts short ones on a single line.
+fn rewrite_comments(header: &str) -> String {
     let mut all = String::new();
     let mut lines = header.lines();
     while let Some(line) = lines.next() {
@@ -102,13 +103,13 @@ fn documented(header: &str) -> String {
             all.push('\n');
             continue;
         };
-        let said = lines
+        let doc = lines
             .by_ref()
             .map(str::trim)
             .take_while(|line| *line != "*/")
             .map(|line| line.trim_start_matches('*').trim());
         let paragraphs: Vec<_> =
-            said.collect::<Vec<_>>().split(|line| line.is_empty()).map(|lines| lines.join(" ")).collect();
+            doc.collect::<Vec<_>>().split(|line| line.is_empty()).map(|lines| lines.join(" ")).collect();
         let one = format!("{indent}/** {} */", paragraphs[0]);
         if paragraphs.len() == 1 && one.len() <= WIDTH {
             all.push_str(&one);
@@ -120,23 +121,15 @@ fn documented(header: &str) -> String {
             if i > 0 {
                 let _ = writeln!(all, "{indent} *");
             }
-            let mut line = format!("{indent} *");
-            for word in paragraph.split(' ') {
-                if line.len() + 1 + word.len() > WIDTH {
-                    let _ = writeln!(all, "{line}");
-                    line = format!("{indent} *");
-                }
-                let _ = write!(line, " {word}");
-            }
-            let _ = writeln!(all, "{line}");
+            all.push_str(&crate::wrap(paragraph, &format!("{indent} * "), WIDTH));
         }
         let _ = writeln!(all, "{indent} */");
     }
     all
 }
 
-/// The text with a pointer in the place of its name, the star beside what it belongs to.
-fn renamed(text: &str, name: &str, pointer: &str) -> String {
+/// Replaces each use of the typedef `name` with `pointer`, attaching the `*` to the identifier that follows.
+fn inline_typedef(text: &str, name: &str, pointer: &str) -> String {
     let is_word = |character: Option<char>| character.is_some_and(|it| it.is_alphanumeric() || it == '_');
     let mut all = String::new();
     let mut rest = text;
@@ -153,7 +146,7 @@ fn renamed(text: &str, name: &str, pointer: &str) -> String {
     all + rest
 }
 
-/// The next definition of a type of [`POINTERS`]: where it stands, its name, and what it is, with the star at its end.
+/// Finds the next typedef of one of [`POINTERS`]. Returns its start, its end, its name and the pointer type.
 fn typedef(header: &str) -> Option<(usize, usize, String, String)> {
     header.match_indices("typedef ").find_map(|(at, word)| {
         let (definition, _) = header[at + word.len()..].split_once(";\n")?;

@@ -1,9 +1,9 @@
-//! Writes what comes from the core's tables of settings, errors, statistics and the embedded cluster's commands: the
-//! reference pages, and the parts of the packages that name every one of them.
+//! Generates reference pages, package sources and C headers from the core's tables of settings, errors, statistics and
+//! control commands.
 //!
-//! `cargo run -p cursus-generate` writes the files; its test fails where one is stale.
+//! `generate generate` writes the files. This crate's test fails if one is out of date.
 #![forbid(unsafe_code)]
-// What a program says, it prints.
+// The program prints the names of the files that it changed.
 #![allow(clippy::print_stdout)]
 
 mod c;
@@ -18,13 +18,13 @@ mod stub;
 use std::path::{Path, PathBuf};
 use std::{fs, io};
 
-/// What every generated file says of itself.
-const NOTICE: &str = "Generated from the core's tables by `make generate`: change those instead.";
+/// The notice at the top of every generated file.
+const NOTICE: &str = "Generated from the core's tables by `make generate`. Do not edit.";
 
-/// How a file is made, in a repository that is there.
-type Make = fn(&Path) -> String;
+/// Returns a file's contents, given the repository root.
+type Generator = fn(&Path) -> String;
 
-const FILES: [(&str, Make); 20] = [
+const FILES: [(&str, Generator); 20] = [
     ("bindings/c/consumer/src/generated/details.rs", |_| details::c()),
     ("include/cursus/details.hpp", |_| details::cpp()),
     ("node/src/details.ts", |_| details::node()),
@@ -42,16 +42,16 @@ const FILES: [(&str, Make); 20] = [
     ("python/cursus_consumer/_cluster.py", |_| cluster::python()),
     ("python/cursus_consumer/_settings.py", |_| python::settings()),
     ("python/cursus_consumer/_statistics.py", |_| python::statistics()),
-    (stub::FILE, stub::documented),
-    // From the files above, among others.
+    (stub::FILE, stub::rewrite_comments),
+    // The headers come last, because they are built from the generated Rust files.
     ("include/cursus_consumer.h", header::consumer),
     ("include/cursus_embedded.h", header::embedded),
 ];
 
 fn main() -> io::Result<()> {
     let root = root();
-    for (name, make) in FILES {
-        let (path, text) = (root.join(name), make(&root));
+    for (name, generate) in FILES {
+        let (path, text) = (root.join(name), generate(&root));
         if !is_current(&path, &text)? {
             fs::write(&path, text)?;
             println!("{name}");
@@ -82,15 +82,29 @@ fn lines(doc: &str) -> impl Iterator<Item = &str> {
     doc.lines().map(str::trim).filter(|line| !line.is_empty())
 }
 
-/// A row's documentation as one line.
+/// Joins a doc comment into one line.
 fn paragraph(doc: &str) -> String {
     lines(doc).collect::<Vec<_>>().join(" ")
 }
 
+/// Wraps text into newline-terminated lines that start with `prefix` and are at most `width` bytes long.
+fn wrap(text: &str, prefix: &str, width: usize) -> String {
+    let mut lines: Vec<String> = Vec::new();
+    for word in text.split(' ') {
+        match lines.last_mut() {
+            Some(line) if line.len() + 1 + word.len() <= width => line.extend([" ", word]),
+            _ => lines.push(format!("{prefix}{word}")),
+        }
+    }
+    lines.join("\n") + "\n"
+}
+
 #[test]
-fn what_is_generated_is_current() {
+fn generated_files_are_current() {
     let root = root();
-    let is_stale = |(name, make): &(&str, Make)| !is_current(&root.join(name), &make(&root)).expect("a file to read");
+    let is_stale = |(name, generate): &(&str, Generator)| {
+        !is_current(&root.join(name), &generate(&root)).expect("a readable file")
+    };
     let stale: Vec<&str> = FILES.iter().filter(|file| is_stale(file)).map(|(name, _)| *name).collect();
     assert!(stale.is_empty(), "stale, run `make generate`: {stale:?}");
 }

@@ -1,18 +1,18 @@
-//! The modules of the npm package that name every setting and every statistic.
+//! Generates the TypeScript types for settings and statistics.
 
 use std::fmt::Write as _;
 
 use cursus_consumer::settings::{Kind, SETTINGS, Spelling};
-use cursus_consumer::statistics::{Kind as Measured, PARTITION_STATISTICS, STATISTICS, Statistic};
+use cursus_consumer::statistics::{Kind as StatisticKind, PARTITION_STATISTICS, STATISTICS, Statistic};
 
-use crate::{NOTICE, lines, literals};
+use crate::{NOTICE, literals, paragraph};
 
-/// The longest line of a comment.
+/// The maximum width of a comment line.
 const WIDTH: usize = 130;
 
 pub(crate) fn settings() -> String {
     let mut module = format!("/**\n * A consumer's settings. {NOTICE}\n *\n * @module\n */\n\n");
-    module.push_str("/** What a `Consumer` is made with. */\nexport interface ConsumerSettings {\n");
+    module.push_str("/** The options of the `Consumer` constructor. */\nexport interface ConsumerSettings {\n");
     for row in SETTINGS {
         let kind = match row.kind {
             Kind::Text => "string".to_owned(),
@@ -21,12 +21,12 @@ pub(crate) fn settings() -> String {
             Kind::Integer { .. } => "number".to_owned(),
             Kind::Boolean => "boolean".to_owned(),
             Kind::Path => "string".to_owned(),
-            other => unreachable!("{} is of a kind that TypeScript has no type for: {other:?}", row.name),
+            other => unreachable!("no TypeScript type for {}: {other:?}", row.name),
         };
         let default = match (row.default, row.kind) {
             (None, _) => String::new(),
             (Some(number), Kind::Integer { min, max }) => format!("{number} by default; from {min} to {max}."),
-            (Some(""), _) => "Not given by default.".to_owned(),
+            (Some(""), _) => "Not set by default.".to_owned(),
             (Some(text), _) => format!("`{text}` by default."),
         };
         comment(&mut module, row.doc, &default);
@@ -41,13 +41,12 @@ pub(crate) fn settings() -> String {
 }
 
 pub(crate) fn statistics() -> String {
-    let mut module = format!("/**\n * What `Consumer.stats` returns. {NOTICE}\n *\n * @module\n */\n\n");
-    module.push_str(
-        "import type { State } from './consumer.js'\nimport type { TopicPartition } from './partition.js'\n\n",
-    );
-    interface(&mut module, "PartitionStatistics", "What a consumer is doing with one partition.", PARTITION_STATISTICS);
+    let mut module = format!("/**\n * The result of `Consumer.stats`. {NOTICE}\n *\n * @module\n */\n\n");
+    module
+        .push_str("import type { State } from './state.js'\nimport type { TopicPartition } from './partition.js'\n\n");
+    interface(&mut module, "PartitionStatistics", "The statistics of one partition.", PARTITION_STATISTICS);
     module.push('\n');
-    interface(&mut module, "Statistics", "What a consumer is doing, at one moment.", STATISTICS);
+    interface(&mut module, "Statistics", "A snapshot of a consumer's statistics.", STATISTICS);
     module
 }
 
@@ -55,13 +54,13 @@ fn interface(module: &mut String, name: &str, about: &str, rows: &[Statistic]) {
     let _ = writeln!(module, "/** {about} */\nexport interface {name} {{");
     for row in rows {
         let kind = match row.kind {
-            Measured::Text => "string",
-            Measured::Integer | Measured::Number => "number",
-            Measured::Offset => "bigint",
-            Measured::State => "State",
-            Measured::Texts => "readonly string[]",
-            Measured::Partitions => "ReadonlyMap<TopicPartition, PartitionStatistics>",
-            other => unreachable!("{} is of a kind that TypeScript has no type for: {other:?}", row.name),
+            StatisticKind::Text => "string",
+            StatisticKind::Integer | StatisticKind::Number => "number",
+            StatisticKind::Offset => "bigint",
+            StatisticKind::State => "State",
+            StatisticKind::Texts => "readonly string[]",
+            StatisticKind::Partitions => "ReadonlyMap<TopicPartition, PartitionStatistics>",
+            other => unreachable!("no TypeScript type for {}: {other:?}", row.name),
         };
         comment(module, row.doc, "");
         let absent = if row.optional { " | undefined" } else { "" };
@@ -70,9 +69,9 @@ fn interface(module: &mut String, name: &str, about: &str, rows: &[Statistic]) {
     module.push_str("}\n");
 }
 
-/// The documentation of a member. Names in it are as the language spells them.
+/// Appends a member's doc comment, with setting and statistic names in camelCase.
 fn comment(module: &mut String, doc: &str, more: &str) {
-    let mut text = spelled(&lines(doc).collect::<Vec<_>>().join(" "));
+    let mut text = to_camel_case(&paragraph(doc));
     if !more.is_empty() {
         text = format!("{text} {more}");
     }
@@ -80,21 +79,11 @@ fn comment(module: &mut String, doc: &str, more: &str) {
         let _ = writeln!(module, "  /** {text} */");
         return;
     }
-    module.push_str("  /**\n");
-    let mut line = "   *".to_owned();
-    for word in text.split(' ') {
-        if line.len() + 1 + word.len() > WIDTH {
-            let _ = writeln!(module, "{line}");
-            line = "   *".to_owned();
-        }
-        line.push(' ');
-        line.push_str(word);
-    }
-    let _ = writeln!(module, "{line}\n   */");
+    let _ = writeln!(module, "  /**\n{}   */", crate::wrap(&text, "   * ", WIDTH));
 }
 
-/// Code between backticks, where it names settings and statistics, in JavaScript's spelling.
-pub(crate) fn spelled(text: &str) -> String {
+/// Converts setting and statistic names between backticks to camelCase.
+pub(crate) fn to_camel_case(text: &str) -> String {
     let names: Vec<&str> = SETTINGS.iter().map(|row| row.name).collect();
     let statistics = STATISTICS.iter().chain(PARTITION_STATISTICS).map(|row| row.name);
     let names: Vec<&str> = names.into_iter().chain(statistics).collect();

@@ -4,7 +4,7 @@ use std::fmt::Write as _;
 
 use cursus_consumer::error::ERRORS;
 use cursus_consumer::settings::{Kind, SETTINGS};
-use cursus_consumer::statistics::{Kind as Measured, PARTITION_STATISTICS, STATISTICS, Statistic};
+use cursus_consumer::statistics::{Kind as StatisticKind, PARTITION_STATISTICS, STATISTICS, Statistic};
 
 use crate::{NOTICE, paragraph};
 
@@ -12,7 +12,7 @@ fn page(title: &str, about: &str) -> String {
     format!("<!-- {NOTICE} -->\n# {title}\n\n{about}\n")
 }
 
-/// Text for a cell of a table.
+/// Escapes text for a Markdown table cell.
 fn cell(text: &str) -> String {
     text.replace('|', "\\|")
 }
@@ -20,25 +20,25 @@ fn cell(text: &str) -> String {
 pub(crate) fn settings() -> String {
     let mut page = page(
         "Settings",
-        "Every setting of a consumer, by its name in Rust, Python and C; in Node it is `groupId` for `group_id`. A name that isn't here, a value that isn't accepted and \
-         a combination that makes no sense are refused when the consumer is made. Numbers and truth values may also be \
-         given as text, as they come from an environment: `\"500\"`, `\"true\"`, `\"false\"`.",
+        "The table lists every consumer setting by its name in Rust, Python and C. Node uses camelCase, such as `groupId`. \
+         Creating a consumer fails for an unknown name, an invalid value or conflicting settings. Numbers and booleans \
+         are also accepted as strings, as read from environment variables: `\"500\"`, `\"true\"`, `\"false\"`.",
     );
-    page.push_str("\n| setting | values | default | what it does |\n| --- | --- | --- | --- |\n");
+    page.push_str("\n| Setting | Values | Default | Description |\n| --- | --- | --- | --- |\n");
     for row in SETTINGS {
         let values = match row.kind {
-            Kind::Text => "text".to_owned(),
+            Kind::Text => "string".to_owned(),
             Kind::Choice(choices) => choices.iter().map(|choice| format!("`{choice}`")).collect::<Vec<_>>().join(", "),
-            Kind::List => "list of texts, or one text with commas between".to_owned(),
-            Kind::Integer { min, max } => format!("{} to {}", grouped(min), grouped(max)),
+            Kind::List => "list of strings, or a comma-separated string".to_owned(),
+            Kind::Integer { min, max } => format!("{} to {}", with_separators(min), with_separators(max)),
             Kind::Boolean => "true or false".to_owned(),
-            Kind::Path => "path of a file".to_owned(),
-            other => unreachable!("{} is of a kind that the page has no words for: {other:?}", row.name),
+            Kind::Path => "file path".to_owned(),
+            other => unreachable!("no description for the type of {}: {other:?}", row.name),
         };
         let default = match (row.default, row.kind) {
             (Some(""), _) => "none".to_owned(),
-            (None, _) => "must be given".to_owned(),
-            (Some(number), Kind::Integer { .. }) => number.parse().map_or(number.to_owned(), grouped),
+            (None, _) => "required".to_owned(),
+            (Some(number), Kind::Integer { .. }) => number.parse().map_or(number.to_owned(), with_separators),
             (Some(text), _) => format!("`{text}`"),
         };
         let _ = writeln!(page, "| `{}` | {values} | {default} | {} |", row.name, cell(&paragraph(row.doc)));
@@ -49,12 +49,12 @@ pub(crate) fn settings() -> String {
 pub(crate) fn errors() -> String {
     let mut page = page(
         "Errors",
-        "Every error, by its stable number and code. Numbers are never used again. *Retryable*: the same call may work \
-         later. *Fatal*: the consumer is closed by it. In C the code is `CURSUS_ERR_REBALANCING`, and in C++ the class `rebalancing_error`.",
+        "Each error has a stable code and a number that is never reused. *Retryable* means that repeating the call may succeed. \
+         *Fatal* means that the error closes the consumer. C codes have the form `CURSUS_ERR_REBALANCING`, and C++ classes the form `rebalancing_error`.",
     );
-    page.push_str("\n| number | code | Python, Node | Rust | retryable | fatal | when |\n");
+    page.push_str("\n| Number | Code | Python, Node | Rust | Retryable | Fatal | Cause |\n");
     page.push_str("| --- | --- | --- | --- | --- | --- | --- |\n");
-    let yes = |truth| if truth { "yes" } else { "" };
+    let yes = |flag| if flag { "yes" } else { "" };
     for row in ERRORS {
         let _ = writeln!(
             page,
@@ -74,34 +74,34 @@ pub(crate) fn errors() -> String {
 pub(crate) fn statistics() -> String {
     let mut page = page(
         "Statistics",
-        "What `stats()` tells: a picture of one moment, taken without waiting for anything. In Node the names are in camelCase, and offsets are `bigint`. In C each has a function: `cursus_stats_records`.",
+        "`stats()` returns a snapshot of these values without blocking. In Node, names are in camelCase and offsets are `bigint`. In C, each has an accessor such as `cursus_stats_records`.",
     );
-    page.push_str("\n## Of a consumer\n\n");
+    page.push_str("\n## Consumer statistics\n\n");
     table(&mut page, STATISTICS);
-    page.push_str("\n## Of a partition\n\n");
+    page.push_str("\n## Partition statistics\n\n");
     table(&mut page, PARTITION_STATISTICS);
     page
 }
 
 fn table(page: &mut String, rows: &[Statistic]) {
-    page.push_str("| statistic | value | what it says |\n| --- | --- | --- |\n");
+    page.push_str("| Statistic | Type | Description |\n| --- | --- | --- |\n");
     for row in rows {
         let value = match row.kind {
-            Measured::Text => "text",
-            Measured::Integer | Measured::Offset => "whole number",
-            Measured::Number => "number",
-            Measured::State => "state",
-            Measured::Texts => "list of texts",
-            Measured::Partitions => "statistics by partition",
-            other => unreachable!("{} is of a kind that the page has no words for: {other:?}", row.name),
+            StatisticKind::Text => "string",
+            StatisticKind::Integer | StatisticKind::Offset => "integer",
+            StatisticKind::Number => "number",
+            StatisticKind::State => "state",
+            StatisticKind::Texts => "list of strings",
+            StatisticKind::Partitions => "statistics by partition",
+            other => unreachable!("no description for the type of {}: {other:?}", row.name),
         };
         let absent = if row.optional { ", or absent" } else { "" };
         let _ = writeln!(page, "| `{}` | {value}{absent} | {} |", row.name, cell(&paragraph(row.doc)));
     }
 }
 
-/// A number with its thousands set apart.
-fn grouped(number: u64) -> String {
+/// Formats a number with thousands separators.
+fn with_separators(number: u64) -> String {
     let digits = number.to_string();
     let mut text = String::new();
     for (i, digit) in digits.chars().enumerate() {

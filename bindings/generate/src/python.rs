@@ -1,27 +1,27 @@
-//! The modules of the Python package that name every setting and every statistic. As `ruff format` would have them.
+//! Generates the Python types for settings and statistics. The output matches `ruff format`.
 
 use std::fmt::Write as _;
 
 use cursus_consumer::settings::{Kind, SETTINGS, Setting};
-use cursus_consumer::statistics::{Kind as Measured, PARTITION_STATISTICS, STATISTICS, Statistic};
+use cursus_consumer::statistics::{Kind as StatisticKind, PARTITION_STATISTICS, STATISTICS, Statistic};
 
-use crate::{NOTICE, lines, literals};
+use crate::{NOTICE, literals, paragraph};
 
-/// The longest line of the repository's Python files.
+/// The `line-length` of ruff.toml.
 const WIDTH: usize = 120;
 
 pub(crate) fn settings() -> String {
-    let mut module = format!("\"\"\"A consumer's settings as types. {NOTICE}\"\"\"\n\n");
+    let mut module = format!("\"\"\"Type hints for the consumer settings. {NOTICE}\"\"\"\n\n");
     module.push_str(
         "from collections.abc import Sequence\nfrom os import PathLike\nfrom typing import Literal, TypedDict\n",
     );
     let (needed, optional): (Vec<_>, Vec<_>) = SETTINGS.iter().partition(|row| row.default.is_none());
-    // `Required` is younger than the oldest Python here, so what must be given is a class of its own.
+    // `typing.Required` needs Python 3.11, so the required settings go in a subclass.
     module.push_str("\n\nclass OptionalSettings(TypedDict, total=False):\n");
-    module.push_str("    \"\"\"What of `ConsumerSettings` may be left out.\"\"\"\n");
+    module.push_str("    \"\"\"The optional keys of `ConsumerSettings`.\"\"\"\n");
     entries(&mut module, &optional);
     module.push_str("\n\nclass ConsumerSettings(OptionalSettings):\n");
-    module.push_str("    \"\"\"The keyword arguments of `Consumer`, for those who put them together first.\"\"\"\n");
+    module.push_str("    \"\"\"The keyword arguments of `Consumer`, as a typed dictionary.\"\"\"\n");
     entries(&mut module, &needed);
     module
 }
@@ -36,15 +36,15 @@ fn entries(module: &mut String, rows: &[&Setting]) {
             Kind::Integer { .. } => "int".to_owned(),
             Kind::Boolean => "bool".to_owned(),
             Kind::Path => "str | PathLike[str]".to_owned(),
-            other => unreachable!("{} is of a kind that Python has no type for: {other:?}", row.name),
+            other => unreachable!("no Python type for {}: {other:?}", row.name),
         };
         let unset = if row.default.is_some() { " | None" } else { "" };
         let _ = writeln!(module, "    {}: {kind}{unset}", row.name);
         let default = match (row.default, row.kind) {
             (None, _) => String::new(),
             (Some(number), Kind::Integer { min, max }) => format!("{number} by default; from {min} to {max}."),
-            (Some(truth), Kind::Boolean) => format!("{} by default.", if truth == "true" { "True" } else { "False" }),
-            (Some(""), _) => "Not given by default.".to_owned(),
+            (Some(flag), Kind::Boolean) => format!("{} by default.", if flag == "true" { "True" } else { "False" }),
+            (Some(""), _) => "Not set by default.".to_owned(),
             (Some(text), _) => format!("`{text}` by default."),
         };
         docstring(module, row.doc, &default);
@@ -52,11 +52,11 @@ fn entries(module: &mut String, rows: &[&Setting]) {
 }
 
 pub(crate) fn statistics() -> String {
-    let mut module = format!("\"\"\"What `Consumer.stats` returns. {NOTICE}\"\"\"\n\n");
+    let mut module = format!("\"\"\"The result of `Consumer.stats`. {NOTICE}\"\"\"\n\n");
     module.push_str("from dataclasses import dataclass\n\nfrom cursus_consumer._json import JsonForm\n");
     module.push_str("from cursus_consumer._native import TopicPartition\nfrom cursus_consumer._state import State\n");
-    class(&mut module, "PartitionStatistics", "What a consumer is doing with one partition.", PARTITION_STATISTICS);
-    class(&mut module, "Statistics", "What a consumer is doing, at one moment.", STATISTICS);
+    class(&mut module, "PartitionStatistics", "The statistics of one partition.", PARTITION_STATISTICS);
+    class(&mut module, "Statistics", "A snapshot of a consumer's statistics.", STATISTICS);
     module
 }
 
@@ -67,44 +67,29 @@ fn class(module: &mut String, name: &str, about: &str, rows: &[Statistic]) {
     );
     for row in rows {
         let kind = match row.kind {
-            Measured::Text => "str",
-            Measured::Integer | Measured::Offset => "int",
-            Measured::Number => "float",
-            Measured::State => "State",
-            Measured::Texts => "list[str]",
-            Measured::Partitions => "dict[TopicPartition, PartitionStatistics]",
-            other => unreachable!("{} is of a kind that Python has no type for: {other:?}", row.name),
+            StatisticKind::Text => "str",
+            StatisticKind::Integer | StatisticKind::Offset => "int",
+            StatisticKind::Number => "float",
+            StatisticKind::State => "State",
+            StatisticKind::Texts => "list[str]",
+            StatisticKind::Partitions => "dict[TopicPartition, PartitionStatistics]",
+            other => unreachable!("no Python type for {}: {other:?}", row.name),
         };
-        let absent = if row.optional { " | None" } else { "" };
+        let absent = if row.optional { " | None = None" } else { "" };
         let _ = writeln!(module, "    {}: {kind}{absent}", row.name);
         docstring(module, row.doc, "");
     }
 }
 
-/// The documentation behind an attribute.
+/// Appends an attribute's docstring.
 fn docstring(module: &mut String, doc: &str, more: &str) {
-    let text = lines(doc).collect::<Vec<_>>().join(" ");
+    let text = paragraph(doc);
     let one = format!("    \"\"\"{text}{}{more}\"\"\"", if more.is_empty() { "" } else { " " });
     if one.len() <= WIDTH {
         let _ = writeln!(module, "{one}");
         return;
     }
-    // The lines of the tables are broken where Rust's end, which isn't where they end here.
-    let mut line = "    \"\"\"".to_owned();
-    let mut begun = false;
-    for word in text.split(' ') {
-        if begun && line.len() + 1 + word.len() > WIDTH {
-            let _ = writeln!(module, "{line}");
-            line = "    ".to_owned();
-            begun = false;
-        }
-        if begun {
-            line.push(' ');
-        }
-        line.push_str(word);
-        begun = true;
-    }
-    let _ = writeln!(module, "{line}");
+    module.push_str(&crate::wrap(&format!("\"\"\"{text}"), "    ", WIDTH));
     if !more.is_empty() {
         let _ = writeln!(module, "    {more}");
     }

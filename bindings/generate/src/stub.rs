@@ -1,4 +1,4 @@
-//! The documentation in the stub of Python's native module, which is that of the binding's code. The types are written by hand.
+//! Copies the Python binding's doc comments into the `_native.pyi` stub. The stub's signatures are hand-written.
 
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
@@ -10,8 +10,8 @@ use syn::{Attribute, Expr, ExprLit, ImplItem, Item, Lit, Meta, Type};
 pub(crate) const FILE: &str = "python/cursus_consumer/_native.pyi";
 const QUOTES: &str = "\"\"\"";
 
-/// The stub that is there, with its docstrings written anew.
-pub(crate) fn documented(root: &Path) -> String {
+/// Returns the existing stub with updated docstrings.
+pub(crate) fn rewrite_comments(root: &Path) -> String {
     let documentation = documentation(&root.join("bindings/python/src"));
     let stub = read(&root.join(FILE));
     let (mut all, mut class, mut name) = (String::new(), "", "_native".to_owned());
@@ -25,7 +25,7 @@ pub(crate) fn documented(root: &Path) -> String {
             name = class.to_owned();
         } else if let Some(rest) = text.strip_prefix("def ") {
             let function = &rest[..word(rest)];
-            // What is private has an underscore in Python only.
+            // Private names have a leading underscore in Python but not in Rust.
             let function = if function.starts_with("__") { function } else { function.trim_start_matches('_') };
             name = if indent.is_empty() { function.to_owned() } else { format!("{class}.{function}") };
         }
@@ -37,24 +37,24 @@ pub(crate) fn documented(root: &Path) -> String {
         if !old.ends_with(QUOTES) {
             lines.by_ref().find(|line| line.ends_with(QUOTES));
         }
-        let said = documentation.get(&name).filter(|said| !said.is_empty());
-        let said = said.unwrap_or_else(|| panic!("{FILE} documents {name}, and bindings/python doesn't"));
-        let end = if said.len() > 1 { format!("\n{indent}") } else { String::new() };
-        let said = said.join(&format!("\n{indent}")).replace(&format!("\n{indent}\n"), "\n\n");
-        let _ = writeln!(all, "{indent}{QUOTES}{said}{end}{QUOTES}");
+        let doc = documentation.get(&name).filter(|doc| !doc.is_empty());
+        let doc = doc.unwrap_or_else(|| panic!("{FILE} documents {name}, and bindings/python doesn't"));
+        let end = if doc.len() > 1 { format!("\n{indent}") } else { String::new() };
+        let doc = doc.join(&format!("\n{indent}")).replace(&format!("\n{indent}\n"), "\n\n");
+        let _ = writeln!(all, "{indent}{QUOTES}{doc}{end}{QUOTES}");
     }
     all
 }
 
 fn read(path: &Path) -> String {
-    fs::read_to_string(path).unwrap_or_else(|error| panic!("{} can't be read: {error}", path.display()))
+    fs::read_to_string(path).unwrap_or_else(|error| panic!("cannot read {}: {error}", path.display()))
 }
 
-/// What the code of a folder says of its types, methods (`Type.method`), functions and modules, line by line.
+/// Collects the doc comment lines of the types, methods (as `Type.method`), functions and modules in a directory.
 fn documentation(folder: &Path) -> BTreeMap<String, Vec<String>> {
     let mut all = BTreeMap::new();
-    for file in fs::read_dir(folder).expect("the binding is there") {
-        let path = file.expect("a folder can be read").path();
+    for file in fs::read_dir(folder).expect("the binding's source directory exists") {
+        let path = file.expect("a readable directory entry").path();
         let code = syn::parse_file(&read(&path)).unwrap_or_else(|error| panic!("{}: {error}", path.display()));
         for item in code.items {
             match item {

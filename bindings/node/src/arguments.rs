@@ -1,6 +1,6 @@
-//! What calls are given, in the shape that the package has checked and brought it into.
+//! Converts arguments that the TypeScript layer has already type-checked and normalized.
 
-use cursus_bindings_common::{Named, Timeout};
+use cursus_bindings_common::{PartitionRef, Timeout};
 use cursus_consumer::{Error, ErrorKind, Result, Topic, TopicPartition};
 use napi::Env;
 use napi::bindgen_prelude::BigInt;
@@ -8,10 +8,10 @@ use napi_derive::napi;
 
 use crate::hooks::enter;
 
-/// A partition, and perhaps an offset in it.
+/// A partition with an optional offset.
 #[napi(object, object_to_js = false)]
-pub struct Place {
-    /// Left out where the number alone was given.
+pub struct PartitionArg {
+    /// `None` if the caller gave only a partition number.
     pub topic: Option<String>,
     pub partition: u32,
     pub offset: Option<BigInt>,
@@ -22,46 +22,49 @@ pub(crate) fn partition(topic: &str, partition: u32) -> Result<TopicPartition> {
     Ok(TopicPartition::new(topic, partition))
 }
 
-impl Place {
-    pub(crate) fn named(&self) -> Result<Named> {
+impl PartitionArg {
+    pub(crate) fn resolve(&self) -> Result<PartitionRef> {
         match &self.topic {
-            Some(topic) => partition(topic, self.partition).map(Named::Full),
-            None => Ok(Named::Number(self.partition)),
+            Some(topic) => partition(topic, self.partition).map(PartitionRef::Full),
+            None => Ok(PartitionRef::Number(self.partition)),
         }
     }
 }
 
-pub(crate) fn several(places: &[Place]) -> Result<Vec<Named>> {
-    places.iter().map(Place::named).collect()
+pub(crate) fn partition_refs(partitions: &[PartitionArg]) -> Result<Vec<PartitionRef>> {
+    partitions.iter().map(PartitionArg::resolve).collect()
 }
 
-/// Partitions, each with its offset if there is one.
-pub(crate) fn starts(places: &[Place]) -> Result<Vec<(Named, Option<u64>)>> {
-    places.iter().map(|place| Ok((place.named()?, place.offset.as_ref().map(offset).transpose()?))).collect()
+/// Converts partitions with optional start offsets.
+pub(crate) fn starts(partitions: &[PartitionArg]) -> Result<Vec<(PartitionRef, Option<u64>)>> {
+    partitions
+        .iter()
+        .map(|argument| Ok((argument.resolve()?, argument.offset.as_ref().map(offset).transpose()?)))
+        .collect()
 }
 
-pub(crate) fn offsets(places: &[Place]) -> Result<Vec<(Named, u64)>> {
+pub(crate) fn offsets(partitions: &[PartitionArg]) -> Result<Vec<(PartitionRef, u64)>> {
     let needed = |offset: Option<u64>| {
-        offset.ok_or_else(|| Error::new(ErrorKind::InvalidArgument, "each partition needs an offset here"))
+        offset.ok_or_else(|| Error::new(ErrorKind::InvalidArgument, "every partition needs an offset"))
     };
-    starts(places)?.into_iter().map(|(named, offset)| Ok((named, needed(offset)?))).collect()
+    starts(partitions)?.into_iter().map(|(resolved, offset)| Ok((resolved, needed(offset)?))).collect()
 }
 
 pub(crate) fn offset(number: &BigInt) -> Result<u64> {
-    let (_, offset, whole) = number.get_u64();
-    if whole {
+    let (_, offset, lossless) = number.get_u64();
+    if lossless {
         return Ok(offset);
     }
-    Err(Error::new(ErrorKind::InvalidArgument, "an offset is a whole number from 0 to 2**64 - 1"))
+    Err(Error::new(ErrorKind::InvalidArgument, "an offset must be a whole number from 0 to 2**64 - 1"))
 }
 
-/// Fails for a time-out that no call accepts.
+/// Throws if the timeout is negative or NaN.
 #[napi]
 pub fn check_timeout(env: &Env, milliseconds: f64) -> napi::Result<()> {
     enter(env, || timeout(Some(milliseconds)).map(drop))
 }
 
-/// Milliseconds; for ever where nothing is given.
+/// Converts a timeout in milliseconds. `None` means no limit.
 pub(crate) fn timeout(milliseconds: Option<f64>) -> Result<Timeout> {
     milliseconds.map_or(Ok(Timeout::NEVER), Timeout::from_milliseconds)
 }

@@ -1,43 +1,44 @@
-//! The consumer as the package holds it. What each call does and may fail with is said there, where applications read it.
+//! The native consumer. `node/src/consumer.ts` wraps it and documents each method.
 
 use std::pin::pin;
 use std::sync::Arc;
 
-use cursus_bindings_common::client::{Offsets, ToCommit};
-use cursus_bindings_common::{Client, Timeout};
+use cursus_bindings_common::client::{CommitTarget, Offsets};
+use cursus_bindings_common::{Client, Poller as CommonPoller, Timeout};
 use cursus_consumer::{Batch, Error, Result, State};
+use futures_util::FutureExt as _;
 use futures_util::future::{Either, select};
 use napi::Env;
 use napi::bindgen_prelude::{BigInt, Object};
 use napi_derive::napi;
 use tokio::sync::oneshot;
 
-use crate::arguments::{Place, offset, offsets, several, starts, timeout};
+use crate::arguments::{PartitionArg, offset, offsets, partition_refs, starts, timeout};
 use crate::hooks::{enter, promise};
-use crate::plain::Plain;
-use crate::records::{Named, Span, position, positions};
+use crate::poller::Poller;
+use crate::records::{RecordRef, Span, position, positions};
 use crate::settings::settings;
-use crate::steps::Steps;
+use crate::value::OwnedValue;
 
 #[napi]
 pub struct Consumer {
     client: Arc<Client>,
-    /// Dropped with this: whoever looks at the state must not keep the consumer from being let go of.
-    gone: Option<oneshot::Sender<()>>,
+    /// Dropping this ends the state watcher, which would otherwise keep a garbage-collected consumer running.
+    alive: Option<oneshot::Sender<()>>,
 }
 
 impl Consumer {
-    /// Asks, and gives the number of the answer's promise.
-    fn ask<F, T>(&self, env: &Env, question: impl FnOnce(&Client) -> Result<F>) -> napi::Result<f64>
+    /// Starts an asynchronous call and returns its promise id.
+    fn spawn<F, T>(&self, env: &Env, call: impl FnOnce(&Client) -> Result<F>) -> napi::Result<f64>
     where
         F: Future<Output = Result<T>> + Send + 'static,
-        T: Into<Plain> + Send + 'static,
+        T: Into<OwnedValue> + Send + 'static,
     {
-        promise(env, enter(env, || question(&self.client))?)
+        promise(env, enter(env, || call(&self.client))?)
     }
 }
 
-impl From<Offsets> for Plain {
+impl From<Offsets> for OwnedValue {
     fn from(offsets: Offsets) -> Self {
         offsets.iter().map(|(partition, offset)| (partition, *offset)).collect()
     }
@@ -46,9 +47,9 @@ impl From<Offsets> for Plain {
 #[napi]
 impl Consumer {
     #[napi(constructor)]
-    pub fn new(env: &Env, given: Object<'_>) -> napi::Result<Self> {
-        let settings = settings(env, &given)?;
-        enter(env, || Client::new(settings)).map(|client| Self { client: Arc::new(client), gone: None })
+    pub fn new(env: &Env, input: Object<'_>) -> napi::Result<Self> {
+        let settings = settings(env, &input)?;
+        enter(env, || Client::new(settings)).map(|client| Self { client: Arc::new(client), alive: None })
     }
 
     #[napi(getter)]
@@ -56,24 +57,25 @@ impl Consumer {
         enter(env, || Ok(self.client.consumer()?.state().name()))
     }
 
-    /// Waits until the state is another than this one, and gives the number of the promise of it. It is `closed` where this is gone.
+    /// Returns the id of a promise for the next state that differs from `known`. It resolves to `closed` if this object
+    /// is dropped.
     #[napi]
     pub fn watch(&mut self, env: &Env, known: String) -> napi::Result<f64> {
         let known = State::ALL.into_iter().find(|state| state.name() == known).unwrap_or(State::New);
         let state = enter(env, || self.client.state_after(known))?;
-        let (gone, is_gone) = oneshot::channel::<()>();
-        self.gone = Some(gone);
+        let (alive, dropped) = oneshot::channel::<()>();
+        self.alive = Some(alive);
         promise(env, async move {
-            Ok::<_, Error>(match select(pin!(state), is_gone).await {
+            Ok::<_, Error>(match select(pin!(state), dropped).await {
                 Either::Left((state, _)) => state.name(),
                 Either::Right(_) => State::Closed.name(),
             })
         })
     }
 
-    /// The description of the error that closed it.
+    /// Describes the fatal error that closed the consumer, if any.
     #[napi(getter, ts_return_type = "any")]
-    pub fn fatal_error(&self, env: &Env) -> napi::Result<Plain> {
+    pub fn fatal_error(&self, env: &Env) -> napi::Result<OwnedValue> {
         enter(env, || Ok(self.client.consumer()?.fatal_error().into()))
     }
 
@@ -87,13 +89,13 @@ impl Consumer {
         self.client.group().map(str::to_owned)
     }
 
-    /// Fails where the consumer is closed.
+    /// Throws if the consumer is closed.
     #[napi]
     pub fn check_open(&self, env: &Env) -> napi::Result<()> {
         enter(env, || self.client.open().map(drop))
     }
 
-    /// From now on every rebalance is told.
+    /// Enables rebalance events.
     #[napi]
     pub fn listen(&self, env: &Env) -> napi::Result<()> {
         enter(env, || self.client.listen())
@@ -101,62 +103,62 @@ impl Consumer {
 
     #[napi]
     pub fn start(&self, env: &Env, timeout_ms: Option<f64>) -> napi::Result<f64> {
-        self.ask(env, |client| client.start(timeout(timeout_ms)?))
+        self.spawn(env, |client| client.start(timeout(timeout_ms)?))
     }
 
-    /// Closes. Behind it `closing` has what is still to be told.
+    /// Closes the consumer. The poller from `closing` then delivers the remaining rebalance events.
     #[napi]
     pub fn close(&self, env: &Env, timeout_ms: Option<f64>) -> napi::Result<f64> {
-        self.ask(env, |client| {
-            let closed = client.close(timeout(timeout_ms)?)?;
-            Ok(async move {
-                closed.await;
-                Ok(())
-            })
-        })
+        self.spawn(env, |client| Ok(client.close(timeout(timeout_ms)?)?.map(Ok)))
     }
 
     #[napi]
-    pub fn closing(&self, env: &Env, timeout_ms: Option<f64>) -> napi::Result<Steps> {
-        enter(env, || Ok(Steps::closing(&self.client, timeout(timeout_ms)?.deadline())))
+    pub fn closing(&self, env: &Env, timeout_ms: Option<f64>) -> napi::Result<Poller> {
+        enter(env, || Ok(CommonPoller::closing(&self.client, timeout(timeout_ms)?.deadline()).into()))
     }
 
     #[napi]
-    pub fn poll(&self, env: &Env, timeout_ms: Option<f64>, max_records: Option<f64>) -> napi::Result<Steps> {
-        // More than can be counted is no limit.
-        enter(env, || Ok(Steps::poll(&self.client, max_records.map(|most| most as usize), timeout(timeout_ms)?)))
+    pub fn poll(&self, env: &Env, timeout_ms: Option<f64>, max_records: Option<f64>) -> napi::Result<Poller> {
+        // The cast saturates, so `Infinity` means no limit.
+        let max_records = max_records.map(|limit| limit as usize);
+        enter(env, || Ok(CommonPoller::poll(&self.client, max_records, timeout(timeout_ms)?).into()))
     }
 
     #[napi]
-    pub fn records(&self) -> Steps {
-        Steps::records(&self.client)
+    pub fn records(&self) -> Poller {
+        CommonPoller::records(&self.client).into()
     }
 
     #[napi]
-    pub fn batches(&self) -> Steps {
-        Steps::batches(&self.client)
+    pub fn batches(&self) -> Poller {
+        CommonPoller::batches(&self.client).into()
     }
 
     #[napi]
     pub fn commit_all(&self, env: &Env, timeout_ms: Option<f64>) -> napi::Result<f64> {
-        self.ask(env, |client| client.commit(ToCommit::All, timeout(timeout_ms)?))
+        self.spawn(env, |client| client.commit(CommitTarget::All, timeout(timeout_ms)?))
     }
 
-    /// Commits each partition up to the furthest of these records.
+    /// Commits each partition up to the highest offset among the records.
     #[napi]
-    pub fn commit_records(&self, env: &Env, records: Vec<Named>, timeout_ms: Option<f64>) -> napi::Result<f64> {
-        self.ask(env, |client| client.commit(ToCommit::Batch(&batch(&records)?), timeout(timeout_ms)?))
+    pub fn commit_records(&self, env: &Env, records: Vec<RecordRef>, timeout_ms: Option<f64>) -> napi::Result<f64> {
+        self.spawn(env, |client| client.commit(CommitTarget::Batch(&batch(&records)?), timeout(timeout_ms)?))
     }
 
     #[napi]
-    pub fn commit_offsets(&self, env: &Env, places: Vec<Place>, timeout_ms: Option<f64>) -> napi::Result<f64> {
-        self.ask(env, |client| client.commit(ToCommit::Offsets(offsets(&places)?), timeout(timeout_ms)?))
+    pub fn commit_offsets(
+        &self,
+        env: &Env,
+        partitions: Vec<PartitionArg>,
+        timeout_ms: Option<f64>,
+    ) -> napi::Result<f64> {
+        self.spawn(env, |client| client.commit(CommitTarget::Offsets(offsets(&partitions)?), timeout(timeout_ms)?))
     }
 
-    /// Which of these records may still be committed.
+    /// Returns, for each record, whether it can still be committed.
     #[napi]
-    pub fn owned(&self, env: &Env, records: Vec<Named>) -> napi::Result<Vec<bool>> {
-        let owned = |named: &Named| Ok(!self.client.owned(&Batch::from_records([&named.record()?])?)?.is_empty());
+    pub fn owned(&self, env: &Env, records: Vec<RecordRef>) -> napi::Result<Vec<bool>> {
+        let owned = |record: &RecordRef| Ok(!self.client.owned(&Batch::from_records([&record.record()?])?)?.is_empty());
         enter(env, || records.iter().map(owned).collect())
     }
 
@@ -184,55 +186,62 @@ impl Consumer {
     pub fn seek_to_beginning(
         &self,
         env: &Env,
-        places: Option<Vec<Place>>,
+        partitions: Option<Vec<PartitionArg>>,
         timeout_ms: Option<f64>,
     ) -> napi::Result<f64> {
-        self.ask(env, |client| {
-            client.seek_to_beginning(places.as_deref().map(several).transpose()?, timeout(timeout_ms)?)
+        self.spawn(env, |client| {
+            client.seek_to_beginning(partitions.as_deref().map(partition_refs).transpose()?, timeout(timeout_ms)?)
         })
     }
 
     #[napi]
-    pub fn seek_to_end(&self, env: &Env, places: Option<Vec<Place>>, timeout_ms: Option<f64>) -> napi::Result<f64> {
-        self.ask(env, |client| client.seek_to_end(places.as_deref().map(several).transpose()?, timeout(timeout_ms)?))
+    pub fn seek_to_end(
+        &self,
+        env: &Env,
+        partitions: Option<Vec<PartitionArg>>,
+        timeout_ms: Option<f64>,
+    ) -> napi::Result<f64> {
+        self.spawn(env, |client| {
+            client.seek_to_end(partitions.as_deref().map(partition_refs).transpose()?, timeout(timeout_ms)?)
+        })
     }
 
     #[napi]
     pub fn partitions_for(&self, env: &Env, topic: String, timeout_ms: Option<f64>) -> napi::Result<f64> {
-        self.ask(env, |client| {
+        self.spawn(env, |client| {
             let query = client.partitions_for(&topic, timeout(timeout_ms)?)?;
-            Ok(async move { Ok(Plain::list(&query.await?)) })
+            Ok(async move { Ok(OwnedValue::list(&query.await?)) })
         })
     }
 
     #[napi]
-    pub fn seek(&self, env: &Env, place: Place, to: BigInt) -> napi::Result<()> {
-        enter(env, || self.client.seek(place.named()?, offset(&to)?))
+    pub fn seek(&self, env: &Env, argument: PartitionArg, to: BigInt) -> napi::Result<()> {
+        enter(env, || self.client.seek(argument.resolve()?, offset(&to)?))
     }
 
     #[napi]
-    pub fn pause(&self, env: &Env, places: Vec<Place>) -> napi::Result<()> {
-        enter(env, || self.client.pause(several(&places)?))
+    pub fn pause(&self, env: &Env, partitions: Vec<PartitionArg>) -> napi::Result<()> {
+        enter(env, || self.client.pause(partition_refs(&partitions)?))
     }
 
     #[napi]
-    pub fn resume(&self, env: &Env, places: Vec<Place>) -> napi::Result<()> {
-        enter(env, || self.client.resume(several(&places)?))
+    pub fn resume(&self, env: &Env, partitions: Vec<PartitionArg>) -> napi::Result<()> {
+        enter(env, || self.client.resume(partition_refs(&partitions)?))
     }
 
     #[napi(ts_return_type = "[string, number][]")]
-    pub fn paused(&self, env: &Env) -> napi::Result<Plain> {
-        enter(env, || Ok(Plain::list(&self.client.consumer()?.paused())))
+    pub fn paused(&self, env: &Env) -> napi::Result<OwnedValue> {
+        enter(env, || Ok(OwnedValue::list(&self.client.consumer()?.paused())))
     }
 
     #[napi]
-    pub fn assign(&self, env: &Env, places: Vec<Place>) -> napi::Result<()> {
-        enter(env, || self.client.assign(starts(&places)?))
+    pub fn assign(&self, env: &Env, partitions: Vec<PartitionArg>) -> napi::Result<()> {
+        enter(env, || self.client.assign(starts(&partitions)?))
     }
 
     #[napi(ts_return_type = "[string, number][]")]
-    pub fn assignment(&self, env: &Env) -> napi::Result<Plain> {
-        enter(env, || Ok(Plain::list(&self.client.consumer()?.assignment())))
+    pub fn assignment(&self, env: &Env) -> napi::Result<OwnedValue> {
+        enter(env, || Ok(OwnedValue::list(&self.client.consumer()?.assignment())))
     }
 
     #[napi]
@@ -256,57 +265,71 @@ impl Consumer {
     }
 
     #[napi(ts_return_type = "bigint | undefined")]
-    pub fn position(&self, env: &Env, place: Place) -> napi::Result<Plain> {
-        enter(env, || Ok(self.client.position(place.named()?)?.into()))
+    pub fn position(&self, env: &Env, argument: PartitionArg) -> napi::Result<OwnedValue> {
+        enter(env, || Ok(self.client.position(argument.resolve()?)?.into()))
     }
 
     #[napi]
-    pub fn committed(&self, env: &Env, place: Place, timeout_ms: Option<f64>) -> napi::Result<f64> {
-        self.ask(env, |client| client.committed(place.named()?, timeout(timeout_ms)?))
+    pub fn committed(&self, env: &Env, argument: PartitionArg, timeout_ms: Option<f64>) -> napi::Result<f64> {
+        self.spawn(env, |client| client.committed(argument.resolve()?, timeout(timeout_ms)?))
     }
 
-    /// Where logs begin: those of these partitions, or of all that are assigned.
+    /// Fetches the log start offsets of the given partitions, or of all assigned ones.
     #[napi]
-    pub fn begin_offsets(&self, env: &Env, places: Option<Vec<Place>>, timeout_ms: Option<f64>) -> napi::Result<f64> {
-        self.ask(env, |client| client.begin_offsets(places.as_deref().map(several).transpose()?, timeout(timeout_ms)?))
+    pub fn begin_offsets(
+        &self,
+        env: &Env,
+        partitions: Option<Vec<PartitionArg>>,
+        timeout_ms: Option<f64>,
+    ) -> napi::Result<f64> {
+        self.spawn(env, |client| {
+            client.begin_offsets(partitions.as_deref().map(partition_refs).transpose()?, timeout(timeout_ms)?)
+        })
     }
 
-    /// The same for where they end.
+    /// Fetches the log end offsets of the given partitions, or of all assigned ones.
     #[napi]
-    pub fn end_offsets(&self, env: &Env, places: Option<Vec<Place>>, timeout_ms: Option<f64>) -> napi::Result<f64> {
-        self.ask(env, |client| client.end_offsets(places.as_deref().map(several).transpose()?, timeout(timeout_ms)?))
+    pub fn end_offsets(
+        &self,
+        env: &Env,
+        partitions: Option<Vec<PartitionArg>>,
+        timeout_ms: Option<f64>,
+    ) -> napi::Result<f64> {
+        self.spawn(env, |client| {
+            client.end_offsets(partitions.as_deref().map(partition_refs).transpose()?, timeout(timeout_ms)?)
+        })
     }
 
     #[napi]
     pub fn lag(&self, env: &Env, timeout_ms: Option<f64>) -> napi::Result<f64> {
-        self.ask(env, |client| client.lag(timeout(timeout_ms)?))
+        self.spawn(env, |client| client.lag(timeout(timeout_ms)?))
     }
 
     #[napi(ts_return_type = "any")]
-    pub fn group_metadata(&self, env: &Env) -> napi::Result<Plain> {
+    pub fn group_metadata(&self, env: &Env) -> napi::Result<OwnedValue> {
         enter(env, || Ok((&self.client.group_metadata()?).into()))
     }
 
     #[napi]
     pub fn describe_group(&self, env: &Env, timeout_ms: Option<f64>) -> napi::Result<f64> {
-        self.ask(env, |client| {
+        self.spawn(env, |client| {
             let description = client.describe_group(timeout(timeout_ms)?)?;
-            Ok(async move { description.await.map(|found| Plain::from(&found)) })
+            Ok(async move { description.await.map(|found| OwnedValue::from(&found)) })
         })
     }
 
     #[napi(ts_return_type = "any")]
-    pub fn stats(&self, env: &Env) -> napi::Result<Plain> {
+    pub fn stats(&self, env: &Env) -> napi::Result<OwnedValue> {
         enter(env, || Ok((&self.client.consumer()?.statistics()).into()))
     }
 }
 
-fn batch(records: &[Named]) -> Result<Batch> {
-    let records = records.iter().map(Named::record).collect::<Result<Vec<_>>>()?;
+fn batch(records: &[RecordRef]) -> Result<Batch> {
+    let records = records.iter().map(RecordRef::record).collect::<Result<Vec<_>>>()?;
     Batch::from_records(&records)
 }
 
-/// How long closing may take where nothing is said, in milliseconds.
+/// Returns the default timeout of `close` in milliseconds.
 #[napi]
 pub fn close_timeout_ms() -> f64 {
     Timeout::CLOSE.limit().map_or(f64::INFINITY, |limit| limit.as_secs_f64() * 1000.0)

@@ -1,10 +1,10 @@
-//! The cluster for tests. The package offers it as `cursus-consumer/testing`, with methods that are generated from its table of commands.
+//! The native test cluster behind `cursus-consumer/testing`.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, OnceLock};
 
 use bytes::Bytes;
-use cursus_bindings_common::testing::{Failed, TestCluster, set_option};
+use cursus_bindings_common::testing::{ClusterError, TestCluster, set_option};
 use cursus_consumer::{Error, ErrorKind};
 use cursus_embedded::{ClusterConfig, NewRecord, Options, SubscriptionGroups};
 use napi::Env;
@@ -12,14 +12,14 @@ use napi::bindgen_prelude::Buffer;
 use napi_derive::napi;
 
 use crate::hooks::{enter, promise};
-use crate::plain::Plain;
+use crate::value::OwnedValue;
 
-/// A cluster, once it has started.
+/// A cluster handle, which is empty until `start` completes.
 #[napi]
 #[derive(Default)]
 pub struct Cluster(Arc<OnceLock<TestCluster>>);
 
-/// How a cluster is set up. The package documents it.
+/// The options of a cluster, documented in `node/src/testing.ts`.
 #[napi(object, object_to_js = false)]
 pub struct ClusterOptions {
     pub brokers: Option<u32>,
@@ -46,38 +46,38 @@ pub struct ClusterOptions {
 impl TryFrom<ClusterOptions> for ClusterConfig {
     type Error = Error;
 
-    fn try_from(given: ClusterOptions) -> Result<Self, Error> {
-        let usual = if given.realistic.unwrap_or(false) { Options::realistic() } else { Options::default() };
-        // The names of an object's properties are texts.
+    fn try_from(input: ClusterOptions) -> Result<Self, Error> {
+        let defaults = if input.realistic.unwrap_or(false) { Options::realistic() } else { Options::default() };
+        // JavaScript property keys are always strings.
         let numbered = |(broker, address): (String, String)| match broker.parse() {
             Ok(number) => Ok((number, address)),
             Err(_) => Err(Error::new(
                 ErrorKind::InvalidArgument,
-                format!("advertised names a broker {broker:?}: brokers are numbers, counted from 0"),
+                format!("invalid broker {broker:?} in advertised: use a broker index, starting at 0"),
             )),
         };
         let mut options = Self::from(Options {
-            brokers: given.brokers.map_or(usual.brokers, |count| count as usize),
-            subscription_groups: given.subscription_groups.unwrap_or(false).then(SubscriptionGroups::default),
-            port: given.port,
-            advertised_host: given.advertised_host,
-            advertised: given.advertised.unwrap_or_default().into_iter().map(numbered).collect::<Result<_, _>>()?,
-            ..usual
+            brokers: input.brokers.map_or(defaults.brokers, |count| count as usize),
+            subscription_groups: input.subscription_groups.unwrap_or(false).then(SubscriptionGroups::default),
+            port: input.port,
+            advertised_host: input.advertised_host,
+            advertised: input.advertised.unwrap_or_default().into_iter().map(numbered).collect::<Result<_, _>>()?,
+            ..defaults
         });
         for (name, value) in [
-            ("wire_version", given.wire_version),
-            ("record_version", given.record_version),
-            ("request_timeout_ms", given.request_timeout_ms),
-            ("transaction_timeout_ms", given.transaction_timeout_ms),
-            ("session_timeout_ms", given.session_timeout_ms),
-            ("expiry_check_ms", given.expiry_check_ms),
-            ("leader_election_ms", given.leader_election_ms),
-            ("coordinator_commit_lag_ms", given.coordinator_commit_lag_ms),
-            ("rebalance_lag_ms", given.rebalance_lag_ms),
-            ("metadata_lag_ms", given.metadata_lag_ms),
-            ("follower_lag_ms", given.follower_lag_ms),
-            ("recovery_ms", given.recovery_ms),
-            ("idle_timeout_ms", given.idle_timeout_ms),
+            ("wire_version", input.wire_version),
+            ("record_version", input.record_version),
+            ("request_timeout_ms", input.request_timeout_ms),
+            ("transaction_timeout_ms", input.transaction_timeout_ms),
+            ("session_timeout_ms", input.session_timeout_ms),
+            ("expiry_check_ms", input.expiry_check_ms),
+            ("leader_election_ms", input.leader_election_ms),
+            ("coordinator_commit_lag_ms", input.coordinator_commit_lag_ms),
+            ("rebalance_lag_ms", input.rebalance_lag_ms),
+            ("metadata_lag_ms", input.metadata_lag_ms),
+            ("follower_lag_ms", input.follower_lag_ms),
+            ("recovery_ms", input.recovery_ms),
+            ("idle_timeout_ms", input.idle_timeout_ms),
         ] {
             if let Some(value) = value {
                 set_option(&mut options, name, value as u64)?;
@@ -89,30 +89,30 @@ impl TryFrom<ClusterOptions> for ClusterConfig {
 
 /// A record to be written.
 #[napi(object, object_to_js = false)]
-pub struct Written {
+pub struct RecordArg {
     pub key: Buffer,
     pub value: Buffer,
 }
 
-fn new_records(records: &[Written]) -> Vec<NewRecord> {
+fn new_records(records: &[RecordArg]) -> Vec<NewRecord> {
     let bytes = |buffer: &Buffer| Bytes::copy_from_slice(buffer);
     records.iter().map(|record| NewRecord { key: bytes(&record.key), value: bytes(&record.value) }).collect()
 }
 
 impl Cluster {
-    /// What is asked of the cluster, on the engine's runtime.
-    fn ask<T: Into<Plain> + Send + 'static>(
+    /// Runs a cluster operation on the engine's runtime and returns its promise id.
+    fn spawn<T: Into<OwnedValue> + Send + 'static>(
         &self,
         env: &Env,
-        question: impl FnOnce(&TestCluster) -> Result<T, Failed> + Send + 'static,
+        call: impl FnOnce(&TestCluster) -> Result<T, ClusterError> + Send + 'static,
     ) -> napi::Result<f64> {
         let cluster = Arc::clone(&self.0);
-        promise(env, async move { question(started(&cluster)?) })
+        promise(env, async move { call(started(&cluster)?) })
     }
 }
 
 fn started(cluster: &OnceLock<TestCluster>) -> Result<&TestCluster, Error> {
-    cluster.get().ok_or_else(|| Error::new(ErrorKind::InvalidState, "the cluster hasn't started"))
+    cluster.get().ok_or_else(|| Error::new(ErrorKind::InvalidState, "the cluster has not started"))
 }
 
 #[napi]
@@ -126,19 +126,19 @@ impl Cluster {
     pub fn start(&self, env: &Env, options: ClusterOptions) -> napi::Result<f64> {
         let cluster = Arc::clone(&self.0);
         promise(env, async move {
-            let made = TestCluster::start(ClusterConfig::try_from(options)?).await?;
-            let again = |_| Failed::from(Error::new(ErrorKind::InvalidState, "the cluster has started already"));
-            cluster.set(made).map_err(again)
+            let created = TestCluster::start(ClusterConfig::try_from(options)?).await?;
+            let again = |_| ClusterError::from(Error::new(ErrorKind::InvalidState, "the cluster has started already"));
+            cluster.set(created).map_err(again)
         })
     }
 
-    /// Where the brokers listen.
+    /// Returns the brokers' addresses.
     #[napi(getter)]
     pub fn brokers(&self, env: &Env) -> napi::Result<Vec<String>> {
         enter(env, || Ok(started(&self.0)?.cluster()?.brokers()))
     }
 
-    /// Carries out a command of the cluster's table. Its arguments are an object, as JSON.
+    /// Runs a control command. `arguments` is a JSON object.
     #[napi]
     pub fn call(&self, env: &Env, command: String, arguments: String) -> napi::Result<f64> {
         let cluster = Arc::clone(&self.0);
@@ -154,16 +154,22 @@ impl Cluster {
         &self,
         env: &Env,
         topic: String,
-        records: Vec<Written>,
+        records: Vec<RecordArg>,
         partition: Option<u32>,
     ) -> napi::Result<f64> {
         let records = new_records(&records);
-        self.ask(env, move |test| Ok(test.produce(&topic, records, partition)?.into_iter().collect::<Plain>()))
+        self.spawn(env, move |test| Ok(test.produce(&topic, records, partition)?.into_iter().collect::<OwnedValue>()))
     }
 
     #[napi]
-    pub fn append_aborted(&self, env: &Env, topic: String, records: Vec<Written>, partition: u32) -> napi::Result<f64> {
+    pub fn append_aborted(
+        &self,
+        env: &Env,
+        topic: String,
+        records: Vec<RecordArg>,
+        partition: u32,
+    ) -> napi::Result<f64> {
         let records = new_records(&records);
-        self.ask(env, move |test| Ok(test.cluster()?.append_aborted(&topic, partition, records)?))
+        self.spawn(env, move |test| Ok(test.cluster()?.append_aborted(&topic, partition, records)?))
     }
 }

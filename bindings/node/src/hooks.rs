@@ -1,13 +1,13 @@
-//! What joins the engine's threads to JavaScript's: one environment's promises, and how its errors are made.
+//! The bridge from engine threads to JavaScript: settling promises and constructing errors.
 //!
-//! Each worker thread loads the addon for itself, and has its own of these.
+//! Each worker thread loads the addon separately and registers its own hooks.
 
 use std::collections::BTreeMap;
 use std::pin::pin;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-use cursus_bindings_common::{guard, guard_awaited, runtime};
+use cursus_bindings_common::{guard, guard_async, runtime};
 use cursus_consumer::{Error, Result};
 use futures_util::future::{Either, select};
 use napi::bindgen_prelude::{FnArgs, Function, FunctionRef, Unknown};
@@ -16,34 +16,34 @@ use napi::{Env, Status};
 use napi_derive::napi;
 use tokio::sync::oneshot;
 
-use crate::errors::OrThrow;
-use crate::plain::Plain;
+use crate::errors::error_by_number;
+use crate::value::OwnedValue;
 
-/// A promise's number, whether it was kept, and with what.
-type Settled = (f64, std::result::Result<Plain, Plain>);
+/// A promise id, and the value to fulfill or reject it with.
+type Settled = (f64, std::result::Result<OwnedValue, OwnedValue>);
 
-/// Calls the package from any thread. It doesn't keep the process alive: the package knows what is worth that.
-type Settle = ThreadsafeFunction<Settled, (), FnArgs<(f64, bool, Plain)>, Status, false, true>;
+/// Calls the package from any thread. It is weak, because the package decides when to keep the process alive.
+type Settle = ThreadsafeFunction<Settled, (), FnArgs<(f64, bool, OwnedValue)>, Status, false, true>;
 
 struct Hooks {
-    error: FunctionRef<Plain, Unknown<'static>>,
+    error: FunctionRef<OwnedValue, Unknown<'static>>,
     settle: Arc<Settle>,
 }
 
-/// Gives the package's part, before anything else is called: `error` makes an error of its description, and `settle` is told
-/// what came of a promise, by the number that the call gave.
-#[napi(ts_args_type = "error: (described: any) => Error, settle: (promise: number, kept: boolean, value: any) => void")]
+/// Registers the package's hooks, and must be called first. `error` builds an error from its description, and `settle`
+/// receives the result for a promise id.
+#[napi(ts_args_type = "error: (description: any) => Error, settle: (promise: number, ok: boolean, value: any) => void")]
 pub fn connect(
     env: &Env,
-    error: Function<'_, Plain, Unknown<'static>>,
-    settle: Function<'_, FnArgs<(f64, bool, Plain)>, ()>,
+    error: Function<'_, OwnedValue, Unknown<'static>>,
+    settle: Function<'_, FnArgs<(f64, bool, OwnedValue)>, ()>,
 ) -> napi::Result<()> {
     let settle =
         settle.build_threadsafe_function::<Settled>().weak::<true>().callee_handled::<false>().build_callback(
             |call| {
-                let (promise, outcome) = call.value;
-                let kept = outcome.is_ok();
-                Ok(FnArgs::from((promise, kept, outcome.unwrap_or_else(|error| error))))
+                let (promise, result) = call.value;
+                let ok = result.is_ok();
+                Ok(FnArgs::from((promise, ok, result.unwrap_or_else(|error| error))))
             },
         )?;
     let hooks = Hooks { error: error.create_ref()?, settle: Arc::new(settle) };
@@ -51,45 +51,46 @@ pub fn connect(
 }
 
 fn hooks(env: &Env) -> napi::Result<&'static mut Hooks> {
-    let missing = || napi::Error::from_reason("the addon is used without its package");
+    let missing = || napi::Error::from_reason("the addon was loaded directly: import cursus-consumer instead");
     env.get_instance_data::<Hooks>()?.ok_or_else(missing)
 }
 
-/// The package's error of a description.
-pub(crate) fn error(env: &Env, described: Plain) -> napi::Result<napi::Error> {
-    Ok(hooks(env)?.error.borrow_back(env)?.call(described)?.into())
+/// Converts an engine error to the matching error class of the package.
+pub(crate) fn js_error(env: &Env, error: impl Into<OwnedValue>) -> napi::Error {
+    let built = hooks(env).and_then(|hooks| hooks.error.borrow_back(env)?.call(error.into()));
+    built.map_or_else(|failure| failure, Into::into)
 }
 
-/// Calls what doesn't wait. A panic is an error like any other.
+/// Runs a non-blocking engine call, converting errors and panics to exceptions.
 #[inline]
 pub(crate) fn enter<T>(env: &Env, run: impl FnOnce() -> Result<T>) -> napi::Result<T> {
-    guard(run).or_throw(env)
+    guard(run).map_err(|error| js_error(env, error))
 }
 
-/// Runs this on the engine's runtime, and gives the number of the promise that is settled by it.
+/// Spawns a future on the engine's runtime and returns the id of the promise that it settles.
 pub(crate) fn promise<T, E>(
     env: &Env,
     future: impl Future<Output = std::result::Result<T, E>> + Send + 'static,
 ) -> napi::Result<f64>
 where
-    T: Into<Plain> + Send + 'static,
-    E: From<Error> + Into<Plain> + Send + 'static,
+    T: Into<OwnedValue> + Send + 'static,
+    E: From<Error> + Into<OwnedValue> + Send + 'static,
 {
-    // A number that JavaScript has too, and that no process comes to the end of.
-    static LAST: AtomicU64 = AtomicU64::new(0);
-    let promise = LAST.fetch_add(1, Ordering::Relaxed);
+    // Ids stay far below 2^53, so they are exact as JavaScript numbers.
+    static NEXT_ID: AtomicU64 = AtomicU64::new(0);
+    let promise = NEXT_ID.fetch_add(1, Ordering::Relaxed);
     let settle = Arc::clone(&hooks(env)?.settle);
-    let runtime = runtime::handle().or_throw(env)?;
+    let runtime = runtime::handle().map_err(|error| js_error(env, error))?;
     let (cancel, cancelled) = oneshot::channel();
     running().insert(promise, cancel);
     runtime.spawn(async move {
         // `select` polls the future first, so even a `start` that is cancelled at once starts the consumer.
-        let future = pin!(guard_awaited(future));
-        let Either::Left((outcome, _)) = select(future, cancelled).await else { return };
+        let future = pin!(guard_async(future));
+        let Either::Left((result, _)) = select(future, cancelled).await else { return };
         running().remove(&promise);
-        let outcome = outcome.map(Into::into).map_err(Into::into);
-        // An environment that is gone has nobody to tell.
-        settle.call((promise as f64, outcome), ThreadsafeFunctionCallMode::NonBlocking);
+        let result = result.map(Into::into).map_err(Into::into);
+        // The call fails harmlessly if the JavaScript environment has shut down.
+        settle.call((promise as f64, result), ThreadsafeFunctionCallMode::NonBlocking);
     });
     Ok(promise as f64)
 }
@@ -104,4 +105,16 @@ fn running() -> MutexGuard<'static, BTreeMap<u64, oneshot::Sender<()>>> {
 #[napi]
 pub fn cancel(promise: f64) {
     running().remove(&(promise as u64));
+}
+
+/// Throws the error with the given number, or panics if there is none. For the package's tests.
+#[napi]
+pub fn throw_error(env: &Env, number: u32, message: String) -> napi::Result<()> {
+    enter(env, || Err(error_by_number(number, message)))
+}
+
+/// Like `throw_error`, but rejects a promise.
+#[napi]
+pub fn reject_error(env: &Env, number: u32, message: String) -> napi::Result<f64> {
+    promise(env, async move { Err::<(), _>(error_by_number(number, message)) })
 }

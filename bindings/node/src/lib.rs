@@ -1,14 +1,14 @@
-//! The addon of the npm package `cursus-consumer`. The package around it is what applications use: it has the classes, checks types, and
-//! runs listeners. Here is what needs the engine.
+//! The native addon of the npm package `cursus-consumer`. The TypeScript layer provides the public classes, checks
+//! argument types and runs listeners.
 //!
-//! A call either answers at once or gives a number, which the package makes a promise of: see [`hooks`]. Nothing here waits, and what
-//! waits does so on the engine's own runtime, not on libuv's threads.
+//! No call blocks. Each returns either its result or a promise id; see [`hooks`]. Asynchronous work runs on the
+//! engine's runtime, not on libuv's thread pool.
 
-// Everything that is `pub` here is the package's to call, and nobody else's: it is declared in the package's `native.d.cts`.
+// `pub` items are exported only to the TypeScript layer, through `native.d.cts`.
 #![allow(missing_docs, unreachable_pub)]
-// In a test program nothing is registered with Node.
+// napi registers no exports in test builds.
 #![cfg_attr(test, allow(dead_code))]
-// Arguments are owned, as Node hands them over.
+// napi requires owned arguments.
 #![allow(clippy::needless_pass_by_value)]
 
 mod arguments;
@@ -17,10 +17,10 @@ mod consumer;
 mod embedded;
 mod errors;
 mod hooks;
-mod logs;
-mod plain;
+mod logging;
+mod poller;
 mod records;
 mod settings;
-mod steps;
+mod value;
 #[cfg(feature = "testing")]
 mod writer;

@@ -1,21 +1,22 @@
-//! Records on their way to JavaScript and back.
+//! Transfers records between the engine and JavaScript.
 //!
-//! They cross in two buffers at once, as many of one topic as fit: an index that the package keeps to itself, and their keys and values, which
-//! applications look into. The engine's frame isn't lent to them: what an application writes to would come again like that, and a commit
-//! looks there for its offset. So it is copied, once, and free for the next records before the application has seen these.
+//! Records are transferred in chunks of one topic. A chunk is two buffers: a private index, and the keys and values
+//! that the application sees. The data is copied once instead of lending the engine's frame, because JavaScript buffers
+//! are writable and the engine still needs the frame for redelivery and commits. Copying also releases the frame early.
 //!
-//! The index, in the machine's own order of bytes, as `node/src/records.ts` reads it:
+//! The index is in native byte order, and `node/src/records.ts` reads it:
 //!
 //! ```text
-//! records u32 · parts u32 · topic's length u32 · group's length u32 · member's length u32 · flags u32 · generation u64
-//!   flags: bit 0 is set if the bytes are an external buffer; bits 8 to 15 are the wire version
-//! for each part: consumer u64 · fence u64 · placed u64 · partition u32 · the index behind its last record u32
-//! for each record: offset u64 · where its key begins u32 · where its value begins u32 · where that ends u32 · part u31, control u1
-//!   · position of its value in the envelopes u32 · end of its envelope u32
+//! records u32 · parts u32 · topic length u32 · group length u32 · member length u32 · flags u32 · generation u64
+//!   flags: bit 0 is set if the data is an external buffer; bits 8 to 15 are the wire version
+//! per part: consumer id u64 · assignment epoch u64 · seek epoch u64 · partition u32 · end record index u32
+//! per record: offset u64 · key start u32 · value start u32 · value end u32 · part u31, control u1
+//!   · position of the value in the envelopes u32 · envelope end u32
 //! topic · group · member · envelopes
 //! ```
 //!
-//! An envelope is an encoded record without its value. Optional fields are decoded from it on demand.
+//! A part is a run of records from one frame. An envelope is an encoded record without its value, from which optional
+//! fields are decoded on demand.
 
 use std::cell::Cell;
 
@@ -27,20 +28,20 @@ use napi::Env;
 use napi::bindgen_prelude::{BigInt, Buffer, BufferSlice, Object};
 use napi_derive::napi;
 
-use crate::arguments::{self, Place};
+use crate::arguments::{self, PartitionArg};
 use crate::hooks::enter;
 
-/// How many bytes of records cross together; one record may exceed it. Someone who keeps one of them keeps these.
-const TOGETHER: usize = 1 << 20;
+/// The size limit of a chunk, which one record may exceed. Retaining any record retains its whole chunk.
+const MAX_CHUNK_BYTES: usize = 1 << 20;
 
 const HEAD: usize = 32;
 const PART: usize = 32;
 const RECORD: usize = 32;
 const CONTROL: u32 = 1 << 31;
 
-/// Records that cross together.
+/// A chunk under construction.
 #[derive(Default)]
-struct Crossing {
+struct Chunk {
     index: Vec<u8>,
     parts: Vec<u8>,
     records: Vec<u8>,
@@ -50,16 +51,16 @@ struct Crossing {
     topic: Option<TopicPartition>,
 }
 
-impl Crossing {
-    /// Adds the records of a part from this one on, as many as still fit and `most`, and gives how many: none of another topic
-    /// or wire version.
-    fn add(&mut self, part: &FramePart, from: usize, most: usize) -> usize {
+impl Chunk {
+    /// Appends up to `limit` records of `part`, starting at index `from`, and returns their number. Returns 0 if the
+    /// chunk is full or has another topic or wire version.
+    fn add(&mut self, part: &FramePart, from: usize, limit: usize) -> usize {
         if self.topic.as_ref().is_some_and(|partition| {
             partition.topic != part.partition().topic || self.wire_version != part.wire_version()
         }) {
             return 0;
         }
-        let end = part.len().min(from.saturating_add(most));
+        let end = part.len().min(from.saturating_add(limit));
         let memory = part.memory();
         let number = (self.parts.len() / PART) as u32;
         let mut i = from;
@@ -67,10 +68,10 @@ impl Crossing {
         let end_of = |i: usize| part.encoded(i).as_ptr_range().end.addr() - memory.as_ptr().addr();
         // Everything before this position in the frame has been copied.
         let mut copied = end_of(from) - part.encoded(from).len();
-        self.bytes.reserve((end_of(end - 1) - copied).min(TOGETHER));
+        self.bytes.reserve((end_of(end - 1) - copied).min(MAX_CHUNK_BYTES));
         // The end of one envelope and the start of the next are adjacent, and are copied together.
         let mut tail = 0;
-        while i < end && self.bytes.len() + self.envelopes.len() + tail < TOGETHER {
+        while i < end && self.bytes.len() + self.envelopes.len() + tail < MAX_CHUNK_BYTES {
             let RecordLayout { offset, key, value, is_control, .. } = part.layout(i);
             self.envelopes.extend_from_slice(&memory[copied..value.start]);
             (copied, tail) = (value.end, end_of(i) - value.end);
@@ -103,7 +104,7 @@ impl Crossing {
         i - from
     }
 
-    /// The index and the bytes, as JavaScript's own. It is empty behind that.
+    /// Moves the index and the data into JavaScript buffers, and resets the chunk.
     fn buffers<'env>(
         &mut self,
         env: &'env Env,
@@ -115,7 +116,7 @@ impl Crossing {
         let index = &mut self.index;
         index.reserve(length + self.envelopes.len());
         let (records, parts) = (self.records.len() / RECORD, self.parts.len() / PART);
-        let flags = usize::from(self.bytes.len() >= WORTH_HANDING) | usize::from(self.wire_version) << 8;
+        let flags = usize::from(self.bytes.len() >= MIN_EXTERNAL_BYTES) | usize::from(self.wire_version) << 8;
         for count in [records, parts, topic.len(), group.len(), name.len(), flags] {
             index.extend_from_slice(&(count as u32).to_ne_bytes());
         }
@@ -124,20 +125,20 @@ impl Crossing {
             index.extend_from_slice(section);
         }
         index.append(&mut self.envelopes);
-        self.envelopes.shrink_to(2 * TOGETHER);
+        self.envelopes.shrink_to(2 * MAX_CHUNK_BYTES);
         self.parts.clear();
         self.records.clear();
         self.topic = None;
-        Ok([handed(env, &mut self.index)?, handed(env, &mut self.bytes)?])
+        Ok([into_buffer(env, &mut self.index)?, into_buffer(env, &mut self.bytes)?])
     }
 }
 
-/// From how many bytes on memory is handed over. Below that to copy it costs less, and it serves the next ones.
-const WORTH_HANDING: usize = 128 << 10;
+/// The size from which memory is transferred to JavaScript. Smaller buffers are cheaper to copy and reuse.
+const MIN_EXTERNAL_BYTES: usize = 128 << 10;
 
-/// These bytes as JavaScript's own. Nothing is left of them here.
-fn handed<'env>(env: &'env Env, bytes: &mut Vec<u8>) -> napi::Result<BufferSlice<'env>> {
-    if bytes.len() >= WORTH_HANDING {
+/// Moves or copies the bytes into a JavaScript buffer, leaving the vector empty.
+fn into_buffer<'env>(env: &'env Env, bytes: &mut Vec<u8>) -> napi::Result<BufferSlice<'env>> {
+    if bytes.len() >= MIN_EXTERNAL_BYTES {
         return BufferSlice::from_data(env, std::mem::take(bytes));
     }
     let copied = BufferSlice::copy_from(env, &*bytes);
@@ -146,52 +147,52 @@ fn handed<'env>(env: &'env Env, bytes: &mut Vec<u8>) -> napi::Result<BufferSlice
 }
 
 thread_local! {
-    /// What is packed next, in memory that has served before.
-    static NEXT: Cell<Crossing> = Cell::default();
+    /// A chunk whose allocations are reused between calls.
+    static SCRATCH: Cell<Chunk> = Cell::default();
 }
 
-/// A batch's records as pairs of an index and bytes.
+/// Converts a batch to chunks, returned as alternating index and data buffers.
 pub(crate) fn buffers<'env>(env: &'env Env, batch: &Batch) -> napi::Result<Vec<BufferSlice<'env>>> {
     let mut all = Vec::new();
-    let mut crossing = NEXT.take();
+    let mut chunk = SCRATCH.take();
     for part in cursus_consumer::driver::parts(batch) {
         let mut at = 0;
         while at < part.len() {
-            match crossing.add(&part, at, usize::MAX) {
-                0 => all.extend(crossing.buffers(env, batch.group_metadata())?),
+            match chunk.add(&part, at, usize::MAX) {
+                0 => all.extend(chunk.buffers(env, batch.group_metadata())?),
                 added => at += added,
             }
         }
     }
     if !batch.is_empty() {
-        all.extend(crossing.buffers(env, batch.group_metadata())?);
+        all.extend(chunk.buffers(env, batch.group_metadata())?);
     }
-    NEXT.set(crossing);
+    SCRATCH.set(chunk);
     Ok(all)
 }
 
-/// As many records of a part as cross together, `most` at most, and how many these are.
-pub(crate) fn first<'env>(
+/// Converts up to `limit` leading records of a part to one chunk. Returns its buffers and its record count.
+pub(crate) fn first_chunk<'env>(
     env: &'env Env,
     part: &FramePart,
-    most: usize,
+    limit: usize,
 ) -> napi::Result<(Vec<BufferSlice<'env>>, usize)> {
-    let mut crossing = NEXT.take();
-    let count = crossing.add(part, 0, most);
-    let buffers = crossing.buffers(env, None)?;
-    NEXT.set(crossing);
+    let mut chunk = SCRATCH.take();
+    let count = chunk.add(part, 0, limit);
+    let buffers = chunk.buffers(env, None)?;
+    SCRATCH.set(chunk);
     Ok((buffers.into(), count))
 }
 
-/// A record that the package names: its index, and which of it.
+/// A reference to a record: its chunk's index buffer and its position in it.
 #[napi(object, object_to_js = false)]
-pub struct Named {
+pub struct RecordRef {
     pub index: Buffer,
     pub record: u32,
 }
 
-impl Named {
-    /// The record again, without its bytes: as good as itself for a commit.
+impl RecordRef {
+    /// Rebuilds the record without its content, which suffices to commit it.
     pub(crate) fn record(&self) -> Result<Record> {
         position(&self.index, self.record)
     }
@@ -205,7 +206,7 @@ pub struct Span {
     pub to: u32,
 }
 
-/// These records without their content, as a batch to acknowledge or redeliver.
+/// Rebuilds the records without their content, as a batch to acknowledge or redeliver.
 pub(crate) fn positions(spans: &[Span]) -> Result<Batch> {
     let records = spans.iter().flat_map(|span| (span.from..span.to).map(|i| position(&span.index, i)));
     Batch::from_records(&records.collect::<Result<Vec<_>>>()?)
@@ -241,7 +242,7 @@ impl<'a> Entry<'a> {
                 after_value: envelopes.get(gap..word(at + 28)?)?,
             })
         };
-        read().ok_or_else(|| Error::new(ErrorKind::Internal, "a record's index was damaged"))
+        read().ok_or_else(|| Error::new(ErrorKind::Internal, "a record's index buffer is corrupt"))
     }
 }
 
@@ -251,7 +252,7 @@ pub(crate) fn position(index: &[u8], i: u32) -> Result<Record> {
     Record::of(origin, partition, offset, &[], &[])
 }
 
-/// Record `i` with all its fields, and with the key and value that the application has now.
+/// Rebuilds record `i` with all its fields, using the current contents of its key and value buffers.
 fn record(index: &[u8], i: u32, key: &[u8], value: &[u8]) -> Result<Record> {
     let entry = Entry::read(index, i)?;
     let decode =
@@ -267,25 +268,28 @@ fn record(index: &[u8], i: u32, key: &[u8], value: &[u8]) -> Result<Record> {
     decode(&encoded)
 }
 
-/// A record by itself, in a pair of buffers.
-fn alone<'env>(env: &'env Env, record: Result<Record>) -> napi::Result<Vec<BufferSlice<'env>>> {
-    first(env, &FramePart::from(&enter(env, || record)?), 1).map(|(buffers, _)| buffers)
+/// Converts a single record to a chunk.
+fn single_record_chunk<'env>(env: &'env Env, record: Result<Record>) -> napi::Result<Vec<BufferSlice<'env>>> {
+    first_chunk(env, &FramePart::from(&enter(env, || record)?), 1).map(|(buffers, _)| buffers)
 }
 
-/// A record by hand.
+/// Constructs a record from its fields.
 #[napi]
 pub fn new_record<'env>(
     env: &'env Env,
-    place: Place,
+    argument: PartitionArg,
     offset: BigInt,
     key: &[u8],
     value: &[u8],
 ) -> napi::Result<Vec<BufferSlice<'env>>> {
-    let partition = || arguments::partition(place.topic.as_deref().unwrap_or_default(), place.partition);
-    alone(env, partition().and_then(|partition| Record::new(partition, arguments::offset(&offset)?, key, value)))
+    let partition = || arguments::partition(argument.topic.as_deref().unwrap_or_default(), argument.partition);
+    single_record_chunk(
+        env,
+        partition().and_then(|partition| Record::new(partition, arguments::offset(&offset)?, key, value)),
+    )
 }
 
-/// A record in memory of its own.
+/// Copies a record into its own chunk.
 #[napi]
 pub fn copy_record<'env>(
     env: &'env Env,
@@ -294,10 +298,10 @@ pub fn copy_record<'env>(
     key: &[u8],
     value: &[u8],
 ) -> napi::Result<Vec<BufferSlice<'env>>> {
-    alone(env, record(index, i, key, value))
+    single_record_chunk(env, record(index, i, key, value))
 }
 
-/// The optional fields that a record has.
+/// Decodes a record's optional fields.
 #[napi]
 pub fn record_details<'env>(
     env: &'env Env,
@@ -323,14 +327,14 @@ pub fn record_details<'env>(
     Ok(object)
 }
 
-/// A record as bytes, to be sent to another process or thread.
+/// Serializes a record for another process or thread.
 #[napi]
 pub fn pack_record(env: &Env, index: &[u8], i: u32, key: &[u8], value: &[u8]) -> napi::Result<Buffer> {
     enter(env, || Ok(pack(&record(index, i, key, value)?).into()))
 }
 
-/// The record that `pack_record` has made these bytes of.
+/// Deserializes the output of `pack_record`.
 #[napi]
 pub fn unpack_record<'env>(env: &'env Env, packed: &[u8]) -> napi::Result<Vec<BufferSlice<'env>>> {
-    alone(env, unpack(packed))
+    single_record_chunk(env, unpack(packed))
 }

@@ -1,27 +1,23 @@
-//! `TransactionalWriter`: records and a group's offsets, all or none. The package offers it as `cursus-consumer/testing`.
+//! The native `TransactionalWriter` behind `cursus-consumer/testing`.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use cursus_bindings_common::client::by_partition;
-use cursus_bindings_common::testing::Failed;
-use cursus_consumer::{Error, ErrorKind, Topic};
+use cursus_bindings_common::testing::{ClusterError, transaction_offsets};
 use cursus_embedded::{GroupMetadata, TransactionalWriter as Core, WriterError};
 use futures_util::future::BoxFuture;
 use napi::Env;
 use napi_derive::napi;
 use tokio::sync::Mutex;
 
-use crate::arguments::{Place, offsets, timeout};
-use crate::errors::OrThrow;
-use crate::hooks::{enter, promise};
-use crate::plain::Plain;
+use crate::arguments::{PartitionArg, offsets, timeout};
+use crate::hooks::{enter, js_error, promise};
+use crate::value::OwnedValue;
 
-/// Its calls are carried out one after the other, in the order in which they are made.
+/// A transactional writer whose calls run one at a time.
 #[napi]
 pub struct Writer(Arc<Mutex<Core>>);
 
-/// Whose offsets they are.
+/// The group membership under which offsets are committed.
 #[napi(object, object_to_js = false)]
 pub struct Member {
     pub group: String,
@@ -31,13 +27,13 @@ pub struct Member {
 }
 
 impl Writer {
-    fn call<T: Into<Plain> + Send + 'static>(
+    fn call<T: Into<OwnedValue> + Send + 'static>(
         &self,
         env: &Env,
         run: impl for<'a> FnOnce(&'a mut Core) -> BoxFuture<'a, Result<T, WriterError>> + Send + 'static,
     ) -> napi::Result<f64> {
         let core = Arc::clone(&self.0);
-        promise(env, async move { run(&mut *core.lock().await).await.map_err(Failed::from) })
+        promise(env, async move { run(&mut *core.lock().await).await.map_err(ClusterError::from) })
     }
 }
 
@@ -50,9 +46,9 @@ impl Writer {
         transactional_id: String,
         timeout_ms: Option<f64>,
     ) -> napi::Result<Self> {
-        let patience = enter(env, || timeout(timeout_ms))?.or_for_ever();
-        let core = Core::new(&brokers, &transactional_id).map_err(Failed::from).or_throw(env)?;
-        Ok(Self(Arc::new(Mutex::new(core.with_timeout(patience)))))
+        let limit = enter(env, || timeout(timeout_ms))?.or_forever();
+        let core = Core::new(&brokers, &transactional_id).map_err(|error| js_error(env, ClusterError::from(error)))?;
+        Ok(Self(Arc::new(Mutex::new(core.with_timeout(limit)))))
     }
 
     #[napi]
@@ -73,22 +69,11 @@ impl Writer {
     }
 
     #[napi]
-    pub fn send_offsets(&self, env: &Env, metadata: Member, places: Vec<Place>) -> napi::Result<f64> {
-        let numbers = enter(env, || {
-            let topic = Topic::new(&metadata.topic)?;
-            let mut numbers = BTreeMap::new();
-            for (partition, offset) in by_partition(offsets(&places)?, std::slice::from_ref(&topic))? {
-                if partition.topic != topic {
-                    let message = format!("{partition} is not of {topic}, the topic that the group reads");
-                    return Err(Error::new(ErrorKind::InvalidArgument, message));
-                }
-                numbers.insert(partition.partition, offset);
-            }
-            Ok(numbers)
-        })?;
+    pub fn send_offsets(&self, env: &Env, metadata: Member, partitions: Vec<PartitionArg>) -> napi::Result<f64> {
+        let offsets = enter(env, || transaction_offsets(&metadata.topic, offsets(&partitions)?))?;
         let Member { group, topic, member, generation } = metadata;
         let metadata = GroupMetadata { group, topic, member, generation: generation as u64 };
-        self.call(env, move |core| Box::pin(async move { core.send_offsets(&metadata, numbers).await }))
+        self.call(env, move |core| Box::pin(async move { core.send_offsets(&metadata, offsets).await }))
     }
 
     #[napi]

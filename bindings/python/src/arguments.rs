@@ -1,21 +1,28 @@
-//! Numbers that Python's own conversions are too generous with: `True` is not a number here, and a time is not negative.
+//! Argument conversions with stricter checks than PyO3's: `bool` is rejected, and timeouts must not be negative.
+
+use std::sync::OnceLock;
 
 use cursus_bindings_common::Timeout;
 use pyo3::exceptions::{PyOverflowError, PyTypeError};
 use pyo3::prelude::*;
-use pyo3::types::{PyBool, PyDelta, PyFloat, PyInt};
+use pyo3::types::{PyBool, PyDelta, PyFloat, PyInt, PyType};
 
 use crate::errors::{OrRaise, invalid_argument};
+use crate::interpreter::type_name;
 
-pub(crate) fn type_name(value: &Bound<'_, PyAny>) -> String {
-    value.get_type().name().map_or_else(|_| "?".to_owned(), |name| name.to_string())
+/// The class `BaseConsumer`, registered on import so that argument conversions need not depend on its module.
+pub(crate) static CONSUMER_TYPE: OnceLock<Py<PyType>> = OnceLock::new();
+
+/// Returns true for a consumer, which is iterable but would block forever if it were collected.
+pub(crate) fn is_consumer(value: &Bound<'_, PyAny>) -> bool {
+    CONSUMER_TYPE.get().is_some_and(|class| value.get_type().is_subclass(class.bind(value.py())).unwrap_or(false))
 }
 
-/// A time-out: a number of seconds, or a `timedelta`. `None` is for ever.
+/// A timeout argument: seconds, a `timedelta`, or `None` for no limit.
 #[derive(Clone, Copy)]
 pub(crate) struct Seconds(pub(crate) Timeout);
 
-/// How long closing may take where nothing is said.
+/// The default timeout of `close`.
 pub(crate) const CLOSE: Seconds = Seconds(Timeout::CLOSE);
 
 impl Seconds {
@@ -32,12 +39,12 @@ impl<'py> FromPyObject<'_, 'py> for Seconds {
         if is_number(&value) {
             return seconds(&value);
         }
-        // In this order: a program that never names one doesn't load the module that has it.
+        // Checked last, because the check imports `datetime`.
         if value.is_instance_of::<PyDelta>() {
             return seconds(&value.call_method0("total_seconds")?);
         }
         Err(PyTypeError::new_err(format!(
-            "a timeout is a number of seconds, a timedelta or None, not {}",
+            "timeout must be a number of seconds, a timedelta or None, not {}",
             type_name(&value)
         )))
     }
@@ -63,33 +70,33 @@ fn seconds(number: &Bound<'_, PyAny>) -> PyResult<Seconds> {
     Timeout::from_seconds(seconds).map(Seconds).or_raise(py)
 }
 
-/// A whole number from 0 to the largest of `T`.
+/// An integer argument from 0 to `T::MAX`.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) struct Whole<T>(pub(crate) T);
+pub(crate) struct Unsigned<T>(pub(crate) T);
 
-impl<'py, T: TryFrom<u64>> FromPyObject<'_, 'py> for Whole<T> {
+impl<'py, T: TryFrom<u64>> FromPyObject<'_, 'py> for Unsigned<T> {
     type Error = PyErr;
 
     fn extract(value: Borrowed<'_, 'py, PyAny>) -> PyResult<Self> {
         let py = value.py();
         if value.is_instance_of::<PyBool>() {
-            return Err(PyTypeError::new_err("it must be an int, not bool"));
+            return Err(PyTypeError::new_err("must be an int, not bool"));
         }
         let number = match value.extract::<u64>() {
             Err(error) if !error.is_instance_of::<PyOverflowError>(py) => {
-                return Err(PyTypeError::new_err(format!("it must be an int, not {}", type_name(&value))));
+                return Err(PyTypeError::new_err(format!("must be an int, not {}", type_name(&value))));
             }
             other => other.ok().and_then(|number| T::try_from(number).ok()),
         };
         let bits = 8 * size_of::<T>();
         number.map(Self).ok_or_else(|| {
             let shown = value.repr().map_or_else(|_| "the number".to_owned(), |shown| shown.to_string());
-            invalid_argument(py, format!("{shown} is not accepted: it is a whole number from 0 to 2**{bits} - 1"))
+            invalid_argument(py, format!("{shown} is not accepted: it must be a whole number from 0 to 2**{bits} - 1"))
         })
     }
 }
 
-/// How many records at most; a number beyond all counts is no limit.
+/// The `max_records` argument. A value above `usize::MAX` means no limit.
 pub(crate) struct MaxRecords(pub(crate) usize);
 
 impl<'py> FromPyObject<'_, 'py> for MaxRecords {
@@ -97,11 +104,11 @@ impl<'py> FromPyObject<'_, 'py> for MaxRecords {
 
     fn extract(value: Borrowed<'_, 'py, PyAny>) -> PyResult<Self> {
         if !value.is_instance_of::<PyInt>() || value.is_instance_of::<PyBool>() {
-            return Err(PyTypeError::new_err(format!("it must be an int, not {}", type_name(&value))));
+            return Err(PyTypeError::new_err(format!("must be an int, not {}", type_name(&value))));
         }
         if value.lt(1)? {
             let message = format!(
-                "max_records={} is not accepted: it is 1 or more, or None for as many as max_poll_records says",
+                "max_records={} is not accepted: it must be 1 or more, or None to use max_poll_records",
                 value.repr()?
             );
             return Err(invalid_argument(value.py(), message));

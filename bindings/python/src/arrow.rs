@@ -1,5 +1,5 @@
-//! A batch as columns, for whatever takes Arrow data: pyarrow, Polars, DuckDB and pandas among others. None of them is needed here; they ask by the
-//! methods that the Arrow PyCapsule interface names.
+//! Exports batches through the Arrow PyCapsule interface, which pyarrow, Polars, DuckDB and pandas accept. None of them
+//! is a dependency.
 
 use std::sync::{Arc, LazyLock};
 
@@ -21,12 +21,12 @@ use pyo3::types::PyCapsule;
 
 use crate::detail_columns::DetailColumns;
 
-/// What becomes of keys and values.
+/// How keys and values are exported.
 #[derive(Clone, Copy)]
-pub(crate) enum Data {
-    /// A copy that keeps nothing else alive.
+pub(crate) enum ExportMode {
+    /// Copied into new buffers.
     Copied,
-    /// They stay in their frames.
+    /// As views that keep their frames alive.
     Viewed,
 }
 
@@ -34,7 +34,7 @@ pub(crate) enum Data {
 #[pyclass(frozen, module = "cursus_consumer._native")]
 pub(crate) struct Columns {
     pub(crate) batch: Batch,
-    pub(crate) data: Data,
+    pub(crate) data: ExportMode,
     pub(crate) details: DetailColumns,
 }
 
@@ -61,11 +61,11 @@ impl Columns {
     }
 }
 
-/// The batch as one array of records, behind its schema.
+/// Exports the batch as a schema capsule and a struct array capsule.
 pub(crate) fn array<'py>(
     py: Python<'py>,
     batch: &Batch,
-    data: Data,
+    data: ExportMode,
     details: &DetailColumns,
 ) -> PyResult<(Bound<'py, PyCapsule>, Bound<'py, PyCapsule>)> {
     let (array, schema): (FFI_ArrowArray, _) = py
@@ -75,11 +75,11 @@ pub(crate) fn array<'py>(
     Ok((schema, PyCapsule::new_with_value(py, array, c"arrow_array")?))
 }
 
-/// The same as a stream of one.
+/// Exports the batch as a stream that contains one record batch.
 pub(crate) fn stream<'py>(
     py: Python<'py>,
     batch: &Batch,
-    data: Data,
+    data: ExportMode,
     details: &DetailColumns,
 ) -> PyResult<Bound<'py, PyCapsule>> {
     let columns = py.detach(|| columns(batch, data, details)).map_err(|error| too_large(&error))?;
@@ -90,15 +90,15 @@ pub(crate) fn stream<'py>(
 
 fn too_large(error: &ArrowError) -> PyErr {
     PyOverflowError::new_err(format!(
-        "the batch doesn't fit into one Arrow array: {error}. Take slices of it, or columns(copy=False)"
+        "the batch does not fit into one Arrow array: {error}. Slice it, or use columns(copy=False)"
     ))
 }
 
-fn columns(batch: &Batch, data: Data, details: &DetailColumns) -> Result<RecordBatch, ArrowError> {
+fn columns(batch: &Batch, data: ExportMode, details: &DetailColumns) -> Result<RecordBatch, ArrowError> {
     let parts: Vec<_> = parts(batch).collect();
     let (offsets, key, value) = match data {
-        Data::Copied => copied(&parts, batch.len())?,
-        Data::Viewed => viewed(&parts, batch.len())?,
+        ExportMode::Copied => copied(&parts, batch.len())?,
+        ExportMode::Viewed => viewed(&parts, batch.len())?,
     };
     let mut partitions = Vec::with_capacity(batch.len());
     for part in &parts {
@@ -114,11 +114,11 @@ fn columns(batch: &Batch, data: Data, details: &DetailColumns) -> Result<RecordB
     details.append_to(RecordBatch::try_new(schema(data), columns)?, batch)
 }
 
-/// Made once: for a batch of a few hundred records it would be a good part of the work.
-fn schema(data: Data) -> SchemaRef {
-    static COPIED: LazyLock<SchemaRef> = LazyLock::new(|| of(DataType::Binary));
-    static VIEWED: LazyLock<SchemaRef> = LazyLock::new(|| of(DataType::BinaryView));
-    fn of(data: DataType) -> SchemaRef {
+/// Returns a cached schema. Building it each time would be a large part of the cost of a small batch.
+fn schema(data: ExportMode) -> SchemaRef {
+    static COPIED: LazyLock<SchemaRef> = LazyLock::new(|| build(DataType::Binary));
+    static VIEWED: LazyLock<SchemaRef> = LazyLock::new(|| build(DataType::BinaryView));
+    fn build(data: DataType) -> SchemaRef {
         let columns = [
             ("topic", DataType::Utf8),
             ("partition", DataType::Int32),
@@ -129,12 +129,13 @@ fn schema(data: Data) -> SchemaRef {
         Arc::new(Schema::new(columns.map(|(name, kind)| Field::new(name, kind, false)).to_vec()))
     }
     Arc::clone(match data {
-        Data::Copied => &COPIED,
-        Data::Viewed => &VIEWED,
+        ExportMode::Copied => &COPIED,
+        ExportMode::Viewed => &VIEWED,
     })
 }
 
-/// Each record's topic. As text, and not as numbers into a list of names: each batch would have a list of its own, and a file takes one.
+/// Builds the topic column. It is not dictionary-encoded, because each batch would have its own dictionary and an Arrow
+/// IPC file allows only one.
 fn topics(parts: &[FramePart]) -> StringArray {
     let mut topics = StringBuilder::new();
     for part in parts {
@@ -143,7 +144,7 @@ fn topics(parts: &[FramePart]) -> StringArray {
     topics.finish()
 }
 
-/// Bytes one behind the other, and where each ends.
+/// A builder for a binary column: the concatenated values and the end offset of each.
 struct Column {
     bytes: Vec<u8>,
     ends: Vec<i32>,
@@ -159,21 +160,23 @@ impl Column {
     #[inline]
     fn push(&mut self, bytes: &[u8]) {
         self.bytes.extend_from_slice(bytes);
-        // Whether there is room for it is looked at once, at the end.
+        // `finish` checks for overflow.
         self.ends.push(self.bytes.len() as i32);
     }
 
     fn finish(self) -> Result<ArrayRef, ArrowError> {
         let length = self.bytes.len();
         if i32::try_from(length).is_err() {
-            return Err(ArrowError::InvalidArgumentError(format!("a column has {length} bytes, and room for 2 GiB")));
+            return Err(ArrowError::InvalidArgumentError(format!(
+                "a column of {length} bytes exceeds the 2 GiB limit"
+            )));
         }
         let ends = OffsetBuffer::new(ScalarBuffer::from(self.ends));
         Ok(Arc::new(BinaryArray::try_new(ends, Buffer::from_vec(self.bytes), None)?))
     }
 }
 
-/// Offsets, keys and values in one pass: most of what this costs is to have the records come to the processor.
+/// Copies offsets, keys and values in a single pass, because cache misses dominate the cost.
 fn copied(parts: &[FramePart], records: usize) -> Result<(Vec<i64>, ArrayRef, ArrayRef), ArrowError> {
     // Estimates the size of keys and values, assuming that all records of a part have the overhead of its first one.
     let estimate = |part: &FramePart| {
@@ -196,12 +199,12 @@ fn copied(parts: &[FramePart], records: usize) -> Result<(Vec<i64>, ArrayRef, Ar
     Ok((offsets, keys.finish()?, values.finish()?))
 }
 
-/// An offset as those who compute want it: without a sign 0 - 1 is a large number.
+/// Converts an offset to a signed integer, so that subtracting offsets in a data frame cannot wrap around.
 fn signed(offset: u64) -> Result<i64, ArrowError> {
-    i64::try_from(offset).map_err(|_| ArrowError::InvalidArgumentError(format!("offset {offset} isn't below 2**63")))
+    i64::try_from(offset).map_err(|_| ArrowError::InvalidArgumentError(format!("offset {offset} must be below 2**63")))
 }
 
-/// A frame's memory, kept by whoever views it.
+/// Keeps a frame alive while an Arrow buffer refers to it.
 struct Memory(FramePart);
 
 impl AsRef<[u8]> for Memory {
@@ -216,7 +219,7 @@ fn viewed(parts: &[FramePart], records: usize) -> Result<(Vec<i64>, ArrayRef, Ar
     let mut offsets = Vec::with_capacity(records);
     for part in parts {
         let memory = part.memory();
-        // Neighbours are often of one frame.
+        // Consecutive parts often share a frame.
         if frames.last().is_none_or(|last| last.as_ptr() != memory.as_ptr()) {
             frames.push(Buffer::from(Bytes::from_owner(Memory(part.clone()))));
         }

@@ -12,69 +12,68 @@ use pyo3::gc::PyVisit;
 use pyo3::prelude::*;
 use pyo3::types::{PyBytes, PyCapsule, PyDict, PyList, PyMemoryView, PySlice, PyTuple};
 
-use crate::arguments::type_name;
-use crate::arrow::{self, Columns, Data};
-use crate::calling::call_python;
-use crate::consumer::BaseConsumer;
-use crate::deserializers::{Deserializing, Part};
+use crate::arguments::is_consumer;
+use crate::arrow::{self, Columns, ExportMode};
+use crate::deserializers::{DeserializersRef, Part};
 use crate::detail_columns::DetailColumns;
 use crate::errors::{OrRaise, invalid_argument};
 use crate::group;
-use crate::partition::{TopicPartition, numbers};
+use crate::interpreter::{call_python, type_name};
+use crate::partition::{TopicPartition, offset_dict};
 use crate::record::Record;
 
-/// What one poll returned: an immutable sequence of records, in order per partition, and perhaps empty.
+/// An immutable sequence of records, ordered within each partition. `poll` returns one, which may be empty.
 ///
-/// A slice of it is a batch too, and can be committed. It stays readable after a rebalance and after the consumer is
-/// gone; what ends is the right to commit it.
+/// A slice is also a batch and can be committed. A batch stays readable after a rebalance or close, but can then no
+/// longer be committed.
 ///
-/// `Batch(records)` puts one together: of records that one consumer has read, or that you have made for a test.
-/// Committing it commits what they allow, each partition up to its furthest record.
+/// `Batch(records)` builds a batch from the records of one consumer, or from records constructed for a test. Committing
+/// it commits each partition up to its highest offset.
 ///
-/// A batch can be pickled as a record can, for a process that works on all of it. What comes back doesn't know its
-/// consumer: ask `Consumer.owned`.
+/// A batch can be pickled, for example for a worker process. An unpickled batch has no reference to its consumer, so
+/// use `Consumer.owned` instead of `Batch.owned`.
 #[pyclass(frozen, sequence, weakref, generic, module = "cursus_consumer")]
 pub(crate) struct Batch {
     pub(crate) batch: cursus_consumer::Batch,
-    /// Who read it, if it came from there as it is. A batch doesn't keep its consumer from being collected.
+    /// The consumer that returned the batch, if any. Weak, so that a batch does not keep its consumer alive.
     client: Option<Weak<Client>>,
-    deserializing: Deserializing,
+    deserializers: DeserializersRef,
 }
 
 impl Batch {
-    pub(crate) fn new(batch: cursus_consumer::Batch, client: Weak<Client>, deserializing: Deserializing) -> Self {
-        Self { batch, client: Some(client), deserializing }
+    pub(crate) fn new(batch: cursus_consumer::Batch, client: Weak<Client>, deserializers: DeserializersRef) -> Self {
+        Self { batch, client: Some(client), deserializers }
     }
 
-    /// Records of it, or all of them in other batches.
-    fn part(&self, py: Python<'_>, batch: cursus_consumer::Batch) -> Self {
-        Self { batch, client: self.client.clone(), deserializing: self.deserializing.clone_ref(py) }
+    /// Wraps a subset of this batch, keeping its consumer and deserializers.
+    fn subset(&self, py: Python<'_>, batch: cursus_consumer::Batch) -> Self {
+        Self { batch, client: self.client.clone(), deserializers: self.deserializers.clone_ref(py) }
     }
 
     fn record<'py>(&self, py: Python<'py>, i: usize) -> PyResult<Option<Bound<'py, Record>>> {
-        self.batch.get(i).map(|record| Record::made(py, record, &self.deserializing)).transpose()
+        self.batch.get(i).map(|record| Record::wrap(py, record, &self.deserializers)).transpose()
     }
 
-    /// What of it this consumer may still commit.
+    /// Returns the records that `client` can still commit.
     pub(crate) fn owned_by(&self, py: Python<'_>, client: &Arc<Client>) -> PyResult<Self> {
         let owned = client.owned(&self.batch).or_raise(py)?;
-        Ok(Self::new(owned, Arc::downgrade(client), self.deserializing.clone_ref(py)))
+        Ok(Self::new(owned, Arc::downgrade(client), self.deserializers.clone_ref(py)))
     }
 
-    /// Every record's key or value, in order.
-    fn each<'a, 'py>(
+    /// Builds a list of all keys or all values, in order.
+    fn collect_field<'a, 'py>(
         &'a self,
         py: Python<'py>,
         part: Part,
         field: impl Fn(RecordView<'a>) -> &'a [u8],
     ) -> PyResult<Bound<'py, PyList>> {
         let mut records = self.batch.iter();
-        if self.deserializing.of(part).is_some() {
+        if self.deserializers.get(part).is_some() {
             let all = PyList::empty(py);
-            records.try_for_each(|record| all.append(self.deserializing.make(py, part, field(record))?))?;
+            records.try_for_each(|record| all.append(self.deserializers.apply(py, part, field(record))?))?;
             return Ok(all);
         }
-        // A list wants to know how many there will be.
+        // `PyList::new` needs an iterator of known length.
         let all = (0..self.batch.len()).map(|_| records.next().map_or(&[][..], &field));
         PyList::new(py, all.map(|bytes| PyBytes::new(py, bytes)))
     }
@@ -93,27 +92,27 @@ impl Batch {
     #[new]
     #[pyo3(signature = (records, /))]
     fn from_records(py: Python<'_>, records: &Bound<'_, PyAny>) -> PyResult<Self> {
-        if records.is_instance_of::<BaseConsumer>() {
-            return Err(PyTypeError::new_err("a batch is made of records that were read: a consumer has no last one"));
+        if is_consumer(records) {
+            return Err(PyTypeError::new_err("cannot build a batch from a consumer: call poll()"));
         }
         let all = call_python(|| records.try_iter()?.collect::<PyResult<Vec<_>>>())?;
-        let record = |given: Bound<'_, PyAny>| {
-            let refused = |_| PyTypeError::new_err("a batch is made of records: an iterable of Record");
-            given.cast_into::<Record>().map(Bound::unbind).map_err(refused)
+        let record = |entry: Bound<'_, PyAny>| {
+            let rejection = |_| PyTypeError::new_err("records must be an iterable of Record");
+            entry.cast_into::<Record>().map(Bound::unbind).map_err(rejection)
         };
         let all = all.into_iter().map(record).collect::<PyResult<Vec<_>>>()?;
         let batch = cursus_consumer::Batch::from_records(all.iter().map(|record| &record.get().record));
-        let mut deserializing = all.iter().map(|record| Record::deserializing(record.bind(py)));
-        let first = deserializing.next().unwrap_or(Deserializing::NOTHING);
-        if !deserializing.all(|other| other.is_same(&first)) {
-            let message = "records with different deserializers can't be one batch: it has the same for all of them";
+        let mut deserializers = all.iter().map(|record| Record::deserializers(record.bind(py)));
+        let first = deserializers.next().unwrap_or(DeserializersRef::NONE);
+        if !deserializers.all(|other| other.is_same(&first)) {
+            let message = "cannot build a batch from records with different deserializers";
             return Err(invalid_argument(py, message));
         }
-        Ok(Self { batch: batch.or_raise(py)?, client: None, deserializing: first })
+        Ok(Self { batch: batch.or_raise(py)?, client: None, deserializers: first })
     }
 
     fn __traverse__(&self, visit: PyVisit<'_>) -> Result<(), PyTraverseError> {
-        self.deserializing.traverse(&visit)
+        self.deserializers.traverse(&visit)
     }
 
     fn __len__(&self) -> usize {
@@ -125,11 +124,11 @@ impl Batch {
         if let Ok(slice) = index.cast::<PySlice>() {
             let range = slice.indices(len.cast_signed())?;
             let indices = (0..range.slicelength).map(|i| (range.start + i.cast_signed() * range.step).cast_unsigned());
-            return Ok(Bound::new(py, self.part(py, self.batch.select(indices)))?.into_any());
+            return Ok(Bound::new(py, self.subset(py, self.batch.select(indices)))?.into_any());
         }
         let index: isize = call_python(|| index.extract()).map_err(|error: PyErr| {
             if error.is_instance_of::<PyTypeError>(py) {
-                PyTypeError::new_err(format!("a batch's indices are ints or slices, not {}", type_name(index)))
+                PyTypeError::new_err(format!("batch indices must be ints or slices, not {}", type_name(index)))
             } else if error.is_instance_of::<PyOverflowError>(py) {
                 PyIndexError::new_err("the index is out of range")
             } else {
@@ -138,7 +137,7 @@ impl Batch {
         })?;
         let index = if index < 0 { index + len.cast_signed() } else { index };
         let record = usize::try_from(index).map_or(Ok(None), |index| self.record(py, index))?;
-        let none = || PyIndexError::new_err(format!("the batch has {len} records"));
+        let none = || PyIndexError::new_err(format!("index out of range: the batch has {len} records"));
         Ok(record.ok_or_else(none)?.into_any())
     }
 
@@ -154,7 +153,7 @@ impl Batch {
         start: Option<Bound<'_, PyAny>>,
         stop: Option<Bound<'_, PyAny>>,
     ) -> PyResult<usize> {
-        // However large they are: a slice takes what any sequence does.
+        // A slice clamps arbitrarily large bounds, as `list.index` does.
         let slice = value.py().get_type::<PySlice>().call1((start, stop))?.cast_into::<PySlice>()?;
         let range = slice.indices(self.batch.len().cast_signed())?;
         let range = range.start..range.stop;
@@ -169,26 +168,26 @@ impl Batch {
 
     /// Return every record's value, in order.
     ///
-    /// It takes a fraction of what going through the records takes: there is no object for each.
+    /// This is much faster than iterating, because it creates no `Record` objects.
     fn values<'py>(&self, py: Python<'py>) -> PyResult<Bound<'py, PyList>> {
-        self.each(py, Part::Value, |record| record.value())
+        self.collect_field(py, Part::Value, |record| record.value())
     }
 
-    /// Return every record's key, in order; empty where there is none.
+    /// Return every record's key, in order. A record without a key has an empty one.
     fn keys<'py>(&self, py: Python<'py>) -> PyResult<Bound<'py, PyList>> {
-        self.each(py, Part::Key, |record| record.key())
+        self.collect_field(py, Part::Key, |record| record.key())
     }
 
-    /// Every record's offset, in order: a sequence, and an array of 64-bit integers for numpy, without a copy.
+    /// Every record's offset, in order, as a memoryview of 64-bit integers that NumPy can use without copying.
     ///
-    /// It is made when it is asked for. Where the batch is of several partitions, ask those of `by_partition`.
+    /// It is built on each access. For the offsets of one partition, use `by_partition` first.
     #[getter]
     fn offsets<'py>(&self, py: Python<'py>) -> PyResult<Bound<'py, PyAny>> {
         let offsets = PyBytes::new_with(py, self.batch.len() * 8, |to| {
             for (record, to) in self.batch.iter().zip(to.chunks_exact_mut(8)) {
                 let offset = i64::try_from(record.offset());
                 let offset =
-                    offset.map_err(|_| PyOverflowError::new_err("an offset isn't below 2**63: ask the records"))?;
+                    offset.map_err(|_| PyOverflowError::new_err("an offset is 2**63 or more: use Record.offset"))?;
                 to.copy_from_slice(&offset.to_ne_bytes());
             }
             Ok(())
@@ -196,20 +195,20 @@ impl Batch {
         PyMemoryView::from(&offsets)?.call_method1("cast", ("q",))
     }
 
-    /// Return the same records, each partition's by itself: batches that can be committed one by one.
+    /// Split the batch into one batch per partition. Each can be committed separately.
     fn by_partition<'py>(&self, py: Python<'py>) -> PyResult<Bound<'py, PyDict>> {
         let by_partition = PyDict::new(py);
         for (partition, batch) in self.batch.by_partition() {
-            by_partition.set_item(TopicPartition(partition), self.part(py, batch))?;
+            by_partition.set_item(TopicPartition(partition), self.subset(py, batch))?;
         }
         Ok(by_partition)
     }
 
-    /// Return the batch as Arrow data and nothing else: `polars.DataFrame(batch.columns())`.
+    /// Return the batch as an Arrow-only object: `polars.DataFrame(batch.columns())`.
     ///
-    /// Some libraries take the batch itself for a list of objects; all of them take this. Without `copy`, keys and
-    /// values stay where they are: they are of the type `binary_view`, which not every library knows, and keep the
-    /// memory of whole frames, up to some MiB each, for as long as the data lives.
+    /// Use this for libraries that would treat the batch itself as a list of objects. With `copy=False`, keys and
+    /// values have the type `binary_view`, which not every library supports, and keep whole fetch responses of up to
+    /// several MiB each in memory.
     ///
     /// `details` appends nullable columns for the fields of `RecordDetails`: True for all, or a list of their names.
     /// These columns are always copied.
@@ -218,13 +217,13 @@ impl Batch {
         text_signature = "($self, *, copy=True, details=False)"
     )]
     fn columns(&self, copy: bool, details: DetailColumns) -> Columns {
-        Columns { batch: self.batch.clone(), data: if copy { Data::Copied } else { Data::Viewed }, details }
+        Columns { batch: self.batch.clone(), data: if copy { ExportMode::Copied } else { ExportMode::Viewed }, details }
     }
 
-    /// Give the batch to a library that takes Arrow data: `pyarrow.record_batch(batch)`, for one.
+    /// Export the batch as an Arrow array, for example to `pyarrow.record_batch(batch)`.
     ///
-    /// The columns are topic, partition, offset, key and value; each of them is made at once, with one copy. Which
-    /// schema is wanted isn't looked at: who wants another casts.
+    /// The columns are topic, partition, offset, key and value. The data is copied once. `requested_schema` is ignored,
+    /// so cast the result if you need other types.
     #[pyo3(signature = (requested_schema=None))]
     fn __arrow_c_array__<'py>(
         &self,
@@ -232,10 +231,10 @@ impl Batch {
         requested_schema: Option<&Bound<'py, PyAny>>,
     ) -> PyResult<(Bound<'py, PyCapsule>, Bound<'py, PyCapsule>)> {
         let _ = requested_schema;
-        arrow::array(py, &self.batch, Data::Copied, &DetailColumns::default())
+        arrow::array(py, &self.batch, ExportMode::Copied, &DetailColumns::default())
     }
 
-    /// Give the same as a stream, for DuckDB and `pandas.DataFrame.from_arrow(batch)` among others.
+    /// Export the batch as an Arrow stream, for example to DuckDB or `pandas.DataFrame.from_arrow(batch)`.
     #[pyo3(signature = (requested_schema=None))]
     fn __arrow_c_stream__<'py>(
         &self,
@@ -243,41 +242,40 @@ impl Batch {
         requested_schema: Option<&Bound<'py, PyAny>>,
     ) -> PyResult<Bound<'py, PyCapsule>> {
         let _ = requested_schema;
-        arrow::stream(py, &self.batch, Data::Copied, &DetailColumns::default())
+        arrow::stream(py, &self.batch, ExportMode::Copied, &DetailColumns::default())
     }
 
-    /// Return what committing this batch commits: partition by partition, the offset after the last record.
+    /// Return the offsets that committing this batch would commit: the last offset plus one, per partition.
     fn next_offsets<'py>(&self, py: Python<'py>) -> PyResult<Bound<'py, PyDict>> {
-        numbers(py, self.batch.next_offsets())
+        offset_dict(py, self.batch.next_offsets())
     }
 
-    /// Return who read these records: what a transaction that commits their offsets has to name.
+    /// Return the group membership under which these records were read, for a transactional offset commit.
     ///
-    /// The broker refuses it once a rebalance has come, as it refuses a commit. None for an empty batch, for one that
-    /// was read without a group, and for one that was put together: ask the batch that `poll` returned.
+    /// The broker rejects it after a rebalance. Returns None if the batch is empty, was read without a group, or was
+    /// built with `Batch(records)`.
     fn group_metadata<'py>(&self, py: Python<'py>) -> PyResult<Option<Bound<'py, PyAny>>> {
         self.batch.group_metadata().map(|metadata| group::metadata(py, metadata)).transpose()
     }
 
-    /// Return the records that may still be committed: of partitions whose assignment hasn't ended since.
+    /// Return the records that can still be committed, because their partitions have not been revoked.
     ///
-    /// Raises `InvalidStateError` for a batch that was put together, which doesn't know its consumer: ask
-    /// `Consumer.owned`.
+    /// Raises `InvalidStateError` for a constructed or unpickled batch. Use `Consumer.owned` for those.
     fn owned(&self, py: Python<'_>) -> PyResult<Self> {
         let Some(client) = &self.client else {
-            let message = "this batch was put together and doesn't know its consumer: ask consumer.owned(batch)";
+            let message = "a constructed or unpickled batch has no consumer: use consumer.owned(batch)";
             return Err(Error::new(ErrorKind::InvalidState, message)).or_raise(py);
         };
         match client.upgrade() {
             Some(client) => self.owned_by(py, &client),
-            // Nobody is left who could commit anything.
-            None => Ok(self.part(py, cursus_consumer::Batch::default())),
+            // The consumer is gone, so nothing can be committed.
+            None => Ok(self.subset(py, cursus_consumer::Batch::default())),
         }
     }
 
     fn __reduce__<'py>(&self, py: Python<'py>) -> PyResult<(Bound<'py, PyAny>, Bound<'py, PyTuple>)> {
         let unpack = py.import("cursus_consumer._native")?.getattr("_unpack_batch")?;
-        Ok((unpack, self.deserializing.pickled(PyBytes::new(py, &pack_batch(&self.batch)))?))
+        Ok((unpack, self.deserializers.pickled(PyBytes::new(py, &pack_batch(&self.batch)))?))
     }
 
     fn __repr__(&self) -> String {
@@ -290,7 +288,7 @@ impl Batch {
     }
 }
 
-/// Return the batch that pickling one has made these bytes of.
+/// Unpickle a batch.
 #[pyfunction]
 #[pyo3(
     name = "_unpack_batch",
@@ -302,11 +300,11 @@ pub(crate) fn unpack_batch(
     key_deserializer: Option<Bound<'_, PyAny>>,
     value_deserializer: Option<Bound<'_, PyAny>>,
 ) -> PyResult<Batch> {
-    let deserializing = Deserializing::new(key_deserializer, value_deserializer)?;
-    Ok(Batch { batch: unpack(packed).or_raise(py)?, client: None, deserializing })
+    let deserializers = DeserializersRef::new(key_deserializer, value_deserializer)?;
+    Ok(Batch { batch: unpack(packed).or_raise(py)?, client: None, deserializers })
 }
 
-/// Goes through a batch.
+/// An iterator over the records of a batch.
 #[pyclass(frozen, generic, module = "cursus_consumer._native")]
 pub(crate) struct BatchIterator {
     batch: Py<Batch>,

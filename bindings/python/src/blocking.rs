@@ -1,56 +1,56 @@
-//! `Consumer`: what waits on the thread that calls it.
+//! `Consumer`: the methods that block the calling thread.
 
 use std::sync::Arc;
 
-use cursus_bindings_common::{Caller, Client, Step, Taking, Timeout};
-use cursus_consumer::driver::Iterating;
-use cursus_consumer::{Error, ErrorKind, Result};
+use cursus_bindings_common::{Caller, Client, PollState, Step};
+use cursus_consumer::Result;
+use cursus_consumer::driver::IteratorState;
 use pyo3::prelude::*;
 use pyo3::types::{PyDict, PyList, PyTuple};
 
 use crate::arguments::{CLOSE, MaxRecords, Seconds};
 use crate::batch::Batch;
-use crate::commits::CommitArgument;
+use crate::commits::CommitArg;
 use crate::consumer::BaseConsumer;
 use crate::errors::OrRaise;
 use crate::group;
-use crate::partition::{Named, Several, TopicPartition, numbers};
-use crate::reading::{Batches, Reader, Records};
-use crate::runtime::wait;
+use crate::iterators::{Batches, Records};
+use crate::partition::{PartitionArg, PartitionsArg, TopicPartition, offset_dict};
+use crate::runtime::{wait, wait_forever};
+use crate::shared::Shared;
 
-/// A consumer of a topic's partitions: a member of the group that shares them, or one without a group.
+/// A blocking consumer, either a member of a consumer group or with manually assigned partitions.
 ///
-/// Settings are keyword arguments; `brokers` must be given, `ConsumerSettings` lists them all. With a
-/// `group_id` the group hands out the partitions, and `topic` may wait for `subscribe`;
-/// without one `assign` chooses them.
+/// Settings are keyword arguments, listed in `ConsumerSettings`. Only `brokers` is required. With a `group_id`, the
+/// group assigns the partitions of `topic`, or of the topics passed to `subscribe`. Without one, call `assign`.
 ///
-/// Iterating over a consumer gives records one by one until it is closed; a rebalance is a boundary, and not an error.
-/// Asking for the next record says that the one before is processed.
+/// Iterating yields records until the consumer is closed, and continues across rebalances. With `enable_auto_commit`,
+/// requesting the next record marks the previous one as processed.
 ///
-/// All methods may be called from any thread. Nothing is sent before the first of `start`, `poll`, `assign`, iteration,
-/// `with` or a question to the brokers. With `enable_auto_commit`, poll or iterate from one thread only: each step says
-/// that what was given out before is processed, whoever works on it.
+/// All methods are thread-safe. With `enable_auto_commit`, poll or iterate from one thread only, because each call
+/// marks all earlier records as processed. The consumer connects on the first `start`, `poll`, `assign`, iteration,
+/// `with` or broker query.
 ///
-/// Leaving `with` closes it. One that nobody closes is dropped with a `ResourceWarning`, and commits nothing more.
+/// Leaving `with` closes the consumer. If it is garbage collected while open, it emits a `ResourceWarning` and makes no
+/// final commit.
 ///
-/// Time-outs are in seconds. None waits for ever and 0 doesn't wait; Ctrl-C ends every wait, and what it had taken
-/// comes again. A consumer that was closed by an error raises that error from then on, and one that was closed raises
-/// `ClosedError`; a consumer that was made before a fork raises `ForkedError` in the child.
+/// Timeouts are in seconds. None blocks indefinitely and 0 returns immediately. Ctrl-C interrupts any wait without
+/// losing records. After `close`, methods raise `ClosedError`; after a fatal error they raise that error. In a forked
+/// child they raise `ForkedError`.
 #[pyclass(frozen, extends = BaseConsumer, generic, module = "cursus_consumer")]
 pub(crate) struct Consumer;
 
-fn reader<'a>(consumer: &'a Bound<'_, Consumer>) -> &'a Arc<Reader> {
-    &consumer.as_super().get().reader
+fn shared<'a>(consumer: &'a Bound<'_, Consumer>) -> &'a Arc<Shared> {
+    &consumer.as_super().get().shared
 }
 
 fn client<'a>(consumer: &'a Bound<'_, Consumer>) -> &'a Client {
-    &reader(consumer).client
+    &shared(consumer).client
 }
 
-/// Waits for an answer. The engine keeps the time, and says what was late.
-fn answer<T: Send>(py: Python<'_>, asked: impl Future<Output = Result<T>> + Send) -> PyResult<T> {
-    let never = || Err(Error::new(ErrorKind::Internal, "a wait without a limit ended without an answer"));
-    wait(py, asked, Timeout::NEVER.deadline())?.unwrap_or_else(never).or_raise(py)
+/// Blocks until an engine call completes. The engine enforces the timeout, so that its error can name the cause.
+fn block_on<T: Send>(py: Python<'_>, call: impl Future<Output = Result<T>> + Send) -> PyResult<T> {
+    wait_forever(py, call)?.or_raise(py)
 }
 
 #[pymethods]
@@ -67,187 +67,188 @@ impl Consumer {
         Ok(PyClassInitializer::from(base).add_subclass(Self))
     }
 
-    /// Join the group and wait for the first assignment, an empty one included.
+    /// Join the group and wait for the first assignment, which may be empty.
     ///
-    /// Raises `UnreachableError` where no broker, or no coordinator, could be reached in the time. The consumer goes on
-    /// trying, and so may you.
+    /// Raises `UnreachableError` if no broker or coordinator is reached before the timeout. The consumer keeps retrying
+    /// in the background, and you can call `start` again.
     #[pyo3(signature = (timeout=Seconds::NEVER), text_signature = "($self, timeout=None)")]
     fn start(slf: &Bound<'_, Self>, timeout: Seconds) -> PyResult<()> {
-        answer(slf.py(), client(slf).start(timeout.0).or_raise(slf.py())?)
+        block_on(slf.py(), client(slf).start(timeout.0).or_raise(slf.py())?)
     }
 
-    /// Wait for records and take them, from any of the assigned partitions.
+    /// Wait for records from the assigned partitions and return them as a batch.
     ///
-    /// At most `max_records`, and never more than the setting `max_poll_records`; what is left is the next poll's. The
-    /// batch is empty where the time is over first. With `enable_auto_commit` this says that what the poll before
-    /// returned is processed, also where an error came in between: then `seek` back first, or iterate, which knows.
+    /// The batch has at most `max_records` records, and never more than `max_poll_records`. It is empty on timeout.
+    /// With `enable_auto_commit`, this call marks the previous batch as processed, even if your code failed on it. In
+    /// that case `seek` back first, or use iteration, which redelivers after an exception.
     ///
-    /// Raises `RebalancingError` once after each rebalance, and `MaxPollIntervalError` once after
-    /// `max_poll_interval_ms` without a poll; poll again to go on. Brokers out of reach raise nothing: the batch is
-    /// empty, and `stats` says what is wrong and for how long. With `enable_auto_commit` a poll beside another one
-    /// raises `InvalidStateError`, as does a poll without a group before anything was assigned.
+    /// Raises `RebalancingError` once after each rebalance, and `MaxPollIntervalError` once if polls were more than
+    /// `max_poll_interval_ms` apart. Poll again to continue. Unreachable brokers raise nothing: the batch is empty, and
+    /// `stats` reports the cause and duration. Raises `InvalidStateError` for concurrent polls with
+    /// `enable_auto_commit`, and if there is neither a group nor a manual assignment.
     #[pyo3(
         signature = (timeout=Seconds::NEVER, *, max_records=None),
         text_signature = "($self, timeout=None, *, max_records=None)"
     )]
     fn poll(slf: &Bound<'_, Self>, timeout: Seconds, max_records: Option<MaxRecords>) -> PyResult<Batch> {
-        let reader = reader(slf);
-        let poll = Taking::poll(Caller::this_thread(), max_records.map(|most| most.0), timeout.0);
-        Ok(reader.batch(slf.py(), reader.take(slf, poll)?))
+        let shared = shared(slf);
+        let poll = PollState::poll(Caller::this_thread(), max_records.map(|limit| limit.0), timeout.0);
+        Ok(shared.batch(slf.py(), shared.poll(slf, poll)?))
     }
 
-    /// Commit a batch, a list of records, everything up to a record, offsets, or all that poll has returned.
+    /// Commit a batch, a list of records, a record and its predecessors, offsets, or all polled records.
     ///
-    /// It waits until the group's coordinator has taken it. Offsets are the next ones to read; a partition's bare
-    /// number is enough while there is one topic. All partitions of one call are committed, or none.
+    /// Blocks until the coordinator acknowledges the commit. Offsets are the next ones to read. With a single topic, a
+    /// partition can be given by its number. Either all partitions of a call are committed or none.
     ///
-    /// Raises `RebalancingError` where a partition's assignment has ended since it was read, and then nothing was sent;
-    /// `OffsetRegressionError` for a step back; `InvalidArgumentError` for records of another consumer or an offset
-    /// that wasn't read; `TimedOutError` where it couldn't be sent in time and was withdrawn;
-    /// `CommitOutcomeUnknownError` where it was sent and not answered in time.
+    /// Raises `RebalancingError`, without sending anything, if a partition was revoked after it was read;
+    /// `OffsetRegressionError` for an offset below the committed one; `InvalidArgumentError` for records of another
+    /// consumer or an offset that was not read; `TimedOutError` if the commit timed out before it was sent;
+    /// `CommitOutcomeUnknownError` if it timed out after it was sent.
     #[pyo3(
-        signature = (what=CommitArgument::All, timeout=Seconds::NEVER),
+        signature = (what=CommitArg::All, timeout=Seconds::NEVER),
         text_signature = "($self, what=..., timeout=None)"
     )]
-    fn commit(slf: &Bound<'_, Self>, what: CommitArgument<'_>, timeout: Seconds) -> PyResult<()> {
-        answer(slf.py(), what.begin(client(slf), timeout).or_raise(slf.py())?)
+    fn commit(slf: &Bound<'_, Self>, what: CommitArg<'_>, timeout: Seconds) -> PyResult<()> {
+        block_on(slf.py(), what.begin(client(slf), timeout).or_raise(slf.py())?)
     }
 
-    /// Ask where the logs of these partitions begin: the first offset that is kept. Without any, of those assigned.
+    /// Fetch the earliest retained offset of the given partitions, or of all assigned ones.
     ///
-    /// A partition that doesn't exist is left out.
+    /// Partitions that do not exist are omitted.
     #[pyo3(
         signature = (partitions=None, timeout=Seconds::NEVER),
         text_signature = "($self, partitions=None, timeout=None)"
     )]
     fn begin_offsets<'py>(
         slf: &Bound<'py, Self>,
-        partitions: Option<Several>,
+        partitions: Option<PartitionsArg>,
         timeout: Seconds,
     ) -> PyResult<Bound<'py, PyDict>> {
         let partitions = partitions.map(|partitions| partitions.0);
-        numbers(slf.py(), answer(slf.py(), client(slf).begin_offsets(partitions, timeout.0).or_raise(slf.py())?)?)
+        offset_dict(slf.py(), block_on(slf.py(), client(slf).begin_offsets(partitions, timeout.0).or_raise(slf.py())?)?)
     }
 
-    /// Ask where the logs of these partitions end: the offset behind the last. Without any, of those assigned.
+    /// Fetch the end offset (the last offset plus one) of the given partitions, or of all assigned ones.
     ///
-    /// With `read_committed` that is one past the last offset whose fate is known; where it is a control record, no
-    /// position ever equals it. A partition that doesn't exist is left out.
+    /// With `read_committed`, this is the last stable offset. If the log ends in a control record, the position never
+    /// reaches it. Partitions that do not exist are omitted.
     #[pyo3(
         signature = (partitions=None, timeout=Seconds::NEVER),
         text_signature = "($self, partitions=None, timeout=None)"
     )]
     fn end_offsets<'py>(
         slf: &Bound<'py, Self>,
-        partitions: Option<Several>,
+        partitions: Option<PartitionsArg>,
         timeout: Seconds,
     ) -> PyResult<Bound<'py, PyDict>> {
         let partitions = partitions.map(|partitions| partitions.0);
-        numbers(slf.py(), answer(slf.py(), client(slf).end_offsets(partitions, timeout.0).or_raise(slf.py())?)?)
+        offset_dict(slf.py(), block_on(slf.py(), client(slf).end_offsets(partitions, timeout.0).or_raise(slf.py())?)?)
     }
 
-    /// Move these partitions, or all assigned ones, to their earliest retained record.
+    /// Seek the given partitions, or all assigned ones, to their earliest retained record.
     ///
-    /// Waits for the assignment if there is none yet, and asks the leaders for the offsets.
+    /// Waits for the first assignment if necessary, then fetches the offsets from the leaders.
     #[pyo3(
         signature = (partitions=None, timeout=Seconds::NEVER),
         text_signature = "($self, partitions=None, timeout=None)"
     )]
-    fn seek_to_beginning(slf: &Bound<'_, Self>, partitions: Option<Several>, timeout: Seconds) -> PyResult<()> {
+    fn seek_to_beginning(slf: &Bound<'_, Self>, partitions: Option<PartitionsArg>, timeout: Seconds) -> PyResult<()> {
         let partitions = partitions.map(|partitions| partitions.0);
-        answer(slf.py(), client(slf).seek_to_beginning(partitions, timeout.0).or_raise(slf.py())?)
+        block_on(slf.py(), client(slf).seek_to_beginning(partitions, timeout.0).or_raise(slf.py())?)
     }
 
-    /// Move these partitions, or all assigned ones, to their end, so that only new records are delivered.
+    /// Seek the given partitions, or all assigned ones, to their end, so that only new records are delivered.
     ///
-    /// Waits for the assignment if there is none yet, and asks the leaders for the offsets.
+    /// Waits for the first assignment if necessary, then fetches the offsets from the leaders.
     #[pyo3(
         signature = (partitions=None, timeout=Seconds::NEVER),
         text_signature = "($self, partitions=None, timeout=None)"
     )]
-    fn seek_to_end(slf: &Bound<'_, Self>, partitions: Option<Several>, timeout: Seconds) -> PyResult<()> {
+    fn seek_to_end(slf: &Bound<'_, Self>, partitions: Option<PartitionsArg>, timeout: Seconds) -> PyResult<()> {
         let partitions = partitions.map(|partitions| partitions.0);
-        answer(slf.py(), client(slf).seek_to_end(partitions, timeout.0).or_raise(slf.py())?)
+        block_on(slf.py(), client(slf).seek_to_end(partitions, timeout.0).or_raise(slf.py())?)
     }
 
     /// List the partitions of any topic. Raises `BrokerResponseError` if the topic does not exist.
     #[pyo3(signature = (topic, timeout=Seconds::NEVER), text_signature = "($self, topic, timeout=None)")]
     fn partitions_for<'py>(slf: &Bound<'py, Self>, topic: &str, timeout: Seconds) -> PyResult<Bound<'py, PyList>> {
         let py = slf.py();
-        TopicPartition::list(py, &answer(py, client(slf).partitions_for(topic, timeout.0).or_raise(py)?)?)
+        TopicPartition::list(py, &block_on(py, client(slf).partitions_for(topic, timeout.0).or_raise(py)?)?)
     }
 
-    /// Ask how many offsets each assigned partition has ahead of its position: 0 where nothing is left to read.
+    /// Fetch the lag of each assigned partition: the number of offsets between its position and the log end.
     ///
-    /// Where the position is beyond the end of the log, as after a topic was made anew, it is how far the log has to
-    /// grow before anything is read, and never 0.
+    /// If the position is past the log end, for example after a topic was recreated, the value is never 0. It is then
+    /// the number of offsets by which the log must grow before a record is delivered.
     #[pyo3(signature = (timeout=Seconds::NEVER), text_signature = "($self, timeout=None)")]
     fn lag<'py>(slf: &Bound<'py, Self>, timeout: Seconds) -> PyResult<Bound<'py, PyDict>> {
-        numbers(slf.py(), answer(slf.py(), client(slf).lag(timeout.0).or_raise(slf.py())?)?)
+        offset_dict(slf.py(), block_on(slf.py(), client(slf).lag(timeout.0).or_raise(slf.py())?)?)
     }
 
-    /// Ask the coordinator and the leaders for the group's members, their partitions and how far it is.
+    /// Fetch the group's members, their assignments, and the committed offset and lag of each partition.
     ///
     /// Raises `InvalidStateError` without a group.
     #[pyo3(signature = (timeout=Seconds::NEVER), text_signature = "($self, timeout=None)")]
     fn describe_group<'py>(slf: &Bound<'py, Self>, timeout: Seconds) -> PyResult<Bound<'py, PyAny>> {
-        group::description(slf.py(), &answer(slf.py(), client(slf).describe_group(timeout.0).or_raise(slf.py())?)?)
+        group::description(slf.py(), &block_on(slf.py(), client(slf).describe_group(timeout.0).or_raise(slf.py())?)?)
     }
 
-    /// Ask the group's coordinator what is committed for a partition; None where nothing is.
+    /// Fetch the group's committed offset for a partition, or None if there is none.
     #[pyo3(signature = (partition, timeout=Seconds::NEVER), text_signature = "($self, partition, timeout=None)")]
-    fn committed(slf: &Bound<'_, Self>, partition: Named, timeout: Seconds) -> PyResult<Option<u64>> {
-        answer(slf.py(), client(slf).committed(partition.0, timeout.0).or_raise(slf.py())?)
+    fn committed(slf: &Bound<'_, Self>, partition: PartitionArg, timeout: Seconds) -> PyResult<Option<u64>> {
+        block_on(slf.py(), client(slf).committed(partition.0, timeout.0).or_raise(slf.py())?)
     }
 
-    /// Commit what is waiting and what is proven processed, leave the group, and end everything that runs.
+    /// Flush pending commits, commit processed records, leave the group and stop all background work.
     ///
-    /// Any number of calls from any threads are one; each returns once the consumer is closed. What couldn't be done in
-    /// the time is in `stats().given_up`. A poll in progress ends with `ClosedError`, and an iteration ends. Last it
-    /// calls `on_revoked`, and waits for callbacks of other threads. Interrupted, closing goes on in the background.
+    /// This is idempotent and thread-safe: every call returns once the consumer is closed. Work abandoned at the
+    /// timeout is listed in `stats().given_up`. A poll in progress raises `ClosedError`, and an iteration ends.
+    /// Finally, `close` calls the `on_revoked` callback and waits for callbacks on other threads. If it is interrupted,
+    /// closing continues in the background.
     #[pyo3(signature = (timeout=CLOSE), text_signature = "($self, timeout=10.0)")]
     fn close(slf: &Bound<'_, Self>, timeout: Seconds) -> PyResult<()> {
-        let (py, reader) = (slf.py(), reader(slf));
+        let (py, shared) = (slf.py(), shared(slf));
         let deadline = timeout.0.deadline();
-        // It always has a limit of its own; an interrupt leaves it going on by itself.
-        wait(py, reader.client.close(timeout.0).or_raise(slf.py())?, Timeout::NEVER.deadline())?;
+        // The engine enforces the timeout, and keeps closing after an interrupt.
+        wait_forever(py, shared.client.close(timeout.0).or_raise(py)?)?;
         loop {
-            match reader.client.tell(&Caller::this_thread(), deadline).or_raise(slf.py())? {
-                Step::Tell(telling) => reader.tell(slf, telling)?,
+            match shared.client.next_callback(&Caller::this_thread(), deadline).or_raise(slf.py())? {
+                Step::Callback(event) => shared.dispatch(slf, event)?,
                 Step::Wait(change) => drop(wait(py, change, deadline)?),
                 Step::Done(()) => return Ok(()),
             }
         }
     }
 
-    /// Iterate batch by batch, until the consumer is closed. A rebalance is a boundary, and not an error.
+    /// Iterate over batches until the consumer is closed, continuing across rebalances.
     ///
-    /// With `enable_auto_commit` asking for the next batch says that the last one is processed. Where the loop is
-    /// left, by an error or `break`, that isn't: the next loop or poll begins with it. One loop at a time takes
-    /// records then, and one that another has taken over from raises `InvalidStateError`. With `commit_mode="ack"`
-    /// the next loop begins with the unacknowledged records. Otherwise it continues after the last record returned,
-    /// unless you call `nack`.
+    /// With `enable_auto_commit`, requesting the next batch marks the previous one as processed. After an exception or
+    /// `break`, the next loop or poll redelivers the current batch. Only one loop can be active in this mode, and a
+    /// superseded loop raises `InvalidStateError`. With `commit_mode="ack"`, the next loop starts with the
+    /// unacknowledged records. Otherwise it continues after the last record returned, unless you call `nack`.
     ///
-    /// After `max_poll_interval_ms` without a step it raises `MaxPollIntervalError` once, and the next step joins anew.
+    /// If the loop body exceeds `max_poll_interval_ms`, the iterator raises `MaxPollIntervalError` once. Iterating
+    /// again rejoins the group.
     fn batches(slf: Bound<'_, Self>) -> PyResult<Batches> {
-        let reader = Arc::clone(reader(&slf));
-        reader.client.open().or_raise(slf.py())?;
-        Ok(Batches { consumer: slf.into_any().unbind(), reader, iteration: Iterating::default() })
+        let shared = Arc::clone(shared(&slf));
+        shared.client.open().or_raise(slf.py())?;
+        Ok(Batches { consumer: slf.into_any().unbind(), shared, iteration: IteratorState::default() })
     }
 
-    /// Iterate record by record, until the consumer is closed. A rebalance is a boundary, and not an error.
+    /// Iterate over records until the consumer is closed, continuing across rebalances.
     ///
-    /// With `enable_auto_commit` asking for the next record says that the last one is processed. Where the loop is
-    /// left, by an error or `break`, that isn't: the next loop or poll begins with it. One loop at a time takes
-    /// records then, and one that another has taken over from raises `InvalidStateError`. With `commit_mode="ack"`
-    /// the next loop begins with the unacknowledged records. Otherwise it continues after the last record returned,
-    /// unless you call `nack`.
+    /// With `enable_auto_commit`, requesting the next record marks the previous one as processed. After an exception or
+    /// `break`, the next loop or poll redelivers the current record. Only one loop can be active in this mode, and a
+    /// superseded loop raises `InvalidStateError`. With `commit_mode="ack"`, the next loop starts with the
+    /// unacknowledged records. Otherwise it continues after the last record returned, unless you call `nack`.
     ///
-    /// After `max_poll_interval_ms` without a step it raises `MaxPollIntervalError` once, and the next step joins anew.
+    /// If the loop body exceeds `max_poll_interval_ms`, the iterator raises `MaxPollIntervalError` once. Iterating
+    /// again rejoins the group.
     fn __iter__(slf: Bound<'_, Self>) -> PyResult<Records> {
-        let reader = Arc::clone(reader(&slf));
-        reader.client.open().or_raise(slf.py())?;
-        Ok(Records { consumer: slf.into_any().unbind(), reader, iteration: Iterating::default() })
+        let shared = Arc::clone(shared(&slf));
+        shared.client.open().or_raise(slf.py())?;
+        Ok(Records { consumer: slf.into_any().unbind(), shared, iteration: IteratorState::default() })
     }
 
     fn __enter__(slf: Bound<'_, Self>) -> PyResult<Bound<'_, Self>> {
@@ -258,7 +259,7 @@ impl Consumer {
     #[pyo3(signature = (*_exception), text_signature = "($self, *exception)")]
     fn __exit__(slf: &Bound<'_, Self>, _exception: &Bound<'_, PyTuple>) -> PyResult<()> {
         if client(slf).consumer().is_err() {
-            // A fork that leaves the block is done with it: the consumer is the parent's.
+            // A forked child must not close the parent's consumer.
             return Ok(());
         }
         Self::close(slf, CLOSE)

@@ -1,4 +1,4 @@
-//! The callbacks that an application has set.
+//! A thread-safe slot for an application's rebalance callback.
 
 use std::sync::{Mutex, PoisonError};
 
@@ -7,7 +7,7 @@ use pyo3::exceptions::PyTypeError;
 use pyo3::gc::PyVisit;
 use pyo3::prelude::*;
 
-use crate::arguments::type_name;
+use crate::interpreter::type_name;
 
 #[derive(Default)]
 pub(crate) struct Callback(Mutex<Option<Py<PyAny>>>);
@@ -16,12 +16,12 @@ impl Callback {
     pub(crate) fn set(&self, callback: &Bound<'_, PyAny>) -> PyResult<()> {
         if !callback.is_callable() {
             return Err(PyTypeError::new_err(format!(
-                "a callback is called with the consumer and a list of partitions; {} can't be called",
+                "callback must be callable as callback(consumer, partitions), not {}",
                 type_name(callback)
             )));
         }
         let before = self.replace(Some(callback.clone().unbind()));
-        // What ends with it may be anything, and is no business of the lock's.
+        // Dropping the old callback can run arbitrary Python code, so do it outside the lock.
         drop(before);
         Ok(())
     }
@@ -38,11 +38,11 @@ impl Callback {
         std::mem::replace(&mut *self.0.lock().unwrap_or_else(PoisonError::into_inner), callback)
     }
 
-    /// For the cycle collector: a callback often refers to its consumer.
+    /// Reports the callback to the garbage collector, because it often refers back to its consumer.
     pub(crate) fn traverse(&self, visit: &PyVisit<'_>) -> Result<(), PyTraverseError> {
         match self.0.try_lock() {
             Ok(callback) => callback.as_ref().map_or(Ok(()), |callback| visit.call(callback)),
-            // Somebody is at it, so it isn't garbage.
+            // Another thread holds the lock, so the callback is still reachable.
             Err(_) => Ok(()),
         }
     }

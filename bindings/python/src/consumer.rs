@@ -1,5 +1,4 @@
-//! `BaseConsumer`: what a consumer can be told and asked without a wait. `Consumer` adds what waits on a thread, and the package's
-//! `AsyncConsumer` what an event loop waits for.
+//! `BaseConsumer`: the non-blocking methods that `Consumer` and `AsyncConsumer` share.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -12,35 +11,35 @@ use pyo3::gc::PyVisit;
 use pyo3::prelude::*;
 use pyo3::types::{PyDict, PyString};
 
-use crate::arguments::{Seconds, Whole, type_name};
-use crate::asking::{Asking, Breath};
+use crate::arguments::{Seconds, Unsigned};
+use crate::asyncio::AsyncCalls;
 use crate::batch::Batch;
 use crate::callbacks::Callback;
-use crate::calling::call_python;
-use crate::commits::{CommitArgument, PendingCommit, RecordsArgument};
-use crate::deserializers::Deserializing;
+use crate::commits::{CommitArg, PendingCommit, RecordsArg};
+use crate::deserializers::DeserializersRef;
 use crate::errors::{OrRaise, exception};
 use crate::group;
-use crate::logs;
-use crate::partition::{Assigned, Named, Several, TopicPartition, Topics};
-use crate::reading::Reader;
+use crate::interpreter::{call_python, type_name};
+use crate::logging;
+use crate::partition::{AssignmentArg, PartitionArg, PartitionsArg, TopicPartition, TopicsArg};
 use crate::runtime::{enter, is_finalizing};
 use crate::settings::{secret, settings};
+use crate::shared::{Shared, TimeSlice};
 use crate::statistics;
 
-/// What `Consumer` and `AsyncConsumer` have in common: all that doesn't wait. Make one of these two.
+/// The non-blocking methods of `Consumer` and `AsyncConsumer`. Instantiate one of those instead.
 #[pyclass(frozen, weakref, subclass, generic, module = "cursus_consumer")]
 pub(crate) struct BaseConsumer {
-    pub(crate) reader: Arc<Reader>,
+    pub(crate) shared: Arc<Shared>,
     entered: AtomicBool,
 }
 
 impl BaseConsumer {
     pub(crate) fn client(&self) -> &Client {
-        &self.reader.client
+        &self.shared.client
     }
 
-    fn described(&self, class: &str) -> String {
+    fn describe(&self, class: &str) -> String {
         let client = self.client();
         let state = client.consumer().map_or("of another process", |consumer| consumer.state().name());
         match client.group() {
@@ -60,24 +59,23 @@ impl BaseConsumer {
 
 impl Drop for BaseConsumer {
     fn drop(&mut self) {
-        let begun = |consumer: &Consumer| !matches!(consumer.state(), State::New | State::Closing | State::Closed);
-        if self.client().consumer().is_ok_and(begun) {
-            Python::attach(|py| warn_unclosed(py, &self.described("consumer")));
+        let started = |consumer: &Consumer| !matches!(consumer.state(), State::New | State::Closing | State::Closed);
+        if self.client().consumer().is_ok_and(started) {
+            Python::attach(|py| warn_unclosed(py, &self.describe("consumer")));
         }
     }
 }
 
-/// Says that a consumer is dropped which somebody should have closed, as files and sockets do. What an interpreter drops as it ends is
-/// nobody's to close.
+/// Emits a `ResourceWarning` for an unclosed consumer, as files and sockets do, except during interpreter shutdown.
 fn warn_unclosed(py: Python<'_>, consumer: &str) {
     if is_finalizing(py) {
         return;
     }
-    // This may come in the middle of an exception.
+    // Preserve any exception that is currently propagating.
     let raised = PyErr::take(py);
     let warned = call_python(|| {
         let consumer = consumer.trim_matches(['<', '>']);
-        let message = format!("unclosed {consumer}: close it, or use `with`, for its last commits to be made");
+        let message = format!("unclosed {consumer}: call close() or use `with`, or the final commit is skipped");
         let category = py.get_type::<PyResourceWarning>();
         py.import("warnings")?.call_method1("warn", (message, category)).map(drop)
     });
@@ -99,53 +97,53 @@ impl BaseConsumer {
         value_deserializer: Option<Bound<'_, PyAny>>,
         settings: Option<&Bound<'_, PyDict>>,
     ) -> PyResult<Self> {
-        let deserializing = Deserializing::new(key_deserializer, value_deserializer)?;
-        logs::begin(py)?;
+        let deserializers = DeserializersRef::new(key_deserializer, value_deserializer)?;
+        logging::start(py)?;
         let client = Arc::new(Client::new(self::settings(py, settings)?).or_raise(py)?);
         let (on_assigned, on_revoked) = (Callback::default(), Callback::default());
-        let reader = Arc::new(Reader { client, on_assigned, on_revoked, deserializing, breath: Breath::default() });
-        Ok(Self { reader, entered: AtomicBool::new(false) })
+        let shared =
+            Arc::new(Shared { client, on_assigned, on_revoked, deserializers, time_slice: TimeSlice::default() });
+        Ok(Self { shared, entered: AtomicBool::new(false) })
     }
 
-    /// Where the consumer is in its life. Readable at any time.
+    /// The lifecycle state. Also available after close.
     #[getter]
     fn state<'py>(&self, py: Python<'py>) -> PyResult<Bound<'py, PyAny>> {
         statistics::state(py, self.client().consumer().or_raise(py)?.state())
     }
 
-    /// The error that closed the consumer, if one did. Readable at any time.
+    /// The fatal error that closed the consumer, or None.
     #[getter]
     fn fatal_error<'py>(&self, py: Python<'py>) -> PyResult<Option<Bound<'py, PyAny>>> {
         let error = self.client().consumer().or_raise(py)?.fatal_error();
         Ok(error.map(|error| exception(py, &error).into_value(py).into_bound(py).into_any()))
     }
 
-    /// Hand a commit over and go on: what `commit` does, without waiting for it.
+    /// Start a commit without waiting for it. Takes the same arguments as `commit`.
     ///
-    /// What can be known at once is raised at once: a rebalance, records of another consumer, an offset that wasn't
-    /// read. Those that are given while one is on its way go together in the next request. With a timeout, one that
-    /// can't be sent in time is withdrawn. It is carried out whether anybody asks for the outcome or not, and `close`
-    /// waits for it.
+    /// Errors that are detected locally are raised immediately: a revoked partition, records of another consumer, or an
+    /// offset that was not read. Commits started while another is in flight are merged into the next request. A commit
+    /// that cannot be sent before the timeout is cancelled. The commit proceeds even if you discard the result, and
+    /// `close` waits for it.
     #[pyo3(
-        signature = (what=CommitArgument::All, timeout=Seconds::NEVER),
+        signature = (what=CommitArg::All, timeout=Seconds::NEVER),
         text_signature = "($self, what=..., timeout=None)"
     )]
-    fn commit_async(&self, py: Python<'_>, what: CommitArgument<'_>, timeout: Seconds) -> PyResult<PendingCommit> {
-        PendingCommit::of(py, what.begin(self.client(), timeout).or_raise(py)?)
+    fn commit_async(&self, py: Python<'_>, what: CommitArg<'_>, timeout: Seconds) -> PyResult<PendingCommit> {
+        PendingCommit::spawn(py, what.begin(self.client(), timeout).or_raise(py)?)
     }
 
-    /// Mark a record, a batch or a list of records as processed, in any order. Never waits.
+    /// Mark a record, a batch or a list of records as processed, in any order. Does not block.
     ///
-    /// What is acknowledged without a gap is committed every `auto_commit_interval_ms` and at close, so that several
-    /// workers can share a batch. Use it with `commit_mode="ack"`.
+    /// Each partition is committed up to its first unacknowledged record, every `auto_commit_interval_ms` and on close,
+    /// so several workers can share a batch. Use it with `commit_mode="ack"`.
     ///
-    /// Raises `RebalancingError` where the partition's assignment has ended since the record was read;
-    /// `InvalidStateError` in the commit modes `auto` and `manual`, and without a group; `InvalidArgumentError` for a
-    /// record of another consumer.
-    fn ack(&self, py: Python<'_>, record: RecordsArgument<'_>) -> PyResult<()> {
+    /// Raises `RebalancingError` if the partition was revoked after the record was read; `InvalidStateError` in the
+    /// commit modes `auto` and `manual`, and without a group; `InvalidArgumentError` for a record of another consumer.
+    fn ack(&self, py: Python<'_>, record: RecordsArg<'_>) -> PyResult<()> {
         match record {
-            RecordsArgument::One(record) => self.client().ack(&record.get().record).or_raise(py),
-            RecordsArgument::Several(batch) => self.client().ack_batch(&batch).or_raise(py),
+            RecordsArg::One(record) => self.client().ack(&record.get().record).or_raise(py),
+            RecordsArg::Many(batch) => self.client().ack_batch(&batch).or_raise(py),
         }
     }
 
@@ -153,182 +151,184 @@ impl BaseConsumer {
     ///
     /// Stop processing the batch afterwards. Given a batch or a list, this does the same for each of the records in
     /// it. This works in every commit mode. It has no effect on a revoked partition, and cannot undo a commit.
-    fn nack(&self, py: Python<'_>, record: RecordsArgument<'_>) -> PyResult<()> {
+    fn nack(&self, py: Python<'_>, record: RecordsArg<'_>) -> PyResult<()> {
         match record {
-            RecordsArgument::One(record) => self.client().nack(&record.get().record).or_raise(py),
-            RecordsArgument::Several(batch) => self.client().nack_batch(&batch).or_raise(py),
+            RecordsArg::One(record) => self.client().nack(&record.get().record).or_raise(py),
+            RecordsArg::Many(batch) => self.client().nack_batch(&batch).or_raise(py),
         }
     }
 
-    /// Move a partition: the next record that poll returns of it is the first one at or behind this offset.
+    /// Set a partition's position. The next record delivered is the first with this offset or a higher one.
     ///
-    /// What was fetched and not yet returned is dropped. Below the committed offset nothing is committed by itself
-    /// until that is passed. A rebalance forgets it.
+    /// Prefetched records are discarded. After a seek below the committed offset, automatic commits resume once the
+    /// position passes it. A rebalance resets the position.
     ///
-    /// Raises `InvalidStateError` where the partition isn't assigned, and `RebalancingError` where a rebalance has just
-    /// taken it.
-    fn seek(&self, py: Python<'_>, partition: Named, offset: Whole<u64>) -> PyResult<()> {
+    /// Raises `InvalidStateError` if the partition is not assigned, and `RebalancingError` if it was just revoked.
+    fn seek(&self, py: Python<'_>, partition: PartitionArg, offset: Unsigned<u64>) -> PyResult<()> {
         self.client().seek(partition.0, offset.0).or_raise(py)
     }
 
-    /// Return nothing of these partitions until they are resumed, and ask for nothing new.
+    /// Stop fetching and delivering records from the partitions until they are resumed.
     ///
-    /// The membership goes on, and so must polling, which returns what other partitions have. All of them are paused,
-    /// or none. A rebalance forgets it. Raises what `seek` raises.
-    fn pause(&self, py: Python<'_>, partitions: Several) -> PyResult<()> {
+    /// Keep polling to stay in the group. A rebalance resumes all partitions. Raises the same errors as `seek`, and
+    /// then pauses nothing.
+    fn pause(&self, py: Python<'_>, partitions: PartitionsArg) -> PyResult<()> {
         self.client().pause(partitions.0).or_raise(py)
     }
 
-    /// End a pause. What isn't paused stays as it is. All of them or none; raises what `seek` raises.
-    fn resume(&self, py: Python<'_>, partitions: Several) -> PyResult<()> {
+    /// Resume paused partitions, ignoring those that are not paused.
+    ///
+    /// Raises the same errors as `seek`, and then resumes nothing.
+    fn resume(&self, py: Python<'_>, partitions: PartitionsArg) -> PyResult<()> {
         self.client().resume(partitions.0).or_raise(py)
     }
 
-    /// Return the partitions that are paused. Readable at any time.
+    /// Return the paused partitions. Also available after close.
     fn paused(&self, py: Python<'_>) -> PyResult<Vec<TopicPartition>> {
         Ok(self.client().consumer().or_raise(py)?.paused().into_iter().map(TopicPartition).collect())
     }
 
-    /// Read these partitions, without a group: nobody shares them, and nothing is committed. Doesn't wait.
+    /// Assign partitions manually, without a group. Offsets are not committed. Does not block.
     ///
-    /// A mapping says where each begins; without an offset, and with None, `auto_offset_reset` does. A later call
-    /// replaces what was read before, and no poll raises for that. `start` waits until it is in place.
-    /// An empty one reads nothing. A partition that the topic doesn't have is waited for, and `stats` says so.
+    /// Pass a mapping to set start offsets. A partition without an offset, or with None, starts according to
+    /// `auto_offset_reset`. Each call replaces the previous assignment, without a `RebalancingError`, and an empty
+    /// assignment stops reading. `start` waits until the assignment takes effect. If a partition does not exist, the
+    /// consumer waits for it and reports this in `stats`.
     ///
-    /// Raises `InvalidStateError` for a consumer that has a group: leave out `group_id` to choose partitions yourself.
-    fn assign(&self, py: Python<'_>, partitions: Assigned) -> PyResult<()> {
+    /// Raises `InvalidStateError` if `group_id` is set.
+    fn assign(&self, py: Python<'_>, partitions: AssignmentArg) -> PyResult<()> {
         self.client().assign(partitions.0).or_raise(py)
     }
 
-    /// Prove with this token who the consumer is, from the next connection on.
+    /// Replace the authentication token for new connections.
     ///
-    /// Connections that there are go on with the one before. Where brokers refuse a token that was good, the consumer
-    /// tries for 30 seconds before it ends with `AuthenticationError`, so that there is time to exchange it on both
-    /// sides. Raises `InvalidStateError` for a consumer without `principal`, and for one with `auth_token_file`, which
-    /// is read again anyway.
+    /// Existing connections are not affected. If brokers reject a previously valid token, the consumer retries for 30
+    /// seconds before it fails with `AuthenticationError`, which leaves time to rotate the token on both sides. Raises
+    /// `InvalidStateError` without `principal`, or with `auth_token_file`, which is reloaded automatically.
     fn set_auth_token(&self, py: Python<'_>, token: &Bound<'_, PyString>) -> PyResult<()> {
         let token = secret(token)?;
         enter(py, || self.client().consumer()?.set_auth_token(&token))
     }
 
-    /// Read these topics from now on, in a group, and no others. Doesn't wait, and may be called at any time.
+    /// Replace the subscription with the given topics. Requires a group. Does not block.
     ///
-    /// Once it returns, no record is polled of a topic that isn't among them; topics that stay are read on as they
-    /// were. What was read of one that goes can be committed until `on_revoked`'s callback has returned, for 10 seconds
-    /// at most. A topic that doesn't exist is waited for, and `stats` says so; only where it is the one topic that a
-    /// group can read, `UnknownTopicError` ends the consumer.
+    /// After this returns, no records of removed topics are delivered. Retained topics are not interrupted. Records of
+    /// a removed topic can be committed until the `on_revoked` callback returns, for at most 10 seconds. If a topic
+    /// does not exist, the consumer waits for it and reports this in `stats`. In a single-topic group, a missing topic
+    /// is a fatal `UnknownTopicError` instead.
     ///
-    /// A group reads one topic where the brokers don't offer subscription groups, and no released one does. So several
-    /// need the setting `group_template`, which says what the group of each is called. Without it the first poll raises
-    /// `GroupTopicMismatchError`, or this `InvalidStateError` once that is known.
-    fn subscribe(&self, py: Python<'_>, topics: Topics) -> PyResult<()> {
+    /// A group is limited to one topic unless the brokers support subscription groups, which no released broker does.
+    /// For several topics, set `group_template` to name one group per topic. Without it, the first poll raises
+    /// `GroupTopicMismatchError`, or this method raises `InvalidStateError` if the limit is already known.
+    fn subscribe(&self, py: Python<'_>, topics: TopicsArg) -> PyResult<()> {
         self.client().subscribe(topics.0).or_raise(py)
     }
 
-    /// Read all topics whose whole name matches, those that are made later too.
+    /// Subscribe to all topics whose full name matches a pattern, including topics created later.
     ///
-    /// The pattern is a regular expression without look-around and back references. It never matches a name that
-    /// begins with `__`. Otherwise this is as `subscribe`, and one ends what the other began. Raises
-    /// `InvalidArgumentError` for what is no pattern.
+    /// The pattern is a regular expression without lookaround or backreferences. It never matches names that start with
+    /// `__`. Otherwise this behaves like `subscribe`, and each replaces the other's subscription. Raises
+    /// `InvalidArgumentError` for an invalid pattern.
     fn subscribe_pattern(&self, py: Python<'_>, pattern: &str) -> PyResult<()> {
         self.client().subscribe_pattern(pattern).or_raise(py)
     }
 
-    /// Return the topics that this consumer reads. Readable at any time.
+    /// Return the subscribed topics. Also available after close.
     fn subscription(&self, py: Python<'_>) -> PyResult<Vec<String>> {
         Ok(self.client().consumer().or_raise(py)?.subscription())
     }
 
-    /// Return who this consumer is in its group now, for a transaction that commits offsets on its behalf.
+    /// Return the current group membership, for a transactional offset commit.
     ///
-    /// Where a batch is at hand, its own `group_metadata` is safer: it is of the assignment that the records were read
-    /// under, whatever has happened since.
+    /// Prefer `Batch.group_metadata`, which identifies the generation in which the records were read.
     ///
-    /// Raises `RebalancingError` during a rebalance, `InvalidStateError` before the first assignment and without a
+    /// Raises `RebalancingError` during a rebalance, and `InvalidStateError` before the first assignment or without a
     /// group.
     fn group_metadata<'py>(&self, py: Python<'py>) -> PyResult<Bound<'py, PyAny>> {
         group::metadata(py, &self.client().group_metadata().or_raise(py)?)
     }
 
-    /// Have `callback(consumer, partitions)` called whenever partitions were assigned, perhaps none. Returns it.
+    /// Register `callback(consumer, partitions)` for new assignments, which may be empty. Returns the callback.
     ///
-    /// It is called by `poll` or by an iteration's step, on the thread that does that, before any record of the new
-    /// assignment is returned, and behind `on_revoked` for what it replaces. So it is the place to seek and to pause.
-    /// An assignment that none of them has told when the consumer is closed is never told. Any other call may be made
-    /// from inside, `close` included; only poll and iteration raise `InvalidStateError`. Its time counts for
-    /// `max_poll_interval_ms`. Another rebalance may have begun meanwhile; then what it does to the partitions raises
-    /// `RebalancingError`. What it raises comes out of the poll, and whatever else happened is told by the next.
+    /// It runs inside `poll` or iteration, on the calling thread, after the `on_revoked` callback and before any record
+    /// of the new assignment is delivered. Use it to seek or pause. It is not called for an assignment that is still
+    /// undelivered at close.
+    ///
+    /// The callback may call any method, including `close`, except that polling and iterating raise
+    /// `InvalidStateError`. Its run time counts against `max_poll_interval_ms`. If another rebalance has started,
+    /// operations on the partitions raise `RebalancingError`. An exception from the callback propagates from the poll,
+    /// and the next poll delivers any remaining events.
     ///
     /// `Consumer` runs an `async def` callback on a temporary event loop. If the thread already runs a loop, it warns
     /// instead: use `AsyncConsumer` there.
     ///
-    /// A callback that is set later is called for what happens from then on, and takes the place of the one before.
+    /// A new callback replaces the previous one and receives only later events.
     fn on_assigned<'py>(&self, callback: Bound<'py, PyAny>) -> PyResult<Bound<'py, PyAny>> {
-        self.set_callback(&self.reader.on_assigned, callback)
+        self.set_callback(&self.shared.on_assigned, callback)
     }
 
-    /// Have `callback(consumer, partitions)` called whenever partitions were taken away, at close too. Returns it.
+    /// Register `callback(consumer, partitions)` for revoked partitions, also on close. Returns the callback.
     ///
-    /// It is called as `on_assigned` is, and by `close` for the last ones, before the poll raises `RebalancingError` or
-    /// `MaxPollIntervalError`. What was read from these partitions can still be committed where `subscribe` has dropped
-    /// their topic, and in a subscription group. Otherwise it is too late: another member may read them already.
+    /// It runs like the `on_assigned` callback, before the poll raises `RebalancingError` or `MaxPollIntervalError`,
+    /// and inside `close`. It can still commit the partitions if `subscribe` removed their topic, or in a subscription
+    /// group. Otherwise another member may already own them, and a commit fails.
     fn on_revoked<'py>(&self, callback: Bound<'py, PyAny>) -> PyResult<Bound<'py, PyAny>> {
-        self.set_callback(&self.reader.on_revoked, callback)
+        self.set_callback(&self.shared.on_revoked, callback)
     }
 
-    /// Return the next offset to poll of a partition; None where it isn't assigned to this consumer.
-    fn position(&self, py: Python<'_>, partition: Named) -> PyResult<Option<u64>> {
+    /// Return the next offset to be polled from a partition, or None if the partition is not assigned.
+    fn position(&self, py: Python<'_>, partition: PartitionArg) -> PyResult<Option<u64>> {
         self.client().position(partition.0).or_raise(py)
     }
 
-    /// Return the partitions that are this consumer's now. Readable at any time.
+    /// Return the currently assigned partitions. Also available after close.
     fn assignment(&self, py: Python<'_>) -> PyResult<Vec<TopicPartition>> {
         Ok(self.client().consumer().or_raise(py)?.assignment().into_iter().map(TopicPartition).collect())
     }
 
     /// Return the records of a batch that may still be committed: see `Batch.owned`.
     fn owned(&self, py: Python<'_>, batch: &Bound<'_, Batch>) -> PyResult<Batch> {
-        batch.get().owned_by(py, &self.reader.client)
+        batch.get().owned_by(py, &self.shared.client)
     }
 
-    /// Tell what the consumer is doing right now. Readable at any time.
+    /// Return a snapshot of the consumer's statistics. Also available after close.
     fn stats<'py>(&self, py: Python<'py>) -> PyResult<Bound<'py, PyAny>> {
         let consumer = self.client().consumer().or_raise(py)?;
         statistics::statistics(py, &enter(py, || Ok(consumer.statistics()))?)
     }
 
-    /// Begin, inside of `with`.
+    /// Enter a `with` block, and start joining the group if there is a subscription.
     #[pyo3(name = "_enter")]
     pub(crate) fn enter(&self, py: Python<'_>) -> PyResult<()> {
         let consumer = self.client().open().or_raise(py)?;
         enter(py, || {
             if self.entered.swap(true, Ordering::Relaxed) {
-                return Err(Error::new(ErrorKind::InvalidState, "the consumer is inside of `with` already"));
+                return Err(Error::new(ErrorKind::InvalidState, "the consumer is already in a `with` block"));
             }
-            // Otherwise it is said inside what to read: by `subscribe`, or by `assign` where there is no group.
-            let is_told = self.client().group().is_some() && !consumer.subscription().is_empty();
-            if is_told { consumer.begin() } else { Ok(()) }
+            // Without a subscription, the consumer waits for `subscribe` or `assign` inside the block.
+            let is_subscribed = self.client().group().is_some() && !consumer.subscription().is_empty();
+            if is_subscribed { consumer.start_nowait() } else { Ok(()) }
         })
     }
 
-    /// What takes time, for an event loop to wait for.
-    #[getter(_asking)]
-    fn asking(&self) -> Asking {
-        Asking::new(Arc::clone(&self.reader))
+    /// The native calls that `AsyncConsumer` awaits.
+    #[getter(_async_calls)]
+    fn async_calls(&self) -> AsyncCalls {
+        AsyncCalls(Arc::clone(&self.shared))
     }
 
     fn __traverse__(&self, visit: PyVisit<'_>) -> Result<(), PyTraverseError> {
-        self.reader.on_assigned.traverse(&visit)?;
-        self.reader.on_revoked.traverse(&visit)?;
-        self.reader.deserializing.traverse(&visit)
+        self.shared.on_assigned.traverse(&visit)?;
+        self.shared.on_revoked.traverse(&visit)?;
+        self.shared.deserializers.traverse(&visit)
     }
 
     fn __clear__(&self) {
-        self.reader.on_assigned.clear();
-        self.reader.on_revoked.clear();
+        self.shared.on_assigned.clear();
+        self.shared.on_revoked.clear();
     }
 
     fn __repr__(slf: &Bound<'_, Self>) -> String {
-        slf.get().described(&type_name(slf.as_any()))
+        slf.get().describe(&type_name(slf.as_any()))
     }
 }

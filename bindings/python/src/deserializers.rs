@@ -1,4 +1,4 @@
-//! What an application has made of keys and values instead of bytes.
+//! The application's key and value deserializers.
 
 use pyo3::PyTraverseError;
 use pyo3::exceptions::PyTypeError;
@@ -6,10 +6,9 @@ use pyo3::gc::PyVisit;
 use pyo3::prelude::*;
 use pyo3::types::{PyBytes, PyTuple};
 
-use crate::arguments::type_name;
-use crate::calling::{call_python, replace_stop_iteration};
+use crate::interpreter::{call_python, replace_stop_iteration, type_name};
 
-/// The functions that make something of keys and values: a consumer's, and of all that it has read.
+/// The deserializer functions, shared by a consumer and all its batches and records.
 #[pyclass(frozen, module = "cursus_consumer._native")]
 pub(crate) struct Deserializers {
     key: Option<Py<PyAny>>,
@@ -23,25 +22,24 @@ impl Deserializers {
     }
 }
 
-/// The same as consumers, batches and records have them.
-pub(crate) struct Deserializing(Option<Py<Deserializers>>);
+/// An optional reference to [`Deserializers`].
+pub(crate) struct DeserializersRef(Option<Py<Deserializers>>);
 
-/// A key, or a value.
+/// Selects the key or the value of a record.
 #[derive(Clone, Copy)]
 pub(crate) enum Part {
     Key,
     Value,
 }
 
-impl Deserializing {
-    pub(crate) const NOTHING: Self = Self(None);
+impl DeserializersRef {
+    pub(crate) const NONE: Self = Self(None);
 
     pub(crate) fn new(key: Option<Bound<'_, PyAny>>, value: Option<Bound<'_, PyAny>>) -> PyResult<Self> {
-        let Some(py) = key.as_ref().or(value.as_ref()).map(Bound::py) else { return Ok(Self::NOTHING) };
-        for (name, given) in [("key_deserializer", &key), ("value_deserializer", &value)] {
-            if let Some(given) = given.as_ref().filter(|given| !given.is_callable()) {
-                let message =
-                    format!("{name} is a function that is called with bytes; {} can't be called", type_name(given));
+        let Some(py) = key.as_ref().or(value.as_ref()).map(Bound::py) else { return Ok(Self::NONE) };
+        for (name, item) in [("key_deserializer", &key), ("value_deserializer", &value)] {
+            if let Some(item) = item.as_ref().filter(|item| !item.is_callable()) {
+                let message = format!("{name} must be a callable that takes bytes, not {}", type_name(item));
                 return Err(PyTypeError::new_err(message));
             }
         }
@@ -49,13 +47,13 @@ impl Deserializing {
         Ok(Self(Some(Py::new(py, Deserializers { key, value })?)))
     }
 
-    pub(crate) fn is_nothing(&self) -> bool {
+    pub(crate) fn is_none(&self) -> bool {
         self.0.is_none()
     }
 
-    /// Whether the functions are the same.
+    /// Returns true if both refer to the same functions.
     pub(crate) fn is_same(&self, other: &Self) -> bool {
-        let same = |part| match (self.of(part), other.of(part)) {
+        let same = |part| match (self.get(part), other.get(part)) {
             (Some(here), Some(there)) => here.is(there),
             (here, there) => here.is_none() && there.is_none(),
         };
@@ -67,8 +65,8 @@ impl Deserializing {
         Self(self.0.as_ref().map(|all| all.clone_ref(py)))
     }
 
-    /// The function for a part, if there is one.
-    pub(crate) fn of(&self, part: Part) -> Option<&Py<PyAny>> {
+    /// Returns the key or value deserializer, if set.
+    pub(crate) fn get(&self, part: Part) -> Option<&Py<PyAny>> {
         let all = self.0.as_ref()?.get();
         match part {
             Part::Key => all.key.as_ref(),
@@ -76,27 +74,26 @@ impl Deserializing {
         }
     }
 
-    /// What is made of these bytes.
-    pub(crate) fn make<'py>(&self, py: Python<'py>, part: Part, bytes: &[u8]) -> PyResult<Bound<'py, PyAny>> {
+    /// Deserializes a key or value. Returns `bytes` if no deserializer is set.
+    pub(crate) fn apply<'py>(&self, py: Python<'py>, part: Part, bytes: &[u8]) -> PyResult<Bound<'py, PyAny>> {
         let bytes = PyBytes::new(py, bytes);
-        match self.of(part) {
-            Some(function) => call_python(|| function.bind(py).call1((bytes,)))
-                .map_err(|error| replace_stop_iteration(py, "a deserializer", error)),
-            None => Ok(bytes.into_any()),
-        }
+        let Some(function) = self.get(part) else { return Ok(bytes.into_any()) };
+        let arguments = (bytes,).into_pyobject(py)?;
+        call_python(|| function.bind(py).call1(&arguments))
+            .map_err(|error| replace_stop_iteration(py, "a deserializer", error))
     }
 
-    /// What pickling has to take along behind what it takes anyway.
+    /// Builds the pickle arguments: the packed records, followed by the deserializers if there are any.
     pub(crate) fn pickled<'py>(&self, packed: Bound<'py, PyBytes>) -> PyResult<Bound<'py, PyTuple>> {
         let py = packed.py();
         if self.0.is_none() {
             (packed,).into_pyobject(py)
         } else {
-            (packed, self.of(Part::Key), self.of(Part::Value)).into_pyobject(py)
+            (packed, self.get(Part::Key), self.get(Part::Value)).into_pyobject(py)
         }
     }
 
-    /// For the cycle collector.
+    /// Reports the reference to the garbage collector.
     pub(crate) fn traverse(&self, visit: &PyVisit<'_>) -> Result<(), PyTraverseError> {
         self.0.as_ref().map_or(Ok(()), |all| visit.call(all))
     }

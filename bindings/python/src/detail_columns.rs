@@ -28,7 +28,7 @@ impl<'py> FromPyObject<'_, 'py> for DetailColumns {
         for name in names {
             let Some(field) = FIELDS.iter().find(|field| field.name == name) else {
                 let known: Vec<_> = FIELDS.iter().map(|field| field.name).collect();
-                let message = format!("details names the unknown field {name:?}: choose from {}", known.join(", "));
+                let message = format!("unknown field {name:?} in details: choose from {}", known.join(", "));
                 return Err(invalid_argument(value.py(), message));
             };
             if selected.iter().all(|field| field.name != name) {

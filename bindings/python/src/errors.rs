@@ -1,18 +1,18 @@
-//! The engine's errors as the exceptions of `cursus_consumer.errors`: each row of the core's table has a class there.
+//! Converts engine errors to the exceptions in `cursus_consumer.errors`, which has one class per error kind.
 
 use cursus_bindings_common::guard;
 #[cfg(feature = "testing")]
-use cursus_bindings_common::testing::Failed;
+use cursus_bindings_common::testing::ClusterError;
 use cursus_consumer::error::ERRORS;
 use cursus_consumer::{BrokerError, Error, ErrorKind, Result, TopicPartition};
 use pyo3::prelude::*;
 use pyo3::types::{PyDict, PyList};
 
-use crate::calling::call_python;
+use crate::interpreter::call_python;
 
 const MODULE: &str = "cursus_consumer.errors";
 
-/// What may have failed, as Python sees it.
+/// Converts an engine result to a Python result.
 pub(crate) trait OrRaise<T> {
     fn or_raise(self, py: Python<'_>) -> PyResult<T>;
 }
@@ -27,24 +27,24 @@ pub(crate) fn exception(py: Python<'_>, error: &Error) -> PyErr {
     call_python(|| build(py, error, error.broker())).map_or_else(|failure| failure, PyErr::from_value)
 }
 
-/// An exception for an argument that is wrong in value, not in type.
+/// Builds the exception for an argument that has the right type but an invalid value.
 pub(crate) fn invalid_argument(py: Python<'_>, message: impl Into<String>) -> PyErr {
     exception(py, &Error::new(ErrorKind::InvalidArgument, message))
 }
 
-/// The exception of what a cluster for tests or its writer couldn't do.
+/// Converts an error of the test cluster or its writer to an exception.
 #[cfg(feature = "testing")]
-pub(crate) fn failed(py: Python<'_>, failed: Failed) -> PyErr {
-    let made = match failed {
-        Failed::Engine(error) => return exception(py, &error),
-        Failed::System(error) => return error.into(),
-        Failed::Broker(error, broker) => build(py, &error, Some(&broker)),
-        Failed::Fenced(message) => {
+pub(crate) fn cluster_exception(py: Python<'_>, failed: ClusterError) -> PyErr {
+    let object = match failed {
+        ClusterError::Consumer(error) => return exception(py, &error),
+        ClusterError::System(error) => return error.into(),
+        ClusterError::Broker(error, broker) => build(py, &error, Some(&broker)),
+        ClusterError::Fenced(message) => {
             let class = py.import("cursus_consumer.testing").and_then(|module| module.getattr("FencedError"));
             class.and_then(|class| class.call1((message,)))
         }
     };
-    made.map_or_else(|failure| failure, PyErr::from_value)
+    object.map_or_else(|failure| failure, PyErr::from_value)
 }
 
 fn build<'py>(py: Python<'py>, error: &Error, broker: Option<&BrokerError>) -> PyResult<Bound<'py, PyAny>> {
@@ -59,16 +59,16 @@ fn build<'py>(py: Python<'py>, error: &Error, broker: Option<&BrokerError>) -> P
     if error.kind() == ErrorKind::Rebalancing {
         more.set_item("owned", partitions(py, error.still_owned())?)?;
     }
-    let made = module.getattr(error.kind().row().class)?.call((error.to_string(),), Some(&more))?;
-    // What is raised from here isn't linked by the interpreter to what is being handled, and would hide it.
+    let object = module.getattr(error.kind().row().class)?.call((error.to_string(),), Some(&more))?;
+    // The interpreter does not chain exceptions raised from here, so set `__context__` explicitly.
     let handled = py.import("sys")?.call_method0("exc_info")?.get_item(1)?;
     if !handled.is_none() {
-        made.setattr("__context__", handled)?;
+        object.setattr("__context__", handled)?;
     }
-    Ok(made)
+    Ok(object)
 }
 
-/// Partitions as the package has them. Its class refuses wrong names by errors, so they can't know it the other way round.
+/// Builds a list of `TopicPartition`. The class is looked up by name, because its module depends on this one.
 fn partitions<'py>(py: Python<'py>, partitions: &[TopicPartition]) -> PyResult<Bound<'py, PyList>> {
     let class = py.import("cursus_consumer._native")?.getattr("TopicPartition")?;
     let all = PyList::empty(py);
@@ -95,12 +95,12 @@ pub(crate) fn error_table() -> Vec<(u32, &'static str, &'static str, bool, bool)
     ERRORS.iter().map(|row| (row.number, row.name, row.class, row.retryable, row.fatal)).collect()
 }
 
-/// Raise the error of a number with a message; without such a number it panics. For the package's tests.
+/// Raise the error with the given number, or panic if there is none. For the package's tests.
 #[pyfunction]
 #[pyo3(name = "_raise_error")]
 pub(crate) fn raise_error(py: Python<'_>, number: u32, message: &str) -> PyResult<()> {
     guard(|| {
-        let row = ERRORS.iter().find(|row| row.number == number).expect("a number of the table");
+        let row = ERRORS.iter().find(|row| row.number == number).expect("a known error number");
         Err(Error::new(row.kind, message))
     })
     .or_raise(py)

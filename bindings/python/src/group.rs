@@ -1,35 +1,35 @@
-//! Groups as the dataclasses of the package.
+//! Converts group metadata and descriptions to the package's dataclasses.
 
 use cursus_consumer::{GroupDescription, GroupMetadata};
 use pyo3::prelude::*;
 use pyo3::types::{PyDict, PyList};
 
-use crate::calling::call_python;
+use crate::interpreter::call_python;
 use crate::partition::TopicPartition;
 
 const MODULE: &str = "cursus_consumer._group";
 
-pub(crate) fn metadata<'py>(py: Python<'py>, of: &GroupMetadata) -> PyResult<Bound<'py, PyAny>> {
-    let metadata = (&of.group, &of.topic, &of.member, of.generation);
+pub(crate) fn metadata<'py>(py: Python<'py>, source: &GroupMetadata) -> PyResult<Bound<'py, PyAny>> {
+    let metadata = (&source.group, &source.topic, &source.member, source.generation);
     call_python(|| py.import(MODULE)?.getattr("GroupMetadata")?.call1(metadata))
 }
 
-pub(crate) fn description<'py>(py: Python<'py>, of: &GroupDescription) -> PyResult<Bound<'py, PyAny>> {
-    call_python(|| described(py, of))
+pub(crate) fn description<'py>(py: Python<'py>, source: &GroupDescription) -> PyResult<Bound<'py, PyAny>> {
+    call_python(|| describe(py, source))
 }
 
-fn described<'py>(py: Python<'py>, of: &GroupDescription) -> PyResult<Bound<'py, PyAny>> {
+fn describe<'py>(py: Python<'py>, source: &GroupDescription) -> PyResult<Bound<'py, PyAny>> {
     let module = py.import(MODULE)?;
     let (member, partition) = (module.getattr("GroupMember")?, module.getattr("PartitionDescription")?);
     let members = PyList::empty(py);
-    for found in &of.members {
+    for found in &source.members {
         members.append(member.call1((&found.member, TopicPartition::list(py, &found.partitions)?))?)?;
     }
     let partitions = PyDict::new(py);
-    for (name, found) in &of.partitions {
+    for (name, found) in &source.partitions {
         let description = partition.call1((&found.member, found.committed, found.lag))?;
         partitions.set_item(TopicPartition(name.clone()), description)?;
     }
-    let description = (&of.group, &of.topic, &of.state, of.generation, members, partitions);
+    let description = (&source.group, &source.topic, &source.state, source.generation, members, partitions);
     module.getattr("GroupDescription")?.call1(description)
 }

@@ -1,17 +1,17 @@
-//! The module `cursus_consumer._native`: the classes that Python applications use, as they are. The package around it adds
-//! what is plain Python: exceptions, enums, dataclasses and types.
+//! The extension module `cursus_consumer._native`. The Python package re-exports its classes and adds exceptions,
+//! enums, dataclasses and type hints.
 //!
-//! Everything that waits on a thread does so in [`runtime::wait`], and what an event loop waits for is in [`asking`]. Everything that can
-//! fail becomes an exception in [`errors`].
+//! Blocking calls wait in [`runtime::wait`], and their asyncio forms are in [`asyncio`]. [`errors`] converts errors to
+//! exceptions.
 #![forbid(unsafe_code)]
 
 mod arguments;
 mod arrow;
-mod asking;
+mod async_result;
+mod asyncio;
 mod batch;
 mod blocking;
 mod callbacks;
-mod calling;
 mod commits;
 mod consumer;
 mod deserializers;
@@ -20,12 +20,14 @@ mod detail_columns;
 mod embedded;
 mod errors;
 mod group;
-mod logs;
+mod interpreter;
+mod iterators;
+mod logging;
 mod partition;
-mod reading;
 mod record;
 mod runtime;
 mod settings;
+mod shared;
 mod statistics;
 #[cfg(feature = "testing")]
 mod writer;
@@ -36,49 +38,41 @@ mod _native {
     use pyo3::prelude::*;
     use pyo3::types::{PyMapping, PySequence};
 
-    #[pymodule_export]
-    use crate::arrow::Columns;
-    #[pymodule_export]
-    use crate::asking::{Asking, Awaited, Steps, Telling};
-    #[pymodule_export]
-    use crate::batch::{Batch, BatchIterator, unpack_batch};
-    #[pymodule_export]
-    use crate::blocking::Consumer;
-    #[pymodule_export]
-    use crate::calling::end;
-    #[pymodule_export]
-    use crate::commits::PendingCommit;
-    #[pymodule_export]
-    use crate::consumer::BaseConsumer;
     #[cfg(feature = "testing")]
     #[pymodule_export]
     use crate::embedded::{EmbeddedCluster, Hold};
-    #[pymodule_export]
-    use crate::errors::{error_table, raise_error};
-    #[pymodule_export]
-    use crate::logs::end_logs;
-    #[pymodule_export]
-    use crate::partition::TopicPartition;
-    #[pymodule_export]
-    use crate::reading::{Batches, Records};
-    #[pymodule_export]
-    use crate::record::{Record, unpack_record};
-    #[pymodule_export]
-    use crate::settings::{read_setting, setting_names};
-    #[pymodule_export]
-    use crate::statistics::statistic_names;
     #[cfg(feature = "testing")]
     #[pymodule_export]
     use crate::writer::{Transaction, TransactionalWriter};
+    #[pymodule_export]
+    use crate::{
+        arrow::Columns,
+        async_result::AsyncResult,
+        asyncio::{AsyncCalls, Poller, RebalanceEvent},
+        batch::{Batch, BatchIterator, unpack_batch},
+        blocking::Consumer,
+        commits::PendingCommit,
+        consumer::BaseConsumer,
+        errors::{error_table, raise_error},
+        interpreter::shutdown,
+        iterators::{Batches, Records},
+        logging::stop_logging,
+        partition::TopicPartition,
+        record::{Record, unpack_record},
+        settings::{read_setting, setting_names},
+        statistics::statistic_names,
+    };
 
     #[pymodule_init]
     fn init(module: &Bound<'_, PyModule>) -> PyResult<()> {
         module.add("__version__", env!("CARGO_PKG_VERSION"))?;
         crate::runtime::prepare(module.py())?;
-        crate::calling::prepare();
-        // Those that an application registers later run before it.
-        module.py().import("atexit")?.call_method1("register", (module.getattr("_end")?,))?;
-        // It is looked up once, behind a lock that a fork could inherit: here nobody else is at it yet.
+        crate::interpreter::prepare();
+        let _ = crate::arguments::CONSUMER_TYPE.set(module.py().get_type::<BaseConsumer>().unbind());
+        // Exit handlers run in reverse order, so the application's run before this one.
+        module.py().import("atexit")?.call_method1("register", (module.getattr("_shutdown")?,))?;
+        // PyO3 caches this type under a lock. Initialize it now, so that a fork cannot inherit the lock while it is
+        // held.
         module.py().get_type::<PyMapping>();
         PySequence::register::<Batch>(module.py())
     }

@@ -1,17 +1,16 @@
-//! `TopicPartition`: what everything is keyed by; and partitions as calls name them.
+//! `TopicPartition`, and the conversion of partition, topic and offset arguments.
 
-use cursus_bindings_common::Named as Common;
+use cursus_bindings_common::PartitionRef;
 use cursus_consumer::{Topic, TopicPartition as Partition};
 use pyo3::exceptions::PyTypeError;
 use pyo3::prelude::*;
 use pyo3::types::{PyBool, PyByteArray, PyBytes, PyDict, PyInt, PyList, PyMapping, PyString, PyTuple};
 
-use crate::arguments::{Whole, type_name};
-use crate::calling::call_python;
-use crate::consumer::BaseConsumer;
+use crate::arguments::{Unsigned, is_consumer};
 use crate::errors::invalid_argument;
+use crate::interpreter::{call_python, type_name};
 
-/// A partition of a topic. Hashable, ordered, and the same wherever it comes from.
+/// A topic name and a partition number. Hashable, ordered and compared by value.
 #[pyclass(frozen, eq, ord, hash, module = "cursus_consumer")]
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub(crate) struct TopicPartition(pub(crate) Partition);
@@ -31,7 +30,7 @@ impl TopicPartition {
 
     #[new]
     #[pyo3(text_signature = "(topic, partition)")]
-    fn new(py: Python<'_>, topic: &str, partition: Whole<u32>) -> PyResult<Self> {
+    fn new(py: Python<'_>, topic: &str, partition: Unsigned<u32>) -> PyResult<Self> {
         let topic = Topic::new(topic).map_err(|problem| invalid_argument(py, problem.to_string()))?;
         Ok(Self(Partition::new(topic, partition.0)))
     }
@@ -66,120 +65,127 @@ impl TopicPartition {
     }
 }
 
-pub(crate) fn numbers(py: Python<'_>, of: impl IntoIterator<Item = (Partition, u64)>) -> PyResult<Bound<'_, PyDict>> {
-    let numbers = PyDict::new(py);
-    for (partition, number) in of {
-        numbers.set_item(TopicPartition(partition), number)?;
+pub(crate) fn offset_dict(
+    py: Python<'_>,
+    source: impl IntoIterator<Item = (Partition, u64)>,
+) -> PyResult<Bound<'_, PyDict>> {
+    let offset_dict = PyDict::new(py);
+    for (partition, number) in source {
+        offset_dict.set_item(TopicPartition(partition), number)?;
     }
-    Ok(numbers)
+    Ok(offset_dict)
 }
 
-/// A partition as a call names it: in full, or by its number alone.
-pub(crate) struct Named(pub(crate) Common);
+/// A partition argument: a `TopicPartition` or a partition number.
+pub(crate) struct PartitionArg(pub(crate) PartitionRef);
 
-impl<'py> FromPyObject<'_, 'py> for Named {
+impl<'py> FromPyObject<'_, 'py> for PartitionArg {
     type Error = PyErr;
 
     fn extract(value: Borrowed<'_, 'py, PyAny>) -> PyResult<Self> {
         if let Ok(partition) = value.cast::<TopicPartition>() {
-            return Ok(Self(Common::Full(partition.get().0.clone())));
+            return Ok(Self(PartitionRef::Full(partition.get().0.clone())));
         }
         if !value.is_instance_of::<PyInt>() || value.is_instance_of::<PyBool>() {
             let name = type_name(&value);
-            return Err(PyTypeError::new_err(format!("a partition is a TopicPartition or its number, not {name}")));
+            return Err(PyTypeError::new_err(format!(
+                "a partition must be a TopicPartition or its number, not {name}"
+            )));
         }
-        Ok(Self(Common::Number(value.extract::<Whole<u32>>()?.0)))
+        Ok(Self(PartitionRef::Number(value.extract::<Unsigned<u32>>()?.0)))
     }
 }
 
-/// Partitions as a call names them: one, or several.
-pub(crate) struct Several(pub(crate) Vec<Common>);
+/// An argument that is one partition or an iterable of partitions.
+pub(crate) struct PartitionsArg(pub(crate) Vec<PartitionRef>);
 
-impl<'py> FromPyObject<'_, 'py> for Several {
+impl<'py> FromPyObject<'_, 'py> for PartitionsArg {
     type Error = PyErr;
 
     fn extract(value: Borrowed<'_, 'py, PyAny>) -> PyResult<Self> {
-        // A partition can be iterated over itself: into its topic and its number.
+        // Check for a single partition first, because `TopicPartition` is itself iterable.
         if value.is_instance_of::<TopicPartition>() || value.is_instance_of::<PyInt>() {
-            return Ok(Self(vec![value.extract::<Named>()?.0]));
+            return Ok(Self(vec![value.extract::<PartitionArg>()?.0]));
         }
-        let refused = || {
+        let rejection = || {
             PyTypeError::new_err(format!(
-                "partitions are a TopicPartition or its number, or an iterable of those, not {}",
+                "partitions must be a TopicPartition or its number, or an iterable of those, not {}",
                 type_name(&value)
             ))
         };
-        // Bytes are numbers for Python, a text is an iterable of texts, and a consumer one that waits for records.
+        // These are iterable by accident: bytes yield ints, a str yields characters, and a consumer would block.
         if value.is_instance_of::<PyBytes>()
             || value.is_instance_of::<PyByteArray>()
             || value.is_instance_of::<PyString>()
-            || value.is_instance_of::<BaseConsumer>()
+            || is_consumer(&value)
         {
-            return Err(refused());
+            return Err(rejection());
         }
         call_python(|| {
             let entries = match value.try_iter() {
-                Err(error) if error.is_instance_of::<PyTypeError>(value.py()) => return Err(refused()),
+                Err(error) if error.is_instance_of::<PyTypeError>(value.py()) => return Err(rejection()),
                 other => other?,
             };
-            entries.map(|entry| Ok(entry?.extract::<Named>()?.0)).collect::<PyResult<_>>().map(Self)
+            entries.map(|entry| Ok(entry?.extract::<PartitionArg>()?.0)).collect::<PyResult<_>>().map(Self)
         })
     }
 }
 
-/// Topics by name: one, or any iterable of them.
-pub(crate) struct Topics(pub(crate) Vec<String>);
+/// An argument that is one topic name or an iterable of names.
+pub(crate) struct TopicsArg(pub(crate) Vec<String>);
 
-impl<'py> FromPyObject<'_, 'py> for Topics {
+impl<'py> FromPyObject<'_, 'py> for TopicsArg {
     type Error = PyErr;
 
     fn extract(value: Borrowed<'_, 'py, PyAny>) -> PyResult<Self> {
-        // A text is an iterable of texts.
+        // Iterating over a str would yield its characters.
         if value.is_instance_of::<PyString>() {
             return Ok(Self(vec![value.extract()?]));
         }
-        let refused = |given: &Bound<'py, PyAny>| {
-            let message = format!("topics are a str, or an iterable of those, not {}", type_name(given));
+        let rejection = |entry: &Bound<'py, PyAny>| {
+            let message = format!("topics must be a str or an iterable of str, not {}", type_name(entry));
             PyTypeError::new_err(message)
         };
         let entries = match value.try_iter() {
-            // Bytes are an iterable of numbers.
-            Ok(_) if value.is_instance_of::<PyBytes>() => return Err(refused(&value)),
-            Err(error) if error.is_instance_of::<PyTypeError>(value.py()) => return Err(refused(&value)),
+            // Report the type `bytes`, not that of the ints it yields.
+            Ok(_) if value.is_instance_of::<PyBytes>() => return Err(rejection(&value)),
+            Err(error) if error.is_instance_of::<PyTypeError>(value.py()) => return Err(rejection(&value)),
             other => other?,
         };
         let name = |entry: PyResult<Bound<'py, PyAny>>| {
             let entry = entry?;
-            if entry.is_instance_of::<PyString>() { entry.extract() } else { Err(refused(&entry)) }
+            if entry.is_instance_of::<PyString>() { entry.extract() } else { Err(rejection(&entry)) }
         };
         call_python(|| entries.map(name).collect::<PyResult<_>>()).map(Self)
     }
 }
 
-/// What is assigned to a consumer without a group: partitions, each with where to begin, if that is said.
-pub(crate) struct Assigned(pub(crate) Vec<(Common, Option<u64>)>);
+/// The argument of `assign`: partitions with optional start offsets.
+pub(crate) struct AssignmentArg(pub(crate) Vec<(PartitionRef, Option<u64>)>);
 
-impl<'py> FromPyObject<'_, 'py> for Assigned {
+impl<'py> FromPyObject<'_, 'py> for AssignmentArg {
     type Error = PyErr;
 
     fn extract(value: Borrowed<'_, 'py, PyAny>) -> PyResult<Self> {
         if let Ok(offsets) = value.cast::<PyMapping>() {
             let start = |(partition, offset): (Bound<'py, PyAny>, Bound<'py, PyAny>)| {
-                let offset = offset.extract::<Option<Whole<u64>>>()?.map(|offset| offset.0);
-                Ok((partition.extract::<Named>()?.0, offset))
+                let offset = offset.extract::<Option<Unsigned<u64>>>()?.map(|offset| offset.0);
+                Ok((partition.extract::<PartitionArg>()?.0, offset))
             };
             return entries(&offsets, start).map(Self);
         }
-        let several = value.extract::<Several>()?;
+        let several = value.extract::<PartitionsArg>()?;
         Ok(Self(several.0.into_iter().map(|named| (named, None)).collect()))
     }
 }
 
-/// Offsets by partition, in any mapping; nothing where it is none.
-pub(crate) fn offsets(value: &Bound<'_, PyAny>) -> PyResult<Option<Vec<(Common, u64)>>> {
+/// Converts a mapping from partitions to offsets. Returns `None` if the value is not a mapping.
+pub(crate) fn offsets(value: &Bound<'_, PyAny>) -> PyResult<Option<Vec<(PartitionRef, u64)>>> {
     let Ok(offsets) = value.cast::<PyMapping>() else { return Ok(None) };
-    entries(offsets, |(partition, offset)| Ok((partition.extract::<Named>()?.0, offset.extract::<Whole<u64>>()?.0)))
-        .map(Some)
+    entries(offsets, |(partition, offset)| {
+        Ok((partition.extract::<PartitionArg>()?.0, offset.extract::<Unsigned<u64>>()?.0))
+    })
+    .map(Some)
 }
 
 fn entries<'py, T>(

@@ -1,4 +1,4 @@
-//! `Record`: a view into the frame that it came in, until its bytes are asked for.
+//! `Record`: a view into a fetched frame. The key and value are copied on first access.
 
 use std::hash::{Hash, Hasher};
 use std::sync::OnceLock;
@@ -12,90 +12,89 @@ use pyo3::gc::PyVisit;
 use pyo3::prelude::*;
 use pyo3::types::{PyByteArray, PyBytes, PyDict, PyTuple};
 
-use crate::arguments::{Whole, type_name};
-use crate::calling::call_python;
-use crate::deserializers::{Deserializing, Part};
+use crate::arguments::Unsigned;
+use crate::deserializers::{DeserializersRef, Part};
 use crate::errors::{OrRaise, invalid_argument};
+use crate::interpreter::{call_python, type_name};
 use crate::partition::TopicPartition;
 use crate::runtime::enter;
 
-/// A record. Its key and value are made when they are first asked for, and not before.
+/// A consumed record. Its key and value are created on first access.
 ///
-/// They are `bytes`, or what the consumer's `key_deserializer` and `value_deserializer` make of those. What these raise
-/// is raised where the key or the value is asked for, so that the record can still be committed.
+/// They are `bytes`, or the results of the consumer's `key_deserializer` and `value_deserializer`. A deserializer's
+/// exception is raised on that access, so a malformed record can still be committed.
 ///
-/// Equal records are of the same place and have the same bytes. One can be pickled, with its deserializers: what comes
-/// back from another process can be committed like the one that left, and is refused after a rebalance like that one.
+/// Records are equal if their partition, offset, key and value are equal. A record can be pickled, with its
+/// deserializers. An unpickled record can be committed like the original, until its partition is revoked.
 ///
-/// To test your own code, make one: `Record(topic="orders", partition=0, offset=7, value=b"...")`. No consumer has
-/// read it, so that none can commit it.
+/// For tests, construct one with `Record(topic="orders", partition=0, offset=7, value=b"...")`. Such a record cannot be
+/// committed.
 #[pyclass(frozen, eq, hash, generic, subclass, module = "cursus_consumer")]
 pub(crate) struct Record {
     pub(crate) record: cursus_consumer::Record,
-    key: Made<PyBytes>,
-    value: Made<PyBytes>,
+    key: Lazy<PyBytes>,
+    value: Lazy<PyBytes>,
 }
 
-/// A record whose key or value a deserializer makes something else of. That may refer back to the record, so that this one takes part in
-/// the collection of cycles, which costs all of its kind something.
+/// A record with deserializers. A deserialized value may refer back to its record, so this subclass supports garbage
+/// collection. Plain records avoid that overhead.
 #[pyclass(frozen, generic, extends = Record, name = "Record", module = "cursus_consumer")]
 pub(crate) struct Deserialized {
-    deserializing: Deserializing,
-    key: Made<PyAny>,
-    value: Made<PyAny>,
+    deserializers: DeserializersRef,
+    key: Lazy<PyAny>,
+    value: Lazy<PyAny>,
 }
 
-/// A key or a value, once it was asked for.
-struct Made<T>(OnceLock<Py<T>>);
+/// A lazily created key or value.
+struct Lazy<T>(OnceLock<Py<T>>);
 
-impl<T> Made<T> {
-    const fn not_yet() -> Self {
+impl<T> Lazy<T> {
+    const fn empty() -> Self {
         Self(OnceLock::new())
     }
 
-    /// What is made here, where nobody has asked yet. `get_or_init` isn't for this: it lets other threads run while the lock is taken, and
-    /// where one of them forks, the child would wait for it for ever.
+    /// Returns the cached object or creates it. This avoids `get_or_init`, which would hold a lock while other Python
+    /// threads run: if one of them forked, the child would deadlock.
     fn get<'py>(&self, py: Python<'py>, make: impl FnOnce() -> PyResult<Bound<'py, T>>) -> PyResult<Bound<'py, T>> {
-        if let Some(made) = self.0.get() {
-            return Ok(made.bind(py).clone());
+        if let Some(object) = self.0.get() {
+            return Ok(object.bind(py).clone());
         }
-        let made = make()?;
-        // Where another thread was faster, everybody has what that one has made.
-        let _ = self.0.set(made.clone().unbind());
-        Ok(self.0.get().map_or(made, |made| made.bind(py).clone()))
+        let object = make()?;
+        // If threads race, all of them return the first object stored.
+        let _ = self.0.set(object.clone().unbind());
+        Ok(self.0.get().map_or(object, |object| object.bind(py).clone()))
     }
 }
 
 impl From<cursus_consumer::Record> for Record {
     fn from(record: cursus_consumer::Record) -> Self {
-        Self { record, key: Made::not_yet(), value: Made::not_yet() }
+        Self { record, key: Lazy::empty(), value: Lazy::empty() }
     }
 }
 
 impl Record {
-    /// A record as Python has it.
-    pub(crate) fn made<'py>(
+    /// Wraps an engine record in a Python object.
+    pub(crate) fn wrap<'py>(
         py: Python<'py>,
         record: cursus_consumer::Record,
-        deserializing: &Deserializing,
+        deserializers: &DeserializersRef,
     ) -> PyResult<Bound<'py, Self>> {
-        if deserializing.is_nothing() {
+        if deserializers.is_none() {
             return Bound::new(py, Self::from(record));
         }
-        let (key, value) = (Made::not_yet(), Made::not_yet());
-        let more = Deserialized { deserializing: deserializing.clone_ref(py), key, value };
-        let made = Bound::new(py, PyClassInitializer::from(Self::from(record)).add_subclass(more))?;
-        Ok(made.into_super())
+        let (key, value) = (Lazy::empty(), Lazy::empty());
+        let more = Deserialized { deserializers: deserializers.clone_ref(py), key, value };
+        let object = Bound::new(py, PyClassInitializer::from(Self::from(record)).add_subclass(more))?;
+        Ok(object.into_super())
     }
 
-    /// What makes its key and its value.
-    pub(crate) fn deserializing(this: &Bound<'_, Self>) -> Deserializing {
-        let made = this.cast::<Deserialized>();
-        made.map_or(Deserializing::NOTHING, |made| made.get().deserializing.clone_ref(this.py()))
+    /// Returns the record's deserializers.
+    pub(crate) fn deserializers(this: &Bound<'_, Self>) -> DeserializersRef {
+        let object = this.cast::<Deserialized>();
+        object.map_or(DeserializersRef::NONE, |object| object.get().deserializers.clone_ref(this.py()))
     }
 }
 
-/// Equal records are of the same place and have the same bytes.
 impl PartialEq for Record {
     fn eq(&self, other: &Self) -> bool {
         let (this, other) = (self.record.view(), other.record.view());
@@ -110,10 +109,10 @@ impl Hash for Record {
     }
 }
 
-/// Bytes that an application gives.
+/// A `bytes` or `bytearray` argument.
 struct Payload(Vec<u8>);
 
-/// How many bytes of a key or a value a record shows of itself.
+/// The number of key and value bytes that `repr` shows.
 const PREVIEW: usize = 32;
 
 fn preview(py: Python<'_>, bytes: &[u8]) -> PyResult<String> {
@@ -131,7 +130,7 @@ impl<'py> FromPyObject<'_, 'py> for Payload {
         if let Ok(bytes) = value.cast::<PyByteArray>() {
             return Ok(Self(bytes.to_vec()));
         }
-        Err(PyTypeError::new_err(format!("it must be bytes, not {}", type_name(&value))))
+        Err(PyTypeError::new_err(format!("must be bytes, not {}", type_name(&value))))
     }
 }
 
@@ -149,13 +148,13 @@ impl Record {
         ),
         text_signature = "(*, topic, partition, offset, value, key=b'', key_deserializer=None, value_deserializer=None)"
     )]
-    // As many as a record has, each by its name.
+    // These are keyword arguments in Python.
     #[allow(clippy::too_many_arguments)]
-    fn by_hand<'py>(
+    fn from_fields<'py>(
         py: Python<'py>,
         topic: &str,
-        partition: Whole<u32>,
-        offset: Whole<u64>,
+        partition: Unsigned<u32>,
+        offset: Unsigned<u64>,
         value: Payload,
         key: Payload,
         key_deserializer: Option<Bound<'py, PyAny>>,
@@ -165,7 +164,7 @@ impl Record {
         let partition = cursus_consumer::TopicPartition::new(topic, partition.0);
         let (Payload(key), Payload(value)) = (key, value);
         let record = enter(py, || cursus_consumer::Record::new(partition, offset.0, &key, &value))?;
-        Self::made(py, record, &Deserializing::new(key_deserializer, value_deserializer)?)
+        Self::wrap(py, record, &DeserializersRef::new(key_deserializer, value_deserializer)?)
     }
 
     /// The topic's name.
@@ -180,19 +179,19 @@ impl Record {
         self.record.partition().partition
     }
 
-    /// Topic and partition together: what everything is keyed by.
+    /// The topic and partition as a `TopicPartition`.
     #[getter]
     fn topic_partition(&self) -> TopicPartition {
         TopicPartition(self.record.partition().clone())
     }
 
-    /// Its position in the partition.
+    /// The record's offset in its partition.
     #[getter]
     fn offset(&self) -> u64 {
         self.record.offset()
     }
 
-    /// The key; empty where there is none, which the protocol doesn't tell apart.
+    /// The key. The protocol does not distinguish an empty key from a missing one.
     #[getter]
     fn key<'py>(&self, py: Python<'py>) -> PyResult<Bound<'py, PyBytes>> {
         self.key.get(py, || Ok(PyBytes::new(py, self.record.key())))
@@ -204,19 +203,19 @@ impl Record {
         self.value.get(py, || Ok(PyBytes::new(py, self.record.value())))
     }
 
-    /// The key as it came, whatever a deserializer makes of it.
+    /// The raw key, without deserialization.
     #[getter]
     fn key_bytes<'py>(&self, py: Python<'py>) -> PyResult<Bound<'py, PyBytes>> {
         self.key(py)
     }
 
-    /// The payload as it came, whatever a deserializer makes of it.
+    /// The raw value, without deserialization.
     #[getter]
     fn value_bytes<'py>(&self, py: Python<'py>) -> PyResult<Bound<'py, PyBytes>> {
         self.value(py)
     }
 
-    /// Whether it is a transaction's control record, which only `read_isolation="read_uncommitted"` shows.
+    /// True for a transaction control record. These are delivered only with `read_isolation="read_uncommitted"`.
     #[getter]
     fn is_control(&self) -> bool {
         self.record.is_control()
@@ -242,11 +241,11 @@ impl Record {
         call_python(|| py.import("cursus_consumer._details")?.getattr("RecordDetails")?.call((), Some(&fields)))
     }
 
-    /// Copy it, so that it doesn't keep the memory alive in which the records around it came.
+    /// Return a copy that does not keep the whole fetch response in memory.
     ///
-    /// The copy can be committed like this one.
+    /// The copy can be committed like the original.
     fn detach<'py>(slf: &Bound<'py, Self>) -> PyResult<Bound<'py, Self>> {
-        Self::made(slf.py(), slf.get().record.detach(), &Self::deserializing(slf))
+        Self::wrap(slf.py(), slf.get().record.detach(), &Self::deserializers(slf))
     }
 
     fn __repr__(&self, py: Python<'_>) -> PyResult<String> {
@@ -258,7 +257,7 @@ impl Record {
     fn __reduce__<'py>(slf: &Bound<'py, Self>) -> PyResult<(Bound<'py, PyAny>, Bound<'py, PyTuple>)> {
         let unpack = slf.py().import("cursus_consumer._native")?.getattr("_unpack_record")?;
         let packed = PyBytes::new(slf.py(), &pack(&slf.get().record));
-        Ok((unpack, Self::deserializing(slf).pickled(packed)?))
+        Ok((unpack, Self::deserializers(slf).pickled(packed)?))
     }
 }
 
@@ -267,23 +266,26 @@ impl Deserialized {
     #[getter]
     fn key<'py>(slf: &Bound<'py, Self>) -> PyResult<Bound<'py, PyAny>> {
         let (py, this, record) = (slf.py(), slf.get(), slf.as_super().get());
-        this.key.get(py, || this.deserializing.make(py, Part::Key, record.record.key()))
+        this.key.get(py, || this.deserializers.apply(py, Part::Key, record.record.key()))
     }
 
     #[getter]
     fn value<'py>(slf: &Bound<'py, Self>) -> PyResult<Bound<'py, PyAny>> {
         let (py, this, record) = (slf.py(), slf.get(), slf.as_super().get());
-        this.value.get(py, || this.deserializing.make(py, Part::Value, record.record.value()))
+        this.value.get(py, || this.deserializers.apply(py, Part::Value, record.record.value()))
     }
 
-    /// What a value refers to lets go of this, since nothing here can.
+    /// There is no `__clear__`, because the record is immutable. The other objects in a cycle break it.
     fn __traverse__(&self, visit: PyVisit<'_>) -> Result<(), PyTraverseError> {
-        self.deserializing.traverse(&visit)?;
-        [&self.key, &self.value].into_iter().filter_map(|made| made.0.get()).try_for_each(|made| visit.call(made))
+        self.deserializers.traverse(&visit)?;
+        [&self.key, &self.value]
+            .into_iter()
+            .filter_map(|object| object.0.get())
+            .try_for_each(|object| visit.call(object))
     }
 }
 
-/// Return the record that pickling one has made these bytes of.
+/// Unpickle a record.
 #[pyfunction]
 #[pyo3(
     name = "_unpack_record",
@@ -295,5 +297,5 @@ pub(crate) fn unpack_record<'py>(
     key_deserializer: Option<Bound<'py, PyAny>>,
     value_deserializer: Option<Bound<'py, PyAny>>,
 ) -> PyResult<Bound<'py, Record>> {
-    Record::made(py, unpack(packed).or_raise(py)?, &Deserializing::new(key_deserializer, value_deserializer)?)
+    Record::wrap(py, unpack(packed).or_raise(py)?, &DeserializersRef::new(key_deserializer, value_deserializer)?)
 }

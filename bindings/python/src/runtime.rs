@@ -1,11 +1,12 @@
-//! How Python threads enter the engine and wait for it: panics become exceptions, the interpreter is released for others
-//! while nothing happens, and signals are answered.
+//! Calls from Python threads into the engine. Panics become exceptions, waits release the GIL, and the main thread
+//! handles signals.
 
 use std::cell::Cell;
 use std::time::Duration;
 
+use cursus_bindings_common::future::blocking;
 use cursus_bindings_common::timeout::Deadline;
-use cursus_bindings_common::{OfProcess, forks, guard, wait};
+use cursus_bindings_common::{ForkGuard, Timeout, fork, guard};
 use cursus_consumer::Result;
 use pyo3::exceptions::PyValueError;
 use pyo3::prelude::*;
@@ -13,78 +14,83 @@ use pyo3::sync::PyOnceLock;
 
 use crate::errors::OrRaise;
 
-/// The interpreter's own `signal.signal`, which is written in C. The one around it is Python code: a signal would be answered in there,
-/// and what its handler raises be taken for an answer.
+/// The C function `_signal.signal`. Its Python wrapper could run a pending signal handler, whose exception
+/// [`handles_signals`] would misinterpret.
 static SET_HANDLER: PyOnceLock<Py<PyAny>> = PyOnceLock::new();
 
-/// The interpreter's own `sys.is_finalizing`: where it says yes, nothing can be imported any more.
+/// `sys.is_finalizing`, cached because imports fail during shutdown.
 static IS_FINALIZING: PyOnceLock<Py<PyAny>> = PyOnceLock::new();
 
-/// The same number everywhere.
+/// `SIGINT` is 2 on every platform.
 const SIGINT: i32 = 2;
 
 thread_local! {
-    /// Whether this thread sees signals, and in which process that was asked: whatever thread forks is the child's main one.
-    static SEES_SIGNALS: Cell<Option<(u32, bool)>> = const { Cell::new(None) };
+    /// Caches whether this thread handles signals. Keyed by process id, because a thread that forks becomes the child's
+    /// main thread.
+    static HANDLES_SIGNALS: Cell<Option<(u32, bool)>> = const { Cell::new(None) };
 }
 
-/// Finds what waits need, once, while the module is made.
+/// Caches the interpreter functions above when the module is imported.
 pub(crate) fn prepare(py: Python<'_>) -> PyResult<()> {
-    // A module that is imported anew finds it there already.
+    // The values are already set if the module is imported a second time.
     let _ = SET_HANDLER.set(py, py.import("_signal")?.getattr("signal")?.unbind());
     let _ = IS_FINALIZING.set(py, py.import("sys")?.getattr("is_finalizing")?.unbind());
     Ok(())
 }
 
-/// Whether the interpreter ends, and takes away what Python code needs.
+/// Returns true if the interpreter is shutting down.
 pub(crate) fn is_finalizing(py: Python<'_>) -> bool {
-    let answer = IS_FINALIZING.get(py).and_then(|ask| ask.call0(py).ok());
-    answer.is_none_or(|answer| answer.is_truthy(py).unwrap_or(true))
+    let result = IS_FINALIZING.get(py).and_then(|function| function.call0(py).ok());
+    result.is_none_or(|result| result.is_truthy(py).unwrap_or(true))
 }
 
-/// Whether signals are this thread's to answer: they are the main one's alone, so that others can wait without a look at them.
-fn sees_signals(py: Python<'_>) -> bool {
-    let process = forks::process();
-    if let Some((_, sees)) = SEES_SIGNALS.get().filter(|(asked_in, _)| *asked_in == process) {
-        return sees;
+/// Returns true on the main thread. Other threads never handle signals, so they need no periodic wakeup.
+fn handles_signals(py: Python<'_>) -> bool {
+    let process = fork::process_id();
+    if let Some((_, is_main)) = HANDLES_SIGNALS.get().filter(|(cached_in, _)| *cached_in == process) {
+        return is_main;
     }
-    // `threading.main_thread` may be wrong: where another thread was the first to import it, and under gevent. This asks the
-    // interpreter itself, and changes nothing: other threads are refused by a ValueError, and the main one by a TypeError, since None
-    // is no handler.
-    let refused = SET_HANDLER.get(py).and_then(|set| set.call1(py, (SIGINT, py.None())).err());
-    let sees = !refused.is_some_and(|refused| refused.is_instance_of::<PyValueError>(py));
-    SEES_SIGNALS.set(Some((process, sees)));
-    sees
+    // `threading.main_thread` is wrong under gevent, or if another thread imported `threading` first. Probe with an
+    // invalid handler instead, which changes nothing: the main thread gets a TypeError and others a ValueError.
+    let rejection = SET_HANDLER.get(py).and_then(|set| set.call1(py, (SIGINT, py.None())).err());
+    let is_main = !rejection.is_some_and(|rejection| rejection.is_instance_of::<PyValueError>(py));
+    HANDLES_SIGNALS.set(Some((process, is_main)));
+    is_main
 }
 
-/// Calls what doesn't wait.
+/// Runs a non-blocking engine call, converting errors and panics to exceptions.
 #[inline]
 pub(crate) fn enter<T>(py: Python<'_>, run: impl FnOnce() -> Result<T>) -> PyResult<T> {
     guard(run).or_raise(py)
 }
 
-/// Calls what may take a while without waiting for anybody, with the interpreter released.
+/// Runs a slow engine call with the GIL released.
 pub(crate) fn detached<T: Send>(py: Python<'_>, run: impl FnOnce() -> Result<T> + Send) -> PyResult<T> {
     py.detach(|| guard(run)).or_raise(py)
 }
 
-/// Waits for a future, with the interpreter released; nothing where the deadline comes first. The main thread answers signals in
-/// between, and after the wait: who takes something does it behind this, so that an interrupt loses nothing.
+/// Blocks on a future with the GIL released. Returns `None` at the deadline. Signal handlers run during and after the
+/// wait and may raise, so dequeue records only after this returns.
 pub(crate) fn wait<F>(py: Python<'_>, future: F, deadline: Deadline) -> PyResult<Option<F::Output>>
 where
     F: Future<Output: Send> + Send,
 {
-    // A signal handler may fork, and this be the child then: nothing would ever end the wait there, and what is waited for is left
-    // behind, since its sockets and timers are the parent's.
-    let mut future = OfProcess::new(Box::pin(future));
-    let longest = if sees_signals(py) { wait::WITHOUT_A_LOOK } else { Duration::MAX };
+    // A signal handler may fork. The child must then stop waiting and leak the future, whose sockets and timers belong
+    // to the parent.
+    let mut future = ForkGuard::new(Box::pin(future));
+    let longest = if handles_signals(py) { blocking::SIGNAL_CHECK_INTERVAL } else { Duration::MAX };
     loop {
         let slice = deadline.slice(longest);
-        let output = detached(py, || Ok(wait::for_at_most(future.get_mut()?.as_mut(), slice)))?;
+        let output = detached(py, || Ok(blocking::block_for(future.get_mut()?.as_mut(), slice)))?;
         py.check_signals()?;
         future.get().or_raise(py)?;
-        if output.is_some() || deadline.is_over() {
+        if output.is_some() || deadline.has_passed() {
             return Ok(output);
         }
     }
+}
+
+/// Like [`wait`], without a deadline.
+pub(crate) fn wait_forever<T: Send>(py: Python<'_>, future: impl Future<Output = T> + Send) -> PyResult<T> {
+    Ok(wait(py, future, Timeout::NEVER.deadline())?.expect("a wait without a deadline cannot time out"))
 }

@@ -1,4 +1,4 @@
-//! Settings from keyword arguments. Which there are, and what they accept, the core's table knows.
+//! Converts keyword arguments to settings. The core's settings table validates names and values.
 
 use std::borrow::Cow;
 use std::path::PathBuf;
@@ -9,90 +9,95 @@ use pyo3::IntoPyObjectExt as _;
 use pyo3::prelude::*;
 use pyo3::types::{PyBool, PyDict, PyFloat, PyInt, PyList, PyString, PyTuple};
 
-use crate::arguments::type_name;
 use crate::errors::invalid_argument;
+use crate::interpreter::type_name;
 use crate::runtime::enter;
 
 pub(crate) fn settings(py: Python<'_>, keywords: Option<&Bound<'_, PyDict>>) -> PyResult<Settings> {
     let mut settings = Settings::builder();
-    for (name, given) in keywords.into_iter().flatten() {
-        let (name, given) = (name.extract::<String>()?, value(&given)?);
-        enter(py, || settings.set(&name, given).map(drop))?;
+    for (name, object) in keywords.into_iter().flatten() {
+        let (name, object) = (name.extract::<String>()?, convert(&object)?);
+        enter(py, || settings.set(&name, object).map(drop))?;
     }
     enter(py, || settings.build())
 }
 
-/// What a text with half of a character in it is called.
-const NO_TEXT: &str = "text with a lone surrogate";
+/// Describes, in error messages, a `str` that cannot be encoded as UTF-8.
+const INVALID_TEXT: &str = "text with a lone surrogate";
 
-/// The text that a `str`, or an enum that is one, holds; nothing where it can't be encoded.
-fn text(given: &Bound<'_, PyString>) -> Option<String> {
-    given.to_cow().ok().map(Cow::into_owned)
+/// Converts a `str` or a string enum. Returns `None` if it cannot be encoded as UTF-8.
+fn text(object: &Bound<'_, PyString>) -> Option<String> {
+    object.to_cow().ok().map(Cow::into_owned)
 }
 
-fn value(given: &Bound<'_, PyAny>) -> PyResult<Value> {
-    if given.is_none() {
+fn convert(object: &Bound<'_, PyAny>) -> PyResult<Value> {
+    if object.is_none() {
         return Ok(Value::Unset);
     }
-    if let Ok(text) = given.cast::<PyString>() {
+    if let Ok(text) = object.cast::<PyString>() {
         return Ok(match self::text(text) {
             Some(text) => Value::Text(text),
-            None => Value::Other(NO_TEXT.to_owned()),
+            None => Value::Other(INVALID_TEXT.to_owned()),
         });
     }
-    // Before the numbers: a bool is an int in Python, and not here.
-    if let Ok(truth) = given.cast::<PyBool>() {
-        return Ok(Value::Boolean(truth.is_true()));
+    // Check `bool` first, because it is a subclass of `int`.
+    if let Ok(flag) = object.cast::<PyBool>() {
+        return Ok(Value::Boolean(flag.is_true()));
     }
-    if given.is_instance_of::<PyInt>() {
-        return Ok(given
+    if object.is_instance_of::<PyInt>() {
+        return Ok(object
             .extract()
             .map_or_else(|_| Value::Other("a number of over 127 bits".to_owned()), Value::Integer));
     }
-    if given.is_instance_of::<PyList>() || given.is_instance_of::<PyTuple>() {
+    if object.is_instance_of::<PyList>() || object.is_instance_of::<PyTuple>() {
         let mut texts = Vec::new();
-        for entry in given.try_iter()? {
+        for entry in object.try_iter()? {
             let entry = entry?;
             let Ok(text) = entry.cast::<PyString>() else {
-                return Ok(Value::Other(format!("a {} with a {} in it", type_name(given), type_name(&entry))));
+                return Ok(Value::Other(format!("a {} containing a {}", type_name(object), type_name(&entry))));
             };
-            let Some(text) = self::text(text) else { return Ok(Value::Other(format!("a list with {NO_TEXT} in it"))) };
+            let Some(text) = self::text(text) else {
+                return Ok(Value::Other(format!("a list containing {INVALID_TEXT}")));
+            };
             texts.push(text);
         }
         return Ok(Value::List(texts));
     }
-    if let Ok(path) = given.extract::<PathBuf>() {
-        return Ok(path.into_os_string().into_string().map_or_else(|_| Value::Other(NO_TEXT.to_owned()), Value::Text));
+    if let Ok(path) = object.extract::<PathBuf>() {
+        return Ok(path
+            .into_os_string()
+            .into_string()
+            .map_or_else(|_| Value::Other(INVALID_TEXT.to_owned()), Value::Text));
     }
-    // Only what has a short text of its own is shown as it is.
-    if given.is_instance_of::<PyFloat>() {
-        return Ok(Value::Other(given.repr()?.to_string()));
+    // Error messages show a float's value. Other objects can have a long `repr`, so only their type is shown.
+    if object.is_instance_of::<PyFloat>() {
+        return Ok(Value::Other(object.repr()?.to_string()));
     }
-    Ok(Value::Other(format!("a value of type {}", type_name(given))))
+    Ok(Value::Other(format!("a value of type {}", type_name(object))))
 }
 
 /// Validate a setting and return its canonical value, or None if it is not set.
 #[pyfunction]
-#[pyo3(name = "_read_setting", signature = (name, given, /))]
-pub(crate) fn read_setting<'py>(py: Python<'py>, name: &str, given: Bound<'py, PyAny>) -> PyResult<Bound<'py, PyAny>> {
-    let value = value(&given)?;
+#[pyo3(name = "_read_setting", signature = (name, object, /))]
+pub(crate) fn read_setting<'py>(py: Python<'py>, name: &str, object: Bound<'py, PyAny>) -> PyResult<Bound<'py, PyAny>> {
+    let value = convert(&object)?;
     enter(py, || Settings::builder().set(name, value.clone()).map(drop))?;
-    let is_text = given.is_instance_of::<PyString>();
+    let is_text = object.is_instance_of::<PyString>();
     match SETTINGS.iter().find(|row| row.name == name).map(|row| row.normalize(value)) {
         Some(Value::Unset) => Ok(py.None().into_bound(py)),
         Some(Value::Integer(number)) => number.into_bound_py_any(py),
-        Some(Value::Boolean(truth)) => truth.into_bound_py_any(py),
+        Some(Value::Boolean(flag)) => flag.into_bound_py_any(py),
         // Lists and paths keep the type that they were given as.
         Some(Value::List(entries)) if is_text => entries.join(",").into_bound_py_any(py),
         Some(Value::List(entries)) => entries.into_bound_py_any(py),
         Some(Value::Text(text)) if is_text => text.into_bound_py_any(py),
-        _ => Ok(given),
+        _ => Ok(object),
     }
 }
 
-/// A secret that an application gives: where it is no text, Python's own error would show it.
-pub(crate) fn secret(given: &Bound<'_, PyString>) -> PyResult<String> {
-    text(given).ok_or_else(|| invalid_argument(given.py(), format!("a token is not accepted: it is {NO_TEXT}")))
+/// Converts a token without raising `UnicodeEncodeError`, which would contain the secret.
+pub(crate) fn secret(object: &Bound<'_, PyString>) -> PyResult<String> {
+    text(object).ok_or_else(|| invalid_argument(object.py(), format!("invalid token: it is {INVALID_TEXT}")))
 }
 
 /// Return the names of all settings. For the package's tests.

@@ -1,12 +1,12 @@
-//! Statistics as the dataclasses of the package, which are generated from the core's tables like the values here.
+//! Converts statistics to the package's generated dataclasses.
 
 use cursus_consumer::statistics::{Measure, PARTITION_STATISTICS, STATISTICS};
 use cursus_consumer::{Error, ErrorKind, State, Statistics};
 use pyo3::prelude::*;
 use pyo3::types::PyDict;
 
-use crate::calling::call_python;
 use crate::errors::exception;
+use crate::interpreter::call_python;
 use crate::partition::TopicPartition;
 
 const MODULE: &str = "cursus_consumer._statistics";
@@ -44,13 +44,13 @@ fn measure<'py>(py: Python<'py>, value: Measure<'_>) -> PyResult<Bound<'py, PyAn
             all.into_any()
         }
         other => {
-            let message = format!("a statistic that Python has no type for: {other:?}");
+            let message = format!("unsupported type of statistic: {other:?}");
             return Err(exception(py, &Error::new(ErrorKind::Internal, message)));
         }
     })
 }
 
-/// The member of the package's `State`.
+/// Converts a state to the package's `State` enum.
 pub(crate) fn state(py: Python<'_>, state: State) -> PyResult<Bound<'_, PyAny>> {
     call_python(|| py.import("cursus_consumer._state")?.getattr("State")?.call1((state.name(),)))
 }

@@ -1,68 +1,65 @@
-//! `TransactionalWriter`: records and a group's offsets, all or none. The package offers it as `cursus_consumer.testing`.
+//! `cursus_consumer.testing.TransactionalWriter`, which writes records and group offsets atomically.
 
-use std::collections::BTreeMap;
 use std::pin::Pin;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use cursus_bindings_common::client::by_partition;
-use cursus_bindings_common::{OfProcess, Timeout, runtime as process};
-use cursus_consumer::{Error, ErrorKind, Topic};
+use cursus_bindings_common::testing::transaction_offsets;
+use cursus_bindings_common::{ForkGuard, Timeout, runtime as process};
+use cursus_consumer::{Error, ErrorKind};
 use cursus_embedded::{GroupMetadata, TransactionalWriter as Core, WriterError};
 use pyo3::exceptions::{PyException, PyTypeError};
 use pyo3::prelude::*;
 use pyo3::types::{PyBytes, PyString, PyTuple};
 
-use crate::arguments::{Seconds, Whole, type_name};
-use crate::errors::{OrRaise, exception, failed, invalid_argument};
+use crate::arguments::{Seconds, Unsigned};
+use crate::errors::{OrRaise, cluster_exception, exception, invalid_argument};
+use crate::interpreter::type_name;
 use crate::partition;
-use crate::runtime::{enter, wait};
+use crate::runtime::{enter, wait_forever};
 
-/// How long a call is tried where nothing is said.
-const PATIENCE: Seconds = Seconds(Timeout::from_duration(Duration::from_secs(30)));
+/// The default time for which each call retries.
+const DEFAULT_TIMEOUT: Seconds = Seconds(Timeout::from_duration(Duration::from_secs(30)));
 
-type Answer<'a, T> = Pin<Box<dyn Future<Output = Result<T, WriterError>> + Send + 'a>>;
+type WriterFuture<'a, T> = Pin<Box<dyn Future<Output = Result<T, WriterError>> + Send + 'a>>;
 
-/// Writes records, and a group's offsets with them, in transactions: all of one, or nothing. For tests and examples.
+/// A producer for tests and examples that writes records and group offsets in atomic transactions.
 ///
-/// It works against any brokers, `host:port` each. One writer has one transaction at a time, and one thread uses it at
-/// a time. A writer that starts later with the same transactional id takes over: whatever this one does from then on
-/// raises `FencedError`. What passes by itself is tried again, for `timeout` seconds in each call.
+/// It works with embedded and real brokers, given as `host:port`. A writer runs one transaction at a time and must not
+/// be used concurrently. A newer writer with the same transactional id fences this one, which then raises
+/// `FencedError`. Each call retries transient errors for up to `timeout` seconds.
 ///
-/// An exception in the middle of a call, Ctrl-C for instance, leaves a transaction that can only be aborted.
+/// If a call is interrupted, for example by Ctrl-C, the transaction can only be aborted.
 #[pyclass(frozen, weakref, module = "cursus_consumer.testing")]
-pub(crate) struct TransactionalWriter(OfProcess<Mutex<Option<Core>>>);
+pub(crate) struct TransactionalWriter(ForkGuard<Mutex<Option<Core>>>);
 
-/// The writer while a call has it.
-struct Lent<'a> {
-    place: &'a Mutex<Option<Core>>,
+/// Holds the writer during a call and returns it to its slot on drop.
+struct Lease<'a> {
+    slot: &'a Mutex<Option<Core>>,
     core: Option<Core>,
 }
 
-impl Drop for Lent<'_> {
+impl Drop for Lease<'_> {
     fn drop(&mut self) {
-        *lock(self.place) = self.core.take();
+        *lock(self.slot) = self.core.take();
     }
 }
 
-fn lock(place: &Mutex<Option<Core>>) -> MutexGuard<'_, Option<Core>> {
-    place.lock().unwrap_or_else(PoisonError::into_inner)
+fn lock(slot: &Mutex<Option<Core>>) -> MutexGuard<'_, Option<Core>> {
+    slot.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 impl TransactionalWriter {
-    fn call<T: Send>(&self, py: Python<'_>, run: impl FnOnce(&mut Core) -> Answer<'_, T>) -> PyResult<T> {
-        let place = self.0.get().or_raise(py)?;
-        let mut lent = Lent { place, core: lock(place).take() };
-        let Some(core) = &mut lent.core else {
-            // It is in use, and must not be put back from here.
-            std::mem::forget(lent);
-            let message = "another thread is in a call of this writer: one at a time, or a writer for each";
+    fn call<T: Send>(&self, py: Python<'_>, run: impl FnOnce(&mut Core) -> WriterFuture<'_, T>) -> PyResult<T> {
+        let slot = self.0.get().or_raise(py)?;
+        let mut lease = Lease { slot, core: lock(slot).take() };
+        let Some(core) = &mut lease.core else {
+            // Another call holds the writer. Dropping this empty lease could overwrite the slot.
+            std::mem::forget(lease);
+            let message = "another thread is using this writer: serialize the calls or use one writer per thread";
             return Err(exception(py, &Error::new(ErrorKind::InvalidState, message)));
         };
-        match wait(py, run(core), Timeout::NEVER.deadline())? {
-            Some(answer) => answer.map_err(|error| failed(py, error.into())),
-            None => unreachable!("a wait without an end ends with an output"),
-        }
+        wait_forever(py, run(core))?.map_err(|error| cluster_exception(py, error.into()))
     }
 }
 
@@ -70,7 +67,7 @@ impl TransactionalWriter {
 impl TransactionalWriter {
     #[new]
     #[pyo3(
-        signature = (brokers, transactional_id, *, timeout=PATIENCE),
+        signature = (brokers, transactional_id, *, timeout=DEFAULT_TIMEOUT),
         text_signature = "(brokers, transactional_id, *, timeout=30.0)"
     )]
     fn new(py: Python<'_>, brokers: &Bound<'_, PyAny>, transactional_id: &str, timeout: Seconds) -> PyResult<Self> {
@@ -79,19 +76,19 @@ impl TransactionalWriter {
             Err(_) => brokers.extract()?,
         };
         enter(py, process::handle)?;
-        let core = Core::new(&brokers, transactional_id).map_err(|error| failed(py, error.into()))?;
-        Ok(Self(OfProcess::new(Mutex::new(Some(core.with_timeout(timeout.0.or_for_ever()))))))
+        let core = Core::new(&brokers, transactional_id).map_err(|error| cluster_exception(py, error.into()))?;
+        Ok(Self(ForkGuard::new(Mutex::new(Some(core.with_timeout(timeout.0.or_forever()))))))
     }
 
-    /// Begin a transaction. Raises `FencedError` where another writer has taken over.
+    /// Begin a transaction. Raises `FencedError` if a newer writer has the same transactional id.
     fn begin(&self, py: Python<'_>) -> PyResult<()> {
         self.call(py, |core| Box::pin(core.begin()))
     }
 
-    /// Add a record to the transaction, and return the partition it will be in.
+    /// Add a record to the transaction and return its partition.
     ///
-    /// That is the given one, else the one that its key has with every writer, else the next in turn. The value is
-    /// text, without white space at its ends; the key is one word.
+    /// Without `partition`, a record with a key is partitioned by its hash, and others round-robin. The value must be
+    /// text without leading or trailing whitespace. The key must not contain whitespace.
     #[pyo3(signature = (topic, value, *, key=None, partition=None))]
     fn publish(
         &self,
@@ -99,7 +96,7 @@ impl TransactionalWriter {
         topic: &str,
         value: &Bound<'_, PyAny>,
         key: Option<&Bound<'_, PyAny>>,
-        partition: Option<Whole<u32>>,
+        partition: Option<Unsigned<u32>>,
     ) -> PyResult<u32> {
         let (value, key) = (text("value", value)?, key.map(|key| text("key", key)).transpose()?.unwrap_or_default());
         let topic = topic.to_owned();
@@ -108,56 +105,48 @@ impl TransactionalWriter {
         })
     }
 
-    /// Add a group's offsets to the transaction: for each partition the next one to read.
+    /// Add a group's offsets to the transaction: the next offset to read from each partition.
     ///
-    /// `metadata` says whose: its `group`, `topic`, `member` and `generation`. Raises `BrokerResponseError` where that
-    /// member doesn't have the partitions, or no longer; then abort.
+    /// `metadata` identifies the member by `group`, `topic`, `member` and `generation`. Raises `BrokerResponseError` if
+    /// that member does not own the partitions. Abort the transaction in that case.
     fn send_offsets(&self, py: Python<'_>, metadata: &Bound<'_, PyAny>, offsets: &Bound<'_, PyAny>) -> PyResult<()> {
         let metadata = GroupMetadata {
             group: metadata.getattr("group")?.extract()?,
             topic: metadata.getattr("topic")?.extract()?,
             member: metadata.getattr("member")?.extract()?,
-            generation: metadata.getattr("generation")?.extract::<Whole<u64>>()?.0,
+            generation: metadata.getattr("generation")?.extract::<Unsigned<u64>>()?.0,
         };
         let Ok(Some(offsets)) = partition::offsets(offsets) else {
             let name = type_name(offsets);
-            return Err(PyTypeError::new_err(format!("offsets are a mapping from partitions to numbers, not {name}")));
+            return Err(PyTypeError::new_err(format!("offsets must be a mapping from partitions to ints, not {name}")));
         };
-        let topic = Topic::new(&metadata.topic).map_err(|problem| invalid_argument(py, problem.to_string()))?;
-        let mut numbers = BTreeMap::new();
-        for (partition, offset) in by_partition(offsets, std::slice::from_ref(&topic)).or_raise(py)? {
-            if partition.topic != topic {
-                let message = format!("{partition} is not of {topic}, the topic that the group reads");
-                return Err(invalid_argument(py, message));
-            }
-            numbers.insert(partition.partition, offset);
-        }
-        self.call(py, |core| Box::pin(async move { core.send_offsets(&metadata, numbers).await }))
+        let offsets = transaction_offsets(&metadata.topic, offsets).or_raise(py)?;
+        self.call(py, |core| Box::pin(async move { core.send_offsets(&metadata, offsets).await }))
     }
 
     /// Commit the transaction.
     ///
-    /// Raises `BrokerResponseError` where the brokers refuse it: then nothing was written, and it can be aborted.
-    /// Raises `CommitOutcomeUnknownError` where no answer came: call it again to learn more.
+    /// Raises `BrokerResponseError` if the broker rejects it: nothing was written, and you can abort. Raises
+    /// `CommitOutcomeUnknownError` if no response arrived: call `commit` again to find out the result.
     fn commit(&self, py: Python<'_>) -> PyResult<()> {
         self.call(py, |core| Box::pin(core.commit()))
     }
 
-    /// Drop the transaction: nothing of it is written.
+    /// Abort the transaction, discarding its records and offsets.
     fn abort(&self, py: Python<'_>) -> PyResult<()> {
         self.call(py, |core| Box::pin(core.abort()))
     }
 
-    /// Return a context in which a transaction is open: committed at the end, aborted by an exception.
+    /// Return a context manager that begins a transaction, commits it on exit, and aborts it on an exception.
     ///
-    /// A commit that is refused aborts it too. One whose outcome is unknown doesn't: call `commit` to learn more.
+    /// A rejected commit also aborts it. After `CommitOutcomeUnknownError` it is not aborted: call `commit` again.
     fn transaction(slf: Py<Self>) -> Transaction {
         Transaction(slf)
     }
 
     fn __repr__(&self) -> String {
         match self.0.get() {
-            Ok(place) => match &*lock(place) {
+            Ok(slot) => match &*lock(slot) {
                 Some(core) => format!("<TransactionalWriter {}>", core.transactional_id()),
                 None => "<TransactionalWriter in a call>".to_owned(),
             },
@@ -166,20 +155,20 @@ impl TransactionalWriter {
     }
 }
 
-/// What the protocol takes: text.
+/// Converts a key or value to text, which the transaction commands require.
 fn text(what: &str, value: &Bound<'_, PyAny>) -> PyResult<String> {
     if let Ok(text) = value.cast::<PyString>() {
         return text.extract();
     }
     let Ok(bytes) = value.cast::<PyBytes>() else {
-        return Err(PyTypeError::new_err(format!("the {what} is str or bytes, not {}", type_name(value))));
+        return Err(PyTypeError::new_err(format!("the {what} must be str or bytes, not {}", type_name(value))));
     };
     String::from_utf8(bytes.as_bytes().to_vec()).map_err(|error| {
-        invalid_argument(value.py(), format!("a transaction takes text, and the {what} is none: {error}"))
+        invalid_argument(value.py(), format!("the {what} of a transactional record must be UTF-8: {error}"))
     })
 }
 
-/// A transaction, as a context: committed at the end, aborted by an exception.
+/// A context manager that commits a transaction on exit and aborts it on an exception.
 #[pyclass(frozen, module = "cursus_consumer.testing")]
 pub(crate) struct Transaction(Py<TransactionalWriter>);
 
@@ -193,7 +182,7 @@ impl Transaction {
         topic: &str,
         value: &Bound<'_, PyAny>,
         key: Option<&Bound<'_, PyAny>>,
-        partition: Option<Whole<u32>>,
+        partition: Option<Unsigned<u32>>,
     ) -> PyResult<u32> {
         self.0.get().publish(py, topic, value, key, partition)
     }
@@ -217,7 +206,7 @@ impl Transaction {
             return Ok(());
         }
         match writer.abort(py) {
-            // What ended the transaction is what matters; the next one drops what this one left.
+            // Report the original error instead of the failed abort. The next transaction discards any leftovers.
             Err(error) if error.is_instance_of::<PyException>(py) => committed,
             Ok(()) => committed,
             Err(interrupt) => Err(interrupt),

@@ -2,8 +2,8 @@
 set(folder ${PROJECT_SOURCE_DIR}/../../tests/cases)
 
 find_package(Threads REQUIRED)
-add_executable(cases main.cpp cases.cpp schema.cpp world.cpp reader.cpp
-  cluster_steps.cpp reading_steps.cpp consumer_steps.cpp question_steps.cpp)
+add_executable(cases main.cpp cases.cpp context.cpp reader.cpp
+  cluster_steps.cpp poll_steps.cpp consumer_steps.cpp query_steps.cpp)
 target_include_directories(cases SYSTEM PRIVATE ${NLOHMANN_JSON})
 target_compile_definitions(cases PRIVATE CASES="${folder}")
 target_link_libraries(cases PRIVATE Threads::Threads)
@@ -31,6 +31,12 @@ foreach(file ${data})
   endforeach()
 endforeach()
 foreach(file ${wrong})
+  # A case without `fails_at` violates the schema, which the Python tests check.
+  file(READ ${file} case)
+  string(JSON step ERROR_VARIABLE no_step GET "${case}" fails_at)
+  if(no_step)
+    continue()
+  endif()
   get_filename_component(name ${file} NAME_WLE)
   add_test(NAME wrong.${name} COMMAND cases --wrong ${file})
   list(APPEND tests wrong.${name})

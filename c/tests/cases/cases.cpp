@@ -1,17 +1,14 @@
-// What cases.hpp declares.
 
 #include "cases.hpp"
 
 #include <fstream>
-
-#include "schema.hpp"
 
 json load(const std::string &path) {
   std::ifstream file(path);
   try {
     return json::parse(file);
   } catch (const json::exception &problem) {
-    throw mistake(path + ": " + problem.what());
+    throw mismatch(path + ": " + problem.what());
   }
 }
 
@@ -19,8 +16,6 @@ const json &defaults() {
   static const json all = load(CASES "/defaults.json");
   return all;
 }
-
-void check_shape(const json &test_case) { schema(load(CASES "/schema.json")).check(test_case); }
 
 std::string shown(const json &value) {
   std::string text;
@@ -63,7 +58,7 @@ std::chrono::milliseconds within(const json &step, const char *key) {
 }
 
 void equal(const std::string &what, const json &found, const json &expected) {
-  if (found != expected) throw mistake(what + " is " + shown(found) + ", and should be " + shown(expected));
+  if (found != expected) throw mismatch(what + " is " + shown(found) + ", expected " + shown(expected));
 }
 
 bool fits(const json &expected, const json &partitions) {

@@ -1,4 +1,4 @@
-// Cases as they are read, what their numbers and deadlines mean, and how one waits for what they expect.
+// Loading of cases, and helpers for their offsets, deadlines and assertions.
 
 #pragma once
 
@@ -20,30 +20,27 @@ using nlohmann::json;
 using namespace std::chrono_literals;
 using steady_clock = std::chrono::steady_clock;
 
-/** How long one of several consumers that are read in turn may wait. */
-inline constexpr auto turn = 50ms;
+/** The poll timeout when several consumers are polled round-robin. */
+inline constexpr auto poll_timeout = 50ms;
 
-/** Something isn't as a case expects it. */
-struct mistake : std::runtime_error {
+/** A step's expectation was not met. */
+struct mismatch : std::runtime_error {
   using runtime_error::runtime_error;
 };
 
 json load(const std::string &path);
 const json &defaults();
 
-/** Refuses whatever the schema doesn't know. */
-void check_shape(const json &test_case);
-
-/** As messages show a value, in every language's runner. */
+/** Formats a value as the other languages' runners do in their messages. */
 std::string shown(const json &value);
 
-/** Makes a record's value: its place, so that it can be told whether it is the right one, and dots up to a size. */
+/** Builds a record's expected value: its topic, partition and offset, padded with dots to `size`. */
 std::string value(const std::string &topic, std::uint32_t partition, std::uint64_t offset, std::size_t size = 0);
 
-/** The number of a partition that is an object's key. */
+/** Parses a JSON key as a partition number. */
 std::uint32_t number(const std::string &key);
 
-/** The numbers of partitions, in order. */
+/** Returns the sorted partition numbers. */
 template <class Partitions>
 json numbers(const Partitions &partitions) {
   json numbers = json::array();
@@ -58,25 +55,25 @@ json by_number(const cursus::offsets &offsets);
 /** An offset, or null. */
 json or_null(std::optional<std::uint64_t> offset);
 
-/** The offsets that are meant, by partition: each pair is the first and the one behind the last. */
+/** Expands each partition's [start, end) pairs to a list of offsets. */
 std::map<std::uint32_t, std::deque<std::uint64_t>> ranges(const json &records);
 
-/** A step's deadline, or that of steps that name none. */
+/** Returns a step's time limit, or the default one. */
 std::chrono::milliseconds within(const json &step = json::object(), const char *key = "within_ms");
 
-/** Throws a mistake where these differ. */
+/** Throws a mismatch if the values differ. */
 void equal(const std::string &what, const json &found, const json &expected);
 
-/** Whether partitions are those, or as many, as expected. */
+/** Returns true if the partitions match the expected list or count. */
 bool fits(const json &expected, const json &partitions);
 
-/** Looks until that throws no mistake any more. */
-template <class Look>
-void becomes(std::chrono::milliseconds limit, Look look) {
+/** Retries a check until it throws no mismatch. */
+template <class Probe>
+void eventually(std::chrono::milliseconds limit, Probe probe) {
   for (const auto deadline = steady_clock::now() + limit;; std::this_thread::sleep_for(5ms)) {
     try {
-      return look();
-    } catch (const mistake &) {
+      return probe();
+    } catch (const mismatch &) {
       if (steady_clock::now() >= deadline) throw;
     }
   }

@@ -1,10 +1,10 @@
-// Steps that a consumer takes besides reading: committing, moving, closing, and what it is at.
+// Consumer steps other than polling: commit, seek, pause, close and state checks.
 
-#include "world.hpp"
+#include "context.hpp"
 
 namespace {
 
-/** Partitions as cases have them: a list of numbers, or an object with where to begin. */
+/** Parses a list of partition numbers, or an object of start offsets. */
 std::vector<cursus::partition> partitions(const json &given) {
   std::vector<cursus::partition> all;
   for (const auto &[key, value] : given.items()) {
@@ -17,85 +17,87 @@ std::vector<cursus::partition> partitions(const json &given) {
   return all;
 }
 
-/** Calls the one of three functions that commits what a step names. */
+/** Calls the commit function that matches the step's `what`. */
 template <class Batch, class Offsets, class All>
-void claim(world &world, const json &step, Batch batch, Offsets offsets, All all) {
+void commit_target(context &context, const json &step, Batch batch, Offsets offsets, All all) {
   const json &what = step["what"];
   if (what == "all") return all();
   if (what.contains("offsets")) return offsets(partitions(what["offsets"]));
-  batch(what == "last" ? world.consumer(step["consumer"]).last_batch() : world.batches.at(what["saved"]));
+  batch(what == "last" ? context.consumer(step["consumer"]).last_batch() : context.batches.at(what["saved"]));
 }
 
-void commit(world &world, const json &step) {
-  auto &consumer = world.consumer(step["consumer"]).consumer;
+void commit(context &context, const json &step) {
+  auto &consumer = context.consumer(step["consumer"]).consumer;
   const auto limit = within(step, "timeout_ms");
-  world.expect(step, [&] {
-    claim(
-        world, step, [&](const cursus::batch &batch) { consumer.commit(batch, limit); },
+  context.expect(step, [&] {
+    commit_target(
+        context, step, [&](const cursus::batch &batch) { consumer.commit(batch, limit); },
         [&](const cursus::partitions &offsets) { consumer.commit_offsets(offsets, limit); },
         [&] { consumer.commit_all(limit); });
   });
 }
 
-void commit_async(world &world, const json &step) {
+void commit_async(context &context, const json &step) {
   const cursus::timeout limit = step.contains("timeout_ms") ? within(step, "timeout_ms") : cursus::forever;
-  auto &consumer = world.consumer(step["consumer"]).consumer;
-  world.expect(step, [&] {
-    const auto came = std::make_shared<std::promise<outcome>>();
-    const auto then = [came](const cursus::error *error) { came->set_value(outcome(error ? error->get() : nullptr)); };
-    claim(
-        world, step, [&](const cursus::batch &batch) { consumer.commit_async(batch, then, limit); },
+  auto &consumer = context.consumer(step["consumer"]).consumer;
+  context.expect(step, [&] {
+    const auto actual = std::make_shared<std::promise<outcome>>();
+    const auto then = [actual](const cursus::error *error) {
+      actual->set_value(outcome(error ? error->get() : nullptr));
+    };
+    commit_target(
+        context, step, [&](const cursus::batch &batch) { consumer.commit_async(batch, then, limit); },
         [&](const cursus::partitions &offsets) { consumer.commit_offsets_async(offsets, then, limit); },
         [&] { consumer.commit_all_async(then, limit); });
-    world.commits.put(step["as"], {&consumer, came->get_future()});
+    context.commits.put(step["as"], {&consumer, actual->get_future()});
   });
 }
 
-void commit_outcome(world &world, const json &step) {
-  auto commit = world.commits.take(step["commit"]);
-  becomes(within(step), [&] {
+void commit_outcome(context &context, const json &step) {
+  auto commit = context.commits.take(step["commit"]);
+  eventually(within(step), [&] {
     commit.consumer->dispatch();
-    if (commit.came.wait_for(0s) != std::future_status::ready) throw mistake("its outcome isn't known in time");
+    if (commit.actual.wait_for(0s) != std::future_status::ready) throw mismatch("the commit did not complete in time");
   });
-  world.expect_outcome(step, commit.came.get());
+  context.expect_outcome(step, commit.actual.get());
 }
 
-void ack(world &world, const json &step) {
-  auto &reader = world.consumer(step["consumer"]);
+void ack(context &context, const json &step) {
+  auto &reader = context.consumer(step["consumer"]);
   const auto acknowledge = [&](std::uint32_t partition, std::uint64_t offset) {
-    for (const auto &batch : world.consumer(step.value("of", std::string(step["consumer"]))).read) {
+    for (const auto &batch : context.consumer(step.value("of", std::string(step["consumer"]))).read) {
       for (std::size_t i = 0; i < batch.size(); i++) {
         if (batch[i].partition() != partition || batch[i].offset() != offset) continue;
-        return world.expect(step, [&] { reader.consumer.ack(batch, i); });
+        return context.expect(step, [&] { reader.consumer.ack(batch, i); });
       }
     }
-    throw mistake(std::to_string(partition) + "@" + std::to_string(offset) + " wasn't read by the step before");
+    throw mismatch(std::to_string(partition) + "@" + std::to_string(offset) + " was not in the last read");
   };
   for (const auto &[partition, offsets] : step["records"].items()) {
     for (const std::uint64_t offset : offsets) acknowledge(number(partition), offset);
   }
 }
 
-void close(world &world, const json &step) {
-  auto &reader = world.consumer(step["consumer"]);
+void close(context &context, const json &step) {
+  auto &reader = context.consumer(step["consumer"]);
   reader.consumer.close(std::chrono::milliseconds(step.value("timeout_ms", 10'000)));
-  if (reader.state() != "closed") throw mistake("it is " + reader.state());
+  if (reader.state() != "closed") throw mismatch("it is " + reader.state());
 }
 
-/** A step that waits until something about a consumer is as it should be. */
-template <class Look>
-auto waits(const char *what, Look look) {
-  return [=](world &world, const json &step) {
-    const auto &reader = world.consumer(step["consumer"]);
-    becomes(within(step), [&] { equal(what, look(reader, step), step["is"]); });
+/** Builds a step that waits until a property of the consumer has the expected value. */
+template <class Probe>
+auto waits(const char *what, Probe probe) {
+  return [=](context &context, const json &step) {
+    const auto &reader = context.consumer(step["consumer"]);
+    eventually(within(step), [&] { equal(what, probe(reader, step), step["is"]); });
   };
 }
 
-/** A step that calls a consumer, which may fail as the step says. */
+/** Builds a step that calls the consumer and checks for the expected error. */
 template <class Call>
 auto calls(Call call) {
-  return [=](world &world, const json &step) {
-    world.expect(step, [&] { call(world.consumer(step["consumer"]).consumer, step); });
+  return [=](context &context, const json &step) {
+    context.expect(step, [&] { call(context.consumer(step["consumer"]).consumer, step); });
   };
 }
 
@@ -126,33 +128,33 @@ const steps consumer_steps = {
      calls([](cursus::consumer &consumer, const json &step) { consumer.pause(partitions(step["partitions"])); })},
     {"resume",
      calls([](cursus::consumer &consumer, const json &step) { consumer.resume(partitions(step["partitions"])); })},
-    {"listen", [](world &world, const json &step) { world.consumer(step["consumer"]).listen(); }},
+    {"listen", [](context &context, const json &step) { context.consumer(step["consumer"]).listen(); }},
     {"close", close},
     {"save",
-     [](world &world, const json &step) {
-       world.batches.replace(step["as"], world.consumer(step["consumer"]).last_batch());
+     [](context &context, const json &step) {
+       context.batches.replace(step["as"], context.consumer(step["consumer"]).last_batch());
      }},
     {"remember",
-     [](world &world, const json &step) {
-       world.remembered.replace(step["as"], world.consumer(step["consumer"]).statistic(step["statistic"]));
+     [](context &context, const json &step) {
+       context.remembered.replace(step["as"], context.consumer(step["consumer"]).statistic(step["statistic"]));
      }},
     {"state", waits("the state", [](const reader &reader, const json &) { return reader.state(); })},
     {"statistics",
-     [](world &world, const json &step) {
-       const auto &reader = world.consumer(step["consumer"]);
-       becomes(within(step), [&] {
+     [](context &context, const json &step) {
+       const auto &reader = context.consumer(step["consumer"]);
+       eventually(within(step), [&] {
          const json found = step.contains("partition") ? reader.statistic(step["name"], step["partition"])
                                                        : reader.statistic(step["name"]);
-         world.compare(step["name"], found, step["is"]);
+         context.compare(step["name"], found, step["is"]);
        });
      }},
     {"assignment",
-     [](world &world, const json &step) {
-       const auto &consumer = world.consumer(step["consumer"]).consumer;
-       becomes(within(step), [&] {
+     [](context &context, const json &step) {
+       const auto &consumer = context.consumer(step["consumer"]).consumer;
+       eventually(within(step), [&] {
          const json found = numbers(consumer.assignment());
          const std::string is = shown(step["is"]);
-         if (!fits(step["is"], found)) throw mistake("the assignment is " + shown(found) + ", not " + is);
+         if (!fits(step["is"], found)) throw mismatch("the assignment is " + shown(found) + ", not " + is);
        });
      }},
     {"position", waits("the position",
@@ -160,7 +162,7 @@ const steps consumer_steps = {
                          return or_null(reader.consumer.position(step["partition"].get<std::uint32_t>()));
                        })},
     {"paused",
-     waits("what is paused", [](const reader &reader, const json &) { return numbers(reader.consumer.paused()); })},
+     waits("the paused set", [](const reader &reader, const json &) { return numbers(reader.consumer.paused()); })},
     {"fatal_error", waits("the fatal error",
                           [](const reader &reader, const json &) {
                             const auto error = reader.consumer.fatal_error();

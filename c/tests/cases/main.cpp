@@ -1,21 +1,20 @@
-// Runs a case, step by step: `cases FILE MODE`.
-// `cases --wrong FILE` runs a wrong one, and succeeds where its fault is found.
+// `cases FILE MODE` runs a shared case. `cases --wrong FILE` runs a deliberately wrong one, and succeeds if it fails.
 
 #include <cstdlib>
 #include <iostream>
 
-#include "world.hpp"
+#include "context.hpp"
 
 namespace {
 
-/** Where a case failed, and at what. */
+/** The step and the reason of a failure. */
 struct failure {
-  /** From 1; 0 where it failed before or behind its steps. */
+  /** 1-based, or 0 for a failure during setup or teardown. */
   std::size_t step;
   std::string message;
 };
 
-/** Runs something on a thread of its own, which nobody has to wait for. */
+/** Runs a function on a detached thread. */
 std::future<void> start(std::function<void()> what) {
   std::packaged_task<void()> task(std::move(what));
   auto running = task.get_future();
@@ -24,31 +23,31 @@ std::future<void> start(std::function<void()> what) {
 }
 
 void ended(std::future<void> running, std::chrono::milliseconds limit, const std::string &otherwise) {
-  if (running.wait_for(limit) != std::future_status::ready) throw mistake(otherwise);
+  if (running.wait_for(limit) != std::future_status::ready) throw mismatch(otherwise);
   running.get();
 }
 
-/** Carries out a step, whose one key is its name. */
-void run(world &world, const json &step) {
+/** Runs a step, given as `{name: arguments}`. */
+void run(context &context, const json &step) {
   const std::string name = step.begin().key();
   const json &given = step.begin().value();
   if (name == "begin") {
-    return world.begun.put(given["as"], start([&] { run(world, given["step"]); }));
+    return context.begun.put(given["as"], start([&] { run(context, given["step"]); }));
   }
   if (name == "end") {
     const std::string begun = given["step"];
-    return ended(world.begun.take(begun), within(given), begun + " hasn't ended in time");
+    return ended(context.begun.take(begun), within(given), begun + " did not finish in time");
   }
-  for (const steps *some : {&cluster_steps, &reading_steps, &consumer_steps, &question_steps}) {
-    if (const auto found = some->find(name); found != some->end()) return found->second(world, given);
+  for (const steps *some : {&cluster_steps, &poll_steps, &consumer_steps, &query_steps}) {
+    if (const auto found = some->find(name); found != some->end()) return found->second(context, given);
   }
-  throw mistake("nobody does " + name);
+  throw mismatch("unknown step " + name);
 }
 
-/** What the library should end by itself is given up a while later. */
-void watched(std::function<void()> what, std::chrono::milliseconds own_deadline = 0ms) {
+/** A watchdog, so that a call that ignores its timeout fails instead of hanging. */
+void run_with_watchdog(std::function<void()> what, std::chrono::milliseconds own_deadline = 0ms) {
   const auto limit = std::max(within(), own_deadline) + 15s;
-  ended(start(std::move(what)), limit, "it hangs: it hasn't ended after " + std::to_string(limit.count()) + " ms");
+  ended(start(std::move(what)), limit, "the step hung for " + std::to_string(limit.count()) + " ms");
 }
 
 std::string described(const std::exception &problem) {
@@ -57,51 +56,50 @@ std::string described(const std::exception &problem) {
 }
 
 std::optional<failure> run_case(const json &test_case, const std::string &mode) {
-  std::unique_ptr<world> owned;
+  std::unique_ptr<context> owned;
   try {
-    check_shape(test_case);
-    owned = std::make_unique<world>(test_case, mode);
-  } catch (const mistake &refusal) {
+    owned = std::make_unique<context>(test_case, mode);
+  } catch (const mismatch &refusal) {
     return failure{0, refusal.what()};
   }
-  auto &world = *owned;
+  auto &context = *owned;
   const auto failed = [&](std::size_t step, const std::string &what) {
-    // What hangs still uses it. It ends with the process.
+    // Leak the state, because a hung step may still be using it.
     owned.release();
     return failure{step, std::string(test_case["name"]) + " (" + mode + "): " + what};
   };
-  const json &all = world.test_case["steps"];
+  const json &all = context.test_case["steps"];
   for (std::size_t i = 0; i < all.size(); i++) {
     const json &given = all[i].begin().value();
     const std::chrono::milliseconds own(std::max(given.value("within_ms", 0), given.value("timeout_ms", 0)));
     try {
-      watched([&] { run(world, all[i]); }, own);
+      run_with_watchdog([&] { run(context, all[i]); }, own);
     } catch (const std::exception &problem) {
       const std::string step = "step " + std::to_string(i + 1) + " of " + std::to_string(all.size());
-      return failed(i + 1, step + ", " + shown(all[i]) + ": " + described(problem) + world.picture());
+      return failed(i + 1, step + ", " + shown(all[i]) + ": " + described(problem) + context.describe_state());
     }
   }
-  if (const auto &begun = world.begun.all(); !begun.empty()) {
-    return failed(0, begun.begin()->first + " was begun and never ended");
+  if (const auto &begun = context.begun.all(); !begun.empty()) {
+    return failed(0, begun.begin()->first + " was started without an end step");
   }
   try {
-    watched([&] { world.end(); });
+    run_with_watchdog([&] { context.end(); });
   } catch (const std::exception &problem) {
-    return failed(0, "behind the last step: " + described(problem));
+    return failed(0, "during teardown: " + described(problem));
   }
   return std::nullopt;
 }
 
-/** Why a wrong case wasn't found out; nothing where it was. */
+/** Describes the problem if a wrong case did not fail in the expected way. */
 std::optional<std::string> missed(const json &wrong) {
   const auto found = run_case(wrong["case"], "auto");
-  if (!found) return "nothing was found wrong with it";
-  const std::size_t step = wrong.value("fails_at", 0);
+  if (!found) return "the case should have failed";
+  const std::size_t step = wrong["fails_at"];
   if (found->step != step) return "it should fail at step " + std::to_string(step) + ": " + found->message;
   json words = wrong["says"];
-  if (step > 0) words.push_back(wrong["case"]["name"]);
+  words.push_back(wrong["case"]["name"]);
   for (const std::string word : words) {
-    if (found->message.find(word) == std::string::npos) return "it doesn't say " + word + ": " + found->message;
+    if (found->message.find(word) == std::string::npos) return "the failure lacks " + word + ": " + found->message;
   }
   return std::nullopt;
 }
@@ -121,6 +119,6 @@ int main(int count, char **arguments) {
     problem = failure->message;
   }
   if (problem) std::cerr << *problem << std::endl;
-  // What has failed may still be at it, and isn't waited for.
+  // Skip destructors, because a failed step may still be running.
   if (problem || is_wrong) std::_Exit(problem ? 1 : 0);
 }

@@ -1,17 +1,17 @@
-// What steps ask of a consumer: what it was told, whether its records are right, and its statistics by their names.
+// A case's view of a consumer: rebalance events, record checks, and statistics by name.
 
 #include <algorithm>
 
-#include "world.hpp"
+#include "context.hpp"
 
 namespace {
 
-/** What `cursus_stats_item` and its like give. */
+/** Collects the entries of `cursus_stats_item` or `cursus_partition_stats_item`. */
 template <class Of>
-json items(bool (*ask)(const Of *, std::size_t, const char **, const char **), const Of *of) {
+json items(bool (*query)(const Of *, std::size_t, const char **, const char **), const Of *of) {
   json all = json::object();
   const char *name, *value;
-  for (std::size_t i = 0; ask(of, i, &name, &value); i++) {
+  for (std::size_t i = 0; query(of, i, &name, &value); i++) {
     all[name] = !value ? json() : json::accept(value) ? json::parse(value) : json(value);
   }
   return all;
@@ -20,19 +20,19 @@ json items(bool (*ask)(const Of *, std::size_t, const char **, const char **), c
 }  // namespace
 
 void reader::listen() {
-  const auto tell = [this](const char *change) {
+  const auto control = [this](const char *change) {
     return [this, change](const std::vector<cursus::topic_partition> &partitions) {
       const std::lock_guard lock(mutex_);
-      told_.push_back({change, numbers(partitions)});
+      events_.push_back({change, numbers(partitions)});
     };
   };
-  consumer.on_assigned(tell("assigned"));
-  consumer.on_revoked(tell("revoked"));
+  consumer.on_assigned(control("assigned"));
+  consumer.on_revoked(control("revoked"));
 }
 
-json reader::told() {
+json reader::events() {
   const std::lock_guard lock(mutex_);
-  return told_;
+  return events_;
 }
 
 void reader::check_intact(const cursus::record &record) const {
@@ -40,12 +40,12 @@ void reader::check_intact(const cursus::record &record) const {
   const auto topics = consumer.subscription();
   const bool is_read = std::find(topics.begin(), topics.end(), record.topic()) != topics.end();
   if (is_read && record.key() == std::to_string(record.offset()) && record.value() == expected) return;
-  throw mistake(value(record.topic(), record.partition(), record.offset()) + " came with the key " +
-                std::string(record.key()) + " and the value " + std::string(record.value().substr(0, 100)));
+  throw mismatch(value(record.topic(), record.partition(), record.offset()) + " came with the key " +
+                 std::string(record.key()) + " and the value " + std::string(record.value().substr(0, 100)));
 }
 
 const cursus::batch &reader::last_batch() const {
-  if (last.empty()) throw mistake("nothing was read yet");
+  if (last.empty()) throw mismatch("nothing was read yet");
   return last;
 }
 
@@ -57,7 +57,7 @@ json reader::statistic(const std::string &name, std::optional<std::uint32_t> par
     all = all["partitions"].value(std::to_string(*partition), json());
     if (all.is_null()) return all;
   }
-  if (!all.contains(name)) throw mistake("there is no statistic " + name);
+  if (!all.contains(name)) throw mismatch("there is no statistic " + name);
   return all[name].is_object() ? json(all[name].size()) : all[name];
 }
 

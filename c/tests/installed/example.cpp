@@ -1,5 +1,5 @@
-// Runs an example, as its user does, on a cluster with 100 records: it reads them all, ends well at SIGTERM, and has committed
-// what it had finished.
+// Runs an example against a cluster with 100 records. It must read them all, exit cleanly on SIGTERM, and commit the
+// records that it finished.
 
 #include <arpa/inet.h>
 #include <netinet/in.h>
@@ -10,18 +10,18 @@
 
 #include "../test.hpp"
 
-/** What a server on this machine says to who connects. */
-static std::string asked(std::uint16_t port) {
+/** Connects to a loopback port and returns the server's response. */
+static std::string request_status(std::uint16_t port) {
   sockaddr_in address{};
   address.sin_family = AF_INET;
   address.sin_addr.s_addr = htonl(INADDR_LOOPBACK);
   address.sin_port = htons(port);
   const int socket = ::socket(AF_INET, SOCK_STREAM, 0);
   CHECK(connect(socket, reinterpret_cast<sockaddr *>(&address), sizeof address) == 0);
-  char said[100];
-  const ssize_t length = read(socket, said, sizeof said);
+  char response[100];
+  const ssize_t length = read(socket, response, sizeof response);
   close(socket);
-  return std::string(said, length > 0 ? length : 0);
+  return std::string(response, length > 0 ? length : 0);
 }
 
 int main(int, char **arguments) {
@@ -37,16 +37,16 @@ int main(int, char **arguments) {
     _exit(127);
   }
   close(output[1]);
-  FILE *said = fdopen(output[0], "r");
+  FILE *response = fdopen(output[0], "r");
   char line[200];
   std::size_t seen = 0;
   std::uint16_t port = 0;
-  while (seen < 100 && std::fgets(line, sizeof line, said)) {
-    if (std::sscanf(line, "ask 127.0.0.1:%hu", &port) != 1) {
+  while (seen < 100 && std::fgets(line, sizeof line, response)) {
+    if (std::sscanf(line, "listening on 127.0.0.1:%hu", &port) != 1) {
       seen++;
       continue;
     }
-    while (asked(port) != "100 records\n") usleep(1000);
+    while (request_status(port) != "100 records\n") usleep(1000);
     seen = 100;
   }
   EQUAL(seen, 100u);
@@ -55,8 +55,8 @@ int main(int, char **arguments) {
   CHECK(waitpid(example, &status, 0) == example);
   CHECK(WIFEXITED(status) && WEXITSTATUS(status) == 0);
   cursus::consumer next(cluster.settings());
-  const auto committed = next.committed(0, soon).value_or(0) + next.committed(1, soon).value_or(0);
-  // Under auto-commit what was in hand when the signal came isn't proven processed: a record, or a whole batch.
+  const auto committed = next.committed(0, time_limit).value_or(0) + next.committed(1, time_limit).value_or(0);
+  // Auto-commit does not cover the record or batch that was in progress when the signal arrived.
   CHECK(committed >= (port > 0 ? 1 : 99) && committed <= 100);
   return 0;
 }

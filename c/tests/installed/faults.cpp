@@ -31,7 +31,7 @@ int main(int, char **arguments) {
     cluster.fill(10);
   } else {
     // Another member joins and leaves. The example can commit only after it has joined the new generation.
-    cursus::consumer(cluster.settings()).start(soon);
+    cursus::consumer(cluster.settings()).start(time_limit);
     while (committed(cluster) == 0) {
       CHECK(waitpid(example, &status, WNOHANG) == 0);
       cluster.fill(1);

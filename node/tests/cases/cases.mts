@@ -1,26 +1,25 @@
-/** Cases as they are read and checked, and what their numbers and deadlines mean. */
+/** Loading of cases, and helpers for their offsets, deadlines and assertions. */
 
 import { readFileSync } from 'node:fs'
 import { fileURLToPath } from 'node:url'
 import { isDeepStrictEqual } from 'node:util'
 
-import { Ajv2020 } from 'ajv/dist/2020.js'
 import type { Record as Read, TopicPartition } from 'cursus-consumer'
 
 export const FOLDER = fileURLToPath(new URL('../../../tests/cases/', import.meta.url))
 
-/** How much longer than its own deadline a step may take before it counts as hanging, in milliseconds. */
+/** The milliseconds past its deadline after which a step counts as hung. */
 export const GRACE = 15_000
-/** How long one of several consumers that are read in turn may wait, in milliseconds. */
-export const TURN = 50
+/** The poll timeout, in milliseconds, when several consumers are polled round-robin. */
+export const POLL_TIMEOUT = 50
 
-// What a case is made of, the schema says.
+// tests/cases/schema.json describes the structure.
 export type Step = any
 
-/** Something isn't as a case expects it. */
-export class Mistake extends Error {}
+/** A step's expectation was not met. */
+export class Mismatch extends Error {}
 
-/** A case failed at one of its steps, counted from 1, or behind them. */
+/** A failed case, with the 1-based number of the failed step if there is one. */
 export class Failure extends Error {
   constructor(
     message: string,
@@ -36,24 +35,13 @@ export function load(path: string): Step {
 }
 
 export const defaults = load(`${FOLDER}defaults.json`)
-const ajv = new Ajv2020({ allErrors: true, strict: false, verbose: true })
-const validate = ajv.compile(load(`${FOLDER}schema.json`) as object)
 
-/** As messages show a list of numbers, in every language's runner. */
+/** Formats a value as the other languages' runners do in their messages. */
 export function shown(value: unknown): string {
   return JSON.stringify(value).replaceAll(',', ', ')
 }
 
-/** Refuses whatever the schema doesn't know. */
-export function checkShape(testCase: Step): void {
-  if (validate(testCase)) return
-  const problems = validate.errors!.map(
-    ({ instancePath, message, data }) => `${instancePath}: ${message}: ${shown(data)}`,
-  )
-  throw new Error(problems.join('; '))
-}
-
-/** Makes a record's value: its place, so that it can be told whether it is the right one, and dots up to a size. */
+/** Builds a record's expected value: its topic, partition and offset, padded with dots to `size`. */
 export function value(topic: string, partition: number, offset: number, size = 0): string {
   return `${topic}-${partition}@${offset}`.padEnd(size, '.')
 }
@@ -62,26 +50,26 @@ export function place(record: Read): string {
   return `${record.topic}-${record.partition}@${record.offset}`
 }
 
-/** The numbers of partitions, in order. */
+/** Returns the sorted partition numbers. */
 export function numbers(partitions: Iterable<TopicPartition>): number[] {
   return Array.from(partitions, (partition) => partition.partition).sort((a, b) => a - b)
 }
 
-/** As JavaScript spells settings and statistics. */
+/** Converts a setting or statistic name to camelCase. */
 export function camel(name: string): string {
   return name.replace(/_([a-z])/g, (_, letter: string) => letter.toUpperCase())
 }
 
-export function respelled(given: object): Record<string, Step> {
+export function camelKeys(given: object): Record<string, Step> {
   return Object.fromEntries(Object.entries(given).map(([name, what]) => [camel(name), what]))
 }
 
-/** What is by partition, by its number. Offsets are numbers, since cases have no larger ones. */
+/** Converts offsets to an object keyed by partition number. The cases' offsets fit in a `number`. */
 export function byNumber(found: ReadonlyMap<TopicPartition, bigint>): Record<number, number> {
   return Object.fromEntries(Array.from(found, ([partition, what]) => [partition.partition, Number(what)]))
 }
 
-/** The offsets that are meant, by partition: each pair is the first and the one behind the last. */
+/** Expands each partition's [start, end) pairs to a list of offsets. */
 export function ranges(records: Record<string, number[]>): Map<number, number[]> {
   const all = Object.entries(records).map(([partition, ends]): [number, number[]] => {
     const offsets: number[] = []
@@ -91,7 +79,7 @@ export function ranges(records: Record<string, number[]>): Map<number, number[]>
   return new Map(all)
 }
 
-/** Whether what was found has all that is expected. */
+/** Returns true if `found` has every expected property. */
 export function fits(expected: Record<string, unknown>, found: Record<string, unknown>): boolean {
   return Object.entries(expected).every(([name, what]) => isDeepStrictEqual(found[name], what))
 }
@@ -108,24 +96,24 @@ export function within(step: Step, key = 'within_ms'): number {
   return (step[key] ?? defaults.within_ms) as number
 }
 
-/** Looks until nothing is wrong any more. */
-export async function becomes(
-  look: () => string | undefined | Promise<string | undefined>,
+/** Retries a check until it reports no problem. */
+export async function eventually(
+  probe: () => string | undefined | Promise<string | undefined>,
   limit: number,
 ): Promise<void> {
   const deadline = performance.now() + limit
-  for (let problem; (problem = await look()) !== undefined;) {
-    if (performance.now() >= deadline) throw new Mistake(problem)
+  for (let problem; (problem = await probe()) !== undefined;) {
+    if (performance.now() >= deadline) throw new Mismatch(problem)
     await new Promise((resolve) => setTimeout(resolve, 5))
   }
 }
 
 export function equal(what: string, found: unknown, expected: unknown): string | undefined {
   if (isDeepStrictEqual(found, expected)) return undefined
-  return `${what} is ${JSON.stringify(found)}, and should be ${JSON.stringify(expected)}`
+  return `${what} is ${JSON.stringify(found)}, expected ${JSON.stringify(expected)}`
 }
 
-/** The deadline that a step names, in milliseconds; 0 where it names none. */
+/** Returns a step's explicit time limit in milliseconds, or 0 if it has none. */
 export function longest(step: Step): number {
   const given: Step = Object.values(step as object)[0]
   return Math.max((given.within_ms ?? 0) as number, (given.timeout_ms ?? 0) as number)

@@ -1,14 +1,14 @@
-/** Steps that command the cluster, write to it, and wait for what it has seen. */
+/** Steps that control the cluster, produce records, and check the cluster's state. */
 
 import { CursusError } from 'cursus-consumer'
 import { TransactionalWriter } from 'cursus-consumer/testing'
 
-import { becomes, equal, Mistake, type Step, value, within } from './cases.mjs'
-import type { World } from './world.mjs'
+import { eventually, equal, Mismatch, type Step, value, within } from './cases.mjs'
+import type { CaseContext } from './context.mjs'
 
-type Steps = Record<string, (world: World, step: Step) => Promise<void>>
+type Steps = Record<string, (context: CaseContext, step: Step) => Promise<void>>
 
-/** Records from an offset on, each with its place as its value. */
+/** Builds the next records of a partition, each with its position as its value. */
 function records(topic: string, partition: number, first: number, count: number, size?: number) {
   return Array.from({ length: count }, (_, i) => ({
     key: String(first + i),
@@ -21,7 +21,7 @@ export const clusterSteps: Steps = {
   delete_topic: ({ cluster }, { topic }) => cluster.deleteTopic(topic),
   async produce({ cluster }, { topic = 't', partition, count, value_size }) {
     const ends = await cluster.endOffsets(topic)
-    // A topic or partition that doesn't exist is reported by producing to it.
+    // For an unknown topic, still call produce, so that it reports the error.
     for (const to of partition === undefined ? (ends.size === 0 ? [0] : ends.keys()) : [partition as number]) {
       await cluster.produce(topic, records(topic, to, Number(ends.get(to) ?? 0), count, value_size), to)
     }
@@ -45,8 +45,8 @@ export const clusterSteps: Steps = {
     const first = Number((await cluster.endOffsets(topic)).get(partition) ?? 0)
     await cluster.appendAborted(topic, records(topic, partition, first, count), partition)
   },
-  async transact(world, { id = 'writer', topic = 't', records: counts, abort = false, offsets_of, refused }) {
-    const { cluster, writers, batches } = world
+  async transact(context, { id = 'writer', topic = 't', records: counts, abort = false, offsets_of, refused }) {
+    const { cluster, writers, batches } = context
     const made = { brokers: cluster.brokers, transactionalId: id as string, timeoutMs: within({}) }
     const writer = writers.get(id) ?? new TransactionalWriter(made)
     writers.set(id, writer)
@@ -66,37 +66,38 @@ export const clusterSteps: Steps = {
       if (offsets_of !== undefined) {
         const batch = batches.get(offsets_of)!
         const metadata = batch.groupMetadata()
-        if (metadata === undefined) throw new Mistake('the batch is of no member')
+        if (metadata === undefined) throw new Mismatch('the batch has no group metadata')
         await writer.sendOffsets(metadata, batch.nextOffsets())
       }
       await writer.commit()
     } catch (error) {
       if (!(error instanceof CursusError) || refused === undefined) throw error
       for (const word of refused as string[]) {
-        if (!error.message.includes(word)) throw new Mistake(`the refusal doesn't say ${word}: ${error.message}`)
+        if (!error.message.includes(word)) throw new Mismatch(`the error lacks ${word}: ${error.message}`)
       }
       await writer.abort()
       return
     }
-    if (refused !== undefined) throw new Mistake('it was committed, and should have been refused')
+    if (refused !== undefined) throw new Mismatch('the transaction committed but should have failed')
   },
-  async send(world, { text: given, broker = 0, says }) {
-    // From the last one: `$a` is also how `$ab` begins.
-    const remembered = [...world.remembered].sort(([a], [b]) => (a < b ? 1 : -1))
+  async send(context, { text: given, broker = 0, says }) {
+    // Substitute in reverse order, because `$a` is a prefix of `$ab`.
+    const remembered = [...context.remembered].sort(([a], [b]) => (a < b ? 1 : -1))
     const text = remembered.reduce(
       (text, [name, found]) => text.replaceAll(`$${name}`, String(found)),
-      world.filledIn(given),
+      context.substitute(given),
     )
-    const reply = await world.cluster.send(broker, text)
-    if (!reply.includes(says)) throw new Mistake(`the reply to ${text} is ${reply}`)
+    const reply = await context.cluster.send(broker, text)
+    if (!reply.includes(says)) throw new Mismatch(`the reply to ${text} is ${reply}`)
   },
   move_coordinator: ({ cluster }, { group = 'g', broker }) => cluster.moveCoordinator(group, broker),
   move_leader: ({ cluster }, { topic = 't', partition, broker }) => cluster.moveLeader(topic, partition, broker),
-  fail_next: (world, { command, times = 1, error }) => world.cluster.failNext(command, times, world.filledIn(error)),
+  fail_next: (context, { command, times = 1, error }) =>
+    context.cluster.failNext(command, times, context.substitute(error)),
   lose_reply: ({ cluster }, { command, times }) => cluster.loseReply(command, times),
   corrupt_next: ({ cluster }, { command, times }) => cluster.corruptNext(command, times),
   async hold({ cluster, holds }, { command, as }) {
-    if (holds.has(as)) throw new Mistake(`there is a hold ${as} already`)
+    if (holds.has(as)) throw new Mismatch(`there is a hold ${as} already`)
     holds.set(as, await cluster.hold(command))
   },
   async held({ holds }, step) {
@@ -106,41 +107,41 @@ export const clusterSteps: Steps = {
     await holds.get(hold)!.release()
     holds.delete(hold)
   },
-  async expire_member(world, { consumer }) {
-    const reader = world.reader(consumer)
+  async expire_member(context, { consumer }) {
+    const reader = context.reader(consumer)
     const { member } = reader.consumer.stats()
-    if (member === undefined) throw new Mistake(`${consumer} is no member yet`)
-    await world.cluster.expireMember(reader.group, member)
+    if (member === undefined) throw new Mismatch(`${consumer} has not joined yet`)
+    await context.cluster.expireMember(reader.group, member)
   },
   clear_requests: ({ cluster }) => cluster.clearRequests(),
   async group_committed({ cluster }, step) {
     const { group = 'g', topic = 't', offsets } = step
-    await becomes(async () => {
+    await eventually(async () => {
       const committed = await cluster.committed(group, topic)
       const found = Object.keys(offsets as object).map((key) => {
         const offset = committed.get(Number(key))
         return [key, offset === undefined ? null : Number(offset)]
       })
-      return equal(`what group ${group} has committed`, Object.fromEntries(found), offsets)
+      return equal(`the committed offset map of ${group}`, Object.fromEntries(found), offsets)
     }, within(step))
   },
   async group_members({ cluster }, step) {
     const { group = 'g', count } = step
-    await becomes(async () => {
+    await eventually(async () => {
       const members = Object.keys((await cluster.group(group))?.members ?? {}).length
       return equal(`the count of members of group ${group}`, members, count)
     }, within(step))
   },
-  async requests(world, step) {
+  async requests(context, step) {
     const { command, broker, says = '', is } = step
-    // A word that is no command's name would never be counted.
-    await world.cluster.failNext(command, 0, '')
-    await becomes(async () => {
-      const all = (await world.cluster.requests()).filter(
+    // Validate the command name, because a misspelled one would always have a count of 0.
+    await context.cluster.failNext(command, 0, '')
+    await eventually(async () => {
+      const all = (await context.cluster.requests()).filter(
         (request) =>
           request.command === command && request.broker === (broker ?? request.broker) && request.text.includes(says),
       )
-      return world.check(`the count of ${command}`, all.length, is)
+      return context.check(`the count of ${command}`, all.length, is)
     }, within(step))
   },
 }

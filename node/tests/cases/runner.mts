@@ -1,41 +1,41 @@
 /** Runs a case, step by step. */
 
-import { Failure, GRACE, longest, Mistake, type Step, within } from './cases.mjs'
+import { Failure, GRACE, longest, Mismatch, type Step, within } from './cases.mjs'
 import { clusterSteps } from './cluster.mjs'
 import { consumerSteps } from './consumer.mjs'
-import { questionSteps } from './questions.mjs'
-import { World } from './world.mjs'
+import { querySteps } from './queries.mjs'
+import { CaseContext } from './context.mjs'
 
-const steps: Record<string, (world: World, step: Step) => Promise<void>> = {
+const steps: Record<string, (context: CaseContext, step: Step) => Promise<void>> = {
   ...clusterSteps,
   ...consumerSteps,
-  ...questionSteps,
-  begin(world, { as, step }) {
-    if (world.begun.has(as)) throw new Mistake(`there is a step ${as} already`)
-    const running = run(world, step)
-    // How it went is asked by `end`.
+  ...querySteps,
+  begin(context, { as, step }) {
+    if (context.begun.has(as)) throw new Mismatch(`there is a step ${as} already`)
+    const running = run(context, step)
+    // The `end` step checks the result.
     running.catch(() => {})
-    world.begun.set(as, running)
+    context.begun.set(as, running)
     return Promise.resolve()
   },
-  async end(world, step) {
-    const running = world.begun.get(step.step)!
-    world.begun.delete(step.step)
-    await ended(running, within(step), `${step.step} hasn't ended in time`)
+  async end(context, step) {
+    const running = context.begun.get(step.step)!
+    context.begun.delete(step.step)
+    await ended(running, within(step), `${step.step} did not finish in time`)
   },
 }
 
-/** Carries out a step, whose one key is its name. */
-async function run(world: World, step: Step): Promise<void> {
+/** Runs a step, given as `{name: arguments}`. */
+async function run(context: CaseContext, step: Step): Promise<void> {
   const [[name, given]] = Object.entries(step as object) as [[string, Step]]
-  await steps[name]!(world, given)
+  await steps[name]!(context, given)
 }
 
 async function ended(running: Promise<void>, limit: number, otherwise: string): Promise<void> {
   let timer
   const late = new Promise<never>((_, reject) => {
     timer = setTimeout(() => {
-      reject(new Mistake(otherwise))
+      reject(new Mismatch(otherwise))
     }, limit)
   })
   try {
@@ -45,27 +45,27 @@ async function ended(running: Promise<void>, limit: number, otherwise: string): 
   }
 }
 
-/** Runs a case to its end, or throws the failure that names it, its step, and what was there instead. */
+/** Runs a case. A failure names the case, the step and the mismatch. */
 export async function runCase(testCase: Step, mode: string): Promise<void> {
   const about = `${testCase.name} (${mode})`
-  const world = new World(testCase, mode)
-  await world.begin()
+  const context = new CaseContext(testCase, mode)
+  await context.begin()
   try {
     for (const [i, step] of (testCase.steps as Step[]).entries()) {
-      // What the library should end by itself is given up a while later.
+      // A watchdog, so that a call that ignores its timeout fails instead of hanging.
       const limit = Math.max(within({}), longest(step)) + GRACE
       try {
-        await ended(run(world, step), limit, `it hangs: it hasn't ended after ${limit} ms`)
+        await ended(run(context, step), limit, `the step hung for ${limit} ms`)
       } catch (problem) {
-        const what = problem instanceof Mistake ? problem.message : String(problem)
+        const what = problem instanceof Mismatch ? problem.message : String(problem)
         const message = `${about}: step ${i + 1} of ${testCase.steps.length}, ${JSON.stringify(step)}: ${what}`
-        throw new Failure(`${message}\n${await world.picture()}`, i + 1, problem)
+        throw new Failure(`${message}\n${await context.describe()}`, i + 1, problem)
       }
     }
-    if (world.begun.size > 0) {
-      throw new Failure(`${about}: begun and never ended: ${[...world.begun.keys()].join(', ')}`, undefined)
+    if (context.begun.size > 0) {
+      throw new Failure(`${about}: started without an end step: ${[...context.begun.keys()].join(', ')}`, undefined)
     }
   } finally {
-    await world.end()
+    await context.end()
   }
 }

@@ -1,6 +1,6 @@
-"""Runs the cases of tests/cases, which every language's runner runs alike. Their README says what they are made of."""
+"""The Python runner of the shared cases in tests/cases, whose README describes the format."""
 
-from case_runner.cases import FOLDER, Failure, check_shape, load
+from case_runner.cases import FOLDER, Failure, load, validate_case
 from case_runner.runner import run_case
 
-__all__ = ["FOLDER", "Failure", "check_shape", "load", "run_case"]
+__all__ = ["FOLDER", "Failure", "load", "run_case", "validate_case"]

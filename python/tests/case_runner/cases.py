@@ -1,4 +1,4 @@
-"""Cases as they are read and checked, and what their numbers and deadlines mean."""
+"""Loading of cases, and helpers for their offsets, deadlines and assertions."""
 
 import json
 import os
@@ -13,33 +13,33 @@ from cursus_consumer import Record, TopicPartition
 
 FOLDER = Path(__file__).resolve().parents[3] / "tests" / "cases"
 GRACE = 15.0
-"""How much longer than its own deadline a step may take before it counts as hanging, in seconds."""
-TURN = 0.05
-"""How long one of several consumers that are read in turn may wait, in seconds."""
+"""The seconds past its deadline after which a step counts as hung."""
+POLL_TIMEOUT = 0.05
+"""The poll timeout, in seconds, when several consumers are polled round-robin."""
 
 Arguments = dict[str, Any]
 
 
-class Mistake(Exception):
-    """Something isn't as a case expects it."""
+class Mismatch(Exception):
+    """A step's expectation was not met."""
 
 
 class Failure(Exception):
-    """A case failed at one of its steps, counted from 1, or behind them."""
+    """A failed case, with the 1-based number of the failed step if there is one."""
 
     def __init__(self, message: str, step: int | None) -> None:
         super().__init__(message)
         self.step = step
 
 
-def each_key_once(pairs: list[tuple[str, Any]]) -> Arguments:
+def unique_keys(pairs: list[tuple[str, Any]]) -> Arguments:
     if len(dict(pairs)) != len(pairs):
-        raise ValueError(f"a key stands twice in {[key for key, _ in pairs]}")
+        raise ValueError(f"duplicate key in {[key for key, _ in pairs]}")
     return dict(pairs)
 
 
 def load(path: Path) -> Any:
-    return json.loads(path.read_text("utf-8"), object_pairs_hook=each_key_once)
+    return json.loads(path.read_text("utf-8"), object_pairs_hook=unique_keys)
 
 
 @cache
@@ -54,15 +54,15 @@ def validator() -> jsonschema.Draft202012Validator:
     return jsonschema.Draft202012Validator(schema)
 
 
-def check_shape(case: Any) -> None:
-    """Refuse whatever the schema doesn't know."""
+def validate_case(case: Any) -> None:
+    """Validate a case against the JSON Schema. The other languages' runners rely on this check."""
     problems = [f"{problem.json_path}: {problem.message}" for problem in validator().iter_errors(case)]
     if problems:
         raise ValueError("; ".join(problems))
 
 
 def value(topic: str, partition: int, offset: int, size: int) -> bytes:
-    """Make a record's value: its place, so that it can be told whether it is the right one, and dots up to a size."""
+    """Build a record's expected value: its topic, partition and offset, padded with dots to `size`."""
     return f"{topic}-{partition}@{offset}".encode().ljust(size, b".")
 
 
@@ -71,7 +71,7 @@ def place(record: Record) -> str:
 
 
 def numbers(partitions: Iterable[TopicPartition]) -> list[int]:
-    """Give the numbers of partitions, in order."""
+    """Return the sorted partition numbers."""
     return sorted(partition.partition for partition in partitions)
 
 
@@ -84,16 +84,16 @@ def by_number(found: Mapping[TopicPartition, int]) -> dict[int, int]:
 
 
 def ranges(records: dict[str, list[int]]) -> dict[int, list[int]]:
-    """Give the offsets that are meant, by partition: each pair is the first and the one behind the last."""
+    """Expand each partition's [start, end) pairs to a list of offsets."""
     return {
         int(partition): [at for first, end in zip(ends[::2], ends[1::2], strict=True) for at in range(first, end)]
         for partition, ends in records.items()
     }
 
 
-def is_change(told: tuple[str, list[int]], expected: Arguments) -> bool:
+def is_change(events: tuple[str, list[int]], expected: Arguments) -> bool:
     ((change, what),) = expected.items()
-    return told[0] == change and what.items() <= {"partitions": told[1], "count": len(told[1])}.items()
+    return events[0] == change and what.items() <= {"partitions": events[1], "count": len(events[1])}.items()
 
 
 def wire_version(case: Any) -> int:
@@ -104,24 +104,24 @@ def wire_version(case: Any) -> int:
 
 
 def within(arguments: Arguments, key: str = "within_ms") -> float:
-    """Give a step's deadline in seconds."""
+    """Return a step's time limit in seconds."""
     return float(arguments.get(key, defaults()["within_ms"])) / 1000
 
 
-def becomes(look: Callable[[], str | None], seconds: float) -> None:
-    """Look until nothing is wrong any more."""
+def eventually(probe: Callable[[], str | None], seconds: float) -> None:
+    """Retry a check until it reports no problem."""
     deadline = time.monotonic() + seconds
-    while (problem := look()) is not None:
+    while (problem := probe()) is not None:
         if time.monotonic() >= deadline:
-            raise Mistake(problem)
+            raise Mismatch(problem)
         time.sleep(0.005)
 
 
 def equal(what: str, found: object, expected: object) -> str | None:
-    return None if found == expected else f"{what} is {found!r}, and should be {expected!r}"
+    return None if found == expected else f"{what} is {found!r}, expected {expected!r}"
 
 
 def longest(step: Arguments) -> float:
-    """Give the deadline that a step names, in seconds; 0 where it names none."""
+    """Return a step's explicit time limit in seconds, or 0 if it has none."""
     ((_, arguments),) = step.items()
     return max(float(arguments.get("within_ms", 0)), float(arguments.get("timeout_ms", 0))) / 1000

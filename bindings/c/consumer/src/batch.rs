@@ -1,38 +1,38 @@
-//! `cursus_batch_t`, and its records as views of the frames they came in.
+//! `cursus_batch_t`, whose records are zero-copy views into fetched frames.
 
 use std::sync::{Arc, OnceLock};
 
-use cursus_c_pointers::{Address, Given as _, Out, Several, Text, cursus_bytes_t};
+use cursus_c_pointers::{Address, Array, Out, Required as _, Text, cursus_bytes_t};
 use cursus_consumer::driver;
 use cursus_consumer::{Batch, Error, ErrorKind, Record, RecordDetails, RecordView, Result};
 
-use crate::errors::{answer, cursus_error_t, otherwise};
-use crate::partitions::{array, cursus_partitions_t, name_of};
+use crate::errors::{cursus_error_t, ffi_result, or_on_panic};
+use crate::partitions::{array, cursus_partitions_t, intern_topic};
 
-/// A record. It refers to its batch's memory: everything in it is valid until the batch is freed, also when the consumer is gone.
+/// A record. Its pointers are valid until its batch is freed, even after the consumer is freed.
 #[repr(C)]
 pub struct cursus_record_t {
-    /// The topic's name. Valid for ever.
+    /// The topic name. Valid for the lifetime of the process.
     pub topic: Text<'static>,
     /// The partition's number.
     pub partition: u32,
-    /// Whether it is a transaction's control record, which only "read_uncommitted" shows.
+    /// True for a transaction control record. These are delivered only with "read_uncommitted".
     pub is_control: bool,
-    /// Its position in the partition.
+    /// The record's offset in its partition.
     pub offset: u64,
-    /// Its key. Its length is 0 where there is none, which the protocol doesn't tell apart.
+    /// The key. The protocol does not distinguish an empty key from a missing one.
     pub key: cursus_bytes_t,
-    /// Its value.
+    /// The value.
     pub value: cursus_bytes_t,
 }
 
-/// What one poll returned: records that never change, in order per partition, and perhaps none.
+/// An immutable list of records, ordered within each partition. It may be empty.
 ///
-/// It is yours to free. Any thread may do that, and read it.
+/// The caller must free it. It can be read and freed on any thread.
 #[derive(Clone)]
 pub struct cursus_batch_t {
     batch: Batch,
-    /// Copies share them, as they share the frames.
+    /// The C view of the records, shared between copies of the batch.
     records: OnceLock<Arc<Vec<cursus_record_t>>>,
 }
 
@@ -51,17 +51,17 @@ impl cursus_batch_t {
         self.batch().get(i).ok_or_else(|| {
             Error::new(
                 ErrorKind::InvalidArgument,
-                format!("there is no record {i} in a batch of {}", self.batch().len()),
+                format!("record index {i} is out of range for a batch of {}", self.batch().len()),
             )
         })
     }
 
-    /// Laid out when they are first asked for, and all at once: so C walks an array.
+    /// Returns the records as a C array, which is built on first use.
     fn records(&self) -> &[cursus_record_t] {
         self.records.get_or_init(|| {
             let mut records = Vec::with_capacity(self.batch().len());
             for part in driver::parts(self.batch()) {
-                let topic = name_of(&part.partition().topic);
+                let topic = intern_topic(&part.partition().topic);
                 records.extend(part.records().map(|record| cursus_record_t::new(topic, &record)));
             }
             Arc::new(records)
@@ -70,7 +70,7 @@ impl cursus_batch_t {
 }
 
 impl cursus_record_t {
-    /// A record as it lies in its frame, which has to stay.
+    /// Creates a view of a record. The record's frame must outlive it.
     #[inline]
     pub(crate) fn new(topic: Text<'static>, record: &RecordView<'_>) -> Self {
         Self {
@@ -91,41 +91,43 @@ pub(crate) fn detail<'a, F, T: From<F>>(
     value: Out<'_, T>,
     field: impl FnOnce(RecordDetails<'a>) -> Option<F>,
 ) -> bool {
-    otherwise(false, || value.put_some(batch.and_then(|batch| field(batch.batch.view(i)?.details())).map(T::from)))
+    or_on_panic(false, || value.put_some(batch.and_then(|batch| field(batch.batch.view(i)?.details())).map(T::from)))
 }
 
-/// The records of a batch, and how many: an array. Valid until the batch is freed; NULL where there are none.
+/// Return the array of records and store its length in `count`. Returns NULL for an empty batch. The array is valid
+/// until the batch is freed.
 #[unsafe(no_mangle)]
 pub extern "C" fn cursus_batch_records(
     batch: Option<&cursus_batch_t>,
     count: Out<'_, usize>,
 ) -> Address<cursus_record_t> {
-    otherwise(Address::NULL, || array(batch.map_or(&[][..], cursus_batch_t::records), count))
+    or_on_panic(Address::NULL, || array(batch.map_or(&[][..], cursus_batch_t::records), count))
 }
 
-/// How many records a batch has.
+/// Return the number of records in a batch.
 #[unsafe(no_mangle)]
 pub extern "C" fn cursus_batch_count(batch: Option<&cursus_batch_t>) -> usize {
     batch.map_or(0, |batch| batch.batch().len())
 }
 
-/// What committing this batch commits: partition by partition, the offset after the last record. The list is yours to free.
+/// Get the offsets that committing this batch would commit: the last offset plus one, per partition. The caller must
+/// free the list.
 #[unsafe(no_mangle)]
 pub extern "C" fn cursus_batch_next_offsets(
     batch: Option<&cursus_batch_t>,
     offsets: Out<'_, Option<Box<cursus_partitions_t>>>,
 ) -> Option<Box<cursus_error_t>> {
-    answer(|| {
-        let offsets = offsets.emptied("offsets")?;
-        offsets.put(cursus_partitions_t::with_offsets(&batch.given("batch")?.batch().next_offsets()));
+    ffi_result(|| {
+        let offsets = offsets.cleared("offsets")?;
+        offsets.put(cursus_partitions_t::with_offsets(&batch.required("batch")?.batch().next_offsets()));
         Ok(())
     })
 }
 
-/// The records from `begin` up to, and without, `end` as a batch of their own, which can be committed by itself. It is yours to free, and
-/// doesn't need this one any more.
+/// Create a batch of the records from `begin` (inclusive) to `end` (exclusive). It can be committed separately and may
+/// outlive the original. The caller must free it.
 ///
-/// One record is the batch from `i` to `i + 1`. Fails with `CURSUS_ERR_INVALID_ARGUMENT` where these aren't in it.
+/// Fails with `CURSUS_ERR_INVALID_ARGUMENT` if the range is out of bounds.
 #[unsafe(no_mangle)]
 pub extern "C" fn cursus_batch_slice(
     batch: Option<&cursus_batch_t>,
@@ -133,10 +135,10 @@ pub extern "C" fn cursus_batch_slice(
     end: usize,
     slice: Out<'_, Option<Box<cursus_batch_t>>>,
 ) -> Option<Box<cursus_error_t>> {
-    answer(|| {
-        let (slice, batch) = (slice.emptied("slice")?, batch.given("batch")?.batch());
+    ffi_result(|| {
+        let (slice, batch) = (slice.cleared("slice")?, batch.required("batch")?.batch());
         if begin > end || end > batch.len() {
-            let message = format!("there are no records {begin} to {end} in a batch of {}", batch.len());
+            let message = format!("slice {begin} to {end} is out of range for a batch of {}", batch.len());
             return Err(Error::new(ErrorKind::InvalidArgument, message));
         }
         slice.put(Some(Box::new(batch.select(begin..end).into())));
@@ -144,37 +146,37 @@ pub extern "C" fn cursus_batch_slice(
     })
 }
 
-/// The records at these places, in this order, as a batch of their own, which can be committed by itself: each partition up to its furthest one.
-/// It is yours to free. Fails with `CURSUS_ERR_INVALID_ARGUMENT` for a place that there isn't.
+/// Create a batch of the records at the given indices, in that order. Committing it commits each partition up to its
+/// highest offset. The caller must free it. Fails with `CURSUS_ERR_INVALID_ARGUMENT` if an index is out of range.
 #[unsafe(no_mangle)]
 pub extern "C" fn cursus_batch_select(
     batch: Option<&cursus_batch_t>,
-    places: Several<'_, usize>,
+    places: Array<'_, usize>,
     count: usize,
     selected: Out<'_, Option<Box<cursus_batch_t>>>,
 ) -> Option<Box<cursus_error_t>> {
-    answer(|| {
-        let (selected, batch) = (selected.emptied("selected")?, batch.given("batch")?);
-        let places = places.given(count, "places")?;
+    ffi_result(|| {
+        let (selected, batch) = (selected.cleared("selected")?, batch.required("batch")?);
+        let places = places.required(count, "places")?;
         places.iter().try_for_each(|place| batch.record(*place).map(drop))?;
         selected.put(Some(Box::new(batch.batch().select(places.iter().copied()).into())));
         Ok(())
     })
 }
 
-/// The records of so many batches, in this order, as one batch that can be committed; of none, a batch without records. It is yours to free. They
-/// have to be of one consumer.
+/// Concatenate `count` batches of the same consumer into one that can be committed. A `count` of 0 yields an empty
+/// batch. The caller must free it.
 #[unsafe(no_mangle)]
 pub extern "C" fn cursus_batch_join(
-    batches: Several<'_, Option<&cursus_batch_t>>,
+    batches: Array<'_, Option<&cursus_batch_t>>,
     count: usize,
     joined: Out<'_, Option<Box<cursus_batch_t>>>,
 ) -> Option<Box<cursus_error_t>> {
-    answer(|| {
-        let joined = joined.emptied("joined")?;
+    ffi_result(|| {
+        let joined = joined.cleared("joined")?;
         let mut records = Vec::new();
-        for batch in batches.given(count, "batches")? {
-            let batch = batch.given("a batch")?.batch();
+        for batch in batches.required(count, "batches")? {
+            let batch = batch.required("a batch")?.batch();
             records.extend((0..batch.len()).filter_map(|i| batch.get(i)));
         }
         joined.put(Some(Box::new(Batch::from_records(&records)?.into())));
@@ -182,30 +184,31 @@ pub extern "C" fn cursus_batch_join(
     })
 }
 
-/// A copy of these records in memory of their own, without those that came with them. It can be committed like this one, and is yours to free.
+/// Copy the records into their own memory. The copy can be committed like the original. The caller must free it.
 ///
-/// For those who keep a few records for long: a batch keeps whole frames.
+/// Use this to retain a few records for a long time, because a batch keeps whole fetch responses in memory.
 #[unsafe(no_mangle)]
 pub extern "C" fn cursus_batch_detach(
     batch: Option<&cursus_batch_t>,
     detached: Out<'_, Option<Box<cursus_batch_t>>>,
 ) -> Option<Box<cursus_error_t>> {
-    answer(|| {
-        let (detached, batch) = (detached.emptied("detached")?, batch.given("batch")?.batch());
+    ffi_result(|| {
+        let (detached, batch) = (detached.cleared("detached")?, batch.required("batch")?.batch());
         let records: Vec<_> = (0..batch.len()).filter_map(|i| batch.get(i)).map(|record| record.detach()).collect();
         detached.put(Some(Box::new(Batch::from_records(&records)?.into())));
         Ok(())
     })
 }
 
-/// The same records once more, for another thread perhaps: nothing of them is copied, and they stay until the last one is freed. Yours to free.
+/// Create another handle to the same records, for example for another thread. No record data is copied. The caller must
+/// free it.
 #[unsafe(no_mangle)]
 pub extern "C" fn cursus_batch_copy(batch: Option<&cursus_batch_t>) -> Option<Box<cursus_batch_t>> {
     batch.map(|batch| Box::new(batch.clone()))
 }
 
-/// Free a batch. Its records' memory goes with the last copy. NULL is allowed.
+/// Free a batch. The record data is released with its last handle. NULL is allowed.
 #[unsafe(no_mangle)]
 pub extern "C" fn cursus_batch_free(batch: Option<Box<cursus_batch_t>>) {
-    otherwise((), || drop(batch));
+    or_on_panic((), || drop(batch));
 }

@@ -9,9 +9,9 @@ use cursus_consumer::{BrokerError, Error, ErrorClass, Result};
 use crate::generated::codes::cursus_code_t;
 use crate::partitions::cursus_partition_t;
 
-/// What went wrong. A function that can fail returns one, which is yours to free; NULL is success.
+/// An error. Fallible functions return NULL on success, or an error that the caller must free.
 ///
-/// What is asked of an error stays valid until it is freed.
+/// Pointers returned by the accessors are valid until the error is freed.
 pub struct cursus_error_t {
     error: Error,
     name: CString,
@@ -21,7 +21,7 @@ pub struct cursus_error_t {
     owned: Vec<cursus_partition_t<'static>>,
 }
 
-/// What a broker said, as C reads it.
+/// A broker's error response as C strings.
 struct Broker {
     code: CString,
     class: Option<CString>,
@@ -29,11 +29,11 @@ struct Broker {
 }
 
 impl From<&BrokerError> for Broker {
-    fn from(of: &BrokerError) -> Self {
+    fn from(source: &BrokerError) -> Self {
         Self {
-            code: text(&of.code),
-            class: of.class.map(ErrorClass::name).map(text),
-            fields: of.fields.iter().map(|(name, value)| (text(name), text(value))).collect(),
+            code: text(&source.code),
+            class: source.class.map(ErrorClass::name).map(text),
+            fields: source.fields.iter().map(|(name, value)| (text(name), text(value))).collect(),
         }
     }
 }
@@ -51,48 +51,49 @@ impl From<Error> for cursus_error_t {
     }
 }
 
-/// Runs what a function is for. A panic on the way is an error too: none gets into C.
-pub(crate) fn answer(run: impl FnOnce() -> Result<()>) -> Option<Box<cursus_error_t>> {
+/// Runs the body of a fallible C function, converting errors and panics to `cursus_error_t`.
+pub(crate) fn ffi_result(run: impl FnOnce() -> Result<()>) -> Option<Box<cursus_error_t>> {
     guard(run).err().map(|error| Box::new(error.into()))
 }
 
-/// The same for what can't fail: where it panics all the same, C is given this instead.
-pub(crate) fn otherwise<T>(instead: T, run: impl FnOnce() -> T) -> T {
-    guard(|| Ok(run())).unwrap_or(instead)
+/// Runs the body of an infallible C function, returning `fallback` if it panics.
+pub(crate) fn or_on_panic<T>(fallback: T, run: impl FnOnce() -> T) -> T {
+    guard(|| Ok(run())).unwrap_or(fallback)
 }
 
-/// What went wrong, as a number: `CURSUS_ERR_REBALANCING`. `CURSUS_OK` for NULL.
+/// Return the error's code, such as `CURSUS_ERR_REBALANCING`. Returns `CURSUS_OK` for NULL.
 #[unsafe(no_mangle)]
 pub extern "C" fn cursus_error_code(error: Option<&cursus_error_t>) -> cursus_code_t {
     error.map_or(cursus_code_t::CURSUS_OK, |error| error.error.kind().into())
 }
 
-/// Its stable name, the same in every language: "ERR_REBALANCING". "OK" for NULL.
+/// Return the error's stable name, such as "ERR_REBALANCING", which is the same in every language. Returns "OK" for
+/// NULL.
 #[unsafe(no_mangle)]
 pub extern "C" fn cursus_error_name(error: Option<&cursus_error_t>) -> Text<'_> {
-    error.map_or(Text::of(c"OK"), |error| Text::of(&error.name))
+    error.map_or(Text::new(c"OK"), |error| Text::new(&error.name))
 }
 
-/// What happened, with what, and what to do about it. Empty for NULL.
+/// Return the human-readable message. Returns an empty string for NULL.
 #[unsafe(no_mangle)]
 pub extern "C" fn cursus_error_message(error: Option<&cursus_error_t>) -> Text<'_> {
-    error.map_or(Text::of(c""), |error| Text::of(&error.message))
+    error.map_or(Text::new(c""), |error| Text::new(&error.message))
 }
 
-/// Whether the same call may work later.
+/// Return true if retrying the call may succeed.
 #[unsafe(no_mangle)]
 pub extern "C" fn cursus_error_is_retryable(error: Option<&cursus_error_t>) -> bool {
     error.is_some_and(|error| error.error.is_retryable())
 }
 
-/// Whether the consumer is closed by it.
+/// Return true if the error closed the consumer.
 #[unsafe(no_mangle)]
 pub extern "C" fn cursus_error_is_fatal(error: Option<&cursus_error_t>) -> bool {
     error.is_some_and(|error| error.error.is_fatal())
 }
 
-/// The partitions that are no longer this consumer's, and how many: drop what you still hold of them. For `CURSUS_ERR_REBALANCING` and
-/// `CURSUS_ERR_MAX_POLL_INTERVAL`; others have none.
+/// Return the revoked partitions and store their number in `count`. Discard any unprocessed records from them. Set only
+/// for `CURSUS_ERR_REBALANCING` and `CURSUS_ERR_MAX_POLL_INTERVAL`.
 #[unsafe(no_mangle)]
 pub extern "C" fn cursus_error_stale(
     error: Option<&cursus_error_t>,
@@ -101,7 +102,8 @@ pub extern "C" fn cursus_error_stale(
     cursus_partition_t::array(error.map(|error| &error.stale[..]), count)
 }
 
-/// With `CURSUS_ERR_REBALANCING` from a commit: the partitions that still are this consumer's, and how many.
+/// For a commit that failed with `CURSUS_ERR_REBALANCING`, return the partitions that are still assigned and store
+/// their number in `count`.
 #[unsafe(no_mangle)]
 pub extern "C" fn cursus_error_owned(
     error: Option<&cursus_error_t>,
@@ -110,25 +112,25 @@ pub extern "C" fn cursus_error_owned(
     cursus_partition_t::array(error.map(|error| &error.owned[..]), count)
 }
 
-/// The code that a broker sent, where one caused this: "GEN_MISMATCH". Else NULL.
+/// Return the broker's error code, such as "GEN_MISMATCH", or NULL if the error did not come from a broker.
 #[unsafe(no_mangle)]
 pub extern "C" fn cursus_error_broker_code(error: Option<&cursus_error_t>) -> Text<'_> {
-    broker(error).map_or(Text::NULL, |broker| Text::of(&broker.code))
+    broker(error).map_or(Text::NULL, |broker| Text::new(&broker.code))
 }
 
-/// The broker's class of the error: "fencing". NULL where it sent none.
+/// Return the broker's error class, such as "fencing", or NULL if it sent none.
 #[unsafe(no_mangle)]
 pub extern "C" fn cursus_error_broker_class(error: Option<&cursus_error_t>) -> Text<'_> {
-    broker(error).and_then(|broker| broker.class.as_deref()).map_or(Text::NULL, Text::of)
+    broker(error).and_then(|broker| broker.class.as_deref()).map_or(Text::NULL, Text::new)
 }
 
-/// Whether the broker thinks that trying again may help. False where it didn't say so.
+/// Return true if the broker marked the error as retryable.
 #[unsafe(no_mangle)]
 pub extern "C" fn cursus_error_broker_is_retryable(error: Option<&cursus_error_t>) -> bool {
     error.and_then(|error| error.error.broker()).and_then(|broker| broker.retryable).unwrap_or(false)
 }
 
-/// What else the broker sent: the name and the value of field `i`, from 0. False behind the last one.
+/// Get the name and value of additional field `i` of the broker's error response. Returns false if `i` is out of range.
 #[unsafe(no_mangle)]
 pub extern "C" fn cursus_error_broker_field<'a>(
     error: Option<&'a cursus_error_t>,
@@ -137,14 +139,14 @@ pub extern "C" fn cursus_error_broker_field<'a>(
     value: Out<'_, Text<'a>>,
 ) -> bool {
     let field = broker(error).and_then(|broker| broker.fields.get(i));
-    name.put_some(field.map(|(name, _)| Text::of(name))) && value.put_some(field.map(|(_, value)| Text::of(value)))
+    name.put_some(field.map(|(name, _)| Text::new(name))) && value.put_some(field.map(|(_, value)| Text::new(value)))
 }
 
 fn broker(error: Option<&cursus_error_t>) -> Option<&Broker> {
     error?.broker.as_ref()
 }
 
-/// The same error once more, for those who keep what a callback was given. Yours to free; NULL for NULL.
+/// Copy an error, for example to keep one passed to a callback. The caller must free the copy. Returns NULL for NULL.
 #[unsafe(no_mangle)]
 pub extern "C" fn cursus_error_copy(error: Option<&cursus_error_t>) -> Option<Box<cursus_error_t>> {
     error.map(|error| Box::new(error.error.clone().into()))

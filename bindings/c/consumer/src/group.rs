@@ -1,16 +1,17 @@
-//! Groups: who this consumer is in its own, and what its coordinator says of it.
+//! Group membership metadata and group descriptions.
 
 use std::ffi::{CString, c_char};
 
-use cursus_c_pointers::{Address, Given as _, Out, Text, text};
+use cursus_c_pointers::{Address, Out, Required as _, Text, text};
 use cursus_consumer::{GroupDescription, GroupMetadata};
 
 use crate::batch::cursus_batch_t;
-use crate::consumer::{cursus_consumer_t, finished, timeout};
-use crate::errors::{answer, cursus_error_t};
+use crate::consumer::{block_on, cursus_consumer_t, timeout};
+use crate::errors::{cursus_error_t, ffi_result};
 use crate::partitions::{CURSUS_NO_OFFSET, array, cursus_partition_t};
 
-/// Who read some records: what a transaction that commits their offsets has to name. Yours to free; what is asked of it is valid until then.
+/// A group membership, which a transactional offset commit needs. The caller must free it. Strings returned by the
+/// accessors are valid until then.
 pub struct cursus_group_metadata_t {
     group: CString,
     topic: CString,
@@ -19,119 +20,120 @@ pub struct cursus_group_metadata_t {
 }
 
 impl From<&GroupMetadata> for Box<cursus_group_metadata_t> {
-    fn from(of: &GroupMetadata) -> Self {
-        let (group, topic, member) = (text(&of.group), text(&of.topic), text(&of.member));
-        Self::new(cursus_group_metadata_t { group, topic, member, generation: of.generation })
+    fn from(source: &GroupMetadata) -> Self {
+        let (group, topic, member) = (text(&source.group), text(&source.topic), text(&source.member));
+        Self::new(cursus_group_metadata_t { group, topic, member, generation: source.generation })
     }
 }
 
-/// Who this consumer is in its group now.
+/// Get the consumer's current group membership.
 ///
-/// Where a batch is at hand, `cursus_batch_group_metadata` is safer: it is of the assignment that the records were read under, whatever has
-/// happened since. Fails with `CURSUS_ERR_REBALANCING` during a rebalance, and with `CURSUS_ERR_INVALID_STATE` before the first assignment and
+/// Prefer `cursus_batch_group_metadata`, which identifies the generation in which the records were read. Fails with
+/// `CURSUS_ERR_REBALANCING` during a rebalance, and with `CURSUS_ERR_INVALID_STATE` before the first assignment or
 /// without a group.
 #[unsafe(no_mangle)]
 pub extern "C" fn cursus_consumer_group_metadata(
     consumer: Option<&cursus_consumer_t>,
     metadata: Out<'_, Option<Box<cursus_group_metadata_t>>>,
 ) -> Option<Box<cursus_error_t>> {
-    answer(|| {
-        let metadata = metadata.emptied("metadata")?;
-        metadata.put(Some((&consumer.given("consumer")?.client().group_metadata()?).into()));
+    ffi_result(|| {
+        let metadata = metadata.cleared("metadata")?;
+        metadata.put(Some((&consumer.required("consumer")?.client().group_metadata()?).into()));
         Ok(())
     })
 }
 
-/// Who read these records. The broker refuses it once a rebalance has come, as it refuses a commit.
+/// Return the group membership under which a batch was read. The broker rejects it after a rebalance.
 ///
-/// NULL for a batch without records, and for one that was read without a group.
+/// Returns NULL if the batch is empty or was read without a group.
 #[unsafe(no_mangle)]
 pub extern "C" fn cursus_batch_group_metadata(batch: Option<&cursus_batch_t>) -> Option<Box<cursus_group_metadata_t>> {
     batch?.batch().group_metadata().map(Into::into)
 }
 
-/// The group. NULL for NULL.
+/// Return the group id, or NULL if `metadata` is NULL.
 #[unsafe(no_mangle)]
 pub extern "C" fn cursus_group_metadata_group(metadata: Option<&cursus_group_metadata_t>) -> Text<'_> {
-    metadata.map_or(Text::NULL, |metadata| Text::of(&metadata.group))
+    metadata.map_or(Text::NULL, |metadata| Text::new(&metadata.group))
 }
 
-/// The topic that the group reads. NULL for NULL.
+/// Return the group's topic, or NULL if `metadata` is NULL.
 #[unsafe(no_mangle)]
 pub extern "C" fn cursus_group_metadata_topic(metadata: Option<&cursus_group_metadata_t>) -> Text<'_> {
-    metadata.map_or(Text::NULL, |metadata| Text::of(&metadata.topic))
+    metadata.map_or(Text::NULL, |metadata| Text::new(&metadata.topic))
 }
 
-/// The member's id, as the broker gave it. NULL for NULL.
+/// Return the broker-assigned member id, or NULL if `metadata` is NULL.
 #[unsafe(no_mangle)]
 pub extern "C" fn cursus_group_metadata_member(metadata: Option<&cursus_group_metadata_t>) -> Text<'_> {
-    metadata.map_or(Text::NULL, |metadata| Text::of(&metadata.member))
+    metadata.map_or(Text::NULL, |metadata| Text::new(&metadata.member))
 }
 
-/// The group's generation.
+/// Return the group's generation.
 #[unsafe(no_mangle)]
 pub extern "C" fn cursus_group_metadata_generation(metadata: Option<&cursus_group_metadata_t>) -> u64 {
     metadata.map_or(0, |metadata| metadata.generation)
 }
 
-/// Free who read some records. NULL is allowed.
+/// Free group metadata. NULL is allowed.
 #[unsafe(no_mangle)]
 pub extern "C" fn cursus_group_metadata_free(metadata: Option<Box<cursus_group_metadata_t>>) {
     drop(metadata);
 }
 
-/// A member of a group. It belongs to the description that it was asked of.
+/// A member of a group. Valid until its `cursus_group_t` is freed.
 #[repr(C)]
 pub struct cursus_group_member_t {
-    /// Its id, as the broker gave it.
+    /// The broker-assigned member id.
     pub member: Address<c_char>,
-    /// What it reads. NULL where there are more members than partitions.
+    /// The member's partitions, or NULL if it has none.
     pub partitions: Address<cursus_partition_t<'static>>,
-    /// How many these are.
+    /// The length of `partitions`.
     pub partition_count: usize,
 }
 
-/// How far a group is in a partition. It belongs to the description that it was asked of.
+/// A group's progress in one partition. Valid until its `cursus_group_t` is freed.
 #[repr(C)]
 pub struct cursus_group_partition_t {
-    /// The partition, with the committed offset; `CURSUS_NO_OFFSET` where none is, and the broker doesn't tell that from 0.
+    /// The partition and its committed offset, or `CURSUS_NO_OFFSET` if there is none. The broker does not distinguish
+    /// that from a committed offset of 0.
     pub partition: cursus_partition_t<'static>,
-    /// The member that reads it; NULL where nobody does.
+    /// The member that owns the partition, or NULL if it is unassigned.
     pub member: Address<c_char>,
-    /// How many offsets are behind the committed one; `CURSUS_NO_OFFSET` where the partition's leader doesn't know the partition.
+    /// The log end minus the committed offset, or `CURSUS_NO_OFFSET` if the leader does not know the partition.
     pub lag: u64,
 }
 
-/// A group, as its coordinator and the leaders of its topic describe it. Yours to free; what is asked of it is valid until then.
+/// A description of a consumer group. The caller must free it. Pointers returned by the accessors are valid until then.
 pub struct cursus_group_t {
     state: CString,
     generation: u64,
     members: Vec<cursus_group_member_t>,
     partitions: Vec<cursus_group_partition_t>,
-    /// What the members refer to.
+    /// This field and the next own the memory that `members` and `partitions` point to.
     _names: Vec<CString>,
     _assigned: Vec<Vec<cursus_partition_t<'static>>>,
 }
 
 impl From<&GroupDescription> for cursus_group_t {
-    fn from(of: &GroupDescription) -> Self {
-        let names: Vec<_> = of.members.iter().map(|found| text(&found.member)).collect();
-        let assigned: Vec<_> = of.members.iter().map(|found| cursus_partition_t::all(&found.partitions)).collect();
+    fn from(source: &GroupDescription) -> Self {
+        let names: Vec<_> = source.members.iter().map(|found| text(&found.member)).collect();
+        let assigned: Vec<_> = source.members.iter().map(|found| cursus_partition_t::all(&found.partitions)).collect();
         let member = |(name, assigned): (&CString, &Vec<cursus_partition_t<'static>>)| cursus_group_member_t {
             member: Address::from(name.as_c_str()),
-            partitions: Address::of(assigned),
+            partitions: Address::new(assigned),
             partition_count: assigned.len(),
         };
-        let reader =
+        let owner =
             |id: &str| names.iter().find(|name| name.to_bytes() == id.as_bytes()).map(|name| name.as_c_str().into());
-        let partitions = of.partitions.iter().map(|(partition, found)| cursus_group_partition_t {
+        let partitions = source.partitions.iter().map(|(partition, found)| cursus_group_partition_t {
             partition: cursus_partition_t::new(partition, found.committed.unwrap_or(CURSUS_NO_OFFSET)),
-            member: found.member.as_deref().and_then(reader).unwrap_or(Address::NULL),
+            member: found.member.as_deref().and_then(owner).unwrap_or(Address::NULL),
             lag: found.lag.unwrap_or(CURSUS_NO_OFFSET),
         });
         Self {
-            state: text(&of.state),
-            generation: of.generation,
+            state: text(&source.state),
+            generation: source.generation,
             members: names.iter().zip(&assigned).map(member).collect(),
             partitions: partitions.collect(),
             _names: names,
@@ -140,7 +142,7 @@ impl From<&GroupDescription> for cursus_group_t {
     }
 }
 
-/// Ask the coordinator and the leaders for the group's members, their partitions and how far it is. May block.
+/// Fetch the group's members, their assignments, and the committed offset and lag of each partition. May block.
 ///
 /// Fails with `CURSUS_ERR_INVALID_STATE` without a group.
 #[unsafe(no_mangle)]
@@ -149,27 +151,27 @@ pub extern "C" fn cursus_consumer_describe_group(
     timeout_ms: i64,
     group: Out<'_, Option<Box<cursus_group_t>>>,
 ) -> Option<Box<cursus_error_t>> {
-    answer(|| {
-        let group = group.emptied("group")?;
-        let found = finished(consumer.given("consumer")?.client().describe_group(timeout(timeout_ms)?)?)?;
+    ffi_result(|| {
+        let group = group.cleared("group")?;
+        let found = block_on(consumer.required("consumer")?.client().describe_group(timeout(timeout_ms)?)?)?;
         group.put(Some(Box::new((&found).into())));
         Ok(())
     })
 }
 
-/// "Stable" with members, "Dead" without. NULL for NULL.
+/// Return "Stable" if the group has members, "Dead" if not, or NULL if `group` is NULL.
 #[unsafe(no_mangle)]
 pub extern "C" fn cursus_group_state(group: Option<&cursus_group_t>) -> Text<'_> {
-    group.map_or(Text::NULL, |group| Text::of(&group.state))
+    group.map_or(Text::NULL, |group| Text::new(&group.state))
 }
 
-/// The group's generation.
+/// Return the group's generation.
 #[unsafe(no_mangle)]
 pub extern "C" fn cursus_group_generation(group: Option<&cursus_group_t>) -> u64 {
     group.map_or(0, |group| group.generation)
 }
 
-/// Its members, and how many.
+/// Return the group's members and store their number in `count`.
 #[unsafe(no_mangle)]
 pub extern "C" fn cursus_group_members(
     group: Option<&cursus_group_t>,
@@ -178,7 +180,7 @@ pub extern "C" fn cursus_group_members(
     array(group.map_or(&[][..], |group| &group.members), count)
 }
 
-/// Every partition of the topic, those that nobody reads included, and how many.
+/// Return all partitions of the topic, including unassigned ones, and store their number in `count`.
 #[unsafe(no_mangle)]
 pub extern "C" fn cursus_group_partitions(
     group: Option<&cursus_group_t>,

@@ -1,28 +1,29 @@
-//! The C library: the engine behind `cursus_consumer.h`, which is generated from here by `make generate`.
+//! The C library. `make generate` writes `cursus_consumer.h` from these sources.
 //!
-//! What C gives and gets is in the signatures, in types of `cursus-c-pointers`: there is the unsafe code, and none here. The
-//! documentation is the header's: it says of each pointer who owns it and how long it is valid.
+//! Pointer arguments use the types of `cursus-c-pointers`, which contains all the unsafe code. The doc comments of
+//! exported items become the header's, so they state the ownership and lifetime of each pointer.
 //!
-//! Types have their C names, so that whoever comes from the header finds them.
-// What is exported is for C, which has no modules.
+//! Types use their C names, so that a search for a name in the header finds them.
+// Exported items have C names and are reached through the C ABI, not through Rust modules.
 #![allow(non_camel_case_types, unreachable_pub)]
 
-mod asking;
+mod assignment;
 mod batch;
+mod blocking;
 mod callbacks;
-mod committing;
+mod commit;
+mod commit_callbacks;
 mod consumer;
 mod errors;
-mod events;
+mod event_fd;
 mod generated;
 mod group;
-mod iterating;
-mod logs;
-mod moving;
-mod outcomes;
+mod iteration;
+mod logging;
 mod partitions;
-mod reading;
+mod queries;
+mod rebalance_callbacks;
 mod settings;
+mod shared;
 mod statistics;
 mod version;
-mod waiting;

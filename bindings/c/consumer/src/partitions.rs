@@ -1,68 +1,73 @@
-//! Partitions as C has them, alone and in lists.
+//! `cursus_partition_t`, lists of partitions, and their conversions.
 
 use std::collections::BTreeMap;
 use std::ffi::CStr;
 use std::sync::Arc;
 
 use arc_swap::ArcSwapOption;
-use cursus_bindings_common::Named;
-use cursus_c_pointers::{Address, Out, Several, Text, text};
+use cursus_bindings_common::PartitionRef;
+use cursus_c_pointers::{Address, Array, Out, Text, text};
 use cursus_consumer::{Error, ErrorKind, Result, Topic, TopicPartition};
 
-/// No offset: nothing is committed, or `auto_offset_reset` is to decide. No log has it.
+/// The absence of an offset. In a result, it means that there is no committed offset or position. In an assignment, it
+/// selects "auto_offset_reset".
 pub const CURSUS_NO_OFFSET: u64 = u64::MAX;
 
-/// A partition, and an offset where one belongs to it.
+/// A partition with an optional offset.
 #[repr(C)]
 #[derive(Clone, Copy)]
 pub struct cursus_partition_t<'a> {
-    /// The topic's name. Where you give it, NULL is the consumer's topic. Where you get it, it is valid for ever.
+    /// The topic name. In an argument, NULL means the consumer's only topic. In a result, it is valid for the lifetime
+    /// of the process.
     pub topic: Text<'a>,
     /// The partition's number, from 0.
     pub partition: u32,
-    /// The offset, or what else a function gives partition by partition. Where you give it and none is asked for, it isn't looked at.
+    /// The offset, or the lag for `cursus_consumer_lag`. Functions that need no offset ignore it.
     pub offset: u64,
 }
 
 impl cursus_partition_t<'static> {
     pub(crate) fn new(partition: &TopicPartition, offset: u64) -> Self {
-        Self { topic: name_of(&partition.topic), partition: partition.partition, offset }
+        Self { topic: intern_topic(&partition.topic), partition: partition.partition, offset }
     }
 
-    /// These, without an offset.
+    /// Converts partitions, with `CURSUS_NO_OFFSET` as each offset.
     pub(crate) fn all(partitions: &[TopicPartition]) -> Vec<Self> {
         partitions.iter().map(|partition| Self::new(partition, CURSUS_NO_OFFSET)).collect()
     }
 
-    /// The first of these; NULL where there is none.
-    pub(crate) fn array(of: Option<&[Self]>, count: Out<'_, usize>) -> Address<Self> {
-        array(of.unwrap_or_default(), count)
+    /// Like [`array()`], treating `None` as empty.
+    pub(crate) fn array(source: Option<&[Self]>, count: Out<'_, usize>) -> Address<Self> {
+        array(source.unwrap_or_default(), count)
     }
 }
 
-/// An array for C: the first of these, and how many they are.
-pub(crate) fn array<T>(of: &[T], count: Out<'_, usize>) -> Address<T> {
-    count.put_some(Some(of.len()));
-    Address::of(of)
+/// Returns a slice as a C array and writes its length to `count`.
+pub(crate) fn array<T>(source: &[T], count: Out<'_, usize>) -> Address<T> {
+    count.put_some(Some(source.len()));
+    Address::new(source)
 }
 
-/// A partition by its parts: NULL is the consumer's topic.
-pub(crate) fn named(topic: Text<'_>, partition: u32) -> Result<Named> {
+/// Converts a topic and a partition number. A NULL topic means the consumer's only topic.
+pub(crate) fn partition_ref(topic: Text<'_>, partition: u32) -> Result<PartitionRef> {
     Ok(match topic.optional("topic")? {
-        Some(topic) => Named::Full(TopicPartition::new(Topic::new(topic)?, partition)),
-        None => Named::Number(partition),
+        Some(topic) => PartitionRef::Full(TopicPartition::new(Topic::new(topic)?, partition)),
+        None => PartitionRef::Number(partition),
     })
 }
 
-/// Partitions that C names, with their offsets.
-pub(crate) fn offsets(partitions: Several<'_, cursus_partition_t<'_>>, count: usize) -> Result<Vec<(Named, u64)>> {
-    let partitions = partitions.given(count, "partitions")?;
-    partitions.iter().map(|given| Ok((named(given.topic, given.partition)?, checked_offset(given.offset)?))).collect()
+/// Converts a C array of partitions with offsets.
+pub(crate) fn offsets(partitions: Array<'_, cursus_partition_t<'_>>, count: usize) -> Result<Vec<(PartitionRef, u64)>> {
+    let partitions = partitions.required(count, "partitions")?;
+    partitions
+        .iter()
+        .map(|entry| Ok((partition_ref(entry.topic, entry.partition)?, checked_offset(entry.offset)?)))
+        .collect()
 }
 
-/// Partitions that C names.
-pub(crate) fn several(partitions: Several<'_, cursus_partition_t<'_>>, count: usize) -> Result<Vec<Named>> {
-    partitions.given(count, "partitions")?.iter().map(|given| named(given.topic, given.partition)).collect()
+/// Converts a C array of partitions, ignoring the offsets.
+pub(crate) fn partition_refs(partitions: Array<'_, cursus_partition_t<'_>>, count: usize) -> Result<Vec<PartitionRef>> {
+    partitions.required(count, "partitions")?.iter().map(|entry| partition_ref(entry.topic, entry.partition)).collect()
 }
 
 /// Rejects a negative number that C has converted to an unsigned offset, such as librdkafka's -2 for the beginning.
@@ -76,9 +81,9 @@ pub(crate) fn checked_offset(offset: u64) -> Result<u64> {
     Err(Error::new(ErrorKind::InvalidArgument, message))
 }
 
-/// A topic's name for C, which stays for as long as the process lives: an application reads few topics, and nobody has to think
-/// of whose it is.
-pub(crate) fn name_of(topic: &Topic) -> Text<'static> {
+/// Interns a topic name as a C string. It is leaked, so that callers need not track its lifetime; applications use few
+/// topics.
+pub(crate) fn intern_topic(topic: &Topic) -> Text<'static> {
     static NAMES: ArcSwapOption<Vec<&'static CStr>> = ArcSwapOption::const_empty();
     let known = || {
         NAMES
@@ -89,21 +94,21 @@ pub(crate) fn name_of(topic: &Topic) -> Text<'static> {
             .find(|name| name.to_bytes() == topic.as_str().as_bytes())
     };
     if let Some(name) = known() {
-        return Text::of(name);
+        return Text::new(name);
     }
     let name: &'static CStr = Box::leak(text(topic.as_str()).into_boxed_c_str());
-    // Where two threads come at once, both names stay.
+    // If two threads race, the name is interned twice, which is harmless.
     NAMES.rcu(|names| {
         Some(Arc::new(names.iter().flat_map(|names| names.iter()).copied().chain([name]).collect::<Vec<_>>()))
     });
-    Text::of(name)
+    Text::new(name)
 }
 
-/// A list of partitions that a function has given you. It is yours to free, and doesn't change.
+/// An immutable list of partitions. The caller must free it.
 pub struct cursus_partitions_t(Vec<cursus_partition_t<'static>>);
 
 impl cursus_partitions_t {
-    pub(crate) fn of(partitions: &[TopicPartition]) -> Option<Box<Self>> {
+    pub(crate) fn new(partitions: &[TopicPartition]) -> Option<Box<Self>> {
         Some(Box::new(Self(cursus_partition_t::all(partitions))))
     }
 
@@ -113,7 +118,8 @@ impl cursus_partitions_t {
     }
 }
 
-/// The partitions of a list, and how many. Valid until the list is freed; NULL where there is none.
+/// Return the list's entries and store their number in `count`. Returns NULL for an empty list. The array is valid
+/// until the list is freed.
 #[unsafe(no_mangle)]
 pub extern "C" fn cursus_partitions_items(
     partitions: Option<&cursus_partitions_t>,
@@ -126,4 +132,12 @@ pub extern "C" fn cursus_partitions_items(
 #[unsafe(no_mangle)]
 pub extern "C" fn cursus_partitions_free(partitions: Option<Box<cursus_partitions_t>>) {
     drop(partitions);
+}
+
+/// Converts a partition list. NULL with a count of 0 becomes `None`, which selects all assigned partitions.
+pub(crate) fn partitions_or_assigned(
+    partitions: Array<'_, cursus_partition_t<'_>>,
+    count: usize,
+) -> Result<Option<Vec<PartitionRef>>> {
+    if partitions.is_null() && count == 0 { Ok(None) } else { partition_refs(partitions, count).map(Some) }
 }

@@ -1,27 +1,27 @@
-//! `cursus_settings_t`. Which settings there are, and what they accept, the core's table knows.
+//! `cursus_settings_t`. The core's settings table validates names and values.
 
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
-use cursus_c_pointers::{Given as _, Text};
+use cursus_c_pointers::{Required as _, Text};
 use cursus_consumer::{Error, Result, Settings, SettingsBuilder, Value};
 
-use crate::errors::{answer, cursus_error_t};
+use crate::errors::{cursus_error_t, ffi_result};
 
-/// A consumer's settings, on their way. Each has a function of its own, and can be set by its name.
+/// A builder for consumer settings. Each setting has a typed setter and can also be set by name.
 ///
-/// What is wrong with a value is told by the function that makes the consumer, so that you check one error instead of ten;
-/// `cursus_settings_set` tells it at once. Any number of consumers can be made of the same settings.
+/// The typed setters defer errors to `cursus_consumer_new`, so there is only one result to check. `cursus_settings_set`
+/// reports errors immediately. The same settings can create any number of consumers.
 #[derive(Default)]
-pub struct cursus_settings_t(Mutex<Given>);
+pub struct cursus_settings_t(Mutex<Builder>);
 
 #[derive(Default)]
-struct Given {
+struct Builder {
     settings: SettingsBuilder,
-    /// What is wrong, by the name of its setting.
-    wrong: Vec<(String, Error)>,
+    /// Deferred errors, by setting name.
+    errors: Vec<(String, Error)>,
 }
 
-/// How a value of C's becomes one of the engine's.
+/// Converts a setter's argument to a setting value.
 pub(crate) trait IntoValue {
     fn value(self) -> Value;
 }
@@ -48,57 +48,57 @@ impl IntoValue for bool {
     }
 }
 
-impl Given {
-    /// Sets a value. A right one makes up for a wrong one of before.
+impl Builder {
+    /// Sets a value. A valid value clears earlier errors for the same setting.
     fn set(&mut self, name: &str, value: impl IntoValue) -> Result<()> {
         self.settings.set(name, value.value())?;
-        self.wrong.retain(|(wrong, _)| wrong != name);
+        self.errors.retain(|(setting, _)| setting != name);
         Ok(())
     }
 }
 
 impl cursus_settings_t {
-    fn lock(&self) -> MutexGuard<'_, Given> {
+    fn lock(&self) -> MutexGuard<'_, Builder> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Sets a value by its setting's own function: what is wrong with it is kept.
-    pub(crate) fn keep(settings: Option<&Self>, name: &str, value: impl IntoValue) {
+    /// Sets a value for a typed setter, deferring any error to [`build`](Self::build).
+    pub(crate) fn set_deferred(settings: Option<&Self>, name: &str, value: impl IntoValue) {
         let Some(settings) = settings else { return };
-        let mut given = settings.lock();
-        if let Err(error) = given.set(name, value) {
-            given.wrong.push((name.to_owned(), error));
+        let mut builder = settings.lock();
+        if let Err(error) = builder.set(name, value) {
+            builder.errors.push((name.to_owned(), error));
         }
     }
 
-    /// The settings, if they are right.
+    /// Returns the validated settings, or the first deferred error.
     pub(crate) fn build(&self) -> Result<Settings> {
-        let given = self.lock();
-        given.wrong.first().map_or_else(|| given.settings.clone().build(), |(_, error)| Err(error.clone()))
+        let builder = self.lock();
+        builder.errors.first().map_or_else(|| builder.settings.clone().build(), |(_, error)| Err(error.clone()))
     }
 }
 
-/// Settings of which none is set yet. Yours to free, once the consumers are made.
+/// Create settings with default values. The caller must free them, and may do so once the consumer is created.
 #[unsafe(no_mangle)]
 pub extern "C" fn cursus_settings_new() -> Box<cursus_settings_t> {
     Box::default()
 }
 
-/// Set any setting by its name, to its value as text: "max_poll_records", "500". For those that come from a file or an environment.
-/// NULL or empty text restores the default.
+/// Set a setting by name from text, such as "max_poll_records" and "500". Use it for values from a file or the
+/// environment. NULL or an empty string restores the default.
 ///
-/// Fails with `CURSUS_ERR_INVALID_SETTING` for a name that there isn't, telling what there is, and for a value that isn't accepted, telling
-/// what is. Nothing is changed then.
+/// Fails with `CURSUS_ERR_INVALID_SETTING` for an unknown name or an invalid value, and then changes nothing. The
+/// message lists the valid choices.
 #[unsafe(no_mangle)]
 pub extern "C" fn cursus_settings_set(
     settings: Option<&cursus_settings_t>,
     name: Text<'_>,
     value: Text<'_>,
 ) -> Option<Box<cursus_error_t>> {
-    answer(|| settings.given("settings")?.lock().set(name.given("name")?, value))
+    ffi_result(|| settings.required("settings")?.lock().set(name.required("name")?, value))
 }
 
-/// Free settings. The consumers that were made of them have their own. NULL is allowed.
+/// Free settings. Consumers created from them are not affected. NULL is allowed.
 #[unsafe(no_mangle)]
 pub extern "C" fn cursus_settings_free(settings: Option<Box<cursus_settings_t>>) {
     drop(settings);

@@ -1,53 +1,54 @@
-//! `cursus_stats_t`. Which statistics there are the core's table knows, and their functions are generated from it.
+//! `cursus_stats_t`. Its typed accessors are generated from the core's statistics table.
 
 use std::collections::BTreeMap;
 use std::ffi::CString;
 
-use cursus_c_pointers::{Out, Text, text};
+use cursus_c_pointers::{Out, Required as _, Text, text};
 use cursus_consumer::statistics::Measure;
 use cursus_consumer::{PartitionStatistics, Statistics, TopicPartition};
 
-use crate::consumer::cursus_state_t;
+use crate::consumer::{cursus_consumer_t, cursus_state_t};
+use crate::errors::{cursus_error_t, ffi_result};
 use crate::partitions::cursus_partition_t;
 
-/// What a consumer is doing, at one moment. Yours to free.
+/// A snapshot of a consumer's statistics. The caller must free it.
 pub struct cursus_stats_t {
     values: Values,
     state: cursus_state_t,
     partitions: Vec<cursus_partition_stats_t>,
 }
 
-/// What a consumer is doing with one partition. It belongs to the statistics that it was asked of.
+/// The statistics of one partition. Valid until its `cursus_stats_t` is freed.
 pub struct cursus_partition_stats_t {
     partition: cursus_partition_t<'static>,
     values: Values,
 }
 
-/// The values by their names.
+/// Statistics by name.
 #[derive(Default)]
 struct Values {
     integers: BTreeMap<&'static str, u64>,
     numbers: BTreeMap<&'static str, f64>,
     texts: BTreeMap<&'static str, Vec<CString>>,
-    /// Names and values as text, for those who show them all.
-    shown: Vec<(CString, Option<CString>)>,
+    /// Names and formatted values, for `cursus_stats_item`.
+    formatted: Vec<(CString, Option<CString>)>,
 }
 
 impl Values {
-    fn of<'a>(all: impl Iterator<Item = (&'static str, Measure<'a>)>) -> Self {
+    fn new<'a>(all: impl Iterator<Item = (&'static str, Measure<'a>)>) -> Self {
         let mut values = Self::default();
         for (name, value) in all {
-            let shown = match value {
+            let formatted = match value {
                 Measure::Absent => None,
                 Measure::Integer(value) => Some(value.to_string()),
                 Measure::Number(value) => Some(value.to_string()),
                 Measure::Text(value) => Some(value.to_owned()),
                 Measure::State(value) => Some(value.to_string()),
                 Measure::Texts(all) => Some(all.join("; ")),
-                // What has a place of its own.
+                // Partition statistics are stored separately.
                 _ => continue,
             };
-            values.shown.push((text(name), shown.as_deref().map(text)));
+            values.formatted.push((text(name), formatted.as_deref().map(text)));
             match value {
                 Measure::Integer(value) => drop(values.integers.insert(name, value)),
                 Measure::Number(value) => drop(values.numbers.insert(name, value)),
@@ -60,30 +61,30 @@ impl Values {
     }
 
     fn item<'a>(&'a self, i: usize, name: Out<'_, Text<'a>>, value: Out<'_, Text<'a>>) -> bool {
-        let shown = self.shown.get(i);
-        name.put_some(shown.map(|(name, _)| Text::of(name)))
-            && value.put_some(shown.map(|(_, value)| value.as_deref().map_or(Text::NULL, Text::of)))
+        let formatted = self.formatted.get(i);
+        name.put_some(formatted.map(|(name, _)| Text::new(name)))
+            && value.put_some(formatted.map(|(_, value)| value.as_deref().map_or(Text::NULL, Text::new)))
     }
 
     fn nth(&self, name: &str, i: usize) -> Text<'_> {
-        self.texts.get(name).and_then(|all| all.get(i)).map_or(Text::NULL, |text| Text::of(text))
+        self.texts.get(name).and_then(|all| all.get(i)).map_or(Text::NULL, |text| Text::new(text))
     }
 }
 
 impl From<&Statistics> for cursus_stats_t {
-    fn from(of: &Statistics) -> Self {
-        let partitions = of.partitions.iter().map(cursus_partition_stats_t::from);
-        Self { values: Values::of(of.values()), state: of.state.into(), partitions: partitions.collect() }
+    fn from(source: &Statistics) -> Self {
+        let partitions = source.partitions.iter().map(cursus_partition_stats_t::from);
+        Self { values: Values::new(source.values()), state: source.state.into(), partitions: partitions.collect() }
     }
 }
 
 impl From<(&TopicPartition, &PartitionStatistics)> for cursus_partition_stats_t {
-    fn from((partition, of): (&TopicPartition, &PartitionStatistics)) -> Self {
-        Self { partition: cursus_partition_t::new(partition, of.position), values: Values::of(of.values()) }
+    fn from((partition, source): (&TopicPartition, &PartitionStatistics)) -> Self {
+        Self { partition: cursus_partition_t::new(partition, source.position), values: Values::new(source.values()) }
     }
 }
 
-/// What the generated functions ask.
+/// Defines the lookups that the generated accessors call.
 macro_rules! by_name {
     ($type:ty) => {
         impl $type {
@@ -119,7 +120,7 @@ impl cursus_stats_t {
     }
 }
 
-/// Which partition these are of, with its position as the offset. Valid until the statistics are freed.
+/// Return the partition, with its position in `offset`. Valid until the statistics are freed.
 #[unsafe(no_mangle)]
 pub extern "C" fn cursus_partition_stats_partition(
     stats: Option<&cursus_partition_stats_t>,
@@ -127,8 +128,8 @@ pub extern "C" fn cursus_partition_stats_partition(
     stats.map(|stats| &stats.partition)
 }
 
-/// The name and the value of statistic `i` as text, from 0, for those who show them all; false behind the last one. The value is NULL where it is
-/// absent. Partitions have their own. Valid until the statistics are freed.
+/// Get the name and formatted value of statistic `i`, to enumerate all except the per-partition ones. Returns false if
+/// `i` is out of range. An absent value is NULL. The strings are valid until the statistics are freed.
 #[unsafe(no_mangle)]
 pub extern "C" fn cursus_stats_item<'a>(
     stats: Option<&'a cursus_stats_t>,
@@ -139,7 +140,7 @@ pub extern "C" fn cursus_stats_item<'a>(
     stats.is_some_and(|stats| stats.values.item(i, name, value))
 }
 
-/// The same for those of a partition.
+/// Like `cursus_stats_item`, for the statistics of a partition.
 #[unsafe(no_mangle)]
 pub extern "C" fn cursus_partition_stats_item<'a>(
     stats: Option<&'a cursus_partition_stats_t>,
@@ -154,4 +155,18 @@ pub extern "C" fn cursus_partition_stats_item<'a>(
 #[unsafe(no_mangle)]
 pub extern "C" fn cursus_stats_free(stats: Option<Box<cursus_stats_t>>) {
     drop(stats);
+}
+
+/// Take a snapshot of the consumer's statistics. Also works after close. The caller must free it.
+#[unsafe(no_mangle)]
+pub extern "C" fn cursus_consumer_stats(
+    consumer: Option<&cursus_consumer_t>,
+    stats: Out<'_, Option<Box<cursus_stats_t>>>,
+) -> Option<Box<cursus_error_t>> {
+    ffi_result(|| {
+        let stats = stats.cleared("stats")?;
+        let now = consumer.required("consumer")?.client().consumer()?.statistics();
+        stats.put(Some(Box::new((&now).into())));
+        Ok(())
+    })
 }

@@ -1,67 +1,67 @@
-//! `cursus_embedded_t`: what the table of commands can't have. The functions that are generated from it are in `commands`.
+//! `cursus_embedded_t` and its hand-written functions. Those generated from the control command table are in
+//! `commands`.
 
 use std::ffi::CString;
 
-use cursus_bindings_common::testing::{Failed, TestCluster, set_option};
-use cursus_c_pointers::{Given as _, Out, Several, Text, text};
+use cursus_bindings_common::testing::{ClusterError, TestCluster, set_option};
+use cursus_c_pointers::{Array, Out, Required as _, Text, text};
 use cursus_consumer::{Error, ErrorKind, Result};
 use cursus_embedded::control_port::TABLE;
 use cursus_embedded::{ClusterConfig, NewRecord, Options, SubscriptionGroups};
 use serde_json::{Map, Value};
 
-use crate::errors::{answer, cursus_embedded_error_t};
+use crate::errors::{cursus_embedded_error_t, ffi_result};
 
-/// The arguments of a command by their names.
-macro_rules! given {
+/// Builds a command's arguments from variables of the same names.
+macro_rules! arguments {
     ($($name:ident),*) => {
         [$((stringify!($name), $name.into())),*]
     };
 }
-pub(crate) use given;
+pub(crate) use arguments;
 
-/// Where a broker is asked for and all are meant.
+/// Selects all brokers, or automatic partitioning, in the functions that accept it.
 pub const CURSUS_EMBEDDED_ALL: u32 = u32::MAX;
 
-/// A cluster in this process: brokers on loopback sockets that speak the real protocol, with topics, partition leaders and a coordinator for
-/// each group. It keeps everything in memory.
+/// An in-process, in-memory cluster. Its brokers listen on loopback sockets and speak the real protocol, with topics,
+/// partition leaders and group coordinators.
 ///
-/// Its functions may be called from any thread, but for `cursus_embedded_free`. Some wait until what they do is done.
+/// All functions except `cursus_embedded_free` are thread-safe. Some block until their effect is complete.
 pub struct cursus_embedded_t {
     cluster: TestCluster,
     brokers: CString,
 }
 
-/// How a cluster is set up. What is 0 or NULL has its default, so that `{0}` is right for most tests.
+/// The options of a cluster. A field that is 0 or NULL takes its default, so `{0}` suits most tests.
 #[repr(C)]
 pub struct cursus_embedded_options_t<'a> {
-    /// How many brokers: 1 is a standalone broker, which answers a few commands differently. 3.
+    /// The number of brokers. A single broker runs standalone and responds differently to a few commands. Default: 3.
     pub brokers: u32,
-    /// The port of broker 0; broker n listens on the one n further. Free ones.
+    /// The port of broker 0. Broker n listens on `port + n`. Default: any free ports.
     pub port: u16,
-    /// How long a member may be silent before it expires. 10,000.
+    /// The time without a heartbeat after which a member expires. Default: 10,000.
     pub session_timeout_ms: u64,
-    /// How often the coordinators look for members to expire. 5,000.
+    /// The interval at which coordinators check for expired members. Default: 5,000.
     pub expiry_check_ms: u64,
-    /// Whether the brokers are as slow as real ones: in replacing leaders, in coming back, and in telling each other. `false`. The six
-    /// times below then have the value in brackets where they are 0.
+    /// Use the delays of real brokers as the defaults of the next six fields. Default: false.
     pub realistic: bool,
-    /// How long nobody replaces a leader that went down. 500 (5,000).
+    /// The time until a failed leader is replaced. Default: 500 (realistic: 5,000).
     pub leader_election_ms: u64,
-    /// How long after its OK a commit may stay unseen. 0 (100).
+    /// The time until an acknowledged commit is visible. Default: 0 (realistic: 100).
     pub coordinator_commit_lag_ms: u64,
-    /// How long a group's coordinator doesn't know of who joins or leaves. 0 (85).
+    /// The time until the coordinator sees a join or leave. Default: 0 (realistic: 85).
     pub rebalance_lag_ms: u64,
-    /// How long most brokers don't know a new topic. 0 (100).
+    /// The time until all brokers know a new topic. Default: 0 (realistic: 100).
     pub metadata_lag_ms: u64,
-    /// How far behind a partition's leader other brokers may be with its end. 0 (100).
+    /// The time by which followers lag the leader's log end. Default: 0 (realistic: 100).
     pub follower_lag_ms: u64,
-    /// How long a broker that was restarted denies what there is. 0 (3,000).
+    /// The time for which a restarted broker responds as if it had no data. Default: 0 (realistic: 3,000).
     pub recovery_ms: u64,
-    /// After how long without a request a connection is closed. 60,000.
+    /// The idle time after which a connection is closed. Default: 60,000.
     pub idle_timeout_ms: u64,
-    /// Whether the brokers have subscription groups, which today's real ones don't. `false`.
+    /// Enable subscription groups, which no released broker supports. Default: false.
     pub subscription_groups: bool,
-    /// The host that brokers name to clients. As real brokers do.
+    /// The host that brokers advertise to clients. Default: the same as real brokers.
     pub advertised_host: Text<'a>,
 }
 
@@ -99,22 +99,22 @@ impl cursus_embedded_options_t<'_> {
 #[repr(C)]
 pub struct cursus_embedded_record_t<'a> {
     /// The key; NULL for none.
-    pub key: Several<'a, u8>,
-    /// How many bytes the key has.
+    pub key: Array<'a, u8>,
+    /// The length of the key in bytes.
     pub key_length: usize,
     /// The value; NULL for an empty one.
-    pub value: Several<'a, u8>,
-    /// How many bytes the value has.
+    pub value: Array<'a, u8>,
+    /// The length of the value in bytes.
     pub value_length: usize,
 }
 
-/// Start a cluster. `options` may be NULL. It is yours to free.
+/// Start a cluster. `options` may be NULL. The caller must free the cluster.
 #[unsafe(no_mangle)]
 pub extern "C" fn cursus_embedded_new(
     options: Option<&cursus_embedded_options_t<'_>>,
     cluster: Out<'_, Option<Box<cursus_embedded_t>>>,
 ) -> Option<Box<cursus_embedded_error_t>> {
-    cursus_embedded_new_with(options, Several::null(), 0, cluster)
+    cursus_embedded_new_with(options, Array::null(), 0, cluster)
 }
 
 /// A numeric option of a cluster, by name.
@@ -131,16 +131,16 @@ pub struct cursus_embedded_option_t<'a> {
 #[unsafe(no_mangle)]
 pub extern "C" fn cursus_embedded_new_with(
     options: Option<&cursus_embedded_options_t<'_>>,
-    named: Several<'_, cursus_embedded_option_t<'_>>,
+    named: Array<'_, cursus_embedded_option_t<'_>>,
     count: usize,
     cluster: Out<'_, Option<Box<cursus_embedded_t>>>,
 ) -> Option<Box<cursus_embedded_error_t>> {
-    answer(async {
-        let cluster = cluster.emptied("cluster")?;
+    ffi_result(async {
+        let cluster = cluster.cleared("cluster")?;
         let options = options.map_or_else(|| Ok(Options::default()), cursus_embedded_options_t::options)?;
         let mut options = ClusterConfig::from(options);
-        for option in named.given(count, "named")? {
-            set_option(&mut options, option.name.given("name")?, option.value)?;
+        for option in named.required(count, "named")? {
+            set_option(&mut options, option.name.required("name")?, option.value)?;
         }
         let started = TestCluster::start(options).await?;
         let brokers = text(&started.cluster()?.brokers().join(","));
@@ -149,43 +149,44 @@ pub extern "C" fn cursus_embedded_new_with(
     })
 }
 
-/// Where the brokers listen, for `cursus_settings_set_brokers`: "127.0.0.1:41001,127.0.0.1:41002". Valid until the cluster is freed.
+/// Return the broker addresses for `cursus_settings_set_brokers`, such as "127.0.0.1:41001,127.0.0.1:41002". Valid
+/// until the cluster is freed.
 #[unsafe(no_mangle)]
 pub extern "C" fn cursus_embedded_brokers(cluster: Option<&cursus_embedded_t>) -> Text<'_> {
-    cluster.map_or(Text::NULL, |cluster| Text::of(&cluster.brokers))
+    cluster.map_or(Text::NULL, |cluster| Text::new(&cluster.brokers))
 }
 
-/// End all brokers, and free the cluster. NULL is allowed.
+/// Stop all brokers and free the cluster. NULL is allowed.
 #[unsafe(no_mangle)]
 pub extern "C" fn cursus_embedded_free(cluster: Option<Box<cursus_embedded_t>>) {
     let Some(cluster) = cluster else { return };
-    drop(answer(async {
+    drop(ffi_result(async {
         cluster.cluster.cluster()?.stop().await;
         Ok(())
     }));
 }
 
-/// Write records, and put the offset behind the last one into `end`, which may be NULL.
+/// Append records and store the new end offset in `end`, which may be NULL.
 ///
-/// `partition` may be `CURSUS_EMBEDDED_ALL`: records with a key go where their key always goes, those without one are dealt out in turn, and
-/// `end` stays as it is.
+/// If `partition` is `CURSUS_EMBEDDED_ALL`, records with a key are partitioned by its hash and the others round-robin,
+/// and `end` is left unchanged.
 #[unsafe(no_mangle)]
 pub extern "C" fn cursus_embedded_produce(
     cluster: Option<&cursus_embedded_t>,
     topic: Text<'_>,
     partition: u32,
-    records: Several<'_, cursus_embedded_record_t<'_>>,
+    records: Array<'_, cursus_embedded_record_t<'_>>,
     count: usize,
     end: Out<'_, u64>,
 ) -> Option<Box<cursus_embedded_error_t>> {
-    answer(async {
-        let records = records.given(count, "records")?.iter().map(|record| -> Result<NewRecord> {
+    ffi_result(async {
+        let records = records.required(count, "records")?.iter().map(|record| -> Result<NewRecord> {
             let (key, value) =
-                (record.key.given(record.key_length, "key")?, record.value.given(record.value_length, "value")?);
+                (record.key.required(record.key_length, "key")?, record.value.required(record.value_length, "value")?);
             Ok((key.to_vec(), value.to_vec()).into())
         });
-        let (topic, records) = (topic.given("topic")?, records.collect::<Result<Vec<_>>>()?);
-        let test = &cluster.given("cluster")?.cluster;
+        let (topic, records) = (topic.required("topic")?, records.collect::<Result<Vec<_>>>()?);
+        let test = &cluster.required("cluster")?.cluster;
         if partition == CURSUS_EMBEDDED_ALL {
             test.produce(topic, records, None)?;
         } else {
@@ -195,7 +196,7 @@ pub extern "C" fn cursus_embedded_produce(
     })
 }
 
-/// What a group has committed of a partition: the next offset to read; 0 where nothing is.
+/// Get a group's committed offset for a partition, or 0 if there is none.
 #[unsafe(no_mangle)]
 pub extern "C" fn cursus_embedded_committed(
     cluster: Option<&cursus_embedded_t>,
@@ -204,16 +205,16 @@ pub extern "C" fn cursus_embedded_committed(
     partition: u32,
     offset: Out<'_, u64>,
 ) -> Option<Box<cursus_embedded_error_t>> {
-    answer(async {
-        let offset = offset.given("offset")?;
-        let committed = call(cluster, "committed", given![group, topic]).await?;
+    ffi_result(async {
+        let offset = offset.required("offset")?;
+        let committed = call(cluster, "committed", arguments![group, topic]).await?;
         offset.put(committed[partition.to_string()].as_u64().unwrap_or_default());
         Ok(())
     })
 }
 
-/// Carry out any command of the cluster's control port, which docs/embedded.md lists: its name, and its arguments as a JSON object or NULL. The
-/// answer is JSON too, and yours to free by `cursus_embedded_text_free`; `answer` may be NULL.
+/// Run any control command listed in docs/embedded.md. `arguments` is a JSON object or NULL. The JSON result is stored
+/// in `answer`, which may be NULL. Free it with `cursus_embedded_text_free`.
 #[unsafe(no_mangle)]
 pub extern "C" fn cursus_embedded_call(
     cluster: Option<&cursus_embedded_t>,
@@ -221,58 +222,58 @@ pub extern "C" fn cursus_embedded_call(
     arguments: Text<'_>,
     answer: Out<'_, Option<Box<cursus_embedded_text_t>>>,
 ) -> Option<Box<cursus_embedded_error_t>> {
-    crate::errors::answer(async {
-        let given = arguments.optional("arguments")?.map_or(Ok(Map::new()), serde_json::from_str);
-        let given = given.map_err(|problem| {
+    ffi_result(async {
+        let argument = arguments.optional("arguments")?.map_or(Ok(Map::new()), serde_json::from_str);
+        let argument = argument.map_err(|problem| {
             Error::new(ErrorKind::InvalidArgument, format!("arguments is not a JSON object: {problem}"))
         })?;
-        let said = cluster.given("cluster")?.cluster.call(command.given("command")?, given).await?;
-        answer.put_some(Some(Some(Box::new(cursus_embedded_text_t(text(&said.to_string()))))));
+        let result = cluster.required("cluster")?.cluster.call(command.required("command")?, argument).await?;
+        answer.put_some(Some(Some(Box::new(cursus_embedded_text_t(text(&result.to_string()))))));
         Ok(())
     })
 }
 
-/// A text that is yours to free.
+/// A string that the caller must free.
 pub struct cursus_embedded_text_t(CString);
 
-/// The text itself. Valid until it is freed.
+/// Return the string's contents. Valid until it is freed.
 #[unsafe(no_mangle)]
 pub extern "C" fn cursus_embedded_text(text: Option<&cursus_embedded_text_t>) -> Text<'_> {
-    text.map_or(Text::NULL, |text| Text::of(&text.0))
+    text.map_or(Text::NULL, |text| Text::new(&text.0))
 }
 
-/// Free a text. NULL is allowed.
+/// Free a string. NULL is allowed.
 #[unsafe(no_mangle)]
 pub extern "C" fn cursus_embedded_text_free(text: Option<Box<cursus_embedded_text_t>>) {
     drop(text);
 }
 
 /// An argument of a command.
-pub(crate) enum Given<'a> {
+pub(crate) enum Argument<'a> {
     Text(Text<'a>),
     Number(u64),
 }
 
-impl<'a> From<Text<'a>> for Given<'a> {
+impl<'a> From<Text<'a>> for Argument<'a> {
     fn from(text: Text<'a>) -> Self {
         Self::Text(text)
     }
 }
 
-impl From<u64> for Given<'_> {
+impl From<u64> for Argument<'_> {
     fn from(number: u64) -> Self {
         Self::Number(number)
     }
 }
 
-impl From<u32> for Given<'_> {
+impl From<u32> for Argument<'_> {
     fn from(number: u32) -> Self {
         Self::Number(number.into())
     }
 }
 
-/// Whether a command takes all brokers for one.
-fn takes_all(command: &str, name: &str) -> bool {
+/// Returns true if omitting this argument selects all brokers.
+fn defaults_to_all_brokers(command: &str, name: &str) -> bool {
     let arguments = TABLE.iter().filter(|row| row.name == command).flat_map(|row| row.arguments);
     arguments.filter(|argument| argument.name == name).any(|argument| argument.otherwise == "all brokers")
 }
@@ -280,64 +281,68 @@ fn takes_all(command: &str, name: &str) -> bool {
 async fn call<const N: usize>(
     cluster: Option<&cursus_embedded_t>,
     command: &str,
-    given: [(&str, Given<'_>); N],
-) -> Result<Value, Failed> {
+    argument: [(&str, Argument<'_>); N],
+) -> Result<Value, ClusterError> {
     let mut arguments = Map::new();
-    for (name, given) in given {
-        let value = match given {
-            Given::Text(text) => text.optional(name)?.map(Value::from),
-            Given::Number(number) if number == u64::from(CURSUS_EMBEDDED_ALL) && takes_all(command, name) => None,
-            Given::Number(number) => Some(number.into()),
+    for (name, argument) in argument {
+        let value = match argument {
+            Argument::Text(text) => text.optional(name)?.map(Value::from),
+            Argument::Number(number)
+                if number == u64::from(CURSUS_EMBEDDED_ALL) && defaults_to_all_brokers(command, name) =>
+            {
+                None
+            }
+            Argument::Number(number) => Some(number.into()),
         };
         arguments.extend(value.map(|value| (name.to_owned(), value)));
     }
-    cluster.given("cluster")?.cluster.call(command, arguments).await
+    cluster.required("cluster")?.cluster.call(command, arguments).await
 }
 
-/// Carries out a command without an answer.
-pub(crate) fn tell<const N: usize>(
+/// Runs a command that has no result.
+pub(crate) fn execute<const N: usize>(
     cluster: Option<&cursus_embedded_t>,
     command: &str,
-    given: [(&str, Given<'_>); N],
+    argument: [(&str, Argument<'_>); N],
 ) -> Option<Box<cursus_embedded_error_t>> {
-    answer(async { call(cluster, command, given).await.map(drop) })
+    ffi_result(async { call(cluster, command, argument).await.map(drop) })
 }
 
-/// Carries out a command, and gives its answer.
-pub(crate) fn ask<const N: usize, T: FromAnswer>(
+/// Runs a command and writes its result to the output parameter.
+pub(crate) fn query<const N: usize, T: FromJson>(
     cluster: Option<&cursus_embedded_t>,
     command: &str,
-    given: [(&str, Given<'_>); N],
-    answered: Out<'_, T>,
+    argument: [(&str, Argument<'_>); N],
+    out: Out<'_, T>,
 ) -> Option<Box<cursus_embedded_error_t>> {
-    answer(async {
-        let place = answered.given("answer")?;
-        let answer = call(cluster, command, given).await?;
-        let wrong = || Error::new(ErrorKind::Internal, format!("{command} has answered {answer}"));
-        place.put(T::from_answer(&answer).ok_or_else(wrong)?);
+    ffi_result(async {
+        let place = out.required("answer")?;
+        let answer = call(cluster, command, argument).await?;
+        let unexpected = || Error::new(ErrorKind::Internal, format!("unexpected result of {command}: {answer}"));
+        place.put(T::from_json(&answer).ok_or_else(unexpected)?);
         Ok(())
     })
 }
 
-/// What a command can answer.
-pub(crate) trait FromAnswer: Send + Sized {
-    fn from_answer(answer: &Value) -> Option<Self>;
+/// Converts a command's JSON result to a C type.
+pub(crate) trait FromJson: Send + Sized {
+    fn from_json(answer: &Value) -> Option<Self>;
 }
 
-impl FromAnswer for bool {
-    fn from_answer(answer: &Value) -> Option<Self> {
+impl FromJson for bool {
+    fn from_json(answer: &Value) -> Option<Self> {
         answer.as_bool()
     }
 }
 
-impl FromAnswer for u64 {
-    fn from_answer(answer: &Value) -> Option<Self> {
+impl FromJson for u64 {
+    fn from_json(answer: &Value) -> Option<Self> {
         answer.as_u64()
     }
 }
 
-impl FromAnswer for u32 {
-    fn from_answer(answer: &Value) -> Option<Self> {
+impl FromJson for u32 {
+    fn from_json(answer: &Value) -> Option<Self> {
         answer.as_u64().and_then(|number| number.try_into().ok())
     }
 }

@@ -1,8 +1,8 @@
-//! The embedded cluster's commands. Generated from the core's tables by `make generate`: change those instead.
+//! The embedded cluster's commands. Generated from the core's tables by `make generate`. Do not edit.
 
 use cursus_c_pointers::{Out, Text};
 
-use crate::cluster::{ask, cursus_embedded_t, given, tell};
+use crate::cluster::{arguments, cursus_embedded_t, execute, query};
 use crate::errors::cursus_embedded_error_t;
 
 /// Whether a broker exists and is running, paused or not.
@@ -12,7 +12,7 @@ pub extern "C" fn cursus_embedded_is_running(
     broker: u32,
     answer: Out<'_, bool>,
 ) -> Option<Box<cursus_embedded_error_t>> {
-    ask(cluster, "is_running", given![broker], answer)
+    query(cluster, "is_running", arguments![broker], answer)
 }
 
 /// Whether a broker is paused.
@@ -22,7 +22,7 @@ pub extern "C" fn cursus_embedded_is_paused(
     broker: u32,
     answer: Out<'_, bool>,
 ) -> Option<Box<cursus_embedded_error_t>> {
-    ask(cluster, "is_paused", given![broker], answer)
+    query(cluster, "is_paused", arguments![broker], answer)
 }
 
 /// How many connections a broker has.
@@ -32,7 +32,7 @@ pub extern "C" fn cursus_embedded_connections(
     broker: u32,
     answer: Out<'_, u32>,
 ) -> Option<Box<cursus_embedded_error_t>> {
-    ask(cluster, "connections", given![broker], answer)
+    query(cluster, "connections", arguments![broker], answer)
 }
 
 /// Stops a broker as SIGTERM does: requests in progress finish first.
@@ -41,7 +41,7 @@ pub extern "C" fn cursus_embedded_stop_broker(
     cluster: Option<&cursus_embedded_t>,
     broker: u32,
 ) -> Option<Box<cursus_embedded_error_t>> {
-    tell(cluster, "stop_broker", given![broker])
+    execute(cluster, "stop_broker", arguments![broker])
 }
 
 /// Kills a broker: connections are cut, replies in flight are lost.
@@ -50,7 +50,7 @@ pub extern "C" fn cursus_embedded_kill_broker(
     cluster: Option<&cursus_embedded_t>,
     broker: u32,
 ) -> Option<Box<cursus_embedded_error_t>> {
-    tell(cluster, "kill_broker", given![broker])
+    execute(cluster, "kill_broker", arguments![broker])
 }
 
 /// Restarts a broker on its previous port.
@@ -59,7 +59,7 @@ pub extern "C" fn cursus_embedded_restart_broker(
     cluster: Option<&cursus_embedded_t>,
     broker: u32,
 ) -> Option<Box<cursus_embedded_error_t>> {
-    tell(cluster, "restart_broker", given![broker])
+    execute(cluster, "restart_broker", arguments![broker])
 }
 
 /// Pauses a broker as SIGSTOP does: connecting succeeds, but the broker does no work.
@@ -68,7 +68,7 @@ pub extern "C" fn cursus_embedded_pause_broker(
     cluster: Option<&cursus_embedded_t>,
     broker: u32,
 ) -> Option<Box<cursus_embedded_error_t>> {
-    tell(cluster, "pause_broker", given![broker])
+    execute(cluster, "pause_broker", arguments![broker])
 }
 
 /// Resumes a paused broker.
@@ -77,7 +77,7 @@ pub extern "C" fn cursus_embedded_resume_broker(
     cluster: Option<&cursus_embedded_t>,
     broker: u32,
 ) -> Option<Box<cursus_embedded_error_t>> {
-    tell(cluster, "resume_broker", given![broker])
+    execute(cluster, "resume_broker", arguments![broker])
 }
 
 /// Advances the brokers' clock. Member expiry and leader elections are complete when it returns.
@@ -86,7 +86,7 @@ pub extern "C" fn cursus_embedded_advance(
     cluster: Option<&cursus_embedded_t>,
     by_ms: u64,
 ) -> Option<Box<cursus_embedded_error_t>> {
-    tell(cluster, "advance", given![by_ms])
+    execute(cluster, "advance", arguments![by_ms])
 }
 
 /// Delays every reply of one broker, or of all, in order, until set to 0.
@@ -98,7 +98,7 @@ pub extern "C" fn cursus_embedded_delay(
     delay_ms: u64,
     broker: u32,
 ) -> Option<Box<cursus_embedded_error_t>> {
-    tell(cluster, "delay", given![delay_ms, broker])
+    execute(cluster, "delay", arguments![delay_ms, broker])
 }
 
 /// Cuts all connections of one broker, or of all, at once; new ones are accepted.
@@ -109,7 +109,7 @@ pub extern "C" fn cursus_embedded_cut_connections(
     cluster: Option<&cursus_embedded_t>,
     broker: u32,
 ) -> Option<Box<cursus_embedded_error_t>> {
-    tell(cluster, "cut_connections", given![broker])
+    execute(cluster, "cut_connections", arguments![broker])
 }
 
 /// Requires TLS on new connections, and writes `ca.pem`, `client.pem` and `client.key` to the folder.
@@ -124,7 +124,7 @@ pub extern "C" fn cursus_embedded_use_tls(
     certificate: Text<'_>,
     clients: Text<'_>,
 ) -> Option<Box<cursus_embedded_error_t>> {
-    tell(cluster, "use_tls", given![folder, certificate, clients])
+    execute(cluster, "use_tls", arguments![folder, certificate, clients])
 }
 
 /// Turns on authentication, and adds a principal or replaces its token.
@@ -137,7 +137,7 @@ pub extern "C" fn cursus_embedded_set_user(
     token: Text<'_>,
     permissions: Text<'_>,
 ) -> Option<Box<cursus_embedded_error_t>> {
-    tell(cluster, "set_user", given![principal, token, permissions])
+    execute(cluster, "set_user", arguments![principal, token, permissions])
 }
 
 /// Removes a principal. Its further requests are rejected.
@@ -146,7 +146,7 @@ pub extern "C" fn cursus_embedded_remove_user(
     cluster: Option<&cursus_embedded_t>,
     principal: Text<'_>,
 ) -> Option<Box<cursus_embedded_error_t>> {
-    tell(cluster, "remove_user", given![principal])
+    execute(cluster, "remove_user", arguments![principal])
 }
 
 /// Sets the principals that may read and write a topic; `*` is any authenticated principal.
@@ -157,7 +157,7 @@ pub extern "C" fn cursus_embedded_restrict_topic(
     readers: Text<'_>,
     writers: Text<'_>,
 ) -> Option<Box<cursus_embedded_error_t>> {
-    tell(cluster, "restrict_topic", given![topic, readers, writers])
+    execute(cluster, "restrict_topic", arguments![topic, readers, writers])
 }
 
 /// Requires requests to be compressed with `none`, `gzip`, `snappy` or `lz4`. No effect on Wire v2.
@@ -166,7 +166,7 @@ pub extern "C" fn cursus_embedded_use_compression(
     cluster: Option<&cursus_embedded_t>,
     compression: Text<'_>,
 ) -> Option<Box<cursus_embedded_error_t>> {
-    tell(cluster, "use_compression", given![compression])
+    execute(cluster, "use_compression", arguments![compression])
 }
 
 /// Ends all open streams with this reason, such as `timeout`, `stopped` or `error`.
@@ -175,7 +175,7 @@ pub extern "C" fn cursus_embedded_close_streams(
     cluster: Option<&cursus_embedded_t>,
     reason: Text<'_>,
 ) -> Option<Box<cursus_embedded_error_t>> {
-    tell(cluster, "close_streams", given![reason])
+    execute(cluster, "close_streams", arguments![reason])
 }
 
 /// Leaves the existing connections of one broker, or of all, open but unresponsive; new ones work.
@@ -186,7 +186,7 @@ pub extern "C" fn cursus_embedded_freeze_connections(
     cluster: Option<&cursus_embedded_t>,
     broker: u32,
 ) -> Option<Box<cursus_embedded_error_t>> {
-    tell(cluster, "freeze_connections", given![broker])
+    execute(cluster, "freeze_connections", arguments![broker])
 }
 
 /// Sets a broker's advertised `host:port`, or resets it to the listen address.
@@ -198,7 +198,7 @@ pub extern "C" fn cursus_embedded_advertise(
     broker: u32,
     address: Text<'_>,
 ) -> Option<Box<cursus_embedded_error_t>> {
-    tell(cluster, "advertise", given![broker, address])
+    execute(cluster, "advertise", arguments![broker, address])
 }
 
 /// Swaps the listen addresses of two brokers and cuts their connections.
@@ -208,7 +208,7 @@ pub extern "C" fn cursus_embedded_swap_addresses(
     a: u32,
     b: u32,
 ) -> Option<Box<cursus_embedded_error_t>> {
-    tell(cluster, "swap_addresses", given![a, b])
+    execute(cluster, "swap_addresses", arguments![a, b])
 }
 
 /// Creates a topic, or adds partitions to an existing one.
@@ -218,7 +218,7 @@ pub extern "C" fn cursus_embedded_create_topic(
     name: Text<'_>,
     partitions: u32,
 ) -> Option<Box<cursus_embedded_error_t>> {
-    tell(cluster, "create_topic", given![name, partitions])
+    execute(cluster, "create_topic", arguments![name, partitions])
 }
 
 /// Deletes a topic with its records. Its groups are kept on Wire v1 and deleted on Wire v2.
@@ -227,7 +227,7 @@ pub extern "C" fn cursus_embedded_delete_topic(
     cluster: Option<&cursus_embedded_t>,
     name: Text<'_>,
 ) -> Option<Box<cursus_embedded_error_t>> {
-    tell(cluster, "delete_topic", given![name])
+    execute(cluster, "delete_topic", arguments![name])
 }
 
 /// Empties a topic and deletes its groups. Offsets restart at 0.
@@ -236,7 +236,7 @@ pub extern "C" fn cursus_embedded_truncate_topic(
     cluster: Option<&cursus_embedded_t>,
     name: Text<'_>,
 ) -> Option<Box<cursus_embedded_error_t>> {
-    tell(cluster, "truncate_topic", given![name])
+    execute(cluster, "truncate_topic", arguments![name])
 }
 
 /// Appends a record with the key and optional fields in `fields`, a JSON object as text. Returns the end offset.
@@ -249,7 +249,7 @@ pub extern "C" fn cursus_embedded_produce_record(
     fields: Text<'_>,
     answer: Out<'_, u64>,
 ) -> Option<Box<cursus_embedded_error_t>> {
-    ask(cluster, "produce_record", given![topic, partition, value, fields], answer)
+    query(cluster, "produce_record", arguments![topic, partition, value, fields], answer)
 }
 
 /// Appends a transaction's control record, which committed readers skip. Returns the end offset.
@@ -260,7 +260,7 @@ pub extern "C" fn cursus_embedded_append_marker(
     partition: u32,
     answer: Out<'_, u64>,
 ) -> Option<Box<cursus_embedded_error_t>> {
-    ask(cluster, "append_marker", given![topic, partition], answer)
+    query(cluster, "append_marker", arguments![topic, partition], answer)
 }
 
 /// Appends `count` records of `value_size` bytes, round-robin over all partitions, with keys from `0`.
@@ -271,7 +271,7 @@ pub extern "C" fn cursus_embedded_fill(
     count: u64,
     value_size: u32,
 ) -> Option<Box<cursus_embedded_error_t>> {
-    tell(cluster, "fill", given![topic, count, value_size])
+    execute(cluster, "fill", arguments![topic, count, value_size])
 }
 
 /// Deletes the records of a partition below `earliest`, as retention does.
@@ -282,7 +282,7 @@ pub extern "C" fn cursus_embedded_delete_records(
     partition: u32,
     earliest: u64,
 ) -> Option<Box<cursus_embedded_error_t>> {
-    tell(cluster, "delete_records", given![topic, partition, earliest])
+    execute(cluster, "delete_records", arguments![topic, partition, earliest])
 }
 
 /// Makes another broker a partition's leader, under the next epoch.
@@ -293,7 +293,7 @@ pub extern "C" fn cursus_embedded_move_leader(
     partition: u32,
     broker: u32,
 ) -> Option<Box<cursus_embedded_error_t>> {
-    tell(cluster, "move_leader", given![topic, partition, broker])
+    execute(cluster, "move_leader", arguments![topic, partition, broker])
 }
 
 /// The broker that leads a partition, running or not.
@@ -304,7 +304,7 @@ pub extern "C" fn cursus_embedded_leader(
     partition: u32,
     answer: Out<'_, u32>,
 ) -> Option<Box<cursus_embedded_error_t>> {
-    ask(cluster, "leader", given![topic, partition], answer)
+    query(cluster, "leader", arguments![topic, partition], answer)
 }
 
 /// Makes another broker a group's coordinator.
@@ -314,7 +314,7 @@ pub extern "C" fn cursus_embedded_move_coordinator(
     group: Text<'_>,
     broker: u32,
 ) -> Option<Box<cursus_embedded_error_t>> {
-    tell(cluster, "move_coordinator", given![group, broker])
+    execute(cluster, "move_coordinator", arguments![group, broker])
 }
 
 /// The broker that coordinates a group, running or not.
@@ -324,7 +324,7 @@ pub extern "C" fn cursus_embedded_coordinator(
     group: Text<'_>,
     answer: Out<'_, u32>,
 ) -> Option<Box<cursus_embedded_error_t>> {
-    ask(cluster, "coordinator", given![group], answer)
+    query(cluster, "coordinator", arguments![group], answer)
 }
 
 /// Expires a member now, as if its session had ended.
@@ -334,7 +334,7 @@ pub extern "C" fn cursus_embedded_expire_member(
     group: Text<'_>,
     member: Text<'_>,
 ) -> Option<Box<cursus_embedded_error_t>> {
-    tell(cluster, "expire_member", given![group, member])
+    execute(cluster, "expire_member", arguments![group, member])
 }
 
 /// Answers the next `times` requests of a command with this error, without executing them.
@@ -345,7 +345,7 @@ pub extern "C" fn cursus_embedded_fail_next(
     times: u32,
     error: Text<'_>,
 ) -> Option<Box<cursus_embedded_error_t>> {
-    tell(cluster, "fail_next", given![command, times, error])
+    execute(cluster, "fail_next", arguments![command, times, error])
 }
 
 /// Executes the next `times` requests of a command, but answers with this error.
@@ -356,7 +356,7 @@ pub extern "C" fn cursus_embedded_fail_reply(
     times: u32,
     error: Text<'_>,
 ) -> Option<Box<cursus_embedded_error_t>> {
-    tell(cluster, "fail_reply", given![command, times, error])
+    execute(cluster, "fail_reply", arguments![command, times, error])
 }
 
 /// Executes the next `times` requests of a command and cuts the connection instead of replying.
@@ -366,7 +366,7 @@ pub extern "C" fn cursus_embedded_lose_reply(
     command: Text<'_>,
     times: u32,
 ) -> Option<Box<cursus_embedded_error_t>> {
-    tell(cluster, "lose_reply", given![command, times])
+    execute(cluster, "lose_reply", arguments![command, times])
 }
 
 /// Executes the next `times` requests of a command and corrupts the replies.
@@ -376,7 +376,7 @@ pub extern "C" fn cursus_embedded_corrupt_next(
     command: Text<'_>,
     times: u32,
 ) -> Option<Box<cursus_embedded_error_t>> {
-    tell(cluster, "corrupt_next", given![command, times])
+    execute(cluster, "corrupt_next", arguments![command, times])
 }
 
 /// Executes the next `times` requests of a command and sends each reply twice.
@@ -386,7 +386,7 @@ pub extern "C" fn cursus_embedded_repeat_reply(
     command: Text<'_>,
     times: u32,
 ) -> Option<Box<cursus_embedded_error_t>> {
-    tell(cluster, "repeat_reply", given![command, times])
+    execute(cluster, "repeat_reply", arguments![command, times])
 }
 
 /// Cancels all pending request faults except holds.
@@ -394,7 +394,7 @@ pub extern "C" fn cursus_embedded_repeat_reply(
 pub extern "C" fn cursus_embedded_clear_faults(
     cluster: Option<&cursus_embedded_t>,
 ) -> Option<Box<cursus_embedded_error_t>> {
-    tell(cluster, "clear_faults", given![])
+    execute(cluster, "clear_faults", arguments![])
 }
 
 /// Holds the next request of a command until `release`. Returns the hold's number on this connection.
@@ -404,7 +404,7 @@ pub extern "C" fn cursus_embedded_hold(
     command: Text<'_>,
     answer: Out<'_, u32>,
 ) -> Option<Box<cursus_embedded_error_t>> {
-    ask(cluster, "hold", given![command], answer)
+    query(cluster, "hold", arguments![command], answer)
 }
 
 /// Releases a held request, or cancels a hold that no request has reached.
@@ -413,7 +413,7 @@ pub extern "C" fn cursus_embedded_release(
     cluster: Option<&cursus_embedded_t>,
     hold: u64,
 ) -> Option<Box<cursus_embedded_error_t>> {
-    tell(cluster, "release", given![hold])
+    execute(cluster, "release", arguments![hold])
 }
 
 /// Whether a request is held.
@@ -423,7 +423,7 @@ pub extern "C" fn cursus_embedded_is_held(
     hold: u64,
     answer: Out<'_, bool>,
 ) -> Option<Box<cursus_embedded_error_t>> {
-    ask(cluster, "is_held", given![hold], answer)
+    query(cluster, "is_held", arguments![hold], answer)
 }
 
 /// Waits until a request is held.
@@ -433,7 +433,7 @@ pub extern "C" fn cursus_embedded_wait_held(
     hold: u64,
     timeout_ms: u64,
 ) -> Option<Box<cursus_embedded_error_t>> {
-    tell(cluster, "wait_held", given![hold, timeout_ms])
+    execute(cluster, "wait_held", arguments![hold, timeout_ms])
 }
 
 /// Clears the request log.
@@ -441,7 +441,7 @@ pub extern "C" fn cursus_embedded_wait_held(
 pub extern "C" fn cursus_embedded_clear_requests(
     cluster: Option<&cursus_embedded_t>,
 ) -> Option<Box<cursus_embedded_error_t>> {
-    tell(cluster, "clear_requests", given![])
+    execute(cluster, "clear_requests", arguments![])
 }
 
 /// Waits until the request log has at least `count` requests of a command.
@@ -452,7 +452,7 @@ pub extern "C" fn cursus_embedded_wait_for_requests(
     count: u32,
     timeout_ms: u64,
 ) -> Option<Box<cursus_embedded_error_t>> {
-    tell(cluster, "wait_for_requests", given![command, count, timeout_ms])
+    execute(cluster, "wait_for_requests", arguments![command, count, timeout_ms])
 }
 
 /// Waits until a group has committed at least this offset.
@@ -465,7 +465,7 @@ pub extern "C" fn cursus_embedded_wait_for_committed(
     offset: u64,
     timeout_ms: u64,
 ) -> Option<Box<cursus_embedded_error_t>> {
-    tell(cluster, "wait_for_committed", given![group, topic, partition, offset, timeout_ms])
+    execute(cluster, "wait_for_committed", arguments![group, topic, partition, offset, timeout_ms])
 }
 
 /// Waits until a partition's end is at least at this offset.
@@ -477,7 +477,7 @@ pub extern "C" fn cursus_embedded_wait_for_end_offset(
     offset: u64,
     timeout_ms: u64,
 ) -> Option<Box<cursus_embedded_error_t>> {
-    tell(cluster, "wait_for_end_offset", given![topic, partition, offset, timeout_ms])
+    execute(cluster, "wait_for_end_offset", arguments![topic, partition, offset, timeout_ms])
 }
 
 /// Waits until a group has exactly this many members.
@@ -488,7 +488,7 @@ pub extern "C" fn cursus_embedded_wait_for_members(
     count: u32,
     timeout_ms: u64,
 ) -> Option<Box<cursus_embedded_error_t>> {
-    tell(cluster, "wait_for_members", given![group, count, timeout_ms])
+    execute(cluster, "wait_for_members", arguments![group, count, timeout_ms])
 }
 
 /// Waits until a group is at least at this generation.
@@ -499,7 +499,7 @@ pub extern "C" fn cursus_embedded_wait_for_generation(
     generation: u64,
     timeout_ms: u64,
 ) -> Option<Box<cursus_embedded_error_t>> {
-    tell(cluster, "wait_for_generation", given![group, generation, timeout_ms])
+    execute(cluster, "wait_for_generation", arguments![group, generation, timeout_ms])
 }
 
 /// Waits until this broker leads a partition.
@@ -511,7 +511,7 @@ pub extern "C" fn cursus_embedded_wait_for_leader(
     broker: u32,
     timeout_ms: u64,
 ) -> Option<Box<cursus_embedded_error_t>> {
-    tell(cluster, "wait_for_leader", given![topic, partition, broker, timeout_ms])
+    execute(cluster, "wait_for_leader", arguments![topic, partition, broker, timeout_ms])
 }
 
 /// Waits until a broker has exactly this many connections.
@@ -522,5 +522,5 @@ pub extern "C" fn cursus_embedded_wait_for_connections(
     count: u32,
     timeout_ms: u64,
 ) -> Option<Box<cursus_embedded_error_t>> {
-    tell(cluster, "wait_for_connections", given![broker, count, timeout_ms])
+    execute(cluster, "wait_for_connections", arguments![broker, count, timeout_ms])
 }

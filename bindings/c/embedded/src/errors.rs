@@ -3,61 +3,66 @@
 use std::ffi::CString;
 
 use cursus_bindings_common::Timeout;
-use cursus_bindings_common::testing::Failed;
-use cursus_bindings_common::{guard, runtime, wait};
+use cursus_bindings_common::future::blocking::block_until;
+use cursus_bindings_common::testing::ClusterError;
+use cursus_bindings_common::{guard, runtime};
 use cursus_c_pointers::{Text, text};
 use cursus_consumer::{BrokerError, Error, ErrorKind};
 
-/// What the cluster or a writer couldn't do. A function that can fail returns one, which is yours to free; NULL is success.
+/// An error of the cluster or a writer. Fallible functions return NULL on success, or an error that the caller must
+/// free.
 pub struct cursus_embedded_error_t {
     name: CString,
     message: CString,
     broker_code: Option<CString>,
 }
 
-impl From<Failed> for cursus_embedded_error_t {
-    fn from(failed: Failed) -> Self {
-        let of = |error: &Error, broker: Option<&BrokerError>| Self {
+impl From<ClusterError> for cursus_embedded_error_t {
+    fn from(failed: ClusterError) -> Self {
+        let describe = |error: &Error, broker: Option<&BrokerError>| Self {
             name: text(error.kind().row().name),
             message: text(&error.to_string()),
             broker_code: broker.map(|broker| text(&broker.code)),
         };
         match failed {
-            Failed::Engine(error) => of(&error, error.broker()),
-            Failed::Broker(error, broker) => of(&error, Some(&broker)),
-            Failed::System(error) => of(&Error::new(ErrorKind::InvalidState, error.to_string()), None),
-            Failed::Fenced(message) => {
+            ClusterError::Consumer(error) => describe(&error, error.broker()),
+            ClusterError::Broker(error, broker) => describe(&error, Some(&broker)),
+            ClusterError::System(error) => describe(&Error::new(ErrorKind::InvalidState, error.to_string()), None),
+            ClusterError::Fenced(message) => {
                 Self { name: c"ERR_FENCED".to_owned(), message: text(&message), broker_code: None }
             }
         }
     }
 }
 
-/// Runs what a function is for, on the runtime that the cluster lives in. A panic on the way is an error too: none gets into C.
-pub(crate) fn answer(run: impl Future<Output = Result<(), Failed>> + Send) -> Option<Box<cursus_embedded_error_t>> {
+/// Blocks on the body of a fallible C function, converting errors and panics to `cursus_embedded_error_t`.
+pub(crate) fn ffi_result(
+    run: impl Future<Output = Result<(), ClusterError>> + Send,
+) -> Option<Box<cursus_embedded_error_t>> {
     let done = guard(|| {
         runtime::handle()?;
-        Ok(wait::until(run, Timeout::NEVER.deadline()).expect("a wait without an end ends with an output"))
+        Ok(block_until(run, Timeout::NEVER.deadline()).expect("a wait without a deadline cannot time out"))
     });
-    done.map_err(Failed::from).flatten().err().map(|failed| Box::new(failed.into()))
+    done.map_err(ClusterError::from).flatten().err().map(|failed| Box::new(failed.into()))
 }
 
-/// Its stable name: as `cursus_error_name` has it, and "ERR_FENCED" where another writer has taken over. "OK" for NULL.
+/// Return the error's stable name, like `cursus_error_name`. It is "ERR_FENCED" if a newer writer has the same
+/// transactional id, and "OK" for NULL.
 #[unsafe(no_mangle)]
 pub extern "C" fn cursus_embedded_error_name(error: Option<&cursus_embedded_error_t>) -> Text<'_> {
-    error.map_or(Text::of(c"OK"), |error| Text::of(&error.name))
+    error.map_or(Text::new(c"OK"), |error| Text::new(&error.name))
 }
 
-/// What happened, and what would be right. Valid until the error is freed. Empty for NULL.
+/// Return the human-readable message, or an empty string for NULL. Valid until the error is freed.
 #[unsafe(no_mangle)]
 pub extern "C" fn cursus_embedded_error_message(error: Option<&cursus_embedded_error_t>) -> Text<'_> {
-    error.map_or(Text::of(c""), |error| Text::of(&error.message))
+    error.map_or(Text::new(c""), |error| Text::new(&error.message))
 }
 
-/// The code that a broker sent, where one caused this. Valid until the error is freed. Else NULL.
+/// Return the broker's error code, or NULL if the error did not come from a broker. Valid until the error is freed.
 #[unsafe(no_mangle)]
 pub extern "C" fn cursus_embedded_error_broker_code(error: Option<&cursus_embedded_error_t>) -> Text<'_> {
-    error.and_then(|error| error.broker_code.as_deref()).map_or(Text::NULL, Text::of)
+    error.and_then(|error| error.broker_code.as_deref()).map_or(Text::NULL, Text::new)
 }
 
 /// Free an error. NULL is allowed.

@@ -1,8 +1,8 @@
-//! The embedded cluster for tests in C: a library of its own, so that no program for production has it. `cursus_embedded.h` is generated
-//! from here by `make generate`.
+//! The embedded test cluster for C. It is a separate library, so that production programs do not link it. `make
+//! generate` writes `cursus_embedded.h` from these sources.
 //!
-//! As in the library of the consumer, pointers and their unsafe code are in `cursus-c-pointers`.
-// What is exported is for C, which has no modules.
+//! All unsafe code is in `cursus-c-pointers`.
+// Exported items have C names and are reached through the C ABI, not through Rust modules.
 #![allow(non_camel_case_types, unreachable_pub)]
 
 mod cluster;

@@ -1,27 +1,28 @@
-//! `cursus_embedded_writer_t`: records and a group's offsets, all or none.
+//! `cursus_embedded_writer_t`, which writes records and group offsets atomically.
 
 use std::collections::BTreeMap;
 
-use cursus_bindings_common::testing::Failed;
-use cursus_bindings_common::{OfProcess, Timeout};
-use cursus_c_pointers::{Given as _, Out, Several, Text};
+use cursus_bindings_common::testing::ClusterError;
+use cursus_bindings_common::{ForkGuard, Timeout};
+use cursus_c_pointers::{Array, Out, Required as _, Text};
 use cursus_embedded::{GroupMetadata, TransactionalWriter};
 use tokio::sync::{Mutex, MutexGuard};
 
 use crate::cluster::CURSUS_EMBEDDED_ALL;
-use crate::errors::{answer, cursus_embedded_error_t};
+use crate::errors::{cursus_embedded_error_t, ffi_result};
 
-/// Writes records, and a group's offsets with them, in transactions: all of one, or nothing. For tests and examples.
+/// A producer for tests and examples that writes records and group offsets in atomic transactions.
 ///
-/// It works against any brokers. Its calls are carried out one after the other. A writer that starts later with the same transactional id
-/// takes over: whatever this one does from then on fails with "ERR_FENCED". What passes by itself is tried again.
-pub struct cursus_embedded_writer_t(OfProcess<Mutex<TransactionalWriter>>);
+/// It works with embedded and real brokers. Concurrent calls are serialized, and transient errors are retried. A newer
+/// writer with the same transactional id fences this one, whose calls then fail with "ERR_FENCED".
+pub struct cursus_embedded_writer_t(ForkGuard<Mutex<TransactionalWriter>>);
 
-async fn of(writer: Option<&cursus_embedded_writer_t>) -> Result<MutexGuard<'_, TransactionalWriter>, Failed> {
-    Ok(writer.given("writer")?.0.get()?.lock().await)
+async fn lock(writer: Option<&cursus_embedded_writer_t>) -> Result<MutexGuard<'_, TransactionalWriter>, ClusterError> {
+    Ok(writer.required("writer")?.0.get()?.lock().await)
 }
 
-/// Make a writer to these brokers, several with commas between. Each of its calls is tried for `timeout_ms`. It is yours to free.
+/// Create a writer for a comma-separated list of brokers. Each call retries for up to `timeout_ms`. The caller must
+/// free the writer.
 #[unsafe(no_mangle)]
 pub extern "C" fn cursus_embedded_writer_new(
     brokers: Text<'_>,
@@ -29,12 +30,12 @@ pub extern "C" fn cursus_embedded_writer_new(
     timeout_ms: u64,
     writer: Out<'_, Option<Box<cursus_embedded_writer_t>>>,
 ) -> Option<Box<cursus_embedded_error_t>> {
-    answer(async {
-        let writer = writer.emptied("writer")?;
-        let brokers: Vec<_> = brokers.given("brokers")?.split(',').collect();
-        let made = TransactionalWriter::new(&brokers, transactional_id.given("transactional_id")?)?;
-        let made = made.with_timeout(Timeout::from_milliseconds(timeout_ms as f64)?.or_for_ever());
-        writer.put(Some(Box::new(cursus_embedded_writer_t(OfProcess::new(Mutex::new(made))))));
+    ffi_result(async {
+        let writer = writer.cleared("writer")?;
+        let brokers: Vec<_> = brokers.required("brokers")?.split(',').collect();
+        let created = TransactionalWriter::new(&brokers, transactional_id.required("transactional_id")?)?;
+        let created = created.with_timeout(Timeout::from_milliseconds(timeout_ms as f64)?.or_forever());
+        writer.put(Some(Box::new(cursus_embedded_writer_t(ForkGuard::new(Mutex::new(created))))));
         Ok(())
     })
 }
@@ -44,12 +45,13 @@ pub extern "C" fn cursus_embedded_writer_new(
 pub extern "C" fn cursus_embedded_writer_begin(
     writer: Option<&cursus_embedded_writer_t>,
 ) -> Option<Box<cursus_embedded_error_t>> {
-    answer(async { Ok(of(writer).await?.begin().await?) })
+    ffi_result(async { Ok(lock(writer).await?.begin().await?) })
 }
 
-/// Add a record to the transaction: text without white space at its ends, and a key that is one word or NULL.
+/// Add a record to the transaction. The value must have no leading or trailing whitespace. The key may be NULL and must
+/// not contain whitespace.
 ///
-/// With `CURSUS_EMBEDDED_ALL` as the partition it goes where its key always goes, and without one to the next in turn.
+/// If `partition` is `CURSUS_EMBEDDED_ALL`, a record with a key is partitioned by its hash, and others round-robin.
 #[unsafe(no_mangle)]
 pub extern "C" fn cursus_embedded_writer_publish(
     writer: Option<&cursus_embedded_writer_t>,
@@ -58,19 +60,19 @@ pub extern "C" fn cursus_embedded_writer_publish(
     key: Text<'_>,
     value: Text<'_>,
 ) -> Option<Box<cursus_embedded_error_t>> {
-    answer(async {
+    ffi_result(async {
         let (topic, key, value) =
-            (topic.given("topic")?, key.optional("key")?.unwrap_or_default(), value.given("value")?);
+            (topic.required("topic")?, key.optional("key")?.unwrap_or_default(), value.required("value")?);
         let partition = (partition != CURSUS_EMBEDDED_ALL).then_some(partition);
-        of(writer).await?.publish(topic, key, value, partition).await?;
+        lock(writer).await?.publish(topic, key, value, partition).await?;
         Ok(())
     })
 }
 
-/// Add a group's offsets to the transaction: for each partition the next one to read. The group, its topic, the member and its generation are what
-/// the functions of `cursus_group_metadata_t` say.
+/// Add a group's offsets to the transaction: the next offset to read from each partition. Take `group`, `topic`,
+/// `member` and `generation` from a `cursus_group_metadata_t`.
 #[unsafe(no_mangle)]
-// As many as a member has names, by their order: this library doesn't know the other one's types.
+// The fields are passed separately, because this library does not depend on the consumer library's types.
 #[allow(clippy::too_many_arguments)]
 pub extern "C" fn cursus_embedded_writer_send_offsets(
     writer: Option<&cursus_embedded_writer_t>,
@@ -78,37 +80,38 @@ pub extern "C" fn cursus_embedded_writer_send_offsets(
     topic: Text<'_>,
     member: Text<'_>,
     generation: u64,
-    partitions: Several<'_, u32>,
-    offsets: Several<'_, u64>,
+    partitions: Array<'_, u32>,
+    offsets: Array<'_, u64>,
     count: usize,
 ) -> Option<Box<cursus_embedded_error_t>> {
-    answer(async {
+    ffi_result(async {
         let metadata = GroupMetadata {
-            group: group.given("group")?.to_owned(),
-            topic: topic.given("topic")?.to_owned(),
-            member: member.given("member")?.to_owned(),
+            group: group.required("group")?.to_owned(),
+            topic: topic.required("topic")?.to_owned(),
+            member: member.required("member")?.to_owned(),
             generation,
         };
-        let (partitions, offsets) = (partitions.given(count, "partitions")?, offsets.given(count, "offsets")?);
+        let (partitions, offsets) = (partitions.required(count, "partitions")?, offsets.required(count, "offsets")?);
         let offsets: BTreeMap<_, _> = partitions.iter().copied().zip(offsets.iter().copied()).collect();
-        Ok(of(writer).await?.send_offsets(&metadata, offsets).await?)
+        Ok(lock(writer).await?.send_offsets(&metadata, offsets).await?)
     })
 }
 
-/// Commit the transaction. With "ERR_COMMIT_OUTCOME_UNKNOWN" no answer came: call it again to learn more.
+/// Commit the transaction. "ERR_COMMIT_OUTCOME_UNKNOWN" means that no response arrived: call it again to find out the
+/// result.
 #[unsafe(no_mangle)]
 pub extern "C" fn cursus_embedded_writer_commit(
     writer: Option<&cursus_embedded_writer_t>,
 ) -> Option<Box<cursus_embedded_error_t>> {
-    answer(async { Ok(of(writer).await?.commit().await?) })
+    ffi_result(async { Ok(lock(writer).await?.commit().await?) })
 }
 
-/// Drop the transaction: nothing of it is written.
+/// Abort the transaction, discarding its records and offsets.
 #[unsafe(no_mangle)]
 pub extern "C" fn cursus_embedded_writer_abort(
     writer: Option<&cursus_embedded_writer_t>,
 ) -> Option<Box<cursus_embedded_error_t>> {
-    answer(async { Ok(of(writer).await?.abort().await?) })
+    ffi_result(async { Ok(lock(writer).await?.abort().await?) })
 }
 
 /// Free a writer. NULL is allowed.

@@ -1,12 +1,12 @@
-//! The errors' codes. Generated from the core's tables by `make generate`: change those instead.
+//! Error codes. Generated from the core's tables by `make generate`. Do not edit.
 
 use cursus_consumer::ErrorKind;
 
-/// What went wrong. Numbers are never used again; a later version may have more.
+/// An error code. Values are never reused, and later versions may add more.
 #[repr(C)]
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum cursus_code_t {
-    /// Nothing: the code of an error that is NULL.
+    /// Success: the code of a NULL error.
     CURSUS_OK = 0,
     /// A setting's name or value is invalid. The message lists the accepted ones.
     CURSUS_ERR_INVALID_SETTING = 1,
@@ -85,7 +85,7 @@ impl From<ErrorKind> for cursus_code_t {
             ErrorKind::OffsetGap => Self::CURSUS_ERR_OFFSET_GAP,
             ErrorKind::Tls => Self::CURSUS_ERR_TLS,
             ErrorKind::Unsupported => Self::CURSUS_ERR_UNSUPPORTED,
-            other => unreachable!("{other:?} has a row and no code"),
+            other => unreachable!("{other:?} has no C error code"),
         }
     }
 }

@@ -1,4 +1,4 @@
-//! What names every error, setting and statistic. `make generate` writes it from the core's tables.
+//! Error codes and accessors that `make generate` writes from the core's tables.
 
 pub(crate) mod codes;
 mod details;

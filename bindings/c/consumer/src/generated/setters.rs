@@ -1,4 +1,4 @@
-//! The settings' own functions. Generated from the core's tables by `make generate`: change those instead.
+//! Typed setters for the settings. Generated from the core's tables by `make generate`. Do not edit.
 
 use cursus_c_pointers::Text;
 
@@ -7,37 +7,37 @@ use crate::settings::cursus_settings_t;
 /// The bootstrap brokers, as one or more `host:port` addresses. The consumer discovers the rest of the
 /// cluster.
 ///
-/// Several with commas between. It must be given.
+/// A comma-separated list. Required.
 #[unsafe(no_mangle)]
 pub extern "C" fn cursus_settings_set_brokers(settings: Option<&cursus_settings_t>, value: Text<'_>) {
-    cursus_settings_t::keep(settings, "brokers", value);
+    cursus_settings_t::set_deferred(settings, "brokers", value);
 }
 
 /// The topic to read. Required without `group_id`; a group member may call `subscribe` instead.
 ///
-/// Not given by default.
+/// Not set by default.
 #[unsafe(no_mangle)]
 pub extern "C" fn cursus_settings_set_topic(settings: Option<&cursus_settings_t>, value: Text<'_>) {
-    cursus_settings_t::keep(settings, "topic", value);
+    cursus_settings_t::set_deferred(settings, "topic", value);
 }
 
 /// The consumer group, whose members share the partitions. A classic group reads one topic. Without a group,
 /// the consumer reads the partitions passed to `assign` and cannot commit.
 ///
-/// Not given by default.
+/// Not set by default.
 #[unsafe(no_mangle)]
 pub extern "C" fn cursus_settings_set_group_id(settings: Option<&cursus_settings_t>, value: Text<'_>) {
-    cursus_settings_t::keep(settings, "group_id", value);
+    cursus_settings_t::set_deferred(settings, "group_id", value);
 }
 
 /// The name of each topic's group when reading several topics, such as `{group}.{topic}`. The placeholders
 /// stand for `group_id` and the topic. Each group has its own offsets. The template also applies to a single
 /// topic.
 ///
-/// Not given by default.
+/// Not set by default.
 #[unsafe(no_mangle)]
 pub extern "C" fn cursus_settings_set_group_template(settings: Option<&cursus_settings_t>, value: Text<'_>) {
-    cursus_settings_t::keep(settings, "group_template", value);
+    cursus_settings_t::set_deferred(settings, "group_template", value);
 }
 
 /// The rebalance protocol. `classic`: one topic per group, and each rebalance revokes all partitions.
@@ -45,301 +45,301 @@ pub extern "C" fn cursus_settings_set_group_template(settings: Option<&cursus_se
 /// which only the embedded cluster has. `auto` selects `subscription` if the brokers offer it, `subscribe` was
 /// called before starting, `group_template` is unset and the group is not already classic.
 ///
-/// One of auto, classic, subscription. By default auto.
+/// One of auto, classic, subscription. Default: auto.
 #[unsafe(no_mangle)]
 pub extern "C" fn cursus_settings_set_group_protocol(settings: Option<&cursus_settings_t>, value: Text<'_>) {
-    cursus_settings_t::keep(settings, "group_protocol", value);
+    cursus_settings_t::set_deferred(settings, "group_protocol", value);
 }
 
 /// The prefix of the member id. The consumer appends a random suffix, because the broker's suffix can collide.
 ///
-/// By default consumer.
+/// Default: consumer.
 #[unsafe(no_mangle)]
 pub extern "C" fn cursus_settings_set_consumer_id(settings: Option<&cursus_settings_t>, value: Text<'_>) {
-    cursus_settings_t::keep(settings, "consumer_id", value);
+    cursus_settings_t::set_deferred(settings, "consumer_id", value);
 }
 
 /// The fetch mode. `polling` sends fetch requests, which is fastest on a backlog. `streaming` has the broker
 /// push records on one connection per partition, for the lowest latency. `auto` polls until it has caught up,
 /// then streams. Delivery guarantees are the same.
 ///
-/// One of auto, polling, streaming. By default auto.
+/// One of auto, polling, streaming. Default: auto.
 #[unsafe(no_mangle)]
 pub extern "C" fn cursus_settings_set_mode(settings: Option<&cursus_settings_t>, value: Text<'_>) {
-    cursus_settings_t::keep(settings, "mode", value);
+    cursus_settings_t::set_deferred(settings, "mode", value);
 }
 
 /// Where to start if a partition has no committed offset, or retention has deleted its next record.
 /// `earliest`: the oldest retained record. `latest`: the end of the log, which is committed immediately.
 /// `error`: close the consumer with an error, unless the log is empty.
 ///
-/// One of earliest, latest, error. By default earliest.
+/// One of earliest, latest, error. Default: earliest.
 #[unsafe(no_mangle)]
 pub extern "C" fn cursus_settings_set_auto_offset_reset(settings: Option<&cursus_settings_t>, value: Text<'_>) {
-    cursus_settings_t::keep(settings, "auto_offset_reset", value);
+    cursus_settings_t::set_deferred(settings, "auto_offset_reset", value);
 }
 
 /// The isolation level. `read_committed` hides open and aborted transactions; `read_uncommitted` returns the
 /// raw log.
 ///
-/// One of read_committed, read_uncommitted. By default read_committed.
+/// One of read_committed, read_uncommitted. Default: read_committed.
 #[unsafe(no_mangle)]
 pub extern "C" fn cursus_settings_set_read_isolation(settings: Option<&cursus_settings_t>, value: Text<'_>) {
-    cursus_settings_t::keep(settings, "read_isolation", value);
+    cursus_settings_t::set_deferred(settings, "read_isolation", value);
 }
 
 /// Whether each poll marks the previous records as processed, to be committed periodically and at close.
 /// Prefer `commit_mode`, which sets this too.
 ///
-/// By default true.
+/// Default: true.
 #[unsafe(no_mangle)]
 pub extern "C" fn cursus_settings_set_enable_auto_commit(settings: Option<&cursus_settings_t>, value: bool) {
-    cursus_settings_t::keep(settings, "enable_auto_commit", value);
+    cursus_settings_t::set_deferred(settings, "enable_auto_commit", value);
 }
 
 /// The interval between automatic commits, in milliseconds. For 30 seconds after a rebalance, commits are up
 /// to 50 times as frequent, to limit duplicates if another rebalance follows.
 ///
-/// From 10 to 3600000. By default 5000.
+/// From 10 to 3600000. Default: 5000.
 #[unsafe(no_mangle)]
 pub extern "C" fn cursus_settings_set_auto_commit_interval_ms(settings: Option<&cursus_settings_t>, value: u64) {
-    cursus_settings_t::keep(settings, "auto_commit_interval_ms", value);
+    cursus_settings_t::set_deferred(settings, "auto_commit_interval_ms", value);
 }
 
 /// The interval between heartbeats, in milliseconds. For 30 seconds after a rebalance, heartbeats are up to 6
 /// times as frequent, to detect the next rebalance sooner.
 ///
-/// From 10 to 300000. By default 3000.
+/// From 10 to 300000. Default: 3000.
 #[unsafe(no_mangle)]
 pub extern "C" fn cursus_settings_set_heartbeat_interval_ms(settings: Option<&cursus_settings_t>, value: u64) {
-    cursus_settings_t::keep(settings, "heartbeat_interval_ms", value);
+    cursus_settings_t::set_deferred(settings, "heartbeat_interval_ms", value);
 }
 
 /// The session timeout configured on the brokers, in milliseconds. It must be at least three heartbeat
 /// intervals. The consumer uses it to detect silent connections; it does not change when a broker expires a
 /// member.
 ///
-/// From 100 to 3600000. By default 10000.
+/// From 100 to 3600000. Default: 10000.
 #[unsafe(no_mangle)]
 pub extern "C" fn cursus_settings_set_expected_session_timeout_ms(settings: Option<&cursus_settings_t>, value: u64) {
-    cursus_settings_t::keep(settings, "expected_session_timeout_ms", value);
+    cursus_settings_t::set_deferred(settings, "expected_session_timeout_ms", value);
 }
 
 /// The maximum time between polls, in milliseconds, excluding time spent waiting in a poll. If it is exceeded,
 /// the consumer leaves the group; the next poll raises an error once and rejoins. A record that stays
 /// unacknowledged for this long causes a warning.
 ///
-/// From 100 to 604800000. By default 300000.
+/// From 100 to 604800000. Default: 300000.
 #[unsafe(no_mangle)]
 pub extern "C" fn cursus_settings_set_max_poll_interval_ms(settings: Option<&cursus_settings_t>, value: u64) {
-    cursus_settings_t::keep(settings, "max_poll_interval_ms", value);
+    cursus_settings_t::set_deferred(settings, "max_poll_interval_ms", value);
 }
 
 /// The maximum number of records that one poll returns.
 ///
-/// From 1 to 1000000. By default 500.
+/// From 1 to 1000000. Default: 500.
 #[unsafe(no_mangle)]
 pub extern "C" fn cursus_settings_set_max_poll_records(settings: Option<&cursus_settings_t>, value: u64) {
-    cursus_settings_t::keep(settings, "max_poll_records", value);
+    cursus_settings_t::set_deferred(settings, "max_poll_records", value);
 }
 
 /// The maximum number of records per fetch. Fetches of large records shrink automatically. Wire v2 caps the
 /// value at 8,192.
 ///
-/// From 1 to 100000. By default 8192.
+/// From 1 to 100000. Default: 8192.
 #[unsafe(no_mangle)]
 pub extern "C" fn cursus_settings_set_fetch_batch_size(settings: Option<&cursus_settings_t>, value: u64) {
-    cursus_settings_t::keep(settings, "fetch_batch_size", value);
+    cursus_settings_t::set_deferred(settings, "fetch_batch_size", value);
 }
 
 /// The maximum time that a fetch waits for new records (long poll), in milliseconds.
 ///
-/// From 0 to 30000. By default 500.
+/// From 0 to 30000. Default: 500.
 #[unsafe(no_mangle)]
 pub extern "C" fn cursus_settings_set_fetch_wait_ms(settings: Option<&cursus_settings_t>, value: u64) {
-    cursus_settings_t::keep(settings, "fetch_wait_ms", value);
+    cursus_settings_t::set_deferred(settings, "fetch_wait_ms", value);
 }
 
 /// The size of the prefetch buffer for all partitions, in bytes. Fetching stops while it is full
 /// (backpressure). One frame may exceed it.
 ///
-/// From 1 to 1099511627776. By default 67108864.
+/// From 1 to 1099511627776. Default: 67108864.
 #[unsafe(no_mangle)]
 pub extern "C" fn cursus_settings_set_max_buffered_bytes(settings: Option<&cursus_settings_t>, value: u64) {
-    cursus_settings_t::keep(settings, "max_buffered_bytes", value);
+    cursus_settings_t::set_deferred(settings, "max_buffered_bytes", value);
 }
 
 /// The maximum number of fetch connections per broker. Additional partitions share them.
 ///
-/// From 1 to 256. By default 4.
+/// From 1 to 256. Default: 4.
 #[unsafe(no_mangle)]
 pub extern "C" fn cursus_settings_set_max_connections_per_broker(settings: Option<&cursus_settings_t>, value: u64) {
-    cursus_settings_t::keep(settings, "max_connections_per_broker", value);
+    cursus_settings_t::set_deferred(settings, "max_connections_per_broker", value);
 }
 
 /// The maximum number of streams per broker, each with its own connection. Additional partitions use fetch
 /// requests. By default, a broker accepts 1,000 connections in total.
 ///
-/// From 1 to 1000. By default 32.
+/// From 1 to 1000. Default: 32.
 #[unsafe(no_mangle)]
 pub extern "C" fn cursus_settings_set_max_streams_per_broker(settings: Option<&cursus_settings_t>, value: u64) {
-    cursus_settings_t::keep(settings, "max_streams_per_broker", value);
+    cursus_settings_t::set_deferred(settings, "max_streams_per_broker", value);
 }
 
 /// The timeout for opening a connection, in milliseconds.
 ///
-/// From 10 to 600000. By default 5000.
+/// From 10 to 600000. Default: 5000.
 #[unsafe(no_mangle)]
 pub extern "C" fn cursus_settings_set_connect_timeout_ms(settings: Option<&cursus_settings_t>, value: u64) {
-    cursus_settings_t::keep(settings, "connect_timeout_ms", value);
+    cursus_settings_t::set_deferred(settings, "connect_timeout_ms", value);
 }
 
 /// The timeout for a response, in milliseconds, counted from the last byte received.
 ///
-/// From 10 to 600000. By default 10000.
+/// From 10 to 600000. Default: 10000.
 #[unsafe(no_mangle)]
 pub extern "C" fn cursus_settings_set_request_timeout_ms(settings: Option<&cursus_settings_t>, value: u64) {
-    cursus_settings_t::keep(settings, "request_timeout_ms", value);
+    cursus_settings_t::set_deferred(settings, "request_timeout_ms", value);
 }
 
 /// The delay before the first retry, in milliseconds. It doubles with each failure, with jitter.
 ///
-/// From 1 to 60000. By default 50.
+/// From 1 to 60000. Default: 50.
 #[unsafe(no_mangle)]
 pub extern "C" fn cursus_settings_set_retry_backoff_ms(settings: Option<&cursus_settings_t>, value: u64) {
-    cursus_settings_t::keep(settings, "retry_backoff_ms", value);
+    cursus_settings_t::set_deferred(settings, "retry_backoff_ms", value);
 }
 
 /// The maximum delay between retries, in milliseconds.
 ///
-/// From 1 to 600000. By default 2000.
+/// From 1 to 600000. Default: 2000.
 #[unsafe(no_mangle)]
 pub extern "C" fn cursus_settings_set_retry_backoff_max_ms(settings: Option<&cursus_settings_t>, value: u64) {
-    cursus_settings_t::keep(settings, "retry_backoff_max_ms", value);
+    cursus_settings_t::set_deferred(settings, "retry_backoff_max_ms", value);
 }
 
 /// The interval between checks for leader changes, truncated logs and unassigned partitions, in milliseconds.
 ///
-/// From 100 to 3600000. By default 10000.
+/// From 100 to 3600000. Default: 10000.
 #[unsafe(no_mangle)]
 pub extern "C" fn cursus_settings_set_metadata_refresh_ms(settings: Option<&cursus_settings_t>, value: u64) {
-    cursus_settings_t::keep(settings, "metadata_refresh_ms", value);
+    cursus_settings_t::set_deferred(settings, "metadata_refresh_ms", value);
 }
 
 /// How long every reachable broker must report a topic as unknown before it counts as missing, in
 /// milliseconds.
 ///
-/// From 0 to 3600000. By default 5000.
+/// From 0 to 3600000. Default: 5000.
 #[unsafe(no_mangle)]
 pub extern "C" fn cursus_settings_set_topic_missing_timeout_ms(settings: Option<&cursus_settings_t>, value: u64) {
-    cursus_settings_t::keep(settings, "topic_missing_timeout_ms", value);
+    cursus_settings_t::set_deferred(settings, "topic_missing_timeout_ms", value);
 }
 
 /// Whether to connect with TLS. The consumer verifies each broker's certificate and host name.
 ///
-/// By default false.
+/// Default: false.
 #[unsafe(no_mangle)]
 pub extern "C" fn cursus_settings_set_tls(settings: Option<&cursus_settings_t>, value: bool) {
-    cursus_settings_t::keep(settings, "tls", value);
+    cursus_settings_t::set_deferred(settings, "tls", value);
 }
 
 /// A PEM file with the CA or self-signed certificates to trust instead of the system's. Each new connection
 /// rereads it, and also the client certificate and key.
 ///
-/// Not given by default.
+/// Not set by default.
 #[unsafe(no_mangle)]
 pub extern "C" fn cursus_settings_set_tls_ca_file(settings: Option<&cursus_settings_t>, value: Text<'_>) {
-    cursus_settings_t::keep(settings, "tls_ca_file", value);
+    cursus_settings_t::set_deferred(settings, "tls_ca_file", value);
 }
 
 /// A PEM file with the client certificate for mutual TLS. Requires `tls_key_file`.
 ///
-/// Not given by default.
+/// Not set by default.
 #[unsafe(no_mangle)]
 pub extern "C" fn cursus_settings_set_tls_cert_file(settings: Option<&cursus_settings_t>, value: Text<'_>) {
-    cursus_settings_t::keep(settings, "tls_cert_file", value);
+    cursus_settings_t::set_deferred(settings, "tls_cert_file", value);
 }
 
 /// A PEM file with the unencrypted private key of the client certificate.
 ///
-/// Not given by default.
+/// Not set by default.
 #[unsafe(no_mangle)]
 pub extern "C" fn cursus_settings_set_tls_key_file(settings: Option<&cursus_settings_t>, value: Text<'_>) {
-    cursus_settings_t::keep(settings, "tls_key_file", value);
+    cursus_settings_t::set_deferred(settings, "tls_key_file", value);
 }
 
 /// The host name to verify in the brokers' certificates, if it differs from their address.
 ///
-/// Not given by default.
+/// Not set by default.
 #[unsafe(no_mangle)]
 pub extern "C" fn cursus_settings_set_tls_server_name(settings: Option<&cursus_settings_t>, value: Text<'_>) {
-    cursus_settings_t::keep(settings, "tls_server_name", value);
+    cursus_settings_t::set_deferred(settings, "tls_server_name", value);
 }
 
 /// The minimum TLS version.
 ///
-/// One of 1.2, 1.3. By default 1.2.
+/// One of 1.2, 1.3. Default: 1.2.
 #[unsafe(no_mangle)]
 pub extern "C" fn cursus_settings_set_tls_min_version(settings: Option<&cursus_settings_t>, value: Text<'_>) {
-    cursus_settings_t::keep(settings, "tls_min_version", value);
+    cursus_settings_t::set_deferred(settings, "tls_min_version", value);
 }
 
 /// The user name for authentication. Requires `auth_token` or `auth_token_file`.
 ///
-/// Not given by default.
+/// Not set by default.
 #[unsafe(no_mangle)]
 pub extern "C" fn cursus_settings_set_principal(settings: Option<&cursus_settings_t>, value: Text<'_>) {
-    cursus_settings_t::keep(settings, "principal", value);
+    cursus_settings_t::set_deferred(settings, "principal", value);
 }
 
 /// The authentication token, sent when a connection opens. `set_auth_token` replaces it for new connections.
 ///
-/// Not given by default.
+/// Not set by default.
 #[unsafe(no_mangle)]
 pub extern "C" fn cursus_settings_set_auth_token(settings: Option<&cursus_settings_t>, value: Text<'_>) {
-    cursus_settings_t::keep(settings, "auth_token", value);
+    cursus_settings_t::set_deferred(settings, "auth_token", value);
 }
 
 /// A file that contains only the authentication token. Each new connection rereads it.
 ///
-/// Not given by default.
+/// Not set by default.
 #[unsafe(no_mangle)]
 pub extern "C" fn cursus_settings_set_auth_token_file(settings: Option<&cursus_settings_t>, value: Text<'_>) {
-    cursus_settings_t::keep(settings, "auth_token_file", value);
+    cursus_settings_t::set_deferred(settings, "auth_token_file", value);
 }
 
 /// Whether to allow sending the token to remote hosts without `tls`, which exposes it to eavesdroppers.
 ///
-/// By default false.
+/// Default: false.
 #[unsafe(no_mangle)]
 pub extern "C" fn cursus_settings_set_send_token_unencrypted(settings: Option<&cursus_settings_t>, value: bool) {
-    cursus_settings_t::keep(settings, "send_token_unencrypted", value);
+    cursus_settings_t::set_deferred(settings, "send_token_unencrypted", value);
 }
 
 /// Protocol features that the brokers must support. If one is missing, the consumer closes with an error.
 ///
-/// Several with commas between. Not given by default.
+/// A comma-separated list. Not set by default.
 #[unsafe(no_mangle)]
 pub extern "C" fn cursus_settings_set_required_features(settings: Option<&cursus_settings_t>, value: Text<'_>) {
-    cursus_settings_t::keep(settings, "required_features", value);
+    cursus_settings_t::set_deferred(settings, "required_features", value);
 }
 
 /// The compression of network traffic. With Wire v2 any choice works, and applies to requests and responses.
 /// With Wire v1 it must equal the brokers' `compression_type`, and applies to requests only.
 ///
-/// One of none, gzip, snappy, lz4. By default none.
+/// One of none, gzip, snappy, lz4. Default: none.
 #[unsafe(no_mangle)]
 pub extern "C" fn cursus_settings_set_compression(settings: Option<&cursus_settings_t>, value: Text<'_>) {
-    cursus_settings_t::keep(settings, "compression", value);
+    cursus_settings_t::set_deferred(settings, "compression", value);
 }
 
 /// The wire protocol version: `2` for current brokers, `1` for older ones. `auto` detects it with at most one
 /// extra connection, and detects it again if the cluster is replaced.
 ///
-/// One of auto, 1, 2. By default auto.
+/// One of auto, 1, 2. Default: auto.
 #[unsafe(no_mangle)]
 pub extern "C" fn cursus_settings_set_wire_version(settings: Option<&cursus_settings_t>, value: Text<'_>) {
-    cursus_settings_t::keep(settings, "wire_version", value);
+    cursus_settings_t::set_deferred(settings, "wire_version", value);
 }
 
 /// How records become committed. `auto`: each poll or loop step marks the previous records as processed.
@@ -347,17 +347,17 @@ pub extern "C" fn cursus_settings_set_wire_version(settings: Option<&cursus_sett
 /// close and by `commit`. If unset, `enable_auto_commit` decides, and without auto-commit the first `ack`
 /// limits `commit()` to acknowledged records.
 ///
-/// One of auto, manual, ack. Not given by default.
+/// One of auto, manual, ack. Not set by default.
 #[unsafe(no_mangle)]
 pub extern "C" fn cursus_settings_set_commit_mode(settings: Option<&cursus_settings_t>, value: Text<'_>) {
-    cursus_settings_t::keep(settings, "commit_mode", value);
+    cursus_settings_t::set_deferred(settings, "commit_mode", value);
 }
 
 /// The maximum number of bytes that one poll returns, as encoded by the broker. A larger record is returned
 /// alone.
 ///
-/// From 1 to 1099511627776. By default 4194304.
+/// From 1 to 1099511627776. Default: 4194304.
 #[unsafe(no_mangle)]
 pub extern "C" fn cursus_settings_set_max_poll_bytes(settings: Option<&cursus_settings_t>, value: u64) {
-    cursus_settings_t::keep(settings, "max_poll_bytes", value);
+    cursus_settings_t::set_deferred(settings, "max_poll_bytes", value);
 }

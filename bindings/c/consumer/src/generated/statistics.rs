@@ -1,4 +1,4 @@
-//! The statistics' own functions. Generated from the core's tables by `make generate`: change those instead.
+//! Typed accessors for the statistics. Generated from the core's tables by `make generate`. Do not edit.
 
 use cursus_c_pointers::{Out, Text};
 
@@ -13,7 +13,7 @@ pub extern "C" fn cursus_stats_state(stats: Option<&cursus_stats_t>) -> cursus_s
 
 /// The member id, once joined; absent if the consumer is in several groups.
 ///
-/// NULL where it is absent. Valid until the statistics are freed.
+/// Returns NULL if absent. Valid until the statistics are freed.
 #[unsafe(no_mangle)]
 pub extern "C" fn cursus_stats_member(stats: Option<&cursus_stats_t>) -> Text<'_> {
     stats.map_or(Text::NULL, |stats| stats.text("member"))
@@ -21,7 +21,7 @@ pub extern "C" fn cursus_stats_member(stats: Option<&cursus_stats_t>) -> Text<'_
 
 /// The group's generation, once joined; absent if the consumer is in several groups.
 ///
-/// False where it is absent, and then `value` is left as it is.
+/// Returns false, and leaves `value` unchanged, if absent.
 #[unsafe(no_mangle)]
 pub extern "C" fn cursus_stats_generation(stats: Option<&cursus_stats_t>, value: Out<'_, u64>) -> bool {
     value.put_some(stats.and_then(|stats| stats.integer("generation")))
@@ -35,7 +35,7 @@ pub extern "C" fn cursus_stats_local_generation(stats: Option<&cursus_stats_t>) 
 
 /// The coordinator's address, once discovered; absent if the consumer is in several groups.
 ///
-/// NULL where it is absent. Valid until the statistics are freed.
+/// Returns NULL if absent. Valid until the statistics are freed.
 #[unsafe(no_mangle)]
 pub extern "C" fn cursus_stats_coordinator(stats: Option<&cursus_stats_t>) -> Text<'_> {
     stats.map_or(Text::NULL, |stats| stats.text("coordinator"))
@@ -43,7 +43,7 @@ pub extern "C" fn cursus_stats_coordinator(stats: Option<&cursus_stats_t>) -> Te
 
 /// How long the coordinator has been unreachable, in seconds; absent while it responds, even with errors.
 ///
-/// False where it is absent, and then `value` is left as it is.
+/// Returns false, and leaves `value` unchanged, if absent.
 #[unsafe(no_mangle)]
 pub extern "C" fn cursus_stats_coordinator_unreachable_seconds(
     stats: Option<&cursus_stats_t>,
@@ -54,7 +54,7 @@ pub extern "C" fn cursus_stats_coordinator_unreachable_seconds(
 
 /// The statistics of each assigned partition.
 ///
-/// Number `i` of them, from 0; NULL behind the last one. Valid until the statistics are freed.
+/// Returns entry `i`, or NULL if `i` is out of range. Valid until the statistics are freed.
 #[unsafe(no_mangle)]
 pub extern "C" fn cursus_stats_partition(
     stats: Option<&cursus_stats_t>,
@@ -126,7 +126,7 @@ pub extern "C" fn cursus_stats_held_bytes(stats: Option<&cursus_stats_t>) -> u64
 
 /// The current or most recent error.
 ///
-/// NULL where it is absent. Valid until the statistics are freed.
+/// Returns NULL if absent. Valid until the statistics are freed.
 #[unsafe(no_mangle)]
 pub extern "C" fn cursus_stats_last_error(stats: Option<&cursus_stats_t>) -> Text<'_> {
     stats.map_or(Text::NULL, |stats| stats.text("last_error"))
@@ -134,7 +134,7 @@ pub extern "C" fn cursus_stats_last_error(stats: Option<&cursus_stats_t>) -> Tex
 
 /// How long the current failure has lasted, in seconds; absent after recovery.
 ///
-/// False where it is absent, and then `value` is left as it is.
+/// Returns false, and leaves `value` unchanged, if absent.
 #[unsafe(no_mangle)]
 pub extern "C" fn cursus_stats_failing_seconds(stats: Option<&cursus_stats_t>, value: Out<'_, f64>) -> bool {
     value.put_some(stats.and_then(|stats| stats.number("failing_seconds")))
@@ -142,7 +142,7 @@ pub extern "C" fn cursus_stats_failing_seconds(stats: Option<&cursus_stats_t>, v
 
 /// The work that close abandoned because of its timeout or a rebalance.
 ///
-/// Number `i` of them, from 0; NULL behind the last one. Valid until the statistics are freed.
+/// Returns entry `i`, or NULL if `i` is out of range. Valid until the statistics are freed.
 #[unsafe(no_mangle)]
 pub extern "C" fn cursus_stats_given_up(stats: Option<&cursus_stats_t>, i: usize) -> Text<'_> {
     stats.map_or(Text::NULL, |stats| stats.nth("given_up", i))
@@ -150,7 +150,7 @@ pub extern "C" fn cursus_stats_given_up(stats: Option<&cursus_stats_t>, i: usize
 
 /// The wire protocol version that the brokers speak, 1 or 2; absent until a handshake has succeeded.
 ///
-/// False where it is absent, and then `value` is left as it is.
+/// Returns false, and leaves `value` unchanged, if absent.
 #[unsafe(no_mangle)]
 pub extern "C" fn cursus_stats_wire_version(stats: Option<&cursus_stats_t>, value: Out<'_, u64>) -> bool {
     value.put_some(stats.and_then(|stats| stats.integer("wire_version")))
@@ -159,7 +159,7 @@ pub extern "C" fn cursus_stats_wire_version(stats: Option<&cursus_stats_t>, valu
 /// The age of the oldest record that is delivered but not acknowledged, in seconds; absent if there is none or
 /// `ack` is not used.
 ///
-/// False where it is absent, and then `value` is left as it is.
+/// Returns false, and leaves `value` unchanged, if absent.
 #[unsafe(no_mangle)]
 pub extern "C" fn cursus_stats_oldest_unacknowledged_seconds(
     stats: Option<&cursus_stats_t>,
@@ -182,7 +182,7 @@ pub extern "C" fn cursus_partition_stats_fetched(stats: Option<&cursus_partition
 
 /// The last known committed offset; absent if there is none.
 ///
-/// False where it is absent, and then `value` is left as it is.
+/// Returns false, and leaves `value` unchanged, if absent.
 #[unsafe(no_mangle)]
 pub extern "C" fn cursus_partition_stats_committed(
     stats: Option<&cursus_partition_stats_t>,
@@ -199,7 +199,7 @@ pub extern "C" fn cursus_partition_stats_buffered_bytes(stats: Option<&cursus_pa
 
 /// The address of the partition's leader; absent while it is unknown.
 ///
-/// NULL where it is absent. Valid until the statistics are freed.
+/// Returns NULL if absent. Valid until the statistics are freed.
 #[unsafe(no_mangle)]
 pub extern "C" fn cursus_partition_stats_leader(stats: Option<&cursus_partition_stats_t>) -> Text<'_> {
     stats.map_or(Text::NULL, |stats| stats.text("leader"))
@@ -208,7 +208,7 @@ pub extern "C" fn cursus_partition_stats_leader(stats: Option<&cursus_partition_
 /// The oldest offset that is delivered but not acknowledged, at which commits stop; absent if there is none or
 /// `ack` is not used.
 ///
-/// False where it is absent, and then `value` is left as it is.
+/// Returns false, and leaves `value` unchanged, if absent.
 #[unsafe(no_mangle)]
 pub extern "C" fn cursus_partition_stats_unacknowledged_offset(
     stats: Option<&cursus_partition_stats_t>,

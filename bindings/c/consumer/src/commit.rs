@@ -1,0 +1,181 @@
+//! Commits and acknowledgements.
+
+use cursus_bindings_common::client::CommitTarget;
+use cursus_c_pointers::{Array, Out, Required as _, UserData};
+use cursus_consumer::Result;
+
+use crate::batch::cursus_batch_t;
+use crate::commit_callbacks::cursus_commit_callback_t;
+use crate::consumer::{block_on, cursus_consumer_t, timeout};
+use crate::errors::{cursus_error_t, ffi_result};
+use crate::partitions::{cursus_partition_t, offsets};
+
+/// Starts a commit and blocks until it completes.
+fn commit(consumer: Option<&cursus_consumer_t>, target: Result<CommitTarget<'_>>, timeout_ms: i64) -> Result<()> {
+    let (consumer, timeout) = (consumer.required("consumer")?, timeout(timeout_ms)?);
+    block_on(consumer.client().commit(target?, timeout)?)
+}
+
+/// Starts a commit and queues the callback when it completes.
+fn commit_async(
+    consumer: Option<&cursus_consumer_t>,
+    target: Result<CommitTarget<'_>>,
+    timeout_ms: i64,
+    callback: cursus_commit_callback_t,
+    user_data: UserData,
+) -> Result<()> {
+    let consumer = consumer.required("consumer")?;
+    let commit = consumer.client().commit(target?, timeout(timeout_ms)?)?;
+    consumer.shared().commit_callbacks.on_completion(commit, callback, user_data)
+}
+
+/// Commit a batch: each partition up to its last record. Blocks until the coordinator acknowledges the commit.
+///
+/// Either all partitions are committed or none. Fails with `CURSUS_ERR_REBALANCING`, without sending anything, if a
+/// partition was revoked after it was read; `CURSUS_ERR_OFFSET_REGRESSION` for an offset below the committed one;
+/// `CURSUS_ERR_INVALID_ARGUMENT` for a batch of another consumer; `CURSUS_ERR_TIMED_OUT` if the commit timed out before
+/// it was sent; `CURSUS_ERR_COMMIT_OUTCOME_UNKNOWN` if it timed out after it was sent.
+#[unsafe(no_mangle)]
+pub extern "C" fn cursus_consumer_commit(
+    consumer: Option<&cursus_consumer_t>,
+    batch: Option<&cursus_batch_t>,
+    timeout_ms: i64,
+) -> Option<Box<cursus_error_t>> {
+    ffi_result(|| commit(consumer, batch.required("batch").map(|batch| CommitTarget::Batch(batch.batch())), timeout_ms))
+}
+
+/// Commit all polled records or, when using acknowledgements, each partition up to its first unacknowledged record. May
+/// block. Fails like `cursus_consumer_commit`.
+#[unsafe(no_mangle)]
+pub extern "C" fn cursus_consumer_commit_all(
+    consumer: Option<&cursus_consumer_t>,
+    timeout_ms: i64,
+) -> Option<Box<cursus_error_t>> {
+    ffi_result(|| commit(consumer, Ok(CommitTarget::All), timeout_ms))
+}
+
+/// Commit the next offset to read for each partition. May block. Fails like `cursus_consumer_commit`, and also for an
+/// offset that was not read.
+#[unsafe(no_mangle)]
+pub extern "C" fn cursus_consumer_commit_offsets(
+    consumer: Option<&cursus_consumer_t>,
+    partitions: Array<'_, cursus_partition_t<'_>>,
+    count: usize,
+    timeout_ms: i64,
+) -> Option<Box<cursus_error_t>> {
+    ffi_result(|| commit(consumer, offsets(partitions, count).map(CommitTarget::Offsets), timeout_ms))
+}
+
+/// Start committing a batch without blocking. The batch may be freed immediately. A commit that cannot be sent within
+/// `timeout_ms` is cancelled, and close waits for commits in flight.
+///
+/// Poll, dispatch or close calls `callback` once with the result. It may be NULL. Errors that are detected locally,
+/// such as a revoked partition or a batch of another consumer, are returned immediately, and `callback` is then not
+/// called.
+#[unsafe(no_mangle)]
+pub extern "C" fn cursus_consumer_commit_async(
+    consumer: Option<&cursus_consumer_t>,
+    batch: Option<&cursus_batch_t>,
+    timeout_ms: i64,
+    callback: cursus_commit_callback_t,
+    user_data: UserData,
+) -> Option<Box<cursus_error_t>> {
+    ffi_result(|| {
+        commit_async(
+            consumer,
+            batch.required("batch").map(|batch| CommitTarget::Batch(batch.batch())),
+            timeout_ms,
+            callback,
+            user_data,
+        )
+    })
+}
+
+/// Start committing all polled records. Otherwise like `cursus_consumer_commit_async`.
+#[unsafe(no_mangle)]
+pub extern "C" fn cursus_consumer_commit_all_async(
+    consumer: Option<&cursus_consumer_t>,
+    timeout_ms: i64,
+    callback: cursus_commit_callback_t,
+    user_data: UserData,
+) -> Option<Box<cursus_error_t>> {
+    ffi_result(|| commit_async(consumer, Ok(CommitTarget::All), timeout_ms, callback, user_data))
+}
+
+/// Start committing offsets. Otherwise like `cursus_consumer_commit_async`.
+#[unsafe(no_mangle)]
+pub extern "C" fn cursus_consumer_commit_offsets_async(
+    consumer: Option<&cursus_consumer_t>,
+    partitions: Array<'_, cursus_partition_t<'_>>,
+    count: usize,
+    timeout_ms: i64,
+    callback: cursus_commit_callback_t,
+    user_data: UserData,
+) -> Option<Box<cursus_error_t>> {
+    ffi_result(|| {
+        commit_async(consumer, offsets(partitions, count).map(CommitTarget::Offsets), timeout_ms, callback, user_data)
+    })
+}
+
+/// Create a batch of the records that can still be committed, because their partitions have not been revoked. The
+/// caller must free it.
+#[unsafe(no_mangle)]
+pub extern "C" fn cursus_consumer_owned(
+    consumer: Option<&cursus_consumer_t>,
+    batch: Option<&cursus_batch_t>,
+    owned: Out<'_, Option<Box<cursus_batch_t>>>,
+) -> Option<Box<cursus_error_t>> {
+    ffi_result(|| {
+        let owned = owned.cleared("owned")?;
+        let found = consumer.required("consumer")?.client().owned(batch.required("batch")?.batch())?;
+        owned.put(Some(Box::new(found.into())));
+        Ok(())
+    })
+}
+
+/// Mark record `i` of a batch as processed. Records can be acknowledged in any order.
+///
+/// Each partition is committed up to its first unacknowledged record, every "auto_commit_interval_ms" and on close, so
+/// several workers can share a batch. Use it with "commit_mode" set to "ack".
+///
+/// Fails with `CURSUS_ERR_REBALANCING` if the partition was revoked after the record was read;
+/// `CURSUS_ERR_INVALID_STATE` in the commit modes "auto" and "manual", and without a group;
+/// `CURSUS_ERR_INVALID_ARGUMENT` for a record of another consumer.
+#[unsafe(no_mangle)]
+pub extern "C" fn cursus_consumer_ack(
+    consumer: Option<&cursus_consumer_t>,
+    batch: Option<&cursus_batch_t>,
+    i: usize,
+) -> Option<Box<cursus_error_t>> {
+    ffi_result(|| consumer.required("consumer")?.client().ack(&batch.required("batch")?.record(i)?))
+}
+
+/// Acknowledge every record of a batch, as `cursus_consumer_ack` does for one. After an error, none is acknowledged.
+#[unsafe(no_mangle)]
+pub extern "C" fn cursus_consumer_ack_batch(
+    consumer: Option<&cursus_consumer_t>,
+    batch: Option<&cursus_batch_t>,
+) -> Option<Box<cursus_error_t>> {
+    ffi_result(|| consumer.required("consumer")?.client().ack_batch(batch.required("batch")?.batch()))
+}
+
+/// Redeliver the failed record `i` and all later records of the batch that it was polled in, in every partition.
+///
+/// Stop processing the batch afterwards. This works in every commit mode. It has no effect on a revoked partition, and cannot undo a commit.
+#[unsafe(no_mangle)]
+pub extern "C" fn cursus_consumer_nack(
+    consumer: Option<&cursus_consumer_t>,
+    batch: Option<&cursus_batch_t>,
+    i: usize,
+) -> Option<Box<cursus_error_t>> {
+    ffi_result(|| consumer.required("consumer")?.client().nack(&batch.required("batch")?.record(i)?))
+}
+
+/// Redeliver a whole batch: each partition restarts at its first record in it. Otherwise like `cursus_consumer_nack`.
+#[unsafe(no_mangle)]
+pub extern "C" fn cursus_consumer_nack_batch(
+    consumer: Option<&cursus_consumer_t>,
+    batch: Option<&cursus_batch_t>,
+) -> Option<Box<cursus_error_t>> {
+    ffi_result(|| consumer.required("consumer")?.client().nack_batch(batch.required("batch")?.batch()))
+}

@@ -1,0 +1,121 @@
+//! Queues the results of asynchronous commits until an application thread runs their callbacks.
+
+use std::cell::Cell;
+use std::collections::VecDeque;
+use std::pin::pin;
+use std::ptr;
+use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
+
+use cursus_bindings_common::timeout::Deadline;
+use cursus_bindings_common::{guard_async, runtime};
+use cursus_c_pointers::UserData;
+use cursus_consumer::{Error, ErrorKind, Result};
+use tokio::sync::Notify;
+
+use crate::blocking::wait;
+use crate::errors::cursus_error_t;
+use crate::event_fd::EventFd;
+
+/// The completion callback of an asynchronous commit. `error` is NULL on success, or the error that
+/// `cursus_consumer_commit` would have returned, and is valid during the call. `user_data` must stay valid until the
+/// callback has run.
+///
+/// The callback must not poll, iterate or free the consumer. It may call any other function.
+pub type cursus_commit_callback_t = Option<extern "C" fn(error: Option<&cursus_error_t>, user_data: UserData)>;
+
+/// The pending commit callbacks of one consumer.
+pub(crate) struct CommitCallbacks {
+    queue: Mutex<VecDeque<CompletedCommit>>,
+    /// The number of commits with a callback that have not completed.
+    in_flight: AtomicUsize,
+    completed: Notify,
+    event: Arc<OnceLock<EventFd>>,
+}
+
+struct CompletedCommit {
+    callback: cursus_commit_callback_t,
+    user_data: UserData,
+    error: Option<Error>,
+}
+
+thread_local! {
+    /// The queue whose callback this thread is running, or null.
+    static RUNNING: Cell<*const CommitCallbacks> = const { Cell::new(ptr::null()) };
+}
+
+impl CommitCallbacks {
+    /// Creates an empty queue. Each completed commit signals `event`, if it has been created.
+    pub(crate) fn new(event: Arc<OnceLock<EventFd>>) -> Self {
+        Self { queue: Mutex::default(), in_flight: AtomicUsize::new(0), completed: Notify::new(), event }
+    }
+
+    fn queue(&self) -> MutexGuard<'_, VecDeque<CompletedCommit>> {
+        self.queue.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    pub(crate) fn is_empty(&self) -> bool {
+        self.queue().is_empty()
+    }
+
+    /// Resolves when a commit completes. Create it before checking the queue, so that no wakeup is lost.
+    pub(crate) fn completed(&self) -> impl Future<Output = ()> + '_ {
+        self.completed.notified()
+    }
+
+    /// Queues `callback` when the commit completes. The commit proceeds even without a callback.
+    pub(crate) fn on_completion(
+        self: &Arc<Self>,
+        commit: impl Future<Output = Result<()>> + Send + 'static,
+        callback: cursus_commit_callback_t,
+        user_data: UserData,
+    ) -> Result<()> {
+        if callback.is_none() {
+            return Ok(());
+        }
+        let runtime = runtime::handle()?;
+        self.in_flight.fetch_add(1, Ordering::AcqRel);
+        let commit_callbacks = Arc::downgrade(self);
+        runtime.spawn(async move {
+            let error = guard_async(commit).await.err();
+            // Skip the callback if the consumer was freed.
+            let Some(commit_callbacks) = commit_callbacks.upgrade() else { return };
+            commit_callbacks.queue().push_back(CompletedCommit { callback, user_data, error });
+            commit_callbacks.in_flight.fetch_sub(1, Ordering::AcqRel);
+            commit_callbacks.completed.notify_waiters();
+            commit_callbacks.event.get().into_iter().for_each(EventFd::signal);
+        });
+        Ok(())
+    }
+
+    /// Waits until every commit's result is queued. Called after close, when all results are known.
+    pub(crate) fn wait_for_all(&self, deadline: Deadline) {
+        loop {
+            let completed = pin!(self.completed());
+            if self.in_flight.load(Ordering::Acquire) == 0 || wait(completed, deadline).is_none() {
+                return;
+            }
+        }
+    }
+
+    /// Runs the next callback without holding a lock. Returns false if the queue is empty.
+    pub(crate) fn run_next(&self) -> bool {
+        let Some(CompletedCommit { callback, user_data, error }) = self.queue().pop_front() else { return false };
+        if let Some(callback) = callback {
+            let outer = RUNNING.replace(self);
+            callback(error.map(cursus_error_t::from).as_ref(), user_data);
+            RUNNING.set(outer);
+        }
+        true
+    }
+
+    /// Fails if this thread is inside one of this consumer's commit callbacks, because the outer poll has not finished.
+    pub(crate) fn reject_reentrant(&self, operation: &str) -> Result<()> {
+        if !ptr::eq(RUNNING.get(), self) {
+            return Ok(());
+        }
+        let message =
+            format!("{operation} is not allowed inside a callback: poll or iterate after the callback returns");
+        Err(Error::new(ErrorKind::InvalidState, message))
+    }
+}

@@ -1,0 +1,133 @@
+//! `cursus_iteration_t`: an iterator over a consumer's records or batches.
+
+use std::slice;
+use std::sync::{Arc, Mutex, PoisonError};
+
+use cursus_bindings_common::timeout::Deadline;
+use cursus_bindings_common::{Caller, PollState};
+use cursus_c_pointers::{Address, Out, Required as _};
+use cursus_consumer::driver::IteratorState;
+use cursus_consumer::{Batch, Error, ErrorKind, Record, Result, State};
+
+use crate::batch::{cursus_batch_t, cursus_record_t};
+use crate::consumer::{cursus_consumer_t, timeout};
+use crate::errors::{cursus_error_t, ffi_result, or_on_panic};
+use crate::partitions::intern_topic;
+use crate::shared::Shared;
+
+/// An iterator over a consumer's records. It continues across rebalances and ends when the consumer is closed.
+///
+/// With "enable_auto_commit", requesting the next record marks the previous one as processed. If the iteration is freed
+/// early, the next iteration or poll redelivers its current record. Only one iteration can be active in this mode, and
+/// a superseded one fails with `CURSUS_ERR_INVALID_STATE`.
+///
+/// An iteration keeps its consumer alive, even after `cursus_consumer_free`.
+pub struct cursus_iteration_t {
+    shared: Arc<Shared>,
+    state: IteratorState,
+    /// The current record and its C view.
+    last: Mutex<Option<(Record, cursus_record_t)>>,
+}
+
+impl Drop for cursus_iteration_t {
+    fn drop(&mut self) {
+        self.shared.client.end_iteration(&self.state);
+    }
+}
+
+/// Create an iteration, without dequeuing any records. The caller must free it.
+#[unsafe(no_mangle)]
+pub extern "C" fn cursus_iteration_new(
+    consumer: Option<&cursus_consumer_t>,
+    iteration: Out<'_, Option<Box<cursus_iteration_t>>>,
+) -> Option<Box<cursus_error_t>> {
+    ffi_result(|| {
+        let iteration = iteration.cleared("iteration")?;
+        let shared = Arc::clone(consumer.required("consumer")?.shared());
+        shared.client.driver()?;
+        iteration.put(Some(Box::new(cursus_iteration_t {
+            shared,
+            state: IteratorState::default(),
+            last: Mutex::default(),
+        })));
+        Ok(())
+    })
+}
+
+impl cursus_iteration_t {
+    /// Converts a timeout to an error, because C callers take NULL to mean the end of the iteration.
+    fn check_timeout<T>(&self, next: Option<T>, deadline: Deadline) -> Result<Option<T>> {
+        let is_timed_out =
+            next.is_none() && deadline.has_passed() && self.shared.client.consumer()?.state() != State::Closed;
+        let timed_out = || Error::new(ErrorKind::TimedOut, "no record arrived before the timeout");
+        if is_timed_out { Err(timed_out()) } else { Ok(next) }
+    }
+}
+
+/// Wait for the next record. May block. `*record` is NULL once the consumer is closed. Otherwise it is valid until the
+/// next call, or until the iteration is freed.
+///
+/// Fails with `CURSUS_ERR_TIMED_OUT` on timeout, and can then be called again. Fails with
+/// `CURSUS_ERR_MAX_POLL_INTERVAL` once if calls were more than "max_poll_interval_ms" apart; the next call rejoins the
+/// group.
+#[unsafe(no_mangle)]
+pub extern "C" fn cursus_iteration_next_record(
+    iteration: Option<&cursus_iteration_t>,
+    timeout_ms: i64,
+    record: Out<'_, Address<cursus_record_t>>,
+) -> Option<Box<cursus_error_t>> {
+    ffi_result(|| {
+        let record = record.required("record")?;
+        let iteration = iteration.required("iteration")?;
+        let step = PollState::record(Caller::this_thread(), &iteration.state).with_timeout(timeout(timeout_ms)?);
+        let deadline = step.deadline();
+        let next = iteration.shared.poll(step).and_then(|next| iteration.check_timeout(next, deadline));
+        let mut last = iteration.last.lock().unwrap_or_else(PoisonError::into_inner);
+        *last = next.as_ref().ok().cloned().flatten().map(|next| {
+            let view = cursus_record_t::new(intern_topic(&next.partition().topic), &next.view());
+            (next, view)
+        });
+        record.put(last.as_ref().map_or(Address::NULL, |(_, view)| Address::new(slice::from_ref(view))));
+        next.map(drop)
+    })
+}
+
+/// Get the current record as a batch that can be kept, acknowledged or committed. The batch is empty if there is no
+/// current record. The caller must free it.
+#[unsafe(no_mangle)]
+pub extern "C" fn cursus_iteration_last(
+    iteration: Option<&cursus_iteration_t>,
+    batch: Out<'_, Option<Box<cursus_batch_t>>>,
+) -> Option<Box<cursus_error_t>> {
+    ffi_result(|| {
+        let batch = batch.cleared("batch")?;
+        let last = iteration.required("iteration")?.last.lock().unwrap_or_else(PoisonError::into_inner);
+        batch.put(Some(Box::new(Batch::from_records(last.iter().map(|(record, _)| record))?.into())));
+        Ok(())
+    })
+}
+
+/// Wait for the next batch, like `cursus_iteration_next_record`. `*batch` is NULL once the consumer is closed. The
+/// caller must free the batch.
+#[unsafe(no_mangle)]
+pub extern "C" fn cursus_iteration_next_batch(
+    iteration: Option<&cursus_iteration_t>,
+    timeout_ms: i64,
+    batch: Out<'_, Option<Box<cursus_batch_t>>>,
+) -> Option<Box<cursus_error_t>> {
+    ffi_result(|| {
+        let batch = batch.cleared("batch")?;
+        let iteration = iteration.required("iteration")?;
+        let step = PollState::batch(Caller::this_thread(), &iteration.state).with_timeout(timeout(timeout_ms)?);
+        let deadline = step.deadline();
+        let next = iteration.check_timeout(iteration.shared.poll(step)?, deadline)?;
+        batch.put(next.map(|next| Box::new(next.into())));
+        Ok(())
+    })
+}
+
+/// End an iteration and free it. NULL is allowed.
+#[unsafe(no_mangle)]
+pub extern "C" fn cursus_iteration_free(iteration: Option<Box<cursus_iteration_t>>) {
+    or_on_panic((), || drop(iteration));
+}

@@ -1,0 +1,187 @@
+//! The log callback. Messages are queued, and delivered on an application thread when it calls into the library.
+
+use std::collections::VecDeque;
+use std::io::{self, Write as _};
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
+use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError, Weak};
+use std::thread;
+
+use arc_swap::ArcSwapOption;
+use cursus_bindings_common::fork;
+use cursus_bindings_common::logging::{ListenerGuard, LogMessage, listen};
+use cursus_c_pointers::{Text, UserData, text};
+use tokio::sync::Notify;
+
+use crate::errors::{cursus_error_t, ffi_result};
+use crate::event_fd::EventFd;
+
+/// A log callback. `level` is "error", "warn", "info" or "debug". Both strings are valid during the call. The callback
+/// may call only non-blocking functions.
+pub type cursus_log_callback_t = Option<extern "C" fn(level: Text<'_>, message: Text<'_>, user_data: UserData)>;
+
+/// The number of messages queued between calls into the library. Further messages are dropped.
+const MAX_QUEUED: usize = 1000;
+
+/// A registered log callback and its message queue.
+pub(crate) struct Log {
+    process: u32,
+    /// Identifies this registration, so that it does not receive messages from the listener it replaced.
+    id: usize,
+    /// Keeps the listener registered.
+    listening: Arc<ListenerGuard>,
+    callback: extern "C" fn(Text<'_>, Text<'_>, UserData),
+    user_data: UserData,
+    lines: Mutex<VecDeque<(&'static str, String)>>,
+    /// The queue length, which each poll checks without taking the lock.
+    count: AtomicUsize,
+    /// Set while a thread delivers messages. It prevents concurrent and reentrant delivery, which would reorder them.
+    flushing: AtomicBool,
+    arrived: Notify,
+}
+
+/// Lock-free, because a lock held by another thread during a fork would stay locked in the child.
+static LOG: ArcSwapOption<Log> = ArcSwapOption::const_empty();
+/// False until a callback is first registered, which lets polls skip loading `LOG`.
+static IS_ENABLED: AtomicBool = AtomicBool::new(false);
+/// The event descriptors to signal when a message is queued.
+static EVENTS: ArcSwapOption<Vec<Weak<OnceLock<EventFd>>>> = ArcSwapOption::const_empty();
+
+/// Whether the application has called `cursus_log`, which replaces the default output.
+static IS_CONFIGURED: AtomicBool = AtomicBool::new(false);
+
+/// Writes warnings about outages and stalled commits to stderr until the application configures the log.
+pub(crate) fn install_default() {
+    static IS_INSTALLED: AtomicBool = AtomicBool::new(false);
+    if IS_INSTALLED.swap(true, Ordering::Relaxed) {
+        return;
+    }
+    let listening = listen("warn", |line| {
+        if line.is_shown_by_default() && !IS_CONFIGURED.load(Ordering::Relaxed) {
+            // A full pipe must not block the engine.
+            let _ = thread::Builder::new()
+                .spawn(move || io::stderr().write_all(format!("cursus: {}\n", line.text).as_bytes()));
+        }
+    });
+    std::mem::forget(listening);
+}
+
+/// Returns the registered log callback, if any.
+pub(crate) fn current() -> Option<Arc<Log>> {
+    if !IS_ENABLED.load(Ordering::Acquire) {
+        return None;
+    }
+    let log = LOG.load();
+    let found = log.as_ref()?;
+    if found.process == fork::process_id() {
+        return Some(Arc::clone(found));
+    }
+    // This is a forked child. Start with a new queue, because the parent may have held its lock.
+    let own = Log::new(found.id, Arc::clone(&found.listening), found.callback, found.user_data);
+    LOG.compare_and_swap(&log, Some(Arc::new(own)));
+    LOG.load_full()
+}
+
+impl Log {
+    fn new(
+        id: usize,
+        listening: Arc<ListenerGuard>,
+        callback: extern "C" fn(Text<'_>, Text<'_>, UserData),
+        user_data: UserData,
+    ) -> Self {
+        Self {
+            process: fork::process_id(),
+            id,
+            listening,
+            callback,
+            user_data,
+            lines: Mutex::default(),
+            count: AtomicUsize::new(0),
+            flushing: AtomicBool::new(false),
+            arrived: Notify::new(),
+        }
+    }
+
+    fn lines(&self) -> MutexGuard<'_, VecDeque<(&'static str, String)>> {
+        self.lines.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Resolves when a message is queued. Create it before calling [`flush`](Self::flush), so that no wakeup is lost.
+    pub(crate) fn arrived(&self) -> impl Future<Output = ()> + '_ {
+        self.arrived.notified()
+    }
+
+    /// Returns true if messages are queued and no thread is delivering them.
+    pub(crate) fn has_pending(&self) -> bool {
+        self.count.load(Ordering::Acquire) > 0 && !self.flushing.load(Ordering::Acquire)
+    }
+
+    /// Passes the queued messages to the callback without holding a lock.
+    pub(crate) fn flush(&self) {
+        while self.count.load(Ordering::Acquire) > 0 && !self.flushing.swap(true, Ordering::AcqRel) {
+            loop {
+                let Some((level, message)) = self.lines().pop_front() else { break };
+                self.count.fetch_sub(1, Ordering::AcqRel);
+                (self.callback)(Text::new(&text(level)), Text::new(&text(&message)), self.user_data);
+            }
+            // Other threads skipped delivery while the flag was set, so the outer loop checks the queue again.
+            self.flushing.store(false, Ordering::Release);
+        }
+    }
+
+    fn enqueue(&self, level: &'static str, message: String) {
+        let mut lines = self.lines();
+        if lines.len() >= MAX_QUEUED {
+            return;
+        }
+        lines.push_back((level, message));
+        self.count.fetch_add(1, Ordering::AcqRel);
+        drop(lines);
+        self.arrived.notify_waiters();
+        for event in EVENTS.load().iter().flat_map(|events| events.iter()).filter_map(Weak::upgrade) {
+            event.get().into_iter().for_each(EventFd::signal);
+        }
+    }
+}
+
+/// Signals this descriptor whenever a message is queued.
+pub(crate) fn register_event(event: &Arc<OnceLock<EventFd>>) {
+    EVENTS.rcu(|events| {
+        let live = events.iter().flat_map(|events| events.iter()).filter(|event| event.strong_count() > 0);
+        Some(Arc::new(live.cloned().chain([Arc::downgrade(event)]).collect::<Vec<_>>()))
+    });
+}
+
+/// Set the log callback for all consumers in the process. It receives messages at `level` or above: "error", "warn",
+/// "info" or "debug". It replaces the previous callback, and NULL disables logging. Until this function is called, only
+/// two warnings are logged, to stderr: no broker has been usable for 10 seconds, or an unacknowledged record blocks
+/// commits.
+///
+/// The callback runs only on application threads, inside poll, dispatch or any blocking function. Up to 1,000 messages
+/// are queued until then. The previous callback may still be running on another thread when this returns, so keep its
+/// `user_data` valid.
+#[unsafe(no_mangle)]
+pub extern "C" fn cursus_log(
+    level: Text<'_>,
+    callback: cursus_log_callback_t,
+    user_data: UserData,
+) -> Option<Box<cursus_error_t>> {
+    ffi_result(|| {
+        let Some(callback) = callback else {
+            LOG.store(None);
+            IS_CONFIGURED.store(true, Ordering::Relaxed);
+            return Ok(());
+        };
+        static NEXT_ID: AtomicUsize = AtomicUsize::new(0);
+        let id = NEXT_ID.fetch_add(1, Ordering::Relaxed);
+        let enqueue = move |LogMessage { level, text, .. }: LogMessage| {
+            if let Some(log) = current().filter(|log| log.id == id) {
+                log.enqueue(level, text);
+            }
+        };
+        let listening = Arc::new(listen(level.required("level")?, enqueue)?);
+        LOG.store(Some(Arc::new(Log::new(id, listening, callback, user_data))));
+        IS_CONFIGURED.store(true, Ordering::Relaxed);
+        IS_ENABLED.store(true, Ordering::Release);
+        Ok(())
+    })
+}

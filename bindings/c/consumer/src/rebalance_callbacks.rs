@@ -1,0 +1,41 @@
+//! Stores and runs the rebalance callbacks of one consumer.
+
+use std::sync::{Mutex, PoisonError};
+
+use cursus_c_pointers::UserData;
+use cursus_consumer::Rebalance;
+
+use crate::partitions::cursus_partition_t;
+
+/// A rebalance callback. `partitions` has `count` entries and is valid during the call. `user_data` must stay valid
+/// until the consumer is freed, because a replaced callback may still be running on another thread.
+///
+/// The callback must not poll, iterate or free the consumer. It may call any other function.
+pub type cursus_rebalance_callback_t =
+    Option<extern "C" fn(partitions: *const cursus_partition_t<'static>, count: usize, user_data: UserData)>;
+
+/// The application's rebalance callbacks.
+#[derive(Default)]
+pub(crate) struct RebalanceCallbacks {
+    pub(crate) assigned: Slot,
+    pub(crate) revoked: Slot,
+}
+
+pub(crate) type Slot = Mutex<Option<(cursus_rebalance_callback_t, UserData)>>;
+
+impl RebalanceCallbacks {
+    /// Runs the callback for a rebalance without holding a lock.
+    pub(crate) fn call(&self, rebalance: &Rebalance) {
+        let (slot, partitions) = match rebalance {
+            Rebalance::Revoked(partitions) => (&self.revoked, partitions),
+            Rebalance::Assigned(partitions) => (&self.assigned, partitions),
+            // `Rebalance` is non-exhaustive.
+            _ => return,
+        };
+        let set = *slot.lock().unwrap_or_else(PoisonError::into_inner);
+        if let Some((Some(callback), user_data)) = set {
+            let partitions = cursus_partition_t::all(partitions);
+            callback(partitions.as_ptr(), partitions.len(), user_data);
+        }
+    }
+}

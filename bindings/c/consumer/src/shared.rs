@@ -1,0 +1,130 @@
+//! The state that a consumer shares with its iterations, and the blocking poll loop that runs callbacks.
+
+use std::cell::Cell;
+use std::pin::pin;
+use std::sync::{Arc, OnceLock};
+
+use cursus_bindings_common::callbacks::RebalanceEvent;
+use cursus_bindings_common::poll::source::PollSource;
+use cursus_bindings_common::timeout::Deadline;
+use cursus_bindings_common::{Caller, Client, ForkGuard, PollState, Step};
+use cursus_consumer::Result;
+use cursus_consumer::driver::WakeUp;
+use futures_util::future::select;
+
+use crate::blocking::wait;
+use crate::commit_callbacks::CommitCallbacks;
+use crate::event_fd::EventFd;
+use crate::logging;
+use crate::rebalance_callbacks::RebalanceCallbacks;
+
+/// The client, with the application's callbacks and event descriptor.
+pub(crate) struct Shared {
+    pub(crate) client: Client,
+    pub(crate) callbacks: RebalanceCallbacks,
+    pub(crate) commit_callbacks: Arc<CommitCallbacks>,
+    /// The event descriptor, created on first request.
+    event: Arc<OnceLock<EventFd>>,
+    /// Signals `event` when a poll would make progress.
+    wake_up: OnceLock<ForkGuard<WakeUp>>,
+}
+
+thread_local! {
+    /// Set by [`cursus_return_early`].
+    static RETURN_EARLY: Cell<bool> = const { Cell::new(false) };
+}
+
+/// From inside a callback, make the enclosing poll or iteration step return without records as soon as the callback
+/// returns.
+///
+/// This is for wrappers in languages with exceptions, which must not propagate through C. The wrapper catches the
+/// exception, calls this function, and rethrows after the poll, so no records are lost.
+#[unsafe(no_mangle)]
+pub extern "C" fn cursus_return_early() {
+    RETURN_EARLY.set(true);
+}
+
+impl Shared {
+    pub(crate) fn new(client: Client) -> Self {
+        let event = Arc::new(OnceLock::new());
+        let commit_callbacks = Arc::new(CommitCallbacks::new(Arc::clone(&event)));
+        Self { client, callbacks: RebalanceCallbacks::default(), commit_callbacks, event, wake_up: OnceLock::new() }
+    }
+
+    /// Blocks until the poll completes, running log, commit and rebalance callbacks meanwhile.
+    pub(crate) fn poll<S: PollSource>(&self, mut state: PollState<S>) -> Result<S::Item> {
+        self.client.driver()?;
+        self.commit_callbacks.reject_reentrant(S::NAME)?;
+        RETURN_EARLY.set(false);
+        loop {
+            let completed = pin!(self.commit_callbacks.completed());
+            if let Some(log) = logging::current() {
+                log.flush();
+            }
+            while !RETURN_EARLY.get() && self.commit_callbacks.run_next() {}
+            if RETURN_EARLY.take() {
+                return Ok(S::Item::default());
+            }
+            match self.client.step(&mut state)? {
+                Step::Done(item) => return Ok(item),
+                Step::Callback(event) => self.run_rebalance_callback(event)?,
+                Step::Wait(change) => drop(wait(select(pin!(change), completed), state.deadline())),
+            }
+        }
+    }
+
+    /// Runs a rebalance callback without holding a lock.
+    fn run_rebalance_callback(&self, event: RebalanceEvent) -> Result<()> {
+        self.callbacks.call(event.rebalance()?);
+        event.done();
+        Ok(())
+    }
+
+    /// Runs all pending commit and rebalance callbacks, waiting until the deadline for one that another thread is
+    /// running. It dequeues no records, so it ignores [`cursus_return_early`].
+    pub(crate) fn run_callbacks(&self, deadline: Deadline) -> Result<()> {
+        self.client.driver()?;
+        loop {
+            while self.commit_callbacks.run_next() {}
+            match self.client.next_callback(&Caller::this_thread(), deadline)? {
+                Step::Done(()) => return Ok(()),
+                Step::Callback(event) => self.run_rebalance_callback(event)?,
+                Step::Wait(change) => drop(wait(change, deadline)),
+            }
+        }
+    }
+
+    /// Starts the consumer and returns its event descriptor.
+    pub(crate) fn event(&self) -> Result<&EventFd> {
+        self.client.open()?.start_nowait()?;
+        if self.event.get().is_none() {
+            // If two threads race, the loser's descriptor is closed.
+            if self.event.set(EventFd::new()?).is_ok() {
+                logging::register_event(&self.event);
+                let event = Arc::clone(&self.event);
+                let wake_up = self.client.driver()?.wake_up(move || event.get().into_iter().for_each(EventFd::signal));
+                let _ = self.wake_up.set(ForkGuard::new(wake_up));
+                self.rearm();
+            }
+        }
+        Ok(self.event.get().expect("the descriptor was set above"))
+    }
+
+    /// Makes the event descriptor readable, if there is one.
+    pub(crate) fn signal(&self) {
+        self.event.get().into_iter().for_each(EventFd::signal);
+    }
+
+    /// Clears the event descriptor after an empty poll, and arms it for the next change.
+    pub(crate) fn rearm(&self) {
+        let (Some(event), Some(Ok(wake_up))) = (self.event.get(), self.wake_up.get().map(ForkGuard::get)) else {
+            return;
+        };
+        event.clear();
+        wake_up.arm();
+        // Do not lose callbacks that were queued just before the descriptor was cleared.
+        if !self.commit_callbacks.is_empty() || logging::current().is_some_and(|log| log.has_pending()) {
+            event.signal();
+        }
+    }
+}

@@ -1,0 +1,428 @@
+//! The consumer handle that every binding wraps. It adds fork detection, panic guards, callback ordering and the
+//! resolution of partition arguments. Polling and iteration are in [`poll`](crate::poll).
+
+use std::cell::Cell;
+use std::collections::BTreeMap;
+use std::sync::atomic::{AtomicU64, Ordering};
+
+use cursus_consumer::driver::{Driver, FramePart, IteratorState};
+use cursus_consumer::{
+    Batch, Commit, Consumer, Error, ErrorKind, GroupDescription, GroupMetadata, Record, Result, Settings, State, Topic,
+    TopicPartition,
+};
+use futures_util::future::Either;
+
+use crate::callbacks::CallbackDispatcher;
+use crate::fork::ForkGuard;
+use crate::panic::guard;
+use crate::poll::source::{PollSource, Undelivered};
+use crate::runtime;
+use crate::timeout::Timeout;
+
+/// A partition argument, with or without its topic.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum PartitionRef {
+    /// A topic and a partition number.
+    Full(TopicPartition),
+    /// A partition number, valid only if the consumer has exactly one topic.
+    Number(u32),
+}
+
+impl PartitionRef {
+    /// Resolves the argument against the consumer's topics.
+    fn resolve(self, topics: &[Topic]) -> Result<TopicPartition> {
+        match (self, topics) {
+            (Self::Full(partition), _) => Ok(partition),
+            (Self::Number(number), [topic]) => Ok(TopicPartition::new(topic.clone(), number)),
+            (Self::Number(number), _) => {
+                let topics: Vec<_> = topics.iter().map(Topic::as_str).collect();
+                let subscribed = if topics.is_empty() { "none".to_owned() } else { topics.join(", ") };
+                let message =
+                    format!("partition {number} is ambiguous: specify its topic (subscribed topics: {subscribed})");
+                Err(Error::new(ErrorKind::InvalidArgument, message))
+            }
+        }
+    }
+}
+
+/// Resolves per-partition arguments into a map. Fails if a partition appears twice.
+pub fn by_partition<T>(entries: Vec<(PartitionRef, T)>, topics: &[Topic]) -> Result<BTreeMap<TopicPartition, T>> {
+    let mut all = BTreeMap::new();
+    for (partition, value) in entries {
+        let partition = partition.resolve(topics)?;
+        if all.contains_key(&partition) {
+            return Err(Error::new(ErrorKind::InvalidArgument, format!("{partition} is listed more than once")));
+        }
+        all.insert(partition, value);
+    }
+    Ok(all)
+}
+
+/// The offsets that a commit covers.
+#[derive(Debug)]
+pub enum CommitTarget<'a> {
+    /// Every record that poll has returned.
+    All,
+    /// The records of a batch.
+    Batch(&'a Batch),
+    /// A record and all earlier records of its partition.
+    Record(&'a Record),
+    /// The next offsets to read.
+    Offsets(Vec<(PartitionRef, u64)>),
+}
+
+thread_local! {
+    /// Records that this thread has dequeued but not yet returned to the application. Set while signal handlers run.
+    static UNDELIVERED: Cell<Option<UndeliveredEntry>> = const { Cell::new(None) };
+}
+
+struct UndeliveredEntry {
+    client: u64,
+    item: Undelivered,
+    /// The previous entry, if one signal handler interrupted another.
+    outer: Option<Box<UndeliveredEntry>>,
+}
+
+/// A consumer and the state that a binding needs with it.
+///
+/// In a forked child, fallible methods return [`ErrorKind::Forked`]. After close, methods that need an open consumer
+/// return the fatal error if there was one, and [`ErrorKind::Closed`] otherwise.
+#[derive(Debug)]
+pub struct Client {
+    driver: ForkGuard<Driver>,
+    dispatcher: CallbackDispatcher,
+    /// The `topic` setting.
+    topic: Option<Topic>,
+    group: Option<String>,
+    /// Identifies this client in [`UNDELIVERED`].
+    id: u64,
+}
+
+impl Client {
+    /// Creates a consumer on the shared runtime, without connecting.
+    pub fn new(settings: Settings) -> Result<Self> {
+        guard(|| {
+            let topic = settings.topic().cloned();
+            let group = settings.group_id().map(str::to_owned);
+            static NEXT_ID: AtomicU64 = AtomicU64::new(0);
+            let consumer = Consumer::new(settings, runtime::environment()?);
+            Ok(Self {
+                driver: ForkGuard::new(consumer.driver()),
+                dispatcher: CallbackDispatcher::default(),
+                topic,
+                group,
+                id: NEXT_ID.fetch_add(1, Ordering::Relaxed),
+            })
+        })
+    }
+
+    /// Formats the subscribed topics for display. In a forked child, returns the `topic` setting.
+    pub fn topics(&self) -> String {
+        let topics = self
+            .consumer()
+            .map_or_else(|_| self.topic.iter().map(ToString::to_string).collect(), Consumer::subscription);
+        if topics.is_empty() { "nothing".to_owned() } else { topics.join(", ") }
+    }
+
+    /// Returns the group id, if set.
+    pub fn group(&self) -> Option<&str> {
+        self.group.as_deref()
+    }
+
+    pub(crate) fn dispatcher(&self) -> &CallbackDispatcher {
+        &self.dispatcher
+    }
+
+    /// Returns the consumer's low-level, non-blocking interface.
+    pub fn driver(&self) -> Result<&Driver> {
+        self.driver.get()
+    }
+
+    /// Returns the consumer, even if it is closed.
+    pub fn consumer(&self) -> Result<&Consumer> {
+        Ok(self.driver()?.consumer())
+    }
+
+    /// Returns the consumer, or an error if it is closing or closed.
+    pub fn open(&self) -> Result<&Consumer> {
+        let consumer = self.consumer()?;
+        if !matches!(consumer.state(), State::Closing | State::Closed) {
+            return Ok(consumer);
+        }
+        let closed = || Error::new(ErrorKind::Closed, "the consumer is closed: make a new one");
+        Err(consumer.fatal_error().unwrap_or_else(closed))
+    }
+
+    /// Waits until the state differs from `known` and returns it. A short-lived state may be missed. This wait does not
+    /// suspend the `max_poll_interval_ms` timer.
+    pub fn state_after(&self, known: State) -> Result<impl Future<Output = State> + Send + 'static + use<>> {
+        let driver = self.driver()?.clone();
+        Ok(async move {
+            loop {
+                let changed = driver.changed();
+                match driver.consumer().state() {
+                    state if state != known => return state,
+                    _ => changed.await,
+                }
+            }
+        })
+    }
+
+    /// Joins the group and waits for the first assignment.
+    pub fn start(&self, timeout: Timeout) -> Result<impl Future<Output = Result<()>> + Send + 'static + use<>> {
+        let consumer = self.consumer()?.clone();
+        Ok(async move { consumer.start(timeout.limit()).await })
+    }
+
+    /// Closes the consumer. Once the future has been polled, closing continues even if it is dropped. Afterwards, run
+    /// the remaining rebalance callbacks with [`Client::next_callback`].
+    pub fn close(&self, timeout: Timeout) -> Result<impl Future<Output = ()> + Send + 'static + use<>> {
+        let consumer = self.consumer()?.clone();
+        Ok(async move { consumer.close(Some(timeout.or_forever())).await })
+    }
+
+    /// Returns true if the application closed the consumer, and false if it is open or a fatal error closed it.
+    pub(crate) fn was_closed(&self) -> Result<bool> {
+        let consumer = self.consumer()?;
+        Ok(consumer.state() == State::Closed && consumer.fatal_error().is_none())
+    }
+
+    /// Enables rebalance events, which are delivered as [`Step::Callback`](crate::Step::Callback).
+    pub fn listen(&self) -> Result<()> {
+        self.open()?;
+        self.dispatcher.listen(self.driver()?);
+        Ok(())
+    }
+
+    /// Runs the language's signal handlers after [`Client::step`] has dequeued `item` and before the application
+    /// receives it. A handler may commit and then raise, so commits made during this call exclude `item`.
+    pub fn interruptible<S: PollSource, T>(&self, item: S::Item, handle_signals: impl FnOnce() -> T) -> (S::Item, T) {
+        // This runs for every record, so the item is moved instead of cloned.
+        UNDELIVERED.with(|undelivered| {
+            let outer = undelivered.take().map(Box::new);
+            undelivered.set(Some(UndeliveredEntry { client: self.id, item: S::into_undelivered(item), outer }));
+            let result = handle_signals();
+            let UndeliveredEntry { item, outer, .. } = undelivered.take().expect("nested calls restore the entry");
+            if let Some(outer) = outer {
+                undelivered.set(Some(*outer));
+            }
+            (S::from_undelivered(item), result)
+        })
+    }
+
+    /// Returns the records that this thread has dequeued from this consumer but not yet delivered.
+    fn undelivered(&self) -> Vec<FramePart> {
+        // The thread-local is unavailable while the thread exits.
+        let Ok(all) = UNDELIVERED.try_with(Cell::take) else { return Vec::new() };
+        let each = std::iter::successors(all.as_ref(), |undelivered| undelivered.outer.as_deref());
+        let own = each
+            .filter(|undelivered| undelivered.client == self.id)
+            .flat_map(|undelivered| undelivered.item.parts())
+            .collect();
+        UNDELIVERED.set(all);
+        own
+    }
+
+    /// Starts a commit and returns its result as a future. Dropping the future does not cancel the commit.
+    pub fn commit(
+        &self,
+        target: CommitTarget<'_>,
+        timeout: Timeout,
+    ) -> Result<impl Future<Output = Result<()>> + Send + 'static + use<>> {
+        guard(|| {
+            let consumer = self.open()?;
+            let undelivered = if matches!(target, CommitTarget::All) { self.undelivered() } else { Vec::new() };
+            if !undelivered.is_empty() {
+                return Ok(Either::Left(self.driver()?.commit_async_except(&undelivered, timeout.limit())?));
+            }
+            let offsets;
+            let target = match target {
+                CommitTarget::All => Commit::All,
+                CommitTarget::Batch(batch) => Commit::Batch(batch),
+                CommitTarget::Record(record) => Commit::Record(record),
+                CommitTarget::Offsets(entries) => {
+                    offsets = by_partition(entries, &consumer.topics())?;
+                    Commit::Offsets(&offsets)
+                }
+            };
+            Ok(Either::Right(consumer.commit_async(target, timeout.limit())?))
+        })
+    }
+
+    /// Ends an iteration; see [`Driver::end_iteration`]. Does nothing in a forked child.
+    pub fn end_iteration(&self, iteration: &IteratorState) {
+        if let Ok(driver) = self.driver() {
+            driver.end_iteration(iteration);
+        }
+    }
+
+    /// Marks a record as processed.
+    pub fn ack(&self, record: &Record) -> Result<()> {
+        guard(|| self.open()?.ack(record))
+    }
+
+    /// Acknowledges every record of a batch.
+    pub fn ack_batch(&self, batch: &Batch) -> Result<()> {
+        guard(|| self.open()?.ack_batch(batch))
+    }
+
+    /// Redelivers a record and the rest of its batch.
+    pub fn nack(&self, record: &Record) -> Result<()> {
+        guard(|| self.open()?.nack(record))
+    }
+
+    /// Redelivers a whole batch.
+    pub fn nack_batch(&self, batch: &Batch) -> Result<()> {
+        guard(|| self.open()?.nack_batch(batch))
+    }
+
+    /// Returns the records of a batch that can still be committed.
+    pub fn owned(&self, batch: &Batch) -> Result<Batch> {
+        guard(|| Ok(self.open()?.owned(batch)))
+    }
+
+    /// Sets the next offset to read from a partition.
+    pub fn seek(&self, partition: PartitionRef, offset: u64) -> Result<()> {
+        guard(|| self.open()?.seek(&self.resolve(partition)?, offset))
+    }
+
+    /// Seeks the given partitions, or all assigned ones, to the start of the log.
+    pub fn seek_to_beginning(
+        &self,
+        partitions: Option<Vec<PartitionRef>>,
+        timeout: Timeout,
+    ) -> Result<impl Future<Output = Result<()>> + Send + 'static + use<>> {
+        let consumer = self.open()?.clone();
+        let partitions = partitions.map(|partitions| self.resolve_all(partitions)).transpose()?;
+        Ok(async move { consumer.seek_to_beginning(partitions.as_deref(), timeout.limit()).await })
+    }
+
+    /// Seeks the given partitions, or all assigned ones, to the end of the log.
+    pub fn seek_to_end(
+        &self,
+        partitions: Option<Vec<PartitionRef>>,
+        timeout: Timeout,
+    ) -> Result<impl Future<Output = Result<()>> + Send + 'static + use<>> {
+        let consumer = self.open()?.clone();
+        let partitions = partitions.map(|partitions| self.resolve_all(partitions)).transpose()?;
+        Ok(async move { consumer.seek_to_end(partitions.as_deref(), timeout.limit()).await })
+    }
+
+    /// Lists the partitions of any topic.
+    pub fn partitions_for(
+        &self,
+        topic: &str,
+        timeout: Timeout,
+    ) -> Result<impl Future<Output = Result<Vec<TopicPartition>>> + Send + 'static + use<>> {
+        let (consumer, topic) = (self.open()?.clone(), Topic::new(topic)?);
+        Ok(async move { consumer.partitions_for(&topic, timeout.limit()).await })
+    }
+
+    /// Stops delivering records from the partitions until they are resumed.
+    pub fn pause(&self, partitions: Vec<PartitionRef>) -> Result<()> {
+        guard(|| self.open()?.pause(&self.resolve_all(partitions)?))
+    }
+
+    /// Resumes paused partitions.
+    pub fn resume(&self, partitions: Vec<PartitionRef>) -> Result<()> {
+        guard(|| self.open()?.resume(&self.resolve_all(partitions)?))
+    }
+
+    /// Assigns partitions manually, each with an optional start offset.
+    pub fn assign(&self, partitions: Vec<(PartitionRef, Option<u64>)>) -> Result<()> {
+        guard(|| {
+            let consumer = self.open()?;
+            consumer.assign(by_partition(partitions, &consumer.topics())?)
+        })
+    }
+
+    /// Replaces the subscription with the given topics.
+    pub fn subscribe(&self, topics: Vec<String>) -> Result<()> {
+        guard(|| self.open()?.subscribe(topics))
+    }
+
+    /// Subscribes to all topics that match the pattern.
+    pub fn subscribe_pattern(&self, pattern: &str) -> Result<()> {
+        guard(|| self.open()?.subscribe_pattern(pattern))
+    }
+
+    /// The next offset that poll will return.
+    pub fn position(&self, partition: PartitionRef) -> Result<Option<u64>> {
+        guard(|| Ok(self.open()?.position(&self.resolve(partition)?)))
+    }
+
+    /// Returns the consumer's current group membership.
+    pub fn group_metadata(&self) -> Result<GroupMetadata> {
+        guard(|| self.open()?.group_metadata())
+    }
+
+    /// Fetches the group's committed offset for a partition.
+    pub fn committed(
+        &self,
+        partition: PartitionRef,
+        timeout: Timeout,
+    ) -> Result<impl Future<Output = Result<Option<u64>>> + Send + 'static + use<>> {
+        let consumer = self.open()?.clone();
+        let partition = self.resolve(partition)?;
+        Ok(async move { consumer.committed(&partition, timeout.limit()).await })
+    }
+
+    /// Fetches the log start offsets of the given partitions, or of all assigned ones.
+    pub fn begin_offsets(
+        &self,
+        partitions: Option<Vec<PartitionRef>>,
+        timeout: Timeout,
+    ) -> Result<impl Future<Output = Result<Offsets>> + Send + 'static + use<>> {
+        let consumer = self.open()?.clone();
+        let partitions = self.partitions_or_assigned(&consumer, partitions)?;
+        Ok(async move { consumer.begin_offsets(&partitions, timeout.limit()).await })
+    }
+
+    /// Fetches the log end offsets of the given partitions, or of all assigned ones.
+    pub fn end_offsets(
+        &self,
+        partitions: Option<Vec<PartitionRef>>,
+        timeout: Timeout,
+    ) -> Result<impl Future<Output = Result<Offsets>> + Send + 'static + use<>> {
+        let consumer = self.open()?.clone();
+        let partitions = self.partitions_or_assigned(&consumer, partitions)?;
+        Ok(async move { consumer.end_offsets(&partitions, timeout.limit()).await })
+    }
+
+    /// Fetches the lag of each assigned partition: its end offset minus its position.
+    pub fn lag(&self, timeout: Timeout) -> Result<impl Future<Output = Result<Offsets>> + Send + 'static + use<>> {
+        let consumer = self.open()?.clone();
+        Ok(async move { consumer.lag(timeout.limit()).await })
+    }
+
+    /// Fetches the group's members, assignments and committed offsets.
+    pub fn describe_group(
+        &self,
+        timeout: Timeout,
+    ) -> Result<impl Future<Output = Result<GroupDescription>> + Send + 'static + use<>> {
+        let consumer = self.open()?.clone();
+        Ok(async move { consumer.describe_group(timeout.limit()).await })
+    }
+
+    fn resolve(&self, partition: PartitionRef) -> Result<TopicPartition> {
+        match partition {
+            PartitionRef::Full(partition) => Ok(partition),
+            number => number.resolve(&self.consumer()?.topics()),
+        }
+    }
+
+    fn resolve_all(&self, partitions: Vec<PartitionRef>) -> Result<Vec<TopicPartition>> {
+        partitions.into_iter().map(|partition| self.resolve(partition)).collect()
+    }
+
+    fn partitions_or_assigned(
+        &self,
+        consumer: &Consumer,
+        partitions: Option<Vec<PartitionRef>>,
+    ) -> Result<Vec<TopicPartition>> {
+        partitions.map_or_else(|| Ok(consumer.assignment()), |partitions| self.resolve_all(partitions))
+    }
+}
+
+/// An offset or a record count per partition.
+pub type Offsets = BTreeMap<TopicPartition, u64>;

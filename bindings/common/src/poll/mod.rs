@@ -1,0 +1,350 @@
+//! The non-blocking state machine behind poll and iteration in every binding.
+//!
+//! A binding calls [`Client::step`] in a loop. Each step returns a result, a rebalance callback to run, or a future to
+//! wait for. None of these borrows the client, and each can be dropped to cancel the operation.
+
+pub mod event_loop;
+pub mod source;
+
+use std::ops::Deref;
+use std::pin::Pin;
+use std::task::{Context, Poll};
+
+use cursus_consumer::driver::{Changed, IteratorState, WaitGuard};
+use cursus_consumer::{Error, ErrorKind, Result};
+use tokio::sync::futures::OwnedNotified;
+
+use crate::callbacks::{Caller, Dispatch, RebalanceEvent};
+use crate::client::Client;
+use crate::fork::ForkGuard;
+use crate::panic::guard;
+use crate::timeout::{Deadline, Timeout};
+use source::{NextBatch, NextRecord, PollCall, PollSource};
+
+/// The action that a binding must take next.
+#[derive(Debug)]
+pub enum Step<T> {
+    /// Return this value to the application. If that fails, call [`Client::requeue`].
+    Done(T),
+    /// Run the application's rebalance callback, call [`RebalanceEvent::done`], then step again.
+    Callback(RebalanceEvent),
+    /// Wait for the future or the deadline, then step again.
+    Wait(WaitFuture),
+}
+
+/// Resolves when another step may make progress. It consumes no records. In a forked child it resolves immediately.
+#[derive(Debug)]
+pub struct WaitFuture(ForkGuard<WaitFor>);
+
+#[derive(Debug)]
+enum WaitFor {
+    /// Records or another change in the consumer. The guard suspends the `max_poll_interval_ms` timer.
+    Change(Changed, #[allow(dead_code)] Option<WaitGuard>),
+    /// The end of a callback that another caller is running.
+    CallbackFinished(Pin<Box<OwnedNotified>>),
+}
+
+impl Future for WaitFuture {
+    type Output = ();
+    fn poll(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<()> {
+        match self.0.get_mut() {
+            Ok(WaitFor::Change(changed, _)) => Pin::new(changed).poll(context),
+            Ok(WaitFor::CallbackFinished(finished)) => finished.as_mut().poll(context),
+            Err(_) => Poll::Ready(()),
+        }
+    }
+}
+
+impl WaitFuture {
+    /// Waits no longer than the deadline.
+    pub async fn until(self, deadline: Deadline) {
+        match deadline.remaining() {
+            Some(remaining) => drop(tokio::time::timeout(remaining, self).await),
+            None => self.await,
+        }
+    }
+}
+
+/// The state of one poll or iteration step in progress.
+#[derive(Debug)]
+pub struct PollState<S> {
+    source: S,
+    caller: Caller,
+    deadline: Deadline,
+    /// Created before the buffer is checked a second time, so that no wakeup is lost.
+    changed: Option<WaitFuture>,
+    /// True once this operation has run a callback. If that callback closed the consumer, this operation also runs the
+    /// remaining ones.
+    ran_callback: bool,
+}
+
+impl<S> PollState<S> {
+    fn new(source: S, caller: Caller, timeout: Timeout) -> Self {
+        Self { source, caller, deadline: timeout.deadline(), changed: None, ran_callback: false }
+    }
+
+    /// Returns the deadline that bounds every wait of this operation.
+    pub fn deadline(&self) -> Deadline {
+        self.deadline
+    }
+
+    /// Sets a timeout for an iteration step, after which it returns `None`.
+    #[must_use]
+    pub fn with_timeout(self, timeout: Timeout) -> Self {
+        Self { deadline: timeout.deadline(), ..self }
+    }
+
+    /// Replaces the caller identity, for languages that learn it after the operation has started.
+    pub fn set_caller(&mut self, caller: Caller) {
+        self.caller = caller;
+    }
+}
+
+impl PollState<PollCall> {
+    /// Starts a poll for at most `max_records` records. It returns an empty batch on timeout.
+    pub fn poll(caller: Caller, max_records: Option<usize>, timeout: Timeout) -> Self {
+        Self::new(PollCall { max_records, open: None }, caller, timeout)
+    }
+}
+
+impl<I: Deref<Target = IteratorState>> PollState<NextRecord<I>> {
+    /// Requests the next record of an iteration. The result is `None` once the consumer is closed.
+    pub fn record(caller: Caller, iteration: I) -> Self {
+        Self::new(NextRecord(iteration), caller, Timeout::NEVER)
+    }
+}
+
+impl<I: Deref<Target = IteratorState>> PollState<NextBatch<I>> {
+    /// Requests the next batch of an iteration. The result is `None` once the consumer is closed.
+    pub fn batch(caller: Caller, iteration: I) -> Self {
+        Self::new(NextBatch(iteration), caller, Timeout::NEVER)
+    }
+}
+
+impl Client {
+    /// Advances a poll or an iteration without blocking.
+    ///
+    /// # Errors
+    ///
+    /// Those of [`Consumer::poll`](cursus_consumer::Consumer::poll), and [`ErrorKind::InvalidState`] if called from
+    /// inside a rebalance callback.
+    pub fn step<S: PollSource>(&self, state: &mut PollState<S>) -> Result<Step<S::Item>> {
+        let driver = self.driver()?;
+        let PollState { source, caller, deadline, changed, ran_callback } = state;
+        loop {
+            // Records are usually available, so try to dequeue before preparing a wait.
+            match self.dispatcher().next(driver, caller, || guard(|| source.try_next(driver))) {
+                Dispatch::Ready(found) => match (found?, changed.take()) {
+                    (Some(item), _) => return Ok(Step::Done(item)),
+                    (None, None) => {
+                        let change = WaitFor::Change(driver.changed(), source.begin_wait(driver));
+                        *changed = Some(WaitFuture(ForkGuard::new(change)));
+                    }
+                    (None, Some(_)) if deadline.has_passed() => return Ok(Step::Done(S::Item::default())),
+                    (None, Some(changed)) => return Ok(Step::Wait(changed)),
+                },
+                // The caller of `close` runs the remaining callbacks. Other callers return without waiting for them.
+                Dispatch::Callback(_) | Dispatch::Wait(_) if !*ran_callback && self.was_closed()? => {
+                    return guard(|| source.try_next(driver)).map(|found| Step::Done(found.unwrap_or_default()));
+                }
+                Dispatch::Callback(event) => {
+                    *ran_callback = true;
+                    source.before_callback(driver);
+                    return Ok(Step::Callback(event));
+                }
+                Dispatch::Wait(finished) => {
+                    source.before_callback(driver);
+                    if deadline.has_passed() {
+                        return Ok(Step::Done(S::Item::default()));
+                    }
+                    return Ok(Step::Wait(WaitFuture(ForkGuard::new(WaitFor::CallbackFinished(finished)))));
+                }
+                Dispatch::Reentrant => return Err(reentrancy_error(S::NAME)),
+            }
+        }
+    }
+
+    /// Requeues an item from [`Step::Done`] that an interrupt kept from reaching the application.
+    pub fn requeue<S: PollSource>(&self, state: PollState<S>, item: &S::Item) -> Result<()> {
+        // Requeue before ending this poll, or the next poll could mark the item as processed.
+        S::requeue(self.driver()?, item);
+        drop(state);
+        Ok(())
+    }
+
+    /// Returns the next rebalance callback to run, without dequeuing records. Used after close and while record
+    /// handlers run.
+    ///
+    /// If another caller is running a callback, the step is a wait until the deadline passes. From inside a callback
+    /// the step is `Done`, because the outer caller runs the remaining callbacks.
+    pub fn next_callback(&self, caller: &Caller, deadline: Deadline) -> Result<Step<()>> {
+        Ok(match self.dispatcher().next(self.driver()?, caller, || ()) {
+            Dispatch::Callback(event) => Step::Callback(event),
+            Dispatch::Wait(finished) if !deadline.has_passed() => {
+                Step::Wait(WaitFuture(ForkGuard::new(WaitFor::CallbackFinished(finished))))
+            }
+            Dispatch::Ready(()) | Dispatch::Wait(_) | Dispatch::Reentrant => Step::Done(()),
+        })
+    }
+}
+
+/// Builds the error for a poll or an iteration started from inside a rebalance callback.
+fn reentrancy_error(operation: &str) -> Error {
+    let message = format!("{operation} is not allowed inside a callback: poll or iterate after the callback returns");
+    Error::new(ErrorKind::InvalidState, message)
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::Arc;
+    use std::sync::mpsc::channel;
+    use std::thread;
+    use std::time::Duration;
+
+    use cursus_consumer::{Rebalance, Settings, Value};
+    use cursus_embedded::{Cluster, Options};
+
+    use super::*;
+    use crate::SharedFuture;
+    use crate::future::blocking::block_for;
+
+    const TIMEOUT: Duration = Duration::from_secs(20);
+
+    fn block<F: Future>(future: F) -> F::Output {
+        block_for(std::pin::pin!(future), TIMEOUT).expect("the future completes before the timeout")
+    }
+
+    fn client(records: u64, more: &[(&str, Value)]) -> (Cluster, Arc<Client>) {
+        let cluster = block(Cluster::start(Options::default())).unwrap();
+        cluster.create_topic("t", 2).unwrap();
+        cluster.fill("t", records, 10).unwrap();
+        let settings: [(&str, Value); 3] =
+            [("brokers", cluster.brokers().into()), ("topic", "t".into()), ("group_id", "g".into())];
+        let settings = Settings::from_values(settings.into_iter().chain(more.iter().cloned())).unwrap();
+        (cluster, Arc::new(Client::new(settings).unwrap()))
+    }
+
+    /// Steps to completion like an async binding. Returns the item and the rebalance events seen.
+    async fn run<S: PollSource>(client: Arc<Client>, mut state: PollState<S>) -> Result<(S::Item, Vec<Rebalance>)> {
+        let mut events = Vec::new();
+        loop {
+            match client.step(&mut state)? {
+                Step::Done(item) => return Ok((item, events)),
+                Step::Callback(event) => {
+                    // Simulate an async callback.
+                    tokio::task::yield_now().await;
+                    events.push(event.rebalance()?.clone());
+                    event.done();
+                }
+                Step::Wait(waiting) => drop(tokio::time::timeout(state.deadline().slice(TIMEOUT), waiting).await),
+            }
+        }
+    }
+
+    /// Asserts at compile time that the value can move to another task or thread.
+    const fn assert_send<T: Send + 'static>(_: &T) {}
+
+    #[test]
+    fn poll_waker_and_event_can_move_across_awaits_and_threads() {
+        let (cluster, client) = client(0, &[]);
+        client.listen().unwrap();
+        let (called, calls) = channel();
+        let wake_up = client.driver().unwrap().wake_up(move || called.send(()).unwrap());
+        assert_send(&wake_up);
+        let mut poll = PollState::poll(Caller::new(), None, Timeout::NEVER);
+        // Start the poll on this thread. It waits for the assignment.
+        let Step::Wait(waiting) = client.step(&mut poll).unwrap() else { panic!("nothing is assigned yet") };
+        assert_send(&poll);
+        assert_send(&waiting);
+        // Await it on the runtime.
+        let pending = SharedFuture::spawn(async move {
+            waiting.await;
+            Ok(())
+        });
+        block(pending.unwrap().done()).unwrap();
+        // Step it on another thread until the assignment event arrives.
+        let (client_there, mut poll) = (Arc::clone(&client), poll);
+        let (event, mut poll) = thread::spawn(move || {
+            loop {
+                match client_there.step(&mut poll).unwrap() {
+                    Step::Callback(event) => {
+                        assert!(matches!(event.rebalance(), Ok(Rebalance::Assigned(all)) if all.len() == 2));
+                        return (event, poll);
+                    }
+                    Step::Wait(waiting) => block(waiting),
+                    other => panic!("expected the assignment event first: {other:?}"),
+                }
+            }
+        })
+        .join()
+        .unwrap();
+        assert_send(&event);
+        // While the callback runs, another caller on this thread waits instead of failing.
+        let mut concurrent = PollState::poll(Caller::new(), None, Timeout::NEVER);
+        let Step::Wait(turn) = client.step(&mut concurrent).unwrap() else { panic!("expected a wait") };
+        // A reentrant call is rejected.
+        let error = client.step(&mut poll).unwrap_err();
+        assert!(error.kind() == ErrorKind::InvalidState && error.message().contains("callback"), "{error}");
+        block(async move {
+            tokio::task::yield_now().await;
+            event.done();
+            turn.await;
+        });
+        drop(concurrent);
+        wake_up.arm();
+        cluster.fill("t", 1, 10).unwrap();
+        calls.recv_timeout(TIMEOUT).expect("the waker is called");
+        let (batch, events) = block(run(Arc::clone(&client), poll)).unwrap();
+        assert_eq!((batch.len(), events.len()), (1, 0));
+        // The waker outlives the client.
+        drop(client);
+        wake_up.arm();
+        drop(wake_up);
+    }
+
+    #[test]
+    fn armed_waker_suspends_the_poll_interval() {
+        let interval = Duration::from_millis(400);
+        let (cluster, client) = client(0, &[("max_poll_interval_ms", (interval.as_millis() as u64).into())]);
+        block(client.consumer().unwrap().start(None)).unwrap();
+        let (called, calls) = channel();
+        let wake_up = client.driver().unwrap().wake_up(move || called.send(()).unwrap());
+        // The state has not changed since the waker was created, so only a record can trigger it.
+        wake_up.arm();
+        assert!(calls.recv_timeout(4 * interval).is_err(), "an idle consumer causes no wakeup");
+        assert_eq!(cluster.group("g").unwrap().members.len(), 1, "the consumer is still a member");
+        cluster.fill("t", 1, 10).unwrap();
+        calls.recv_timeout(TIMEOUT).expect("a record triggers the waker");
+        let poll = PollState::poll(Caller::new(), None, Timeout::NEVER);
+        let (batch, _) = block(run(Arc::clone(&client), poll)).unwrap();
+        assert_eq!(batch.len(), 1, "the poll returns the record");
+        let empty = |cluster: &Cluster| cluster.group("g").is_none_or(|group| group.members.is_empty());
+        block(cluster.wait_for("the member to leave", empty));
+        let poll = PollState::poll(Caller::new(), None, Timeout::NEVER);
+        let error = block(run(Arc::clone(&client), poll)).map(|(batch, _)| batch).unwrap_err();
+        assert_eq!(error.kind(), ErrorKind::MaxPollInterval);
+    }
+
+    #[test]
+    fn iteration_redelivers_requeued_records_and_ends_on_close() {
+        let (_cluster, client) = client(4, &[]);
+        let iteration = Arc::new(IteratorState::default());
+        let step = || PollState::record(Caller::this_thread(), Arc::clone(&iteration));
+        let first = block(run(Arc::clone(&client), step())).unwrap().0.unwrap();
+        let again = Some(first);
+        client.requeue(step(), &again).unwrap();
+        let second = block(run(Arc::clone(&client), step())).unwrap().0.unwrap();
+        assert_eq!(again.map(|record| record.offset()), Some(second.offset()));
+        client.listen().unwrap();
+        block(client.consumer().unwrap().close(None));
+        let deadline = Timeout::CLOSE.deadline();
+        let Step::Callback(event) = client.next_callback(&Caller::new(), deadline).unwrap() else {
+            panic!("close revokes")
+        };
+        assert!(matches!(event.rebalance(), Ok(Rebalance::Revoked(partitions)) if partitions.len() == 2));
+        assert!(matches!(client.next_callback(&Caller::new(), deadline).unwrap(), Step::Wait(_)));
+        event.done();
+        assert!(matches!(client.next_callback(&Caller::new(), deadline).unwrap(), Step::Done(())));
+        assert!(block(run(Arc::clone(&client), step())).unwrap().0.is_none(), "the iteration is over");
+    }
+}

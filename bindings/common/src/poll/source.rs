@@ -1,0 +1,158 @@
+//! The three ways to dequeue records: a poll, an iteration over records, and an iteration over batches.
+
+use std::ops::Deref;
+
+use cursus_consumer::driver::{self, Driver, FramePart, IteratorState, Poll, WaitGuard};
+use cursus_consumer::{Batch, Iteration, Record, Result};
+
+use crate::fork::ForkGuard;
+
+/// An item that was dequeued but not yet returned to the application; see
+/// [`interruptible`](crate::Client::interruptible).
+#[derive(Debug)]
+pub enum Undelivered {
+    /// A batch, or `None` at the end of an iteration.
+    Batch(Option<Batch>),
+    /// A record, or `None` at the end of an iteration.
+    Record(Option<Record>),
+}
+
+impl Undelivered {
+    pub(crate) fn parts(&self) -> Vec<FramePart> {
+        match self {
+            Self::Batch(batch) => batch.iter().flat_map(driver::parts).collect(),
+            Self::Record(record) => record.iter().map(FramePart::from).collect(),
+        }
+    }
+}
+
+/// One way to dequeue records: a poll, or an iteration over records or batches.
+pub trait PollSource {
+    /// The value returned to the application. Its default, which has no records, represents a timeout.
+    type Item: Default;
+    /// The name of the operation in error messages.
+    const NAME: &'static str;
+
+    /// Dequeues an item if one is available.
+    fn try_next(&mut self, driver: &Driver) -> Result<Option<Self::Item>>;
+    /// Ends the wait for records before a callback runs, because callbacks count against `max_poll_interval_ms`.
+    fn before_callback(&mut self, driver: &Driver);
+    /// Returns a guard that suspends the `max_poll_interval_ms` timer, unless the source already does so.
+    fn begin_wait(&self, driver: &Driver) -> Option<WaitGuard> {
+        Some(driver.begin_wait())
+    }
+    /// Returns an undelivered item to the buffer.
+    fn requeue(driver: &Driver, item: &Self::Item);
+    /// Wraps an item for thread-local storage.
+    fn into_undelivered(item: Self::Item) -> Undelivered;
+    /// Unwraps an item from [`into_undelivered`](Self::into_undelivered).
+    fn from_undelivered(item: Undelivered) -> Self::Item;
+}
+
+/// One call to `poll`.
+#[derive(Debug)]
+pub struct PollCall {
+    pub(super) max_records: Option<usize>,
+    pub(super) open: Option<ForkGuard<Poll>>,
+}
+
+impl PollSource for PollCall {
+    type Item = Batch;
+    const NAME: &'static str = "poll";
+
+    fn try_next(&mut self, driver: &Driver) -> Result<Option<Batch>> {
+        match &self.open {
+            Some(open) => open.get()?.try_next(),
+            None => self.open.insert(ForkGuard::new(driver.begin_poll(self.max_records)?)).get()?.try_next(),
+        }
+    }
+
+    fn before_callback(&mut self, _: &Driver) {
+        self.open = None;
+    }
+
+    fn begin_wait(&self, _: &Driver) -> Option<WaitGuard> {
+        None
+    }
+
+    fn requeue(driver: &Driver, batch: &Batch) {
+        driver.requeue(batch);
+    }
+
+    fn into_undelivered(batch: Batch) -> Undelivered {
+        Undelivered::Batch(Some(batch))
+    }
+
+    fn from_undelivered(item: Undelivered) -> Batch {
+        if let Undelivered::Batch(batch) = item { batch.unwrap_or_default() } else { Batch::default() }
+    }
+}
+
+/// One step of an iteration over records. `I` points to the iterator's state.
+#[derive(Debug)]
+pub struct NextRecord<I>(pub(super) I);
+
+impl<I: Deref<Target = IteratorState>> PollSource for NextRecord<I> {
+    type Item = Option<Record>;
+    const NAME: &'static str = "iteration";
+
+    fn try_next(&mut self, driver: &Driver) -> Result<Option<Option<Record>>> {
+        driver.try_next_record(&self.0).map(into_item)
+    }
+
+    /// The application requested the next item, so the previous one is processed even if the callback fails.
+    fn before_callback(&mut self, driver: &Driver) {
+        driver.advance(&self.0);
+    }
+
+    fn requeue(driver: &Driver, record: &Option<Record>) {
+        record.iter().for_each(|record| driver.requeue_record(record));
+    }
+
+    fn into_undelivered(record: Option<Record>) -> Undelivered {
+        Undelivered::Record(record)
+    }
+
+    fn from_undelivered(item: Undelivered) -> Option<Record> {
+        if let Undelivered::Record(record) = item { record } else { None }
+    }
+}
+
+/// One step of an iteration over batches.
+#[derive(Debug)]
+pub struct NextBatch<I>(pub(super) I);
+
+impl<I: Deref<Target = IteratorState>> PollSource for NextBatch<I> {
+    type Item = Option<Batch>;
+    const NAME: &'static str = "iteration";
+
+    fn try_next(&mut self, driver: &Driver) -> Result<Option<Option<Batch>>> {
+        driver.try_next_batch(&self.0).map(into_item)
+    }
+
+    /// The application requested the next item, so the previous one is processed even if the callback fails.
+    fn before_callback(&mut self, driver: &Driver) {
+        driver.advance(&self.0);
+    }
+
+    fn requeue(driver: &Driver, batch: &Option<Batch>) {
+        batch.iter().for_each(|batch| driver.requeue(batch));
+    }
+
+    fn into_undelivered(batch: Option<Batch>) -> Undelivered {
+        Undelivered::Batch(batch)
+    }
+
+    fn from_undelivered(item: Undelivered) -> Option<Batch> {
+        if let Undelivered::Batch(batch) = item { batch } else { None }
+    }
+}
+
+/// Returns `None` if the iteration must wait, and `Some(None)` if it has ended.
+fn into_item<T>(step: Iteration<T>) -> Option<Option<T>> {
+    match step {
+        Iteration::Item(item) => Some(Some(item)),
+        Iteration::End => Some(None),
+        Iteration::Wait => None,
+    }
+}

@@ -1,0 +1,71 @@
+//! `AsyncResult`: an engine operation that an asyncio event loop awaits through a file descriptor.
+
+use std::os::fd::AsRawFd as _;
+use std::sync::{Mutex, MutexGuard, PoisonError};
+
+use cursus_bindings_common::FdFuture;
+use cursus_consumer::{Error, ErrorKind, Result};
+use pyo3::prelude::*;
+use pyo3::types::PyTuple;
+
+use crate::errors::OrRaise;
+use crate::runtime::enter;
+
+/// Converts a finished operation's result to a Python object.
+type Converter = Box<dyn FnOnce(Python<'_>) -> PyResult<Py<PyAny>> + Send>;
+
+/// An operation in progress.
+///
+/// Entering `with` returns a file descriptor that becomes readable on completion. Leaving it cancels the wait.
+#[pyclass(frozen, generic, module = "cursus_consumer._native")]
+pub(crate) struct AsyncResult(Mutex<Option<FdFuture<Converter>>>);
+
+impl AsyncResult {
+    pub(crate) fn spawn<T: Send + 'static, F: Future<Output = Result<T>> + Send + 'static>(
+        py: Python<'_>,
+        begin: impl FnOnce() -> Result<F>,
+        convert: impl FnOnce(Python<'_>, T) -> PyResult<Py<PyAny>> + Send + 'static,
+    ) -> PyResult<Self> {
+        let begin = || {
+            let future = begin()?;
+            Ok(async {
+                let output = future.await?;
+                Ok(Box::new(|py: Python<'_>| convert(py, output)) as Converter)
+            })
+        };
+        enter(py, || FdFuture::spawn(begin)).map(|future| Self(Mutex::new(Some(future))))
+    }
+
+    fn with_future<T>(&self, py: Python<'_>, query: impl FnOnce(&FdFuture<Converter>) -> Result<T>) -> PyResult<T> {
+        let cancelled = || Err(Error::new(ErrorKind::InvalidState, "the operation was cancelled"));
+        // Release the lock before building an exception, which runs Python code.
+        let result = lock(&self.0).as_ref().map_or_else(cancelled, query);
+        result.or_raise(py)
+    }
+}
+
+#[pymethods]
+impl AsyncResult {
+    fn __enter__(&self, py: Python<'_>) -> PyResult<i32> {
+        self.with_future(py, |future| Ok(future.file().as_raw_fd()))
+    }
+
+    #[pyo3(signature = (*_exception), text_signature = "($self, *exception)")]
+    fn __exit__(&self, _exception: &Bound<'_, PyTuple>) {
+        // Cancel now: a traceback can keep this object, and its wait for records, alive for a long time.
+        drop(lock(&self.0).take());
+    }
+
+    /// Return the result or raise the error. Can be called only once.
+    fn result(&self, py: Python<'_>) -> PyResult<Py<PyAny>> {
+        self.with_future(py, FdFuture::result)?(py)
+    }
+}
+
+pub(crate) fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
+}
+
+pub(crate) fn to_none(py: Python<'_>, (): ()) -> PyResult<Py<PyAny>> {
+    Ok(py.None())
+}

@@ -1,0 +1,132 @@
+//! Calls from Rust into Python code, made safe against interpreter shutdown.
+//!
+//! At shutdown, CPython before 3.14 terminates daemon threads by unwinding their stacks. Unwinding through Rust frames
+//! aborts the process or frees objects without the GIL. The exit handler [`shutdown`] therefore waits for calls in
+//! progress and delays new ones.
+
+use std::cell::Cell;
+use std::hint::black_box;
+use std::sync::atomic::{AtomicBool, AtomicU32, AtomicUsize, Ordering};
+use std::time::{Duration, Instant};
+use std::{mem, thread};
+
+use cursus_bindings_common::fork;
+use pyo3::exceptions::{PyRuntimeError, PyStopAsyncIteration, PyStopIteration};
+use pyo3::prelude::*;
+
+/// How long shutdown waits for calls into Python. Most finish in microseconds, but some never do.
+const SHUTDOWN_TIMEOUT: Duration = Duration::from_millis(300);
+
+/// The process that loaded the module. A forked child inherits the thread count but not the threads.
+static PROCESS: AtomicU32 = AtomicU32::new(0);
+
+/// The number of threads that are inside [`call_python`].
+static ACTIVE_CALLS: AtomicUsize = AtomicUsize::new(0);
+static SHUTTING_DOWN: AtomicBool = AtomicBool::new(false);
+
+thread_local! {
+    /// This thread's nesting depth of calls. It stays above 0 on the exiting thread, which must never be delayed.
+    static DEPTH: Cell<usize> = const { Cell::new(0) };
+}
+
+/// Counts the current thread as being inside a call into Python.
+struct CallGuard;
+
+impl CallGuard {
+    fn enter() -> Self {
+        let depth = DEPTH.get();
+        if depth == 0 {
+            ACTIVE_CALLS.fetch_add(1, Ordering::SeqCst);
+            if SHUTTING_DOWN.load(Ordering::SeqCst) {
+                ACTIVE_CALLS.fetch_sub(1, Ordering::SeqCst);
+                // The interpreter normally exits during this sleep. If an exit handler is waiting for this thread, the
+                // call must proceed.
+                Python::attach(|py| py.detach(|| thread::sleep(SHUTDOWN_TIMEOUT)));
+                ACTIVE_CALLS.fetch_add(1, Ordering::SeqCst);
+            }
+        }
+        DEPTH.set(depth + 1);
+        Self
+    }
+}
+
+impl Drop for CallGuard {
+    fn drop(&mut self) {
+        let depth = DEPTH.get() - 1;
+        DEPTH.set(depth);
+        if depth == 0 {
+            ACTIVE_CALLS.fetch_sub(1, Ordering::SeqCst);
+        }
+    }
+}
+
+/// Blocks the thread until the process exits.
+fn park_forever() {
+    loop {
+        thread::park();
+    }
+}
+
+/// Calls Python code. If the interpreter terminates the thread during the call, the thread is parked instead of
+/// unwinding further.
+///
+/// Build the arguments of a long-running call outside `call`. In an unoptimized build, unwinding drops the objects that
+/// `call` owns, without the GIL.
+pub(crate) fn call_python<T>(call: impl FnOnce() -> T) -> T {
+    struct ParkOnUnwind;
+
+    impl Drop for ParkOnUnwind {
+        fn drop(&mut self) {
+            if !thread::panicking() {
+                park_forever();
+            }
+        }
+    }
+
+    let _call = CallGuard::enter();
+    let (mut call, mut returned) = (Some(call), None);
+    let mut run = || returned = call.take().map(|call| call());
+    // Rust assumes that C calls do not unwind and would omit the guard's cleanup. The opaque call prevents that
+    // optimization.
+    let run: &mut dyn FnMut() = &mut run;
+    let guard = ParkOnUnwind;
+    black_box(run)();
+    mem::forget(guard);
+    returned.expect("the closure has run")
+}
+
+/// Turns a `StopIteration` from application code into a `RuntimeError`, as PEP 479 does for generators. It would otherwise end the
+/// surrounding loop silently, and the unprocessed records would be committed.
+#[cold]
+pub(crate) fn replace_stop_iteration(py: Python<'_>, source: &str, error: PyErr) -> PyErr {
+    if !error.is_instance_of::<PyStopIteration>(py) && !error.is_instance_of::<PyStopAsyncIteration>(py) {
+        return error;
+    }
+    let replacement = PyRuntimeError::new_err(format!("{source} raised {}", type_name(error.value(py))));
+    replacement.set_cause(py, Some(error));
+    replacement
+}
+
+pub(crate) fn prepare() {
+    PROCESS.store(fork::process_id(), Ordering::Relaxed);
+}
+
+/// Prepare for interpreter shutdown: wait for other threads' calls into Python, and delay new ones.
+#[pyfunction]
+#[pyo3(name = "_shutdown")]
+pub(crate) fn shutdown(py: Python<'_>) {
+    // Later exit handlers on this thread may still call into Python.
+    DEPTH.set(DEPTH.get() + 1);
+    SHUTTING_DOWN.store(true, Ordering::SeqCst);
+    if PROCESS.load(Ordering::Relaxed) != fork::process_id() {
+        return;
+    }
+    let until = Instant::now() + SHUTDOWN_TIMEOUT;
+    while ACTIVE_CALLS.load(Ordering::SeqCst) > 0 && Instant::now() < until {
+        py.detach(|| thread::sleep(Duration::from_micros(200)));
+    }
+}
+
+pub(crate) fn type_name(value: &Bound<'_, PyAny>) -> String {
+    value.get_type().name().map_or_else(|_| "?".to_owned(), |name| name.to_string())
+}

@@ -1,0 +1,109 @@
+//! Forwards log messages to Python's `logging` on a dedicated thread, so that engine threads never wait for the GIL or
+//! for a log handler.
+
+use std::sync::atomic::{AtomicU32, Ordering};
+use std::sync::mpsc::{Receiver, sync_channel};
+use std::sync::{Mutex, PoisonError};
+use std::thread::{self, JoinHandle};
+use std::time::{Duration, Instant};
+
+use cursus_bindings_common::logging::{ListenerGuard, LogMessage, listen};
+use cursus_bindings_common::{ForkGuard, fork};
+use pyo3::prelude::*;
+use pyo3::types::PyDict;
+
+use crate::interpreter::call_python;
+use crate::runtime::{detached, enter};
+
+/// The number of messages queued for a slow handler. Further messages are dropped.
+const MAX_QUEUED: usize = 1000;
+
+/// How long interpreter shutdown waits for log handlers.
+const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(2);
+
+type Forwarder = (ListenerGuard, JoinHandle<()>);
+
+/// The id of the process in which the logging thread was started.
+static STARTED_IN: AtomicU32 = AtomicU32::new(0);
+static FORWARDER: Mutex<Option<ForkGuard<Forwarder>>> = Mutex::new(None);
+
+/// Starts the logging thread, once per process.
+pub(crate) fn start(py: Python<'_>) -> PyResult<()> {
+    if STARTED_IN.swap(fork::process_id(), Ordering::Relaxed) == fork::process_id() {
+        return Ok(());
+    }
+    let (sender, lines) = sync_channel(MAX_QUEUED);
+    // A forked child inherits the listener but not the receiving thread.
+    let sender = ForkGuard::new(sender);
+    let enqueue = move |line| {
+        if let Ok(sender) = sender.get() {
+            let _ = sender.try_send(line);
+        }
+    };
+    // If no thread can be spawned, continue without logging.
+    let worker = thread::Builder::new().name("cursus-logs".to_owned()).spawn(|| forward(lines));
+    let Ok(worker) = worker else { return Ok(()) };
+    // Stay attached to the interpreter, so that no other Python thread can fork during registration.
+    let listening = enter(py, || listen("debug", enqueue))?;
+    let before = FORWARDER.lock().unwrap_or_else(PoisonError::into_inner).replace(ForkGuard::new((listening, worker)));
+    drop(before);
+    // Stop the thread at exit, so that no handler runs while the interpreter shuts down.
+    let end = py.import("cursus_consumer._native")?.getattr("_stop_logging")?;
+    py.import("atexit")?.call_method1("register", (end,)).map(drop)
+}
+
+fn forward(lines: Receiver<LogMessage>) {
+    for line in lines {
+        let emitted = Python::try_attach(|py| {
+            if let Err(error) = call_python(|| emit(py, &line)) {
+                error.write_unraisable(py, None);
+            }
+        });
+        if emitted.is_none() {
+            return;
+        }
+    }
+}
+
+fn emit(py: Python<'_>, line: &LogMessage) -> PyResult<()> {
+    // If `logging` was never imported, there are no handlers, so skip the cost of importing it.
+    let modules = py.import("sys")?.getattr("modules")?.cast_into::<PyDict>()?;
+    if !line.is_shown_by_default() && !modules.contains("logging")? {
+        return Ok(());
+    }
+    // This waits if another thread is still importing the module.
+    let logging = py.import("logging")?;
+    let level = match line.level {
+        "error" => 40,
+        "warn" => 30,
+        "info" => 20,
+        _ => 10,
+    };
+    let logger = logging.call_method1("getLogger", (line.target.replace("::", "."),))?;
+    // Without a handler, `logging` prints warnings to stderr. Most do not warrant that.
+    let is_wanted = line.is_shown_by_default() || logger.call_method0("hasHandlers")?.is_truthy()?;
+    if is_wanted && logger.call_method1("isEnabledFor", (level,))?.is_truthy()? {
+        // `Logger.log` would attribute the message to an unrelated Python frame.
+        let record = (logger.getattr("name")?, level, "cursus_consumer", 0, "%s", (&line.text,), py.None());
+        logger.call_method1("handle", (logger.call_method1("makeRecord", record)?,))?;
+    }
+    Ok(())
+}
+
+/// Flush queued log messages and stop the logging thread.
+#[pyfunction]
+#[pyo3(name = "_stop_logging")]
+pub(crate) fn stop_logging(py: Python<'_>) -> PyResult<()> {
+    let forwarder = FORWARDER.lock().unwrap_or_else(PoisonError::into_inner).take();
+    // In a forked child, the thread belongs to the parent.
+    let Some(Ok((listening, worker))) = forwarder.map(ForkGuard::into_inner) else { return Ok(()) };
+    detached(py, || {
+        drop(listening);
+        // Bound the wait, because a handler may block indefinitely.
+        let until = Instant::now() + SHUTDOWN_TIMEOUT;
+        while !worker.is_finished() && Instant::now() < until {
+            thread::sleep(Duration::from_millis(1));
+        }
+        Ok(())
+    })
+}

@@ -1,0 +1,175 @@
+// Records, batches and iterations.
+
+#include <iterator>
+#include <thread>
+
+#include "test.hpp"
+
+#if __cplusplus >= 202002L
+#include <ranges>
+
+static_assert(std::ranges::random_access_range<cursus::batch>);
+static_assert(std::ranges::input_range<cursus::iteration<cursus::record>>);
+#endif
+
+TEST(record_preserves_arbitrary_bytes) {
+  cluster cluster(1);
+  const std::string key("\0\xff key", 6), value("line\nNUL\0\x80", 10);
+  const cursus_embedded_record_t records[] = {
+      {reinterpret_cast<const std::uint8_t *>(key.data()), key.size(),
+       reinterpret_cast<const std::uint8_t *>(value.data()), value.size()},
+      {nullptr, 0, nullptr, 0},
+  };
+  std::uint64_t end = 0;
+  cursus::check(cursus_embedded_produce(cluster, "t", 0, records, 2, &end));
+  EQUAL(end, 2u);
+  cursus::consumer consumer(cluster.settings());
+  const cursus::batch batch = polled(consumer);
+  EQUAL(batch.size(), 2u);
+  CHECK(batch[0].key() == key && batch[0].value() == value && !batch[0].is_control());
+  CHECK(batch[1].key().empty() && batch[1].value().empty() && batch[1].get()->value.data != nullptr);
+  EQUAL(batch[1].offset(), 1u);
+  EQUAL(std::string(batch[1].topic()), "t");
+  EQUAL(batch.next_offsets().at({"t", 0}), 2u);
+}
+
+TEST(copies_slices_and_detached_records_outlive_the_batch_and_commit_like_it) {
+  cluster cluster(1);
+  cluster.fill(10);
+  cursus::settings settings = cluster.settings();
+  settings.set("enable_auto_commit", false);
+  cursus::consumer consumer(settings);
+  cursus::batch all = polled(consumer);
+  // The first batches are small.
+  while (all.size() < 3) all = polled(consumer);
+  const cursus::batch slice = all.slice(1, 3), detached = slice.detach();
+  const std::uint64_t first = all[0].offset();
+  all = cursus::batch();
+  for (const cursus::batch &few : {slice, detached}) {
+    EQUAL(few.size(), 2u);
+    EQUAL(few[0].offset(), first + 1);
+    EQUAL(few[1].value().size(), 10u);
+  }
+  consumer.commit(detached, time_limit);
+  EQUAL(consumer.committed(0, time_limit).value_or(0), first + 3);
+  FAILS(CURSUS_ERR_INVALID_ARGUMENT, "no records 1 to 9", slice.slice(1, 9));
+  FAILS(CURSUS_ERR_INVALID_ARGUMENT, "no record 2", consumer.ack(slice, 2));
+}
+
+TEST(leaving_an_iteration_redelivers_its_last_record) {
+  cluster cluster(1);
+  cluster.fill(5);
+  cursus::consumer consumer(cluster.settings());
+  std::string seen;
+  for (const auto &record : consumer.records()) {
+    seen += std::to_string(record.offset());
+    if (record.offset() == 2) break;
+  }
+  for (const auto &record : consumer.records()) {
+    seen += std::to_string(record.offset());
+    if (record.offset() == 4) consumer.close();
+  }
+  EQUAL(seen, "012234");
+}
+
+TEST(an_iteration_ends_with_close_and_may_outlive_its_consumer) {
+  cluster cluster;
+  cluster.fill(10);
+  std::size_t seen = 0;
+  std::thread closing;
+  {
+    cursus::consumer consumer(cluster.settings());
+    auto batches = consumer.batches();
+    for (const auto &batch : batches) {
+      seen += batch.size();
+      if (seen == 10) closing = std::thread([&] { consumer.close(); });
+    }
+    closing.join();
+    auto left = std::make_unique<cursus::iteration<cursus::record>>(consumer.records());
+    consumer = cursus::consumer(cluster.settings("other"));
+    left.reset();
+  }
+  EQUAL(seen, 10u);
+}
+
+TEST(iteration_supports_timeouts_and_acks) {
+  cluster cluster(1);
+  cluster.fill(3);
+  cursus::settings settings = cluster.settings();
+  settings.set("enable_auto_commit", false);
+  cursus::consumer consumer(settings);
+  {
+    auto records = consumer.records();
+    for (const auto &record : records) {
+      (consumer.*&cursus::consumer::ack)(records.last(), 0);  // An overload of ack would break this.
+      if (record.offset() == 2) break;
+    }
+    const cursus::batch last = records.last();
+    EQUAL(last[0].offset(), 2u);
+  }
+  cursus_iteration_t *iteration = nullptr;
+  cursus::check(cursus_iteration_new(consumer.get(), &iteration));
+  const cursus_record_t *record = nullptr;
+  FAILS(CURSUS_ERR_TIMED_OUT, "no record", cursus::check(cursus_iteration_next_record(iteration, 5, &record)));
+  cluster.fill(1);
+  cursus::check(cursus_iteration_next_record(iteration, 20'000, &record));
+  EQUAL(record->offset, 3u);
+  cursus_iteration_free(iteration);
+  consumer.close();
+  std::uint64_t committed = 0;
+  cursus::check(cursus_embedded_committed(cluster, "g", "t", 0, &committed));
+  EQUAL(committed, 3u);
+}
+
+TEST(batch_select_join_and_empty_batches) {
+  cluster cluster(1);
+  cluster.fill(10);
+  cursus::settings settings = cluster.settings();
+  settings.set("enable_auto_commit", false);
+  cursus::consumer consumer(settings);
+  std::vector<cursus::batch> all;
+  for (std::size_t seen = 0; seen < 10; seen += all.back().size()) all.push_back(polled(consumer));
+  const cursus::batch joined = cursus::batch::join(all), few = joined.select({7, 2});
+  EQUAL(joined.size(), 10u);
+  EQUAL(few[0].offset(), 7u);
+  EQUAL(few[1].offset(), 2u);
+  EQUAL(few.next_offsets().at({"t", 0}), 8u);
+  consumer.commit(joined.select({2, 4}), time_limit);
+  EQUAL(consumer.committed(0, time_limit).value_or(0), 5u);
+  FAILS(CURSUS_ERR_INVALID_ARGUMENT, "no record 10", joined.select({10}));
+
+  const cursus::batch none;
+  CHECK(none.empty() && none.next_offsets().empty() && none.slice(0, 0).empty() && none.detach().empty());
+  consumer.commit(none, time_limit);
+  CHECK(consumer.begin_offsets({0}, time_limit).size() == 1 && consumer.end_offsets(time_limit).size() == 1);
+}
+
+TEST(nack_redelivers_and_ack_mode_commits_only_acknowledged_records) {
+  cluster cluster(1, 2);
+  cluster.fill(10);
+  const char *unset = nullptr;
+  cursus::consumer consumer(cluster.settings().set("commit_mode", " ACK\n").set("tls", unset));
+  consumer.nack_batch(polled(consumer));
+  const cursus::batch batch = polled(consumer);
+  EQUAL(batch[0].offset(), 0u);
+  consumer.ack_batch(batch.slice(0, 3));
+  consumer.nack(batch, 3);
+  // Leaving a loop without an ack redelivers the record too.
+  for (int round = 0; round < 2; round++) EQUAL(consumer.records().begin()->offset(), 3u);
+  consumer.commit_all(time_limit);
+  EQUAL(consumer.committed(0, time_limit).value_or(0), 3u);
+}
+
+TEST(partitions_are_listed_and_moved_to_their_ends) {
+  cluster cluster(2, 2);
+  cluster.fill(20);
+  cursus::check(cursus_embedded_delete_records(cluster, "t", 1, 4));
+  cursus::consumer consumer(cluster.settings());
+  CHECK((consumer.partitions_for("t", time_limit) == std::vector<cursus::topic_partition>{{"t", 0}, {"t", 1}}));
+  consumer.seek_to_end(time_limit);
+  consumer.seek_to_beginning({1}, time_limit);
+  CHECK(consumer.position(0) == 10u && consumer.position(1) == 4u);
+  consumer.seek_to_beginning();
+  consumer.seek_to_end({1});
+  CHECK(consumer.position(0) == 0u && consumer.position(1) == 10u);
+}

@@ -1,0 +1,156 @@
+/**
+ * The loop behind `poll`, iteration and `close`: it steps a native poller, waits, and runs rebalance listeners.
+ *
+ * @module
+ */
+
+import { AsyncLocalStorage } from 'node:async_hooks'
+
+import type { native } from './engine.js'
+import { type KeepAlive, noop, settlesBy } from './eventloop.js'
+import { partitions, type TopicPartition } from './partition.js'
+import { Batch, type BatchOwner } from './records.js'
+import type { State } from './state.js'
+
+/** The consumer, as far as the poll loop needs it. */
+interface Consumer extends BatchOwner {
+  readonly state: State
+  rawListeners(event: 'assigned' | 'revoked'): unknown[]
+}
+
+/** The async context of running listeners. It identifies their poller, so that reentrant polls can be rejected. */
+interface ListenerContext {
+  poller: native.Poller | undefined
+}
+
+const listenerContext = new AsyncLocalStorage<ListenerContext>()
+let activeListeners = 0
+
+/** Builds a step's result, from a record index in the last chunk or from newly dequeued records. */
+type Build<T> = (found: number | 'records') => T
+
+export class PollDriver {
+  readonly #consumer: Consumer
+  readonly #keepAlive: KeepAlive
+  readonly #begin: () => void
+  /** Errors of listeners that outlasted the timeout of their call. The next call throws them. */
+  readonly #lateErrors: unknown[] = []
+  /** Set once `close` has returned: starts the delivery of the events that remain. */
+  #remainingEvents: (() => native.Poller) | undefined
+  /** Given to batches, which must not keep their consumer alive. */
+  readonly weak: WeakRef<Consumer>
+
+  constructor(consumer: Consumer, keepAlive: KeepAlive, begin: () => void) {
+    this.#consumer = consumer
+    this.#keepAlive = keepAlive
+    this.#begin = begin
+    this.weak = new WeakRef(consumer)
+  }
+
+  /** Takes the batch that the last step dequeued. */
+  batch(poller: native.Poller): Batch {
+    return Batch.fromBuffers(poller.take(), this.weak)
+  }
+
+  /** Returns the next item if it is available without waiting or running listeners. */
+  tryNext<T>(poller: native.Poller, build: Build<T>): IteratorYieldResult<T> | undefined {
+    if (this.#lateErrors.length > 0) return undefined
+    const found = poller.next()
+    this.#begin()
+    return typeof found === 'number' || found === 'records' ? { done: false, value: build(found) } : undefined
+  }
+
+  /**
+   * Steps until an item is available or the operation ends. Records are dequeued and returned synchronously, so an
+   * error or abort loses none. Listeners that are running at an abort continue in the background.
+   */
+  async next<T>(
+    poller: native.Poller,
+    build: Build<T>,
+    signal?: AbortSignal,
+    deadline = Infinity,
+  ): Promise<IteratorResult<T, undefined>> {
+    const outer = listenerContext.getStore()?.poller
+    if (outer !== undefined) poller.nestIn(outer)
+    try {
+      for (;;) {
+        signal?.throwIfAborted()
+        // A closed consumer delivers its remaining events first; `close` then throws the error.
+        if (this.#consumer.state !== 'closed') this.#throwLateError()
+        const found = poller.next()
+        this.#begin()
+        if (found === 'rebalance') {
+          if (!(await this.#dispatchUntil(poller, signal, deadline))) poller.cancel()
+        } else if (found === 'wait') await this.#keepAlive.wait(poller.wait(), signal)
+        else if (found === 'end') return { done: true, value: undefined }
+        else return { done: false, value: build(found) }
+      }
+    } catch (error) {
+      poller.cancel()
+      throw error
+    }
+  }
+
+  /** Throws if called from a listener that this poller is running, because queueing the call would deadlock. */
+  rejectReentrant(poller: native.Poller): void {
+    if (listenerContext.getStore()?.poller === poller) poller.rejectReentrant()
+  }
+
+  /** Delivers the last events of a closed consumer. Events that remain at the deadline follow when the running listener ends. */
+  async close(poller: native.Poller, deadline: number, remainingEvents: () => native.Poller): Promise<void> {
+    await this.next(poller, noop, undefined, deadline)
+    this.#remainingEvents = remainingEvents
+    this.#throwLateError()
+  }
+
+  #throwLateError(): void {
+    if (this.#lateErrors.length > 0) throw this.#lateErrors.shift()
+  }
+
+  /** Calls the listeners and returns whether they finished by the deadline. Their errors after an abort are dropped. */
+  async #dispatchUntil(poller: native.Poller, signal: AbortSignal | undefined, deadline: number): Promise<boolean> {
+    const listeners = this.#dispatch(poller)
+    if (await settlesBy(listeners, deadline, signal)) {
+      await listeners
+      return true
+    }
+    void this.#finishInBackground(listeners, signal?.aborted === true)
+    signal?.throwIfAborted()
+    return false
+  }
+
+  async #finishInBackground(listeners: Promise<void>, aborted: boolean): Promise<void> {
+    try {
+      await listeners
+    } catch (error) {
+      if (!aborted) this.#lateErrors.push(error)
+    }
+    if (this.#remainingEvents === undefined) return
+    try {
+      await this.close(this.#remainingEvents(), Infinity, this.#remainingEvents)
+    } catch (error) {
+      const message = `a listener failed after close had returned: ${String(error)}`
+      process.emitWarning(message, { type: 'CursusWarning', code: 'CURSUS_LISTENER_FAILED' })
+    }
+  }
+
+  /** Calls the listeners for a rebalance, and waits for them. */
+  async #dispatch(poller: native.Poller): Promise<void> {
+    const [event, entries] = poller.rebalance()
+    const call: ListenerContext = { poller }
+    activeListeners += 1
+    try {
+      await listenerContext.run(call, async () => {
+        // `rawListeners` returns a copy, with wrappers that remove `once` listeners when called.
+        const listeners = this.#consumer.rawListeners(event) as ((partitions: TopicPartition[]) => unknown)[]
+        for (const listener of listeners) await listener.call(this.#consumer, partitions(entries))
+      })
+    } finally {
+      // Background work that a listener started no longer counts as reentrant.
+      call.poller = undefined
+      poller.rebalanceDone()
+      // Async context tracking slows every promise in the process, so enable it only while listeners run.
+      if (--activeListeners === 0) listenerContext.disable()
+    }
+  }
+}
