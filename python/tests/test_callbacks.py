@@ -412,4 +412,8 @@ def no_thread_stays_in_a_callback() -> Iterator[None]:
     """Check that no thread is stuck in a callback, which would block closing the consumer."""
     before = set(threading.enumerate())
     yield
-    until(lambda: set(threading.enumerate()) <= before, "the test's threads end")
+    # The native logging thread appears as a dummy thread when it first logs, and never ends.
+    until(
+        lambda: all(thread in before or thread.name.startswith("Dummy") for thread in threading.enumerate()),
+        "the test's threads end",
+    )
