@@ -83,7 +83,7 @@ TEST(invalid_timeouts_strings_and_offsets_are_rejected) {
   FAILS(CURSUS_ERR_INVALID_ARGUMENT, "offset=-2 is negative", consumer.assign({cursus::partition(0, -2)}));
   FAILS(CURSUS_ERR_INVALID_ARGUMENT, "offset=-1001 is negative",
         consumer.commit_offsets({cursus::partition(0, -1001)}));
-  FAILS(CURSUS_ERR_INVALID_ARGUMENT, "given twice", consumer.commit_offsets({{0, 1}, {0, 2}}));
+  FAILS(CURSUS_ERR_INVALID_ARGUMENT, "listed more than once", consumer.commit_offsets({{0, 1}, {0, 2}}));
   FAILS(CURSUS_ERR_INVALID_ARGUMENT, "partitions is NULL, but its count is 3",
         cursus::check(cursus_consumer_pause(consumer.get(), nullptr, 3)));
 }

@@ -52,8 +52,8 @@ TEST(copies_slices_and_detached_records_outlive_the_batch_and_commit_like_it) {
   }
   consumer.commit(detached, time_limit);
   EQUAL(consumer.committed(0, time_limit).value_or(0), first + 3);
-  FAILS(CURSUS_ERR_INVALID_ARGUMENT, "no records 1 to 9", slice.slice(1, 9));
-  FAILS(CURSUS_ERR_INVALID_ARGUMENT, "no record 2", consumer.ack(slice, 2));
+  FAILS(CURSUS_ERR_INVALID_ARGUMENT, "slice 1 to 9 is out of range", slice.slice(1, 9));
+  FAILS(CURSUS_ERR_INVALID_ARGUMENT, "record index 2 is out of range", consumer.ack(slice, 2));
 }
 
 TEST(leaving_an_iteration_redelivers_its_last_record) {
@@ -136,7 +136,7 @@ TEST(batch_select_join_and_empty_batches) {
   EQUAL(few.next_offsets().at({"t", 0}), 8u);
   consumer.commit(joined.select({2, 4}), time_limit);
   EQUAL(consumer.committed(0, time_limit).value_or(0), 5u);
-  FAILS(CURSUS_ERR_INVALID_ARGUMENT, "no record 10", joined.select({10}));
+  FAILS(CURSUS_ERR_INVALID_ARGUMENT, "record index 10 is out of range", joined.select({10}));
 
   const cursus::batch none;
   CHECK(none.empty() && none.next_offsets().empty() && none.slice(0, 0).empty() && none.detach().empty());
