@@ -31,11 +31,11 @@ def cargo_options(target: str) -> list[str]:
     return ["--release", "--locked", f"--target={target}", f"--target-dir={BUILD}"]
 
 
-def build_wheels(target: str, tools: Toolchain, output: Path) -> None:
+def build_wheels(target: str, tools: Toolchain, abi3_output: Path, free_threaded_output: Path) -> None:
     """Build the abi3 and free-threaded wheels. Maturin verifies their platform tag."""
     tag = "musllinux_1_2" if target.endswith("musl") else f"manylinux_{GLIBC.replace('.', '_')}"
     options = [*cargo_options(target), *([f"--compatibility={tag}"] if "linux" in target else [])]
-    for interpreter in ([], ["--interpreter", FREE_THREADED]):
+    for interpreter, output in (([], abi3_output), (["--interpreter", FREE_THREADED], free_threaded_output)):
         run(BIN / "maturin", "build", *options, *interpreter, "--out", output, env=tools.environment)
 
 
@@ -104,13 +104,15 @@ def main() -> None:
     for number, target in enumerate(arguments.targets, 1):
         print(f"[{number}/{len(arguments.targets)}] {target}", flush=True)
         tools = Toolchain(target, BUILD / "tools" / target)
-        build_wheels(target, tools, output)
+        # With one wheel per folder, `pip install target/wheel/*.whl` works.
+        build_wheels(target, tools, output, output / "free-threaded" if arguments.wheels_only else output)
         if not arguments.wheels_only:
             build_addon(target, tools, addons)
             build_c_archive(target, tools, output)
-    if not arguments.wheels_only:
-        pack_npm(addons, output)
-        run(BIN / "maturin", "sdist", "--out", output)
+    if arguments.wheels_only:
+        return
+    pack_npm(addons, output)
+    run(BIN / "maturin", "sdist", "--out", output)
 
     sums = "".join(f"{hashlib.sha256(it.read_bytes()).hexdigest()}  {it.name}\n" for it in sorted(output.iterdir()))
     (output / "SHA256SUMS").write_text(sums)

@@ -56,10 +56,11 @@ def test(version: str, python: str, wheels: str) -> str:
     lines = (ROOT / "python/requirements/test.txt").read_text().splitlines()
     omitted = NEED_THE_GIL if version == FREE_THREADED else ()
     requirements = [line for line in lines if line and not line.startswith(("#", *omitted))]
+    links = [f"--find-links={wheel.parent}" for wheel in Path(wheels).resolve().rglob("*.whl")]
     steps = [
         [python, "-m", "venv", str(environment)],
         [*pip, "-r", "python/requirements/demo.txt", *requirements],
-        [*pip, "--force-reinstall", "--no-deps", "--no-index", "--find-links", wheels, "cursus-consumer"],
+        [*pip, "--force-reinstall", "--no-deps", "--no-index", *links, "cursus-consumer"],
         [own, "-m", "pytest", "--quiet", "-c", "python/pyproject.toml", "python/tests"],
     ]
     return "passed" if all(subprocess.run(step, cwd=ROOT, check=False).returncode == 0 for step in steps) else "FAILED"
