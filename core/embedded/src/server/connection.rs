@@ -113,7 +113,7 @@ impl Connection {
             match answer {
                 Answer::Text(text) => self.send(framing, Message::Text(text), reply_fault).await?,
                 Answer::Records(head, slices) => {
-                    self.send(framing, Message::Batch(head, slices.bytes), reply_fault).await?
+                    self.send(framing, Message::Batch(head, slices.bytes), reply_fault).await?;
                 }
                 Answer::Several(several) => answers.extend(several),
                 Answer::Last(text) => {

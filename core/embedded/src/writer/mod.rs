@@ -380,7 +380,7 @@ impl TransactionalWriter {
             // fenced.
             CallError::Refused { error, .. } if gone(error) => self.check_epoch(deadline).await?,
             CallError::Refused { lost: false, .. } | CallError::TimedOut { lost: false, .. } => {
-                self.stage = Stage::Open
+                self.stage = Stage::Open;
             }
             _ => {}
         }
