@@ -386,7 +386,9 @@ impl BrokerError {
             "NOT_AUTHORIZED_FOR_OPERATION" | "NOT_AUTHORIZED_FOR_TOPIC" | "NOT_AUTHORIZED_FOR_PARTITION" => {
                 Meaning::Unauthorized
             }
-            "UNSUPPORTED_FEATURE" | "UNSUPPORTED_PROTOCOL_VERSION" | "unknown_command" => Meaning::Unsupported,
+            "UNSUPPORTED_FEATURE" | "UNSUPPORTED_PROTOCOL_VERSION" | "unknown_command" | "cooperative_not_enabled" => {
+                Meaning::Unsupported
+            }
             "group_protocol_mismatch" => Meaning::OtherProtocol,
             "group_status_failed" if reason.ends_with("not found") => Meaning::GroupNotFound,
             "command_failed" if reason.contains("exceeds maximum") || reason.starts_with("failed to encode batch") => {
@@ -396,6 +398,7 @@ impl BrokerError {
             "command_failed" if reason.ends_with("does not exist") && reason.starts_with("topic '") => {
                 Meaning::TopicNotFound
             }
+            _ if self.is_or_wraps("cooperative_fenced") => Meaning::NotOwner,
             _ if self.requires_cooperative_protocol() => Meaning::OtherProtocol,
             _ if self.is_invalid_request() => Meaning::Permanent,
             "coordinator_error" if reason.contains(MEMBERSHIP_CHANGING) || reason.contains(APPEND_FAILED) => {

@@ -3,8 +3,13 @@
 //! [`Command`] is exhaustive, so a new variant would break its users. New requests are defined here instead. Clients use
 //! [`AnyRequest`] and [`AnyCommand`] to send both kinds.
 
-use crate::command::{Argument, Command, Request};
-use crate::name::Topic;
+use std::collections::BTreeMap;
+
+use serde::{Deserialize, Serialize, de::DeserializeOwned};
+
+use crate::command::{Argument, Command, CommandError, Request};
+use crate::cooperative::{self, Acknowledgement, Token};
+use crate::name::{Group, Member, Text, Topic};
 use crate::reply;
 
 /// A [`Request`] or a request from this module, with the type of its reply.
@@ -27,8 +32,62 @@ impl<R: Request> From<R> for AnyCommand {
     }
 }
 
+/// A CONSUME, STREAM, COMMIT_OFFSET, BATCH_COMMIT or SEND_OFFSETS_TO_TXN request, with one token per partition in the
+/// order of its offsets. Without tokens it is the plain request.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Fenced<R>(pub R, pub Vec<Token>);
+
+impl<R: Request> AnyRequest for Fenced<R> {
+    type Reply = R::Reply;
+    const NAME: &'static str = R::NAME;
+}
+
+impl<R: Request> From<Fenced<R>> for AnyCommand {
+    fn from(Fenced(request, tokens): Fenced<R>) -> Self {
+        if tokens.is_empty() { Self::Base(request.into()) } else { Self::Fenced(request.into(), tokens) }
+    }
+}
+
+impl AnyCommand {
+    /// Returns the command from the [`command`](crate::command) module, if this is or wraps one.
+    pub fn base(&self) -> Option<&Command> {
+        if let Self::Base(command) | Self::Fenced(command, _) = self { Some(command) } else { None }
+    }
+}
+
+fn fenced_text(command: &Command, tokens: &[Token]) -> String {
+    let is_batch = matches!(command, Command::BatchCommit(_) | Command::SendOffsetsToTxn(_));
+    match tokens {
+        [token] if !is_batch => format!("{} ownership={}", command.text(), cooperative::encode(token)),
+        _ => format!("{} ownerships={}", command.text(), cooperative::encode(tokens)),
+    }
+}
+
+/// An argument that is sent as JSON in unpadded base64url.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Json<T>(pub T);
+
+impl<T: Serialize + DeserializeOwned> Argument for Json<T> {
+    fn write(&self, key: &str, out: &mut String) {
+        out.extend([" ", key, "=", &cooperative::encode(&self.0)]);
+    }
+    fn read(command: &'static str, key: &'static str, value: Option<&str>) -> Result<Self, CommandError> {
+        let value = cooperative::decode(key, value.unwrap_or_default());
+        value.map(Self).map_err(|problem| CommandError::Argument { command, problem })
+    }
+}
+
+/// One entry of a [`MultiTopicCommit`].
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub struct PartitionOffset {
+    /// The partition.
+    pub partition: u32,
+    /// The next offset to read.
+    pub offset: u64,
+}
+
 macro_rules! requests {
-    ($($(#[$doc:meta])* $name:ident = $word:literal -> $reply:ty { $($(#[$fdoc:meta])* $field:ident: $type:ty,)* })*) => {
+    ($($(#[$doc:meta])* $name:ident = $word:literal $(+ $fixed:literal)? -> $reply:ty { $($(#[$fdoc:meta])* $field:ident: $type:ty,)* })*) => {
         $(
             $(#[$doc])*
             #[derive(Debug, Clone, PartialEq, Eq)]
@@ -50,6 +109,8 @@ macro_rules! requests {
         pub enum AnyCommand {
             /// A command from the [`command`](crate::command) module.
             Base(Command),
+            /// Such a command with the tokens of a cooperative group. See [`Fenced`].
+            Fenced(Command, Vec<Token>),
             $($(#[$doc])* $name($name),)*
         }
 
@@ -57,7 +118,7 @@ macro_rules! requests {
             /// Returns the command name.
             pub fn name(&self) -> &'static str {
                 match self {
-                    Self::Base(command) => command.name(),
+                    Self::Base(command) | Self::Fenced(command, _) => command.name(),
                     $(Self::$name(_) => $word,)*
                 }
             }
@@ -67,8 +128,9 @@ macro_rules! requests {
                 let mut out = String::new();
                 match self {
                     Self::Base(command) => return command.text(),
+                    Self::Fenced(command, tokens) => return fenced_text(command, tokens),
                     $(Self::$name($name { $($field),* }) => {
-                        out.push_str($word);
+                        out.push_str(concat!($word $(, " ", $fixed)?));
                         $($field.write(stringify!($field), &mut out);)*
                     })*
                 }
@@ -85,6 +147,90 @@ requests! {
     DetailedMetadata = "METADATA" -> reply::DetailedMetadata {
         /// The topic.
         topic: Topic,
+    }
+    /// Joins a cooperative group, or returns the session of a live member. It converts a new or empty group permanently.
+    CooperativeJoin = "JOIN_GROUP" + "protocol=cooperative" -> reply::Grants {
+        /// The topic.
+        topic: Topic,
+        /// The group.
+        group: Group,
+        /// The member id.
+        member: Member,
+    }
+    /// Keeps a cooperative session alive, and acknowledges revocations.
+    CooperativeHeartbeat = "HEARTBEAT" + "protocol=cooperative" -> reply::Grants {
+        /// The topic.
+        topic: Topic,
+        /// The group.
+        group: Group,
+        /// The member id.
+        member: Member,
+        /// From the last reply.
+        registration_epoch: u64,
+        /// From the last reply.
+        session: u64,
+        /// The grants to release.
+        revoked: Option<Json<Vec<Acknowledgement>>>,
+    }
+    /// Ends a cooperative session and releases its grants.
+    CooperativeLeave = "LEAVE_GROUP" + "protocol=cooperative" -> reply::Grants {
+        /// The topic.
+        topic: Topic,
+        /// The group.
+        group: Group,
+        /// The member id.
+        member: Member,
+        /// From the last reply.
+        registration_epoch: u64,
+        /// From the last reply.
+        session: u64,
+    }
+    /// Registers a multi-topic group permanently. Its topics can then no longer be deleted or truncated.
+    RegisterGroup = "REGISTER_GROUP" -> reply::Done {
+        /// The group.
+        group: Group,
+        /// The topics, unless `pattern` is given.
+        topics: Option<Vec<Topic>>,
+        /// A glob, which the broker expands once.
+        pattern: Option<Text>,
+    }
+    /// Joins a multi-topic group, or resumes a membership.
+    MultiTopicJoin = "JOIN_GROUP" -> reply::TopicAssignment {
+        /// The group.
+        group: Group,
+        /// The member id.
+        member: Member,
+        /// Set only when resuming.
+        generation: Option<u64>,
+    }
+    /// Returns a member's assignment in a multi-topic group.
+    MultiTopicSync = "SYNC_GROUP" -> reply::TopicAssignment {
+        /// The group.
+        group: Group,
+        /// The member id.
+        member: Member,
+        /// The member's generation.
+        generation: u64,
+    }
+    /// Commits offsets in a multi-topic group.
+    MultiTopicCommit = "BATCH_COMMIT" -> reply::BatchCommitted {
+        /// The group.
+        group: Group,
+        /// The member id.
+        member: Member,
+        /// The member's generation; mandatory.
+        generation: Option<u64>,
+        /// From [`FetchRegistrationEpoch`].
+        registration_epoch: Option<u64>,
+        /// The offsets by topic.
+        topic_offsets: Json<BTreeMap<String, Vec<PartitionOffset>>>,
+    }
+    /// Returns a group's registration epoch.
+    FetchRegistrationEpoch = "FETCH_OFFSET" + "partition=0 include_found=true include_epoch=true" -> reply::RegistrationEpoch {
+        /// Any of the group's topics.
+        topic: Topic,
+        /// The group.
+        group: Group,
     }
     /// Reads committed records without a group or a cursor. Wire v2 only, and only if HELP lists it.
     BrowseMessages = "BROWSE_MESSAGES" -> reply::BrowsePage {

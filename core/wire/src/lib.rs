@@ -12,6 +12,7 @@ pub mod batch;
 pub mod binary;
 pub mod command;
 pub mod compression;
+pub mod cooperative;
 pub mod error;
 pub mod extended;
 mod fields;

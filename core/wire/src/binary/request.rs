@@ -127,11 +127,11 @@ impl<'a> Arguments<'a> {
 pub fn encode(command: &AnyCommand, request_id: u64, compression: Compression) -> Result<Bytes, CodecError> {
     let line = Zeroizing::new(command.text());
     let (id, mut arguments) = Arguments::from_line(&line)?;
-    match command {
-        AnyCommand::Base(Command::BatchCommit(_) | Command::SendOffsetsToTxn(_)) => {
+    match command.base() {
+        Some(Command::BatchCommit(_) | Command::SendOffsetsToTxn(_)) => {
             arguments.fields.push((b"offsets", arguments.positionals.pop().unwrap_or_default()));
         }
-        AnyCommand::Base(Command::FetchOffset(_)) => arguments.fields.push((b"include_found", b"true")),
+        Some(Command::FetchOffset(_)) => arguments.fields.push((b"include_found", b"true")),
         _ => {}
     }
     Envelope::request(id, request_id, compression).encode(&arguments.encode()?)

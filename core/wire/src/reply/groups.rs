@@ -238,6 +238,9 @@ pub struct GroupStatus {
     /// The topics of a registered multi-topic or pattern group. Wire v2 only.
     #[serde(default, deserialize_with = "in_json", skip_serializing_if = "Vec::is_empty")]
     pub topics: Vec<String>,
+    /// The glob that the group was registered with, or empty. Wire v2 only.
+    #[serde(default, skip_serializing_if = "String::is_empty")]
+    pub topic_pattern: String,
     /// `Stable`, `Empty`, ….
     pub state: String,
     /// Its generation.
@@ -282,6 +285,7 @@ impl GroupStatus {
             group_name: group.to_string(),
             topic_name: topic.to_string(),
             topics: Vec::new(),
+            topic_pattern: String::new(),
             state: state.to_owned(),
             generation,
             member_count: members.len(),

@@ -8,6 +8,7 @@ mod groups;
 mod lists;
 mod offsets;
 mod records;
+mod registered;
 mod session;
 mod topics;
 mod transactions;
@@ -32,6 +33,7 @@ pub use groups::{
 pub use lists::MOST_ENTRIES;
 pub use offsets::{BatchCommitted, Done, Offset};
 pub use records::{Published, Records, StreamClose, StreamFrame};
+pub use registered::{Grants, RegistrationEpoch, TopicAssignment};
 pub use session::{Authenticated, Capabilities, Negotiated, ProtocolInfo};
 pub use topics::{Bounds, Created, Deleted, DetailedMetadata, Metadata, Offsets, Topics};
 pub use transactions::{

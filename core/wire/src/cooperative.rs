@@ -1,0 +1,82 @@
+//! The values of the cooperative group protocol. On the wire, each is JSON in unpadded base64url.
+
+use base64::{Engine, engine::general_purpose::URL_SAFE_NO_PAD};
+use serde::{Deserialize, Serialize, de::DeserializeOwned};
+
+use crate::fields::{FieldError, invalid};
+
+/// The feature that HELP lists if cooperative groups are enabled.
+pub const FEATURE: &str = "consumer_cooperative_v1";
+
+/// The maximum number of partitions in one cooperative BATCH_COMMIT.
+pub const MAX_COMMIT_PARTITIONS: usize = 64;
+
+/// A partition in one lifecycle of its topic.
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub struct PartitionId {
+    /// The topic.
+    pub topic: String,
+    /// The partition's number.
+    pub partition: u32,
+    /// Changes when the topic is truncated.
+    pub lifecycle_epoch: u64,
+}
+
+/// One member's right to fetch and commit a partition.
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub struct Grant {
+    /// The partition.
+    pub partition: PartitionId,
+    /// The owner's member id.
+    pub member: String,
+    /// The owner's session.
+    pub session: u64,
+    /// The group revision at which the partition was granted.
+    pub epoch: u64,
+    /// Set once the coordinator wants the partition back. The grant stays valid until the owner acknowledges that.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub revoke_revision: Option<u64>,
+}
+
+impl Grant {
+    /// Returns the acknowledgement that releases this grant, if it is being revoked.
+    pub fn acknowledgement(&self) -> Option<Acknowledgement> {
+        let revoke_revision = self.revoke_revision.filter(|revision| *revision > 0)?;
+        Some(Acknowledgement { partition: self.partition.clone(), grant_epoch: self.epoch, revoke_revision })
+    }
+}
+
+/// The fencing token that a fetch, commit or transaction carries for one partition.
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub struct Token {
+    /// Changes when the group is recreated.
+    pub registration_epoch: u64,
+    /// The grant as it was first received.
+    pub grant: Grant,
+}
+
+/// A member's confirmation that it has stopped using a revoked grant.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Acknowledgement {
+    /// The partition.
+    pub partition: PartitionId,
+    /// The grant's epoch.
+    pub grant_epoch: u64,
+    /// The grant's revocation revision.
+    pub revoke_revision: u64,
+}
+
+/// Encodes a value as a command argument or reply field.
+pub fn encode<T: Serialize + ?Sized>(value: &T) -> String {
+    URL_SAFE_NO_PAD.encode(serde_json::to_vec(value).unwrap_or_default())
+}
+
+/// Decodes the value of the field `key`.
+///
+/// # Errors
+///
+/// The text is not unpadded base64url, or its JSON does not match `T`.
+pub fn decode<T: DeserializeOwned>(key: &'static str, text: &str) -> Result<T, FieldError> {
+    let value = URL_SAFE_NO_PAD.decode(text).ok().and_then(|json| serde_json::from_slice(&json).ok());
+    value.ok_or_else(|| invalid(key, text, "the expected JSON in unpadded base64url"))
+}

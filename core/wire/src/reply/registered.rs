@@ -1,0 +1,94 @@
+//! Replies for cooperative and multi-topic groups. Wire v2 only.
+
+use std::collections::BTreeMap;
+
+use serde::{Deserialize, Serialize};
+
+use super::lists::{in_json, list};
+use super::{TextReply, name, ok};
+use crate::cooperative::{self, Grant, Token};
+use crate::fields::{FieldError, invalid};
+use crate::name::{Member, Topic};
+
+/// The reply to a cooperative JOIN_GROUP, HEARTBEAT or LEAVE_GROUP.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Grants {
+    /// Changes when the group is recreated.
+    pub registration_epoch: u64,
+    /// Increases with every change of the group.
+    pub revision: u64,
+    /// The member id.
+    pub member: String,
+    /// The revision at which the member joined, or 0 after it has left.
+    pub session: u64,
+    /// All grants of the member. Brokers send `null` for none.
+    #[serde(default, deserialize_with = "in_json")]
+    pub grants: Vec<Grant>,
+}
+
+impl Grants {
+    /// Returns a grant's token. It omits the revocation, because brokers key their cursors by the token.
+    pub fn token(&self, grant: &Grant) -> Token {
+        Token { registration_epoch: self.registration_epoch, grant: Grant { revoke_revision: None, ..grant.clone() } }
+    }
+}
+
+impl TextReply for Grants {
+    const OF: &'static str = "a cooperative group request";
+    fn from_text(text: &str) -> Result<Self, FieldError> {
+        cooperative::decode("cooperative", &ok(text)?.require("cooperative")?)
+    }
+    fn to_text(&self) -> String {
+        format!("OK cooperative={}", cooperative::encode(self))
+    }
+}
+
+/// The reply to JOIN_GROUP and SYNC_GROUP in a multi-topic group.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct TopicAssignment {
+    /// The group's generation.
+    pub generation: u64,
+    /// The member's actual id.
+    pub member: Member,
+    /// Its partitions.
+    pub partitions: BTreeMap<Topic, Vec<u32>>,
+    /// Whether an existing membership was resumed without a rebalance.
+    pub resumed: bool,
+}
+
+impl TextReply for TopicAssignment {
+    const OF: &'static str = "a multi-topic group request";
+    fn from_text(text: &str) -> Result<Self, FieldError> {
+        let (fields, mut partitions) = (ok(text)?, BTreeMap::<Topic, Vec<u32>>::new());
+        fields.require("topic_assignments")?;
+        for entry in list(&fields, "topic_assignments")? {
+            let parsed =
+                entry.rsplit_once(":P").and_then(|(topic, number)| topic.parse().ok().zip(number.parse().ok()));
+            let (topic, number) = parsed.ok_or_else(|| invalid("topic_assignments", &entry, "topic:P0"))?;
+            partitions.entry(topic).or_default().push(number);
+        }
+        let resumed = fields.get("resumed").as_deref() == Some("true");
+        Ok(Self { generation: fields.number("generation")?, member: name(&fields, "member")?, partitions, resumed })
+    }
+    fn to_text(&self) -> String {
+        let Self { generation, member, partitions, resumed } = self;
+        let entries = partitions.iter().flat_map(|(topic, all)| all.iter().map(move |one| format!("{topic}:P{one}")));
+        let (entries, resumed) = (Vec::from_iter(entries).join(","), if *resumed { " resumed=true" } else { "" });
+        format!("OK generation={generation} member={member} topic_assignments={entries}{resumed}")
+    }
+}
+
+/// The group's registration epoch in a FETCH_OFFSET reply. Early Wire v2 brokers omit it.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct RegistrationEpoch(pub Option<u64>);
+
+impl TextReply for RegistrationEpoch {
+    const OF: &'static str = "FETCH_OFFSET";
+    fn from_text(text: &str) -> Result<Self, FieldError> {
+        let fields = ok(text)?;
+        fields.get("registration_epoch").map(|_| fields.number("registration_epoch")).transpose().map(Self)
+    }
+    fn to_text(&self) -> String {
+        self.0.map_or_else(|| "OK".to_owned(), |epoch| format!("OK registration_epoch={epoch}"))
+    }
+}
