@@ -172,6 +172,13 @@ impl Health {
         }
     }
 
+    /// Removes the entries of a group that the consumer has left.
+    pub(crate) fn forget_group(&self, group: &Group) {
+        self.status().members.remove(group);
+        self.status().coordinators.remove(group);
+        [Operation::Membership, Operation::Coordinator].iter().for_each(|of| self.cancelled(&of(group.clone())));
+    }
+
     /// Clears the failure of an operation that is no longer needed.
     pub(crate) fn cancelled(&self, operation: &Operation) {
         if self.status().failures.remove(operation).is_some() {

@@ -1,5 +1,6 @@
 //! The state that a consumer's handles share with its engine.
 
+use std::collections::BTreeSet;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
@@ -40,6 +41,8 @@ pub(crate) struct Shared {
     is_subscribed: AtomicBool,
     /// The topic of a single-topic group.
     only_topic: OnceLock<Topic>,
+    /// The topics of a multi-topic group, once it has been joined.
+    registered: OnceLock<BTreeSet<Topic>>,
 }
 
 impl Shared {
@@ -55,7 +58,7 @@ impl Shared {
             settings.effective_commit_mode(),
             settings.spelling(),
         ));
-        let is_classic = settings.protocol() == GroupProtocol::Classic;
+        let is_classic = matches!(settings.protocol(), GroupProtocol::Classic | GroupProtocol::Cooperative);
         let single_topic = if is_classic { OnceLock::from(SingleTopic::Configured) } else { OnceLock::new() };
         let only_topic = settings.topic().cloned().map_or_else(OnceLock::new, OnceLock::from);
         Self {
@@ -67,6 +70,7 @@ impl Shared {
             single_topic,
             is_subscribed: AtomicBool::new(false),
             only_topic,
+            registered: OnceLock::new(),
         }
     }
 
@@ -110,7 +114,9 @@ impl Shared {
                     "the consumer started with that topic. If the brokers offer subscription groups, subscribe before starting, or set {protocol} to subscription"
                 )
             }
-            SingleTopic::Brokers => "these brokers do not offer subscription groups".to_owned(),
+            SingleTopic::Brokers => {
+                format!("it is not a multi-topic group, which {protocol}=multi_topic registers on Wire v2 brokers")
+            }
             SingleTopic::Group => "it was created as a single-topic group".to_owned(),
         };
         let alone = match (only, self.settings.topic()) {
@@ -122,6 +128,42 @@ impl Shared {
              group and committed offsets, such as {group}.{topic}{alone}"
         );
         Err(Error::new(ErrorKind::InvalidState, message))
+    }
+
+    pub(crate) fn set_registered(&self, topics: &BTreeSet<Topic>) {
+        self.registered.get_or_init(|| topics.clone());
+    }
+
+    /// Checks a new subscription against everything that is known about the group. `None` stands for a pattern.
+    pub(crate) fn check_subscription(&self, topics: Option<&BTreeSet<Topic>>) -> Result<()> {
+        let invalid = |message: String| Error::new(ErrorKind::InvalidState, message);
+        if let Some(glob) = self.settings.topic_glob() {
+            let name = self.settings.spelled("topic_glob");
+            return Err(invalid(format!("{name}={glob:?} determines the topics: unset it to subscribe")));
+        }
+        match self.registered.get() {
+            Some(registered) => self.check_registered(registered, topics).map_err(|error| invalid(error.to_string())),
+            None => self.check_topics(topics.filter(|topics| topics.len() == 1).and_then(BTreeSet::first)),
+        }
+    }
+
+    /// A member of a multi-topic group gets partitions of all its topics, so it must subscribe to exactly those.
+    pub(crate) fn check_registered(
+        &self,
+        registered: &BTreeSet<Topic>,
+        subscribed: Option<&BTreeSet<Topic>>,
+    ) -> Result<()> {
+        if subscribed == Some(registered) {
+            return Ok(());
+        }
+        let names = |topics: &BTreeSet<Topic>| format!("{:?}", Vec::from_iter(topics.iter().map(Topic::as_str)));
+        let message = format!(
+            "group {:?} is a multi-topic group of {}, but the subscription is {}: subscribe to exactly its topics, or use another group",
+            self.settings.group_id().unwrap_or_default(),
+            names(registered),
+            subscribed.map_or_else(|| "a pattern".to_owned(), names)
+        );
+        Err(Error::new(ErrorKind::GroupTopicMismatch, message))
     }
 
     pub(crate) fn backoff(&self) -> crate::backoff::Backoff {

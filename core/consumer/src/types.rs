@@ -42,7 +42,8 @@ impl fmt::Display for TopicPartition {
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Rebalance {
-    /// These partitions were revoked. After an unsubscribe, or in a subscription group, their records can be committed
+    /// These partitions were revoked. After an unsubscribe, or in a cooperative or subscription group,
+    /// their records can be committed
     /// until this event has been handled. Otherwise they can no longer be committed.
     Revoked(Vec<TopicPartition>),
     /// These partitions were assigned. The list may be empty.

@@ -4,6 +4,7 @@
 //! ```text
 //! format u8 = 2 · FNV-1a of the rest u64 · consumer u64
 //!   · 0 u8, or 1 u8 · generation u64 · group, topic and member, each: length u32 · text
+//!     (2 u8 instead of 1: followed by the ownership tokens as a fourth text)
 //!   · for each slice of consecutive records:
 //!       assignment epoch u64 · seek epoch u64 · length u32 · the slice as a wire batch;
 //!       its magic number names the record layout (Wire v1 or v2)
@@ -18,7 +19,7 @@ use cursus_wire::{GroupMetadata, RecordBatch, Topic, fnv1a};
 
 use super::frame::{AssignmentEpoch, Frame, Slice};
 use super::record::check_offset;
-use super::{Batch, Record, invalid_argument};
+use super::{Batch, MemberInfo, Record, invalid_argument};
 use crate::error::Result;
 use crate::types::TopicPartition;
 
@@ -81,15 +82,15 @@ fn invalid(packed: &[u8], why: &str) -> crate::Error {
     invalid_argument(format!("cannot unpack records from {} bytes: {why}", packed.len()))
 }
 
-fn pack(consumer: u64, member: Option<&GroupMetadata>, slices: &[Slice]) -> Vec<u8> {
+fn pack(consumer: u64, member: Option<&MemberInfo>, slices: &[Slice]) -> Vec<u8> {
     let mut packed = Vec::new();
     packed.put_u8(FORMAT);
     packed.put_u64(0);
     packed.put_u64(consumer);
-    packed.put_u8(member.is_some().into());
-    if let Some(GroupMetadata { group, topic, member, generation }) = member {
+    packed.put_u8(member.map_or(0, |member| 1 + u8::from(member.ownership.is_some())));
+    if let Some(MemberInfo { metadata: GroupMetadata { group, topic, member, generation }, ownership }) = member {
         packed.put_u64(*generation);
-        [group, topic, member].into_iter().for_each(|text| put_part(&mut packed, text.as_bytes()));
+        [group, topic, member].into_iter().chain(ownership).for_each(|text| put_part(&mut packed, text.as_bytes()));
     }
     for slice in slices {
         packed.put_u64(slice.epoch.0);
@@ -115,11 +116,13 @@ fn part(rest: &mut Bytes) -> Result<Bytes, TryGetError> {
     Ok(rest.split_to(requested))
 }
 
-fn member(rest: &mut Bytes) -> Result<Option<GroupMetadata>, TryGetError> {
-    if rest.try_get_u8()? == 0 {
+fn member(rest: &mut Bytes) -> Result<Option<MemberInfo>, TryGetError> {
+    let kind = rest.try_get_u8()?;
+    if kind == 0 {
         return Ok(None);
     }
     let generation = rest.try_get_u64()?;
     let mut text = || part(rest).map(|part| String::from_utf8_lossy(&part).into_owned());
-    Ok(Some(GroupMetadata { group: text()?, topic: text()?, member: text()?, generation }))
+    let metadata = GroupMetadata { group: text()?, topic: text()?, member: text()?, generation };
+    Ok(Some(MemberInfo { metadata, ownership: (kind == 2).then(text).transpose()? }))
 }

@@ -57,7 +57,9 @@ impl Consumer {
     /// Creates a consumer without connecting. It joins its group on [`start`](Self::start) or the first poll.
     pub fn new(settings: Settings, environment: Environment) -> Self {
         let (messages, idle) = mpsc::unbounded_channel();
-        let has_source = AtomicBool::new(settings.topic().is_some() && settings.group_id().is_some());
+        let has_source = AtomicBool::new(
+            settings.topic().is_some() && settings.group_id().is_some() || settings.topic_glob().is_some(),
+        );
         Self(Arc::new(Handle {
             shared: Arc::new(Shared::new(settings, environment)),
             messages,

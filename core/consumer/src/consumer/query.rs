@@ -36,6 +36,15 @@ impl Consumer {
     /// [`ErrorKind::Rebalancing`] during a rebalance; [`ErrorKind::InvalidState`] before the first assignment, without
     /// a group or with several topics; [`ErrorKind::Closed`].
     pub fn group_metadata(&self) -> Result<GroupMetadata> {
+        self.group_metadata_with_ownership().map(|(metadata, _)| metadata)
+    }
+
+    /// Like [`group_metadata`](Self::group_metadata), with the [tokens](crate::Batch::ownership) of a cooperative group.
+    ///
+    /// # Errors
+    ///
+    /// As for `group_metadata`.
+    pub fn group_metadata_with_ownership(&self) -> Result<(GroupMetadata, Option<String>)> {
         self.check_group("group metadata")?;
         let topics = self.subscription();
         if topics.len() > 1 {
@@ -46,7 +55,7 @@ impl Consumer {
             return Err(Error::new(ErrorKind::InvalidState, message));
         }
         if let Some(member) = self.0.shared.delivery.assignment.member() {
-            return Ok((*member).clone());
+            return Ok((member.metadata.clone(), member.ownership.clone()));
         }
         Err(match self.state() {
             State::Closing | State::Closed => self.ended(),

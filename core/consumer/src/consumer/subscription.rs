@@ -17,12 +17,13 @@ impl Consumer {
     ///
     /// After it returns, no record of a removed topic is delivered, and the remaining topics continue uninterrupted.
     /// Records of a removed topic can be committed until the rebalance listener has handled the revocation, for at most
-    /// 10 seconds. Those marked as processed are committed automatically.
+    /// `revocation_timeout_ms`. Those marked as processed are committed automatically.
     ///
     /// If a topic does not exist, the consumer waits for it and reports that in its statistics. If it is the only topic
     /// that the group can read, the consumer closes with [`ErrorKind::UnknownTopic`].
     ///
-    /// Without subscription groups, which no released broker offers, a group reads one topic: the one in the settings,
+    /// A multi-topic group accepts only its registered topics. A classic or cooperative group reads
+    /// one topic: the one in the settings,
     /// or else the first one subscribed to. Set `group_template` to read several topics with one group each. Otherwise
     /// the first poll fails with [`ErrorKind::GroupTopicMismatch`].
     ///
@@ -40,7 +41,7 @@ impl Consumer {
             let message = format!("topic {:?} contains a wildcard: use {other} for patterns", pattern.as_str());
             return Err(Error::new(ErrorKind::InvalidArgument, message));
         }
-        self.0.shared.check_topics(topics.first().filter(|_| topics.len() == 1))?;
+        self.0.shared.check_subscription(Some(&topics))?;
         topics.iter().try_for_each(|topic| settings.group_of(topic).map(drop))?;
         self.0.shared.delivery.subscription.set(&topics);
         self.subscribed()
@@ -64,7 +65,7 @@ impl Consumer {
             Error::new(ErrorKind::InvalidArgument, error.to_string())
         };
         let pattern = Pattern::new(pattern).map_err(invalid)?;
-        self.0.shared.check_topics(None)?;
+        self.0.shared.check_subscription(None)?;
         self.0.shared.delivery.subscription.set_pattern(pattern);
         self.subscribed()
     }

@@ -5,9 +5,10 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use cursus_wire::{GroupMetadata, Topic};
+use cursus_wire::Topic;
 
 use super::state::{Inner, Monitor, PartitionSnapshot, PartitionState, Start};
+use crate::batch::MemberInfo;
 use crate::error::Error;
 use crate::types::{OffsetMap, Rebalance, State, TopicPartition, listed};
 
@@ -21,7 +22,7 @@ impl Assignment {
         &self,
         topic: &Topic,
         starts: &BTreeMap<TopicPartition, Start>,
-        member: Option<GroupMetadata>,
+        member: Option<MemberInfo>,
         is_incremental: bool,
     ) {
         let mut inner = self.0.lock();
@@ -63,6 +64,7 @@ impl Assignment {
         self.remove(topic, |inner, removed| {
             removed.keys().for_each(|partition| inner.events.add_stale(partition));
             inner.events.set_timeout(error);
+            inner.events.mark_lost(|partition| removed.contains_key(partition));
         })
     }
 
@@ -130,12 +132,12 @@ impl Assignment {
         self.0.lock().topics.local_generation()
     }
 
-    pub(crate) fn member(&self) -> Option<Arc<GroupMetadata>> {
+    pub(crate) fn member(&self) -> Option<Arc<MemberInfo>> {
         self.0.lock().topics.any_member()
     }
 
     /// Updates the group metadata of an assignment that continues.
-    pub(crate) fn update_member(&self, topic: &Topic, member: GroupMetadata) {
+    pub(crate) fn update_member(&self, topic: &Topic, member: MemberInfo) {
         if let Some(current) = self.0.lock().topics.member_of(topic) {
             *current = Arc::new(member);
         }
@@ -143,6 +145,7 @@ impl Assignment {
 }
 
 fn report_stale(inner: &mut Inner, removed: &Removed) {
+    inner.events.mark_lost(|partition| removed.contains_key(partition));
     for (partition, state) in removed {
         // An unsubscribed topic needs no error, except to cancel its unfinished handlers.
         let has_handler = inner.polls.has_handlers() && state.acks.first_open() < state.position;

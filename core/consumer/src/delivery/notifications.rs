@@ -28,7 +28,8 @@ impl Notifications {
         if is_assignment && (inner.has_poll_error() || inner.check_open().is_err()) {
             return None;
         }
-        Some(RebalanceEvent { monitor: self.0.clone(), rebalance: inner.events.begin_callback() })
+        let (rebalance, is_lost) = inner.events.begin_callback()?;
+        Some(RebalanceEvent { monitor: self.0.clone(), rebalance: Some(rebalance), is_lost })
     }
 
     pub(crate) fn wake_up(&self, callback: impl Fn() + Send + Sync + 'static) -> WakeUp {
@@ -46,12 +47,19 @@ pub struct RebalanceEvent {
     monitor: Arc<Monitor>,
     /// `None` only during [`done`](Self::done).
     rebalance: Option<Rebalance>,
+    is_lost: bool,
 }
 
 impl RebalanceEvent {
     /// The change of the assignment.
     pub fn rebalance(&self) -> &Rebalance {
         self.rebalance.as_ref().expect("only done() takes the event")
+    }
+
+    /// Whether this is a revocation of partitions that were taken away without a chance to commit. That happens on every
+    /// rebalance of a classic or multi-topic group, and in other groups after an expired session or a timeout.
+    pub fn is_lost(&self) -> bool {
+        self.is_lost
     }
 
     /// Marks the event as handled, so that delivery continues.

@@ -118,7 +118,7 @@ impl Engine {
                 () = sleep_until(self.next_deadline()) => self.on_timer(),
                 () = self.cx.negotiator.version_changed() => self.on_cluster_replaced(),
                 Some(response) = self.running.next() => self.on_response(response),
-                Some(error) = self.late_errors.recv() => self.each_session(|session| session.member.on_late_error(&error)),
+                Some(error) = self.late_errors.recv() => self.with_group(|group, members| group.protocol.on_late_error(&error, members)),
                 Some(error) = self.handshake_errors.recv() => self.check(Err(error)),
                 message = self.messages.recv(), if has_handles => match message {
                     Some(message) => self.on_message(message),
@@ -162,9 +162,11 @@ impl Engine {
         if self.sessions.len() < count {
             self.sync_sessions();
         }
-        let Some(shutdown) = &mut self.shutdown else {
-            return self.with_group(|group, members| group.protocol.reconcile(members));
-        };
+        if self.shutdown.is_none() {
+            let change = self.with_group(Selector::reconcile);
+            self.apply(change);
+        }
+        let Some(shutdown) = &mut self.shutdown else { return };
         if shutdown.should_leave(self.sessions.values().all(Session::is_flushed)) {
             self.each_session(Session::close);
             self.with_group(|group, members| group.protocol.leave(members));
@@ -192,14 +194,8 @@ impl Engine {
                 _ = self.sessions.get_mut(&id).map(|session| session.on_response(response));
             }
             Response::Group(response) => {
-                match self.with_group(|group, members| group.on_response(response, members, is_closing)) {
-                    Ok(Some(Change::Protocol)) => {
-                        self.sessions.clear();
-                        self.sync_sessions();
-                    }
-                    Ok(Some(Change::UnknownTopic)) => self.pattern.refresh(),
-                    result => self.check(result.map(drop)),
-                }
+                let change = self.with_group(|group, members| group.on_response(response, members, is_closing));
+                self.apply(change);
             }
             Response::Pattern(response) if !is_closing => {
                 let existing = self.sessions.values().filter(|session| !session.metadata.is_skipped());
@@ -208,6 +204,17 @@ impl Engine {
                 self.sync_sessions();
             }
             Response::Pattern(_) | Response::Done => {}
+        }
+    }
+
+    fn apply(&mut self, change: Result<Option<Change>>) {
+        match change {
+            Ok(Some(Change::Protocol)) => {
+                self.sessions.clear();
+                self.sync_sessions();
+            }
+            Ok(Some(Change::UnknownTopic)) => self.pattern.refresh(),
+            result => self.check(result.map(drop)),
         }
     }
 
@@ -249,7 +256,8 @@ impl Engine {
             return;
         }
         let subscription = &self.cx.delivery.subscription;
-        let (dropped, deadline) = (subscription.dropped(), Instant::now() + self.group.protocol.revocation_timeout());
+        let timeout = self.group.protocol.revocation_timeout().unwrap_or(self.cx.settings.revocation_timeout());
+        let (dropped, deadline) = (subscription.dropped(), Instant::now() + timeout);
         let ending = self.sessions.values_mut().filter(|session| dropped.contains(&session.member.topic));
         ending.for_each(|session| session.unsubscribe(deadline));
         let active: BTreeSet<_> = self.sessions.values().map(|session| session.member.topic.clone()).collect();

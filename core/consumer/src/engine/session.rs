@@ -13,6 +13,7 @@ use crate::group::{Failure, Input, TopicMember, member};
 use crate::health::Operation;
 use crate::metadata::{self, MetadataError, MetadataSnapshot, TopicMetadata, monitor, monitor::LogMonitor};
 use crate::offsets::committer::{self, Committer};
+use crate::protocol::Fencing;
 use crate::types::{OffsetMap, State};
 
 pub(super) enum Response {
@@ -69,8 +70,9 @@ impl Session {
         }
         let member = &self.member;
         self.committer.flush(|| member.offsets().filter(|_| member.state().may_commit()));
-        if let Some(identity) = member.state().identity() {
-            self.fetches.start_due(&mut self.metadata, member.group(), identity, || member.resolver());
+        if let Some((id, generation)) = member.state().identity() {
+            let sender = fetch::Sender { group: member.group(), member: id, generation, fencing: member.fencing() };
+            self.fetches.start_due(&mut self.metadata, sender, || member.resolver());
         }
     }
 
@@ -116,7 +118,7 @@ impl Session {
             Response::Revocation(drained) => _ = self.revocations.on_drained(drained).then(|| self.auto_commit()),
             Response::Fetch(step) => match self.fetches.on_response(step, &mut self.metadata, member.resolver())? {
                 Some(fetch::Event::Fenced(sender, error)) => member.on_result(sender, Err(error)),
-                Some(fetch::Event::StreamReplaced) => member.revalidate(),
+                Some(fetch::Event::OwnershipUnclear) => member.revalidate(),
                 Some(fetch::Event::Committed(partition, offset)) => member.handover.note_committed(&partition, offset),
                 Some(fetch::Event::Reset(partition, epoch)) => self.monitor.on_reset(&partition, epoch),
                 None => {}
@@ -127,7 +129,7 @@ impl Session {
 
     fn on_commit(&mut self, response: committer::Response) {
         use committer::Event;
-        let is_incremental = self.member.state().is_incremental();
+        let is_incremental = !self.member.fencing().is_eager();
         match self.committer.on_response(response, &mut self.member.handover, is_incremental) {
             Some(Event::Accepted(sender)) => self.member.on_result(sender, Ok(())),
             Some(Event::Failed(sender, error)) => self.member.on_result(sender, Err(error)),
@@ -173,7 +175,8 @@ impl Session {
     }
 
     fn on_metadata_error(&mut self, error: &MetadataError) -> Result<()> {
-        let is_optional = self.cx.settings.group_template().is_some() || self.member.state().is_incremental();
+        let is_optional =
+            self.cx.settings.group_template().is_some() || matches!(self.member.fencing(), Fencing::MemberEpoch);
         self.metadata.on_error(error, is_optional)
     }
 
@@ -271,13 +274,11 @@ impl Session {
 
     /// Fails the commits and clears the health entries of an unsubscribed topic.
     pub(super) fn dispose(mut self) {
-        use Operation::{Commits, Coordinator, Membership, StartOffsets, Topic, UnassignedPartitions};
+        use Operation::{Commits, StartOffsets, Topic, UnassignedPartitions};
         self.committer.abandon();
         let (health, group, topic) = (&self.cx.health, self.member.group(), &self.member.topic);
         if self.member.state().is_classic() {
-            health.status().members.remove(group);
-            health.status().coordinators.remove(group);
-            [Membership, Coordinator].iter().for_each(|of| health.cancelled(&of(group.clone())));
+            health.forget_group(group);
         }
         [Topic, UnassignedPartitions, Commits, StartOffsets].iter().for_each(|of| health.cancelled(&of(topic.clone())));
     }
@@ -301,7 +302,10 @@ impl Session {
 
     /// Whether leaving would fence the commits of other members.
     pub(super) fn has_eager_peers(&self) -> bool {
-        self.member.state().identity().is_some() && self.member.state().is_classic() && self.group_size() > 1
+        self.member.state().identity().is_some()
+            && !self.member.state().is_manual()
+            && self.member.fencing().is_eager()
+            && self.group_size() > 1
     }
 
     /// Estimates the number of members from this one's share of the partitions.

@@ -2,7 +2,9 @@
 
 use std::sync::Arc;
 
-use cursus_wire::{BrokerError, Group, Member, RecordBatch, command::Isolation, reply::StreamClose};
+use cursus_wire::{
+    BrokerError, Group, Member, RecordBatch, command::Isolation, cooperative::Token, reply::StreamClose,
+};
 use tokio::time::{Duration, Instant};
 
 use super::sizing::FetchSizer;
@@ -57,6 +59,8 @@ pub(super) struct Fetcher {
     pub(crate) position: u64,
     /// The group to name in requests, chosen so that the broker starts at `position`.
     pub(crate) group: Group,
+    /// The partition's token in a cooperative group, unless `group` is the scratch group.
+    pub(crate) tokens: Vec<Token>,
     /// The group to name in a hedged request, which starts in the middle of the log.
     pub(crate) scratch_group: Group,
     pub(crate) max_long_polls: usize,

@@ -3,11 +3,11 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, atomic::AtomicU64};
 
-use cursus_wire::{Group, Member, Topic};
+use cursus_wire::{Member, Topic};
 use futures_util::{FutureExt, future::BoxFuture, future::join_all};
 use tokio::time::{Duration, sleep, timeout};
 
-use super::partition::{Exit, PartitionFetch, Retry};
+use super::partition::{Exit, PartitionFetch, Retry, Sender};
 use super::sizing::FetchSizer;
 use crate::context::{Context, Scheduler};
 use crate::delivery::{PartitionSnapshot, Start};
@@ -41,7 +41,7 @@ enum Step {
 pub(crate) enum Event {
     /// An offset request of this member and generation was fenced.
     Fenced((Member, u64), RequestError),
-    StreamReplaced,
+    OwnershipUnclear,
     Committed(TopicPartition, u64),
     Reset(TopicPartition, AssignmentEpoch),
 }
@@ -168,8 +168,7 @@ impl FetchManager {
     pub(crate) fn start_due(
         &mut self,
         metadata: &mut TopicMetadata,
-        group: &Group,
-        member: (&Member, u64),
+        sender: Sender<'_>,
         resolver: impl Fn() -> OffsetResolver,
     ) {
         while let Some(partition) = self.due.pop_first() {
@@ -186,7 +185,7 @@ impl FetchManager {
             // A seek replaces a placeholder position.
             if !entry.is_unresolved || state.seek_epoch > 0 {
                 entry.is_restart_scheduled = false;
-                let exit = entry.fetch.start(&state, leader.clone(), group, member);
+                let exit = entry.fetch.start(&state, leader.clone(), sender);
                 self.scheduler.spawn(async move { Response(partition, epoch, Step::Exited(exit.await.ok())) });
             } else if !std::mem::replace(&mut entry.is_resolving, true) {
                 let resolver = resolver();
@@ -244,7 +243,7 @@ impl FetchManager {
                 Retry::AfterBackoff
             }
         };
-        let event = event.or(matches!(retry, Retry::AfterHeartbeat).then_some(Event::StreamReplaced));
+        let event = event.or(matches!(retry, Retry::AfterHeartbeat).then_some(Event::OwnershipUnclear));
         self.retry(retry, partition, &state, metadata, resolver);
         Ok(event)
     }

@@ -11,3 +11,4 @@ mod sizing;
 mod streaming;
 
 pub(crate) use manager::{Event, FetchManager, Response};
+pub(crate) use partition::Sender;

@@ -12,7 +12,7 @@ use tracing::Instrument;
 use super::fetcher::{End, Fallback, Fetcher};
 use super::{polling, sizing::FetchSizer, streaming};
 use crate::error::{Error, ErrorKind, Result};
-use crate::protocol::{StreamEnd, scratch_group};
+use crate::protocol::{Fencing, StreamEnd, scratch_group};
 use crate::{address::Address, backoff::Backoff, context::Context, delivery::PartitionSnapshot};
 use crate::{health::Operation, types::TopicPartition};
 
@@ -38,8 +38,17 @@ pub(super) enum Retry {
     AfterCommittedOffset,
     /// Apply `auto_offset_reset` after this delay.
     Reset(Duration),
-    /// Another consumer has taken over the stream, which may indicate a rebalance.
+    /// Another consumer has taken over the stream, or the token was rejected, which may indicate a rebalance.
     AfterHeartbeat,
+}
+
+/// The membership under which a fetcher runs.
+#[derive(Clone, Copy)]
+pub(crate) struct Sender<'a> {
+    pub(crate) group: &'a Group,
+    pub(crate) member: &'a Member,
+    pub(crate) generation: u64,
+    pub(crate) fencing: &'a Fencing,
 }
 
 /// The result of a fetcher task.
@@ -64,6 +73,8 @@ struct Mode {
     /// Another consumer streams under the group's name. Repeated silent disconnects suggest the same.
     was_replaced: bool,
     lost_streams: u32,
+    /// A fetch under the group's name failed because of its committed offset.
+    avoids_group: bool,
 }
 
 impl Mode {
@@ -132,8 +143,7 @@ impl PartitionFetch {
         &mut self,
         state: &PartitionSnapshot,
         leader: Address,
-        group: &Group,
-        (member, generation): (&Member, u64),
+        Sender { group, member, generation, fencing }: Sender<'_>,
     ) -> oneshot::Receiver<Exit> {
         let (cx, mode, now) = (&self.cx, &mut self.mode, Instant::now());
         let (settings, protocol) = (&cx.settings, cx.negotiator.protocol());
@@ -158,6 +168,11 @@ impl PartitionFetch {
         let at_committed = state.seek_epoch == 0 && state.fetched == state.committed.unwrap_or(0);
         let is_contested = mode.is_stream && (mode.was_replaced || mode.lost_streams > 1);
         let scratch_group = scratch_group(group, member);
+        // Under a token, a fetch starts at the committed offset or later. Only the scratch group can replay earlier records.
+        let is_ahead = state.seek_epoch == 0 && Some(state.fetched) >= state.committed;
+        let tokens =
+            fencing.tokens((is_ahead && !mode.avoids_group && !is_contested).then_some(self.partition.partition));
+        let untokened = protocol.fetch_group((at_committed && !is_contested).then_some(group), &scratch_group);
         self.sizer.clamp_to(protocol.limits());
         let (health, failures, partition) = (cx.health.clone(), self.failures.clone(), self.partition.clone());
         let mut fetcher = Fetcher {
@@ -166,7 +181,8 @@ impl PartitionFetch {
             epoch: state.epoch,
             fetch_epoch: state.fetch_epoch,
             position: state.fetched,
-            group: protocol.fetch_group((at_committed && !is_contested).then_some(group), &scratch_group).clone(),
+            group: if tokens.is_empty() { untokened } else { group }.clone(),
+            tokens,
             scratch_group,
             max_long_polls: protocol.limits().long_polls,
             member: member.clone(),
@@ -241,7 +257,7 @@ impl PartitionFetch {
         Ok(Retry::Now)
     }
 
-    fn on_rejection(&self, error: BrokerError, failures: u32, backoff: &mut Backoff) -> Result<Retry> {
+    fn on_rejection(&mut self, error: BrokerError, failures: u32, backoff: &mut Backoff) -> Result<Retry> {
         let (partition, meaning) = (&self.partition, error.meaning());
         if error.is_invalid_request() {
             let [size, wait] = ["fetch_batch_size", "fetch_wait_ms"].map(|name| self.cx.settings.spelled(name));
@@ -254,18 +270,23 @@ impl PartitionFetch {
             let message = format!("{partition} can't be read: {error}");
             return Err(Error::from_broker(ErrorKind::Authorization, message, error));
         }
+        if error.is_unstable_offset() && !std::mem::replace(&mut self.mode.avoids_group, true) {
+            return Ok(Retry::Now);
+        }
         self.report(&error.to_string());
         Ok(match (meaning, &self.leader) {
             (Meaning::NotLeader(Some(hint)), Some(leader)) if failures < IMMEDIATE_RETRIES => {
                 let hint = hint.parse::<Address>().ok().map(|hint| hint.relative_to(leader));
                 hint.filter(|hint| hint != leader).map_or(Retry::AfterMetadata, Retry::Redirect)
             }
+            (Meaning::NotOwner, _) => Retry::AfterHeartbeat,
             (Meaning::OutOfRange { earliest, .. }, _) => self.on_out_of_range(Some(earliest), failures, backoff),
             _ => Retry::AfterMetadata,
         })
     }
 
-    fn on_out_of_range(&self, earliest: Option<u64>, failures: u32, backoff: &mut Backoff) -> Retry {
+    fn on_out_of_range(&mut self, earliest: Option<u64>, failures: u32, backoff: &mut Backoff) -> Retry {
+        self.mode.avoids_group = true;
         let position = self.cx.delivery.assignment.get(&self.partition).map(|state| state.fetched);
         if position >= earliest && failures < BEYOND_END_RETRIES {
             return Retry::AfterBackoff;
@@ -275,7 +296,7 @@ impl PartitionFetch {
     }
 
     fn on_close(&mut self, close: &StreamClose, records: u32, failures: u32, backoff: &mut Backoff) -> Retry {
-        let partition = &self.partition;
+        let partition = self.partition.clone();
         let retry = match self.cx.negotiator.protocol().stream_end(close) {
             StreamEnd::Idle => return Retry::Now,
             StreamEnd::Replaced => {

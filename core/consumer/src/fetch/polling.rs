@@ -5,8 +5,8 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use cursus_net::BoxFuture;
-use cursus_wire::command::Consume;
 use cursus_wire::{Meaning, Request};
+use cursus_wire::{command::Consume, extended::Fenced};
 use futures_util::TryFutureExt;
 use tokio::time::{Instant, sleep};
 
@@ -112,7 +112,7 @@ async fn hedged_fetch(
     let (sent, time) = (Instant::now(), fetcher.request_timeout + wait);
     // The transfer time excludes backpressure and earlier responses.
     let admitted = Arc::new(Mutex::new(sent));
-    let connection = lease.connection.clone();
+    let (connection, request) = (lease.connection.clone(), Fenced(request, fetcher.tokens.clone()));
     let mut first = pin!(fetch_on(&connection, &request, time, reservation, &admitted));
     let hedge = tokio::select! {
         biased;
@@ -127,12 +127,13 @@ async fn hedged_fetch(
         hedge = lease.hedge(&fetcher.partition, sent, fetcher.hedge_delay + fetcher.wait) => hedge,
     };
     let group = fetcher.scratch_group.clone();
-    let (other, again) = (hedge.connection.clone(), Consume { group: Some(group.clone()), ..request.clone() });
+    let (other, again) =
+        (hedge.connection.clone(), Fenced(Consume { group: Some(group.clone()), ..request.0.clone() }, Vec::new()));
     let first = first.map_ok(|reply| (reply, false));
     let second = pin!(fetch_on(&other, &again, time, reservation, &admitted).map_ok(|reply| (reply, true)));
     let (reply, moved) = first_response(first, second).await?;
     if moved {
-        (*lease, fetcher.group) = (hedge, group);
+        (*lease, fetcher.group, fetcher.tokens) = (hedge, group, Vec::new());
     } else {
         // The connection was only slow, so hedge less eagerly.
         fetcher.hedge_delay *= 2;
@@ -143,7 +144,7 @@ async fn hedged_fetch(
 /// Sends a fetch on one connection, and records in `admitted` when the transfer of the response starts.
 async fn fetch_on(
     connection: &Connection,
-    request: &Consume,
+    request: &Fenced<Consume>,
     time: Duration,
     reservation: &Reservation,
     admitted: &Arc<Mutex<Instant>>,

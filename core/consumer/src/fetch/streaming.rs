@@ -2,7 +2,7 @@
 
 use std::sync::atomic::Ordering;
 
-use cursus_wire::{Meaning, command::Stream as Request, reply::StreamFrame};
+use cursus_wire::{Meaning, command::Stream as Request, extended::Fenced, reply::StreamFrame};
 use tokio::time::{Duration, timeout};
 
 use super::fetcher::{End, Fetcher, wrong_partition};
@@ -40,7 +40,7 @@ async fn read(fetcher: &mut Fetcher, permit: &StreamPermit) -> Result<End, Reque
     };
     // A broker at its connection limit stays silent, so fall back to fetch requests quickly.
     let time = if fetcher.fallback.is_some() { fetcher.hedge_delay } else { Duration::MAX };
-    let mut stream = match timeout(time, permit.open(&request)).await {
+    let mut stream = match timeout(time, permit.open(&Fenced(request, fetcher.tokens.clone()))).await {
         Ok(stream) => stream?,
         Err(_) => return Ok(fetcher.no_stream(format!("no connection for a stream within {time:?}"))),
     };

@@ -29,7 +29,7 @@ impl GroupProtocol for Classic {
     }
 
     fn on_cluster_replaced(&mut self, members: &mut Members) -> Result<()> {
-        for member in members {
+        for member in members.iter_mut().filter(|member| member.state().is_classic()) {
             if let Some((id, generation)) = member.state().identity() {
                 member.handle(Event::Fenced { member: id.clone(), generation, failure: Failure::UnknownMember });
             }
@@ -43,7 +43,8 @@ impl GroupProtocol for Classic {
     }
 
     fn leave_nowait(&self, members: &Members) {
-        for offsets in members.iter().filter_map(|member| member.offsets()) {
+        for offsets in members.iter().filter(|member| member.state().is_classic()).filter_map(|member| member.offsets())
+        {
             let GroupOffsets { coordinator, topic, group, member, generation, .. } = offsets;
             coordinator.send(&LeaveGroup { topic, group, member, generation: Some(generation) });
         }

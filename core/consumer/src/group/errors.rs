@@ -4,6 +4,7 @@ use cursus_wire::{BrokerError, Group, Meaning, Member, Topic};
 
 use super::membership::Failure;
 use crate::error::{Error, ErrorKind};
+use crate::settings::Settings;
 use crate::transport::{RequestError, is_retryable};
 
 /// Classifies an error from the coordinator.
@@ -25,7 +26,7 @@ pub(super) fn classify(error: RequestError, group: &Group, topic: &Topic, protoc
         _ if error.requires_cooperative_protocol() => fatal(
             ErrorKind::Unsupported,
             format!(
-                "group {:?} is a cooperative group, which this client cannot join: use another group ({error})",
+                "group {:?} is a cooperative group, so it cannot be joined as a classic one: set {protocol} to auto or cooperative ({error})",
                 group.as_str()
             ),
         ),
@@ -56,6 +57,16 @@ pub(super) fn classify(error: RequestError, group: &Group, topic: &Topic, protoc
         // code is retried and logged instead of closing the consumer.
         _ => Failure::Retryable,
     }
+}
+
+/// The failure of a classic join of a multi-topic group.
+pub(super) fn multi_topic(settings: &Settings, group: &Group) -> Failure {
+    let [protocol, template] = ["group_protocol", "group_template"].map(|name| settings.spelled(name));
+    let message = format!(
+        "group {:?} is a multi-topic group: set {protocol} to auto without {template}, or use another group",
+        group.as_str()
+    );
+    Failure::Fatal(Error::new(ErrorKind::Unsupported, message))
 }
 
 /// Whether an error says that the group has a later generation than this member.

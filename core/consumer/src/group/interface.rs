@@ -1,15 +1,13 @@
 //! The interface that every group protocol implements.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
-use cursus_wire::{BrokerError, Topic, reply};
+use cursus_wire::{BrokerError, Member, Topic, reply};
 use tokio::time::{Duration, Instant};
 
+use super::lookup::JoinError;
 use super::member::{Identity, TopicMember};
 use crate::{error::Result, transport::RequestError, types::TopicPartition};
-
-/// How long the application may take to finish and commit revoked partitions, while other members wait for them.
-pub(super) const REVOCATION_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// The members of all topics.
 pub(crate) type Members<'a> = [&'a mut TopicMember];
@@ -18,6 +16,25 @@ pub(crate) type Members<'a> = [&'a mut TopicMember];
 pub(crate) enum Response {
     Subscribed(u64, Result<reply::Subscribed, RequestError>),
     Left(Result<(), String>),
+    /// For the cooperative session with this member id.
+    Grants(Member, Result<reply::Grants, JoinError>),
+    /// For the multi-topic request with this ticket.
+    MultiTopic(u64, Result<MultiTopicReply, JoinError>),
+    Heartbeat(Member, u64, Result<(), RequestError>),
+}
+
+pub(crate) enum MultiTopicReply {
+    Joined(Registration, reply::TopicAssignment),
+    Synced(reply::TopicAssignment),
+    Left,
+    RetryDue,
+}
+
+/// The permanent topics of a multi-topic group, and the epoch that its commits carry.
+#[derive(Clone)]
+pub(crate) struct Registration {
+    pub(super) topics: BTreeSet<Topic>,
+    pub(super) epoch: Option<u64>,
 }
 
 /// A change that a response requires.
@@ -52,10 +69,18 @@ pub(crate) trait GroupProtocol: Send {
     }
 
     /// Moves the members towards the target assignment. Called after every batch of events.
-    fn reconcile(&mut self, _: &mut Members) {}
+    fn reconcile(&mut self, _: &mut Members) -> Result<()> {
+        Ok(())
+    }
 
-    fn revocation_timeout(&self) -> Duration {
-        REVOCATION_TIMEOUT
+    /// Handles the error response to a cancelled request.
+    fn on_late_error(&mut self, error: &BrokerError, members: &mut Members) {
+        members.iter_mut().for_each(|member| member.on_late_error(error));
+    }
+
+    /// The coordinator's limit, if it has one below `revocation_timeout_ms`.
+    fn revocation_timeout(&self) -> Option<Duration> {
+        None
     }
 
     /// The topics that the coordinator vouches for, if it resolves patterns itself.

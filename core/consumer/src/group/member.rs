@@ -9,13 +9,17 @@ use futures_util::{FutureExt, future::BoxFuture, future::join_all};
 use tokio::time::{Duration, Instant, timeout};
 use tokio_util::sync::CancellationToken;
 
-use super::errors::{classify, is_superseded};
+use super::errors::{classify, is_superseded, multi_topic};
+use super::lookup::{JoinError, lookup};
 use super::membership::{Action, Event as Input, Failure, Membership};
 use crate::context::{Context, Scheduler};
+use crate::error::Error;
 use crate::offsets::{GroupOffsets, Handover, OffsetResolver, QueryClient, ResetError, Starts};
+use crate::protocol::{Fencing, scratch_group};
+use crate::settings::GroupProtocol;
 use crate::transport::{Coordinator, RequestError};
 use crate::types::{OffsetMap, TopicPartition, listed};
-use crate::{backoff::Backoff, error::Error, health::Operation, metadata::LogClient, protocol::scratch_group};
+use crate::{backoff::Backoff, batch::MemberInfo, health::Operation, metadata::LogClient};
 
 /// How long "group not found" is attributed to a coordinator that replays its log: twice the longest replay observed.
 /// Joining during a replay would leave a stale member and end a valid assignment.
@@ -28,7 +32,9 @@ const SHORT_GROUP_MISSING_GRACE: Duration = Duration::from_secs(3);
 const FINAL_COMMIT_TIMEOUT: Duration = Duration::from_secs(2);
 
 pub(crate) enum Response {
-    Request(u64, Result<Input, RequestError>),
+    Request(u64, Result<Input, JoinError>),
+    /// The lookup before a join has found a multi-topic group.
+    MultiTopic(u64),
     Heartbeat((Member, u64), Result<(), RequestError>),
     Starts(u64, Result<(Starts, BTreeSet<u32>), ResetError>),
     FetchersStopped,
@@ -61,6 +67,7 @@ pub(crate) struct Identity {
     pub(super) id: Member,
     pub(super) coordinator: Arc<Coordinator>,
     pub(super) machine: Membership,
+    pub(super) fencing: Fencing,
 }
 
 impl Identity {
@@ -71,7 +78,14 @@ impl Identity {
         let machine = if group.is_some() { Membership::new() } else { Membership::manual(id.clone()) };
         let group = group.unwrap_or_else(|| Group::new(id.as_str()).expect("a member id is a valid group name"));
         let coordinator = Arc::new(Coordinator::new(group.clone(), cx.pool.clone(), cx.health.clone()));
-        Self { group, id, coordinator, machine }
+        Self { group, id, coordinator, machine, fencing: Fencing::Generation }
+    }
+
+    /// Changes the kind of membership. Only a classic member joins by itself.
+    pub(super) fn with(mut self, fencing: Fencing) -> Self {
+        let is_classic = matches!(fencing, Fencing::Generation);
+        self.machine.replace(if is_classic { Membership::new() } else { Membership::incremental(self.id.clone()) });
+        Self { fencing, ..self }
     }
 
     pub(crate) fn queries(&self, cx: &Arc<Context>, topic: &Topic) -> QueryClient {
@@ -84,8 +98,20 @@ impl Identity {
             scratch_group: scratch_group(&self.group, &self.id),
         };
         let (coordinator, group) = (self.coordinator.clone(), self.group.clone());
-        QueryClient { cx: cx.clone(), coordinator, group, logs, may_be_missing: self.machine.identity().is_none() }
+        QueryClient {
+            cx: cx.clone(),
+            coordinator,
+            group,
+            logs,
+            may_be_missing: self.machine.identity().is_none_or(|(_, generation)| generation == 0),
+        }
     }
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Kind {
+    Cooperative,
+    MultiTopic,
 }
 
 /// The progress that an incremental protocol reads from a member.
@@ -96,6 +122,8 @@ pub(super) struct Progress {
     /// Partitions have been installed or released.
     pub(super) has_changed: bool,
     pub(super) needs_heartbeat: bool,
+    /// A classic join has found a group of another kind, which `group_protocol=auto` can join instead.
+    pub(super) actual_kind: Option<Kind>,
     /// A broker no longer knows the member. Holds the uncommitted offsets of all its topics.
     pub(super) fenced: Option<OffsetMap>,
 }
@@ -169,7 +197,7 @@ impl TopicMember {
             member: member.clone(),
             generation,
             ended: self.tenure.1.clone(),
-            is_fenced: self.state().is_incremental(),
+            fencing: self.identity.fencing.clone(),
         })
     }
 
@@ -178,14 +206,52 @@ impl TopicMember {
         OffsetResolver { reset, spelling, logs: self.queries().logs, offsets: self.offsets() }
     }
 
-    pub(super) fn group_metadata(&self) -> Option<GroupMetadata> {
-        let GroupOffsets { group, topic, member, generation, .. } = self.offsets()?;
-        Some(GroupMetadata {
-            group: group.to_string(),
-            topic: topic.to_string(),
-            member: member.to_string(),
-            generation,
+    pub(crate) fn fencing(&self) -> &Fencing {
+        &self.identity.fencing
+    }
+
+    fn info(&self) -> Option<MemberInfo> {
+        let GroupOffsets { group, topic, member, generation, fencing, .. } = self.offsets()?;
+        let (group, topic, member) = (group.to_string(), topic.to_string(), member.to_string());
+        Some(MemberInfo {
+            metadata: GroupMetadata { group, topic, member, generation },
+            ownership: fencing.ownership(),
         })
+    }
+
+    /// Updates the group metadata that batches carry.
+    pub(super) fn publish_metadata(&self) {
+        self.info().into_iter().for_each(|info| self.cx.delivery.assignment.update_member(&self.topic, info));
+    }
+
+    /// Starts again with another kind of membership. The member must have no partitions.
+    pub(super) fn switch(&mut self, fencing: Fencing) {
+        self.cx.delivery.assignment.clear(&self.topic);
+        (self.identity, self.progress) = (self.identity.clone().with(fencing), Progress::default());
+        self.handle(Input::Start);
+    }
+
+    /// Adds partitions to an incremental assignment.
+    pub(super) fn assign(&mut self, partitions: Vec<u32>) {
+        self.progress.installing.extend(partitions);
+        self.handle(Input::Assigned(self.progress.installing.iter().copied().collect()));
+    }
+
+    /// Cancels the installation of this topic's `unwanted` partitions, and revokes those whose delivery was `stopped`.
+    pub(super) fn revoke(
+        &mut self,
+        unwanted: &BTreeSet<TopicPartition>,
+        stopped: &BTreeSet<TopicPartition>,
+        deadline: Instant,
+    ) {
+        let range = TopicPartition::all_of(&self.topic);
+        if unwanted.range(range.clone()).filter(|name| self.progress.installing.remove(&name.partition)).count() > 0 {
+            self.assign(Vec::new());
+        }
+        let stopped: BTreeSet<_> = stopped.range(range).cloned().collect();
+        if !stopped.is_empty() {
+            self.emit(Event::Revoke(stopped, deadline));
+        }
     }
 
     pub(crate) fn poll_event(&mut self) -> Option<Event> {
@@ -215,11 +281,22 @@ impl TopicMember {
                 self.prepared = prepared;
                 self.respond(ticket, Input::Prepared);
             }
-            Response::Starts(_, Err(ResetError::Fatal(error))) => self.handle(Input::Failed(Failure::Fatal(error))),
-            Response::Request(ticket, Err(error)) | Response::Starts(ticket, Err(ResetError::Request(error))) => {
+            Response::MultiTopic(ticket) if self.cx.settings.protocol() == GroupProtocol::Auto => {
+                self.progress.actual_kind = Some(Kind::MultiTopic);
+                self.respond(ticket, Input::Failed(Failure::UnknownMember));
+            }
+            Response::MultiTopic(ticket) => {
+                self.respond(ticket, Input::Failed(multi_topic(&self.cx.settings, self.group())))
+            }
+            Response::Request(ticket, Err(JoinError::Fatal(error)))
+            | Response::Starts(ticket, Err(ResetError::Fatal(error))) => {
+                self.respond(ticket, Input::Failed(Failure::Fatal(error)));
+            }
+            Response::Request(ticket, Err(JoinError::Request(error)))
+            | Response::Starts(ticket, Err(ResetError::Request(error))) => {
                 let (reason, failure) = (error.to_string(), self.classify(error));
                 let actions = self.identity.machine.on_response(ticket, Input::Failed(failure));
-                if actions.contains(&Action::BackOff) {
+                if actions.contains(&Action::BackOff) && self.progress.actual_kind.is_none() {
                     self.cx.health.failed(self.operation(), &reason);
                 }
                 self.last_error = Some(reason);
@@ -294,7 +371,11 @@ impl TopicMember {
     pub(super) fn commit_final_offsets(&mut self) -> BoxFuture<'static, ()> {
         let (offsets, client) = (std::mem::take(&mut self.final_offsets), self.offsets());
         Box::pin(async move {
-            let Some(client) = client else { return };
+            let Some(mut client) = client else { return };
+            if !matches!(client.fencing, Fencing::Generation) {
+                // The eviction that follows must not withdraw these commits.
+                client.ended = CancellationToken::new();
+            }
             let commits = offsets.iter().map(|(partition, offset)| client.commit(partition.partition, *offset));
             let _ = timeout(FINAL_COMMIT_TIMEOUT, join_all(commits)).await;
         })
@@ -311,6 +392,15 @@ impl TopicMember {
         if !matches!(error, RequestError::Broker(_)) {
             // An unreachable coordinator may be restarting, which starts a new grace period.
             self.group_missing_since = None;
+        }
+        let is_cooperative = matches!(&error, RequestError::Broker(error) if error.requires_cooperative_protocol());
+        if is_cooperative && self.cx.settings.group_protocol() == "auto" {
+            self.progress.actual_kind = Some(Kind::Cooperative);
+
+            return Failure::UnknownMember;
+        }
+        if error.means(&Meaning::NotOwner) && matches!(self.fencing(), Fencing::Tokens(_)) {
+            self.progress.needs_heartbeat = true;
         }
         if !error.means(&Meaning::GroupNotFound) {
             return classify(error, self.group(), &self.topic, &self.cx.settings.spelled("group_protocol"));
@@ -353,7 +443,7 @@ impl TopicMember {
 
     fn request(&self, request: impl Future<Output = Result<Input, RequestError>> + Send + 'static) {
         let ticket = self.state().ticket();
-        self.scheduler.spawn(request.map(move |result| Response::Request(ticket, result)));
+        self.scheduler.spawn(request.map(move |result| Response::Request(ticket, result.map_err(Into::into))));
     }
 
     fn perform_one(&mut self, action: Action) {
@@ -366,7 +456,18 @@ impl TopicMember {
                 let (member, generation) = resume.unzip();
                 let member = member.unwrap_or_else(|| self.identity.id.clone());
                 let request = JoinGroup { topic, group, member, generation };
-                self.request(async move { coordinator.join(&request).await.map(Input::Joined) });
+                let cx = self.cx.clone();
+                let needs_lookup = cx.negotiator.protocol().has_group_kinds() || cx.settings.require_existing_group();
+                self.scheduler.spawn(async move {
+                    let status =
+                        if needs_lookup && generation.is_none() { lookup(&cx, &coordinator).await } else { Ok(None) };
+                    let result = match status {
+                        Ok(Some(status)) if !status.topics.is_empty() => return Response::MultiTopic(ticket),
+                        Ok(_) => coordinator.join(&request).await.map_err(Into::into),
+                        Err(error) => Err(error),
+                    };
+                    Response::Request(ticket, result.map(Input::Joined))
+                });
             }
             Action::Sync { member, generation } => {
                 let request = SyncGroup { topic, group, member, generation: Some(generation) };
@@ -406,14 +507,17 @@ impl TopicMember {
                 if starts.is_empty() && self.state().is_classic() {
                     tracing::info!(target: "cursus_consumer::group", %group, "nothing is assigned: the group has more members than partitions, so this one is a standby");
                 }
-                assignment.install(&topic, &starts, self.group_metadata(), self.state().is_incremental());
+                assignment.install(&topic, &starts, self.info(), self.state().is_incremental());
                 (self.progress.installing, self.progress.has_changed) = (BTreeSet::new(), true);
                 self.emit(Event::Assigned(unresolved));
             }
             Action::Refresh => self.emit(Event::Resumed),
-            Action::Revalidate => self.progress.needs_heartbeat = true,
+            Action::Revalidate if !self.fencing().is_eager() => self.progress.needs_heartbeat = true,
             // Do not wait for the protocol: the next poll must return no record of the lost membership.
-            Action::LoseAll => self.progress.fenced.get_or_insert_default().extend(assignment.lose(None)),
+            Action::Revalidate | Action::LoseAll => {
+                let only = matches!(self.fencing(), Fencing::Tokens(_)).then_some(&topic);
+                self.progress.fenced.get_or_insert_default().extend(assignment.lose(only));
+            }
             Action::BackOff => {
                 let extra = if self.state().is_locating() { self.locate_delay } else { Duration::ZERO };
                 self.scheduler.after(self.backoff.next() + extra, Response::Request(ticket, Ok(Input::Retry)));

@@ -1,14 +1,18 @@
 //! Owns group membership, and so decides which partitions are consumed.
 //!
-//! The `selector` chooses one implementation of [`GroupProtocol`](interface::GroupProtocol): `classic`, `subscription` or
-//! `manual`. The protocol drives one [`TopicMember`] per topic, which reports assignments as [`member::Event`]s.
+//! The `selector` chooses one implementation of [`GroupProtocol`](interface::GroupProtocol): `classic`, `cooperative`,
+//! `multi_topic`, `subscription` or `manual`.
+//! The protocol drives one [`TopicMember`] per topic, which reports assignments as [`member::Event`]s.
 
 mod classic;
+mod cooperative;
 mod errors;
 mod interface;
+mod lookup;
 mod manual;
 pub(crate) mod member;
 mod membership;
+mod multi_topic;
 pub(crate) mod pattern;
 pub(crate) mod revocation;
 mod selector;

@@ -3,20 +3,27 @@
 use std::sync::Arc;
 
 use cursus_wire::command::{ProtocolInfo, SUBSCRIPTION_GROUPS};
-use cursus_wire::reply;
 
 use super::interface::{self, Change, GroupProtocol, Members};
+use super::lookup::{JoinError, lookup};
 use super::subscription::{SubscriptionGroup, unavailable};
 use super::{classic::Classic, manual::Manual, membership::Event};
+use super::{cooperative::Cooperative, member::Kind, multi_topic::MultiTopic};
 use crate::context::{Context, Scheduler};
 use crate::error::{Error, ErrorKind, Result};
-use crate::transport::{RequestError, is_retryable};
+use crate::transport::{Coordinator, RequestError, is_retryable};
 use crate::{backoff::Backoff, health::Operation, settings::GroupProtocol as Setting, shared::SingleTopic};
 
 pub(crate) enum Response {
-    Features(Result<reply::ProtocolInfo, RequestError>),
+    Discovered(Result<Choice, JoinError>),
     RetryDue,
     Protocol(interface::Response),
+}
+
+pub(crate) enum Choice {
+    SingleTopic,
+    MultiTopic,
+    Subscription,
 }
 
 pub(crate) struct Selector {
@@ -31,6 +38,9 @@ pub(crate) struct Selector {
 impl Selector {
     pub(crate) fn new(cx: Arc<Context>, scheduler: Scheduler<Response>) -> Self {
         let protocol: Box<dyn GroupProtocol> = match cx.settings.group() {
+            Some(_) if cx.settings.protocol() == Setting::Cooperative => {
+                Box::new(Cooperative::new(cx.clone(), true, scheduler.child(Response::Protocol)))
+            }
             Some(_) => Box::new(Classic(cx.clone())),
             None => Box::new(Manual(cx.clone())),
         };
@@ -47,7 +57,7 @@ impl Selector {
             return self.start_single_topic(SingleTopic::Configured, members);
         }
         self.cx.delivery.subscription.set_rebalancing(true);
-        self.request_features();
+        self.discover();
         Ok(())
     }
 
@@ -55,6 +65,10 @@ impl Selector {
         self.is_started = true;
         self.cx.set_single_topic(reason);
         self.check_subscription()?;
+        if self.cx.settings.group_protocol() == "auto" && self.cx.settings.group().is_some() {
+            self.protocol =
+                Box::new(Cooperative::new(self.cx.clone(), false, self.scheduler.child(Response::Protocol)));
+        }
         members.iter_mut().for_each(|member| member.handle(Event::Start));
         self.cx.delivery.subscription.set_rebalancing(false);
         Ok(())
@@ -70,10 +84,17 @@ impl Selector {
         self.cx.check_topics(only).map_err(|error| Error::new(ErrorKind::GroupTopicMismatch, error.to_string()))
     }
 
-    fn request_features(&self) {
-        let pool = Arc::clone(&self.cx.pool);
-        self.scheduler
-            .spawn(async move { Response::Features(pool.call_any(&ProtocolInfo {}).await.map(|(info, _)| info)) });
+    fn discover(&self) {
+        let cx = self.cx.clone();
+        self.scheduler.spawn(async move { Response::Discovered(discover(&cx).await) });
+    }
+
+    /// Lets the protocol act on the members' progress, or replaces it if a member has found a multi-topic group.
+    pub(crate) fn reconcile(&mut self, members: &mut Members) -> Result<Option<Change>> {
+        if members.iter().any(|member| member.progress.actual_kind == Some(Kind::MultiTopic)) {
+            return self.on_discovered(Ok(Choice::MultiTopic), members);
+        }
+        self.protocol.reconcile(members).map(|()| None)
     }
 
     pub(crate) fn on_response(
@@ -95,37 +116,33 @@ impl Selector {
                 result => result,
             },
             _ if is_closing => Ok(None),
-            Response::Features(result) => self.on_features(result, members),
+            Response::Discovered(result) => self.on_discovered(result, members),
             Response::RetryDue => {
-                self.request_features();
+                self.discover();
                 Ok(None)
             }
         }
     }
 
-    fn on_features(
-        &mut self,
-        result: Result<reply::ProtocolInfo, RequestError>,
-        members: &mut Members,
-    ) -> Result<Option<Change>> {
+    fn on_discovered(&mut self, result: Result<Choice, JoinError>, members: &mut Members) -> Result<Option<Change>> {
         let Some(group) = self.cx.settings.group().cloned() else { return Ok(None) };
-        let is_offered = match result {
-            Ok(info) => info.features.iter().any(|feature| feature == SUBSCRIPTION_GROUPS),
-            // Not every broker has the command.
-            Err(RequestError::Broker(error)) if !is_retryable(&error.meaning()) => false,
-            Err(error) => {
-                self.cx.health.unreachable(Operation::Membership(group), &error.to_string());
+        let (cx, operation) = (self.cx.clone(), Operation::Membership(group.clone()));
+        let scheduler = self.scheduler.child(Response::Protocol);
+        self.protocol = match result.inspect(|_| cx.health.recovered(&operation)) {
+            Ok(Choice::Subscription) => Box::new(SubscriptionGroup::new(cx, group, scheduler)),
+            Ok(Choice::MultiTopic) => Box::new(MultiTopic::start(cx, group, scheduler)),
+            Ok(Choice::SingleTopic) => {
+                self.check_fallback("the brokers don't offer them")?;
+                return self.start_single_topic(SingleTopic::Brokers, members).map(|()| None);
+            }
+            Err(JoinError::Fatal(error)) => return Err(error),
+            Err(JoinError::Request(error)) => {
+                cx.health.unreachable(operation, &error.to_string());
                 self.scheduler.after(self.backoff.next(), Response::RetryDue);
                 return Ok(None);
             }
         };
-        self.cx.health.recovered(&Operation::Membership(group.clone()));
-        if !is_offered {
-            self.check_fallback("the brokers don't offer them")?;
-            return self.start_single_topic(SingleTopic::Brokers, members).map(|()| None);
-        }
-        let scheduler = self.scheduler.child(Response::Protocol);
-        self.protocol = Box::new(SubscriptionGroup::new(self.cx.clone(), group, scheduler));
+        self.cx.delivery.subscription.set_rebalancing(true);
         self.is_started = true;
         Ok(Some(Change::Protocol))
     }
@@ -133,4 +150,25 @@ impl Selector {
     fn check_fallback(&self, reason: &str) -> Result<()> {
         if self.cx.settings.protocol() == Setting::Subscription { Err(unavailable(&self.cx, reason)) } else { Ok(()) }
     }
+}
+
+async fn discover(cx: &Context) -> Result<Choice, JoinError> {
+    let (Some(group), setting) = (cx.settings.group(), cx.settings.protocol()) else { return Ok(Choice::SingleTopic) };
+    if setting == Setting::MultiTopic {
+        return Ok(Choice::MultiTopic);
+    }
+    let has_subscription_groups = match cx.pool.call_any(&ProtocolInfo {}).await {
+        // Not every broker has the command.
+        Err(RequestError::Broker(error)) if !is_retryable(&error.meaning()) => false,
+        result => result?.0.features.iter().any(|feature| feature == SUBSCRIPTION_GROUPS),
+    };
+    // A subscription group cannot be looked up, so joining one could create it.
+    if has_subscription_groups && !cx.settings.require_existing_group() {
+        return Ok(Choice::Subscription);
+    }
+    if setting == Setting::Subscription || !cx.negotiator.protocol().has_group_kinds() {
+        return Ok(Choice::SingleTopic);
+    }
+    let status = lookup(cx, &Coordinator::new(group.clone(), cx.pool.clone(), cx.health.clone())).await?;
+    Ok(if status.is_some_and(|status| !status.topics.is_empty()) { Choice::MultiTopic } else { Choice::SingleTopic })
 }

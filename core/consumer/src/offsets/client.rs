@@ -3,10 +3,10 @@
 use std::sync::Arc;
 
 use cursus_wire::command::{CommitOffset, FetchOffset};
-use cursus_wire::{Group, Meaning, Member, Topic};
+use cursus_wire::{Group, Meaning, Member, Topic, extended::Fenced};
 use tokio_util::sync::CancellationToken;
 
-use crate::protocol::Protocol;
+use crate::protocol::{Fencing, Protocol};
 use crate::transport::{Coordinator, Precondition, RequestError};
 
 /// Fetches and commits single offsets as one member at one generation.
@@ -20,13 +20,13 @@ pub(crate) struct GroupOffsets {
     pub(crate) generation: u64,
     /// Cancelled when the membership ends, which withdraws unsent commits.
     pub(crate) ended: CancellationToken,
-    /// Whether FETCH_OFFSET must name the member.
-    pub(crate) is_fenced: bool,
+    pub(crate) fencing: Fencing,
 }
 
 impl GroupOffsets {
     pub(crate) async fn fetch(&self, partition: u32) -> Result<Option<u64>, RequestError> {
-        let (member, generation) = self.is_fenced.then(|| (self.member.clone(), self.generation)).unzip();
+        let (member, generation) =
+            matches!(self.fencing, Fencing::MemberEpoch).then(|| (self.member.clone(), self.generation)).unzip();
         let request =
             FetchOffset { topic: self.topic.clone(), partition, group: self.group.clone(), member, generation };
         Ok(self.protocol.committed(self.coordinator.call(&request).await?))
@@ -41,6 +41,7 @@ impl GroupOffsets {
             member: self.member.clone(),
             generation: Some(self.generation),
         };
+        let request = Fenced(request, self.fencing.tokens([partition]));
         let ended = self.ended.clone();
         self.coordinator.call_if(&request, Arc::new(Precondition::new(move || !ended.is_cancelled()))).await.map(drop)
     }

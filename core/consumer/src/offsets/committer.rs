@@ -128,14 +128,14 @@ impl Committer {
         }
         let Some(client) = (self.queue.is_ready() && !self.is_backing_off).then(member).flatten() else { return };
         let Some((request, offsets)) = self.queue.next() else { return };
-        let GroupOffsets { protocol, coordinator, topic, group, member, generation, .. } = client;
+        let GroupOffsets { protocol, coordinator, topic, group, member, generation, fencing, .. } = client;
         let commits = Commits(offsets.iter().map(|(partition, (_, offset))| (partition.partition, *offset)).collect());
         let batch = BatchCommit { topic, group, member: member.clone(), generation: Some(generation), commits };
         let delivery = Arc::clone(&self.cx.delivery);
         // The assignment may end while the request waits for a connection.
         let precondition = Arc::new(Precondition::new(move || delivery.offsets.submit(&offsets).is_ok()));
         self.scheduler.spawn(async move {
-            let mut outcome = protocol.commit(&coordinator, batch, &precondition).await;
+            let mut outcome = protocol.commit(&coordinator, batch, &fencing, &precondition).await;
             outcome.may_be_stored |= precondition.is_in_flight();
             Response::Committed { request, sender: (member, generation), outcome }
         });

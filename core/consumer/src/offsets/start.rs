@@ -7,7 +7,7 @@ use futures_util::future::try_join_all;
 use super::client::{GroupOffsets, is_fencing};
 use super::reset::{CONCURRENCY, OffsetResolver, ResetError, Starts, all_of};
 use crate::transport::{RequestError, is_retryable};
-use crate::{delivery::Start, types::TopicPartition};
+use crate::{delivery::Start, protocol::Fencing, types::TopicPartition};
 
 /// The lookup of start offsets for a new assignment.
 pub(crate) struct StartLookup {
@@ -35,7 +35,7 @@ impl StartLookup {
         };
         match &self.resolver.offsets {
             Some(offsets) => {
-                if self.partitions.is_empty() {
+                if self.partitions.is_empty() && matches!(offsets.fencing, Fencing::Generation) {
                     let checked = offsets.protocol.check_empty_assignment(&offsets.coordinator, &offsets.group);
                     checked.await?.map_err(ResetError::Fatal)?;
                 }

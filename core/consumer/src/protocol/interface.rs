@@ -9,6 +9,7 @@ use cursus_wire::command::BatchCommit;
 use cursus_wire::reply::{BatchCommitted, Bounds, Offset, StreamClose};
 use cursus_wire::{Group, Member};
 
+use super::fencing::Fencing;
 use super::prober::Prober;
 use crate::error::Error;
 use crate::transport::{Coordinator, Dialer, FramedSocket, HandshakeError, Precondition, RequestError};
@@ -30,6 +31,9 @@ pub(crate) trait Protocol: Send + Sync {
     /// whether its offsets still refer to the same log.
     fn deletes_empty_groups(&self) -> bool;
 
+    /// Whether brokers may have cooperative and multi-topic groups.
+    fn has_group_kinds(&self) -> bool;
+
     /// Chooses the group to name in a fetch, so that no committed offset overrides the requested one. `group` is given only
     /// if its committed offset equals the position.
     fn fetch_group<'a>(&self, group: Option<&'a Group>, scratch: &'a Group) -> &'a Group;
@@ -42,6 +46,7 @@ pub(crate) trait Protocol: Send + Sync {
         &'a self,
         coordinator: &'a Coordinator,
         request: BatchCommit,
+        fencing: &'a Fencing,
         precondition: &'a Arc<Precondition>,
     ) -> BoxFuture<'a, CommitOutcome>;
 

@@ -4,11 +4,13 @@
 //! Requests that mean the same in both versions go directly to a connection, whose codec comes from the adapter.
 
 mod binary;
+mod fencing;
 mod interface;
 mod negotiator;
 mod prober;
 mod text;
 
+pub(crate) use fencing::Fencing;
 pub(crate) use interface::{CommitOutcome, Limits, Protocol, StreamEnd, scratch_group};
 pub(crate) use negotiator::Negotiator;
 pub(crate) use prober::Prober;

@@ -154,11 +154,12 @@ settings! {
     /// stand for `group_id` and the topic. Each group has its own offsets. The template also applies to a single
     /// topic.
     group_template: Option<GroupTemplate> => Option<&str> = Kind::Text, Some("");
-    /// The rebalance protocol. `classic`: one topic per group, and each rebalance revokes all partitions.
-    /// `subscription`: several topics, and only moved partitions are revoked; it needs `subscription_groups_v1`,
-    /// which only the embedded cluster has. `auto` selects `subscription` if the brokers offer it, `subscribe` was
-    /// called before starting, `group_template` is unset and the group is not already classic.
-    group_protocol: String => &str = Kind::Choice(&["auto", "classic", "subscription"]), Some("auto");
+    /// The kind of group. `classic`: one topic, and every rebalance revokes all partitions. `cooperative`: one topic,
+    /// and only moved partitions are revoked; it converts the group permanently. `multi_topic`: a fixed set of topics;
+    /// it registers the group permanently, which blocks deleting them. `subscription`: changing topics; only the embedded
+    /// cluster has it. `auto` joins an existing group of any kind, and never converts or registers one. It creates a
+    /// classic group, or a subscription group if the brokers offer that and `subscribe` was called before starting.
+    group_protocol: String => &str = Kind::Choice(&["auto", "classic", "subscription", "cooperative", "multi_topic"]), Some("auto");
     /// The prefix of the member id. The consumer appends a random suffix, because the broker's suffix can collide.
     consumer_id: Member => &str = Kind::Text, Some("consumer");
     /// The fetch mode. `polling` sends fetch requests, which is fastest on a backlog. `streaming` has the broker
@@ -254,6 +255,15 @@ settings! {
     /// The maximum number of bytes that one poll returns, as encoded by the broker. A larger record is returned
     /// alone.
     max_poll_bytes: u64 => u64 = Kind::Integer { min: 1, max: 1 << 40 }, Some("4194304");
+    /// The topics of a `multi_topic` group as a glob with `*` and `?`, instead of a subscription. The broker expands it
+    /// once, when the group is registered, so topics created later are not read.
+    topic_glob: Option<Text> => Option<&str> = Kind::Text, Some("");
+    /// Fail instead of creating a group that does not exist, so that a mistyped name cannot replay a topic. The group
+    /// counts as missing after `topic_missing_timeout_ms`.
+    require_existing_group: bool => bool = Kind::Boolean, Some("false");
+    /// How long the application may take to finish and commit revoked or unsubscribed partitions, in milliseconds. After
+    /// that they are released anyway, because other members wait for them.
+    revocation_timeout_ms: u64 => u64 = Kind::Integer { min: 1, max: 3_600_000 }, Some("10000");
 }
 
 /// The group protocol that the settings select.
@@ -262,6 +272,8 @@ pub(crate) enum GroupProtocol {
     Auto,
     Classic,
     Subscription,
+    Cooperative,
+    MultiTopic,
 }
 
 /// How records become committed: `commit_mode` and `enable_auto_commit` combined.
@@ -336,16 +348,7 @@ impl Settings {
             let (template, group) = (self.spelled("group_template"), self.spelled("group_id"));
             return contradiction(format!("{template} is given without {group}: set both"));
         }
-        if self.group_protocol == "subscription" && (self.group_id.is_none() || self.group_template.is_some()) {
-            let protocol = format!("{}=subscription", self.spelled("group_protocol"));
-            let (template, group) = (self.spelled("group_template"), self.spelled("group_id"));
-            return contradiction(match self.group_template {
-                Some(_) => {
-                    format!("{protocol} has one group for all topics, and {template} one for each: leave one out")
-                }
-                None => format!("{protocol} is given without {group}"),
-            });
-        }
+        self.check_group_protocol().or_else(contradiction)?;
         if self.topic.is_none() && self.group_id.is_none() {
             let (topic, group) = (self.spelled("topic"), self.spelled("group_id"));
             return contradiction(format!("{topic} is missing: set it, or set {group} and subscribe later"));
@@ -451,6 +454,8 @@ impl Settings {
     pub(crate) fn protocol(&self) -> GroupProtocol {
         match self.group_protocol.as_str() {
             "subscription" => GroupProtocol::Subscription,
+            "cooperative" => GroupProtocol::Cooperative,
+            "multi_topic" => GroupProtocol::MultiTopic,
             "auto" if self.group_id.is_some() && self.group_template.is_none() => GroupProtocol::Auto,
             _ => GroupProtocol::Classic,
         }
@@ -491,6 +496,39 @@ impl Settings {
     /// Whether a backlog is drained with fetch requests before streaming starts.
     pub(crate) fn is_catching_up(&self) -> bool {
         self.mode == "auto"
+    }
+
+    fn check_group_protocol(&self) -> Result<(), String> {
+        let [name, template, group, glob, topic, require] =
+            ["group_protocol", "group_template", "group_id", "topic_glob", "topic", "require_existing_group"]
+                .map(|name| self.spelled(name));
+        let (kind, protocol) = (self.protocol(), format!("{name}={}", self.group_protocol));
+        Err(match kind {
+            GroupProtocol::Subscription | GroupProtocol::MultiTopic if self.group_template.is_some() => {
+                format!("{protocol} has one group for all topics, and {template} one for each: leave one out")
+            }
+            _ if kind != GroupProtocol::Classic && self.group_id.is_none() => {
+                format!("{protocol} is given without {group}")
+            }
+            _ if self.require_existing_group && self.group_id.is_none() => {
+                format!("{require} is given without {group}")
+            }
+            GroupProtocol::Subscription if self.require_existing_group => {
+                format!("{require} cannot check a group with {protocol}: leave one out")
+            }
+            _ if self.topic_glob.is_some() && (kind != GroupProtocol::MultiTopic || self.topic.is_some()) => {
+                format!("{glob} needs {name}=multi_topic, and replaces {topic}")
+            }
+            _ => return Ok(()),
+        })
+    }
+
+    pub(crate) fn wire_glob(&self) -> Option<&Text> {
+        self.topic_glob.as_ref()
+    }
+
+    pub(crate) fn revocation_timeout(&self) -> Duration {
+        Duration::from_millis(self.revocation_timeout_ms)
     }
 
     pub(crate) fn max_poll_interval(&self) -> Duration {

@@ -326,6 +326,18 @@ impl Field for Principal {
     }
 }
 
+impl Field for Text {
+    type Borrowed<'a> = &'a str;
+
+    fn from_value(context: Context, value: Value) -> Result<Self> {
+        context.name(value, |text| Self::new(text))
+    }
+
+    fn given(&self) -> &str {
+        self.as_str()
+    }
+}
+
 /// An absolute path, so that rereading the file does not depend on the working directory.
 #[derive(Debug, Clone, PartialEq)]
 pub(super) struct FilePath(String);

@@ -4,9 +4,9 @@ use std::pin::pin;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use cursus_wire::command::{FindCoordinator, JoinGroup};
+use cursus_wire::command::{FindCoordinator, GroupStatus};
 use cursus_wire::extended::AnyRequest;
-use cursus_wire::{Group, Meaning};
+use cursus_wire::{Group, Meaning, reply};
 use tokio::time::{Instant, timeout};
 
 use super::error::RequestError;
@@ -57,6 +57,19 @@ impl Coordinator {
         self.known().inspect(|address| self.pool.control(address, Purpose::Membership).send(request));
     }
 
+    pub(crate) fn group(&self) -> &Group {
+        &self.group
+    }
+
+    /// Describes the group. A missing group is an expected result here, so error responses are not recorded as failures.
+    pub(crate) async fn status(&self) -> Result<reply::GroupStatus, RequestError> {
+        let result = self.call_unreported(Purpose::General, &GroupStatus { group: self.group.clone() }, None).await;
+        if let Err(RequestError::Unsent(reason) | RequestError::Lost(reason)) = &result {
+            self.health.unreachable(Operation::Coordinator(self.group.clone()), reason);
+        }
+        result
+    }
+
     /// Why requests to the coordinator currently fail, if they do.
     pub(crate) fn last_failure(&self) -> Option<String> {
         Some(self.health.status().failures.get(&Operation::Coordinator(self.group.clone()))?.reason.clone())
@@ -96,7 +109,7 @@ impl Coordinator {
 
     /// Sends JOIN_GROUP on a new connection. It is never hedged: a second join would leave a stale member that holds
     /// partitions.
-    pub(crate) async fn join(&self, request: &JoinGroup) -> Result<<JoinGroup as AnyRequest>::Reply, RequestError> {
+    pub(crate) async fn join<R: AnyRequest>(&self, request: &R) -> Result<R::Reply, RequestError> {
         self.reconnect();
         self.call_for(Purpose::Membership, request, None).await
     }
@@ -152,7 +165,9 @@ impl Coordinator {
                 | Meaning::NotOwner
                 | Meaning::OffsetRegression
                 | Meaning::OtherTopic { .. } => self.health.recovered(&Operation::Coordinator(self.group.clone())),
-                _ if error.is_unstable_offset() => self.health.recovered(&Operation::Coordinator(self.group.clone())),
+                _ if error.is_unstable_offset() || error.requires_cooperative_protocol() => {
+                    self.health.recovered(&Operation::Coordinator(self.group.clone()))
+                }
                 _ => self.health.failed(Operation::Coordinator(self.group.clone()), &error.to_string()),
             },
         }

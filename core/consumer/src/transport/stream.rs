@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use cursus_wire::ReplyError;
 use cursus_wire::command::Stream as Open;
+use cursus_wire::extended::Fenced;
 use cursus_wire::reply::{StreamClose, StreamFrame};
 use tokio::time::{Instant, sleep, timeout};
 
@@ -53,7 +54,7 @@ impl StreamPermit {
     }
 
     /// Connects and sends the STREAM request. A rejection arrives as the first frame.
-    pub(crate) async fn open(&self, request: &Open) -> Result<Stream, RequestError> {
+    pub(crate) async fn open(&self, request: &Fenced<Open>) -> Result<Stream, RequestError> {
         let started = Instant::now();
         let lost = |reason: String| {
             let reason = format!("{}: {reason}", self.address);

@@ -14,6 +14,8 @@ pub(crate) struct PendingEvents {
     timeout: Option<Error>,
     /// No record is delivered until these have been passed to the callbacks.
     rebalances: VecDeque<Rebalance>,
+    /// The partitions that were removed before their revocation callback started.
+    lost: BTreeSet<TopicPartition>,
     has_callbacks: bool,
     is_in_callback: bool,
 }
@@ -64,13 +66,34 @@ impl PendingEvents {
         self.rebalances.front()
     }
 
-    pub(crate) fn begin_callback(&mut self) -> Option<Rebalance> {
-        self.rebalances.pop_front().inspect(|_| self.is_in_callback = true)
+    /// Marks the queued revocations of these partitions as losses.
+    pub(crate) fn mark_lost(&mut self, is_lost: impl Fn(&TopicPartition) -> bool) {
+        for event in &self.rebalances {
+            if let Rebalance::Revoked(partitions) = event {
+                self.lost.extend(partitions.iter().filter(|partition| is_lost(partition)).cloned());
+            }
+        }
+    }
+
+    /// Returns the next event, and whether it is a loss. A revocation that has both kinds of partition is split.
+    pub(crate) fn begin_callback(&mut self) -> Option<(Rebalance, bool)> {
+        let event = self.rebalances.pop_front().inspect(|_| self.is_in_callback = true)?;
+        let Rebalance::Revoked(partitions) = event else { return Some((event, false)) };
+        let (lost, revoked): (Vec<_>, Vec<_>) = partitions.into_iter().partition(|name| self.lost.contains(name));
+        if lost.is_empty() {
+            return Some((Rebalance::Revoked(revoked), false));
+        }
+        if !revoked.is_empty() {
+            self.rebalances.push_front(Rebalance::Revoked(revoked));
+        }
+        Some((Rebalance::Revoked(lost), true))
     }
 
     pub(crate) fn end_callback(&mut self, unhandled: Option<Rebalance>) {
         self.is_in_callback = false;
         unhandled.into_iter().for_each(|event| self.rebalances.push_front(event));
+        let lost = std::mem::take(&mut self.lost);
+        self.mark_lost(|partition| lost.contains(partition));
     }
 
     pub(crate) fn is_in_callback(&self) -> bool {

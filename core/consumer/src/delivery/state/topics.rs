@@ -4,7 +4,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use cursus_assignment::Pattern;
-use cursus_wire::{GroupMetadata, Topic};
+use cursus_wire::Topic;
+
+use crate::batch::MemberInfo;
 
 #[derive(Default)]
 pub(crate) struct Topics {
@@ -31,7 +33,7 @@ struct TopicState {
     is_missing: bool,
     /// The last assignment came from a group.
     is_grouped: bool,
-    member: Option<Arc<GroupMetadata>>,
+    member: Option<Arc<MemberInfo>>,
 }
 
 impl TopicState {
@@ -85,7 +87,7 @@ impl Topics {
     }
 
     /// Records an assignment. Returns false if the topic has been dropped.
-    pub(crate) fn install(&mut self, topic: &Topic, member: Option<GroupMetadata>) -> bool {
+    pub(crate) fn install(&mut self, topic: &Topic, member: Option<MemberInfo>) -> bool {
         let Some(state) = self.topics.get_mut(topic).filter(|state| !state.is_dropped) else { return false };
         (state.is_grouped, state.is_missing) = (member.is_some(), false);
         (state.is_installed, state.member) = (true, member.map(Arc::new));
@@ -120,14 +122,14 @@ impl Topics {
     }
 
     /// The group metadata of a topic's current assignment.
-    pub(crate) fn member_of(&mut self, topic: &Topic) -> Option<&mut Arc<GroupMetadata>> {
+    pub(crate) fn member_of(&mut self, topic: &Topic) -> Option<&mut Arc<MemberInfo>> {
         self.topics.get_mut(topic)?.member.as_mut()
     }
 
-    pub(crate) fn any_member(&self) -> Option<Arc<GroupMetadata>> {
+    pub(crate) fn any_member(&self) -> Option<Arc<MemberInfo>> {
         let mut members =
             self.topics.values().filter(|state| !state.is_dropped).filter_map(|state| state.member.as_ref());
         // A member that has left a subscription group is at generation 0 until it joins again.
-        members.find(|member| member.generation > 0).cloned()
+        members.find(|member| member.metadata.generation > 0).cloned()
     }
 }

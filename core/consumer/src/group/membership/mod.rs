@@ -112,6 +112,15 @@ impl Membership {
         Self { assigner: Assigner::Incremental, identity: Some((member, 0)), ..Self::new() }
     }
 
+    /// Replaces the machine. Responses to its requests stay superseded.
+    pub(crate) fn replace(&mut self, next: Self) {
+        *self = Self { ticket: self.ticket + 1, ..next };
+    }
+
+    pub(crate) fn set_identity(&mut self, member: Member, generation: u64) {
+        self.identity = Some((member, generation));
+    }
+
     pub(crate) fn is_manual(&self) -> bool {
         self.assigner == Assigner::Manual
     }

@@ -11,14 +11,14 @@ use cursus_wire::{Group, Meaning, Topic, reply};
 use futures_util::future::{BoxFuture, join_all};
 use tokio::time::{Duration, Instant, sleep};
 
-use super::interface::{Change, GroupProtocol, Members, REVOCATION_TIMEOUT, Response};
+use super::interface::{Change, GroupProtocol, Members, Response};
 use super::member::{Event, Identity, report_failed_leave, time_out};
-use super::membership::Membership;
+
 use crate::context::{Context, Scheduler};
 use crate::error::{Error, ErrorKind, Result};
 use crate::transport::{RequestError, is_retryable};
 use crate::types::{OffsetMap, take_topic};
-use crate::{backoff::Backoff, health::Operation};
+use crate::{backoff::Backoff, health::Operation, protocol::Fencing};
 use reconciler::Reconciler;
 
 /// The retries of UNSUBSCRIBE while the coordinator is unreachable.
@@ -65,6 +65,7 @@ impl SubscriptionGroup {
         Self {
             identity: Identity::new(&cx, Some(group)),
             backoff: cx.backoff(),
+            revocation_timeout: cx.settings.revocation_timeout(),
             cx,
             scheduler,
             phase: Phase::Member,
@@ -75,7 +76,7 @@ impl SubscriptionGroup {
             has_update: true,
             is_settled: false,
             needs_reconciling: false,
-            revocation_timeout: REVOCATION_TIMEOUT,
+
             has_joined: false,
             may_have_joined: false,
         }
@@ -94,7 +95,8 @@ impl SubscriptionGroup {
             self.next_heartbeat = Instant::now() + Duration::from_millis(interval);
         }
         // The other half is for the heartbeat that reports the release.
-        self.revocation_timeout = REVOCATION_TIMEOUT.min(Duration::from_millis(reply.revocation_timeout_ms) / 2);
+        self.revocation_timeout =
+            self.cx.settings.revocation_timeout().min(Duration::from_millis(reply.revocation_timeout_ms) / 2);
         (self.is_settled, self.has_joined, self.needs_reconciling) = (reply.settled && !self.has_update, true, true);
         let mut answer = Answer { epoch: reply.epoch, ..Answer::default() };
         for assigned in &reply.assigned {
@@ -108,9 +110,7 @@ impl SubscriptionGroup {
         self.cx.health.status().members.insert(group.clone(), (id.to_string(), self.subscriber.epoch()));
         for member in members {
             member.identity.machine.set_generation(self.subscriber.epoch());
-            if let Some(metadata) = member.group_metadata() {
-                self.cx.delivery.assignment.update_member(&member.topic, metadata);
-            }
+            member.publish_metadata();
         }
     }
 
@@ -197,9 +197,9 @@ impl SubscriptionGroup {
 
 impl GroupProtocol for SubscriptionGroup {
     fn identity(&self, _: &Topic) -> Option<Identity> {
-        let mut machine = Membership::incremental(self.identity.id.clone());
-        machine.set_generation(self.subscriber.epoch());
-        Some(Identity { machine, ..self.identity.clone() })
+        let mut identity = self.identity.clone().with(Fencing::MemberEpoch);
+        identity.machine.set_generation(self.subscriber.epoch());
+        Some(identity)
     }
 
     fn on_subscription_changed(&mut self) {
@@ -225,7 +225,7 @@ impl GroupProtocol for SubscriptionGroup {
         }
         let Some(Heartbeat { epoch, sequence, subscription, owned }) = self.subscriber.heartbeat() else {
             // A fenced member must release its partitions first, which triggers a heartbeat.
-            return self.next_heartbeat = Instant::now() + REVOCATION_TIMEOUT;
+            return self.next_heartbeat = Instant::now() + self.revocation_timeout;
         };
         (self.in_flight, self.has_update) = (Some(sequence), false);
         let Identity { group, id: member, coordinator, .. } = self.identity.clone();
@@ -251,13 +251,14 @@ impl GroupProtocol for SubscriptionGroup {
             Response::Subscribed(..) if self.phase != Phase::Member => self.send_leave(self.phase, Vec::new()),
             Response::Subscribed(sequence, Ok(reply)) => self.on_assignment(sequence, &reply, members),
             Response::Subscribed(_, Err(error)) => return self.on_error(error, members),
+            _ => {}
         }
         let subscribed = self.cx.delivery.subscription.topics();
         let mut topics = self.subscriber.reading().iter().filter_map(|name| self.reconciler.topics.get(&name.topic));
         Ok(topics.any(|topic| !subscribed.contains(topic)).then_some(Change::UnknownTopic))
     }
 
-    fn reconcile(&mut self, members: &mut Members) {
+    fn reconcile(&mut self, members: &mut Members) -> Result<()> {
         let fenced: Vec<_> = members.iter_mut().filter_map(|member| member.progress.fenced.take()).collect();
         if !fenced.is_empty() {
             self.on_fenced(fenced.into_iter().flatten().collect(), members);
@@ -287,10 +288,11 @@ impl GroupProtocol for SubscriptionGroup {
             || self.subscriber.reading().len() > self.reconciler.held()
             || members.iter().any(|member| !member.progress.installing.is_empty());
         self.cx.delivery.subscription.set_rebalancing(is_rebalancing);
+        Ok(())
     }
 
-    fn revocation_timeout(&self) -> Duration {
-        self.revocation_timeout
+    fn revocation_timeout(&self) -> Option<Duration> {
+        Some(self.revocation_timeout)
     }
 
     fn assigned_topics(&self) -> Option<Vec<Topic>> {

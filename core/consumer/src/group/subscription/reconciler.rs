@@ -9,7 +9,7 @@ use tokio::time::Instant;
 
 use crate::context::Context;
 use crate::group::interface::Members;
-use crate::group::{member::Event, membership::Event as Input};
+
 use crate::types::{OffsetMap, TopicPartition};
 
 #[derive(Default)]
@@ -48,16 +48,7 @@ impl Reconciler {
         }
         let stopped = cx.delivery.assignment.revoke(&unwanted);
         cx.health.status().rebalances += u64::from(!stopped.is_empty());
-        for member in members {
-            let (installing, range) = (&mut member.progress.installing, TopicPartition::all_of(&member.topic));
-            if unwanted.range(range.clone()).filter(|name| installing.remove(&name.partition)).count() > 0 {
-                member.handle(Input::Assigned(member.progress.installing.iter().copied().collect()));
-            }
-            let stopped: BTreeSet<_> = stopped.range(range).cloned().collect();
-            if !stopped.is_empty() {
-                member.emit(Event::Revoke(stopped, deadline));
-            }
-        }
+        members.iter_mut().for_each(|member| member.revoke(&unwanted, &stopped, deadline));
     }
 
     /// Returns the revoked partitions that no member holds any more.
@@ -76,15 +67,16 @@ impl Reconciler {
         let added = target.reading().iter().filter_map(|partition| Some((self.name(partition)?, *partition)));
         let added: BTreeMap<_, _> = added.filter(|(name, _)| !self.held.contains_key(name)).collect();
         for member in members.iter_mut().filter(|member| !member.is_unsubscribed) {
-            let mut added = added.range(TopicPartition::all_of(&member.topic));
+            let added = added.range(TopicPartition::all_of(&member.topic));
             for (name, partition) in added.clone() {
                 self.held.insert(name.clone(), *partition);
-                member.progress.installing.insert(name.partition);
+
                 // The key includes the topic id, so a recreated topic inherits no offset.
                 member.handover.set_carried(name.clone(), self.carried.remove(partition));
             }
-            if added.next().is_some() {
-                member.handle(Input::Assigned(member.progress.installing.iter().copied().collect()));
+            let added: Vec<_> = added.map(|(name, _)| name.partition).collect();
+            if !added.is_empty() {
+                member.assign(added);
             }
         }
         let known: BTreeSet<_> = target.reading().union(target.revoking()).map(|partition| partition.topic).collect();

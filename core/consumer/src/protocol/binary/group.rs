@@ -4,11 +4,12 @@ use std::sync::Arc;
 
 use cursus_wire::binary::MAX_COMMIT_PARTITIONS;
 use cursus_wire::command::{BatchCommit, Commits, GroupStatus};
+use cursus_wire::extended::{Fenced, Json, MultiTopicCommit, PartitionOffset};
 use cursus_wire::reply::BatchCommitted;
-use cursus_wire::{BrokerError, Group, Meaning};
+use cursus_wire::{BrokerError, Group, Meaning, cooperative};
 
 use crate::error::{Error, ErrorKind};
-use crate::protocol::interface::CommitOutcome;
+use crate::protocol::{fencing::Fencing, interface::CommitOutcome};
 use crate::settings::cut;
 use crate::transport::{Coordinator, Precondition, RequestError, is_retryable};
 
@@ -16,16 +17,19 @@ use crate::transport::{Coordinator, Precondition, RequestError, is_retryable};
 pub(super) async fn commit(
     coordinator: &Coordinator,
     mut request: BatchCommit,
+    fencing: &Fencing,
     precondition: &Arc<Precondition>,
 ) -> CommitOutcome {
     let mut count = 0;
-    for chunk in std::mem::take(&mut request.commits.0).chunks(MAX_COMMIT_PARTITIONS) {
+    let is_cooperative = matches!(fencing, Fencing::Tokens(_));
+    let limit = if is_cooperative { cooperative::MAX_COMMIT_PARTITIONS } else { MAX_COMMIT_PARTITIONS };
+    for chunk in std::mem::take(&mut request.commits.0).chunks(limit) {
         request.commits = Commits(chunk.to_vec());
-        match coordinator.call_if(&request, Arc::clone(precondition)).await {
+        match send(coordinator, request.clone(), fencing, Arc::clone(precondition)).await {
             Ok(reply) => count += reply.count.min(chunk.len()),
             Err(error) => {
-                let may_be_stored =
-                    count > 0 || matches!(&error, RequestError::Broker(error) if may_follow_append(error));
+                let may_be_stored = count > 0
+                    || matches!(&error, RequestError::Broker(error) if may_follow_append(error, is_cooperative));
                 return CommitOutcome { result: Err(error), may_be_stored };
             }
         }
@@ -33,12 +37,30 @@ pub(super) async fn commit(
     CommitOutcome { result: Ok(BatchCommitted { count }), may_be_stored: false }
 }
 
+async fn send(
+    coordinator: &Coordinator,
+    request: BatchCommit,
+    fencing: &Fencing,
+    precondition: Arc<Precondition>,
+) -> Result<BatchCommitted, RequestError> {
+    let Fencing::Registration(registration_epoch) = *fencing else {
+        let tokens = fencing.tokens(request.commits.0.iter().map(|(partition, _)| *partition));
+        return coordinator.call_if(&Fenced(request, tokens), precondition).await;
+    };
+    let BatchCommit { topic, group, member, generation, commits } = request;
+    let offsets = commits.0.into_iter().map(|(partition, offset)| PartitionOffset { partition, offset }).collect();
+    let topic_offsets = Json([(topic.to_string(), offsets)].into());
+    let request = MultiTopicCommit { group, member, generation, registration_epoch, topic_offsets };
+    coordinator.call_if(&request, precondition).await
+}
+
 /// A commit is an append to a replicated log, and the broker reports a failed append under the retryable code of its cause.
 /// Only a few retryable errors are known to come before the append.
-fn may_follow_append(error: &BrokerError) -> bool {
+fn may_follow_append(error: &BrokerError, is_cooperative: bool) -> bool {
     match error.code.as_str() {
         "coordinator_error" | "request_timeout" => error.is_undecided(),
-        "consumer_metadata_recovering" | "find_coordinator_failed" | "unstable_offset_commit" => false,
+        "consumer_metadata_recovering" => is_cooperative,
+        "find_coordinator_failed" | "unstable_offset_commit" => false,
         _ => error.meaning() == Meaning::Transient,
     }
 }
@@ -59,7 +81,7 @@ pub(super) async fn reject_multi_topic_group(
     }
     let (group, topics) = (group.as_str(), cut(&status.topics.join(", ")));
     let message = format!(
-        "group {group:?} is a multi-topic group (of {topics:?}), which this client cannot join: use another group"
+        "group {group:?} is a multi-topic group (of {topics:?}), which was registered during the join: restart the consumer"
     );
     Ok(Err(Error::new(ErrorKind::Unsupported, message)))
 }

@@ -18,6 +18,7 @@ use cursus_wire::binary::frame::MAX_PAYLOAD;
 use cursus_wire::command::BatchCommit;
 use cursus_wire::reply::{Bounds, Offset, StreamClose};
 
+use super::fencing::Fencing;
 use super::interface::{Call, CommitOutcome, Limits, Protocol, StreamEnd};
 use super::prober::Prober;
 use crate::error::Error;
@@ -49,6 +50,10 @@ impl Protocol for BinaryProtocol {
         true
     }
 
+    fn has_group_kinds(&self) -> bool {
+        true
+    }
+
     fn limits(&self) -> Limits {
         Limits { fetch_records: MAX_FETCH_RECORDS, response_bytes: MAX_PAYLOAD, long_polls: MAX_LONG_POLLS }
     }
@@ -71,9 +76,10 @@ impl Protocol for BinaryProtocol {
         &'a self,
         coordinator: &'a Coordinator,
         request: BatchCommit,
+        fencing: &'a Fencing,
         precondition: &'a Arc<Precondition>,
     ) -> BoxFuture<'a, CommitOutcome> {
-        Box::pin(group::commit(coordinator, request, precondition))
+        Box::pin(group::commit(coordinator, request, fencing, precondition))
     }
 
     fn committed(&self, reply: Offset) -> Option<u64> {

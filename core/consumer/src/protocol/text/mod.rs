@@ -14,6 +14,7 @@ use cursus_wire::command::BatchCommit;
 use cursus_wire::reply::{Bounds, Offset, StreamClose};
 use cursus_wire::{Group, MAX_BODY};
 
+use super::fencing::Fencing;
 use super::interface::{Call, CommitOutcome, Limits, Protocol, StreamEnd};
 use super::prober::{Prober, filter_partitions};
 use crate::error::Error;
@@ -42,6 +43,10 @@ impl Protocol for TextProtocol {
         false
     }
 
+    fn has_group_kinds(&self) -> bool {
+        false
+    }
+
     fn limits(&self) -> Limits {
         Limits { fetch_records: u32::MAX, response_bytes: MAX_BODY, long_polls: usize::MAX }
     }
@@ -64,6 +69,7 @@ impl Protocol for TextProtocol {
         &'a self,
         coordinator: &'a Coordinator,
         request: BatchCommit,
+        _: &'a Fencing,
         precondition: &'a Arc<Precondition>,
     ) -> BoxFuture<'a, CommitOutcome> {
         Box::pin(async move {

@@ -1,0 +1,144 @@
+//! Cooperative groups: one group per topic, in which only the partitions that move are revoked.
+//!
+//! A cooperative join converts a group permanently. With `group_protocol=auto`, each member therefore starts as a classic one,
+//! and switches only after the coordinator has reported that its group is cooperative already.
+
+mod ownership;
+mod session;
+
+use std::{collections::BTreeMap, sync::Arc};
+
+use cursus_wire::{Member, Topic};
+use tokio::time::Instant;
+
+use super::classic::Classic;
+use super::interface::{Change, GroupProtocol, Members, Response};
+use super::member::{Identity, Kind, TopicMember};
+use crate::context::{Context, Scheduler};
+use crate::{error::Result, protocol::Fencing};
+use session::GroupSession;
+
+pub(super) struct Cooperative {
+    cx: Arc<Context>,
+    scheduler: Scheduler<Response>,
+    /// Serves the members that are not cooperative.
+    classic: Classic,
+    may_convert: bool,
+    /// By member id. A session outlives its topic's member until it has left the group.
+    sessions: BTreeMap<Member, GroupSession>,
+}
+
+impl Cooperative {
+    pub(super) fn new(cx: Arc<Context>, may_convert: bool, scheduler: Scheduler<Response>) -> Self {
+        Self { classic: Classic(cx.clone()), cx, scheduler, may_convert, sessions: BTreeMap::new() }
+    }
+
+    fn each_session(&mut self, members: &mut Members, action: impl Fn(&mut GroupSession, &mut TopicMember)) {
+        for member in members {
+            if let Some(session) = self.sessions.get_mut(&member.identity.id) {
+                action(session, member);
+            }
+        }
+    }
+
+    /// Returns true while the member's assignment is changing.
+    fn reconcile_member(&mut self, member: &mut TopicMember) -> bool {
+        let (state, id) = (member.state(), member.identity.id.clone());
+        let may_switch = !state.is_stopping() && !member.is_unsubscribed;
+        if state.is_classic() {
+            if may_switch && member.progress.actual_kind == Some(Kind::Cooperative) && state.identity().is_none() {
+                member.switch(Fencing::Tokens(Arc::default()));
+            }
+            return false;
+        }
+        let Some(session) = self.sessions.get_mut(&id) else {
+            // The initial empty assignment shows that the topic exists.
+            if state.is_assigned() && !member.is_unsubscribed {
+                self.sessions.insert(
+                    id,
+                    GroupSession::new(self.cx.clone(), member, self.may_convert, self.scheduler.child(|it| it)),
+                );
+            }
+            return !state.is_locating();
+        };
+        if session.has_ended() && may_switch {
+            // The group may have been deleted. Another cooperative join would then create a cooperative one.
+            self.sessions.remove(&id);
+            member.switch(Fencing::Generation);
+            return false;
+        }
+        session.reconcile(member)
+    }
+}
+
+impl GroupProtocol for Cooperative {
+    fn identity(&self, topic: &Topic) -> Option<Identity> {
+        let identity = self.classic.identity(topic)?;
+        Some(if self.may_convert { identity.with(Fencing::Tokens(Arc::default())) } else { identity })
+    }
+
+    fn next_heartbeat(&self) -> Option<Instant> {
+        self.sessions.values().filter_map(GroupSession::next_request).min()
+    }
+
+    fn heartbeat(&mut self, is_tick: bool, members: &mut Members) {
+        self.classic.heartbeat(is_tick, members);
+        self.sessions.values_mut().for_each(|session| session.on_timer(is_tick));
+    }
+
+    fn on_response(&mut self, response: Response, members: &mut Members) -> Result<Option<Change>> {
+        if let Response::Grants(id, result) = response
+            && let Some(session) = self.sessions.get_mut(&id)
+        {
+            let member = members.iter_mut().find(|member| member.identity.id == id);
+            session.on_response(result, member.map(|member| &mut **member))?;
+        }
+        Ok(None)
+    }
+
+    fn reconcile(&mut self, members: &mut Members) -> Result<()> {
+        let changing = members.iter_mut().map(|member| usize::from(self.reconcile_member(member))).sum::<usize>();
+        self.cx.delivery.subscription.set_rebalancing(changing > 0);
+        let attached = members.iter().filter(|member| self.sessions.contains_key(&member.identity.id)).count();
+        if attached < self.sessions.len() {
+            let ids: std::collections::BTreeSet<_> = members.iter().map(|member| &member.identity.id).collect();
+            self.sessions.iter_mut().filter(|(id, _)| !ids.contains(id)).for_each(|(_, session)| session.close());
+            let ended = self.sessions.extract_if(.., |id, session| !ids.contains(id) && session.has_ended());
+            ended.for_each(|(_, session)| session.dispose());
+        }
+        Ok(())
+    }
+
+    fn on_poll_timeout(&mut self, members: &mut Members) {
+        self.classic.on_poll_timeout(members);
+        self.each_session(members, GroupSession::on_poll_timeout);
+    }
+
+    fn rejoin(&mut self, members: &mut Members) {
+        self.classic.rejoin(members);
+        self.sessions.values_mut().for_each(GroupSession::rejoin);
+    }
+
+    fn on_cluster_replaced(&mut self, members: &mut Members) -> Result<()> {
+        self.each_session(members, |session, member| session.on_fenced(Some(member)));
+        self.classic.on_cluster_replaced(members)
+    }
+
+    fn leave(&mut self, _: &mut Members) {
+        self.sessions.values_mut().for_each(GroupSession::close);
+    }
+
+    fn has_left(&self) -> bool {
+        self.sessions.values().all(GroupSession::has_ended)
+    }
+
+    fn report_failed_leave(&self, members: &Members) {
+        self.classic.report_failed_leave(members);
+        self.sessions.values().for_each(GroupSession::report_failed_leave);
+    }
+
+    fn leave_nowait(&self, members: &Members) {
+        self.classic.leave_nowait(members);
+        self.sessions.values().for_each(GroupSession::leave_nowait);
+    }
+}

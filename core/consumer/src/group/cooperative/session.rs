@@ -1,0 +1,330 @@
+//! One member's session in a cooperative group: join, heartbeats with acknowledgements, and leave. One request is in flight
+//! at a time.
+
+use std::sync::Arc;
+
+use cursus_wire::extended::{CooperativeHeartbeat, CooperativeJoin, CooperativeLeave, Help, Json};
+use cursus_wire::{BrokerError, Meaning, Topic, cooperative::FEATURE, reply::Grants};
+use futures_util::future::{BoxFuture, OptionFuture};
+use tokio::time::Instant;
+
+use super::ownership::Ownership;
+use crate::context::{Context, Scheduler};
+use crate::error::{Error, ErrorKind, Result};
+use crate::group::lookup::{JoinError, lookup, unsupported};
+use crate::group::member::{Event, Identity, TopicMember, report_failed_leave, time_out};
+use crate::group::{errors::classify, interface::Response, membership::Failure};
+use crate::transport::{Coordinator, RequestError, is_retryable};
+use crate::{backoff::Backoff, health::Operation};
+
+/// The attempts to leave while the coordinator is unreachable.
+const MAX_LEAVE_ATTEMPTS: u32 = 6;
+
+const ENABLE_FEATURE: &str = "use Wire v2 brokers with consumer_cooperative_enabled";
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Goal {
+    Member,
+    /// Outside the group after a poll timeout. `rejoin` is set if the application has polled since.
+    Away {
+        rejoin: bool,
+    },
+    Closed,
+}
+
+pub(super) struct GroupSession {
+    cx: Arc<Context>,
+    scheduler: Scheduler<Response>,
+    identity: Identity,
+    topic: Topic,
+    /// Whether the member may join again after its session has ended.
+    may_convert: bool,
+    goal: Goal,
+    /// The coordinator's last reply, while the session lasts.
+    current: Option<Grants>,
+    /// The response to a join was lost. Leaving then starts with another join, which returns the session.
+    may_have_joined: bool,
+    ownership: Ownership,
+    final_commits: Option<BoxFuture<'static, ()>>,
+    /// When to send the next request, apart from periodic heartbeats.
+    due: Option<Instant>,
+    is_in_flight: bool,
+    /// The acknowledgements have been scheduled for this revision and count.
+    acknowledged: (u64, usize),
+    leave_attempts: u32,
+    backoff: Backoff,
+}
+
+impl GroupSession {
+    pub(super) fn new(
+        cx: Arc<Context>,
+        member: &TopicMember,
+        may_convert: bool,
+        scheduler: Scheduler<Response>,
+    ) -> Self {
+        Self {
+            backoff: cx.backoff(),
+            cx,
+            scheduler,
+            identity: member.identity.clone(),
+            topic: member.topic.clone(),
+            may_convert,
+            goal: Goal::Member,
+            current: None,
+            may_have_joined: false,
+            ownership: Ownership::default(),
+            final_commits: None,
+            due: Some(Instant::now()),
+            is_in_flight: false,
+            acknowledged: (0, 0),
+            leave_attempts: 0,
+        }
+    }
+
+    fn is_outside(&self) -> bool {
+        self.current.is_none() && !self.may_have_joined && !self.is_in_flight
+    }
+
+    pub(super) fn has_ended(&self) -> bool {
+        self.goal == Goal::Closed && self.is_outside()
+    }
+
+    pub(super) fn next_request(&self) -> Option<Instant> {
+        self.due.filter(|_| !self.is_in_flight)
+    }
+
+    pub(super) fn on_timer(&mut self, is_tick: bool) {
+        let is_heartbeat_due = is_tick && self.goal == Goal::Member && self.current.is_some();
+        if self.is_in_flight || !is_heartbeat_due && self.due.is_none_or(|due| due > Instant::now()) {
+            return;
+        }
+        self.due = None;
+        if self.goal == Goal::Member || !self.is_outside() {
+            self.send();
+        }
+    }
+
+    fn send(&mut self) {
+        let (Identity { group, id: member, coordinator, .. }, topic) = (self.identity.clone(), self.topic.clone());
+        let request: BoxFuture<'_, _> = match (&self.current, self.leave_request()) {
+            (_, Some(request)) if self.goal != Goal::Member => {
+                let commits = OptionFuture::from(self.final_commits.take());
+                Box::pin(async move {
+                    commits.await;
+                    Ok(Grants { session: 0, ..coordinator.call_as_member(&request).await? })
+                })
+            }
+            (Some(current @ &Grants { registration_epoch, session, .. }), _) => {
+                let revoked = Some(self.ownership.acknowledgements(current)).filter(|all| !all.is_empty()).map(Json);
+                let request = CooperativeHeartbeat { topic, group, member, registration_epoch, session, revoked };
+                Box::pin(async move { Ok(coordinator.call_as_member(&request).await?) })
+            }
+            (None, _) => {
+                let (cx, is_first) = (self.cx.clone(), !self.may_have_joined);
+                Box::pin(async move {
+                    if is_first {
+                        check_joinable(&cx, &coordinator).await?;
+                    }
+                    Ok(coordinator.join(&CooperativeJoin { topic, group, member }).await?)
+                })
+            }
+        };
+        self.is_in_flight = true;
+        let id = self.identity.id.clone();
+        self.scheduler.spawn(async move { Response::Grants(id, request.await) });
+    }
+
+    fn leave_request(&self) -> Option<CooperativeLeave> {
+        let Grants { registration_epoch, session, .. } = *self.current.as_ref()?;
+        let (topic, group, member) = (self.topic.clone(), self.identity.group.clone(), self.identity.id.clone());
+        Some(CooperativeLeave { topic, group, member, registration_epoch, session })
+    }
+
+    pub(super) fn on_response(
+        &mut self,
+        result: Result<Grants, JoinError>,
+        member: Option<&mut TopicMember>,
+    ) -> Result<()> {
+        self.is_in_flight = false;
+        match result {
+            Ok(reply) if reply.session == 0 => self.on_fenced(member),
+            Ok(reply) => self.on_grants(reply, member),
+            Err(JoinError::Request(error)) if error.means(&Meaning::NotOwner) => self.on_fenced(member),
+            Err(JoinError::Request(error)) => self.on_error(error)?,
+            Err(JoinError::Fatal(error)) if self.goal == Goal::Member => return Err(error),
+            Err(JoinError::Fatal(_)) => {}
+        }
+        Ok(())
+    }
+
+    fn on_grants(&mut self, reply: Grants, member: Option<&mut TopicMember>) {
+        // A lower revision comes from a former coordinator.
+        if self.current.as_ref().is_some_and(|current| reply.revision < current.revision) {
+            return;
+        }
+        if let Some(member) = member.filter(|_| self.goal == Goal::Member) {
+            if self.ownership.is_lost(&reply) {
+                self.lose(member);
+            }
+            member.progress.has_changed |= self.current.as_ref() != Some(&reply);
+            let Identity { group, id, .. } = &self.identity;
+            self.cx.health.recovered(&Operation::Membership(group.clone()));
+            self.cx.health.status().members.insert(group.clone(), (id.to_string(), reply.revision));
+        } else {
+            self.due = Some(Instant::now());
+        }
+        self.backoff.reset();
+        (self.current, self.may_have_joined) = (Some(reply), false);
+    }
+
+    fn on_error(&mut self, error: RequestError) -> Result<()> {
+        let is_in_transition = matches!(&error, RequestError::Broker(error) if is_retryable(&error.meaning()));
+        let is_lost = matches!(error, RequestError::Lost(_) | RequestError::Corrupt(_));
+        self.may_have_joined |= self.current.is_none() && (is_lost || is_in_transition);
+        self.due = Some(Instant::now() + self.backoff.next());
+        if self.goal == Goal::Member {
+            if let RequestError::Broker(error) = &error {
+                self.check_rejection(error).inspect_err(|_| (self.due, self.may_have_joined) = (None, false))?;
+            }
+            self.cx.health.failed(Operation::Membership(self.identity.group.clone()), &error.to_string());
+            return Ok(());
+        }
+        // A cluster in transition is retried until the close deadline.
+        self.leave_attempts += u32::from(!is_in_transition || self.goal != Goal::Closed);
+        if self.leave_attempts >= MAX_LEAVE_ATTEMPTS {
+            self.report_failed_leave();
+            self.on_fenced(None);
+        }
+        Ok(())
+    }
+
+    fn check_rejection(&self, error: &BrokerError) -> Result<()> {
+        let (group, topic, setting) = (&self.identity.group, &self.topic, self.cx.settings.spelled("group_protocol"));
+        let problem = match error.code.as_str() {
+            "cooperative_not_enabled" => return Err(unsupported(&self.cx, ENABLE_FEATURE)),
+            "invalid_cooperative_payload" => {
+                format!("does not read topic {:?} alone: use another group", topic.as_str())
+            }
+            _ if error.requires_cooperative_protocol() => {
+                format!("has classic members: stop them all before you convert the group, or set {setting} to auto")
+            }
+            _ => match classify(RequestError::Broker(error.clone()), group, topic, &setting) {
+                Failure::Fatal(error) => return Err(error),
+                _ => return Ok(()),
+            },
+        };
+        let message = format!("group {:?} {problem} ({error})", group.as_str());
+        Err(Error::from_broker(ErrorKind::GroupTopicMismatch, message, error.clone()))
+    }
+
+    /// Ends the session, and joins again if the application still wants to be a member.
+    pub(super) fn on_fenced(&mut self, member: Option<&mut TopicMember>) {
+        if let Some(member) = member.filter(|_| self.goal == Goal::Member) {
+            self.lose(member);
+            self.cx.health.status().members.remove(&self.identity.group);
+        }
+        (self.current, self.may_have_joined, self.leave_attempts) = (None, false, 0);
+        if matches!(self.goal, Goal::Member | Goal::Away { rejoin: true }) {
+            self.goal = if self.may_convert { Goal::Member } else { Goal::Closed };
+            self.due = Some(Instant::now() + self.backoff.next());
+        }
+    }
+
+    /// Offsets cannot be committed without their original tokens, so none are carried over.
+    fn lose(&mut self, member: &mut TopicMember) {
+        let mut uncommitted = member.progress.fenced.take().unwrap_or_default();
+        self.cx.delivery.subscription.set_rebalancing(true);
+        uncommitted.extend(self.cx.delivery.assignment.lose(Some(&self.topic)));
+        self.cx.health.status().rebalances += 1;
+        self.evict(member);
+        member.emit(Event::Uncommitted(uncommitted));
+    }
+
+    fn evict(&mut self, member: &mut TopicMember) {
+        self.ownership = Ownership::default();
+        member.evict();
+        member.handover.end_membership(true);
+        member.progress.has_changed = true;
+    }
+
+    /// Returns true while the member is joining, or a partition is being installed or revoked.
+    pub(super) fn reconcile(&mut self, member: &mut TopicMember) -> bool {
+        if member.progress.fenced.is_some() {
+            self.on_fenced(Some(member));
+            member.progress.fenced = None;
+        }
+        let Some(current) = self.current.as_ref().filter(|_| self.goal == Goal::Member) else {
+            return !member.is_unsubscribed;
+        };
+        if std::mem::take(&mut member.progress.has_changed) {
+            self.ownership.reconcile(&self.cx, current, member);
+            let pending = (current.revision, self.ownership.acknowledgements(current).len());
+            member.progress.needs_heartbeat |=
+                std::mem::replace(&mut self.acknowledged, pending) != pending && pending.1 > 0;
+        }
+        if std::mem::take(&mut member.progress.needs_heartbeat) {
+            self.due.get_or_insert_with(Instant::now);
+        }
+        !member.progress.installing.is_empty() || current.grants.iter().any(|grant| grant.acknowledgement().is_some())
+    }
+
+    pub(super) fn on_poll_timeout(&mut self, member: &mut TopicMember) {
+        if self.goal == Goal::Member && !self.ownership.is_empty() {
+            member.final_offsets = time_out(&self.cx, &self.identity.group, Some(&self.topic));
+            self.final_commits = Some(member.commit_final_offsets());
+            self.evict(member);
+            self.cx.health.status().members.remove(&self.identity.group);
+            (self.goal, self.due) = (Goal::Away { rejoin: false }, Some(Instant::now()));
+        }
+    }
+
+    pub(super) fn rejoin(&mut self) {
+        if let Goal::Away { rejoin } = &mut self.goal {
+            *rejoin = true;
+            if self.is_outside() {
+                self.on_fenced(None);
+            }
+        }
+    }
+
+    pub(super) fn close(&mut self) {
+        if self.goal != Goal::Closed {
+            (self.goal, self.due, self.leave_attempts) = (Goal::Closed, Some(Instant::now()), 0);
+        }
+    }
+
+    /// Clears the health entries of an unsubscribed topic's group, unless a new member has taken them over.
+    pub(super) fn dispose(self) {
+        let Identity { group, id, .. } = &self.identity;
+        if self.cx.health.status().members.get(group).is_none_or(|(member, _)| member == id.as_str()) {
+            self.cx.health.forget_group(group);
+        }
+    }
+
+    pub(super) fn report_failed_leave(&self) {
+        let Identity { group, id, coordinator, .. } = &self.identity;
+        if self.goal == Goal::Closed && self.current.is_some() {
+            report_failed_leave(&self.cx, group, id, coordinator.last_failure().as_deref());
+        }
+    }
+
+    pub(super) fn leave_nowait(&self) {
+        self.leave_request().inspect(|request| self.identity.coordinator.send(request));
+    }
+}
+
+/// A broker without the feature would ignore `protocol=cooperative` and add a classic member.
+async fn check_joinable(cx: &Context, coordinator: &Coordinator) -> Result<(), JoinError> {
+    let check = async {
+        let is_possible = cx.negotiator.protocol().has_group_kinds();
+        if !is_possible || !coordinator.call(&Help {}).await?.features.iter().any(|feature| feature == FEATURE) {
+            return Err(JoinError::Fatal(unsupported(cx, ENABLE_FEATURE)));
+        }
+        if cx.settings.require_existing_group() { lookup(cx, coordinator).await.map(drop) } else { Ok(()) }
+    };
+    // Whatever happened to these requests, the join was not sent.
+    check.await.map_err(|error| match error {
+        JoinError::Request(error) => RequestError::Unsent(error.to_string()).into(),
+        fatal => fatal,
+    })
+}

@@ -1,0 +1,71 @@
+//! Checks a multi-topic group's registration against the subscription, and registers the group if the settings allow that.
+
+use std::collections::BTreeSet;
+
+use cursus_wire::extended::{FetchRegistrationEpoch, RegisterGroup};
+use cursus_wire::{Meaning, Topic};
+
+use crate::error::{Error, ErrorKind};
+use crate::group::interface::Registration;
+use crate::group::lookup::{JoinError, lookup, unsupported};
+use crate::transport::{Coordinator, RequestError, is_retryable};
+use crate::{context::Context, settings::GroupProtocol};
+
+/// Runs before every join. The lookup also finds the current coordinator: a former one would reject the join with
+/// `missing_topic` instead of a redirect.
+pub(super) async fn verify(cx: &Context, coordinator: &Coordinator) -> Result<Registration, JoinError> {
+    let mut status = lookup(cx, coordinator).await?;
+    let (group, glob) = (coordinator.group(), cx.settings.topic_glob());
+    let [protocol, glob_setting] = ["group_protocol", "topic_glob"].map(|name| cx.settings.spelled(name));
+    let mismatch = |problem| {
+        JoinError::Fatal(Error::new(ErrorKind::GroupTopicMismatch, format!("group {:?} {problem}", group.as_str())))
+    };
+    if !cx.negotiator.protocol().has_group_kinds() {
+        return Err(JoinError::Fatal(unsupported(cx, "use Wire v2 brokers")));
+    }
+    if cx.delivery.subscription.pattern().is_some() {
+        return Err(mismatch(format!("has a fixed list of topics: subscribe to them by name, or set {glob_setting}")));
+    }
+    if status.is_none() && cx.settings.protocol() == GroupProtocol::MultiTopic {
+        register(cx, coordinator).await?;
+        status = Some(coordinator.status().await?);
+    }
+    let status = status.ok_or_else(|| RequestError::Unsent(format!("the coordinator does not know group {group}")))?;
+    let topics: BTreeSet<_> = status.topics.iter().filter_map(|name| Topic::new(name).ok()).collect();
+    let Some(topic) = topics.first().cloned() else {
+        return Err(mismatch(format!("is a single-topic group: set {protocol} to auto, or use another group")));
+    };
+    match glob {
+        Some(glob) if glob != status.topic_pattern => {
+            let registered = Some(status.topic_pattern).filter(|pattern| !pattern.is_empty());
+            let registered = crate::settings::cut(&registered.unwrap_or_else(|| status.topics.join(", ")));
+            return Err(mismatch(format!(
+                "is registered for {registered:?}, not for {glob_setting}={glob:?}: use another group"
+            )));
+        }
+        Some(_) => {}
+        None => cx.check_registered(&topics, Some(&cx.delivery.subscription.topics())).map_err(JoinError::Fatal)?,
+    }
+    let epoch = coordinator.call(&FetchRegistrationEpoch { topic, group: group.clone() }).await?.0;
+    Ok(Registration { topics, epoch })
+}
+
+async fn register(cx: &Context, coordinator: &Coordinator) -> Result<(), JoinError> {
+    let (group, pattern) = (coordinator.group(), cx.settings.wire_glob().cloned());
+    let topics = pattern.is_none().then(|| Vec::from_iter(cx.delivery.subscription.topics()));
+    match coordinator.call(&RegisterGroup { group: group.clone(), topics, pattern }).await {
+        Err(RequestError::Broker(error)) if !is_retryable(&error.meaning()) => {
+            let kind = match error.meaning() {
+                Meaning::TopicNotFound => ErrorKind::UnknownTopic,
+                Meaning::Unauthorized => ErrorKind::Authorization,
+                _ => ErrorKind::GroupTopicMismatch,
+            };
+            let message = format!(
+                "cannot register multi-topic group {:?}: {error}. Its topics must exist, and its name must be unused",
+                group.as_str()
+            );
+            Err(JoinError::Fatal(Error::from_broker(kind, message, error)))
+        }
+        result => Ok(result.map(drop)?),
+    }
+}
