@@ -100,13 +100,13 @@ impl From<WriterError> for ClusterError {
 
 /// The names that [`set_option`] accepts.
 pub fn numeric_options() -> Vec<&'static str> {
-    ["wire_version", "record_version"]
+    ["wire_version", "record_version", "cooperative_groups"]
         .into_iter()
         .chain(ClusterConfig::default().times().into_iter().map(|(name, _)| name))
         .collect()
 }
 
-/// Sets a version, or a duration in milliseconds, by its name.
+/// Sets a version, a switch (0 or 1) or a duration in milliseconds, by its name.
 pub fn set_option(options: &mut ClusterConfig, name: &str, value: u64) -> Result<()> {
     let invalid = |message: String| Error::new(ErrorKind::InvalidArgument, message);
     match name {
@@ -115,6 +115,8 @@ pub fn set_option(options: &mut ClusterConfig, name: &str, value: u64) -> Result
             let too_large = |_| invalid(format!("record version {value} does not exist: use 2 or 3"));
             options.record_version = value.try_into().map_err(too_large)?;
         }
+        "cooperative_groups" if value > 1 => return Err(invalid(format!("{name} is {value}: it must be 0 or 1"))),
+        "cooperative_groups" => options.cooperative_groups = value == 1,
         _ if options.set_time(name, value) => {}
         _ => return Err(invalid(format!("there is no option {name:?}: choose from {}", numeric_options().join(", ")))),
     }

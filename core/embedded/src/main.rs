@@ -62,6 +62,9 @@ struct Arguments {
     /// Enable subscription groups, which real brokers do not offer.
     #[arg(long)]
     subscription_groups: bool,
+    /// Enable cooperative groups; needs --wire-version 2.
+    #[arg(long)]
+    cooperative_groups: bool,
 }
 
 fn number<T: std::str::FromStr>(text: &str, what: &str) -> Result<T, String> {
@@ -127,6 +130,7 @@ async fn run(arguments: Arguments) -> ExitCode {
     };
     let mut config = options.with_wire_version(arguments.wire_version);
     config.record_version = arguments.record_version;
+    config.cooperative_groups = arguments.cooperative_groups;
     // Install the signal handlers before printing the ready line, since the parent may send a signal right after it.
     let shutdown_signal = match shutdown_signal() {
         Ok(signal) => signal,

@@ -194,12 +194,21 @@ pub struct ClusterConfig {
     pub request_timeout: Duration,
     /// Wire v2: how long a transaction may stay open before the brokers abort it. Default: 60 s.
     pub transaction_timeout: Duration,
+    /// Wire v2: enables cooperative groups, like the broker setting `consumer_cooperative_enabled`. Default: false.
+    pub cooperative_groups: bool,
 }
 
 impl From<Options> for ClusterConfig {
     fn from(options: Options) -> Self {
         let (request_timeout, transaction_timeout) = (Duration::from_secs(30), Duration::from_secs(60));
-        Self { options, wire_version: WireVersion::V1, record_version: 3, request_timeout, transaction_timeout }
+        Self {
+            options,
+            wire_version: WireVersion::V1,
+            record_version: 3,
+            request_timeout,
+            transaction_timeout,
+            cooperative_groups: false,
+        }
     }
 }
 

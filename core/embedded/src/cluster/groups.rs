@@ -7,19 +7,21 @@ use serde::Serialize;
 use super::handle::Cluster;
 use super::lookup::check_broker;
 use crate::error::ControlError;
-use crate::state::groups::Group;
+use crate::state::cooperative::Ownership;
+use crate::state::registration::Registration;
 use crate::state::subscriptions::SubscriptionGroupView;
 
 /// A consumer group as its coordinator sees it.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 pub struct GroupView {
-    /// The topic that the group reads.
+    /// The topic that the group reads. In a multi-topic group, all its topics in sorted order, separated by commas.
     pub topic: String,
-    /// The generation, or 0 before the first join.
+    /// The generation, or 0 before the first join. In a cooperative group, the revision.
     pub generation: u64,
     /// `Stable` with members, `Dead` without.
     pub state: String,
-    /// The members' partitions by member id.
+    /// The members' partitions by member id. A cooperative member owns a revoked partition until it releases it. A
+    /// multi-topic group numbers the partitions of its topics consecutively.
     pub members: BTreeMap<String, Vec<u32>>,
 }
 
@@ -81,19 +83,18 @@ impl Cluster {
             if let Some(id) = state.topics.image().id(topic).filter(|_| state.subscriptions.has(group)) {
                 return state.subscriptions.committed(group, id);
             }
-            let found = state.groups.get(group).filter(|found| found.topic == topic);
-            found.map(Group::committed).unwrap_or_default()
+            state.groups.get(group).map(|found| found.committed(topic)).unwrap_or_default()
         })
     }
 
-    /// Describes a classic group, if it exists.
+    /// Describes a classic, cooperative or multi-topic group, if it exists.
     pub fn group(&self, group: &str) -> Option<GroupView> {
         self.shared().read(|state| {
             let found = state.groups.get(group)?;
             let members = found.members.iter().map(|(id, member)| (id.clone(), member.partitions.clone()));
             Some(GroupView {
-                topic: found.topic.clone(),
-                generation: u64::try_from(found.generation).unwrap_or(0),
+                topic: found.registration.as_ref().map_or_else(|| found.topic.clone(), Registration::list),
+                generation: found.cooperative.as_ref().map_or(found.generation.unsigned_abs(), Ownership::revision),
                 state: found.state().to_owned(),
                 members: members.collect(),
             })

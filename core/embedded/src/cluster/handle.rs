@@ -65,6 +65,9 @@ impl Cluster {
         if options.is_v2() && options.subscription_groups.is_some() {
             return invalid("subscription groups are not available with wire_version 2: use wire_version 1 or turn subscription_groups off".to_owned());
         }
+        if options.cooperative_groups && !options.is_v2() {
+            return invalid("cooperative groups are not available with wire_version 1: use wire_version 2 or turn cooperative_groups off".to_owned());
+        }
         if !matches!(options.record_version, 2 | 3) {
             return invalid(format!("record_version {} is not supported: use 2 or 3", options.record_version));
         }

@@ -218,5 +218,5 @@ fn try_stream(context: &Context<'_>, arguments: &Arguments) -> Result<StreamRequ
     let latest = arguments.get("autoOffsetReset").is_some_and(|reset| reset.eq_ignore_ascii_case("latest"));
     let start = committed.or(wanted.offset).unwrap_or_else(|| if latest { log_handle.end() } else { 0 });
     let (group, batch, isolation) = (wanted.group.to_owned(), wanted.batch, wanted.isolation);
-    Ok(StreamRequest { topic, partition, group, log_handle, start, batch, isolation })
+    Ok(StreamRequest { topic, partition, group, token: None, log_handle, start, batch, isolation })
 }

@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use bytes::BytesMut;
 use cursus_wire::command::Isolation;
+use cursus_wire::cooperative::Token;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
@@ -69,6 +70,7 @@ pub(crate) struct StreamRequest {
     pub(crate) topic: String,
     pub(crate) partition: u32,
     pub(crate) group: String,
+    pub(crate) token: Option<Token>,
     pub(crate) log_handle: Arc<PartitionLog>,
     pub(crate) start: u64,
     pub(crate) batch: u32,
@@ -84,7 +86,7 @@ impl From<TextResult> for Answer {
 /// Per-connection state.
 #[derive(Debug, Default)]
 pub(crate) struct Session {
-    /// The cursors of CONSUME, by topic and partition, and on Wire v2 also by group, member and generation.
+    /// The cursors of CONSUME, by topic and partition, and on Wire v2 also by group, member and generation or token.
     pub(super) cursors: BTreeMap<String, u64>,
     /// Whether errors carry class and retryable.
     pub(crate) structured: bool,

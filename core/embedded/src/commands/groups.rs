@@ -147,9 +147,13 @@ pub(super) fn enter(state: &mut State, at: At, named: MemberArguments<'_>) -> Re
         let partitions = state.topics.get(topic).ok_or_else(missing)?.count();
         state.groups.register(group, topic, partitions)?;
     }
-    let member = format!("{member}-{:04}", state.options.randomness.below(10_000));
+    let member = member_id(state, member);
     let (generation, partitions) = state.groups.join(group, &member, at.now)?;
     Ok((generation, member, partitions))
+}
+
+pub(super) fn member_id(state: &State, name: &str) -> String {
+    format!("{name}-{:04}", state.options.randomness.below(10_000))
 }
 
 /// Builds the error for a missing topic, in which the coordinator wraps the Raft leader's error.
@@ -195,6 +199,10 @@ struct Status<'a> {
     status: &'static str,
     group_name: &'a str,
     topic_name: &'a str,
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    topics: Vec<&'a String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    topic_pattern: Option<&'a str>,
     state: &'static str,
     generation: i64,
     member_count: usize,
@@ -208,6 +216,8 @@ struct MemberStatus<'a> {
     member_id: &'a str,
     last_heartbeat: String,
     assignments: &'a [u32],
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    topic_assignments: Vec<serde_json::Value>,
 }
 
 pub(super) fn status(state: &State, at: At, arguments: &Arguments) -> TextResult {
@@ -222,12 +232,18 @@ pub(super) fn status(state: &State, at: At, arguments: &Arguments) -> TextResult
     let members = group.members.iter().map(|(id, member)| MemberStatus {
         member_id: id,
         last_heartbeat: time(member.last_seen),
-        assignments: &member.partitions,
+        assignments: group.assignments(id),
+        topic_assignments: group
+            .topic_assignments(id)
+            .map(|(topic, partition)| serde_json::json!({ "topic": topic, "partition": partition }))
+            .collect(),
     });
     let status = Status {
         status: "OK",
         group_name: name,
         topic_name: &group.topic,
+        topics: group.registration.iter().flat_map(|found| found.topics.keys()).collect(),
+        topic_pattern: group.registration.as_ref().and_then(|found| found.pattern.as_deref()),
         state: group.state(),
         generation: group.generation,
         member_count: group.members.len(),

@@ -37,7 +37,7 @@ pub(super) fn fetch(state: &mut State, at: At, arguments: &Arguments) -> TextRes
     let found = known.ok_or_else(|| format!("group_not_found group={group}"))?;
     state.groups.check_topic(group, topic)?;
     // Never committed and no such partition are both 0.
-    let offset = u32::try_from(number).ok().and_then(|number| found.seen(number, at.now)).unwrap_or(0);
+    let offset = u32::try_from(number).ok().and_then(|number| found.seen(topic, number, at.now)).unwrap_or(0);
     Ok(Offset { offset, committed: None }.to_text())
 }
 
@@ -61,7 +61,7 @@ pub(super) fn commit(state: &mut State, at: At, arguments: &Arguments) -> TextRe
         return Ok("OK validated=true".to_owned());
     }
     check_quorum(state, "offset_sync_failed")?;
-    let done = state.groups.commit(group, &[(number, offset)], at.now, state.commit_lag())?;
+    let done = state.groups.commit(group, topic, &[(number, offset)], at.now, state.commit_lag())?;
     match done {
         Ok(()) => Ok(Done.to_text()),
         Err(Regression { partition, current, attempted }) => Err(format!(
@@ -92,7 +92,7 @@ pub(super) fn commit_batch(state: &mut State, at: At, arguments: &Arguments) -> 
         offsets.push((number, offset));
     }
     check_quorum(state, "raft_batch_apply_failed")?;
-    let done = state.groups.commit(group, &offsets, at.now, state.commit_lag())?;
+    let done = state.groups.commit(group, topic, &offsets, at.now, state.commit_lag())?;
     match done {
         Ok(()) => Ok(BatchCommitted { count: offsets.len() }.to_text()),
         Err(Regression { partition, current, attempted }) => {

@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use cursus_wire::batch::Record;
 use cursus_wire::command::Outcome;
+use cursus_wire::cooperative::Token;
 
 use super::arguments::{Arguments, signed, unsigned};
 use super::context::{Refused, TextResult, check_coordinator};
@@ -19,7 +20,7 @@ use crate::state::markers::marker;
 use crate::state::patterns;
 use crate::state::topics::Partition;
 use crate::state::transactions::{
-    BeginError, Owner, Scope, StagedRecord, Transaction, TransactionState, coordinator_key,
+    BeginError, Owner, Scope, StagedOffsets, StagedRecord, Transaction, TransactionState, coordinator_key,
 };
 use crate::state::{At, State};
 
@@ -148,13 +149,17 @@ fn reach_coordinator(state: &State, at: At, group: &str) -> Result<(), Refused> 
 }
 
 /// Checks that the member may commit these offsets.
-fn check_scope(state: &mut State, at: At, scope: &Scope, offsets: &BTreeMap<u32, u64>) -> Result<(), Refused> {
-    let Scope { group, member, generation, .. } = scope;
+fn check_scope(state: &mut State, at: At, staged: &StagedOffsets) -> Result<(), Refused> {
+    let StagedOffsets { scope, offsets, tokens } = staged;
+    let Scope { topic, group, member, generation } = scope;
+    if !tokens.is_empty() {
+        return Ok(tokens.iter().try_for_each(|token| state.groups.check_token(group, Some(token)))?);
+    }
     if state.subscriptions.has(group) {
         return commit_subscribed(state, at, scope, offsets, true);
     }
     let caller = Caller { group, member, generation: *generation };
-    let check = |partition: &u32| state.groups.check_owner(caller, *partition);
+    let check = |partition: &u32| state.groups.check_topic_owner(caller, topic, *partition);
     offsets.keys().try_for_each(check)?;
     Ok(())
 }
@@ -175,7 +180,7 @@ fn commit_subscribed(
 }
 
 pub(super) fn send_offsets(state: &mut State, at: At, arguments: &Arguments) -> TextResult {
-    stage_offsets(state, at, arguments, pairs(arguments.last_word()))
+    stage_offsets(state, at, arguments, pairs(arguments.last_word()), Vec::new())
 }
 
 /// SEND_OFFSETS_TO_TXN, given the result of parsing its pairs.
@@ -184,6 +189,7 @@ pub(super) fn stage_offsets(
     at: At,
     arguments: &Arguments,
     offsets: Result<BTreeMap<u32, u64>, String>,
+    tokens: Vec<Token>,
 ) -> TextResult {
     const NAME: &str = "SEND_OFFSETS_TO_TXN";
     let id = transactional_id(state, at, arguments, NAME)?;
@@ -204,19 +210,20 @@ pub(super) fn stage_offsets(
         Err(Refused { text, awaits: None }) => return Ok(text),
         reached => reached?,
     }
-    check_scope(state, at, &scope, &offsets)?;
+    let (count, staged) = (offsets.len(), StagedOffsets { scope, offsets, tokens });
+    check_scope(state, at, &staged)?;
     check_quorum(state, REPLICATION_FAILED)?;
     state
         .transactions
-        .stage_offsets(owner, scope, &offsets)
+        .stage_offsets(owner, staged, state.options.is_v2())
         .map_err(|reason| Refused::from(reason).because("transaction_offsets_failed"))?;
-    Ok(format!("OK transactional_id={id} staged_offsets={}", offsets.len()))
+    Ok(format!("OK transactional_id={id} staged_offsets={count}"))
 }
 
 pub(super) fn status(state: &State, at: At, arguments: &Arguments) -> TextResult {
     let id = transactional_id(state, at, arguments, "TXN_STATUS")?;
     let found = state.transactions.get(id).map_err(|reason| Refused::from(reason).because("transaction_not_found"))?;
-    let (messages, offsets) = (found.records.len(), found.offsets.len());
+    let (messages, offsets) = (found.records.len(), found.offset_count());
     Ok(format!("OK transactional_id={id} state={} messages={messages} offsets={offsets}", found.state.name()))
 }
 
@@ -289,7 +296,7 @@ fn commit(state: &mut State, at: At, id: &str, found: &Transaction) -> TextResul
         }
         TransactionState::Committed => {}
     }
-    let (messages, offsets) = (found.records.len(), found.offsets.len());
+    let (messages, offsets) = (found.records.len(), found.offset_count());
     Ok(format!("OK transactional_id={id} state=committed messages={messages} offsets={offsets}"))
 }
 
@@ -298,12 +305,16 @@ pub(super) fn check(state: &mut State, at: At, transaction: &Transaction) -> Res
     for record in &transaction.records {
         partition(state, &record.topic, record.partition)?;
     }
-    let Some(scope) = &transaction.scope else { return Ok(()) };
+    transaction.staged.iter().try_for_each(|staged| check_offsets(state, at, staged))
+}
+
+fn check_offsets(state: &mut State, at: At, staged: &StagedOffsets) -> Result<(), Refused> {
+    let scope = &staged.scope;
     reach_coordinator(state, at, &scope.group)?;
-    check_scope(state, at, scope, &transaction.offsets).map_err(as_reply)?;
+    check_scope(state, at, staged).map_err(as_reply)?;
     let Scope { topic, group, .. } = scope;
-    let committed = state.groups.get(group).map(|found| found.committed()).unwrap_or_default();
-    for (partition, offset) in &transaction.offsets {
+    let committed = state.groups.get(group).map(|found| found.committed(topic)).unwrap_or_default();
+    for (partition, offset) in &staged.offsets {
         if let Some(current) = committed.get(partition).filter(|current| offset < current) {
             let reason = format!(
                 "offset regression group={group} topic={topic} partition={partition} current={current} got={offset}"
@@ -350,11 +361,13 @@ fn write(state: &mut State, at: At, id: &str, transaction: &Transaction) -> Resu
     for target in &touched {
         append(state, *target, &key, &marker(&producer, transaction.epoch), true)?;
     }
-    if let Some(scope) = transaction.scope.as_ref().filter(|scope| state.subscriptions.has(&scope.group)) {
-        commit_subscribed(state, at, scope, &transaction.offsets, false).map_err(as_reply)?;
-    } else if let Some(scope) = &transaction.scope {
-        let offsets: Vec<(u32, u64)> = transaction.offsets.iter().map(|(number, offset)| (*number, *offset)).collect();
-        let done = state.groups.commit(&scope.group, &offsets, at.now, state.commit_lag());
+    for staged in &transaction.staged {
+        let scope = &staged.scope;
+        if state.subscriptions.has(&scope.group) {
+            commit_subscribed(state, at, scope, &staged.offsets, false).map_err(as_reply)?;
+            continue;
+        }
+        let done = state.groups.commit(&scope.group, &scope.topic, &staged.pairs(), at.now, state.commit_lag());
         done.map_err(|refusal| as_reply(refusal.into()))?.map_err(|Regression { partition, .. }| {
             format!("offset regression for group={} partition={partition}", scope.group)
         })?;

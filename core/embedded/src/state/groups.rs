@@ -1,15 +1,19 @@
-//! The coordinator's state machine for classic groups. It does no I/O, and takes the time as an argument.
+//! The coordinator's state machine for the groups that real brokers have. It does no I/O, and takes the time as an argument.
 //!
-//! A group is bound to one topic, with the partition count at the group's creation. Every join, leave and expiry
-//! increments the generation, which other members discover on their next request.
+//! A group is bound to its topics, with their partition counts at its creation. Every join, leave and expiry increments
+//! the generation, which other members discover on their next request. A cooperative group has an [`Ownership`] instead.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::time::Duration;
 
+use cursus_wire::cooperative::Token;
 use tokio::time::Instant;
 
+use super::cooperative::Ownership;
+use super::registration::Registration;
 use super::{patterns, sticky};
+use crate::quote::quote;
 
 /// A coordinator error. `Display` gives the text that follows `ERROR: `.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -21,6 +25,10 @@ pub(crate) enum Refusal {
     NotOwner { partition: u32, member: String, group: String, generation: i64 },
     Duplicate { partition: u32, group: String, topic: String },
     Registered { reason: String },
+    UnregisteredTopic { actual: String },
+    CooperativeRequired,
+    Fenced,
+    Releasing,
 }
 
 impl fmt::Display for Refusal {
@@ -40,7 +48,11 @@ impl fmt::Display for Refusal {
             Self::Duplicate { partition, group, topic } => {
                 write!(f, "duplicate_partition partition={partition} group={group} topic={topic}")
             }
-            Self::Registered { reason } => write!(f, "register_group_failed reason=\"{reason}\""),
+            Self::Registered { reason } => write!(f, "register_group_failed reason={}", quote(reason)),
+            Self::UnregisteredTopic { actual } => write!(f, "topic_not_assigned_to_group actual={actual}"),
+            Self::CooperativeRequired => f.write_str("cooperative_protocol_required"),
+            Self::Fenced => f.write_str("cooperative_fenced"),
+            Self::Releasing => f.write_str("coordinator_not_available"),
         }
     }
 }
@@ -103,6 +115,12 @@ pub(crate) struct Group {
     pub(crate) generation: i64,
     /// Distinguishes this group from deleted groups of the same name.
     pub(crate) registration_epoch: u64,
+    /// Set in a multi-topic group, whose assignments and commits are then keyed by slot.
+    pub(crate) registration: Option<Registration>,
+    /// Set in a cooperative group. `members` then mirrors it.
+    pub(crate) cooperative: Option<Ownership>,
+    /// The partitions that a cooperative group may not grant, because a transaction is committing their offsets.
+    pub(crate) reserved: BTreeSet<u32>,
     is_sticky: bool,
     pub(crate) members: BTreeMap<String, Member>,
     pub(crate) rebalanced: Option<Instant>,
@@ -118,6 +136,7 @@ pub(crate) struct Group {
 enum Change {
     Joins(String),
     Leaves(String),
+    Ownership(Ownership),
 }
 
 impl Group {
@@ -127,6 +146,9 @@ impl Group {
             partitions,
             generation: 0,
             registration_epoch,
+            registration: None,
+            cooperative: None,
+            reserved: BTreeSet::new(),
             is_sticky,
             members: BTreeMap::new(),
             rebalanced: None,
@@ -148,13 +170,51 @@ impl Group {
         for (at, change) in self.pending.drain(..due).collect::<Vec<_>>() {
             match change {
                 Change::Joins(member) => {
-                    self.members.insert(member, Member { last_seen: at, partitions: Vec::new() });
+                    self.members.entry(member).or_insert(Member { last_seen: at, partitions: Vec::new() }).last_seen =
+                        at;
                 }
                 Change::Leaves(member) => drop(self.members.remove(&member)),
+                Change::Ownership(ownership) => {
+                    self.install(ownership, at);
+                    continue;
+                }
             }
             self.rebalance(at);
         }
         due > 0
+    }
+
+    fn install(&mut self, ownership: Ownership, now: Instant) {
+        let members = ownership.owners().map(|(id, partitions)| {
+            (id.clone(), Member { last_seen: self.members.get(id).map_or(now, |member| member.last_seen), partitions })
+        });
+        self.members = members.collect();
+        (self.cooperative, self.rebalanced) = (Some(ownership), Some(now));
+    }
+
+    /// The cooperative change that is being stored, if any.
+    fn pending_ownership(&self) -> Option<&Ownership> {
+        if let (_, Change::Ownership(ownership)) = self.pending.last()? { Some(ownership) } else { None }
+    }
+
+    pub(crate) fn reads(&self, topic: &str) -> bool {
+        self.registration.as_ref().map_or(self.topic == topic, |registration| registration.topics.contains_key(topic))
+    }
+
+    /// A partition outside the registration gets a slot that no member owns.
+    fn slot(&self, topic: &str, partition: u32) -> u32 {
+        self.registration.as_ref().map_or(partition, |found| found.slot(topic, partition).unwrap_or(u32::MAX))
+    }
+
+    /// A member's partitions as single-topic commands see them: none in a multi-topic group.
+    pub(crate) fn assignments(&self, member: &str) -> &[u32] {
+        self.members.get(member).filter(|_| self.registration.is_none()).map_or(&[], |found| &found.partitions)
+    }
+
+    /// A member's partitions in a multi-topic group.
+    pub(crate) fn topic_assignments(&self, member: &str) -> impl Iterator<Item = (&str, u32)> {
+        let slots = self.members.get(member).into_iter().flat_map(|found| &found.partitions);
+        slots.filter_map(|slot| self.registration.as_ref()?.partition(*slot))
     }
 
     /// Whether a join or leave has been accepted but not applied yet.
@@ -170,6 +230,10 @@ impl Group {
     /// Increments the generation and reassigns the partitions. Members get contiguous ranges in id order, and the first
     /// members get any remainder. A sticky group uses [`sticky::assign`] instead.
     fn rebalance(&mut self, now: Instant) {
+        if let Some(mut ownership) = self.cooperative.take() {
+            ownership.retain(|id| self.members.contains_key(id), &self.reserved);
+            return self.install(ownership, now);
+        }
         self.generation += 1;
         let Ok(count) = u32::try_from(self.members.len()) else { return };
         if count == 0 {
@@ -192,6 +256,9 @@ impl Group {
     }
 
     fn check_generation(&self, group: &str, member: &str, requested: i64) -> Result<(), Refusal> {
+        if self.cooperative.is_some() {
+            return Err(Refusal::CooperativeRequired);
+        }
         if !self.members.contains_key(member) {
             return Err(Refusal::MemberNotFound { member: member.to_owned(), group: group.to_owned() });
         }
@@ -203,21 +270,18 @@ impl Group {
         Ok(())
     }
 
-    fn check_owner(&self, group: &str, member: &str, generation: i64, partition: u32) -> Result<(), Refusal> {
-        self.check_generation(group, member, generation)?;
-        match self.members.get(member) {
-            Some(found) if found.partitions.contains(&partition) => Ok(()),
-            _ => Err(Refusal::NotOwner { partition, member: member.to_owned(), group: group.to_owned(), generation }),
-        }
-    }
-
     /// Returns the committed offset that is visible at `now`.
-    pub(crate) fn seen(&self, partition: u32, now: Instant) -> Option<u64> {
-        self.commits.get(&partition)?.seen(now)
+    pub(crate) fn seen(&self, topic: &str, partition: u32, now: Instant) -> Option<u64> {
+        self.commits.get(&self.slot(topic, partition))?.seen(now)
     }
 
-    pub(crate) fn committed(&self) -> BTreeMap<u32, u64> {
-        self.commits.iter().map(|(partition, commit)| (*partition, commit.offset)).collect()
+    pub(crate) fn committed(&self, topic: &str) -> BTreeMap<u32, u64> {
+        let entry = |(slot, commit): (&u32, &Commit)| {
+            let (name, number) =
+                self.registration.as_ref().map_or(Some((&*self.topic, *slot)), |found| found.partition(*slot))?;
+            (name == topic).then_some((number, commit.offset))
+        };
+        self.commits.iter().filter_map(entry).collect()
     }
 }
 
@@ -249,7 +313,7 @@ impl Groups {
 
     /// Deletes a topic's groups with their members and offsets.
     pub(crate) fn remove_for_topic(&mut self, topic: &str) {
-        self.groups.retain(|_, group| group.topic != topic);
+        self.groups.retain(|_, group| !group.reads(topic));
     }
 
     pub(crate) fn get(&self, group: &str) -> Option<&Group> {
@@ -260,14 +324,20 @@ impl Groups {
         self.groups.keys()
     }
 
-    fn find(&mut self, group: &str) -> Result<&mut Group, Refusal> {
+    fn existing(&self, group: &str) -> Result<&Group, Refusal> {
+        self.groups.get(group).ok_or_else(|| Refusal::GroupNotFound { group: group.to_owned() })
+    }
+
+    pub(crate) fn find(&mut self, group: &str) -> Result<&mut Group, Refusal> {
         self.groups.get_mut(group).ok_or_else(|| Refusal::GroupNotFound { group: group.to_owned() })
     }
 
     /// Checks that `topic`, which may be a pattern, matches the group's topic. An unknown group accepts any topic.
     pub(crate) fn check_topic(&self, group: &str, topic: &str) -> Result<(), Refusal> {
         match self.groups.get(group) {
-            Some(found) if found.topic != topic && !patterns::matches(topic, &found.topic) => {
+            Some(found) if found.reads(topic) => Ok(()),
+            Some(Group { registration: Some(_), .. }) => Err(Refusal::UnregisteredTopic { actual: topic.to_owned() }),
+            Some(found) if !patterns::matches(topic, &found.topic) => {
                 Err(Refusal::OtherTopic { expected: found.topic.clone(), actual: topic.to_owned() })
             }
             _ => Ok(()),
@@ -291,13 +361,50 @@ impl Groups {
         Ok(())
     }
 
+    /// Creates a multi-topic group. Repeating the same registration succeeds.
+    pub(crate) fn register_topics(&mut self, group: &str, registration: Registration) -> Result<(), Refusal> {
+        match self.groups.get(group) {
+            Some(found) if found.registration.as_ref() == Some(&registration) => {}
+            Some(_) => {
+                return Err(Refusal::Registered { reason: format!("subscription mismatch for group {}", quote(group)) });
+            }
+            None => {
+                self.register(group, registration.display_name(), registration.topics.values().sum())?;
+                self.find(group)?.registration = Some(registration);
+            }
+        }
+        Ok(())
+    }
+
+    /// Starts to store a cooperative change. No other change may be pending.
+    pub(crate) fn set_ownership(&mut self, group: &str, ownership: Ownership, now: Instant) -> Result<(), Refusal> {
+        let lag = self.lag;
+        self.find(group).map(|found| found.change(Change::Ownership(ownership), now, lag))
+    }
+
+    /// A cooperative group requires a current token, and any other group requires that there is none.
+    pub(crate) fn check_token(&self, group: &str, token: Option<&Token>) -> Result<(), Refusal> {
+        let found = self.groups.get(group);
+        let pending = found.and_then(Group::pending_ownership);
+        match (found.and_then(|found| found.cooperative.as_ref()), token) {
+            (None, None) => Ok(()),
+            (Some(_), None) => Err(Refusal::CooperativeRequired),
+            (Some(_), Some(token)) if pending.is_some_and(|next| !next.is_valid(token)) => Err(Refusal::Releasing),
+            (Some(current), Some(token)) if current.is_valid(token) => Ok(()),
+            _ => Err(Refusal::Fenced),
+        }
+    }
+
     /// Adds a member to a registered group, replacing any member with the same id. If the join is delayed, the returned
     /// assignment is empty.
     pub(crate) fn join(&mut self, group: &str, member: &str, now: Instant) -> Result<(i64, Vec<u32>), Refusal> {
         let lag = self.lag;
         let found = self.find(group)?;
+        if found.cooperative.is_some() || found.pending_ownership().is_some() {
+            return Err(Refusal::CooperativeRequired);
+        }
         found.change(Change::Joins(member.to_owned()), now, lag);
-        Ok((found.generation, found.members.get(member).map_or_else(Vec::new, |m| m.partitions.clone())))
+        Ok((found.generation, found.assignments(member).to_vec()))
     }
 
     /// Returns the time at which the next delayed join or leave takes effect.
@@ -314,7 +421,7 @@ impl Groups {
     pub(crate) fn sync(&mut self, caller: Caller<'_>, now: Instant) -> Result<Vec<u32>, Refusal> {
         self.heartbeat(caller, now)?;
         let found = self.find(caller.group)?;
-        Ok(found.members.get(caller.member).map_or_else(Vec::new, |m| m.partitions.clone()))
+        Ok(found.assignments(caller.member).to_vec())
     }
 
     /// Renews a member's session. A rejected heartbeat does not renew it.
@@ -337,49 +444,67 @@ impl Groups {
 
     /// Whether this is a member at the group's generation.
     pub(crate) fn check_generation(&self, caller: Caller<'_>) -> Result<(), Refusal> {
-        let Caller { group, member, generation } = caller;
-        let found = self.groups.get(group).ok_or_else(|| Refusal::GroupNotFound { group: group.to_owned() })?;
-        found.check_generation(group, member, generation)
+        self.existing(caller.group)?.check_generation(caller.group, caller.member, caller.generation)
     }
 
-    /// Whether this member may commit this partition.
+    /// Whether this member may commit this partition of the group's only topic. It never may in a multi-topic group.
     pub(crate) fn check_owner(&self, caller: Caller<'_>, partition: u32) -> Result<(), Refusal> {
-        let Caller { group, member, generation } = caller;
-        let found = self.groups.get(group).ok_or_else(|| Refusal::GroupNotFound { group: group.to_owned() })?;
-        found.check_owner(group, member, generation, partition)
+        self.check_topic_owner(caller, "", partition)
     }
 
-    /// Atomically stores offsets that passed [`Groups::check_owner`].
-    pub(crate) fn commit(
-        &mut self,
+    /// Whether this member may commit this partition of a topic that passed [`Groups::check_topic`].
+    pub(crate) fn check_topic_owner(&self, caller: Caller<'_>, topic: &str, partition: u32) -> Result<(), Refusal> {
+        self.check_generation(caller)?;
+        let (Caller { group, member, generation }, found) = (caller, self.existing(caller.group)?);
+        match found.members.get(member) {
+            Some(owner) if owner.partitions.contains(&found.slot(topic, partition)) => Ok(()),
+            _ => Err(Refusal::NotOwner { partition, member: member.to_owned(), group: group.to_owned(), generation }),
+        }
+    }
+
+    /// Checks that no partition is listed twice and that no offset decreases.
+    pub(crate) fn check_offsets(
+        &self,
         group: &str,
+        topic: &str,
         offsets: &[(u32, u64)],
-        now: Instant,
-        lag: Duration,
     ) -> Result<Result<(), Regression>, Refusal> {
-        let found = self.find(group)?;
+        let found = self.existing(group)?;
         for (i, (partition, _)) in offsets.iter().enumerate() {
             if offsets[..i].iter().any(|(earlier, _)| earlier == partition) {
-                let (group, topic) = (group.to_owned(), found.topic.clone());
+                let (group, topic) = (group.to_owned(), topic.to_owned());
                 return Err(Refusal::Duplicate { partition: *partition, group, topic });
             }
         }
         for &(partition, attempted) in offsets {
-            if let Some(commit) = found.commits.get(&partition)
+            if let Some(commit) = found.commits.get(&found.slot(topic, partition))
                 && attempted < commit.offset
             {
                 return Ok(Err(Regression { partition, current: commit.offset, attempted }));
             }
         }
-        for &(partition, offset) in offsets {
-            found.commits.entry(partition).or_default().set(offset, now, lag);
-        }
         Ok(Ok(()))
+    }
+
+    /// Atomically stores offsets whose ownership has been checked.
+    pub(crate) fn commit(
+        &mut self,
+        group: &str,
+        topic: &str,
+        offsets: &[(u32, u64)],
+        now: Instant,
+        lag: Duration,
+    ) -> Result<Result<(), Regression>, Refusal> {
+        let (checked, found) = (self.check_offsets(group, topic, offsets)?, self.find(group)?);
+        for &(partition, offset) in offsets.iter().filter(|_| checked.is_ok()) {
+            found.commits.entry(found.slot(topic, partition)).or_default().set(offset, now, lag);
+        }
+        Ok(checked)
     }
 
     /// Returns the committed offset at which a fetch starts, if there is one. An offset of 0 counts as committed.
     pub(crate) fn start(&self, group: &str, topic: &str, partition: u32, now: Instant) -> Option<u64> {
-        self.groups.get(group).filter(|found| found.topic == topic)?.seen(partition, now)
+        self.groups.get(group).filter(|found| found.reads(topic))?.seen(topic, partition, now)
     }
 
     /// Removes the members that were silent for longer than `timeout` from the groups that `selected` selects, with
@@ -387,7 +512,10 @@ impl Groups {
     pub(crate) fn expire(&mut self, now: Instant, timeout: Duration, selected: impl Fn(&str) -> bool) -> bool {
         let mut changed = false;
         for (name, group) in &mut self.groups {
-            if group.grace_until.is_some_and(|until| now < until) || !selected(name) {
+            if group.grace_until.is_some_and(|until| now < until)
+                || !selected(name)
+                || group.pending_ownership().is_some()
+            {
                 continue;
             }
             let before = group.members.len();
@@ -403,6 +531,11 @@ impl Groups {
     /// Removes one member as if its session had just ended.
     pub(crate) fn expire_member(&mut self, group: &str, member: &str, now: Instant) -> bool {
         let Some(found) = self.groups.get_mut(group) else { return false };
+        // Installing a pending change later would bring the member back.
+        if let Some(ownership) = found.pending_ownership().cloned() {
+            found.pending.clear();
+            found.install(ownership, now);
+        }
         let gone = found.members.remove(member).is_some();
         if gone {
             found.rebalance(now);

@@ -64,10 +64,15 @@ impl State {
             _ => return false,
         };
         self.transactions.set_state(id, prepared);
-        let scope = transaction.scope.as_ref().filter(|_| outcome == Outcome::Commit);
+        let staged = transaction.staged.iter().filter(|_| outcome == Outcome::Commit);
+        for staged in staged.clone() {
+            if let Ok(group) = self.groups.find(&staged.scope.group) {
+                group.reserved.extend(staged.offsets.keys());
+            }
+        }
         let partitions =
             transaction.participants.iter().filter_map(|(topic, number)| self.topics.get(topic)?.partition(*number));
-        let group_coordinator = scope.map(|scope| self.coordinator(&scope.group));
+        let group_coordinator = staged.clone().map(|staged| self.coordinator(&staged.scope.group));
         let mut needed = partitions.clone().map(|partition| partition.leader).chain(group_coordinator);
         if !needed.all(|broker| self.is_running(broker)) {
             return false;
@@ -75,9 +80,13 @@ impl State {
         for partition in partitions {
             partition.log_handle.write(|log, _| append_marker(log, &transaction.key(id), outcome));
         }
-        if let Some(scope) = scope {
+        for staged in staged {
+            let scope = &staged.scope;
+            if let Ok(group) = self.groups.find(&scope.group) {
+                group.reserved.retain(|number| !staged.offsets.contains_key(number));
+            }
             // The offsets were validated and have been reserved since, so this fails only if a test deleted the group.
-            let _ = self.groups.commit(&scope.group, &Vec::from_iter(transaction.offsets), now, Duration::ZERO);
+            let _ = self.groups.commit(&scope.group, &scope.topic, &staged.pairs(), now, Duration::ZERO);
         }
         self.transactions.set_state(id, final_state(outcome));
         true

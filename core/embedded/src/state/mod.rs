@@ -4,6 +4,7 @@
 
 pub(crate) mod access;
 mod brokers;
+pub(crate) mod cooperative;
 pub(crate) mod faults;
 pub(crate) mod groups;
 pub(crate) mod journal;
@@ -13,6 +14,7 @@ pub(crate) mod markers;
 pub(crate) mod patterns;
 mod producers;
 mod raft;
+pub(crate) mod registration;
 mod sticky;
 pub(crate) mod subscriptions;
 mod timers;

@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use aws_lc_rs::digest::{SHA256, digest};
 use bytes::Buf;
+use cursus_wire::cooperative::Token;
 use tokio::time::Instant;
 
 use super::log::TransactionKey;
@@ -64,6 +65,21 @@ pub(crate) struct Scope {
     pub(crate) generation: i64,
 }
 
+/// A transaction's offsets in one topic.
+#[derive(Debug, Clone)]
+pub(crate) struct StagedOffsets {
+    pub(crate) scope: Scope,
+    pub(crate) offsets: BTreeMap<u32, u64>,
+    /// In a cooperative group, the tokens that must still be valid at the commit.
+    pub(crate) tokens: Vec<Token>,
+}
+
+impl StagedOffsets {
+    pub(crate) fn pairs(&self) -> Vec<(u32, u64)> {
+        self.offsets.iter().map(|(number, offset)| (*number, *offset)).collect()
+    }
+}
+
 /// A transactional id's producer epoch and latest transaction.
 #[derive(Debug, Clone)]
 pub(crate) struct Transaction {
@@ -73,8 +89,8 @@ pub(crate) struct Transaction {
     /// Whether BEGIN_TXN is allowed, which it is once per epoch.
     ready: bool,
     pub(crate) records: Vec<StagedRecord>,
-    pub(crate) scope: Option<Scope>,
-    pub(crate) offsets: BTreeMap<u32, u64>,
+    /// One entry per topic, all of one member.
+    pub(crate) staged: Vec<StagedOffsets>,
     /// Wire v2: the partitions that the transaction has appended to.
     pub(crate) participants: BTreeSet<(String, u32)>,
     /// Wire v2: when the brokers abort the transaction if it is still open.
@@ -89,11 +105,14 @@ impl Transaction {
             state: TransactionState::Aborted,
             ready: true,
             records: Vec::new(),
-            scope: None,
-            offsets: BTreeMap::new(),
+            staged: Vec::new(),
             participants: BTreeSet::new(),
             deadline: None,
         }
+    }
+
+    pub(crate) fn offset_count(&self) -> usize {
+        self.staged.iter().map(|staged| staged.offsets.len()).sum()
     }
 
     /// Wire v2: whether the outcome is decided but the markers are not all written.
@@ -153,8 +172,9 @@ impl Transactions {
     pub(crate) fn check_unreserved(&self, group: &str, topic: &str, partition: u32) -> Result<(), String> {
         let reserving = self.iter().find(|(_, found)| {
             found.state == TransactionState::PrepareCommit
-                && found.offsets.contains_key(&partition)
-                && found.scope.as_ref().is_some_and(|scope| scope.group == group && scope.topic == topic)
+                && found.staged.iter().any(|StagedOffsets { scope, offsets, .. }| {
+                    scope.group == group && scope.topic == topic && offsets.contains_key(&partition)
+                })
         });
         let Some((id, _)) = reserving else { return Ok(()) };
         Err(format!("unstable_offset_commit group={group} topic={topic} partition={partition} transactional_id={id}"))
@@ -213,28 +233,37 @@ impl Transactions {
     pub(crate) fn stage_offsets(
         &mut self,
         owner: Owner<'_>,
-        scope: Scope,
-        offsets: &BTreeMap<u32, u64>,
+        new: StagedOffsets,
+        allows_several_topics: bool,
     ) -> Result<(), String> {
         let found = self.open(owner)?;
-        if let Some(Scope { topic, group, member, generation }) = found.scope.as_ref().filter(|known| **known != scope)
+        let conflicts = |known: &&Scope| {
+            let topic = if allows_several_topics { &known.topic } else { &new.scope.topic }.clone();
+            **known != Scope { topic, ..new.scope.clone() }
+        };
+        if let Some(Scope { topic, group, member, generation }) =
+            found.staged.iter().map(|old| &old.scope).find(conflicts)
         {
             return Err(format!(
                 "transaction offset scope mismatch: expected topic={topic} group={group} member={member} \
                  generation={generation}"
             ));
         }
-        for (partition, attempted) in offsets {
+        let Some(found) = found.staged.iter_mut().find(|old| old.scope == new.scope) else {
+            found.staged.push(new);
+            return Ok(());
+        };
+        for (partition, attempted) in &new.offsets {
             if let Some(current) = found.offsets.get(partition).filter(|current| *attempted < **current) {
-                let Scope { topic, group, .. } = scope;
+                let Scope { topic, group, .. } = new.scope;
                 return Err(format!(
                     "transaction offset regression topic={topic} group={group} partition={partition} \
                      current={current} attempted={attempted}"
                 ));
             }
         }
-        found.scope = Some(scope);
-        found.offsets.extend(offsets);
+        found.tokens.extend(new.tokens);
+        found.offsets.extend(new.offsets);
         Ok(())
     }
 
@@ -298,13 +327,17 @@ mod tests {
             member: member.to_owned(),
             generation: 1,
         };
-        assert_eq!(all.stage_offsets(owner, scope("m"), &[(0, 1)].into()).unwrap_err(), "transaction t is aborted");
+        let staged = |member, offsets| StagedOffsets { scope: scope(member), offsets, tokens: Vec::new() };
+        assert_eq!(
+            all.stage_offsets(owner, staged("m", [(0, 1)].into()), false).unwrap_err(),
+            "transaction t is aborted"
+        );
         all.begin(owner).unwrap();
-        all.stage_offsets(owner, scope("m"), &[(0, 2), (1, 1)].into()).unwrap();
-        let error = all.stage_offsets(owner, scope("n"), &[(2, 1)].into()).unwrap_err();
+        all.stage_offsets(owner, staged("m", [(0, 2), (1, 1)].into()), false).unwrap();
+        let error = all.stage_offsets(owner, staged("n", [(2, 1)].into()), false).unwrap_err();
         assert_eq!(error, "transaction offset scope mismatch: expected topic=o group=g member=m generation=1");
-        assert!(all.stage_offsets(owner, scope("m"), &[(0, 1)].into()).is_err());
-        all.stage_offsets(owner, scope("m"), &[(0, 2), (1, 5)].into()).unwrap();
-        assert_eq!(all.get("t").unwrap().offsets, [(0, 2), (1, 5)].into());
+        assert!(all.stage_offsets(owner, staged("m", [(0, 1)].into()), false).is_err());
+        all.stage_offsets(owner, staged("m", [(0, 2), (1, 5)].into()), false).unwrap();
+        assert_eq!(all.get("t").unwrap().staged[0].offsets, [(0, 2), (1, 5)].into());
     }
 }

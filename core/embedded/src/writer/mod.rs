@@ -17,6 +17,8 @@ use cursus_wire::binary::MAX_COMMIT_PARTITIONS;
 use cursus_wire::command::{
     BeginTxn, Commits, EndTxn, InitProducerId, Message, Metadata, Outcome, SendOffsetsToTxn, TxnPublish,
 };
+use cursus_wire::cooperative::{self, Token};
+use cursus_wire::extended::{self, Fenced};
 use cursus_wire::reply::{ProducerEpoch, TransactionEnded};
 use cursus_wire::{
     BrokerError, Group, GroupMetadata, InvalidName, Meaning, Member, Request, Text, Topic, partition_of,
@@ -260,19 +262,40 @@ impl TransactionalWriter {
         metadata: &GroupMetadata,
         offsets: impl IntoIterator<Item = (u32, u64)>,
     ) -> Result<(), WriterError> {
+        self.send_offsets_with_ownership(metadata, offsets, None).await
+    }
+
+    /// Like [`send_offsets`](Self::send_offsets), also for a cooperative group. Pass the `ownership()` of the batch that
+    /// the offsets belong to.
+    ///
+    /// # Errors
+    ///
+    /// [`InvalidArgument`](WriterError::InvalidArgument) if `ownership` is malformed or has no token for a partition;
+    /// [`Refused`](WriterError::Refused) if a token is stale.
+    pub async fn send_offsets_with_ownership(
+        &mut self,
+        metadata: &GroupMetadata,
+        offsets: impl IntoIterator<Item = (u32, u64)>,
+        ownership: Option<&str>,
+    ) -> Result<(), WriterError> {
         // Wire v2 refuses a partition that is listed twice; in Wire v1 the last entry wins.
         let offsets = Vec::from_iter(BTreeMap::from_iter(offsets));
         let (topic, group) =
             (Topic::new(&metadata.topic).map_err(invalid_name)?, Group::new(&metadata.group).map_err(invalid_name)?);
         let member = Member::new(&metadata.member).map_err(invalid_name)?;
         self.check_open()?;
-        let (generation, deadline) = (metadata.generation, self.deadline());
-        for (index, chunk) in offsets.chunks(MAX_COMMIT_PARTITIONS).enumerate() {
+        let (tokens, generation, limit) = match ownership {
+            Some(text) => (select_tokens(text, &topic, &offsets)?, 0, cooperative::MAX_COMMIT_PARTITIONS),
+            None => (Vec::new(), metadata.generation, MAX_COMMIT_PARTITIONS),
+        };
+        let (mut tokens, deadline) = (tokens.into_iter(), self.deadline());
+        for (index, chunk) in offsets.chunks(limit).enumerate() {
             let ProducerEpoch { transactional_id, producer_id, epoch } = self.identity()?;
             let (topic, group, member, offsets) =
                 (topic.clone(), group.clone(), member.clone(), Commits(chunk.to_vec()));
             let request =
                 SendOffsetsToTxn { transactional_id, producer_id, epoch, topic, group, member, generation, offsets };
+            let request = Fenced(request, tokens.by_ref().take(limit).collect());
             let staged = self.stage(&request, deadline).await;
             // A transaction with only some of the offsets must not be committed.
             if staged.is_err() && index > 0 && self.stage == Stage::Open {
@@ -362,7 +385,7 @@ impl TransactionalWriter {
     }
 
     /// Adds a record or offsets to the transaction, whose contents are unknown until the reply arrives.
-    async fn stage<R: Request>(&mut self, request: &R, deadline: Instant) -> Result<(), WriterError> {
+    async fn stage<R: extended::AnyRequest>(&mut self, request: &R, deadline: Instant) -> Result<(), WriterError> {
         self.stage = Stage::Indeterminate;
         let failure = match self.coordinator.call(request, deadline).await {
             Ok(_) => {
@@ -492,6 +515,18 @@ impl TransactionalWriter {
 
 const NONE: &str = "there is no transaction: begin one first";
 const HALF_COMMITTED: &str = "a commit was asked for, and its outcome is not known yet: call commit again";
+
+/// Returns the token of each offset's partition.
+fn select_tokens(ownership: &str, topic: &Topic, offsets: &[(u32, u64)]) -> Result<Vec<Token>, WriterError> {
+    let wrong = |problem: &str| {
+        WriterError::InvalidArgument(format!("the ownership {problem}: pass that of the batch that was processed"))
+    };
+    let all: Vec<Token> = cooperative::decode("ownership", ownership).map_err(|_| wrong("is malformed"))?;
+    let of_topic = all.into_iter().filter(|token| token.grant.partition.topic == topic.as_str());
+    let mut tokens: BTreeMap<_, _> = of_topic.map(|token| (token.grant.partition.partition, token)).collect();
+    let missing = |number| wrong(&format!("has no token for partition {number} of topic {topic}"));
+    offsets.iter().map(|(number, _)| tokens.remove(number).ok_or_else(|| missing(number))).collect()
+}
 
 fn invalid(message: &str) -> WriterError {
     WriterError::InvalidState(message.to_owned())

@@ -6,7 +6,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use cursus_wire::command::Isolation;
+use cursus_wire::cooperative::Token;
 
+use super::cooperative;
 use super::groups::{RECOVERING, UNAVAILABLE};
 use crate::commands::arguments::{Arguments, signed};
 use crate::commands::consume::{FetchArguments, StreamEnd, failed};
@@ -56,13 +58,19 @@ fn bounded(arguments: &Arguments, key: &str, maximum: u64, too_large: &str) -> R
 struct Fetch<'a> {
     wanted: FetchArguments<'a>,
     group: String,
+    token: Option<Token>,
     partition: u32,
     log_handle: Arc<PartitionLog>,
     wait: Duration,
 }
 
 impl<'a> Fetch<'a> {
-    fn parse(context: &Context<'_>, arguments: &'a Arguments, topic: &'a str, partition: &str) -> Result<Self, String> {
+    fn parse(
+        context: &Context<'_>,
+        arguments: &'a Arguments,
+        topic: &'a str,
+        partition: &str,
+    ) -> Result<Self, Refused> {
         let wanted = FetchArguments::read(arguments, topic, partition)?;
         bounded(arguments, "batch", MAX_BATCH, "fetch_batch_too_large")?;
         let wait = bounded(arguments, "wait_ms", MAX_WAIT_MS, "fetch_wait_too_large")?.unwrap_or(0);
@@ -72,12 +80,19 @@ impl<'a> Fetch<'a> {
         })?;
         let group = arguments.get("group").filter(|group| *group != "-");
         let group = group.map_or_else(|| format!("default-group@{topic}"), str::to_owned);
-        Ok(Self { wanted, group, partition, log_handle, wait: Duration::from_millis(wait) })
+        let token = cooperative::token(arguments, partition)?;
+        Ok(Self { wanted, group, token, partition, log_handle, wait: Duration::from_millis(wait) })
     }
 }
 
-/// Asks the group's coordinator for the committed offset. An unknown group has none.
-async fn committed(context: &Context<'_>, group: &str, topic: &str, partition: u32) -> Result<Option<u64>, Refused> {
+/// Asks the group's coordinator to check the token and return the committed offset. An unknown group has none.
+async fn committed(
+    context: &Context<'_>,
+    group: &str,
+    token: Option<&Token>,
+    topic: &str,
+    partition: u32,
+) -> Result<Option<u64>, Refused> {
     let lookup = |state: &State, at: At| {
         let coordinator = state.coordinator(group);
         if coordinator != at.broker {
@@ -87,6 +102,7 @@ async fn committed(context: &Context<'_>, group: &str, topic: &str, partition: u
             }
             state.groups.check_topic(group, topic)?;
         }
+        state.groups.check_token(group, token)?;
         state.transactions.check_unreserved(group, topic, partition)?;
         Ok(state.groups.start(group, topic, partition, at.now))
     };
@@ -113,14 +129,20 @@ async fn try_consume(context: &Context<'_>, session: &mut Session, arguments: &A
     let [Some(topic), Some(partition), Some(_), Some(member)] = mandatory else {
         return Err("invalid_consume_syntax".into());
     };
-    let Fetch { wanted, group, partition, log_handle, wait } = Fetch::parse(context, arguments, topic, partition)?;
+    let Fetch { wanted, group, token, partition, log_handle, wait } =
+        Fetch::parse(context, arguments, topic, partition)?;
     let generation = arguments.get("generation").and_then(signed).unwrap_or(-1);
-    let cursor = format!("{group} {member} {generation} {topic} {partition}");
+    let cursor = match &token {
+        Some(token) => format!("{group} {token:?}"),
+        None => format!("{group} {member} {generation} {topic} {partition}"),
+    };
     let deadline = context.at().now + wait.min(context.shared.options.request_timeout);
     let mut appended = log_handle.watch_end();
+    // Only a fetch with a token may start above the committed offset.
+    let requested = token.as_ref().and(wanted.offset);
     let slices = loop {
-        let committed = committed(context, &group, topic, partition).await?;
-        let start = session.cursors.get(&cursor).copied().max(committed).or(wanted.offset).unwrap_or(0);
+        let committed = committed(context, &group, token.as_ref(), topic, partition).await?;
+        let start = session.cursors.get(&cursor).copied().or(requested).max(committed).or(wanted.offset).unwrap_or(0);
         let slices = page(&log_handle, start, wanted.batch, wanted.isolation).map_err(|(earliest, latest)| {
             format!("OFFSET_OUT_OF_RANGE requested={start} earliest={earliest} latest={latest}")
         })?;
@@ -138,6 +160,7 @@ async fn try_consume(context: &Context<'_>, session: &mut Session, arguments: &A
             _ = appended.changed() => {}
         }
     };
+    context.shared.read(|state| state.groups.check_token(&group, token.as_ref()))?;
     let head = context.layout().batch_head(topic, partition, &slices);
     Ok(Answer::Records(head.map_err(|problem| failed(&format!("failed to encode batch: {problem}")))?, slices))
 }
@@ -150,12 +173,13 @@ async fn try_stream(context: &Context<'_>, arguments: &Arguments) -> Result<Stre
     let [Some(topic), Some(partition), Some(_)] = ["topic", "partition", "group"].map(|key| arguments.get(key)) else {
         return Err("invalid_stream_syntax".into());
     };
-    let Fetch { wanted, group, partition, log_handle, .. } = Fetch::parse(context, arguments, topic, partition)?;
+    let Fetch { wanted, group, token, partition, log_handle, .. } = Fetch::parse(context, arguments, topic, partition)?;
     let FetchArguments { offset, batch, isolation, .. } = wanted;
     let latest = arguments.get("autoOffsetReset").is_some_and(|reset| reset.eq_ignore_ascii_case("latest"));
-    let start = committed(context, &group, topic, partition).await?.or(offset);
+    let start =
+        committed(context, &group, token.as_ref(), topic, partition).await?.max(token.as_ref().and(offset)).or(offset);
     let start = start.unwrap_or_else(|| if latest { log_handle.end() } else { 0 });
-    Ok(StreamRequest { topic: topic.to_owned(), partition, group, log_handle, start, batch, isolation })
+    Ok(StreamRequest { topic: topic.to_owned(), partition, group, token, log_handle, start, batch, isolation })
 }
 
 /// Reads a stream's next page, skipping forward to the committed offset.
@@ -164,8 +188,8 @@ pub(crate) async fn read_stream(
     request: &StreamRequest,
     position: u64,
 ) -> Result<Slices, StreamEnd> {
-    let StreamRequest { topic, partition, group, log_handle, batch, isolation, .. } = request;
-    let committed = committed(context, group, topic, *partition).await.map_err(|_| StreamEnd::Error)?;
+    let StreamRequest { topic, partition, group, token, log_handle, batch, isolation, .. } = request;
+    let committed = committed(context, group, token.as_ref(), topic, *partition).await.map_err(|_| StreamEnd::Error)?;
     let requested = position.max(committed.unwrap_or(0));
     page(log_handle, requested, *batch, *isolation).map_err(|(earliest, latest)| StreamEnd::OutOfRange {
         requested,

@@ -12,29 +12,32 @@ pub(super) const UNAVAILABLE: &str = "coordinator_not_available";
 pub(super) fn register(state: &mut State, at: At, arguments: &Arguments) -> TextResult {
     let topic = arguments.require("topic", "REGISTER_GROUP")?;
     check_coordinator(state, at, arguments.require("group", "REGISTER_GROUP")?)?;
-    if state.topics.get(topic).is_some() && state.topic(topic, at).is_none() {
-        return Err(format!("topic_materialization_pending topic={topic}").into());
-    }
+    partition_count(state, at, topic)?;
     groups::register(state, at, arguments)
+}
+
+pub(super) fn partition_count(state: &State, at: At, topic: &str) -> Result<u32, String> {
+    state.topics.get(topic).ok_or_else(|| format!("topic_not_found topic={topic}"))?;
+    Ok(state.topic(topic, at).ok_or_else(|| format!("topic_materialization_pending topic={topic}"))?.count())
 }
 
 /// Joins as a new member.
 pub(super) async fn join(context: &Context<'_>, arguments: &Arguments) -> TextResult {
     let named = MemberArguments::read(arguments, "JOIN_GROUP")?;
-    if arguments.get("protocol") == Some("cooperative") {
-        return Err("cooperative_not_enabled".into());
-    }
     let entered = context.execute(|state, at| {
         check_group(state, at, named.group, named.topic)?;
         state.topics.get(named.topic).ok_or_else(|| format!("topic_not_found topic={}", named.topic))?;
         check_quorum(state, UNAVAILABLE)?;
-        groups::enter(state, at, named)
+        groups::enter(state, at, named).map_err(|refused| match state.is_cluster() {
+            true => refused.within(|text| format!("ERROR: {text}")).because(UNAVAILABLE),
+            false => refused,
+        })
     });
     let (_, member, _) = entered.await?;
     wait_until_stored(context).await;
     let reply = context.shared.read(|state| {
         let group = state.groups.get(named.group)?;
-        Some(membership(group.generation, &member, &group.members.get(&member)?.partitions))
+        group.members.get(&member).map(|_| membership(group.generation, &member, group.assignments(&member)))
     });
     Ok(reply.ok_or(UNAVAILABLE)?)
 }
@@ -53,10 +56,11 @@ pub(super) async fn leave(context: &Context<'_>, arguments: &Arguments) -> TextR
     Ok(reply)
 }
 
-async fn wait_until_stored(context: &Context<'_>) {
+/// Returns false if the broker shuts down first.
+pub(super) async fn wait_until_stored(context: &Context<'_>) -> bool {
     let options = &context.shared.options;
     let lag = options.lag(options.rebalance_lag);
-    if !lag.is_zero() && context.pause(lag).await {
-        context.shared.change(|state| state.groups.settle(context.at().now));
-    }
+    let is_stored = lag.is_zero() || context.pause(lag).await;
+    context.shared.change(|state| state.groups.settle(context.at().now));
+    is_stored
 }

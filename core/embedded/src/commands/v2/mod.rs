@@ -1,17 +1,21 @@
 //! The commands that a Wire v2 broker handles differently. All others use the handlers of the parent module.
 //!
-//! Not implemented: cooperative and multi-topic groups, ALTER_TOPIC_CONFIG, event sourcing and inter-broker commands.
+//! Not implemented: ALTER_TOPIC_CONFIG, event sourcing and inter-broker commands.
 
 mod browse;
 mod consume;
+mod cooperative;
 mod errors;
 mod groups;
+mod multi_topic;
 mod offsets;
 mod topics;
 mod transactions;
 
 pub(crate) use consume::read_stream;
 pub(crate) use errors::structured_error;
+
+use cursus_wire::cooperative::FEATURE;
 
 use super::arguments::Arguments;
 use super::context::{Answer, Context, Session};
@@ -49,12 +53,18 @@ pub(super) async fn execute(
     if NEED_GROUP_STATE.contains(&name) && shared.read(|state| state.is_recovering(at)) {
         return Some(Err(groups::RECOVERING.into()).into());
     }
+    let has = |key| arguments.get(key).is_some();
     Some(match name {
+        "HELP" if shared.options.cooperative_groups => Answer::Text(format!("{HELP} features={FEATURE}")),
         "HELP" => Answer::Text(HELP.to_owned()),
         "CONSUME" => consume::consume(context, session, arguments).await,
         "STREAM" => consume::stream(context, arguments).await,
         "BROWSE_MESSAGES" => browse::browse(context, arguments),
-        "JOIN_GROUP" if arguments.get("generation").is_none() => groups::join(context, arguments).await.into(),
+        "JOIN_GROUP" | "HEARTBEAT" | "LEAVE_GROUP" if arguments.get("protocol") == Some("cooperative") => {
+            cooperative::membership(context, name, arguments).await.into()
+        }
+        "JOIN_GROUP" | "SYNC_GROUP" if !has("topic") => multi_topic::membership(context, name, arguments).await.into(),
+        "JOIN_GROUP" if !has("generation") => groups::join(context, arguments).await.into(),
         "LEAVE_GROUP" => groups::leave(context, arguments).await.into(),
         "METADATA" => shared.read(|state| topics::metadata(state, at, arguments)).into(),
         "LIST_OFFSETS" => shared.read(|state| topics::list_offsets(state, at, arguments)).into(),
@@ -65,8 +75,11 @@ pub(super) async fn execute(
                 "CREATE" => topics::create,
                 "DELETE" => topics::delete,
                 "TRUNCATE" => topics::truncate,
+                "REGISTER_GROUP" if has("topics") || has("pattern") => multi_topic::register,
                 "REGISTER_GROUP" => groups::register,
                 "COMMIT_OFFSET" => offsets::commit,
+                "BATCH_COMMIT" if has("ownerships") => offsets::commit_with_tokens,
+                "BATCH_COMMIT" if has("topic_offsets") => multi_topic::commit,
                 "BATCH_COMMIT" => offsets::commit_batch,
                 "INIT_PRODUCER_ID" => transactions::init,
                 "BEGIN_TXN" => transactions::begin,

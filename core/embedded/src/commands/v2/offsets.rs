@@ -1,11 +1,14 @@
 //! FETCH_OFFSET, COMMIT_OFFSET and BATCH_COMMIT. A commit is visible as soon as it is acknowledged.
 
-use std::collections::BTreeMap;
+use std::collections::BTreeSet;
 use std::time::Duration;
 
+use cursus_wire::cooperative::MAX_COMMIT_PARTITIONS;
+
+use super::cooperative::{self, INVALID};
 use super::groups::UNAVAILABLE;
 use crate::commands::arguments::{Arguments, signed, unsigned};
-use crate::commands::context::{Refused, TextResult, check_group};
+use crate::commands::context::{Refused, TextResult, check_coordinator, check_group};
 use crate::commands::forwarding::check_quorum;
 use crate::commands::groups::{MemberArguments, generation};
 use crate::commands::offsets::{partition, read_entry};
@@ -16,11 +19,12 @@ use crate::state::{At, State};
 const MAX_PAIRS: usize = 1_024;
 
 /// Parses the `offsets=` field: 1 to 1,024 pairs, each partition once.
-pub(super) fn pairs(arguments: &Arguments) -> Result<BTreeMap<u32, u64>, String> {
-    let mut pairs = BTreeMap::new();
+pub(super) fn pairs(arguments: &Arguments) -> Result<Vec<(u32, u64)>, String> {
+    let (mut pairs, mut listed) = (Vec::new(), BTreeSet::new());
     for entry in arguments.get("offsets").ok_or("missing offset pairs")?.split(',') {
         let (number, offset) = read_entry(entry).map_err(|_| format!("invalid offset pair {}", quote(entry)))?;
-        if pairs.insert(number, offset).is_some() {
+        pairs.push((number, offset));
+        if !listed.insert(number) {
             return Err(format!("duplicate partition {number}"));
         }
         if pairs.len() > MAX_PAIRS {
@@ -42,8 +46,9 @@ pub(super) fn fetch(state: &State, at: At, arguments: &Arguments) -> TextResult 
     let number = u32::try_from(number).unwrap_or(u32::MAX);
     let name = arguments.require("group", NAME)?;
     let group = find_group(state, at, name, topic)?;
-    state.transactions.check_unreserved(name, &group.topic, number)?;
-    let offset = group.seen(number, at.now);
+    let topic = if group.reads(topic) { topic } else { &group.topic };
+    state.transactions.check_unreserved(name, topic, number)?;
+    let offset = group.seen(topic, number, at.now);
     let mut reply = format!("OK offset={}", offset.unwrap_or(0));
     if arguments.get("include_found") == Some("true") {
         reply += &format!(" found={}", offset.is_some());
@@ -65,11 +70,15 @@ pub(super) fn commit(state: &mut State, at: At, arguments: &Arguments) -> TextRe
     {
         return Err(format!("group_epoch_mismatch group={} expected={expected} actual={actual}", named.group).into());
     }
-    state.groups.check_owner(named.caller(generation(arguments, NAME)?), number)?;
+    let token = cooperative::token(arguments, number)?;
+    state.groups.check_token(named.group, token.as_ref())?;
+    if token.is_none() {
+        state.groups.check_topic_owner(named.caller(generation(arguments, NAME)?), named.topic, number)?;
+    }
     if arguments.get("validate_only") == Some("true") {
         return Ok("OK validated=true".to_owned());
     }
-    store(state, at, named, &[(number, offset)])?;
+    store(state, at, named.group, named.topic, &[(number, offset)])?;
     Ok("OK".to_owned())
 }
 
@@ -80,25 +89,57 @@ pub(super) fn commit_batch(state: &mut State, at: At, arguments: &Arguments) -> 
     check_group(state, at, named.group, named.topic)?;
     arguments.get("offsets").ok_or("invalid_batch_commit_format")?;
     let offsets = pairs(arguments).map_err(|reason| Refused::from(reason).because("invalid_batch_commit_entry"))?;
-    offsets.keys().try_for_each(|number| state.groups.check_owner(caller, *number))?;
-    let offsets = Vec::from_iter(offsets);
-    store(state, at, named, &offsets)?;
+    offsets.iter().try_for_each(|(number, _)| state.groups.check_owner(caller, *number))?;
+    store(state, at, named.group, named.topic, &offsets)?;
     Ok(format!("OK batched={}", offsets.len()))
 }
 
-/// Stores all of the offsets or none.
-fn store(state: &mut State, at: At, named: MemberArguments<'_>, offsets: &[(u32, u64)]) -> Result<(), Refused> {
-    let MemberArguments { topic, group, .. } = named;
-    if state.groups.get(group).is_some_and(Group::has_pending_change) {
+/// BATCH_COMMIT with `ownerships=`.
+pub(super) fn commit_with_tokens(state: &mut State, at: At, arguments: &Arguments) -> TextResult {
+    let [Some(group), Some(topic), Some(_), None] =
+        ["group", "topic", "member", "topic_offsets"].map(|key| arguments.get(key))
+    else {
+        return Err(INVALID.into());
+    };
+    check_coordinator(state, at, group)?;
+    let offsets = pairs(arguments).ok().filter(|offsets| offsets.len() <= MAX_COMMIT_PARTITIONS).ok_or(INVALID)?;
+    state.topics.get(topic).ok_or("topic_not_found")?;
+    cooperative::tokens(arguments, &offsets)?
+        .iter()
+        .try_for_each(|token| state.groups.check_token(group, Some(token)))?;
+    store(state, at, group, topic, &offsets)?;
+    Ok(format!("OK batched={}", offsets.len()))
+}
+
+/// Checks everything but ownership. `code` replaces the error code of a pending membership change and of a regression.
+pub(super) fn check_storable(
+    state: &State,
+    group: &str,
+    topic: &str,
+    offsets: &[(u32, u64)],
+    code: Option<&str>,
+) -> Result<(), Refused> {
+    if state.groups.get(group).is_some_and(|found| found.has_pending_change() && found.cooperative.is_none()) {
         let reason = format!("group {} lifecycle update in progress", quote(group));
-        return Err(Refused::from(reason).because("coordinator_error"));
+        return Err(Refused::from(reason).because(code.unwrap_or("coordinator_error")));
     }
     offsets.iter().try_for_each(|(number, _)| state.transactions.check_unreserved(group, topic, *number))?;
     check_quorum(state, UNAVAILABLE)?;
-    let stored = state.groups.commit(group, offsets, at.now, Duration::ZERO)?;
-    stored.map_err(|Regression { partition, current, attempted }| {
+    state.groups.check_offsets(group, topic, offsets)?.map_err(|Regression { partition, current, attempted }| {
         let place = format!("group={group} topic={topic} partition={partition}");
         Refused::from(format!("offset regression for {place}: current={current} attempted={attempted}"))
-            .because("offset_regression")
+            .because(code.unwrap_or("offset_regression"))
     })
+}
+
+/// Stores all of the offsets or none.
+pub(super) fn store(
+    state: &mut State,
+    at: At,
+    group: &str,
+    topic: &str,
+    offsets: &[(u32, u64)],
+) -> Result<(), Refused> {
+    check_storable(state, group, topic, offsets, None)?;
+    Ok(state.groups.commit(group, topic, offsets, at.now, Duration::ZERO).map(drop)?)
 }

@@ -5,6 +5,7 @@ use crate::commands::context::{Refused, TextResult};
 use crate::commands::forwarding::check_raft_leader;
 use crate::commands::topics;
 use crate::quote::quote;
+use crate::state::registration::Registration;
 use crate::state::topics::Topic;
 use crate::state::transactions::TransactionState;
 use crate::state::{At, INTERNAL_TOPIC, State};
@@ -69,21 +70,24 @@ pub(super) fn truncate(state: &mut State, _: At, arguments: &Arguments) -> TextR
     Ok(format!("OK topic={name} truncated=true {} leo=0 hwm=0", versions(topic)))
 }
 
-/// Refuses to delete or truncate a topic that a group member or an unfinished transaction uses.
+/// Refuses to delete or truncate a topic that a group member, a multi-topic group or an unfinished transaction uses.
 fn check_unused(state: &State, topic: &str, action: &str) -> Result<(), Refused> {
     if topic == INTERNAL_TOPIC {
         return Err(format!("internal_topic_{action}_forbidden topic={topic}").into());
     }
     check_raft_leader(state)?;
     let blocked = |reason: String| Err(Refused::from(reason).because(&format!("topic_{action}_blocked topic={topic}")));
-    for (name, group) in state.groups.iter() {
-        if group.topic == topic && !group.members.is_empty() {
+    for (name, group) in state.groups.iter().filter(|(_, group)| group.reads(topic)) {
+        if group.registration.as_ref().is_some_and(Registration::pins_topics) {
+            return blocked(format!("consumer group {} is registered for a pattern or for other topics", quote(name)));
+        }
+        if !group.members.is_empty() {
             return blocked(format!("consumer group {} has {} active member(s)", quote(name), group.members.len()));
         }
     }
     for (id, transaction) in state.transactions.iter() {
         let written = transaction.participants.iter().map(|(name, _)| name);
-        let mut used = written.chain(transaction.scope.iter().map(|scope| &scope.topic));
+        let mut used = written.chain(transaction.staged.iter().map(|staged| &staged.scope.topic));
         if (transaction.state == TransactionState::Open || transaction.is_prepared()) && used.any(|name| name == topic)
         {
             return blocked(format!("transaction {} is active", quote(id)));

@@ -3,12 +3,13 @@
 use cursus_wire::batch::Record;
 use cursus_wire::command::Outcome;
 
+use super::cooperative;
 use super::offsets::pairs;
 use crate::commands::arguments::Arguments;
 use crate::commands::context::{Refused, TextResult};
 use crate::commands::forwarding::check_quorum;
 use crate::commands::transactions::{self, REPLICATION_FAILED, owner, transactional_id};
-use crate::state::transactions::{StagedRecord, Transaction, TransactionState};
+use crate::state::transactions::{StagedOffsets, StagedRecord, Transaction, TransactionState};
 use crate::state::{At, State};
 
 /// A new epoch aborts the open transaction of the previous one.
@@ -41,7 +42,9 @@ pub(super) fn publish(state: &mut State, at: At, arguments: &Arguments) -> TextR
 }
 
 pub(super) fn send_offsets(state: &mut State, at: At, arguments: &Arguments) -> TextResult {
-    transactions::stage_offsets(state, at, arguments, pairs(arguments))
+    let offsets = pairs(arguments);
+    let tokens = offsets.as_ref().map_or(Ok(Vec::new()), |offsets| cooperative::tokens(arguments, offsets))?;
+    transactions::stage_offsets(state, at, arguments, offsets.map(FromIterator::from_iter), tokens)
 }
 
 pub(super) fn status(state: &State, at: At, arguments: &Arguments) -> TextResult {
@@ -66,9 +69,10 @@ pub(super) fn end(state: &mut State, at: At, arguments: &Arguments) -> TextResul
 fn check_commit(state: &mut State, at: At, transaction: &Transaction) -> Result<(), Refused> {
     transactions::check(state, at, transaction)
         .map_err(|refused| refused.because("transaction_commit_failed state=open"))?;
-    let Some(scope) = &transaction.scope else { return Ok(()) };
-    let unreserved = |number: &u32| state.transactions.check_unreserved(&scope.group, &scope.topic, *number);
-    transaction.offsets.keys().try_for_each(unreserved).map_err(|error| {
+    let unreserved = |StagedOffsets { scope, offsets, .. }: &StagedOffsets| {
+        offsets.keys().try_for_each(|number| state.transactions.check_unreserved(&scope.group, &scope.topic, *number))
+    };
+    transaction.staged.iter().try_for_each(unreserved).map_err(|error| {
         Refused::from(format!("ERROR: {error}")).because("transaction_offset_prepare_failed state=open")
     })
 }

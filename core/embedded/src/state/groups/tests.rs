@@ -41,10 +41,10 @@ fn a_surplus_member_gets_nothing_and_stays() {
 fn empty_group_is_dead_and_keeps_its_offsets() {
     let (mut groups, now) = (groups(1), Instant::now());
     groups.join("g", "a", now).unwrap();
-    groups.commit("g", &[(0, 7)], now, LAG).unwrap().unwrap();
+    groups.commit("g", "t", &[(0, 7)], now, LAG).unwrap().unwrap();
     groups.leave(caller("a", 1), now).unwrap();
     let group = groups.get("g").unwrap();
-    assert_eq!((group.state(), group.generation, group.seen(0, now)), ("Dead", 2, Some(7)));
+    assert_eq!((group.state(), group.generation, group.seen("t", 0, now)), ("Dead", 2, Some(7)));
     assert_eq!(groups.join("g", "b", now), Ok((3, vec![0])));
 }
 
@@ -71,7 +71,7 @@ fn overdue_members_expire_together_unless_a_heartbeat_succeeded() {
     groups.heartbeat(caller("a", 4), later).unwrap();
     groups.sync(caller("b", 4), later).unwrap();
     groups.heartbeat(caller("c", 3), later).unwrap_err();
-    groups.commit("g", &[(2, 1)], later, LAG).unwrap().unwrap();
+    groups.commit("g", "t", &[(2, 1)], later, LAG).unwrap().unwrap();
     let later = later + Duration::from_millis(1);
     assert!(!groups.expire(later, TIMEOUT, |_| false), "a coordinator that is down expires nobody");
     assert!(groups.expire(later, TIMEOUT, |_| true));
@@ -98,28 +98,28 @@ fn a_batch_commits_all_or_nothing() {
         groups.check_owner(caller("a", 1), 3).unwrap_err().to_string(),
         "NOT_OWNER partition=3 member=a group=g generation=1"
     );
-    groups.commit("g", &[(0, 5)], now, LAG).unwrap().unwrap();
-    let regression = groups.commit("g", &[(1, 9), (0, 4)], now, LAG).unwrap().unwrap_err();
+    groups.commit("g", "t", &[(0, 5)], now, LAG).unwrap().unwrap();
+    let regression = groups.commit("g", "t", &[(1, 9), (0, 4)], now, LAG).unwrap().unwrap_err();
     assert_eq!(regression, Regression { partition: 0, current: 5, attempted: 4 });
-    let twice = groups.commit("g", &[(1, 9), (1, 9)], now, LAG).unwrap_err();
+    let twice = groups.commit("g", "t", &[(1, 9), (1, 9)], now, LAG).unwrap_err();
     assert_eq!(twice.to_string(), "duplicate_partition partition=1 group=g topic=t");
-    assert_eq!(groups.get("g").unwrap().committed(), BTreeMap::from([(0, 5)]));
-    groups.commit("g", &[(0, 5), (1, 9)], now, LAG).unwrap().unwrap();
-    assert_eq!(groups.get("g").unwrap().committed(), BTreeMap::from([(0, 5), (1, 9)]));
+    assert_eq!(groups.get("g").unwrap().committed("t"), BTreeMap::from([(0, 5)]));
+    groups.commit("g", "t", &[(0, 5), (1, 9)], now, LAG).unwrap().unwrap();
+    assert_eq!(groups.get("g").unwrap().committed("t"), BTreeMap::from([(0, 5), (1, 9)]));
 }
 
 #[test]
 fn commit_lag_delays_visibility_but_not_the_regression_check() {
     let (mut groups, now) = (groups(1), Instant::now());
     let (lag, ms) = (Duration::from_millis(100), Duration::from_millis);
-    groups.commit("g", &[(0, 5)], now, lag).unwrap().unwrap();
-    groups.commit("g", &[(0, 6)], now + ms(50), lag).unwrap().unwrap();
-    let seen = |at| groups.get("g").unwrap().seen(0, now + at);
+    groups.commit("g", "t", &[(0, 5)], now, lag).unwrap().unwrap();
+    groups.commit("g", "t", &[(0, 6)], now + ms(50), lag).unwrap().unwrap();
+    let seen = |at| groups.get("g").unwrap().seen("t", 0, now + at);
     assert_eq!([seen(ms(0)), seen(ms(99))], [None, None]);
     assert_eq!([seen(ms(100)), seen(ms(149))], [Some(5), Some(5)]);
     assert_eq!(seen(ms(150)), Some(6));
-    assert_eq!(groups.get("g").unwrap().committed(), BTreeMap::from([(0, 6)]));
-    assert!(groups.commit("g", &[(0, 4)], now, lag).unwrap().is_err());
+    assert_eq!(groups.get("g").unwrap().committed("t"), BTreeMap::from([(0, 6)]));
+    assert!(groups.commit("g", "t", &[(0, 4)], now, lag).unwrap().is_err());
 }
 
 #[test]
@@ -146,7 +146,7 @@ fn a_standalone_restart_forgets_members_and_keeps_offsets() {
     let (mut groups, now) = (groups(1), Instant::now());
     groups.join("g", "a", now).unwrap();
     groups.join("g", "b", now).unwrap();
-    groups.commit("g", &[(0, 3)], now, LAG).unwrap().unwrap();
+    groups.commit("g", "t", &[(0, 3)], now, LAG).unwrap().unwrap();
     groups.forget_members();
     assert!(matches!(groups.heartbeat(caller("a", 2), now), Err(Refusal::MemberNotFound { .. })));
     assert_eq!(groups.start("g", "t", 0, now), Some(3));

@@ -1,0 +1,125 @@
+//! JOIN_GROUP, HEARTBEAT and LEAVE_GROUP with `protocol=cooperative`, and the tokens of fetches and commits.
+//!
+//! Not implemented: after a failed write of a membership change, a real coordinator refuses the group until it has
+//! replayed its log.
+
+use cursus_wire::cooperative::{self, Acknowledgement, PartitionId, Token};
+use cursus_wire::reply::Grants;
+use serde::de::DeserializeOwned;
+
+use super::groups::{UNAVAILABLE, wait_until_stored};
+use crate::commands::arguments::{Arguments, unsigned};
+use crate::commands::context::{Context, Refused, TextResult, check_coordinator};
+use crate::commands::forwarding::check_quorum;
+use crate::state::cooperative::Ownership;
+use crate::state::groups::{Group, Refusal};
+use crate::state::{At, State};
+
+pub(super) const INVALID: &str = "invalid_cooperative_payload";
+
+fn decode<T: DeserializeOwned>(arguments: &Arguments, key: &'static str) -> Result<Option<T>, Refused> {
+    Ok(arguments.get(key).map(|text| cooperative::decode(key, text)).transpose().map_err(|_| INVALID)?)
+}
+
+/// Checks that a token names the request's member, topic and partition.
+fn check_subject(arguments: &Arguments, partition: u32, Token { grant, .. }: &Token) -> Result<(), Refusal> {
+    let named = (Some(&*grant.member), Some(&*grant.partition.topic), grant.partition.partition);
+    if named == (arguments.get("member"), arguments.get("topic"), partition) { Ok(()) } else { Err(Refusal::Fenced) }
+}
+
+/// Parses `ownership=`, if present.
+pub(super) fn token(arguments: &Arguments, partition: u32) -> Result<Option<Token>, Refused> {
+    let token = decode(arguments, "ownership")?;
+    token.iter().try_for_each(|token| check_subject(arguments, partition, token))?;
+    Ok(token)
+}
+
+/// Parses `ownerships=`, if present: one token per offset, in the same order.
+pub(super) fn tokens(arguments: &Arguments, offsets: &[(u32, u64)]) -> Result<Vec<Token>, Refused> {
+    let Some(tokens) = decode::<Vec<Token>>(arguments, "ownerships")? else { return Ok(Vec::new()) };
+    let session = |token: &Token| (token.registration_epoch, token.grant.session);
+    if tokens.len() != offsets.len() || tokens.iter().any(|token| session(token) != session(&tokens[0])) {
+        return Err(INVALID.into());
+    }
+    tokens.iter().zip(offsets).try_for_each(|(token, (number, _))| check_subject(arguments, *number, token))?;
+    Ok(tokens)
+}
+
+/// Executes one of the three membership commands, and replies once its change is stored.
+pub(super) async fn membership(context: &Context<'_>, command: &str, arguments: &Arguments) -> TextResult {
+    if !context.shared.options.cooperative_groups {
+        return Err("cooperative_not_enabled".into());
+    }
+    let names = arguments.get("group").zip(arguments.get("member")).ok_or(INVALID)?;
+    // Joins and leaves queue behind a change that is being stored. Heartbeats fail instead.
+    let is_busy = |state: &State| state.groups.get(names.0).is_some_and(Group::has_pending_change);
+    while command != "HEARTBEAT" && context.shared.read(is_busy) && wait_until_stored(context).await {}
+    let (reply, has_changed) = context.execute(|state, at| apply(state, at, command, names, arguments)).await?;
+    if has_changed && context.shared.read(is_busy) && !wait_until_stored(context).await {
+        return Err(UNAVAILABLE.into());
+    }
+    let mut json = serde_json::to_value(&reply)?;
+    if reply.grants.is_empty() {
+        json["grants"].take();
+    }
+    Ok(format!("OK cooperative={}", cooperative::encode(&json)))
+}
+
+/// Returns the member's grants after the command, and whether the group has changed.
+fn apply(
+    state: &mut State,
+    at: At,
+    command: &str,
+    (name, member): (&str, &str),
+    arguments: &Arguments,
+) -> Result<(Grants, bool), Refused> {
+    check_coordinator(state, at, name)?;
+    let is_join = command == "JOIN_GROUP";
+    let partitions = bind_topic(state, name, arguments.get("topic").ok_or("missing_topic")?, is_join)?;
+    let counter = |key| arguments.get(key).and_then(unsigned).filter(|value| *value > 0).ok_or(INVALID);
+    let (epoch, session) = if is_join { (0, 0) } else { (counter("registration_epoch")?, counter("session")?) };
+    let acknowledged: Vec<Acknowledgement> = decode::<Option<_>>(arguments, "revoked")?.flatten().unwrap_or_default();
+    let is_join = is_join && acknowledged.is_empty();
+    let group = state.groups.find(name)?;
+    let mut next = match &group.cooperative {
+        Some(current) if is_join || current.has_session(member, epoch, session) => current.clone(),
+        Some(_) => return Err(Refusal::Fenced.into()),
+        None if is_join && group.members.is_empty() => {
+            Ownership::new(group.registration_epoch, group.generation.unsigned_abs() + 1, partitions.clone())
+        }
+        None => return Err(Refusal::CooperativeRequired.into()),
+    };
+    group.members.entry(member.to_owned()).and_modify(|found| found.last_seen = at.now);
+    if group.has_pending_change() {
+        return Err(UNAVAILABLE.into());
+    }
+    next.set_partitions(partitions, &group.reserved);
+    match command {
+        "JOIN_GROUP" => next.join(member, &group.reserved),
+        "LEAVE_GROUP" => next.retain(|id| id != member, &group.reserved),
+        _ if next.acknowledge(member, &acknowledged, &group.reserved) => {}
+        _ => return Err(Refused::from("invalid revocation acknowledgement").because("coordinator_error")),
+    }
+    let (reply, has_changed) = (next.grants_of(member), group.cooperative.as_ref() != Some(&next));
+    if has_changed {
+        check_quorum(state, UNAVAILABLE)?;
+        state.groups.set_ownership(name, next, at.now)?;
+    }
+    Ok((reply, has_changed))
+}
+
+/// Checks that the group reads only this topic, and returns the topic's partitions.
+fn bind_topic(state: &mut State, group: &str, topic: &str, may_create: bool) -> Result<Vec<PartitionId>, Refused> {
+    let found = state.topics.get(topic).ok_or("topic_not_found")?;
+    let (count, lifecycle_epoch) = (found.count(), found.lifecycle_epoch);
+    match state.groups.get(group) {
+        Some(found) if found.topic == topic && found.registration.is_none() => {}
+        Some(_) => return Err(INVALID.into()),
+        None if may_create => {
+            check_quorum(state, UNAVAILABLE)?;
+            state.groups.register(group, topic, count)?;
+        }
+        None => return Err(Refusal::Fenced.into()),
+    }
+    Ok((0..count).map(|partition| PartitionId { topic: topic.to_owned(), partition, lifecycle_epoch }).collect())
+}

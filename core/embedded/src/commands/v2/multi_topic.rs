@@ -1,0 +1,115 @@
+//! The commands of multi-topic groups: registration, JOIN_GROUP and SYNC_GROUP without a topic, and `topic_offsets=`.
+
+use std::collections::BTreeMap;
+
+use cursus_wire::cooperative::decode;
+use cursus_wire::extended::PartitionOffset;
+
+use super::groups::{UNAVAILABLE, partition_count, wait_until_stored};
+use super::offsets::{check_storable, store};
+use crate::commands::arguments::{Arguments, unsigned};
+use crate::commands::context::{Context, Refused, TextResult, check_coordinator};
+use crate::commands::forwarding::check_quorum;
+use crate::commands::groups::{REPLICATION_FAILED, generation, member_id};
+use crate::quote::quote;
+use crate::state::groups::Caller;
+use crate::state::registration::Registration;
+use crate::state::{At, State, patterns};
+
+const MAX_PATTERN_BYTES: usize = 256;
+
+pub(super) fn register(state: &mut State, at: At, arguments: &Arguments) -> TextResult {
+    let invalid = |reason: &str| Err(Refused::from(reason).because("invalid_subscription"));
+    let [topic, list, pattern] = ["topic", "topics", "pattern"].map(|key| arguments.get(key));
+    if topic.is_some() || list.is_some() && pattern.is_some() {
+        return invalid("topic, topics and pattern are mutually exclusive");
+    }
+    let group = arguments.require("group", "REGISTER_GROUP")?;
+    check_coordinator(state, at, group)?;
+    let names: Vec<String> = match pattern {
+        Some(pattern) if pattern.len() > MAX_PATTERN_BYTES => return invalid("the topic pattern is too long"),
+        Some(pattern) => {
+            let matches = |name: &String| patterns::matches(pattern, name) && state.topic(name, at).is_some();
+            state.topics.names().into_iter().filter(matches).collect()
+        }
+        None => list.unwrap_or_default().split(',').map(str::to_owned).collect(),
+    };
+    if names.is_empty() {
+        return invalid(&format!("no topics match pattern '{}'", pattern.unwrap_or_default()));
+    }
+    let mut topics = BTreeMap::new();
+    for name in &names {
+        if topics.insert(name.clone(), partition_count(state, at, name)?).is_some() {
+            return Err(Refused::from(format!("topic {} is listed twice", quote(name))).because(REPLICATION_FAILED));
+        }
+    }
+    check_quorum(state, REPLICATION_FAILED)?;
+    state.groups.register_topics(group, Registration { topics, pattern: pattern.map(str::to_owned) })?;
+    Ok(format!("OK group={group} topics={} pattern={} registered=true", names.join(","), pattern.unwrap_or_default()))
+}
+
+/// A broker that does not know the group demands a topic instead of redirecting. Here only the coordinator knows it.
+fn check_registered(state: &State, at: At, group: &str, command: &str) -> Result<(), String> {
+    let found = state.groups.get(group).filter(|_| state.coordinator(group) == at.broker);
+    found
+        .and_then(|found| found.registration.as_ref())
+        .map(drop)
+        .ok_or_else(|| format!("missing_topic command={command}"))
+}
+
+/// JOIN_GROUP and SYNC_GROUP.
+pub(super) async fn membership(context: &Context<'_>, command: &str, arguments: &Arguments) -> TextResult {
+    let (group, member) = (arguments.require("group", command)?, arguments.require("member", command)?);
+    let is_join = command == "JOIN_GROUP";
+    if !is_join || arguments.get("generation").is_some() {
+        return context.shared.change(|state| {
+            let at = context.at();
+            check_registered(state, at, group, command)?;
+            state.groups.heartbeat(Caller { group, member, generation: generation(arguments, command)? }, at.now)?;
+            Ok(assignment(state, group, member).ok_or(UNAVAILABLE)? + if is_join { " resumed=true" } else { "" })
+        });
+    }
+    let joined = context.execute(|state, at| {
+        check_registered(state, at, group, command)?;
+        check_quorum(state, UNAVAILABLE)?;
+        let member = member_id(state, member);
+        state.groups.join(group, &member, at.now)?;
+        Ok(member)
+    });
+    let member = joined.await?;
+    wait_until_stored(context).await;
+    Ok(context.shared.read(|state| assignment(state, group, &member)).ok_or(UNAVAILABLE)?)
+}
+
+fn assignment(state: &State, group: &str, member: &str) -> Option<String> {
+    let group = state.groups.get(group).filter(|group| group.members.contains_key(member))?;
+    let entries = Vec::from_iter(group.topic_assignments(member).map(|(topic, number)| format!("{topic}:P{number}")));
+    Some(format!("OK generation={} member={member} topic_assignments={}", group.generation, entries.join(",")))
+}
+
+/// BATCH_COMMIT with `topic_offsets=`. Every topic is validated before the first is stored.
+pub(super) fn commit(state: &mut State, at: At, arguments: &Arguments) -> TextResult {
+    const NAME: &str = "BATCH_COMMIT";
+    let (group, member) = (arguments.require("group", NAME)?, arguments.require("member", NAME)?);
+    let caller = Caller { group, member, generation: generation(arguments, NAME)? };
+    let epoch = arguments.get("registration_epoch").and_then(unsigned).filter(|epoch| *epoch > 0);
+    let epoch = epoch.ok_or("invalid_group_epoch")?;
+    let topics: BTreeMap<String, Vec<PartitionOffset>> =
+        decode("topic_offsets", arguments.require("topic_offsets", NAME)?).unwrap_or_default();
+    if topics.is_empty() {
+        return Err("invalid_batch_commit_format".into());
+    }
+    check_coordinator(state, at, group)?;
+    if state.groups.find(group)?.registration_epoch != epoch {
+        return Err(format!("group_epoch_mismatch group={group}").into());
+    }
+    let pairs =
+        |entries: &[PartitionOffset]| Vec::from_iter(entries.iter().map(|entry| (entry.partition, entry.offset)));
+    for (topic, entries) in &topics {
+        state.groups.check_topic(group, topic)?;
+        entries.iter().try_for_each(|entry| state.groups.check_topic_owner(caller, topic, entry.partition))?;
+        check_storable(state, group, topic, &pairs(entries), Some("raft_batch_apply_failed"))?;
+    }
+    topics.iter().try_for_each(|(topic, entries)| store(state, at, group, topic, &pairs(entries)))?;
+    Ok(format!("OK batched={} topics={}", topics.values().map(Vec::len).sum::<usize>(), topics.len()))
+}
