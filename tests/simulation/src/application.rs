@@ -13,6 +13,7 @@ use tokio::time::{sleep, timeout};
 use crate::draw::Draw;
 use crate::oracle::Oracle;
 use crate::plan::{MemberPlan, Style};
+use crate::topics::index_of;
 
 #[derive(Clone)]
 pub(crate) struct Application {
@@ -53,7 +54,7 @@ impl Application {
 
     fn processed(&self, batch: &Batch) {
         for record in batch.iter() {
-            self.oracle.processed(self.host, record.partition().partition, record.offset());
+            self.oracle.processed(self.host, index_of(record.partition()), record.offset());
         }
     }
 
@@ -114,8 +115,8 @@ impl Application {
         self.oracle.check("batches from before a rebalance cannot be committed");
         let owned = self.consumer.owned(last);
         if last.is_empty() || !owned.is_empty() {
-            // Only subscription groups revoke individual partitions.
-            if error.kind() == ErrorKind::Rebalancing && !owned.is_empty() && !self.oracle.is_of_subscription_group() {
+            // Only subscription and cooperative groups revoke individual partitions.
+            if error.kind() == ErrorKind::Rebalancing && !owned.is_empty() && !self.oracle.is_incremental() {
                 self.oracle.fail(format_args!("host {} was told {error}, and owns {owned:?} still", self.host));
             }
             return;
@@ -205,7 +206,7 @@ impl Application {
                 let (Some(record), this) = (batch.get(i), self.clone()) else { continue };
                 workers.spawn(async move {
                     this.work().await;
-                    this.oracle.processed(this.host, record.partition().partition, record.offset());
+                    this.oracle.processed(this.host, index_of(record.partition()), record.offset());
                     if let Err(error) = this.consumer.ack(&record) {
                         this.can_continue(&error);
                     }
@@ -228,7 +229,7 @@ impl Application {
                 Ok(Some(record)) => {
                     self.took(&record);
                     self.work().await;
-                    self.oracle.processed(self.host, record.partition().partition, record.offset());
+                    self.oracle.processed(self.host, index_of(record.partition()), record.offset());
                 }
                 Ok(None) => return,
                 Err(error) => {
@@ -287,7 +288,7 @@ impl Application {
     }
 
     async fn handle_one(&self, record: &Record) -> Result<(), ()> {
-        let partition = record.partition().partition;
+        let partition = index_of(record.partition());
         self.took(record);
         self.oracle.handling(self.host, partition);
         // A rebalance cancels a handler by dropping it.

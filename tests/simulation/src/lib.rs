@@ -11,6 +11,7 @@ mod oracle;
 mod plan;
 mod scene;
 mod shrink;
+mod topics;
 mod world;
 
 pub use oracle::Checks;

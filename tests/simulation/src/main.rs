@@ -30,8 +30,15 @@ struct Arguments {
     /// With a subscription group instead of a classic one.
     #[arg(long, conflicts_with = "plan")]
     subscription: bool,
+    /// With a cooperative group, on wire version 2.
+    #[arg(long, conflicts_with_all = ["plan", "subscription"])]
+    cooperative: bool,
+    /// With a multi-topic group, on wire version 2.
+    #[arg(long, conflicts_with_all = ["plan", "subscription", "cooperative"])]
+    multi_topic: bool,
     /// The wire protocol of the brokers: 1 or 2.
     #[arg(long, default_value_t = WireVersion::V1, value_name = "VERSION", conflicts_with = "plan")]
+    #[arg(default_value_ifs = [("cooperative", "true", "2"), ("multi_topic", "true", "2")])]
     wire_version: WireVersion,
     /// Finds the smallest schedule of this seed or plan that still fails.
     #[arg(long)]
@@ -47,6 +54,10 @@ struct Arguments {
 impl Arguments {
     fn drawn(&self, seed: u64) -> Plan {
         let plan = Plan::drawn(seed);
+        if self.cooperative || self.multi_topic {
+            let plan = if self.cooperative { plan.in_cooperative_group() } else { plan.in_multi_topic_group() };
+            return Plan { wire_version: self.wire_version, ..plan };
+        }
         let plan = if self.wire_version == WireVersion::V2 { plan.on_wire_v2() } else { plan };
         if self.subscription { plan.in_subscription_group() } else { plan }
     }

@@ -28,6 +28,16 @@ fn no_seed_contradicts_the_contract_in_a_subscription_group() {
     check(1000..1080, |seed| Plan::drawn(seed).in_subscription_group());
 }
 
+#[test]
+fn no_seed_contradicts_the_contract_in_a_cooperative_group() {
+    check(2000..2030, |seed| Plan::drawn(seed).in_cooperative_group());
+}
+
+#[test]
+fn no_seed_contradicts_the_contract_in_a_multi_topic_group() {
+    check(3000..3024, |seed| Plan::drawn(seed).in_multi_topic_group());
+}
+
 fn check(seeds: std::ops::Range<u64>, drawn: fn(u64) -> Plan) {
     let (next, found) = (AtomicU64::new(seeds.start), std::sync::Mutex::new(Vec::new()));
     let threads = std::thread::available_parallelism().map_or(1, Into::into);
@@ -72,7 +82,8 @@ fn a_plan_is_read_back_as_it_was_written() {
 #[test]
 fn invalid_plans_are_rejected() {
     type Mutation = fn(&mut Plan);
-    let wrong: [(&str, Mutation); 7] = [
+    let wrong: [(&str, Mutation); 8] = [
+        ("need wire version 2", |plan| plan.cooperative = true),
         ("subscription groups", |plan| *plan = plan.clone().on_wire_v2().in_subscription_group()),
         ("a member", |plan| plan.members.clear()),
         ("earliest or latest", |plan| plan.reset = "sometimes".to_owned()),

@@ -7,8 +7,9 @@ use cursus_embedded::Cluster;
 use cursus_wire::BrokerError;
 use tokio::time::Instant;
 
-use super::{GROUP, MemberState, Next, Oracle, OracleState, TOPIC};
+use super::{MemberState, Next, Oracle, OracleState};
 use crate::plan::Style;
+use crate::topics::{self, index_of};
 
 /// A commit request that a member sent.
 pub(super) struct Sent {
@@ -51,11 +52,11 @@ impl Oracle {
         let mut facts = self.facts();
         let mut watched = facts.members.get_mut(&host);
         let named = |offsets: &BTreeMap<cursus_consumer::TopicPartition, u64>| {
-            offsets.iter().map(|(name, offset)| (name.partition, *offset)).collect()
+            offsets.iter().map(|(name, offset)| (index_of(name), *offset)).collect()
         };
         let offsets = match what {
             Commit::Batch(batch) => named(&batch.next_offsets()),
-            Commit::Record(record) => BTreeMap::from([(record.partition().partition, record.offset() + 1)]),
+            Commit::Record(record) => BTreeMap::from([(index_of(record.partition()), record.offset() + 1)]),
             Commit::Offsets(offsets) => named(offsets),
             _ => watched.as_deref().map(MemberState::all).unwrap_or_default(),
         };
@@ -75,7 +76,7 @@ impl Oracle {
 
     /// Checks the outcome that the application received.
     pub(crate) fn ended_commit(&self, host: usize, cluster: &Cluster, begun: &PendingCommit, result: &Result<()>) {
-        let committed = cluster.committed(GROUP, TOPIC);
+        let committed = topics::committed(cluster, self.facts().multi_topic);
         self.look(|facts| {
             let is_withdrawn = result.as_ref().is_err_and(|error| error.kind() == ErrorKind::TimedOut);
             if let Some(watched) = facts.members.get_mut(&host) {
@@ -96,9 +97,39 @@ impl MemberState {
         let last = |next: &Next| if self.style == Style::Handlers { next.finished } else { next.last };
         held.filter_map(|(partition, next)| Some((*partition, last(next)? + 1))).collect()
     }
-}
 
-impl MemberState {
+    /// Returns the index of a request that may have stored a commit that failed with `kind`.
+    fn contradiction(&self, begun: &PendingCommit, kind: ErrorKind) -> Option<usize> {
+        // Queued commits are merged to their highest offsets, without those already committed. Regressions and fatal errors are
+        // reported regardless of other commits in flight.
+        let is_alone = matches!(kind, ErrorKind::OffsetRegression | ErrorKind::InvalidArgument | ErrorKind::Broker);
+        let holds = |sent: &Sent, at: u32, least: u64| {
+            sent.offsets
+                .iter()
+                .any(|(other, offset)| *other == at && (*offset == least || !is_alone && *offset > least))
+        };
+        let was_committed = |at: u32, offset: u64| {
+            self.sent[..begun.before].iter().any(|sent| sent.taken == Some(true) && holds(sent, at, offset))
+        };
+        let rest: Vec<_> = begun.offsets.iter().filter(|(at, offset)| !was_committed(**at, **offset)).collect();
+        // After a partition is reassigned, the same offsets belong to a different commit.
+        let anew = self.begun[begun.assigned..].iter().filter(|(at, _)| begun.offsets.contains_key(at));
+        let end = anew.map(|(_, sent)| *sent).min().unwrap_or(self.sent.len());
+        let claims = |sent: &Sent| rest.iter().any(|(at, offset)| holds(sent, **at, **offset));
+        // An earlier request with the same offsets may have been applied without a response.
+        let since = |at: u32| self.begun[..begun.assigned].iter().rev().find(|(other, _)| *other == at);
+        let first = if self.sent[begun.before..end].iter().any(claims) {
+            rest.iter().map(|(at, _)| since(**at).map_or(0, |(_, sent)| *sent)).max().unwrap_or(begun.before)
+        } else {
+            begun.before
+        };
+        // A regression error supersedes any unanswered request.
+        let is_further = kind == ErrorKind::OffsetRegression;
+        let may_count =
+            |sent: &Sent| claims(sent) && if is_further { sent.taken == Some(true) } else { sent.taken != Some(false) };
+        (first..end).find(|index| may_count(&self.sent[*index]))
+    }
+
     fn no_longer_awaits(&mut self, begun: &PendingCommit, is_withdrawn: bool) {
         for (partition, offset) in &begun.offsets {
             let key = (*partition, *offset);
@@ -139,35 +170,17 @@ impl OracleState {
             _ => false,
         };
         let Some(watched) = self.members.get(&host) else { return };
-        // Queued commits are merged to their highest offsets, without those already committed. Regressions and fatal errors are
-        // reported regardless of other commits in flight.
-        let is_alone = matches!(kind, ErrorKind::OffsetRegression | ErrorKind::InvalidArgument | ErrorKind::Broker);
-        let holds = |sent: &Sent, at: u32, least: u64| {
-            sent.offsets
-                .iter()
-                .any(|(other, offset)| *other == at && (*offset == least || !is_alone && *offset > least))
-        };
-        let was_committed = |at: u32, offset: u64| {
-            watched.sent[..begun.before].iter().any(|sent| sent.taken == Some(true) && holds(sent, at, offset))
-        };
-        let rest: Vec<_> = begun.offsets.iter().filter(|(at, offset)| !was_committed(**at, **offset)).collect();
-        // After a partition is reassigned, the same offsets belong to a different commit.
-        let anew = watched.begun[begun.assigned..].iter().filter(|(at, _)| begun.offsets.contains_key(at));
-        let end = anew.map(|(_, sent)| *sent).min().unwrap_or(watched.sent.len());
-        let claims = |sent: &Sent| rest.iter().any(|(at, offset)| holds(sent, **at, **offset));
-        // An earlier request with the same offsets may have been applied without a response.
-        let since = |at: u32| watched.begun[..begun.assigned].iter().rev().find(|(other, _)| *other == at);
-        let first = if watched.sent[begun.before..end].iter().any(claims) {
-            rest.iter().map(|(at, _)| since(**at).map_or(0, |(_, sent)| *sent)).max().unwrap_or(begun.before)
-        } else {
-            begun.before
-        };
-        // A regression error supersedes any unanswered request.
-        let is_further = kind == ErrorKind::OffsetRegression;
-        let may_count = |sent: &&Sent| {
-            claims(sent) && if is_further { sent.taken == Some(true) } else { sent.taken != Some(false) }
-        };
-        let open = watched.sent[first..end].iter().find(may_count).map(|sent| sent.taken);
+        // A commit is atomic only within a topic, so the error must be true of at least one.
+        let mut parts = BTreeMap::<_, BTreeMap<_, _>>::new();
+        for (index, offset) in &begun.offsets {
+            parts.entry(topics::locate(self.multi_topic, *index).0).or_default().insert(*index, *offset);
+        }
+        let open = parts
+            .into_values()
+            .map(|offsets| watched.contradiction(&PendingCommit { offsets, ..*begun }, kind))
+            .min()
+            .flatten()
+            .map(|sent| watched.sent[sent].taken);
         if !is_foreseen || (open.is_some() && kind != ErrorKind::CommitOutcomeUnknown) {
             let (offsets, what) = (
                 &begun.offsets,

@@ -7,6 +7,7 @@ use cursus_consumer::{Consumer, State};
 use cursus_wire::reply::Assignment;
 use cursus_wire::{BrokerError, Meaning, TextReply};
 
+use super::ownership::membership;
 use super::{Oracle, OracleState};
 
 impl Oracle {
@@ -16,7 +17,7 @@ impl Oracle {
         let living = facts.members.iter().filter_map(|(host, watched)| Some((host, watched.consumer.upgrade()?)));
         let living = living.filter(|(_, consumer)| !matches!(consumer.state(), State::Closing | State::Closed));
         let called = |(host, consumer): (&usize, Arc<Consumer>)| {
-            consumer.group_metadata().map_or_else(|error| format!("host {host}: {error}"), |metadata| metadata.member)
+            membership(&consumer).map_or_else(|error| format!("host {host}: {error}"), |metadata| metadata.member)
         };
         living.map(called).collect()
     }
@@ -55,9 +56,9 @@ impl OracleState {
     }
 
     /// Checks whether a response ends the membership. An unknown group does not: only a recovering broker reports that.
-    pub(super) fn is_told(&mut self, host: usize, answer: &[u8]) {
+    pub(super) fn is_told(&mut self, host: usize, is_heartbeat: bool, answer: &[u8]) {
         let Some(Ok(error)) = std::str::from_utf8(answer).ok().and_then(BrokerError::parse) else { return };
-        if error.meaning() == Meaning::MemberNotFound {
+        if error.meaning() == Meaning::MemberNotFound || is_heartbeat && error.code == "cooperative_fenced" {
             self.gone(host);
         }
     }

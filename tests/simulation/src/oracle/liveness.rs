@@ -8,6 +8,7 @@ use tokio::time::Instant;
 
 use super::{Oracle, OracleState};
 use crate::plan::{Action, Plan};
+use crate::topics::index_of;
 
 /// The longest acceptable stall.
 const MAX_STALL: Duration = Duration::from_secs(20);
@@ -80,11 +81,10 @@ impl OracleState {
         let (now, mut works) = (Instant::now(), false);
         self.quiet.uncoordinated = (!is_coordinated).then(|| self.quiet.uncoordinated.unwrap_or(now));
         // Dead members keep their partitions until one session after the coordinator returns, so unassigned members must wait. A
-        // member of a subscription group has an empty assignment while it waits to join.
-        let waits = self
-            .members
-            .values()
-            .any(|watched| watched.unassigned.is_some() || self.subscription && watched.state == State::Rebalancing);
+        // member of an incremental group has an empty assignment while it waits to join.
+        let waits = self.members.values().any(|watched| {
+            watched.unassigned.is_some() || self.is_incremental() && watched.state == State::Rebalancing
+        });
         if self.quiet.uncoordinated.is_some_and(|since| waits || self.quiet.faulty_until > since) {
             self.quiet.faulty_until = self.quiet.faulty_until.max(now);
         }
@@ -94,7 +94,7 @@ impl OracleState {
             if std::mem::take(&mut watched.worked)
                 && let Some(consumer) = watched.consumer.upgrade()
             {
-                let held = consumer.assignment().into_iter().map(|held| (held.partition as usize, now));
+                let held = consumer.assignment().into_iter().map(|held| (index_of(&held) as usize, now));
                 self.quiet.moved.extend(held);
             }
         }

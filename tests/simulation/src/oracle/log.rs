@@ -146,6 +146,10 @@ impl Log {
         Ok(())
     }
 
+    pub(super) fn is_committed(&self, offset: u64) -> bool {
+        offset < self.committed
+    }
+
     pub(super) fn is_processed(&self) -> bool {
         self.prefix == self.end()
     }

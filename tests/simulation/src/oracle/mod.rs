@@ -3,8 +3,10 @@
 mod commits;
 mod decoder;
 mod joining;
+mod line;
 mod liveness;
 mod log;
+mod ownership;
 mod wire;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -14,19 +16,18 @@ use std::sync::{Arc, Mutex, MutexGuard, Weak};
 
 use cursus_consumer::{Batch, Consumer, Record, State};
 use cursus_embedded::Cluster;
+use cursus_wire::GroupMetadata;
 use tokio::sync::Notify;
 use tokio::task::JoinHandle;
 use tokio::time::{Duration, Instant, timeout};
 
 use crate::plan::{Action, Plan, Style};
+use crate::topics::{self, GROUP, TOPIC, index_of};
 use commits::Sent;
 use liveness::Liveness;
 use log::{Log, Written};
+use ownership::{Received, membership};
 use wire::Wires;
-
-/// The group and topic of every run.
-pub(crate) const GROUP: &str = "g";
-pub(crate) const TOPIC: &str = "t";
 
 /// How long a member may take to notice a recreated topic. Its old stream looks idle until the next metadata refresh.
 pub(crate) const REDISCOVERY_TIME: Duration = Duration::from_secs(30);
@@ -67,6 +68,7 @@ struct MemberState {
     withdrawn: BTreeMap<u32, u64>,
     /// The first delivery of each partition assignment, with the number of commit requests sent by then.
     begun: Vec<(u32, usize)>,
+    received: Received,
 }
 
 /// A member's position in a partition.
@@ -87,6 +89,9 @@ struct OracleState {
     lag: Duration,
     latest: bool,
     subscription: bool,
+    cooperative: bool,
+    multi_topic: bool,
+    is_established: bool,
     /// Whether commit errors are injected.
     commits_fail: bool,
     logs: Vec<Log>,
@@ -118,6 +123,9 @@ impl Oracle {
             lag: Duration::from_millis(if plan.brokers > 1 { plan.commit_lag_ms } else { 0 }),
             latest: plan.reset == "latest",
             subscription: plan.subscription,
+            cooperative: plan.cooperative,
+            multi_topic: plan.multi_topic,
+            is_established: false,
             commits_fail: plan
                 .steps
                 .iter()
@@ -271,6 +279,7 @@ impl Oracle {
             awaited: BTreeMap::new(),
             withdrawn: BTreeMap::new(),
             begun: Vec::new(),
+            received: Received::default(),
         };
         self.facts().members.insert(host, watched);
     }
@@ -289,27 +298,38 @@ impl Oracle {
     pub(crate) fn delivered(&self, host: usize, consumer: &Consumer, cluster: &Cluster, batch: &Batch) {
         self.look(|facts| {
             facts.observe(host);
-            let records = batch.iter().map(|record| (record.partition().partition, record.offset()));
+            let records = batch.iter().map(|record| (index_of(record.partition()), record.offset()));
             facts.held(host, consumer, cluster, records);
-            let Some(metadata) = batch.group_metadata() else { return };
-            let now = consumer.group_metadata();
-            facts.check("nothing is delivered after its assignment has ended");
-            if now.as_ref().ok() != Some(metadata) || consumer.owned(batch).len() != batch.len() {
-                facts.fail(format_args!("host {host} delivered {batch:?} of {metadata:?}, and is {now:?}"));
+            if batch.is_empty() {
+                return;
             }
+            let now = membership(consumer);
+            facts.check("nothing is delivered after its assignment has ended");
+            // A batch of several topics has no group metadata.
+            let is_current = |now: &&GroupMetadata| {
+                batch
+                    .group_metadata()
+                    .map_or(facts.multi_topic, |own| (&own.member, own.generation) == (&now.member, now.generation))
+            };
+            let Some(metadata) =
+                now.as_ref().ok().filter(is_current).filter(|_| consumer.owned(batch).len() == batch.len())
+            else {
+                let own = batch.group_metadata();
+                return facts.fail(format_args!("host {host} delivered {batch:?} of {own:?}, and is {now:?}"));
+            };
             if facts.wires.has_heard(&metadata.member, metadata.generation) {
                 let at = format!("{} at {}", metadata.member, metadata.generation);
                 facts.fail(format_args!("host {host} delivered {batch:?} to {at}, which it had been told is over"));
             }
             for record in batch.iter() {
-                facts.record(host, record.partition().partition, record.offset(), record.value());
+                facts.record(host, index_of(record.partition()), record.offset(), record.value());
             }
         });
     }
 
     /// Checks a delivered record. A handler's record may have been dequeued earlier.
     pub(crate) fn delivered_record(&self, host: usize, consumer: &Consumer, cluster: &Cluster, record: &Record) {
-        let (partition, offset, value) = (record.partition().partition, record.offset(), record.value());
+        let (partition, offset, value) = (index_of(record.partition()), record.offset(), record.value());
         self.look(|facts| {
             facts.observe(host);
             facts.held(host, consumer, cluster, [(partition, offset)]);
@@ -320,9 +340,9 @@ impl Oracle {
             if over && !matches!(consumer.state(), State::Closing | State::Closed) {
                 facts.fail(format_args!("host {host} delivered {partition}:{offset} without an assignment"));
             }
-            if let Some(metadata) = consumer.group_metadata().ok().filter(|_| !handler) {
+            if let Some(metadata) = membership(consumer).ok().filter(|_| !handler) {
                 let held = consumer.assignment();
-                if !held.iter().any(|held| held.partition == partition) {
+                if !held.iter().any(|held| index_of(held) == partition) {
                     facts.fail(format_args!("host {host} delivered {partition}:{offset}, and has {held:?}"));
                 }
                 if facts.wires.has_heard(&metadata.member, metadata.generation) {
@@ -391,7 +411,7 @@ impl Oracle {
 
     /// Checks the brokers' committed offsets.
     pub(crate) fn brokers_changed(&self, cluster: &Cluster) {
-        let committed = cluster.committed(GROUP, TOPIC);
+        let committed = topics::committed(cluster, self.facts().multi_topic);
         self.look(|facts| facts.committed(&committed));
     }
 
@@ -419,8 +439,8 @@ impl Oracle {
         }
     }
 
-    pub(crate) fn is_of_subscription_group(&self) -> bool {
-        self.facts().subscription
+    pub(crate) fn is_incremental(&self) -> bool {
+        self.facts().is_incremental()
     }
 
     pub(crate) fn check(&self, what: &'static str) {
@@ -449,6 +469,11 @@ impl MemberState {
 }
 
 impl OracleState {
+    /// Whether a rebalance revokes only the partitions that move.
+    fn is_incremental(&self) -> bool {
+        self.subscription || self.cooperative
+    }
+
     fn note(&mut self, what: fmt::Arguments<'_>) {
         if let Some(trace) = &mut self.trace {
             trace.push(format!("{:>10.3} {what}", self.began.elapsed().as_secs_f64()));
@@ -470,7 +495,7 @@ impl OracleState {
         let Some(consumer) = watched.consumer.upgrade() else { return };
         let (before, state) = (watched.state, consumer.state());
         watched.state = state;
-        let assigned = consumer.group_metadata().is_ok();
+        let assigned = membership(&consumer).is_ok();
         watched.unassigned = if assigned { None } else { Some(watched.unassigned.unwrap_or_else(Instant::now)) };
         let statistics = consumer.statistics();
         let most = watched.bound + watched.longest_frame;
@@ -504,19 +529,31 @@ impl OracleState {
         cluster: &Cluster,
         records: impl IntoIterator<Item = (u32, u64)>,
     ) {
-        if !self.subscription {
+        if !self.is_incremental() && !self.multi_topic {
             return;
         }
-        let (Ok(metadata), Some(group)) = (consumer.group_metadata(), cluster.subscription_group(GROUP)) else {
-            return;
+        let Ok(GroupMetadata { member, generation, .. }) = membership(consumer) else { return };
+        let holds: Option<Vec<u32>> = match cluster.subscription_group(GROUP) {
+            Some(group) => group.members.get(&member).map(|member| {
+                [&member.assigned, &member.pending_revocation]
+                    .into_iter()
+                    .filter_map(|held| held.get(TOPIC))
+                    .flatten()
+                    .copied()
+                    .collect()
+            }),
+            // An eager group reassigns partitions without waiting for their owners.
+            None => {
+                cluster.group(GROUP).filter(|_| self.cooperative).and_then(|mut group| group.members.remove(&member))
+            }
         };
-        let Some(member) = group.members.get(&metadata.member) else { return };
-        self.check("each partition has one live reader");
-        let mut holds =
-            [&member.assigned, &member.pending_revocation].into_iter().filter_map(|held| held.get(TOPIC)).flatten();
         for (partition, offset) in records {
-            if !holds.clone().any(|held| *held == partition) {
-                let holds: Vec<_> = holds.by_ref().collect();
+            if !self.subscription {
+                self.check_received(host, generation, partition);
+            }
+            let Some(holds) = &holds else { continue };
+            self.check("each partition has one live reader");
+            if !holds.contains(&partition) {
                 return self.fail(format_args!("host {host} delivered {partition}:{offset}, and holds {holds:?}"));
             }
         }

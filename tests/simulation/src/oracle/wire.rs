@@ -10,6 +10,8 @@ use tokio::time::Instant;
 
 use super::commits::Sent;
 use super::decoder::{Decoder, Reply};
+use super::line::Line;
+use super::ownership::membership;
 use super::{MemberState, Oracle, OracleState};
 use crate::network::Tap;
 use crate::plan::Style;
@@ -69,18 +71,23 @@ impl Wires {
             self.taken.extend(question.map(|(question, _)| (question, Instant::now())));
             return;
         };
+        let is_heartbeat = is_heartbeat(question.as_ref());
         // For a hedged request the first response counts, unless the other reports a later generation.
         let was_taken =
             question.is_some_and(|(question, since)| self.taken.get(&question).is_some_and(|at| *at >= since));
         let over = match error.meaning() {
             Meaning::GenerationMismatch { current } => current > generation,
             Meaning::MemberNotFound => !was_taken,
-            _ => false,
+            _ => is_heartbeat && error.code == "cooperative_fenced" && !was_taken,
         };
         if over {
             self.news.entry((member, generation)).or_insert_with(Instant::now);
         }
     }
+}
+
+fn is_heartbeat(question: Option<&(String, Instant)>) -> bool {
+    question.is_some_and(|(text, _)| Line(text).command() == "HEARTBEAT")
 }
 
 impl Tap for Oracle {
@@ -132,7 +139,10 @@ impl Tap for Oracle {
             if let member @ Some(_) = asked.subscribes {
                 facts.told_assignment(host, member.filter(|_| asked.joins.is_some()), &String::from_utf8_lossy(&body));
             }
-            facts.is_told(host, &body);
+            if facts.cooperative || facts.multi_topic {
+                facts.receive_ownership(host, asked.joins.is_some(), std::str::from_utf8(&body).unwrap_or_default());
+            }
+            facts.is_told(host, is_heartbeat(asked.question.as_ref()), &body);
             if asked.joins.is_some() {
                 facts.joined(host, &body);
             }
@@ -158,7 +168,11 @@ impl Wires {
 impl OracleState {
     /// Checks a request as it is sent.
     fn request(&mut self, host: usize, text: &str) -> InFlight {
-        let Ok(command) = Command::parse(text) else { return InFlight::default() };
+        if let Err(why) = self.check_ownership(host, Line(text)) {
+            self.fail(format_args!("host {host} {why}"));
+        }
+        let classic = (self.cooperative || self.multi_topic).then(|| Line(text).to_classic()).flatten();
+        let Ok(command) = Command::parse(classic.as_deref().unwrap_or(text)) else { return InFlight::default() };
         let (mut commits, mut starts, mut joins, mut subscribes) = (Vec::new(), false, None, None);
         let whose = match command {
             Command::Heartbeat(request) => request.generation.map(|generation| (request.member, generation)),
@@ -222,7 +236,7 @@ impl OracleState {
     /// Records an assignment request, which precedes the offset fetch. An existing assignment stays valid.
     fn asks_for_assignment(&mut self, host: usize) {
         let Some(watched) = self.members.get_mut(&host) else { return };
-        if watched.consumer.upgrade().is_some_and(|consumer| consumer.group_metadata().is_err()) {
+        if watched.consumer.upgrade().is_some_and(|consumer| membership(&consumer).is_err()) {
             (0..self.logs.len() as u32).for_each(|partition| watched.give(partition));
         }
     }
@@ -259,7 +273,7 @@ impl OracleState {
         }
         // A subscription group advances the epoch without ending the assignment.
         let is_fixed = !self.subscription;
-        let newer = self.members.get(&host).and_then(|watched| watched.consumer.upgrade()?.group_metadata().ok());
+        let newer = self.members.get(&host).and_then(|watched| membership(&*watched.consumer.upgrade()?).ok());
         if let Some(newer) = newer.filter(|newer| is_fixed && newer.member == member && newer.generation > generation) {
             self.fail(format_args!("host {host} commits {commits:?} as {member} at {generation}, and is {newer:?}"));
         }
@@ -269,7 +283,7 @@ impl OracleState {
         if let Some(consumer) = watched.and_then(|watched| watched.consumer.upgrade())
             && matches!(consumer.state(), State::Running | State::Rebalancing)
         {
-            let now = consumer.group_metadata();
+            let now = membership(&consumer);
             if !now.as_ref().is_ok_and(|now| now.member == member && (now.generation == generation || !is_fixed)) {
                 self.fail(format_args!("host {host} commits {commits:?} as {member} at {generation}, and is {now:?}"));
             }

@@ -1,5 +1,6 @@
 //! The plan of a run: the cluster, the members and a schedule of steps. It is generated from a seed or read from a file.
 
+mod group_kinds;
 mod seeds;
 mod wire_v2;
 
@@ -39,6 +40,12 @@ pub struct Plan {
     /// Whether the group is a subscription group, which takes partitions away one by one.
     #[serde(default)]
     pub subscription: bool,
+    /// Whether the group is cooperative.
+    #[serde(default)]
+    pub cooperative: bool,
+    /// Whether the group is a multi-topic group, whose partitions alternate between two topics.
+    #[serde(default)]
+    pub multi_topic: bool,
     /// Whether the run ends with an idle minute, in which membership must not change.
     #[serde(default)]
     pub rests: bool,
@@ -58,6 +65,8 @@ impl Plan {
         let version = format!("--wire-version {}", self.wire_version);
         let mut flags = vec![version.as_str()];
         flags.extend(self.subscription.then_some("--subscription"));
+        flags.extend(self.cooperative.then_some("--cooperative"));
+        flags.extend(self.multi_topic.then_some("--multi-topic"));
         flags.extend(extra);
         format!("make simulate SEED={} ARGS='{}'", self.seed, flags.join(" "))
     }
@@ -72,6 +81,11 @@ impl Plan {
         }
         if self.wire_version == WireVersion::V2 {
             self.check_wire_v2()?;
+        } else if self.cooperative || self.multi_topic {
+            return Err("cooperative and multi-topic groups need wire version 2".to_owned());
+        }
+        if self.multi_topic && (self.cooperative || self.partitions < 2) {
+            return Err("a multi-topic group needs two partitions, and cannot be cooperative".to_owned());
         }
         for member in &self.members {
             let settings = member.settings.iter().map(|(name, value)| (name.as_str(), Value::from(value.as_str())));
@@ -101,7 +115,8 @@ impl Plan {
             if let Some(count) = count.filter(|count| value.as_u64().is_none_or(|index| index >= *count)) {
                 return Err(format!("{:?} names {name} {value}, and there are {count}, counted from 0", step.what));
             }
-            let mut commands = COMMANDS.iter().chain(&SUBSCRIPTION_COMMANDS).chain(&wire_v2::NEW_COMMANDS);
+            let mut commands =
+                COMMANDS.iter().chain(&SUBSCRIPTION_COMMANDS).chain(&wire_v2::NEW_COMMANDS).chain(&["REGISTER_GROUP"]);
             if name == "command" && !commands.any(|command| value == command) {
                 return Err(format!("{:?} names no command; there are {}", step.what, COMMANDS.join(", ")));
             }
@@ -324,6 +339,17 @@ impl Action {
             | Self::Isolate { member, .. }
             | Self::Partition { member, .. }
             | Self::OneWay { member, .. } => Some(*member),
+            _ => None,
+        }
+    }
+
+    /// The command whose request or reply the action fails, loses or delays.
+    fn command_mut(&mut self) -> Option<&mut String> {
+        match self {
+            Self::Fail { command, .. }
+            | Self::LoseReply { command, .. }
+            | Self::Corrupt { command, .. }
+            | Self::Hold { command, .. } => Some(command),
             _ => None,
         }
     }

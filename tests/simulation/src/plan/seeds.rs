@@ -19,7 +19,7 @@ const ERRORS: [&str; 10] = [
 ];
 
 /// The duration of fault injection.
-const FAULT_PHASE_MS: u64 = 60_000;
+pub(super) const FAULT_PHASE_MS: u64 = 60_000;
 
 impl Plan {
     /// Generates the plan for a seed.
@@ -42,6 +42,8 @@ impl Plan {
             session_timeout_ms: draw.pick(&[0, 0, 7_000, 30_000]),
             reset: if latest { "latest" } else { "earliest" }.to_owned(),
             subscription: false,
+            cooperative: false,
+            multi_topic: false,
             rests: draw.one_in(4),
             members,
             steps: Vec::new(),
@@ -59,13 +61,7 @@ impl Plan {
             if let Action::Delete { .. } = step.what {
                 step.what = Action::Grow;
             }
-            let (Action::Fail { command, .. }
-            | Action::LoseReply { command, .. }
-            | Action::Corrupt { command, .. }
-            | Action::Hold { command, .. }) = &mut step.what
-            else {
-                continue;
-            };
+            let Some(command) = step.what.command_mut() else { continue };
             match command.as_str() {
                 "JOIN_GROUP" | "SYNC_GROUP" | "HEARTBEAT" => *command = SUBSCRIPTION_COMMANDS[0].to_owned(),
                 "LEAVE_GROUP" => *command = SUBSCRIPTION_COMMANDS[1].to_owned(),

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, UNIX_EPOCH};
 
-use cursus_consumer::{Consumer, Environment, Settings, State, Topic, TopicPartition, Value};
+use cursus_consumer::{Consumer, Environment, Settings, State, TopicPartition, Value};
 use cursus_embedded::{Cluster, Hold, Options, SubscriptionGroups};
 use tokio::runtime::{Builder, Handle};
 use tokio::task::JoinHandle;
@@ -16,8 +16,9 @@ use tokio::time::{Instant, sleep, sleep_until, timeout};
 use crate::application::Application;
 use crate::draw::Draw;
 use crate::network::{Direction, SimulatedNetwork};
-use crate::oracle::{Checks, GROUP, Oracle, REDISCOVERY_TIME, TOPIC};
+use crate::oracle::{Checks, Oracle, REDISCOVERY_TIME};
 use crate::plan::{Action, Plan};
+use crate::topics::{GLOB, GROUP, MULTI_TOPICS, TOPIC, locate};
 
 /// The time allowed for recovery, which includes session expiry, backoffs and request timeouts.
 const RECOVERY_TIMEOUT: Duration = Duration::from_secs(180);
@@ -114,15 +115,11 @@ enum End {
     Restore(u32),
 }
 
-/// The group's members, under either group protocol.
+/// The group's members, under any group protocol.
 fn members_of(cluster: &Cluster) -> Vec<String> {
     let classic = cluster.group(GROUP).into_iter().flat_map(|group| group.members.into_keys());
     let subscribed = cluster.subscription_group(GROUP).into_iter().flat_map(|group| group.members.into_keys());
     classic.chain(subscribed).collect()
-}
-
-fn topic_partition(partition: u32) -> TopicPartition {
-    TopicPartition::new(Topic::new(TOPIC).expect("a name"), partition)
 }
 
 impl<'a> World<'a> {
@@ -146,9 +143,12 @@ impl<'a> World<'a> {
             randomness: draw.fork().randomness(),
             ..Options::default()
         };
-        let config = options.with_wire_version(plan.wire_version);
+        let mut config = options.with_wire_version(plan.wire_version);
+        config.cooperative_groups = plan.cooperative;
         let cluster = Cluster::start_with(config).await.expect("a cluster on a simulated network");
-        cluster.create_topic(TOPIC, plan.partitions).expect("a topic");
+        for (topic, last) in BTreeMap::from_iter((0..plan.partitions).map(|index| locate(plan.multi_topic, index))) {
+            cluster.create_topic(topic, last + 1).expect("a topic");
+        }
         let oracle = Oracle::new(plan, traced);
         network.tap(Arc::clone(&oracle) as Arc<dyn crate::network::Tap>);
         let listener = {
@@ -336,15 +336,26 @@ impl<'a> World<'a> {
         let mut values: BTreeMap<String, Value> =
             plan.settings.iter().map(|(name, value)| (name.clone(), Value::from(value.as_str()))).collect();
         values.insert("brokers".to_owned(), Value::List(self.cluster.brokers()));
-        values.insert("topic".to_owned(), TOPIC.into());
         values.insert("group_id".to_owned(), GROUP.into());
-        let protocol = if self.plan.subscription { "subscription" } else { "classic" };
+        let protocol = match self.plan {
+            _ if host % 2 == 1 && self.oracle.is_established() => "auto",
+            Plan { subscription: true, .. } => "subscription",
+            Plan { cooperative: true, .. } => "cooperative",
+            Plan { multi_topic: true, .. } => "multi_topic",
+            _ => "classic",
+        };
+        let has_glob = protocol == "multi_topic" && self.plan.seed.is_multiple_of(3);
+        values.extend(has_glob.then(|| ("topic_glob".to_owned(), GLOB.into())));
+        values.extend((!self.plan.multi_topic).then(|| ("topic".to_owned(), TOPIC.into())));
         values.insert("group_protocol".to_owned(), protocol.into());
         values.insert("auto_offset_reset".to_owned(), self.plan.reset.as_str().into());
         let settings = Settings::from_values(values).expect("settings of a plan");
         let environment =
             Environment::current().with_network(self.network.host(host)).with_randomness(self.draw.fork().randomness());
         let consumer = Arc::new(Consumer::new(settings, environment));
+        if self.plan.multi_topic && !has_glob {
+            consumer.subscribe(MULTI_TOPICS).expect("valid topics");
+        }
         self.oracle.watch(host, &consumer, plan.style);
         let application = Application {
             host,

@@ -5,14 +5,18 @@ use std::time::Duration;
 
 use cursus_consumer::Commit;
 
-use super::{End, Member, World, members_of, topic_partition};
+use super::{End, Member, World, members_of};
 use crate::network::Direction;
-use crate::oracle::{GROUP, TOPIC};
 use crate::plan::{Action, Style};
+use crate::topics::{GROUP, TOPIC, index_of, locate, name};
 
 impl World<'_> {
     fn live_member(&self, member: usize) -> Option<&Member> {
         self.members.get(&member).filter(|member| member.closing.is_none())
+    }
+
+    fn locate(&self, index: u32) -> (&'static str, u32) {
+        locate(self.plan.multi_topic, index)
     }
 
     fn port(&self, broker: usize) -> u16 {
@@ -39,13 +43,14 @@ impl World<'_> {
             value.resize(size.max(value.len()), b' ');
             ("", value)
         });
-        self.cluster.produce(TOPIC, partition, records).is_ok()
+        let (topic, number) = self.locate(partition);
+        self.cluster.produce(topic, number, records).is_ok()
     }
 
     /// Applies an action, and returns whether it was possible.
     pub(super) async fn apply(&mut self, what: &Action) -> bool {
         self.reap_closed().await;
-        if what.needs_topic() && self.cluster.end_offsets(TOPIC).is_empty() {
+        if what.needs_topic() && self.cluster.end_offsets(self.locate(0).0).is_empty() {
             return false;
         }
         let both = [Direction::ToBroker, Direction::ToMember];
@@ -53,10 +58,11 @@ impl World<'_> {
         match what {
             Action::Produce { partition, count, size } => self.produce(*partition, *count, *size),
             Action::Grow => {
-                let before = cluster.end_offsets(TOPIC).len() as u32;
-                let done = cluster.create_topic(TOPIC, before + 1).is_ok();
-                // A classic group never assigns added partitions.
-                if done && self.plan.subscription {
+                let (topic, _) = self.locate(0);
+                let before = cluster.end_offsets(topic).len() as u32;
+                let done = cluster.create_topic(topic, before + 1).is_ok();
+                // An eager group never assigns added partitions.
+                if done && self.oracle.is_incremental() {
                     self.oracle.grown();
                     self.produce(before, 20, 0);
                 }
@@ -71,16 +77,19 @@ impl World<'_> {
             }
             Action::Marker { partition } => {
                 self.oracle.written(*partition, 1, false);
-                cluster.append_marker(TOPIC, *partition).is_ok()
+                let (topic, number) = self.locate(*partition);
+                cluster.append_marker(topic, number).is_ok()
             }
             Action::Aborted { partition, count } => {
                 self.oracle.written(*partition, count + 1, false);
-                cluster.append_aborted(TOPIC, *partition, (0..*count).map(|_| ("", "aborted"))).is_ok()
+                let (topic, number) = self.locate(*partition);
+                cluster.append_aborted(topic, number, (0..*count).map(|_| ("", "aborted"))).is_ok()
             }
             Action::Retention { partition } => {
                 let earliest = self.draw.below(self.oracle.end(*partition) + 1);
                 self.oracle.forgotten(*partition, earliest);
-                cluster.delete_records(TOPIC, *partition, earliest).is_ok()
+                let (topic, number) = self.locate(*partition);
+                cluster.delete_records(topic, number, earliest).is_ok()
             }
             Action::Start { member } if !self.members.contains_key(member) => {
                 self.start(*member);
@@ -119,18 +128,18 @@ impl World<'_> {
             }
             Action::Seek { member, partition, by } => {
                 let Some(found) = self.live_member(*member) else { return false };
-                let partition = topic_partition(*partition);
+                let partition = name(self.locate(*partition));
                 let Some(position) = found.consumer.position(&partition) else { return false };
-                let to = position.saturating_add_signed(*by).min(self.oracle.end(partition.partition));
+                let to = position.saturating_add_signed(*by).min(self.oracle.end(index_of(&partition)));
                 if found.consumer.seek(&partition, to).is_err() {
                     return false;
                 }
-                self.oracle.sought(found.host, partition.partition, position, to);
+                self.oracle.sought(found.host, index_of(&partition), position, to);
                 true
             }
             Action::Pause { member, partition, ms } => {
                 let Some(found) = self.live_member(*member) else { return false };
-                let partition = topic_partition(*partition);
+                let partition = name(self.locate(*partition));
                 if found.consumer.pause(std::slice::from_ref(&partition)).is_err() {
                     return false;
                 }
@@ -141,9 +150,10 @@ impl World<'_> {
                 let Some(found) = self.live_member(*member) else { return false };
                 let (consumer, oracle, host) = (Arc::clone(&found.consumer), Arc::clone(&self.oracle), found.host);
                 let cluster = self.cluster.clone();
+                let first = name(self.locate(0));
                 let handlers = self.plan.members[*member].style == Style::Handlers;
                 self.background_tasks.push(tokio::spawn(async move {
-                    let (time, first) = (Duration::from_secs(2), topic_partition(0));
+                    let time = Duration::from_secs(2);
                     let questions = async {
                         tokio::join!(
                             consumer.committed(&first, Some(time)),
@@ -219,7 +229,10 @@ impl World<'_> {
                 done
             }
             Action::MoveCoordinator { broker } => cluster.move_coordinator(GROUP, *broker).is_ok(),
-            Action::MoveLeader { partition, broker } => cluster.move_leader(TOPIC, *partition, *broker).is_ok(),
+            Action::MoveLeader { partition, broker } => {
+                let (topic, number) = self.locate(*partition);
+                cluster.move_leader(topic, number, *broker).is_ok()
+            }
             Action::Fail { command, times, error } => cluster.fail_next(command, *times, error).is_ok(),
             Action::FailReply { command, times, error } => cluster.fail_reply(command, *times, error).is_ok(),
             Action::LoseReply { command, times } => cluster.lose_reply(command, *times).is_ok(),
