@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
+use cursus_consumer::driver::RebalanceEvent;
 use cursus_consumer::{Batch, Consumer, Environment, ErrorKind, Settings, State, Topic, TopicPartition, Value};
 use cursus_embedded::{Cluster, Options, SubscriptionGroups};
 use tokio::time::timeout;
@@ -101,6 +102,20 @@ pub async fn wait_until(what: &str, consumer: &Consumer, mut condition: impl FnM
         }
     })
     .await;
+}
+
+/// Waits for the next event of a listening consumer.
+pub async fn next_event(consumer: &Consumer) -> RebalanceEvent {
+    within_timeout("a rebalance event", async {
+        loop {
+            let changed = consumer.driver().changed();
+            if let Some(event) = consumer.driver().next_rebalance() {
+                return event;
+            }
+            changed.await;
+        }
+    })
+    .await
 }
 
 /// The offsets received per partition, in delivery order.

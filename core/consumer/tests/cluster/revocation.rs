@@ -5,7 +5,6 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use crate::common::*;
-use cursus_consumer::driver::Telling;
 use cursus_consumer::{Commit, Consumer, ErrorKind, Rebalance, TopicPartition, Value};
 use cursus_embedded::{Cluster, SubscriptionGroups};
 
@@ -22,19 +21,6 @@ fn subscriber(cluster: &Cluster, topics: &[&str], more: &[(&str, Value)]) -> Arc
     consumer.subscribe(topics).unwrap();
     consumer.start_nowait().unwrap();
     consumer
-}
-
-async fn reported(consumer: &Consumer) -> Telling {
-    within_timeout("a rebalance event", async {
-        loop {
-            let changed = consumer.driver().changed();
-            if let Some(event) = consumer.driver().next_rebalance() {
-                return event;
-            }
-            changed.await;
-        }
-    })
-    .await
 }
 
 #[tokio::test]
@@ -66,11 +52,11 @@ async fn revocation_from_an_expired_membership_does_not_affect_the_new_one() {
     first.driver().listen();
     first.subscribe(["t"]).unwrap();
     first.start_nowait().unwrap();
-    reported(&first).await.done();
+    next_event(&first).await.done();
     wait_until("both", &first, has(2)).await;
     let member = cluster.subscription_group("g").unwrap().members.into_keys().next().unwrap();
     let second = subscriber(&cluster, &["t"], &[]);
-    let revoked = reported(&first).await;
+    let revoked = next_event(&first).await;
     assert!(matches!(revoked.rebalance(), Rebalance::Revoked(partitions) if partitions.len() == 1));
     cluster.expire_member("g", &member).unwrap();
     closed(&second).await;

@@ -366,7 +366,9 @@ impl Groups {
         match self.groups.get(group) {
             Some(found) if found.registration.as_ref() == Some(&registration) => {}
             Some(_) => {
-                return Err(Refusal::Registered { reason: format!("subscription mismatch for group {}", quote(group)) });
+                return Err(Refusal::Registered {
+                    reason: format!("subscription mismatch for group {}", quote(group)),
+                });
             }
             None => {
                 self.register(group, registration.display_name(), registration.topics.values().sum())?;

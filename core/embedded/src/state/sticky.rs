@@ -24,3 +24,37 @@ pub(super) fn assign(partitions: u32, mut members: Vec<&mut Vec<u32>>) {
         owned.sort_unstable();
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn every_small_assignment_is_balanced_with_the_fewest_moves() {
+        for (count, partitions) in (1..=4usize).flat_map(|count| (0..=6).map(move |partitions| (count, partitions))) {
+            // Each digit names one partition's previous owner. The highest digit stands for none.
+            for digits in 0..(count + 1).pow(partitions) {
+                let owner = |partition: u32| digits / (count + 1).pow(partition) % (count + 1);
+                let before = Vec::from_iter(
+                    (0..count).map(|member| Vec::from_iter((0..partitions).filter(|number| owner(*number) == member))),
+                );
+                let mut after = before.clone();
+                assign(partitions, after.iter_mut().collect());
+                let (share, mut all) = (partitions as usize / count, after.concat());
+                all.sort_unstable();
+                assert!(all.into_iter().eq(0..partitions), "{after:?}");
+                assert!(
+                    after.iter().all(|owned| owned.is_sorted() && (share..=share + 1).contains(&owned.len())),
+                    "{after:?}"
+                );
+                // A move is avoidable if a member both loses and gains, or loses while a larger quota goes to one that gains.
+                let loses = |member: &usize| before[*member].iter().any(|number| !after[*member].contains(number));
+                let gains = |member: &usize| after[*member].iter().any(|number| owner(*number) != *member);
+                for loser in (0..count).filter(loses) {
+                    let is_needed = |other: usize| other != loser && after[other].len() <= after[loser].len();
+                    assert!((0..count).filter(gains).all(is_needed), "{before:?} became {after:?}");
+                }
+            }
+        }
+    }
+}

@@ -4,7 +4,6 @@ use std::time::Duration;
 
 use cursus_consumer::{Commit, ErrorKind};
 
-use super::proxy::editing;
 use super::support::*;
 use crate::common::*;
 
@@ -46,32 +45,16 @@ async fn a_failed_commit_is_unknown_only_if_it_may_have_been_appended() {
 }
 
 #[tokio::test]
-async fn joining_a_cooperative_group_is_fatal() {
+async fn a_classic_member_leaves_a_multi_topic_group_that_was_registered_during_its_join() {
     let cluster = start(options(), 1, 1).await;
-    for refusal in
-        ["cooperative_protocol_required", "coordinator_not_available reason=\"join: cooperative_protocol_required\""]
-    {
-        cluster.fail_next("JOIN_GROUP", 1, refusal).unwrap();
-        let error = fatal_error(&consumer(&cluster)).await;
-        assert!(error.kind() == ErrorKind::Unsupported && error.message().contains("cooperative group"), "{error}");
-    }
+    let (join, consumer) = (cluster.hold("JOIN_GROUP"), consumer(&cluster));
+    consumer.start_nowait().unwrap();
+    within_timeout("the join", join.reached()).await;
+    send(&cluster, "REGISTER_GROUP group=g topics=t").await;
+    join.release();
+    assert_fatal(&consumer, ErrorKind::Unsupported, "multi-topic group").await;
+    assert!(cluster.group("g").unwrap().members.is_empty());
     cluster.stop().await;
-}
-
-#[tokio::test]
-async fn joining_a_multi_topic_group_is_fatal_and_releases_the_partitions() {
-    for assignment in ["assignments=[]", "topic_assignments=t:P0"] {
-        let cluster = start(options(), 1, 1).await;
-        let brokers = editing(&cluster, &["JOIN_GROUP", "SYNC_GROUP", "GROUP_STATUS"], move |text| {
-            text.replace("assignments=[0]", assignment)
-                .replace("[0]", "[]")
-                .replace("\"state\"", "\"topics\":[\"t\",\"u\"],\"state\"")
-        });
-        let error = fatal_error(&consumer_with(&cluster, &[brokers.await])).await;
-        assert!(error.kind() == ErrorKind::Unsupported && error.message().contains("multi-topic group"), "{error}");
-        assert!(cluster.group("g").unwrap().members.is_empty());
-        cluster.stop().await;
-    }
 }
 
 #[tokio::test]

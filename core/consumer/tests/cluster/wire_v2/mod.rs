@@ -2,8 +2,11 @@
 
 mod bad_frames;
 mod connect;
+mod cooperative;
 mod fetch;
+mod group_protocols;
 mod groups;
+mod multi_topic;
 mod offsets;
 mod proxy;
 mod support;

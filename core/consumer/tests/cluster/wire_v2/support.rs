@@ -1,8 +1,10 @@
 //! Fixtures for the Wire v2 tests.
 
+use std::sync::Arc;
 use std::time::Duration;
 
-use cursus_consumer::{Consumer, Environment, Error, Settings, State};
+use cursus_consumer::{Consumer, Environment, Error, ErrorKind, Settings, State};
+use cursus_embedded::control_port::Session;
 use cursus_embedded::{Cluster, ClusterConfig, Options, WireVersion};
 
 use crate::common::*;
@@ -16,6 +18,10 @@ pub(super) fn options_with(change: impl FnOnce(&mut ClusterConfig)) -> ClusterCo
     let mut config = options();
     change(&mut config);
     config
+}
+
+pub(super) fn cooperative_options() -> ClusterConfig {
+    options_with(|config| config.cooperative_groups = true)
 }
 
 /// Starts a cluster whose topic `t` has `count` records.
@@ -47,6 +53,29 @@ pub(super) async fn fatal_error(consumer: &Consumer) -> Error {
     wait_until("the consumer to close", consumer, |consumer| consumer.state() == State::Closed).await;
     assert!(error.is_fatal(), "{error:?}");
     error
+}
+
+pub(super) async fn assert_fatal(consumer: &Consumer, kind: ErrorKind, fragment: &str) {
+    let error = fatal_error(consumer).await;
+    assert!(
+        error.kind() == kind && error.message().contains(fragment),
+        "expected {kind:?} with {fragment:?}: {error:?}"
+    );
+}
+
+/// Closes the consumers and stops the cluster.
+pub(super) async fn finish(cluster: &Cluster, consumers: &[Arc<Consumer>]) {
+    for consumer in consumers {
+        closed(consumer).await;
+    }
+    cluster.stop().await;
+}
+
+/// Sends a command line to the coordinator of `g`, as another client would.
+pub(super) async fn send(cluster: &Cluster, line: &str) {
+    let arguments = [("broker".to_owned(), cluster.coordinator("g").into()), ("text".to_owned(), line.into())];
+    let reply = Session::new(cluster.clone()).call("send", arguments.into_iter().collect()).await.unwrap();
+    assert!(reply.as_str().unwrap().starts_with("OK"), "{reply}");
 }
 
 /// The command lines that the cluster has received for one command.

@@ -2,8 +2,10 @@
 
 mod client;
 mod connections;
+mod cooperative;
 mod fetch;
 mod groups;
+mod multi_topic;
 mod records;
 mod topics;
 mod transactions;

@@ -13,7 +13,7 @@ fn writer(cluster: &Cluster) -> TransactionalWriter {
 }
 
 /// A writer whose open transaction has one record in this partition.
-async fn open(cluster: &Cluster, partition: u32) -> TransactionalWriter {
+pub(super) async fn open(cluster: &Cluster, partition: u32) -> TransactionalWriter {
     let mut writer = writer(cluster);
     writer.begin().await.unwrap();
     writer.publish("t", "", "value", Some(partition)).await.unwrap();

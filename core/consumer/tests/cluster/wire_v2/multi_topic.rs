@@ -1,0 +1,121 @@
+//! Multi-topic and glob groups.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use cursus_consumer::{Commit, Consumer, ErrorKind, Value};
+use cursus_embedded::Cluster;
+
+use super::support::*;
+use crate::common::*;
+
+/// Topics `t` and `u`, each with five records in each of two partitions.
+async fn two_topics() -> Cluster {
+    let cluster = start(options_with(|config| config.brokers = 3), 2, 10).await;
+    cluster.create_topic("u", 2).unwrap();
+    cluster.fill("u", 10, 1).unwrap();
+    cluster
+}
+
+fn member(cluster: &Cluster, protocol: &str, topics: &[&str], more: &[(&str, Value)]) -> Arc<Consumer> {
+    let consumer = consumer_with(cluster, &[&[("group_protocol", protocol.into())], more].concat());
+    consumer.subscribe(topics).unwrap();
+    consumer
+}
+
+fn with_glob(cluster: &Cluster, glob: &str) -> Arc<Consumer> {
+    consumer_with(
+        cluster,
+        &[("group_protocol", "multi_topic".into()), ("topic", "".into()), ("topic_glob", glob.into())],
+    )
+}
+
+#[tokio::test]
+async fn members_share_all_topics_and_a_rebalance_fences_earlier_batches() {
+    let cluster = two_topics().await;
+    let first = member(&cluster, "multi_topic", &["t", "u"], &[]);
+    offsets(&first, 20).await;
+    within_timeout("the commit", first.commit(Commit::All, None)).await.unwrap();
+    assert_eq!(
+        ["t", "u"].map(|topic| cluster.committed("g", topic)),
+        ["t", "u"].map(|topic| cluster.end_offsets(topic))
+    );
+    first.seek(&tp(0), 4).unwrap();
+    let batch = within_timeout("the replayed record", first.poll(None)).await.unwrap();
+    first.driver().listen();
+    cluster.move_coordinator("g", (cluster.coordinator("g") + 1) % 3).unwrap();
+    let second = member(&cluster, "auto", &["u", "t"], &[]);
+    started(&second).await;
+    assert_eq!((second.assignment(), second.position(&named("u", 1))), (vec![named("u", 0), named("u", 1)], Some(5)));
+    assert!(next_event(&first).await.is_lost());
+    assert_eq!(first.commit(&batch, None).await.unwrap_err().kind(), ErrorKind::Rebalancing);
+    assert_eq!(received(&cluster, "REGISTER_GROUP"), 1);
+    finish(&cluster, &[first, second]).await;
+}
+
+#[tokio::test]
+async fn a_group_is_shared_with_another_client_that_registered_it() {
+    let cluster = two_topics().await;
+    send(&cluster, "REGISTER_GROUP group=g pattern=?").await;
+    send(&cluster, "JOIN_GROUP group=g member=other").await;
+    // The glob now matches more than was registered.
+    cluster.create_topic("v", 1).unwrap();
+    for consumer in [with_glob(&cluster, "?"), member(&cluster, "auto", &["t", "u"], &[])] {
+        let mut seen = Seen::default();
+        read(&consumer, &mut seen, 10).await;
+        assert_eq!(Vec::from_iter(seen.0.into_keys()), [named("u", 0), named("u", 1)]);
+        closed(&consumer).await;
+    }
+    assert_eq!(cluster.group("g").unwrap().members.len(), 1);
+    cluster.stop().await;
+}
+
+#[tokio::test]
+async fn another_subscription_is_rejected_before_the_join() {
+    let cluster = two_topics().await;
+    let first = with_glob(&cluster, "?");
+    offsets(&first, 20).await;
+    for (consumer, remedy) in [
+        (consumer(&cluster), "subscribe to exactly"),
+        (member(&cluster, "auto", &["u"], &[]), "subscribe to exactly"),
+        (member(&cluster, "multi_topic", &["t", "u", "v"], &[]), "subscribe to exactly"),
+        (with_glob(&cluster, "t*"), "registered for \"?\""),
+    ] {
+        assert_fatal(&consumer, ErrorKind::GroupTopicMismatch, remedy).await;
+    }
+    assert_eq!(cluster.group("g").unwrap().generation, 1);
+    let second = member(&cluster, "auto", &["t", "u"], &[]);
+    started(&second).await;
+    for result in [first.subscribe(["t"]), second.subscribe(["t"]), second.subscribe_pattern(".*")] {
+        assert_eq!(result.unwrap_err().kind(), ErrorKind::InvalidState);
+    }
+    assert_eq!(second.subscription(), ["t", "u"]);
+    finish(&cluster, &[first, second]).await;
+}
+
+#[tokio::test]
+async fn only_an_explicit_setting_with_existing_topics_registers_a_group() {
+    let cluster = two_topics().await;
+    assert_fatal(&member(&cluster, "auto", &["t", "u"], &[]), ErrorKind::GroupTopicMismatch, "multi_topic").await;
+    assert_fatal(&member(&cluster, "multi_topic", &["t", "x"], &[]), ErrorKind::UnknownTopic, "must exist").await;
+    assert_fatal(&with_glob(&cluster, "x*"), ErrorKind::GroupTopicMismatch, "must exist").await;
+    assert_eq!(cluster.group("g"), None);
+    cluster.stop().await;
+}
+
+#[tokio::test]
+async fn offsets_of_a_deleted_group_are_not_committed_to_its_replacement() {
+    let cluster = start(options(), 1, 5).await;
+    let consumer = member(
+        &cluster,
+        "multi_topic",
+        &["t"],
+        &[("enable_auto_commit", true.into()), ("auto_commit_interval_ms", 3_600_000u64.into())],
+    );
+    offsets(&consumer, 5).await;
+    consumer.poll(Some(Duration::ZERO)).await.unwrap();
+    cluster.truncate_topic("t").unwrap();
+    cluster.fill("t", 3, 1).unwrap();
+    assert_eq!(offsets(&consumer, 3).await, [0, 1, 2]);
+    finish(&cluster, &[consumer]).await;
+}
