@@ -25,13 +25,17 @@ pub(super) async fn lookup(cx: &Context, coordinator: &Coordinator) -> Result<Op
         };
         let (kind, message) = match error.meaning() {
             // Joining must also work with credentials that may not describe the group.
-            _ if !cx.settings.require_existing_group() => return Ok(None),
+            Meaning::GroupNotFound | Meaning::Unauthorized | Meaning::Unsupported
+                if !cx.settings.require_existing_group() =>
+            {
+                return Ok(None);
+            }
             Meaning::GroupNotFound if started.elapsed() < timeout => {
                 sleep(backoff.next().min(timeout)).await;
                 continue;
             }
             Meaning::GroupNotFound => (
-                ErrorKind::InvalidSetting,
+                ErrorKind::GroupTopicMismatch,
                 format!(
                     "group {group:?} does not exist, and {setting} is set: correct its name, or unset {setting} to create it"
                 ),

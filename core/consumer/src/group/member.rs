@@ -26,7 +26,7 @@ use crate::{backoff::Backoff, batch::MemberInfo, health::Operation, metadata::Lo
 const GROUP_MISSING_GRACE: Duration = Duration::from_secs(30);
 
 /// The grace period for a coordinator that reports its recovery. Only a request that races with its start gets a false error.
-const SHORT_GROUP_MISSING_GRACE: Duration = Duration::from_secs(3);
+pub(super) const SHORT_GROUP_MISSING_GRACE: Duration = Duration::from_secs(3);
 
 /// How long a leaving member waits for its final commits.
 const FINAL_COMMIT_TIMEOUT: Duration = Duration::from_secs(2);
@@ -353,10 +353,15 @@ impl TopicMember {
         self.progress.has_changed = true;
     }
 
+    /// Withdraws the unsent commits of start offsets. A lookup that is still needed retries its commit.
+    pub(super) fn withdraw_commits(&mut self) {
+        std::mem::take(&mut self.tenure.1).cancel();
+    }
+
     /// Ends an incremental membership whose partitions have been removed. Returns its uncommitted offsets.
     pub(super) fn evict(&mut self) -> OffsetMap {
         self.progress.installing.clear();
-        std::mem::take(&mut self.tenure.1).cancel();
+        self.withdraw_commits();
         self.emit(Event::Evicted);
         self.handle(Input::Evicted);
         self.handover.take_carried()

@@ -210,7 +210,11 @@ impl fmt::Debug for Cluster {
                 .filter_map(|name| Some((name, state.groups.get(name)?)))
                 .map(|(name, group)| {
                     let members: Vec<_> = group.members.iter().map(|(id, member)| (id, &member.partitions)).collect();
-                    format!("{name} generation {} {members:?} committed {:?}", group.generation, group.committed())
+                    format!(
+                        "{name} generation {} {members:?} committed {:?}",
+                        group.generation,
+                        group.committed_by_slot()
+                    )
                 })
                 .collect();
             let now = shared.clock.now();

@@ -275,6 +275,10 @@ impl Group {
         self.commits.get(&self.slot(topic, partition))?.seen(now)
     }
 
+    pub(crate) fn committed_by_slot(&self) -> BTreeMap<u32, u64> {
+        self.commits.iter().map(|(slot, commit)| (*slot, commit.offset)).collect()
+    }
+
     pub(crate) fn committed(&self, topic: &str) -> BTreeMap<u32, u64> {
         let entry = |(slot, commit): (&u32, &Commit)| {
             let (name, number) =

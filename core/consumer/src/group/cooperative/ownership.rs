@@ -43,7 +43,11 @@ impl Ownership {
             cx.health.status().rebalances += u64::from(!stopped.is_empty());
             member.revoke(&revoked, &stopped, Instant::now() + cx.settings.revocation_timeout());
         }
+        let before = tokens.len();
         tokens.retain(|number, _| !revoked.contains(&name(*number)) || assignment.get(&name(*number)).is_some());
+        if tokens.len() < before {
+            member.withdraw_commits();
+        }
         let mut added = Vec::new();
         for grant in kept.into_iter().filter(|_| !member.is_unsubscribed) {
             if tokens.insert(grant.partition.partition, current.token(grant)).is_none() {

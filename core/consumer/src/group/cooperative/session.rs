@@ -114,7 +114,8 @@ impl GroupSession {
                     Ok(Grants { session: 0, ..coordinator.call_as_member(&request).await? })
                 })
             }
-            (Some(current @ &Grants { registration_epoch, session, .. }), _) => {
+            (Some(current), _) => {
+                let Grants { registration_epoch, session, .. } = *current;
                 let revoked = Some(self.ownership.acknowledgements(current)).filter(|all| !all.is_empty()).map(Json);
                 let request = CooperativeHeartbeat { topic, group, member, registration_epoch, session, revoked };
                 Box::pin(async move { Ok(coordinator.call_as_member(&request).await?) })

@@ -8,13 +8,14 @@ use std::{collections::BTreeMap, sync::Arc};
 use cursus_wire::command::{Heartbeat, LeaveGroup};
 use cursus_wire::extended::{MultiTopicJoin, MultiTopicSync};
 use cursus_wire::reply::{Assignment, TopicAssignment};
-use cursus_wire::{BrokerError, Group, Topic};
+use cursus_wire::{BrokerError, Group, Meaning, Topic};
 use futures_util::future::{BoxFuture, FutureExt, join_all};
+use tokio::time::Instant;
 
 use super::errors::{classify, is_superseded};
 use super::interface::{Change, GroupProtocol, Members, MultiTopicReply as Reply, Registration, Response};
 use super::lookup::{JoinError, unsupported};
-use super::member::{Identity, report_failed_leave, time_out};
+use super::member::{Identity, SHORT_GROUP_MISSING_GRACE, report_failed_leave, time_out};
 use super::membership::{Action, Event, Failure};
 use crate::context::{Context, Scheduler};
 use crate::error::{Error, ErrorKind, Result};
@@ -30,6 +31,7 @@ pub(super) struct MultiTopic {
     must_check_subscription: bool,
     final_commits: Vec<BoxFuture<'static, ()>>,
     backoff: Backoff,
+    group_missing_since: Option<Instant>,
 }
 
 impl MultiTopic {
@@ -44,6 +46,7 @@ impl MultiTopic {
             must_check_subscription: false,
             final_commits: Vec::new(),
             backoff,
+            group_missing_since: None,
         };
         group.handle(Event::Start, &mut []);
         group
@@ -55,7 +58,12 @@ impl MultiTopic {
         topic.unwrap_or_else(|| Topic::new("*").expect("a wildcard is a valid name"))
     }
 
-    fn classify(&self, error: RequestError) -> Failure {
+    fn classify(&mut self, error: RequestError) -> Failure {
+        if error.means(&Meaning::GroupNotFound) {
+            let is_gone =
+                self.group_missing_since.get_or_insert_with(Instant::now).elapsed() >= SHORT_GROUP_MISSING_GRACE;
+            return if is_gone { Failure::UnknownMember } else { Failure::InTransition };
+        }
         classify(error, &self.identity.group, &self.any_topic(), &self.cx.settings.spelled("group_protocol"))
     }
 
@@ -63,6 +71,10 @@ impl MultiTopic {
         let actions = self.identity.machine.on(event);
         let immediate: Vec<_> = actions.into_iter().filter_map(|action| self.perform(action, members)).collect();
         immediate.into_iter().for_each(|event| self.handle(event, members));
+        if self.identity.machine.identity().is_none() {
+            // An empty group of one topic is deleted with that topic, and its offsets would skip records of the new log.
+            members.iter_mut().for_each(|member| member.handover.end_membership(true));
+        }
         let (Identity { group, machine, .. }, mut status) = (&self.identity, self.cx.health.status());
         match machine.identity() {
             Some((id, generation)) => status.members.insert(group.clone(), (id.to_string(), generation)),
@@ -139,6 +151,7 @@ impl MultiTopic {
             }
             Action::Confirmed => {
                 cx.health.recovered(&Operation::Membership(group));
+                self.group_missing_since = None;
                 self.backoff.reset();
             }
             Action::Refresh => members.iter_mut().for_each(|member| member.emit(super::member::Event::Resumed)),

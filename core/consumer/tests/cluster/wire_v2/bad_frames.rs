@@ -82,7 +82,9 @@ async fn the_second_error_for_one_fetch_is_skipped() {
     cluster.fail_reply("CONSUME", 2, "leader_not_found").unwrap();
     let brokers = proxy(&cluster, |envelope: Envelope, payload: &Bytes| {
         let payloads = [&payload[..], &error::encode(&BrokerError::new("command_failed"))];
-        (envelope.status == Status::Error).then(|| payloads.map(|payload| envelope.encode(payload).unwrap()).concat())
+        let is_leaderless =
+            envelope.status == Status::Error && error::decode(payload).unwrap().code == "leader_not_found";
+        is_leaderless.then(|| payloads.map(|payload| envelope.encode(payload).unwrap()).concat())
     });
     let consumer = consumer_with(&cluster, &[brokers.await, ("max_connections_per_broker", 1u64.into())]);
     assert_eq!(offsets(&consumer, 400).await, Vec::from_iter(0..100));

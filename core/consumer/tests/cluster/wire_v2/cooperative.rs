@@ -164,6 +164,8 @@ async fn a_rebalance_fences_a_transaction_only_for_the_moved_partition() {
     let (cluster, first, batch) = busy_member(&[]).await;
     let second = standby(&cluster, &[]).await;
     next_event(&first).await.done();
+    // The batch is in progress until the next poll.
+    drop(first.poll(Some(Duration::ZERO)).await);
     wait_until("the handover", &second, has(1)).await;
     let (mut writer, metadata) =
         (TransactionalWriter::new(cluster.brokers(), "x").unwrap(), batch.group_metadata().unwrap());

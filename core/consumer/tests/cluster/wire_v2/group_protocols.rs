@@ -1,6 +1,6 @@
 //! Behaviour that all group protocols share, and the errors for a protocol that does not fit.
 
-use cursus_consumer::ErrorKind::{GroupTopicMismatch, InvalidSetting, MaxPollInterval, Unsupported};
+use cursus_consumer::ErrorKind::{GroupTopicMismatch, MaxPollInterval, Unsupported};
 use cursus_embedded::{ClusterConfig, SubscriptionGroups};
 use futures_util::future::join_all;
 
@@ -57,7 +57,7 @@ async fn require_existing_group_joins_but_never_creates() {
                 ],
             )
         };
-        assert_fatal(&member(true), InvalidSetting, "does not exist").await;
+        assert_fatal(&member(true), GroupTopicMismatch, "does not exist").await;
         assert_eq!(cluster.group("g"), None, "{protocol}");
         for consumer in [member(false), member(true)] {
             assert_eq!(offsets(&consumer, 1).await, [0]);
