@@ -4,12 +4,13 @@ use std::collections::BTreeSet;
 
 use cursus_wire::extended::{FetchRegistrationEpoch, RegisterGroup};
 use cursus_wire::{Meaning, Topic};
+use tokio::time::{Duration, Instant, sleep};
 
 use crate::error::{Error, ErrorKind};
 use crate::group::interface::Registration;
 use crate::group::lookup::{JoinError, lookup, unsupported};
-use crate::transport::{Coordinator, RequestError, is_retryable};
-use crate::{context::Context, settings::GroupProtocol};
+use crate::transport::{Coordinator, RequestError};
+use crate::{context::Context, settings::GroupProtocol, types::State};
 
 /// Runs before every join. The lookup also finds the current coordinator: a former one would reject the join with
 /// `missing_topic` instead of a redirect.
@@ -50,22 +51,33 @@ pub(super) async fn verify(cx: &Context, coordinator: &Coordinator) -> Result<Re
     Ok(Registration { topics, epoch })
 }
 
+/// A new topic reaches the coordinator with a delay, so missing topics are fatal only after `topic_missing_timeout_ms`.
 async fn register(cx: &Context, coordinator: &Coordinator) -> Result<(), JoinError> {
     let (group, pattern) = (coordinator.group(), cx.settings.wire_glob().cloned());
     let topics = pattern.is_none().then(|| Vec::from_iter(cx.delivery.subscription.topics()));
-    match coordinator.call(&RegisterGroup { group: group.clone(), topics, pattern }).await {
-        Err(RequestError::Broker(error)) if !is_retryable(&error.meaning()) => {
-            let kind = match error.meaning() {
-                Meaning::TopicNotFound => ErrorKind::UnknownTopic,
-                Meaning::Unauthorized => ErrorKind::Authorization,
-                _ => ErrorKind::GroupTopicMismatch,
-            };
-            let message = format!(
-                "cannot register multi-topic group {:?}: {error}. Its topics must exist, and its name must be unused",
-                group.as_str()
-            );
-            Err(JoinError::Fatal(Error::from_broker(kind, message, error)))
-        }
-        result => Ok(result.map(drop)?),
+    let (request, mut backoff) = (RegisterGroup { group: group.clone(), topics, pattern }, cx.backoff());
+    let (started, timeout) = (Instant::now(), Duration::from_millis(cx.settings.topic_missing_timeout_ms()));
+    while cx.delivery.lifecycle.state() != State::Closing {
+        let error = match coordinator.call(&request).await {
+            Err(RequestError::Broker(error)) => error,
+            result => return Ok(result.map(drop)?),
+        };
+        let is_missing = error.meaning() == Meaning::TopicNotFound || error.code == "invalid_subscription";
+        let kind = match error.meaning() {
+            _ if is_missing && started.elapsed() < timeout => {
+                sleep(backoff.next().min(timeout)).await;
+                continue;
+            }
+            _ if is_missing => ErrorKind::UnknownTopic,
+            Meaning::Unauthorized => ErrorKind::Authorization,
+            _ if error.is_invalid_request() || error.code == "missing_topic" => ErrorKind::GroupTopicMismatch,
+            _ => return Err(RequestError::Broker(error).into()),
+        };
+        let message = format!(
+            "cannot register multi-topic group {:?}: {error}. Its topics must exist, and its name must be unused",
+            group.as_str()
+        );
+        return Err(JoinError::Fatal(Error::from_broker(kind, message, error)));
     }
+    Err(RequestError::Withdrawn("the consumer is closing".to_owned()).into())
 }

@@ -26,7 +26,12 @@ fn member(cluster: &Cluster, protocol: &str, topics: &[&str], more: &[(&str, Val
 fn with_glob(cluster: &Cluster, glob: &str) -> Arc<Consumer> {
     consumer_with(
         cluster,
-        &[("group_protocol", "multi_topic".into()), ("topic", "".into()), ("topic_glob", glob.into())],
+        &[
+            ("group_protocol", "multi_topic".into()),
+            ("topic", "".into()),
+            ("topic_glob", glob.into()),
+            ("topic_missing_timeout_ms", 100u64.into()),
+        ],
     )
 }
 
@@ -97,8 +102,13 @@ async fn another_subscription_is_rejected_before_the_join() {
 async fn only_an_explicit_setting_with_existing_topics_registers_a_group() {
     let cluster = two_topics().await;
     assert_fatal(&member(&cluster, "auto", &["t", "u"], &[]), ErrorKind::GroupTopicMismatch, "multi_topic").await;
-    assert_fatal(&member(&cluster, "multi_topic", &["t", "x"], &[]), ErrorKind::UnknownTopic, "must exist").await;
-    assert_fatal(&with_glob(&cluster, "x*"), ErrorKind::GroupTopicMismatch, "must exist").await;
+    assert_fatal(
+        &member(&cluster, "multi_topic", &["t", "x"], &[("topic_missing_timeout_ms", 100u64.into())]),
+        ErrorKind::UnknownTopic,
+        "must exist",
+    )
+    .await;
+    assert_fatal(&with_glob(&cluster, "x*"), ErrorKind::UnknownTopic, "must exist").await;
     assert_eq!(cluster.group("g"), None);
     cluster.stop().await;
 }
@@ -117,5 +127,16 @@ async fn offsets_of_a_deleted_group_are_not_committed_to_its_replacement() {
     cluster.truncate_topic("t").unwrap();
     cluster.fill("t", 3, 1).unwrap();
     assert_eq!(offsets(&consumer, 3).await, [0, 1, 2]);
+    finish(&cluster, &[consumer]).await;
+}
+
+#[tokio::test]
+async fn the_registration_waits_for_a_new_topic() {
+    let cluster = start(options(), 1, 1).await;
+    let consumer = member(&cluster, "multi_topic", &["t", "u"], &[("topic_missing_timeout_ms", 60_000u64.into())]);
+    consumer.start_nowait().unwrap();
+    within_timeout("a retry", wait_for_requests(&cluster, "REGISTER_GROUP", 2)).await;
+    cluster.create_topic("u", 1).unwrap();
+    wait_until("both topics", &consumer, has(2)).await;
     finish(&cluster, &[consumer]).await;
 }
