@@ -286,7 +286,7 @@ impl TopicMember {
                 self.respond(ticket, Input::Failed(Failure::UnknownMember));
             }
             Response::MultiTopic(ticket) => {
-                self.respond(ticket, Input::Failed(multi_topic(&self.cx.settings, self.group())))
+                self.respond(ticket, Input::Failed(multi_topic(&self.cx.settings, self.group())));
             }
             Response::Request(ticket, Err(JoinError::Fatal(error)))
             | Response::Starts(ticket, Err(ResetError::Fatal(error))) => {

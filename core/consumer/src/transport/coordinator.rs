@@ -166,7 +166,7 @@ impl Coordinator {
                 | Meaning::OffsetRegression
                 | Meaning::OtherTopic { .. } => self.health.recovered(&Operation::Coordinator(self.group.clone())),
                 _ if error.is_unstable_offset() || error.requires_cooperative_protocol() => {
-                    self.health.recovered(&Operation::Coordinator(self.group.clone()))
+                    self.health.recovered(&Operation::Coordinator(self.group.clone()));
                 }
                 _ => self.health.failed(Operation::Coordinator(self.group.clone()), &error.to_string()),
             },

@@ -151,7 +151,7 @@ impl GroupSession {
             Ok(reply) if reply.session == 0 => self.on_fenced(member),
             Ok(reply) => self.on_grants(reply, member),
             Err(JoinError::Request(error)) if error.means(&Meaning::NotOwner) => self.on_fenced(member),
-            Err(JoinError::Request(error)) => self.on_error(error)?,
+            Err(JoinError::Request(error)) => self.on_error(&error)?,
             Err(JoinError::Fatal(error)) if self.goal == Goal::Member => return Err(error),
             Err(JoinError::Fatal(_)) => {}
         }
@@ -178,13 +178,13 @@ impl GroupSession {
         (self.current, self.may_have_joined) = (Some(reply), false);
     }
 
-    fn on_error(&mut self, error: RequestError) -> Result<()> {
-        let is_in_transition = matches!(&error, RequestError::Broker(error) if is_retryable(&error.meaning()));
+    fn on_error(&mut self, error: &RequestError) -> Result<()> {
+        let is_in_transition = matches!(error, RequestError::Broker(error) if is_retryable(&error.meaning()));
         let is_lost = matches!(error, RequestError::Lost(_) | RequestError::Corrupt(_));
         self.may_have_joined |= self.current.is_none() && (is_lost || is_in_transition);
         self.due = Some(Instant::now() + self.backoff.next());
         if self.goal == Goal::Member {
-            if let RequestError::Broker(error) = &error {
+            if let RequestError::Broker(error) = error {
                 self.check_rejection(error).inspect_err(|_| (self.due, self.may_have_joined) = (None, false))?;
             }
             self.cx.health.failed(Operation::Membership(self.identity.group.clone()), &error.to_string());

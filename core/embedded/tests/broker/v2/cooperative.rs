@@ -284,7 +284,7 @@ async fn under_churn_only_the_owner_ends_a_grant_and_none_returns() {
         match members.iter().position(|found| found.member == name) {
             None => members.push(client.enter(&name).await),
             Some(index) if random.below(3) == 0 => {
-                _ = client.ok(&line("LEAVE_GROUP", &members.remove(index), &[])).await
+                _ = client.ok(&line("LEAVE_GROUP", &members.remove(index), &[])).await;
             }
             Some(index) => _ = client.acknowledge(&members[index]).await,
         }

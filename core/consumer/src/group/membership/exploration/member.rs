@@ -221,10 +221,10 @@ impl ModelMember {
                 ledger.check(Property::RebalanceEndsAssignment, same && ends(granted.generation));
             }
             Reply::Failed(ErrorCode::Mismatch(current)) => {
-                ledger.check(Property::RebalanceEndsAssignment, ends(current))
+                ledger.check(Property::RebalanceEndsAssignment, ends(current));
             }
             Reply::Failed(ErrorCode::Unknown) => {
-                ledger.check(Property::RebalanceEndsAssignment, self.installed.is_none())
+                ledger.check(Property::RebalanceEndsAssignment, self.installed.is_none());
             }
             Reply::Failed(_) | Reply::Done => {}
         }
