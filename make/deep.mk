@@ -20,6 +20,8 @@ instructions: target/c/bench-poll $(VENV)/pyvenv.cfg ## Count CPU instructions p
 deep: ## Run all of the long test suites; takes most of a day
 	$(MAKE) simulate SEEDS=$(or $(SEEDS),90000) ARGS=--keep-going
 	$(MAKE) simulate SEEDS=$(or $(SEEDS),10000) ARGS="--keep-going --subscription"
+	$(MAKE) simulate SEEDS=$(or $(SEEDS),10000) ARGS="--keep-going --cooperative"
+	$(MAKE) simulate SEEDS=$(or $(SEEDS),10000) ARGS="--keep-going --multi-topic"
 	$(MAKE) explore
 	$(MAKE) test-node test-c RELEASE=1
 	$(MAKE) pythons
