@@ -126,7 +126,7 @@ async fn start_timeout_explains_that_other_members_hold_partitions() {
     .await;
     // The poll releases the partition, and reports that if the release finishes first.
     let result = within_timeout("the poll", first.poll(Some(Duration::ZERO))).await;
-    assert!(result.err().is_none_or(|error| error.kind() == cursus_consumer::ErrorKind::Rebalancing));
+    assert!(result.err().is_none_or(|error| error.kind() == ErrorKind::Rebalancing));
     started(&second).await;
     closed(&second).await;
     closed(&first).await;
