@@ -1,4 +1,4 @@
-"""The demo scenario: three brokers, three consumers, two rebalances, a coordinator move and a leader failure."""
+"""The demo scenario: three consumers, cooperative rebalances, a coordinator move and a leader failure."""
 
 from __future__ import annotations
 
@@ -108,7 +108,7 @@ class Scenario:
         self.workers.append(Worker(name, program, self.cluster.brokers, self.events))
 
     def second_joins(self) -> None:
-        log("[bold]A second consumer joins the group, in Node.[/bold] The group rebalances.")
+        log("[bold]A second consumer joins the group, in Node.[/bold] Only the partitions that move are interrupted.")
         self.start_worker("Node", NODE)
 
     def third_joins(self) -> None:
@@ -141,7 +141,7 @@ class Scenario:
                 log(f"  the {worker.name} consumer reads partitions {event['partitions']}")
         elif kind == "rebalanced":
             self.rebalance_seen |= worker.name == "Python"
-            log(f"  the {worker.name} consumer sees a rebalance: partitions {event['partitions']} are revoked")
+            log(f"  the {worker.name} consumer hands over partitions {event['partitions']}")
         elif kind == "refused":
             records, partitions = event["records"], event["partitions"]
             log(
@@ -208,13 +208,13 @@ class Scenario:
         }
         for check, passed in checks.items():
             log(f"{'[green]yes[/green]' if passed else '[red]NO [/red]'}  {check}")
-        log(f"{self.counts.duplicates:,} records were processed twice, as at-least-once delivery allows in a rebalance")
+        log(f"{self.counts.duplicates:,} records were processed twice")
         return all(checks.values())
 
 
 def run(records: int) -> int:
     log("[bold]Three brokers start[/bold] in this process: the embedded cluster, on Wire v2.")
-    with EmbeddedCluster(brokers=3, wire_version=2, leader_election_ms=800) as cluster:
+    with EmbeddedCluster(brokers=3, wire_version=2, cooperative_groups=True, leader_election_ms=800) as cluster:
         cluster.create_topic(TOPIC, PARTITIONS)
         cluster.fill(TOPIC, records, 100)
         log(f"Topic {TOPIC} has {PARTITIONS} partitions with {records:,} records of 100 bytes.")
@@ -222,7 +222,7 @@ def run(records: int) -> int:
         # Handle Ctrl-C as a queued event, so that it cannot interrupt a worker's start and orphan the process.
         signal.signal(signal.SIGINT, lambda *_: scenario.events.put(None))
         try:
-            log("[bold]The first consumer joins the group, in Python.[/bold]")
+            log("[bold]The first consumer joins a cooperative group, in Python.[/bold]")
             scenario.start_worker("Python", PYTHON)
             bar = Bar(records)
             with bar.progress:

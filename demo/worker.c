@@ -32,9 +32,13 @@ static void emit_partitions(const char *event, const cursus_partition_t *partiti
   puts("]}");
 }
 
-static void assigned(const cursus_partition_t *partitions, size_t count, void *unused) {
-  (void)unused;
+/* Reports the whole assignment, because a cooperative rebalance passes only the added partitions. */
+static void assigned(const cursus_partition_t *partitions, size_t count, void *consumer) {
+  cursus_partitions_t *list;
+  cursus_error_free(cursus_consumer_assignment(consumer, &list));
+  partitions = cursus_partitions_items(list, &count);
   emit_partitions("assigned", partitions, count, 0);
+  cursus_partitions_free(list);
 }
 
 /* Reports a rebalancing error as an event, and exits on any other error. */
@@ -78,13 +82,14 @@ int main(int count, char **arguments) {
   cursus_settings_set_topic(settings, option(arguments, "--topic"));
   cursus_settings_set_group_id(settings, option(arguments, "--group"));
   cursus_settings_set_consumer_id(settings, "demo-c");
+  cursus_settings_set_group_protocol(settings, "cooperative");
   cursus_settings_set_commit_mode(settings, "manual");
   cursus_settings_set_heartbeat_interval_ms(settings, 200);
   cursus_settings_set_max_poll_records(settings, 500);
   cursus_consumer_t *consumer;
   check("", cursus_consumer_new(settings, &consumer), 0);
   cursus_settings_free(settings);
-  check("", cursus_consumer_on_assigned(consumer, assigned, NULL), 0);
+  check("", cursus_consumer_on_assigned(consumer, assigned, consumer), 0);
 
   struct pollfd waiting[] = {{STDIN_FILENO, POLLIN, 0}, {-1, POLLIN, 0}};
   check("", cursus_consumer_event_fd(consumer, &waiting[1].fd), 0);

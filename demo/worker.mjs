@@ -17,11 +17,12 @@ const consumer = new Consumer({
   topic: values.topic,
   groupId: values.group,
   consumerId: 'demo-node',
+  groupProtocol: 'cooperative',
   commitMode: 'manual',
   heartbeatIntervalMs: 200,
   maxPollRecords: 500,
 })
-consumer.on('assigned', (partitions) => emit('assigned', { partitions: numbers(partitions) }))
+consumer.on('assigned', () => emit('assigned', { partitions: numbers(consumer.assignment()) }))
 process.stdin.on('end', () => void consumer.close()).resume()
 
 for (;;) {

@@ -33,6 +33,7 @@ def main() -> None:
         topic=options.topic,
         group_id=options.group,
         consumer_id="demo",
+        group_protocol="cooperative",
         commit_mode="manual",
         heartbeat_interval_ms=200,
         max_poll_records=500,

@@ -331,13 +331,15 @@ void cursus_settings_set_group_template(cursus_settings_t *settings,
                                         const char *value);
 
 /**
- * The rebalance protocol. `classic`: one topic per group, and each rebalance revokes all
- * partitions. `subscription`: several topics, and only moved partitions are revoked; it needs
- * `subscription_groups_v1`, which only the embedded cluster has. `auto` selects `subscription` if
- * the brokers offer it, `subscribe` was called before starting, `group_template` is unset and the
- * group is not already classic.
+ * The kind of group. `classic`: one topic, and every rebalance revokes all partitions.
+ * `cooperative`: one topic, and only moved partitions are revoked; it converts the group
+ * permanently. `multi_topic`: a fixed set of topics; it registers the group permanently, which
+ * blocks deleting them. `subscription`: changing topics; only the embedded cluster has it. `auto`
+ * joins an existing group of any kind, and never converts or registers one. It creates a classic
+ * group, or a subscription group if the brokers offer that and `subscribe` was called before
+ * starting.
  *
- * One of auto, classic, subscription. Default: auto.
+ * One of auto, classic, subscription, cooperative, multi_topic. Default: auto.
  */
 void cursus_settings_set_group_protocol(cursus_settings_t *settings,
                                         const char *value);
@@ -644,6 +646,33 @@ void cursus_settings_set_commit_mode(cursus_settings_t *settings,
  */
 void cursus_settings_set_max_poll_bytes(cursus_settings_t *settings,
                                         uint64_t value);
+
+/**
+ * The topics of a `multi_topic` group as a glob with `*` and `?`, instead of a subscription. The
+ * broker expands it once, when the group is registered, so topics created later are not read.
+ *
+ * Not set by default.
+ */
+void cursus_settings_set_topic_glob(cursus_settings_t *settings,
+                                    const char *value);
+
+/**
+ * Fail instead of creating a group that does not exist, so that a mistyped name cannot replay a
+ * topic. The group counts as missing after `topic_missing_timeout_ms`.
+ *
+ * Default: false.
+ */
+void cursus_settings_set_require_existing_group(cursus_settings_t *settings,
+                                                bool value);
+
+/**
+ * How long the application may take to finish and commit revoked or unsubscribed partitions, in
+ * milliseconds. After that they are released anyway, because other members wait for them.
+ *
+ * From 1 to 3600000. Default: 10000.
+ */
+void cursus_settings_set_revocation_timeout_ms(cursus_settings_t *settings,
+                                               uint64_t value);
 
 /**
  * Create a consumer, without connecting. The caller must free it.
@@ -1111,12 +1140,12 @@ cursus_error_t *cursus_consumer_assign(cursus_consumer_t *consumer,
  *
  * After this returns, no records of removed topics are delivered. Retained topics are not
  * interrupted. Records of a removed topic can be committed until the revocation callback returns,
- * for at most 10 seconds. If a topic does not exist, the consumer waits for it and reports this in
- * the statistics. In a single-topic group, a missing topic is a fatal `CURSUS_ERR_UNKNOWN_TOPIC`
- * instead.
+ * for at most "revocation_timeout_ms". If a topic does not exist, the consumer waits for it and
+ * reports this in the statistics. In a single-topic group, a missing topic is a fatal
+ * `CURSUS_ERR_UNKNOWN_TOPIC` instead.
  *
- * A group is limited to one topic unless the brokers support subscription groups, which no released
- * broker does. For several topics, set "group_template" to name one group per topic. Without it,
+ * A multi-topic group accepts only its registered topics. A classic or cooperative group is limited
+ * to one topic. For several topics, set "group_template" to name one group per topic. Without it,
  * the first poll fails with `CURSUS_ERR_GROUP_TOPIC_MISMATCH`, or this function fails with
  * `CURSUS_ERR_INVALID_STATE` if the limit is already known.
  */
@@ -1251,6 +1280,12 @@ const char *cursus_group_metadata_member(const cursus_group_metadata_t *metadata
 /** Return the group's generation. */
 uint64_t cursus_group_metadata_generation(const cursus_group_metadata_t *metadata);
 
+/**
+ * Return the partition ownership tokens of a cooperative group, which a transaction needs. NULL in
+ * other groups.
+ */
+const char *cursus_group_metadata_ownership(const cursus_group_metadata_t *metadata);
+
 /** Free group metadata. NULL is allowed. */
 void cursus_group_metadata_free(cursus_group_metadata_t *metadata);
 
@@ -1299,11 +1334,22 @@ cursus_error_t *cursus_consumer_on_assigned(cursus_consumer_t *consumer,
  * like that of `cursus_consumer_on_assigned`.
  *
  * The callback can still commit the partitions if `cursus_consumer_subscribe` removed their topic,
- * or in a subscription group. Otherwise another member may already own them, and a commit fails.
+ * or in a cooperative or subscription group. Otherwise another member may already own them, and a
+ * commit fails.
  */
 cursus_error_t *cursus_consumer_on_revoked(cursus_consumer_t *consumer,
                                            cursus_rebalance_callback_t callback,
                                            void *user_data);
+
+/**
+ * Register a callback for lost partitions. Without one, the revocation callback receives them.
+ *
+ * Partitions are lost if they are taken away without a chance to commit: in every rebalance of a
+ * classic or multi-topic group, and otherwise after an expired session or a timeout.
+ */
+cursus_error_t *cursus_consumer_on_lost(cursus_consumer_t *consumer,
+                                        cursus_rebalance_callback_t callback,
+                                        void *user_data);
 
 /**
  * Run pending callbacks on this thread, without blocking or dequeuing records. Poll and close also

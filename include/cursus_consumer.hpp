@@ -241,6 +241,11 @@ public:
   using rebalance = std::function<void(const std::vector<topic_partition> &)>;
   void on_assigned(rebalance call) { listen(cursus_consumer_on_assigned, &hooks::assigned, std::move(call)); }
   void on_revoked(rebalance call) { listen(cursus_consumer_on_revoked, &hooks::revoked, std::move(call)); }
+  /** Sets the callback for partitions that can no longer be committed. Without one, `on_revoked` receives them. */
+  void on_lost(rebalance call) {
+    if (!call) return check(cursus_consumer_on_lost(get(), nullptr, nullptr));
+    listen(cursus_consumer_on_lost, &hooks::lost, std::move(call));
+  }
   void dispatch() { check_with_callbacks(cursus_consumer_dispatch(get())); }
 
   /** A file descriptor that is readable when a poll would make progress. */
@@ -280,7 +285,7 @@ private:
     std::shared_ptr<const rebalance> call_;
   };
   struct hooks {
-    hook assigned, revoked;
+    hook assigned, revoked, lost;
   };
 
   struct closer {

@@ -86,6 +86,7 @@ typedef struct {
   /**
    * "wire_version" (1 by default; 2 for current brokers), "record_version" (3 by default, or 2),
    * "request_timeout_ms", "transaction_timeout_ms", or a duration of `cursus_embedded_options_t`.
+   * "cooperative_groups" set to 1 enables cooperative groups on Wire v2.
    */
   const char *name;
   /** The value. */
@@ -493,6 +494,20 @@ cursus_embedded_error_t *cursus_embedded_writer_send_offsets(cursus_embedded_wri
                                                              const uint32_t *partitions,
                                                              const uint64_t *offsets,
                                                              size_t count);
+
+/**
+ * Like `cursus_embedded_writer_send_offsets`, also for a cooperative group. `ownership` is the
+ * result of `cursus_group_metadata_ownership`, and may be NULL.
+ */
+cursus_embedded_error_t *cursus_embedded_writer_send_offsets_with_ownership(cursus_embedded_writer_t *writer,
+                                                                            const char *group,
+                                                                            const char *topic,
+                                                                            const char *member,
+                                                                            uint64_t generation,
+                                                                            const char *ownership,
+                                                                            const uint32_t *partitions,
+                                                                            const uint64_t *offsets,
+                                                                            size_t count);
 
 /**
  * Commit the transaction. "ERR_COMMIT_OUTCOME_UNKNOWN" means that no response arrived: call it

@@ -59,11 +59,17 @@ export interface ConsumerEvents {
   assigned: [partitions: TopicPartition[]]
   /** Partitions were revoked. Listeners are awaited: see {@link Consumer}. */
   revoked: [partitions: TopicPartition[]]
+  /**
+   * Partitions are lost if they are taken away without a chance to commit: in every rebalance of a classic or
+   * multi-topic group, and otherwise after an expired session or a timeout.
+   * Without a listener for this event, `revoked` is emitted instead. Listeners are awaited.
+   */
+  lost: [partitions: TopicPartition[]]
   /** The lifecycle state changed. A short-lived state may be skipped. */
   state: [state: State]
 }
 
-/** An event listener. For `assigned` and `revoked`, its return value is awaited. */
+/** An event listener. Except for `state`, its return value is awaited. */
 export type ConsumerListener<E extends keyof ConsumerEvents> = (...args: ConsumerEvents[E]) => unknown
 
 /** A commit in progress. It continues even if this object is discarded. */
@@ -91,8 +97,8 @@ export interface PendingCommit {
  * assignment is returned. Their results are awaited, and their errors reject the poll. Use `assigned` to seek or pause.
  * A listener may call any method, including `close`, except that polling and iterating reject with `InvalidStateError`.
  * A `revoked` listener can still commit the partitions if {@link Consumer.subscribe} removed their topic, or in a
- * subscription group. Otherwise another member may already own them, and a commit fails. A listener receives only
- * events that occur after it was added.
+ * cooperative or subscription group. Otherwise another member may already own them, and a commit fails. A listener
+ * receives only events that occur after it was added.
  *
  * After `close`, methods fail with `ClosedError`; after a fatal error they fail with that error.
  */
@@ -145,7 +151,7 @@ export class Consumer extends EventEmitter<ConsumerEvents> implements AsyncItera
 
   /** Enables the engine's rebalance events when a listener needs them. */
   #listen(event: keyof ConsumerEvents): void {
-    if ((event === 'assigned' || event === 'revoked') && !this.#isEnded()) this.#native.listen()
+    if ((event === 'assigned' || event === 'revoked' || event === 'lost') && !this.#isEnded()) this.#native.listen()
   }
 
   /** The lifecycle state. Also available after close. */
@@ -428,11 +434,11 @@ export class Consumer extends EventEmitter<ConsumerEvents> implements AsyncItera
    * Replace the subscription with the given topics. Does not wait.
    *
    * After this returns, no records of removed topics are delivered. Retained topics are not interrupted. Records of a
-   * removed topic can be committed until the `revoked` listeners return, for at most 10 seconds. If a topic does not
-   * exist, the consumer waits for it and reports this in `stats`. In a single-topic group, a missing topic is a fatal
-   * `UnknownTopicError` instead.
+   * removed topic can be committed until the `revoked` listeners return, for at most `revocationTimeoutMs`. If a topic
+   * does not exist, the consumer waits for it and reports this in `stats`. In a single-topic group, a missing topic is
+   * a fatal `UnknownTopicError` instead.
    *
-   * A group is limited to one topic unless the brokers support subscription groups, which no released broker does. For
+   * A multi-topic group accepts only its registered topics. A classic or cooperative group is limited to one topic. For
    * several topics, set `groupTemplate` to name one group per topic. Without it, the first poll rejects with
    * `GroupTopicMismatchError`.
    *

@@ -16,6 +16,8 @@ export interface GroupMetadata {
   readonly member: string
   /** The group's generation. */
   readonly generation: number
+  /** The partition ownership tokens of a cooperative group, which a transaction needs. Absent in other groups. */
+  readonly ownership?: string
 }
 
 /** A member of a group. */

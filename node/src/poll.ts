@@ -15,7 +15,7 @@ import type { State } from './state.js'
 /** The consumer, as far as the poll loop needs it. */
 interface Consumer extends BatchOwner {
   readonly state: State
-  rawListeners(event: 'assigned' | 'revoked'): unknown[]
+  rawListeners(event: 'assigned' | 'revoked' | 'lost'): unknown[]
 }
 
 /** The async context of running listeners. It identifies their poller, so that reentrant polls can be rejected. */
@@ -136,7 +136,8 @@ export class PollDriver {
 
   /** Calls the listeners for a rebalance, and waits for them. */
   async #dispatch(poller: native.Poller): Promise<void> {
-    const [event, entries] = poller.rebalance()
+    const [kind, entries] = poller.rebalance()
+    const event = kind === 'lost' && this.#consumer.rawListeners(kind).length === 0 ? 'revoked' : kind
     const call: ListenerContext = { poller }
     activeListeners += 1
     try {

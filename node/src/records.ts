@@ -102,10 +102,12 @@ export class Chunk {
   member(): GroupMetadata | undefined {
     const [, , topic, group, member] = this.words as unknown as [number, number, number, number, number]
     if (group === 0) return undefined
+    const [id, ownership] = this.#text(topic + group, member).split('\n') as [string, string?]
     return {
       group: this.#text(topic, group),
       topic: this.topic,
-      member: this.#text(topic + group, member),
+      member: id,
+      ...(ownership !== undefined && { ownership }),
       generation: Number(this.longs[3]),
     }
   }

@@ -21,12 +21,13 @@ export interface ConsumerSettings {
    */
   readonly groupTemplate?: string | null | undefined
   /**
-   * The rebalance protocol. `classic`: one topic per group, and each rebalance revokes all partitions. `subscription`: several
-   * topics, and only moved partitions are revoked; it needs `subscription_groups_v1`, which only the embedded cluster has. `auto`
-   * selects `subscription` if the brokers offer it, `subscribe` was called before starting, `groupTemplate` is unset and the
-   * group is not already classic. `auto` by default.
+   * The kind of group. `classic`: one topic, and every rebalance revokes all partitions. `cooperative`: one topic, and only moved
+   * partitions are revoked; it converts the group permanently. `multi_topic`: a fixed set of topics; it registers the group
+   * permanently, which blocks deleting them. `subscription`: changing topics; only the embedded cluster has it. `auto` joins an
+   * existing group of any kind, and never converts or registers one. It creates a classic group, or a subscription group if the
+   * brokers offer that and `subscribe` was called before starting. `auto` by default.
    */
-  readonly groupProtocol?: 'auto' | 'classic' | 'subscription' | null | undefined
+  readonly groupProtocol?: 'auto' | 'classic' | 'subscription' | 'cooperative' | 'multi_topic' | null | undefined
   /**
    * The prefix of the member id. The consumer appends a random suffix, because the broker's suffix can collide. `consumer` by
    * default.
@@ -168,4 +169,19 @@ export interface ConsumerSettings {
    * default; from 1 to 1099511627776.
    */
   readonly maxPollBytes?: number | null | undefined
+  /**
+   * The topics of a `multi_topic` group as a glob with `*` and `?`, instead of a subscription. The broker expands it once, when
+   * the group is registered, so topics created later are not read. Not set by default.
+   */
+  readonly topicGlob?: string | null | undefined
+  /**
+   * Fail instead of creating a group that does not exist, so that a mistyped name cannot replay a topic. The group counts as
+   * missing after `topicMissingTimeoutMs`. `false` by default.
+   */
+  readonly requireExistingGroup?: boolean | null | undefined
+  /**
+   * How long the application may take to finish and commit revoked or unsubscribed partitions, in milliseconds. After that they
+   * are released anyway, because other members wait for them. 10000 by default; from 1 to 3600000.
+   */
+  readonly revocationTimeoutMs?: number | null | undefined
 }

@@ -72,6 +72,8 @@ export interface ClusterOptions {
   readonly recoveryMs?: number
   /** The idle time after which a connection is closed. 60,000 by default. */
   readonly idleTimeoutMs?: number
+  /** Wire v2: enable cooperative groups. `false` by default. */
+  readonly cooperativeGroups?: boolean
   /** Enable subscription groups, which no released broker supports. `false` by default. */
   readonly subscriptionGroups?: boolean
   /** The port of the first broker. By default, any free ports are used. */
@@ -99,6 +101,7 @@ const OPTIONS = {
   followerLagMs: Number.MAX_SAFE_INTEGER,
   recoveryMs: Number.MAX_SAFE_INTEGER,
   idleTimeoutMs: Number.MAX_SAFE_INTEGER,
+  cooperativeGroups: 'boolean',
   subscriptionGroups: 'boolean',
   port: 2 ** 16 - 1,
   advertisedHost: 'string',

@@ -1,6 +1,6 @@
 """Group membership metadata and group descriptions."""
 
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 
 from cursus_consumer._json import JsonForm
 from cursus_consumer._native import TopicPartition
@@ -18,6 +18,8 @@ class GroupMetadata(JsonForm):
     """The broker-assigned member id."""
     generation: int
     """The group's generation."""
+    ownership: str | None = field(default=None, repr=False)
+    """The partition ownership tokens of a cooperative group, which a transaction needs. None in other groups."""
 
 
 @dataclass(frozen=True)

@@ -362,11 +362,11 @@ class BaseConsumer(Generic[_K, _V]):
         """Replace the subscription with the given topics. Requires a group. Does not block.
 
         After this returns, no records of removed topics are delivered. Retained topics are not interrupted. Records of
-        a removed topic can be committed until the `on_revoked` callback returns, for at most 10 seconds. If a topic
-        does not exist, the consumer waits for it and reports this in `stats`. In a single-topic group, a missing topic
-        is a fatal `UnknownTopicError` instead.
+        a removed topic can be committed until the `on_revoked` callback returns, for at most `revocation_timeout_ms`.
+        If a topic does not exist, the consumer waits for it and reports this in `stats`. In a single-topic group, a
+        missing topic is a fatal `UnknownTopicError` instead.
 
-        A group is limited to one topic unless the brokers support subscription groups, which no released broker does.
+        A multi-topic group accepts only its registered topics. A classic or cooperative group is limited to one topic.
         For several topics, set `group_template` to name one group per topic. Without it, the first poll raises
         `GroupTopicMismatchError`, or this method raises `InvalidStateError` if the limit is already known.
         """
@@ -413,8 +413,16 @@ class BaseConsumer(Generic[_K, _V]):
         """Register `callback(consumer, partitions)` for revoked partitions, also on close. Returns the callback.
 
         It runs like the `on_assigned` callback, before the poll raises `RebalancingError` or `MaxPollIntervalError`,
-        and inside `close`. It can still commit the partitions if `subscribe` removed their topic, or in a subscription
-        group. Otherwise another member may already own them, and a commit fails.
+        and inside `close`. It can still commit the partitions if `subscribe` removed their topic, or in a cooperative
+        or subscription group. Otherwise another member may already own them, and a commit fails.
+        """
+
+    def on_lost(self, callback: _Callback) -> _Callback:
+        """Register `callback(consumer, partitions)` for lost partitions. Returns the callback.
+
+        Partitions are lost if they are taken away without a chance to commit: in every rebalance of a classic or
+        multi-topic group, and otherwise after an expired session or a timeout.
+        This callback then runs instead of the `on_revoked` callback, which otherwise receives them.
         """
 
     def position(self, partition: TopicPartition | int) -> int | None:
@@ -709,6 +717,7 @@ class EmbeddedCluster:
         record_version: int = 3,
         request_timeout_ms: int = 30000,
         transaction_timeout_ms: int = 60000,
+        cooperative_groups: bool = False,
     ) -> Self: ...
     @property
     def brokers(self) -> list[str]:

@@ -22,11 +22,12 @@ class OptionalSettings(TypedDict, total=False):
     `group_id` and the topic. Each group has its own offsets. The template also applies to a single topic.
     Not set by default.
     """
-    group_protocol: Literal["auto", "classic", "subscription"] | None
-    """The rebalance protocol. `classic`: one topic per group, and each rebalance revokes all partitions.
-    `subscription`: several topics, and only moved partitions are revoked; it needs `subscription_groups_v1`, which only
-    the embedded cluster has. `auto` selects `subscription` if the brokers offer it, `subscribe` was called before
-    starting, `group_template` is unset and the group is not already classic.
+    group_protocol: Literal["auto", "classic", "subscription", "cooperative", "multi_topic"] | None
+    """The kind of group. `classic`: one topic, and every rebalance revokes all partitions. `cooperative`: one topic,
+    and only moved partitions are revoked; it converts the group permanently. `multi_topic`: a fixed set of topics; it
+    registers the group permanently, which blocks deleting them. `subscription`: changing topics; only the embedded
+    cluster has it. `auto` joins an existing group of any kind, and never converts or registers one. It creates a
+    classic group, or a subscription group if the brokers offer that and `subscribe` was called before starting.
     `auto` by default.
     """
     consumer_id: str | None
@@ -172,6 +173,21 @@ class OptionalSettings(TypedDict, total=False):
     max_poll_bytes: int | None
     """The maximum number of bytes that one poll returns, as encoded by the broker. A larger record is returned alone.
     4194304 by default; from 1 to 1099511627776.
+    """
+    topic_glob: str | None
+    """The topics of a `multi_topic` group as a glob with `*` and `?`, instead of a subscription. The broker expands it
+    once, when the group is registered, so topics created later are not read.
+    Not set by default.
+    """
+    require_existing_group: bool | None
+    """Fail instead of creating a group that does not exist, so that a mistyped name cannot replay a topic. The group
+    counts as missing after `topic_missing_timeout_ms`.
+    False by default.
+    """
+    revocation_timeout_ms: int | None
+    """How long the application may take to finish and commit revoked or unsubscribed partitions, in milliseconds. After
+    that they are released anyway, because other members wait for them.
+    10000 by default; from 1 to 3600000.
     """
 
 

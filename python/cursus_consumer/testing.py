@@ -118,6 +118,7 @@ class EmbeddedCluster(ClusterCommands):
     - `idle_timeout_ms`: the idle time after which a connection is closed.
     - `port`: the port of the first broker. By default, any free ports are used.
     - `advertised`: the address that individual brokers advertise, by index, as with `advertise`.
+    - `cooperative_groups`: enables cooperative groups, which need `wire_version=2`.
     - `subscription_groups`: enables subscription groups, which no released broker supports.
 
     `wire_version=2` selects the protocol and behaviour of current brokers; the default is 1, and subscription groups

@@ -41,6 +41,9 @@ class BlockingAdapter:
     def on_revoked(self, callback: Callable[..., object]) -> None:
         self.consumer.on_revoked(self.on_thread(callback))
 
+    def on_lost(self, callback: Callable[..., object]) -> None:
+        self.consumer.on_lost(self.on_thread(callback))
+
     def on_thread(self, callback: Callable[..., object]) -> Callable[..., Coroutine[Any, Any, object]]:
         """Wrap a blocking callback in a coroutine function."""
 

@@ -95,6 +95,11 @@ impl RebalanceEvent {
         self.0.get().map(|active| active.event.as_ref().expect("the event is not completed yet").rebalance())
     }
 
+    /// Returns true for a revocation whose partitions can no longer be committed.
+    pub fn is_lost(&self) -> bool {
+        self.0.get().is_ok_and(|active| active.event.as_ref().is_some_and(driver::RebalanceEvent::is_lost))
+    }
+
     /// Marks the event as delivered. Call this even if the callback failed: a dropped event is delivered again.
     pub fn done(self) {
         if let Ok(mut active) = self.0.into_inner() {

@@ -351,9 +351,9 @@ impl Client {
         guard(|| Ok(self.open()?.position(&self.resolve(partition)?)))
     }
 
-    /// Returns the consumer's current group membership.
-    pub fn group_metadata(&self) -> Result<GroupMetadata> {
-        guard(|| self.open()?.group_metadata())
+    /// Returns the consumer's current group membership and, in a cooperative group, its ownership tokens.
+    pub fn group_metadata(&self) -> Result<(GroupMetadata, Option<String>)> {
+        guard(|| self.open()?.group_metadata_with_ownership())
     }
 
     /// Fetches the group's committed offset for a partition.

@@ -37,6 +37,7 @@ pub struct ClusterOptions {
     pub record_version: Option<f64>,
     pub request_timeout_ms: Option<f64>,
     pub transaction_timeout_ms: Option<f64>,
+    pub cooperative_groups: Option<bool>,
     pub subscription_groups: Option<bool>,
     pub port: Option<u16>,
     pub advertised_host: Option<String>,
@@ -64,6 +65,7 @@ impl TryFrom<ClusterOptions> for ClusterConfig {
             advertised: input.advertised.unwrap_or_default().into_iter().map(numbered).collect::<Result<_, _>>()?,
             ..defaults
         });
+        options.cooperative_groups = input.cooperative_groups.unwrap_or(false);
         for (name, value) in [
             ("wire_version", input.wire_version),
             ("record_version", input.record_version),

@@ -85,7 +85,7 @@ impl Poller {
     }
 
     /// Returns the pending rebalance event's name and partitions.
-    #[napi(ts_return_type = "['assigned' | 'revoked', [string, number][]]")]
+    #[napi(ts_return_type = "['assigned' | 'revoked' | 'lost', [string, number][]]")]
     pub fn rebalance(&mut self, env: &Env) -> napi::Result<OwnedValue> {
         let PollEvent::Callback(event) = std::mem::replace(&mut self.found, PollEvent::End) else {
             return Ok(OwnedValue::Undefined);
@@ -93,6 +93,7 @@ impl Poller {
         let event = self.event.insert(event);
         let (name, partitions) = match enter(env, || event.rebalance())? {
             Rebalance::Assigned(partitions) => ("assigned", partitions),
+            Rebalance::Revoked(partitions) if event.is_lost() => ("lost", partitions),
             Rebalance::Revoked(partitions) => ("revoked", partitions),
             // `Rebalance` is non-exhaustive.
             _ => return Ok(OwnedValue::Undefined),

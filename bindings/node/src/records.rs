@@ -13,6 +13,7 @@
 //! per record: offset u64 · key start u32 · value start u32 · value end u32 · part u31, control u1
 //!   · position of the value in the envelopes u32 · envelope end u32
 //! topic · group · member · envelopes
+//!   member: the id and, in a cooperative group, a newline and the ownership tokens
 //! ```
 //!
 //! A part is a run of records from one frame. An envelope is an encoded record without its value, from which optional
@@ -23,7 +24,7 @@ use std::cell::Cell;
 use cursus_bindings_common::details::{FIELDS, Getter};
 use cursus_consumer::driver::{FramePart, Origin, RecordLayout, pack, unpack};
 use cursus_consumer::settings::Spelling;
-use cursus_consumer::{Batch, Error, ErrorKind, GroupMetadata, Record, Result, TopicPartition};
+use cursus_consumer::{Batch, Error, ErrorKind, Record, Result, TopicPartition};
 use napi::Env;
 use napi::bindgen_prelude::{BigInt, Buffer, BufferSlice, Object};
 use napi_derive::napi;
@@ -105,13 +106,12 @@ impl Chunk {
     }
 
     /// Moves the index and the data into JavaScript buffers, and resets the chunk.
-    fn buffers<'env>(
-        &mut self,
-        env: &'env Env,
-        member: Option<&GroupMetadata>,
-    ) -> napi::Result<[BufferSlice<'env>; 2]> {
+    fn buffers<'env>(&mut self, env: &'env Env, batch: Option<&Batch>) -> napi::Result<[BufferSlice<'env>; 2]> {
         let topic = self.topic.as_ref().map_or("", |partition| partition.topic.as_str());
+        let member = batch.and_then(Batch::group_metadata);
         let (group, name) = member.map_or(("", ""), |member| (&*member.group, &*member.member));
+        let with_tokens = batch.and_then(Batch::ownership).map(|tokens| format!("{name}\n{tokens}"));
+        let name = with_tokens.as_deref().unwrap_or(name);
         let length = HEAD + self.parts.len() + self.records.len() + topic.len() + group.len() + name.len();
         let index = &mut self.index;
         index.reserve(length + self.envelopes.len());
@@ -159,13 +159,13 @@ pub(crate) fn buffers<'env>(env: &'env Env, batch: &Batch) -> napi::Result<Vec<B
         let mut at = 0;
         while at < part.len() {
             match chunk.add(&part, at, usize::MAX) {
-                0 => all.extend(chunk.buffers(env, batch.group_metadata())?),
+                0 => all.extend(chunk.buffers(env, Some(batch))?),
                 added => at += added,
             }
         }
     }
     if !batch.is_empty() {
-        all.extend(chunk.buffers(env, batch.group_metadata())?);
+        all.extend(chunk.buffers(env, Some(batch))?);
     }
     SCRATCH.set(chunk);
     Ok(all)

@@ -86,14 +86,13 @@ impl<K: Into<OwnedValue>, V: Into<OwnedValue>> FromIterator<(K, V)> for OwnedVal
     }
 }
 
-impl From<&GroupMetadata> for OwnedValue {
-    fn from(source: &GroupMetadata) -> Self {
-        Self::object([
-            ("group", (&source.group).into()),
-            ("topic", (&source.topic).into()),
-            ("member", (&source.member).into()),
-            ("generation", Self::Number(source.generation as f64)),
-        ])
+/// Converts a membership and its ownership tokens. The property `ownership` exists only if there are tokens.
+impl From<&(GroupMetadata, Option<String>)> for OwnedValue {
+    fn from((source, ownership): &(GroupMetadata, Option<String>)) -> Self {
+        let texts = [("group", &source.group), ("topic", &source.topic), ("member", &source.member)];
+        let texts = texts.into_iter().chain(ownership.iter().map(|tokens| ("ownership", tokens)));
+        let generation = ("generation".to_owned(), Self::Number(source.generation as f64));
+        Self::Object(texts.map(|(name, text)| (name.to_owned(), text.into())).chain([generation]).collect())
     }
 }
 

@@ -168,8 +168,7 @@ impl Poller {
                     Bound::new(py, AsyncResult::spawn(py, || Ok(waited), to_none)?)?.into_any()
                 }
                 PollEvent::Callback(event) => {
-                    let rebalance = event.rebalance().or_raise(py)?;
-                    let Some((callback, partitions)) = shared.callback(py, rebalance) else {
+                    let Some((callback, partitions)) = shared.callback(py, &event)? else {
                         event.done();
                         continue;
                     };

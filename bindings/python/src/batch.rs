@@ -255,7 +255,7 @@ impl Batch {
     /// The broker rejects it after a rebalance. Returns None if the batch is empty, was read without a group, or was
     /// built with `Batch(records)`.
     fn group_metadata<'py>(&self, py: Python<'py>) -> PyResult<Option<Bound<'py, PyAny>>> {
-        self.batch.group_metadata().map(|metadata| group::metadata(py, metadata)).transpose()
+        self.batch.group_metadata().map(|metadata| group::metadata(py, metadata, self.batch.ownership())).transpose()
     }
 
     /// Return the records that can still be committed, because their partitions have not been revoked.

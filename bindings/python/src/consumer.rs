@@ -24,7 +24,7 @@ use crate::logging;
 use crate::partition::{AssignmentArg, PartitionArg, PartitionsArg, TopicPartition, TopicsArg};
 use crate::runtime::{enter, is_finalizing};
 use crate::settings::{secret, settings};
-use crate::shared::{Shared, TimeSlice};
+use crate::shared::Shared;
 use crate::statistics;
 
 /// The non-blocking methods of `Consumer` and `AsyncConsumer`. Instantiate one of those instead.
@@ -100,9 +100,8 @@ impl BaseConsumer {
         let deserializers = DeserializersRef::new(key_deserializer, value_deserializer)?;
         logging::start(py)?;
         let client = Arc::new(Client::new(self::settings(py, settings)?).or_raise(py)?);
-        let (on_assigned, on_revoked) = (Callback::default(), Callback::default());
-        let shared =
-            Arc::new(Shared { client, on_assigned, on_revoked, deserializers, time_slice: TimeSlice::default() });
+        let (on_assigned, on_revoked, on_lost, time_slice) = Default::default();
+        let shared = Arc::new(Shared { client, on_assigned, on_revoked, on_lost, deserializers, time_slice });
         Ok(Self { shared, entered: AtomicBool::new(false) })
     }
 
@@ -213,11 +212,11 @@ impl BaseConsumer {
     /// Replace the subscription with the given topics. Requires a group. Does not block.
     ///
     /// After this returns, no records of removed topics are delivered. Retained topics are not interrupted. Records of
-    /// a removed topic can be committed until the `on_revoked` callback returns, for at most 10 seconds. If a topic
-    /// does not exist, the consumer waits for it and reports this in `stats`. In a single-topic group, a missing topic
-    /// is a fatal `UnknownTopicError` instead.
+    /// a removed topic can be committed until the `on_revoked` callback returns, for at most `revocation_timeout_ms`.
+    /// If a topic does not exist, the consumer waits for it and reports this in `stats`. In a single-topic group, a
+    /// missing topic is a fatal `UnknownTopicError` instead.
     ///
-    /// A group is limited to one topic unless the brokers support subscription groups, which no released broker does.
+    /// A multi-topic group accepts only its registered topics. A classic or cooperative group is limited to one topic.
     /// For several topics, set `group_template` to name one group per topic. Without it, the first poll raises
     /// `GroupTopicMismatchError`, or this method raises `InvalidStateError` if the limit is already known.
     fn subscribe(&self, py: Python<'_>, topics: TopicsArg) -> PyResult<()> {
@@ -245,7 +244,8 @@ impl BaseConsumer {
     /// Raises `RebalancingError` during a rebalance, and `InvalidStateError` before the first assignment or without a
     /// group.
     fn group_metadata<'py>(&self, py: Python<'py>) -> PyResult<Bound<'py, PyAny>> {
-        group::metadata(py, &self.client().group_metadata().or_raise(py)?)
+        let (metadata, ownership) = self.client().group_metadata().or_raise(py)?;
+        group::metadata(py, &metadata, ownership.as_deref())
     }
 
     /// Register `callback(consumer, partitions)` for new assignments, which may be empty. Returns the callback.
@@ -270,10 +270,19 @@ impl BaseConsumer {
     /// Register `callback(consumer, partitions)` for revoked partitions, also on close. Returns the callback.
     ///
     /// It runs like the `on_assigned` callback, before the poll raises `RebalancingError` or `MaxPollIntervalError`,
-    /// and inside `close`. It can still commit the partitions if `subscribe` removed their topic, or in a subscription
-    /// group. Otherwise another member may already own them, and a commit fails.
+    /// and inside `close`. It can still commit the partitions if `subscribe` removed their topic, or in a cooperative
+    /// or subscription group. Otherwise another member may already own them, and a commit fails.
     fn on_revoked<'py>(&self, callback: Bound<'py, PyAny>) -> PyResult<Bound<'py, PyAny>> {
         self.set_callback(&self.shared.on_revoked, callback)
+    }
+
+    /// Register `callback(consumer, partitions)` for lost partitions. Returns the callback.
+    ///
+    /// Partitions are lost if they are taken away without a chance to commit: in every rebalance of a classic or
+    /// multi-topic group, and otherwise after an expired session or a timeout.
+    /// This callback then runs instead of the `on_revoked` callback, which otherwise receives them.
+    fn on_lost<'py>(&self, callback: Bound<'py, PyAny>) -> PyResult<Bound<'py, PyAny>> {
+        self.set_callback(&self.shared.on_lost, callback)
     }
 
     /// Return the next offset to be polled from a partition, or None if the partition is not assigned.
@@ -320,12 +329,14 @@ impl BaseConsumer {
     fn __traverse__(&self, visit: PyVisit<'_>) -> Result<(), PyTraverseError> {
         self.shared.on_assigned.traverse(&visit)?;
         self.shared.on_revoked.traverse(&visit)?;
+        self.shared.on_lost.traverse(&visit)?;
         self.shared.deserializers.traverse(&visit)
     }
 
     fn __clear__(&self) {
         self.shared.on_assigned.clear();
         self.shared.on_revoked.clear();
+        self.shared.on_lost.clear();
     }
 
     fn __repr__(slf: &Bound<'_, Self>) -> String {

@@ -53,14 +53,15 @@ impl EmbeddedCluster {
     #[new]
     #[pyo3(
         signature = (
-            *, brokers=Unsigned(3), realistic=false, subscription_groups=false, port=None, advertised_host=None,
+            *, brokers=Unsigned(3), realistic=false, subscription_groups=false, cooperative_groups=false,
+            port=None, advertised_host=None,
             advertised=None, **numeric_options
         ),
         text_signature = "(*, brokers=3, realistic=False, session_timeout_ms=10000, expiry_check_ms=5000, \
                           leader_election_ms=500, coordinator_commit_lag_ms=0, rebalance_lag_ms=0, metadata_lag_ms=0, \
                           follower_lag_ms=0, recovery_ms=0, idle_timeout_ms=60000, subscription_groups=False, \
                           port=None, advertised_host=None, advertised=None, wire_version=1, record_version=3, \
-                          request_timeout_ms=30000, transaction_timeout_ms=60000)"
+                          request_timeout_ms=30000, transaction_timeout_ms=60000, cooperative_groups=False)"
     )]
     // These are keyword arguments in Python.
     #[allow(clippy::too_many_arguments)]
@@ -69,6 +70,7 @@ impl EmbeddedCluster {
         brokers: Unsigned<usize>,
         realistic: bool,
         subscription_groups: bool,
+        cooperative_groups: bool,
         port: Option<Unsigned<u16>>,
         advertised_host: Option<String>,
         advertised: Option<BTreeMap<Unsigned<usize>, String>>,
@@ -82,6 +84,7 @@ impl EmbeddedCluster {
             advertised: advertised.unwrap_or_default().into_iter().map(|(broker, it)| (broker.0, it)).collect(),
             ..if realistic { Options::realistic() } else { Options::default() }
         });
+        options.cooperative_groups = cooperative_groups;
         let names = testing::numeric_options();
         for (name, value) in numeric_options.into_iter().flatten() {
             let name: String = name.extract()?;

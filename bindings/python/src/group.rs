@@ -9,8 +9,12 @@ use crate::partition::TopicPartition;
 
 const MODULE: &str = "cursus_consumer._group";
 
-pub(crate) fn metadata<'py>(py: Python<'py>, source: &GroupMetadata) -> PyResult<Bound<'py, PyAny>> {
-    let metadata = (&source.group, &source.topic, &source.member, source.generation);
+pub(crate) fn metadata<'py>(
+    py: Python<'py>,
+    source: &GroupMetadata,
+    ownership: Option<&str>,
+) -> PyResult<Bound<'py, PyAny>> {
+    let metadata = (&source.group, &source.topic, &source.member, source.generation, ownership);
     call_python(|| py.import(MODULE)?.getattr("GroupMetadata")?.call1(metadata))
 }
 

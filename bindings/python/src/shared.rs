@@ -24,6 +24,7 @@ pub(crate) struct Shared {
     pub(crate) client: Arc<Client>,
     pub(crate) on_assigned: Callback,
     pub(crate) on_revoked: Callback,
+    pub(crate) on_lost: Callback,
     pub(crate) deserializers: DeserializersRef,
     pub(crate) time_slice: TimeSlice,
 }
@@ -56,14 +57,14 @@ impl Shared {
 
     /// Runs a rebalance callback without holding a lock. The event counts as delivered even if the callback raises.
     pub(crate) fn dispatch(&self, consumer: &Bound<'_, PyAny>, event: RebalanceEvent) -> PyResult<()> {
-        let result = self.run_callback(consumer, event.rebalance().or_raise(consumer.py())?);
+        let result = self.run_callback(consumer, &event);
         event.done();
         result
     }
 
-    fn run_callback(&self, consumer: &Bound<'_, PyAny>, rebalance: &Rebalance) -> PyResult<()> {
+    fn run_callback(&self, consumer: &Bound<'_, PyAny>, event: &RebalanceEvent) -> PyResult<()> {
         let py = consumer.py();
-        if let Some((callback, partitions)) = self.callback(py, rebalance) {
+        if let Some((callback, partitions)) = self.callback(py, event)? {
             let arguments = (consumer, TopicPartition::list(py, partitions)?).into_pyobject(py)?;
             let call = || -> PyResult<()> {
                 let result = callback.call1(py, &arguments)?;
@@ -78,14 +79,21 @@ impl Shared {
     }
 
     /// Returns the registered callback for a rebalance, if any, and the partitions to pass to it.
-    pub(crate) fn callback<'a>(&self, py: Python<'_>, source: &'a Rebalance) -> Option<(Py<PyAny>, &'a [Partition])> {
-        let (callback, partitions) = match source {
-            Rebalance::Revoked(partitions) => (&self.on_revoked, partitions),
-            Rebalance::Assigned(partitions) => (&self.on_assigned, partitions),
+    pub(crate) fn callback<'a>(
+        &self,
+        py: Python<'_>,
+        event: &'a RebalanceEvent,
+    ) -> PyResult<Option<(Py<PyAny>, &'a [Partition])>> {
+        let (callback, partitions) = match event.rebalance().or_raise(py)? {
+            Rebalance::Revoked(partitions) if event.is_lost() => {
+                (self.on_lost.get(py).or_else(|| self.on_revoked.get(py)), partitions)
+            }
+            Rebalance::Revoked(partitions) => (self.on_revoked.get(py), partitions),
+            Rebalance::Assigned(partitions) => (self.on_assigned.get(py), partitions),
             // `Rebalance` is non-exhaustive.
-            _ => return None,
+            _ => return Ok(None),
         };
-        callback.get(py).map(|callback| (callback, partitions.as_slice()))
+        Ok(callback.map(|callback| (callback, partitions.as_slice())))
     }
 
     pub(crate) fn batch(&self, py: Python<'_>, batch: cursus_consumer::Batch) -> Batch {

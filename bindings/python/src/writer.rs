@@ -110,6 +110,7 @@ impl TransactionalWriter {
     /// `metadata` identifies the member by `group`, `topic`, `member` and `generation`. Raises `BrokerResponseError` if
     /// that member does not own the partitions. Abort the transaction in that case.
     fn send_offsets(&self, py: Python<'_>, metadata: &Bound<'_, PyAny>, offsets: &Bound<'_, PyAny>) -> PyResult<()> {
+        let ownership: Option<String> = metadata.getattr_opt("ownership")?.map_or(Ok(None), |text| text.extract())?;
         let metadata = GroupMetadata {
             group: metadata.getattr("group")?.extract()?,
             topic: metadata.getattr("topic")?.extract()?,
@@ -121,7 +122,9 @@ impl TransactionalWriter {
             return Err(PyTypeError::new_err(format!("offsets must be a mapping from partitions to ints, not {name}")));
         };
         let offsets = transaction_offsets(&metadata.topic, offsets).or_raise(py)?;
-        self.call(py, |core| Box::pin(async move { core.send_offsets(&metadata, offsets).await }))
+        self.call(py, |core| {
+            Box::pin(async move { core.send_offsets_with_ownership(&metadata, offsets, ownership.as_deref()).await })
+        })
     }
 
     /// Commit the transaction.

@@ -124,11 +124,11 @@ pub extern "C" fn cursus_consumer_assign(
 /// Replace the subscription with the given topics. Requires a group. Does not block.
 ///
 /// After this returns, no records of removed topics are delivered. Retained topics are not interrupted. Records of a
-/// removed topic can be committed until the revocation callback returns, for at most 10 seconds. If a topic does not
-/// exist, the consumer waits for it and reports this in the statistics. In a single-topic group, a missing topic is a
-/// fatal `CURSUS_ERR_UNKNOWN_TOPIC` instead.
+/// removed topic can be committed until the revocation callback returns, for at most "revocation_timeout_ms". If a
+/// topic does not exist, the consumer waits for it and reports this in the statistics. In a single-topic group, a
+/// missing topic is a fatal `CURSUS_ERR_UNKNOWN_TOPIC` instead.
 ///
-/// A group is limited to one topic unless the brokers support subscription groups, which no released broker does. For
+/// A multi-topic group accepts only its registered topics. A classic or cooperative group is limited to one topic. For
 /// several topics, set "group_template" to name one group per topic. Without it, the first poll fails with
 /// `CURSUS_ERR_GROUP_TOPIC_MISMATCH`, or this function fails with `CURSUS_ERR_INVALID_STATE` if the limit is already
 /// known.

@@ -45,8 +45,8 @@ pub extern "C" fn cursus_consumer_on_assigned(
 /// Register a callback for partitions revoked by a rebalance, by close or by a fatal error. It runs like that of
 /// `cursus_consumer_on_assigned`.
 ///
-/// The callback can still commit the partitions if `cursus_consumer_subscribe` removed their topic, or in a
-/// subscription group. Otherwise another member may already own them, and a commit fails.
+/// The callback can still commit the partitions if `cursus_consumer_subscribe` removed their topic, or in a cooperative
+/// or subscription group. Otherwise another member may already own them, and a commit fails.
 #[unsafe(no_mangle)]
 pub extern "C" fn cursus_consumer_on_revoked(
     consumer: Option<&cursus_consumer_t>,
@@ -54,6 +54,19 @@ pub extern "C" fn cursus_consumer_on_revoked(
     user_data: UserData,
 ) -> Option<Box<cursus_error_t>> {
     listen(consumer, |callbacks| &callbacks.revoked, callback, user_data)
+}
+
+/// Register a callback for lost partitions. Without one, the revocation callback receives them.
+///
+/// Partitions are lost if they are taken away without a chance to commit: in every rebalance of a classic or
+/// multi-topic group, and otherwise after an expired session or a timeout.
+#[unsafe(no_mangle)]
+pub extern "C" fn cursus_consumer_on_lost(
+    consumer: Option<&cursus_consumer_t>,
+    callback: cursus_rebalance_callback_t,
+    user_data: UserData,
+) -> Option<Box<cursus_error_t>> {
+    listen(consumer, |callbacks| &callbacks.lost, callback, user_data)
 }
 
 /// Run pending callbacks on this thread, without blocking or dequeuing records. Poll and close also run them.

@@ -16,13 +16,14 @@ pub struct cursus_group_metadata_t {
     group: CString,
     topic: CString,
     member: CString,
+    ownership: Option<CString>,
     generation: u64,
 }
 
-impl From<&GroupMetadata> for Box<cursus_group_metadata_t> {
-    fn from(source: &GroupMetadata) -> Self {
+impl cursus_group_metadata_t {
+    fn boxed(source: &GroupMetadata, ownership: Option<&str>) -> Box<Self> {
         let (group, topic, member) = (text(&source.group), text(&source.topic), text(&source.member));
-        Self::new(cursus_group_metadata_t { group, topic, member, generation: source.generation })
+        Box::new(Self { group, topic, member, ownership: ownership.map(text), generation: source.generation })
     }
 }
 
@@ -38,7 +39,8 @@ pub extern "C" fn cursus_consumer_group_metadata(
 ) -> Option<Box<cursus_error_t>> {
     ffi_result(|| {
         let metadata = metadata.cleared("metadata")?;
-        metadata.put(Some((&consumer.required("consumer")?.client().group_metadata()?).into()));
+        let (member, ownership) = consumer.required("consumer")?.client().group_metadata()?;
+        metadata.put(Some(cursus_group_metadata_t::boxed(&member, ownership.as_deref())));
         Ok(())
     })
 }
@@ -48,7 +50,8 @@ pub extern "C" fn cursus_consumer_group_metadata(
 /// Returns NULL if the batch is empty or was read without a group.
 #[unsafe(no_mangle)]
 pub extern "C" fn cursus_batch_group_metadata(batch: Option<&cursus_batch_t>) -> Option<Box<cursus_group_metadata_t>> {
-    batch?.batch().group_metadata().map(Into::into)
+    let batch = batch?.batch();
+    Some(cursus_group_metadata_t::boxed(batch.group_metadata()?, batch.ownership()))
 }
 
 /// Return the group id, or NULL if `metadata` is NULL.
@@ -73,6 +76,12 @@ pub extern "C" fn cursus_group_metadata_member(metadata: Option<&cursus_group_me
 #[unsafe(no_mangle)]
 pub extern "C" fn cursus_group_metadata_generation(metadata: Option<&cursus_group_metadata_t>) -> u64 {
     metadata.map_or(0, |metadata| metadata.generation)
+}
+
+/// Return the partition ownership tokens of a cooperative group, which a transaction needs. NULL in other groups.
+#[unsafe(no_mangle)]
+pub extern "C" fn cursus_group_metadata_ownership(metadata: Option<&cursus_group_metadata_t>) -> Text<'_> {
+    metadata.and_then(|metadata| metadata.ownership.as_deref()).map_or(Text::NULL, Text::new)
 }
 
 /// Free group metadata. NULL is allowed.

@@ -19,20 +19,22 @@ pub type cursus_rebalance_callback_t =
 pub(crate) struct RebalanceCallbacks {
     pub(crate) assigned: Slot,
     pub(crate) revoked: Slot,
+    pub(crate) lost: Slot,
 }
 
 pub(crate) type Slot = Mutex<Option<(cursus_rebalance_callback_t, UserData)>>;
 
 impl RebalanceCallbacks {
     /// Runs the callback for a rebalance without holding a lock.
-    pub(crate) fn call(&self, rebalance: &Rebalance) {
-        let (slot, partitions) = match rebalance {
-            Rebalance::Revoked(partitions) => (&self.revoked, partitions),
-            Rebalance::Assigned(partitions) => (&self.assigned, partitions),
+    pub(crate) fn call(&self, rebalance: &Rebalance, is_lost: bool) {
+        let get = |slot: &Slot| slot.lock().unwrap_or_else(PoisonError::into_inner).filter(|set| set.0.is_some());
+        let (set, partitions) = match rebalance {
+            Rebalance::Revoked(partitions) if is_lost => (get(&self.lost).or_else(|| get(&self.revoked)), partitions),
+            Rebalance::Revoked(partitions) => (get(&self.revoked), partitions),
+            Rebalance::Assigned(partitions) => (get(&self.assigned), partitions),
             // `Rebalance` is non-exhaustive.
             _ => return,
         };
-        let set = *slot.lock().unwrap_or_else(PoisonError::into_inner);
         if let Some((Some(callback), user_data)) = set {
             let partitions = cursus_partition_t::all(partitions);
             callback(partitions.as_ptr(), partitions.len(), user_data);

@@ -75,7 +75,7 @@ impl Shared {
 
     /// Runs a rebalance callback without holding a lock.
     fn run_rebalance_callback(&self, event: RebalanceEvent) -> Result<()> {
-        self.callbacks.call(event.rebalance()?);
+        self.callbacks.call(event.rebalance()?, event.is_lost());
         event.done();
         Ok(())
     }

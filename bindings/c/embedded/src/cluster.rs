@@ -122,6 +122,7 @@ pub extern "C" fn cursus_embedded_new(
 pub struct cursus_embedded_option_t<'a> {
     /// "wire_version" (1 by default; 2 for current brokers), "record_version" (3 by default, or 2), "request_timeout_ms",
     /// "transaction_timeout_ms", or a duration of `cursus_embedded_options_t`.
+    /// "cooperative_groups" set to 1 enables cooperative groups on Wire v2.
     pub name: Text<'a>,
     /// The value.
     pub value: u64,

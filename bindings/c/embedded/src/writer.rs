@@ -84,6 +84,34 @@ pub extern "C" fn cursus_embedded_writer_send_offsets(
     offsets: Array<'_, u64>,
     count: usize,
 ) -> Option<Box<cursus_embedded_error_t>> {
+    cursus_embedded_writer_send_offsets_with_ownership(
+        writer,
+        group,
+        topic,
+        member,
+        generation,
+        Text::NULL,
+        partitions,
+        offsets,
+        count,
+    )
+}
+
+/// Like `cursus_embedded_writer_send_offsets`, also for a cooperative group. `ownership` is the result of
+/// `cursus_group_metadata_ownership`, and may be NULL.
+#[unsafe(no_mangle)]
+#[allow(clippy::too_many_arguments)]
+pub extern "C" fn cursus_embedded_writer_send_offsets_with_ownership(
+    writer: Option<&cursus_embedded_writer_t>,
+    group: Text<'_>,
+    topic: Text<'_>,
+    member: Text<'_>,
+    generation: u64,
+    ownership: Text<'_>,
+    partitions: Array<'_, u32>,
+    offsets: Array<'_, u64>,
+    count: usize,
+) -> Option<Box<cursus_embedded_error_t>> {
     ffi_result(async {
         let metadata = GroupMetadata {
             group: group.required("group")?.to_owned(),
@@ -93,7 +121,10 @@ pub extern "C" fn cursus_embedded_writer_send_offsets(
         };
         let (partitions, offsets) = (partitions.required(count, "partitions")?, offsets.required(count, "offsets")?);
         let offsets: BTreeMap<_, _> = partitions.iter().copied().zip(offsets.iter().copied()).collect();
-        Ok(lock(writer).await?.send_offsets(&metadata, offsets).await?)
+        Ok(lock(writer)
+            .await?
+            .send_offsets_with_ownership(&metadata, offsets, ownership.optional("ownership")?)
+            .await?)
     })
 }
 

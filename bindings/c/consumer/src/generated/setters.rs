@@ -40,12 +40,13 @@ pub extern "C" fn cursus_settings_set_group_template(settings: Option<&cursus_se
     cursus_settings_t::set_deferred(settings, "group_template", value);
 }
 
-/// The rebalance protocol. `classic`: one topic per group, and each rebalance revokes all partitions.
-/// `subscription`: several topics, and only moved partitions are revoked; it needs `subscription_groups_v1`,
-/// which only the embedded cluster has. `auto` selects `subscription` if the brokers offer it, `subscribe` was
-/// called before starting, `group_template` is unset and the group is not already classic.
+/// The kind of group. `classic`: one topic, and every rebalance revokes all partitions. `cooperative`: one topic,
+/// and only moved partitions are revoked; it converts the group permanently. `multi_topic`: a fixed set of topics;
+/// it registers the group permanently, which blocks deleting them. `subscription`: changing topics; only the embedded
+/// cluster has it. `auto` joins an existing group of any kind, and never converts or registers one. It creates a
+/// classic group, or a subscription group if the brokers offer that and `subscribe` was called before starting.
 ///
-/// One of auto, classic, subscription. Default: auto.
+/// One of auto, classic, subscription, cooperative, multi_topic. Default: auto.
 #[unsafe(no_mangle)]
 pub extern "C" fn cursus_settings_set_group_protocol(settings: Option<&cursus_settings_t>, value: Text<'_>) {
     cursus_settings_t::set_deferred(settings, "group_protocol", value);
@@ -360,4 +361,31 @@ pub extern "C" fn cursus_settings_set_commit_mode(settings: Option<&cursus_setti
 #[unsafe(no_mangle)]
 pub extern "C" fn cursus_settings_set_max_poll_bytes(settings: Option<&cursus_settings_t>, value: u64) {
     cursus_settings_t::set_deferred(settings, "max_poll_bytes", value);
+}
+
+/// The topics of a `multi_topic` group as a glob with `*` and `?`, instead of a subscription. The broker expands it
+/// once, when the group is registered, so topics created later are not read.
+///
+/// Not set by default.
+#[unsafe(no_mangle)]
+pub extern "C" fn cursus_settings_set_topic_glob(settings: Option<&cursus_settings_t>, value: Text<'_>) {
+    cursus_settings_t::set_deferred(settings, "topic_glob", value);
+}
+
+/// Fail instead of creating a group that does not exist, so that a mistyped name cannot replay a topic. The group
+/// counts as missing after `topic_missing_timeout_ms`.
+///
+/// Default: false.
+#[unsafe(no_mangle)]
+pub extern "C" fn cursus_settings_set_require_existing_group(settings: Option<&cursus_settings_t>, value: bool) {
+    cursus_settings_t::set_deferred(settings, "require_existing_group", value);
+}
+
+/// How long the application may take to finish and commit revoked or unsubscribed partitions, in milliseconds. After
+/// that they are released anyway, because other members wait for them.
+///
+/// From 1 to 3600000. Default: 10000.
+#[unsafe(no_mangle)]
+pub extern "C" fn cursus_settings_set_revocation_timeout_ms(settings: Option<&cursus_settings_t>, value: u64) {
+    cursus_settings_t::set_deferred(settings, "revocation_timeout_ms", value);
 }

@@ -1,0 +1,97 @@
+// Cooperative and multi-topic groups.
+
+#include "test.hpp"
+
+/** Has the topics "t" and "u", each with two partitions of five records. */
+struct group_cluster : cursus::embedded_cluster {
+  group_cluster() : embedded_cluster({}, {{"wire_version", 2}, {"cooperative_groups", 1}}) {
+    for (const char *topic : {"t", "u"}) {
+      cursus::check(cursus_embedded_create_topic(*this, topic, 2));
+      cursus::check(cursus_embedded_fill(*this, topic, 10, 10));
+    }
+  }
+
+  cursus::consumer member(const char *protocol = "cooperative", const char *topic = "t") const {
+    return cursus::consumer({{"brokers", brokers()},
+                             {"topic", topic},
+                             {"group_id", "g"},
+                             {"group_protocol", protocol},
+                             {"commit_mode", "manual"},
+                             {"heartbeat_interval_ms", 50}});
+  }
+
+  std::uint64_t committed(const char *topic, std::uint32_t partition) const {
+    std::uint64_t offset = 0;
+    cursus::check(cursus_embedded_committed(*this, "g", topic, partition, &offset));
+    return offset;
+  }
+};
+
+/** Polls across rebalances until `done` accepts the number of records so far. */
+static void poll_until(cursus::consumer &consumer, const std::function<bool(std::size_t)> &done) {
+  const auto deadline = std::chrono::steady_clock::now() + time_limit;
+  for (std::size_t count = 0; !done(count);) {
+    CHECK(std::chrono::steady_clock::now() < deadline);
+    try {
+      count += consumer.poll(50ms).size();
+    } catch (const cursus::rebalancing_error &) {
+    }
+  }
+}
+
+TEST(cooperative_new_owner_starts_at_the_commit_from_on_revoked) {
+  group_cluster cluster;
+  auto first = cluster.member(), second = cluster.member();
+  first.on_lost([](auto &) {});
+  first.on_revoked(
+      [&](auto &partitions) { first.commit_offsets({cursus::partition(partitions.at(0), 3)}, time_limit); });
+  poll_until(first, [](auto count) { return count == 10; });
+  second.start(time_limit);
+  poll_until(first, [&](auto) { return !second.assignment().empty(); });
+  first.on_revoked(nullptr);
+  EQUAL(polled(second)[0].offset(), 3u);
+}
+
+TEST(cooperative_loss_goes_to_on_lost_or_else_on_revoked) {
+  for (const std::string expected : {"lost", "revoked"}) {
+    group_cluster cluster;
+    std::string events;
+    auto consumer = cluster.member();
+    consumer.on_revoked([&](auto &) { events += "revoked"; });
+    consumer.on_lost([&](auto &) { events += "lost"; });
+    if (expected == "revoked") consumer.on_lost(nullptr);
+    const auto metadata = polled(consumer).group_metadata();
+    cursus::check(cursus_embedded_expire_member(cluster, "g", cursus_group_metadata_member(metadata.get())));
+    poll_until(consumer, [&](auto) { return !events.empty(); });
+    EQUAL(events, expected);
+  }
+}
+
+TEST(cooperative_transaction_commits_with_ownership_tokens) {
+  group_cluster cluster;
+  auto consumer = cluster.member();
+  const auto batch = polled(consumer);
+  const auto metadata = batch.group_metadata();
+  const char *ownership = cursus_group_metadata_ownership(metadata.get());
+  CHECK(ownership);
+  const std::uint32_t partition = batch[0].partition();
+  const std::uint64_t next = 1;
+  cursus_embedded_writer_t *writer = nullptr;
+  cursus::check(cursus_embedded_writer_new(cluster.brokers(), "writer", 20'000, &writer));
+  cursus::check(cursus_embedded_writer_begin(writer));
+  cursus::check(cursus_embedded_writer_send_offsets_with_ownership(
+      writer, "g", "t", cursus_group_metadata_member(metadata.get()), cursus_group_metadata_generation(metadata.get()),
+      ownership, &partition, &next, 1));
+  cursus::check(cursus_embedded_writer_commit(writer));
+  cursus_embedded_writer_free(writer);
+  EQUAL(cluster.committed("t", partition), next);
+}
+
+TEST(multi_topic_group_commits_every_topic) {
+  group_cluster cluster;
+  auto consumer = cluster.member("multi_topic", nullptr);
+  consumer.subscribe({"t", "u"});
+  poll_until(consumer, [](auto count) { return count == 20; });
+  consumer.commit_all(time_limit);
+  for (const char *topic : {"t", "u"}) EQUAL(cluster.committed(topic, 0) + cluster.committed(topic, 1), 10u);
+}

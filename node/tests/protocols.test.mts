@@ -1,0 +1,82 @@
+/** Cooperative and multi-topic groups. */
+
+import assert from 'node:assert/strict'
+import { test, type TestContext } from 'node:test'
+
+import { type Consumer, RebalancingError, type Record } from 'cursus-consumer'
+import { TransactionalWriter } from 'cursus-consumer/testing'
+
+import { consume, startCluster, TIMEOUT } from './support.mjs'
+
+const COOPERATIVE = { groupProtocol: 'cooperative', heartbeatIntervalMs: 50 } as const
+
+async function start(t: TestContext) {
+  return startCluster(t, { wireVersion: 2, cooperativeGroups: true, partitions: 2, records: 10 })
+}
+
+async function pollUntil(consumer: Consumer, done: (count: number) => boolean): Promise<Record[]> {
+  const records: Record[] = []
+  const signal = AbortSignal.timeout(TIMEOUT)
+  while (!done(records.length)) {
+    try {
+      records.push(...(await consumer.poll({ timeoutMs: 50, signal })))
+    } catch (error) {
+      if (!(error instanceof RebalancingError)) throw error
+    }
+  }
+  return records
+}
+
+void test('the new owner starts at the commit from a revoked listener', async (t) => {
+  const cluster = await start(t)
+  const [first, second] = [consume(cluster, COOPERATIVE), consume(cluster, COOPERATIVE)]
+  first.on('lost', () => {})
+  first.once('revoked', (partitions) => first.commit(new Map(partitions.map((partition) => [partition, 3]))))
+  await pollUntil(first, (count) => count === 10)
+  await second.start({ timeoutMs: TIMEOUT })
+  await pollUntil(first, () => second.assignment().length > 0)
+  const records = await pollUntil(second, (count) => count >= 2)
+  assert.deepEqual(
+    records.map((record) => record.offset),
+    [3n, 4n],
+  )
+})
+
+for (const expected of ['lost', 'revoked'] as const) {
+  void test(`an expired session reaches only the ${expected} listener`, async (t) => {
+    const cluster = await start(t)
+    const consumer = consume(cluster, COOPERATIVE)
+    const events: string[] = []
+    for (const name of new Set(['revoked', expected] as const)) {
+      consumer.on(name, (partitions) => events.push(`${name} ${partitions}`))
+    }
+    await pollUntil(consumer, (count) => count === 10)
+    await cluster.expireMember('g', consumer.groupMetadata().member)
+    await pollUntil(consumer, () => events.length > 0)
+    assert.deepEqual(events, [`${expected} t-0,t-1`])
+  })
+}
+
+void test('a transaction commits with the ownership tokens', async (t) => {
+  const cluster = await start(t)
+  const consumer = consume(cluster, COOPERATIVE)
+  const batch = await consumer.poll({ timeoutMs: TIMEOUT, maxRecords: 1 })
+  const metadata = batch.groupMetadata()!
+  assert.ok(metadata.ownership)
+  assert.deepEqual(metadata, consumer.groupMetadata())
+  assert.ok(batch.at(0)!.detach().equals(batch.at(0)!))
+  const writer = new TransactionalWriter({ brokers: cluster.brokers, transactionalId: 'writer' })
+  await writer.transaction(() => writer.sendOffsets(metadata, batch.nextOffsets()))
+  assert.equal((await cluster.committed('g', 't')).get(batch.at(0)!.partition), 1n)
+})
+
+void test('a multi-topic group commits every topic', async (t) => {
+  const cluster = await start(t)
+  await cluster.createTopic('u', 1)
+  await cluster.produce('u', ['a', 'b'])
+  const consumer = consume(cluster, { topic: undefined, groupProtocol: 'multi_topic' })
+  consumer.subscribe(['t', 'u'])
+  await consumer.commit(await pollUntil(consumer, (count) => count === 12))
+  assert.deepEqual([...(await cluster.committed('g', 't')).values()], [5n, 5n])
+  assert.deepEqual([...(await cluster.committed('g', 'u')).values()], [2n])
+})

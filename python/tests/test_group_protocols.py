@@ -1,0 +1,100 @@
+"""Cooperative and multi-topic groups, with `Consumer` and `AsyncConsumer`."""
+
+import pickle
+from collections.abc import Callable, Iterator
+from contextlib import ExitStack, closing, suppress
+from typing import Any
+
+import pytest
+from blocking_adapter import BlockingAdapter
+from conftest import MakeCluster, MakeConsumer
+from cursus_consumer import Consumer, RebalancingError, TopicPartition
+from cursus_consumer.testing import EmbeddedCluster, TransactionalWriter
+from support import TIMEOUT, partitions, poll_records, until
+
+
+@pytest.fixture
+def cluster(make_cluster: MakeCluster) -> EmbeddedCluster:
+    cluster = make_cluster(wire_version=2, cooperative_groups=True, session_timeout_ms=60_000)
+    cluster.create_topic("orders", 2)
+    cluster.fill("orders", 10, 10)
+    return cluster
+
+
+@pytest.fixture(params=[Consumer, BlockingAdapter])
+def member(request: pytest.FixtureRequest, cluster: EmbeddedCluster) -> Iterator[MakeConsumer]:
+    with ExitStack() as stack:
+
+        def make(topic: str | None = "orders", group_protocol: str = "cooperative") -> Any:
+            consumer = request.param(
+                brokers=cluster.brokers,
+                topic=topic,
+                group_id="g",
+                group_protocol=group_protocol,
+                commit_mode="manual",
+                heartbeat_interval_ms=50,
+            )
+            return stack.enter_context(closing(consumer))
+
+        yield make
+
+
+def poll_until(consumer: Consumer, condition: Callable[[], object]) -> None:
+    def step() -> object:
+        with suppress(RebalancingError):
+            consumer.poll(0.05)
+        return condition()
+
+    until(step, "the rebalance has happened")
+
+
+def test_new_owner_starts_at_the_commit_from_on_revoked(member: MakeConsumer) -> None:
+    first, second = member(), member()
+    revoked: list[TopicPartition] = []
+    lost: list[TopicPartition] = []
+    first.on_lost(lambda _, partitions: lost.extend(partitions))
+
+    @first.on_revoked
+    def commit(consumer: Consumer, partitions: list[TopicPartition]) -> None:
+        if not revoked:
+            consumer.commit(dict.fromkeys(partitions, 3), TIMEOUT)
+            revoked.extend(partitions)
+
+    poll_records(first, 10)
+    second.start(TIMEOUT)
+    poll_until(first, second.assignment)
+    assert (len(revoked), second.assignment(), lost) == (1, revoked, [])
+    assert [record.offset for record in poll_records(second, 2)] == [3, 4]
+
+
+@pytest.mark.parametrize("expected", ["lost", "revoked"])
+def test_loss_goes_to_on_lost_or_else_on_revoked(cluster: EmbeddedCluster, member: MakeConsumer, expected: str) -> None:
+    consumer = member()
+    events: list[tuple[str, list[TopicPartition]]] = []
+    consumer.on_revoked(lambda _, partitions: events.append(("revoked", partitions)))
+    if expected == "lost":
+        consumer.on_lost(lambda _, partitions: events.append(("lost", partitions)))
+    poll_records(consumer, 10)
+    cluster.expire_member("g", consumer.group_metadata().member)
+    poll_until(consumer, lambda: events)
+    assert events == [(expected, partitions(0, 1))]
+
+
+def test_transaction_commits_with_ownership_tokens(cluster: EmbeddedCluster, member: MakeConsumer) -> None:
+    consumer = member()
+    batch = pickle.loads(pickle.dumps(consumer.poll(TIMEOUT)[:1]))
+    metadata = batch.group_metadata()
+    assert metadata.ownership and metadata == consumer.group_metadata()
+    assert metadata.ownership not in repr(metadata)
+    with TransactionalWriter(cluster.brokers, "writer").transaction() as transaction:
+        transaction.send_offsets(metadata, batch.next_offsets())
+    assert cluster.committed("g", "orders")[batch[0].partition] == 1
+
+
+def test_multi_topic_group_commits_every_topic(cluster: EmbeddedCluster, member: MakeConsumer) -> None:
+    cluster.create_topic("refunds", 1)
+    cluster.fill("refunds", 2, 10)
+    consumer = member(topic=None, group_protocol="multi_topic")
+    consumer.subscribe(["orders", "refunds"])
+    consumer.commit(poll_records(consumer, 12), TIMEOUT)
+    assert [cluster.committed("g", topic) for topic in ("orders", "refunds")] == [{0: 5, 1: 5}, {0: 2}]
