@@ -5,13 +5,13 @@
 target/c/bench-poll: bench/poll.c c
 	@$(call CC_WITH_CURSUS,$<,$@)
 
-# WHAT=wire needs only the Rust binaries and the standard library.
-WIRE_ONLY = $(filter wire,$(WHAT))
+# WHAT=wire and groups need only the Rust binaries and the standard library.
+RUST_ONLY = $(filter wire groups,$(WHAT))
 
-bench: $(if $(WIRE_ONLY),,python node target/c/bench-poll $(VENV)/.test) ## Measure and chart throughput in each language; or WHAT=latency, start, memory, scaling, wire
+bench: $(if $(RUST_ONLY),,python node target/c/bench-poll $(VENV)/.test) ## Measure and chart throughput in each language; or WHAT=latency, start, memory, scaling, wire, groups
 	cargo build --release --locked -p cursus-bench -p cursus-embedded
-	@$(if $(WIRE_ONLY),,$(PIP) -r bench/requirements.txt)
-	$(if $(WIRE_ONLY),$(PYTHON),$(BIN)/python) bench/$(or $(WHAT),throughput).py $(or $(ARGS),$(if $(WHAT),,--chart docs/throughput.svg))
+	@$(if $(RUST_ONLY),,$(PIP) -r bench/requirements.txt)
+	$(if $(RUST_ONLY),$(PYTHON),$(BIN)/python) bench/$(or $(WHAT),throughput).py $(or $(ARGS),$(if $(WHAT),,--chart docs/throughput.svg))
 
 instructions: target/c/bench-poll $(VENV)/pyvenv.cfg ## Count CPU instructions per record in C and Rust; needs valgrind
 	cargo build --release --locked -p cursus-bench -p cursus-embedded

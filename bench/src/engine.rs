@@ -23,6 +23,7 @@ pub(crate) fn settings(source: &Source, group: &str, more: &[String]) -> Result<
     ];
     for setting in more {
         let (name, value) = setting.split_once('=').ok_or_else(|| format!("{setting:?} is not NAME=VALUE"))?;
+        values.retain(|(default, _)| *default != name);
         values.push((name, value.into()));
     }
     Ok(Settings::from_values(values)?)

@@ -10,6 +10,7 @@ mod latency;
 mod members;
 mod meter;
 mod publish;
+mod worker;
 
 use std::time::Duration;
 
@@ -81,6 +82,17 @@ enum Program {
         #[arg(long)]
         members: usize,
     },
+    /// Consumes until standard input closes, and prints every record's offset and times.
+    Worker {
+        #[command(flatten)]
+        source: Source,
+        /// The consumer group.
+        #[arg(long)]
+        group: String,
+        /// A setting of the consumer, as `group_protocol=cooperative`; may be repeated.
+        #[arg(long = "set", value_name = "NAME=VALUE")]
+        settings: Vec<String>,
+    },
     /// Makes a topic and writes records to it.
     Publish {
         #[command(flatten)]
@@ -124,6 +136,10 @@ fn main() -> Result<()> {
         }
         Program::Members { source, group, members } => {
             println!("{}", members::run(&engine::settings(&source, &group, &[])?, members)?);
+            return Ok(());
+        }
+        Program::Worker { source, group, settings } => {
+            println!("{}", serde_json::to_string(&worker::run(engine::settings(&source, &group, &settings)?)?)?);
             return Ok(());
         }
         Program::Publish { source, partitions, size, rate } => {
