@@ -67,7 +67,7 @@ typedef enum {
   CURSUS_ERR_UNREACHABLE = 9,
   /** Every reachable broker reports that the topic does not exist. */
   CURSUS_ERR_UNKNOWN_TOPIC = 10,
-  /** The group belongs to another topic, or cannot serve a subscription to several topics. */
+  /** The group has other topics or another protocol, or is required to exist and does not. */
   CURSUS_ERR_GROUP_TOPIC_MISMATCH = 11,
   /** The broker requires credentials, or rejected the configured ones. */
   CURSUS_ERR_AUTHENTICATION = 12,

@@ -79,7 +79,7 @@ errors! {
     9 Unreachable "ERR_UNREACHABLE" "UnreachableError" retryable=true fatal=false;
     /// Every reachable broker reports that the topic does not exist.
     10 UnknownTopic "ERR_UNKNOWN_TOPIC" "UnknownTopicError" retryable=false fatal=true;
-    /// The group belongs to another topic, or cannot serve a subscription to several topics.
+    /// The group has other topics or another protocol, or is required to exist and does not.
     11 GroupTopicMismatch "ERR_GROUP_TOPIC_MISMATCH" "GroupTopicMismatchError" retryable=false fatal=true;
     /// The broker requires credentials, or rejected the configured ones.
     12 Authentication "ERR_AUTHENTICATION" "AuthenticationError" retryable=false fatal=true;

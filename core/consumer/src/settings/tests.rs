@@ -249,5 +249,5 @@ fn special_files_are_rejected_and_errors_omit_secrets() {
     let message = refused(&[("brokers", "a:9000?token=hunter2")]);
     assert!(message.starts_with("brokers has an entry with '?', which is not host:port"), "{message}");
     let message = refused(&[("tls", "true"), ("tls_server_name", "localhost:9000")]);
-    assert!(message.ends_with("give a host alone, without a port"), "{message}");
+    assert!(message.ends_with("give the host without a port"), "{message}");
 }
