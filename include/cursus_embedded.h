@@ -248,7 +248,7 @@ cursus_embedded_error_t *cursus_embedded_set_user(cursus_embedded_t *cluster,
 cursus_embedded_error_t *cursus_embedded_remove_user(cursus_embedded_t *cluster,
                                                      const char *principal);
 
-/** Sets the principals that may read and write a topic; `*` is any authenticated principal. */
+/** Sets the comma-separated readers and writers of a topic; `*` is any authenticated principal. */
 cursus_embedded_error_t *cursus_embedded_restrict_topic(cursus_embedded_t *cluster,
                                                         const char *topic,
                                                         const char *readers,

@@ -81,7 +81,7 @@ export abstract class ClusterCommands {
     await this._call('remove_user', { principal })
   }
 
-  /** Sets the principals that may read and write a topic; `*` is any authenticated principal. */
+  /** Sets the comma-separated readers and writers of a topic; `*` is any authenticated principal. */
   async restrictTopic(topic: string, readers: string, writers: string): Promise<void> {
     await this._call('restrict_topic', { topic, readers, writers })
   }

@@ -76,7 +76,7 @@ class ClusterCommands(EmbeddedCluster):
         self._call("remove_user", principal=principal)
 
     def restrict_topic(self, topic: str, readers: str, writers: str) -> None:
-        """Sets the principals that may read and write a topic; `*` is any authenticated principal."""
+        """Sets the comma-separated readers and writers of a topic; `*` is any authenticated principal."""
         self._call("restrict_topic", topic=topic, readers=readers, writers=writers)
 
     def use_compression(self, compression: str) -> None:

@@ -149,7 +149,7 @@ pub extern "C" fn cursus_embedded_remove_user(
     execute(cluster, "remove_user", arguments![principal])
 }
 
-/// Sets the principals that may read and write a topic; `*` is any authenticated principal.
+/// Sets the comma-separated readers and writers of a topic; `*` is any authenticated principal.
 #[unsafe(no_mangle)]
 pub extern "C" fn cursus_embedded_restrict_topic(
     cluster: Option<&cursus_embedded_t>,

@@ -102,11 +102,11 @@ fn rebuilt_record_commits_like_the_original() {
     let read = batch.get(1).unwrap();
     let origin = FramePart::from(&read).origin();
     let numbers: [u64; 3] = origin.into();
-    let anew = Record::of(numbers.into(), read.partition().clone(), read.offset(), b"", b"").unwrap();
+    let rebuilt = Record::of(numbers.into(), read.partition().clone(), read.offset(), b"", b"").unwrap();
     let fenced_offsets = |record| Batch::from_records([record]).unwrap().fenced_offsets();
-    assert_eq!(fenced_offsets(&anew), fenced_offsets(&read));
-    assert_eq!(anew.consumer, read.consumer);
-    assert!(FramePart::from(&anew).find(&read).is_none(), "it is in a frame of its own");
+    assert_eq!(fenced_offsets(&rebuilt), fenced_offsets(&read));
+    assert_eq!(rebuilt.consumer, read.consumer);
+    assert!(FramePart::from(&rebuilt).find(&read).is_none(), "the rebuilt record has its own frame");
     let by_hand = Record::new(read.partition().clone(), read.offset(), b"", b"").unwrap();
     assert_eq!(FramePart::from(&by_hand).origin(), Origin::BY_HAND);
 }

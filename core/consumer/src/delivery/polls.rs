@@ -112,7 +112,7 @@ impl Polls {
         }
     }
 
-    /// Ends an iterator. Its unprocessed item will be delivered next.
+    /// Ends an iterator. If its last record or batch was not processed, the next poll or iterator redelivers it.
     pub(crate) fn end_iteration(&self, iterator: &IteratorState) {
         let mut inner = self.0.lock();
         inner.offsets.end_iteration(iterator);

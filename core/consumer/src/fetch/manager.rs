@@ -122,7 +122,7 @@ impl FetchManager {
     pub(crate) fn restart_streams(&mut self, is_stale: impl Fn(u32, &Address) -> bool) {
         let streams = self.entries.iter().filter_map(|(name, entry)| {
             let from = entry.fetch.stream_source().filter(|broker| is_stale(name.partition, broker))?;
-            tracing::info!(target: "cursus_consumer::reading", partition = %name, %from, "reopening a stream because its leader or topic has changed");
+            tracing::info!(target: "cursus_consumer::reading", partition = %name, %from, "reopening a stream because the partition leader changed or the topic reappeared");
             Some((name.clone(), entry.epoch))
         });
         streams.collect::<Vec<_>>().iter().for_each(|(partition, epoch)| self.restart(partition, *epoch));

@@ -130,7 +130,7 @@ impl PartitionFetch {
         if self.run == 0 { Duration::ZERO } else { RESTART_INTERVAL.saturating_sub(self.started.elapsed()) }
     }
 
-    /// Aborts the fetcher for good. Returns the tasks to wait for.
+    /// Aborts the fetcher permanently. Returns the tasks to wait for.
     pub(super) fn stop(mut self) -> Vec<JoinHandle<()>> {
         self.interrupt();
         self.cx.health.status().leaders.remove(&self.partition);

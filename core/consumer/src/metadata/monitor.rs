@@ -72,7 +72,7 @@ impl LogMonitor {
         self.scheduler.spawn(async { Response::Check(report.await) });
     }
 
-    /// Schedules a metadata request in case no record arrives. The streams of a deleted topic stay open without an error.
+    /// Requests metadata after a delay unless a record arrives first. This detects a deleted topic, whose streams stay open.
     pub(crate) fn probe(&mut self) {
         if !self.cx.settings.is_streaming() || std::mem::replace(&mut self.is_probing, true) {
             return;

@@ -211,7 +211,7 @@ async fn a_connection_without_handles_closes_after_its_last_request() {
     sleep(Duration::from_secs(1)).await;
     drop(connection);
     sleep(Duration::from_secs(1)).await;
-    assert!(!driven.is_finished(), "somebody waits");
+    assert!(!driven.is_finished(), "a request is still in flight");
     waiting.abort();
     driven.await.unwrap();
     assert_eq!(started.elapsed().as_secs(), 2);

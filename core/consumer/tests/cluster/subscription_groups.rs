@@ -111,9 +111,9 @@ async fn pattern_follows_created_and_deleted_topics() {
     // A recreated topic is a new topic, and is read from its start.
     cluster.create_topic("orders.eu", 1).unwrap();
     cluster.fill("orders.eu", 5, 20).unwrap();
-    let mut anew = Seen::default();
-    read(&consumer, &mut anew, 5).await;
-    assert_eq!(anew.0, BTreeMap::from([(named("orders.eu", 0), (0..5).collect())]));
+    let mut recreated = Seen::default();
+    read(&consumer, &mut recreated, 5).await;
+    assert_eq!(recreated.0, BTreeMap::from([(named("orders.eu", 0), (0..5).collect())]));
     closed(&consumer).await;
 }
 

@@ -87,9 +87,9 @@ async fn recreated_topic_is_reported() {
     wait_for_error(&consumer, &["t-0", "recreated"]).await;
     // Apply the remedy that the message suggests.
     consumer.seek(&tp(0), 0).unwrap();
-    let mut anew = Seen::default();
-    read(&consumer, &mut anew, 10).await;
-    assert_eq!(anew.0[&tp(0)], (0..10).collect::<Vec<_>>());
+    let mut recreated = Seen::default();
+    read(&consumer, &mut recreated, 10).await;
+    assert_eq!(recreated.0[&tp(0)], (0..10).collect::<Vec<_>>());
     wait_until("the failure to clear", &consumer, |c| c.statistics().failing_seconds.is_none()).await;
     closed(&consumer).await;
 }

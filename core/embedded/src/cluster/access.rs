@@ -65,7 +65,7 @@ impl Cluster {
         })
     }
 
-    /// Sets the principals that may read and write a topic. `*` means any authenticated principal.
+    /// Sets the comma-separated readers and writers of a topic. `*` means any authenticated principal.
     ///
     /// # Errors
     ///

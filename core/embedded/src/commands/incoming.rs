@@ -86,7 +86,7 @@ pub(crate) enum Incoming<'a> {
     Batch,
     /// A command's name and argument text.
     Command(&'static str, &'a [u8]),
-    /// A known command name with invalid syntax. The broker replies with an error and keeps the connection.
+    /// A known command with invalid syntax, which the broker reports as unknown. The connection stays open.
     Unknown(&'a [u8]),
     /// An envelope without a known command. The broker replies with an error and closes the connection.
     Malformed,

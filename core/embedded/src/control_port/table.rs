@@ -303,7 +303,7 @@ pub const TABLE: &[Command] = &[
     Command {
         name: "restrict_topic",
         arguments: &[TOPIC, required("readers", Kind::Text), required("writers", Kind::Text)],
-        about: "Sets the principals that may read and write a topic; `*` is any authenticated principal.",
+        about: "Sets the comma-separated readers and writers of a topic; `*` is any authenticated principal.",
         answer: Answer::Nothing,
         run: Run::Now(|session, args| {
             let (topic, readers) = (args.text("topic")?, args.text("readers")?);

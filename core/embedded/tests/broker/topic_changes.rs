@@ -136,7 +136,7 @@ async fn fetch_below_the_earliest_offset_returns_the_bounds() {
     // Retention closes a stream only if it deletes the stream's position.
     cluster.produce("t", 0, numbered(1)).unwrap();
     loop {
-        let frame = stream.receive().await.expect("the stream goes on");
+        let frame = stream.receive().await.expect("the stream stays open");
         if !frame.is_empty() {
             assert_eq!(batch(frame).bounds(), Some((10, 10)));
             break;

@@ -93,7 +93,7 @@ impl<'a> Cursor<'a> {
 pub(super) fn scan(frame: Bytes, rising: bool) -> Result<RecordBatch, CorruptBatch> {
     let mut cursor = Cursor { frame: &frame, at: 0 };
     if frame.len() > MAX_BODY {
-        return Err(cursor.corrupt(MAX_BODY, format!("it is over the limit of {MAX_BODY} bytes")));
+        return Err(cursor.corrupt(MAX_BODY, format!("the batch is over the limit of {MAX_BODY} bytes")));
     }
     if cursor.array("the magic number")? != MAGIC {
         return Err(cursor.corrupt(0, "it doesn't begin with BA7C".to_owned()));

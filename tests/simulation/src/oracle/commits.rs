@@ -113,8 +113,8 @@ impl MemberState {
         };
         let rest: Vec<_> = begun.offsets.iter().filter(|(at, offset)| !was_committed(**at, **offset)).collect();
         // After a partition is reassigned, the same offsets belong to a different commit.
-        let anew = self.begun[begun.assigned..].iter().filter(|(at, _)| begun.offsets.contains_key(at));
-        let end = anew.map(|(_, sent)| *sent).min().unwrap_or(self.sent.len());
+        let reassigned = self.begun[begun.assigned..].iter().filter(|(at, _)| begun.offsets.contains_key(at));
+        let end = reassigned.map(|(_, sent)| *sent).min().unwrap_or(self.sent.len());
         let claims = |sent: &Sent| rest.iter().any(|(at, offset)| holds(sent, **at, **offset));
         // An earlier request with the same offsets may have been applied without a response.
         let since = |at: u32| self.begun[..begun.assigned].iter().rev().find(|(other, _)| *other == at);

@@ -38,7 +38,7 @@ impl OracleState {
     pub(super) fn joins_as_new(&mut self, host: usize) {
         self.check("a current member does not join again");
         if let Some(member) = self.members.get(&host).and_then(|watched| watched.member.clone()) {
-            self.fail(format_args!("host {host} joins anew, and is {member}"));
+            self.fail(format_args!("host {host} joins again while it is still member {member}"));
         }
         if self.wires.joining(host).next().is_some() {
             self.fail(format_args!("host {host} joins while its join on another connection is in flight"));

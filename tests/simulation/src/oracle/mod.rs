@@ -80,7 +80,7 @@ struct Next {
     /// The last of those offsets that was processed.
     finished: Option<u64>,
     /// Whether the handlers were restarted, which may redeliver the last record.
-    anew: bool,
+    restarted: bool,
 }
 
 struct OracleState {
@@ -358,7 +358,7 @@ impl Oracle {
     /// Records that the handlers restart after the last processed record.
     pub(crate) fn handlers_restarted(&self, host: usize) {
         if let Some(watched) = self.facts().members.get_mut(&host) {
-            watched.next.values_mut().for_each(|next| next.anew = true);
+            watched.next.values_mut().for_each(|next| next.restarted = true);
         }
     }
 
@@ -404,7 +404,7 @@ impl Oracle {
             if watched.style != Style::Acks {
                 log.leave_behind(from, to);
             }
-            watched.next.insert(partition, Next { offset: to, last: None, finished: None, anew: false });
+            watched.next.insert(partition, Next { offset: to, last: None, finished: None, restarted: false });
         }
         log.excuse(from, to);
     }
@@ -573,7 +573,7 @@ impl OracleState {
         let since =
             watched.given.get(&partition).map_or(self.began, |given| given.checked_sub(self.lag).unwrap_or(*given));
         let finished = watched.next.get(&partition).and_then(|next| next.finished);
-        let next = Next { offset: offset + 1, last: Some(offset), finished, anew: false };
+        let next = Next { offset: offset + 1, last: Some(offset), finished, restarted: false };
         let next = watched.next.insert(partition, next);
         if next.is_none() {
             watched.begun.push((partition, watched.sent.len()));
@@ -583,7 +583,7 @@ impl OracleState {
         let is_right = next.map_or(begins, |next| {
             log.follows(next.offset, offset)
                 || (next.offset < offset && begins)
-                || (next.anew && next.last == Some(offset))
+                || (next.restarted && next.last == Some(offset))
                 || (self.latest && log.skip(next.offset, offset))
         });
         if !log.is_visible(offset) || !is_right {

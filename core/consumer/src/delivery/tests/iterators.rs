@@ -121,7 +121,7 @@ fn a_superseded_iterator_fails_and_stores_nothing() {
     assert_eq!((next(&delivery, &first), next(&delivery, &second)), (0, 0));
     assert_eq!(delivery.polls.next_record(&first).unwrap_err().kind(), ErrorKind::InvalidState);
     assert_eq!(delivery.assignment.get(&tp(0)).unwrap().processed, None);
-    assert_eq!(next(&delivery, &second), 1, "the newer one goes on");
+    assert_eq!(next(&delivery, &second), 1, "the newer iterator continues");
     drop(delivery.polls.begin().unwrap());
     assert_eq!(
         delivery.polls.next_record(&second).unwrap_err().kind(),
