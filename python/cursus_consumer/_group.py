@@ -18,8 +18,23 @@ class GroupMetadata(JsonForm):
     """The broker-assigned member id."""
     generation: int
     """The group's generation."""
-    ownership: str | None = field(default=None, repr=False)
-    """The partition ownership tokens of a cooperative group, which a transaction needs. None in other groups."""
+
+    @property
+    def ownership(self) -> str | None:
+        """The partition ownership tokens of a cooperative group, which a transaction needs. None in other groups."""
+        return None
+
+
+@dataclass(frozen=True)
+class CooperativeGroupMetadata(GroupMetadata):
+    """Membership in a cooperative group. `repr` and `to_dict` omit its tokens."""
+
+    _ownership: str = field(repr=False)
+
+    @property
+    def ownership(self) -> str:
+        """The partition ownership tokens."""
+        return self._ownership
 
 
 @dataclass(frozen=True)

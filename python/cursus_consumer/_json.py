@@ -11,7 +11,7 @@ class JsonForm:
 
     def to_dict(self) -> dict[str, Any]:
         """Return the fields as plain data for `json.dumps`. Partitions become names such as `orders-3`."""
-        return {name: _plain(value) for name, value in vars(self).items()}
+        return {name: _plain(value) for name, value in vars(self).items() if not name.startswith("_")}
 
 
 def _plain(value: object) -> object:

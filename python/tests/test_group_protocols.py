@@ -3,6 +3,7 @@
 import pickle
 from collections.abc import Callable, Iterator
 from contextlib import ExitStack, closing, suppress
+from dataclasses import asdict
 from typing import Any
 
 import pytest
@@ -85,10 +86,17 @@ def test_transaction_commits_with_ownership_tokens(cluster: EmbeddedCluster, mem
     batch = pickle.loads(pickle.dumps(consumer.poll(TIMEOUT)[:1]))
     metadata = batch.group_metadata()
     assert metadata.ownership and metadata == consumer.group_metadata()
-    assert metadata.ownership not in repr(metadata)
+    assert metadata.ownership not in repr([metadata, metadata.to_dict()])
+    assert pickle.loads(pickle.dumps(metadata)).ownership == metadata.ownership
     with TransactionalWriter(cluster.brokers, "writer").transaction() as transaction:
         transaction.send_offsets(metadata, batch.next_offsets())
     assert cluster.committed("g", "orders")[batch[0].partition] == 1
+
+
+def test_classic_group_metadata_has_only_the_released_fields(member: MakeConsumer) -> None:
+    metadata = member(group_protocol="classic").poll(TIMEOUT).group_metadata()
+    assert list(asdict(metadata)) == list(metadata.to_dict()) == ["group", "topic", "member", "generation"]
+    assert metadata.ownership is None
 
 
 def test_multi_topic_group_commits_every_topic(cluster: EmbeddedCluster, member: MakeConsumer) -> None:

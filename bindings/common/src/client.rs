@@ -351,8 +351,13 @@ impl Client {
         guard(|| Ok(self.open()?.position(&self.resolve(partition)?)))
     }
 
+    /// Returns the consumer's current group membership.
+    pub fn group_metadata(&self) -> Result<GroupMetadata> {
+        guard(|| self.open()?.group_metadata())
+    }
+
     /// Returns the consumer's current group membership and, in a cooperative group, its ownership tokens.
-    pub fn group_metadata(&self) -> Result<(GroupMetadata, Option<String>)> {
+    pub fn group_metadata_with_ownership(&self) -> Result<(GroupMetadata, Option<String>)> {
         guard(|| self.open()?.group_metadata_with_ownership())
     }
 

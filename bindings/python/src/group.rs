@@ -14,8 +14,13 @@ pub(crate) fn metadata<'py>(
     source: &GroupMetadata,
     ownership: Option<&str>,
 ) -> PyResult<Bound<'py, PyAny>> {
-    let metadata = (&source.group, &source.topic, &source.member, source.generation, ownership);
-    call_python(|| py.import(MODULE)?.getattr("GroupMetadata")?.call1(metadata))
+    let GroupMetadata { group, topic, member, generation } = source;
+    call_python(|| match ownership {
+        Some(tokens) => {
+            py.import(MODULE)?.getattr("CooperativeGroupMetadata")?.call1((group, topic, member, generation, tokens))
+        }
+        None => py.import(MODULE)?.getattr("GroupMetadata")?.call1((group, topic, member, generation)),
+    })
 }
 
 pub(crate) fn description<'py>(py: Python<'py>, source: &GroupDescription) -> PyResult<Bound<'py, PyAny>> {

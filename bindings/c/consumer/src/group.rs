@@ -39,7 +39,7 @@ pub extern "C" fn cursus_consumer_group_metadata(
 ) -> Option<Box<cursus_error_t>> {
     ffi_result(|| {
         let metadata = metadata.cleared("metadata")?;
-        let (member, ownership) = consumer.required("consumer")?.client().group_metadata()?;
+        let (member, ownership) = consumer.required("consumer")?.client().group_metadata_with_ownership()?;
         metadata.put(Some(cursus_group_metadata_t::boxed(&member, ownership.as_deref())));
         Ok(())
     })
