@@ -24,6 +24,13 @@ pub(super) async fn lookup(cx: &Context, coordinator: &Coordinator) -> Result<Op
             result => return Ok(Some(result?)),
         };
         let (kind, message) = match error.meaning() {
+            // Otherwise the member would register a group that it cannot verify or join.
+            Meaning::Unauthorized if cx.settings.group_protocol() == "multi_topic" => (
+                ErrorKind::Authorization,
+                format!("not allowed to describe multi-topic group {group:?}: grant that permission ({error})"),
+            ),
+            // A classic member checks the group's kind again if its assignment is empty.
+            _ if cx.settings.group_protocol() == "classic" && !cx.settings.require_existing_group() => return Ok(None),
             // Joining must also work with credentials that may not describe the group.
             Meaning::GroupNotFound | Meaning::Unauthorized | Meaning::Unsupported
                 if !cx.settings.require_existing_group() =>

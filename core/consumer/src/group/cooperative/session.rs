@@ -121,10 +121,13 @@ impl GroupSession {
                 Box::pin(async move { Ok(coordinator.call_as_member(&request).await?) })
             }
             (None, _) => {
-                let (cx, is_first) = (self.cx.clone(), !self.may_have_joined);
+                let (cx, is_first, may_convert) = (self.cx.clone(), !self.may_have_joined, self.may_convert);
                 Box::pin(async move {
                     if is_first {
                         check_joinable(&cx, &coordinator).await?;
+                    }
+                    if !may_convert {
+                        check_exists(&coordinator).await?;
                     }
                     Ok(coordinator.join(&CooperativeJoin { topic, group, member }).await?)
                 })
@@ -151,6 +154,11 @@ impl GroupSession {
             Ok(reply) if reply.session == 0 => self.on_fenced(member),
             Ok(reply) => self.on_grants(reply, member),
             Err(JoinError::Request(error)) if error.means(&Meaning::NotOwner) => self.on_fenced(member),
+            Err(JoinError::Request(error))
+                if error.means(&Meaning::GroupNotFound) && !self.may_convert && self.current.is_none() =>
+            {
+                self.on_fenced(member);
+            }
             Err(JoinError::Request(error)) => self.on_error(&error)?,
             Err(JoinError::Fatal(error)) if self.goal == Goal::Member => return Err(error),
             Err(JoinError::Fatal(_)) => {}
@@ -325,7 +333,18 @@ async fn check_joinable(cx: &Context, coordinator: &Coordinator) -> Result<(), J
     };
     // Whatever happened to these requests, the join was not sent.
     check.await.map_err(|error| match error {
-        JoinError::Request(error) => RequestError::Unsent(error.to_string()).into(),
+        JoinError::Request(error) if !error.means(&Meaning::Unauthorized) => {
+            RequestError::Unsent(error.to_string()).into()
+        }
         fatal => fatal,
     })
+}
+
+/// If the group was deleted since the last attempt, a cooperative join would create it as a cooperative group.
+async fn check_exists(coordinator: &Coordinator) -> Result<(), RequestError> {
+    match coordinator.status().await {
+        Err(error) if error.means(&Meaning::GroupNotFound) => Err(error),
+        Err(error) if !error.means(&Meaning::Unauthorized) => Err(RequestError::Unsent(error.to_string())),
+        _ => Ok(()),
+    }
 }

@@ -1,6 +1,6 @@
 //! Behaviour that all group protocols share, and the errors for a protocol that does not fit.
 
-use cursus_consumer::ErrorKind::{GroupTopicMismatch, MaxPollInterval, Unsupported};
+use cursus_consumer::ErrorKind::{Authorization, GroupTopicMismatch, MaxPollInterval, Unsupported};
 use cursus_embedded::{ClusterConfig, SubscriptionGroups};
 use futures_util::future::join_all;
 
@@ -96,4 +96,42 @@ async fn a_poll_timeout_commits_the_processed_offsets_and_the_next_poll_rejoins(
         },
     ))
     .await;
+}
+
+#[tokio::test]
+async fn a_denied_request_before_the_join_is_fatal_and_creates_no_group() {
+    for (protocol, command) in [("multi_topic", "GROUP_STATUS"), ("cooperative", "FIND_COORDINATOR")] {
+        let cluster = start(cooperative_options(), 1, 1).await;
+        cluster.fail_next(command, 1_000, "NOT_AUTHORIZED_FOR_OPERATION").unwrap();
+        assert_fatal(&consumer_with(&cluster, &[("group_protocol", protocol.into())]), Authorization, "not allowed")
+            .await;
+        assert_eq!(cluster.group("g"), None, "{protocol}");
+        cluster.stop().await;
+    }
+}
+
+#[tokio::test]
+async fn a_classic_member_joins_although_the_group_lookup_fails() {
+    let cluster = start(options(), 1, 1).await;
+    cluster.fail_next("GROUP_STATUS", 1_000, "group_status_failed").unwrap();
+    let consumer = consumer_with(&cluster, &[("group_protocol", "classic".into())]);
+    assert_eq!(offsets(&consumer, 1).await, [0]);
+    finish(&cluster, &[consumer]).await;
+}
+
+#[tokio::test]
+async fn auto_sends_no_cooperative_join_while_the_group_is_reported_missing() {
+    let cluster = start(cooperative_options(), 1, 1).await;
+    let [first, second] =
+        ["cooperative", "auto"].map(|name| consumer_with(&cluster, &[("group_protocol", name.into())]));
+    started(&first).await;
+    closed(&first).await;
+    cluster.fail_next("GROUP_STATUS", 1_000, "group_not_found group=g").unwrap();
+    let check = async {
+        within_timeout("two more joins", wait_for_requests(&cluster, "JOIN_GROUP", 3)).await;
+        assert!(requests(&cluster, "JOIN_GROUP")[1..].iter().all(|join| !join.contains("cooperative")));
+        cluster.clear_faults();
+    };
+    assert_eq!(tokio::join!(offsets(&second, 1), check).0, [0]);
+    finish(&cluster, &[second]).await;
 }
