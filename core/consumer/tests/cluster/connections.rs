@@ -211,9 +211,9 @@ async fn idle_disconnect_during_backpressure_is_not_a_failure() {
     started(&consumer).await;
     // A full buffer stops the fetches, so the broker closes the idle connection.
     wait_until("a full buffer", &consumer, |c| c.statistics().buffered_bytes > 50_000).await;
-    // Only the heartbeat connection and any stream remain.
-    let rest = if streams() { 2 } else { 1 };
-    within_timeout("the idle connections to close", cluster.wait_for("closed", |c| c.connections(0) == rest)).await;
+    // Only the heartbeat connection and any stream remain. With a backlog, `auto` may not have opened a stream.
+    let are_closed = |c: &Cluster| c.connections(0) <= 1 + usize::from(received(c, "STREAM") > 0);
+    within_timeout("the idle connections to close", cluster.wait_for("closed", are_closed)).await;
     let mut seen = Seen::default();
     read(&consumer, &mut seen, 2_000).await;
     seen.assert_exactly_in_order();
