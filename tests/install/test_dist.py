@@ -100,6 +100,7 @@ def test_npm_tarball(architecture, libc, monkeypatch):
 
 
 def test_esbuild_bundles_the_tarball_for_all_platforms():
+    artifact(f"*-linux-{NODE_ARCHITECTURES[MACHINE]}-gnu.tgz")
     npm_install(artifact("*.[0-9].tgz"), "esbuild@0.28.2")
     options = ["--bundle", "--platform=node", "--loader:.node=copy", "--outfile=out/app.cjs"]
     run("node_modules/.bin/esbuild", "consume.mjs", *options)
