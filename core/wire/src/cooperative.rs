@@ -3,6 +3,7 @@
 use base64::{Engine, engine::general_purpose::URL_SAFE_NO_PAD};
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
 
+use crate::error::HIDDEN;
 use crate::fields::{FieldError, invalid};
 
 /// The feature that HELP lists if cooperative groups are enabled.
@@ -78,5 +79,5 @@ pub fn encode<T: Serialize + ?Sized>(value: &T) -> String {
 /// The text is not unpadded base64url, or its JSON does not match `T`.
 pub fn decode<T: DeserializeOwned>(key: &'static str, text: &str) -> Result<T, FieldError> {
     let value = URL_SAFE_NO_PAD.decode(text).ok().and_then(|json| serde_json::from_slice(&json).ok());
-    value.ok_or_else(|| invalid(key, text, "the expected JSON in unpadded base64url"))
+    value.ok_or_else(|| invalid(key, HIDDEN, "the expected JSON in unpadded base64url"))
 }

@@ -181,13 +181,13 @@ pub(crate) const MAX_WORDS: usize = 64;
 pub(crate) const MAX_WORD_LENGTH: usize = 16 << 10;
 const MAX_DISPLAY_LENGTH: usize = 4 << 10;
 
-/// The field that carries the inter-broker token, which must be redacted.
-const SECRET: &str = "internal_token";
-const HIDDEN: &str = "<secret>";
+/// The fields to redact: the inter-broker token, and the ownership tokens and grants of a cooperative group.
+const SECRETS: [&str; 4] = ["internal_token", "ownership", "ownerships", "cooperative"];
+pub(crate) const HIDDEN: &str = "<secret>";
 
 /// Truncates and redacts a word for storage.
 pub(crate) fn sanitize(word: &str) -> String {
-    redact_token(&word[..word.floor_char_boundary(MAX_WORD_LENGTH)])
+    redact_tokens(&word[..word.floor_char_boundary(MAX_WORD_LENGTH)])
 }
 
 /// Truncates a word for display.
@@ -205,13 +205,18 @@ pub(crate) fn printable(word: &str) -> Cow<'_, str> {
     word.chars().map(escaped).collect::<String>().into()
 }
 
-/// Redacts the inter-broker token. A broker that fails to forward a command quotes it in the error, token included.
-fn redact_token(value: &str) -> String {
-    let Some((before, rest)) = value.split_once(SECRET).filter(|(_, rest)| rest.starts_with('=')) else {
-        return value.to_owned();
-    };
-    let end = rest.find([' ', '"']).unwrap_or(rest.len());
-    format!("{before}{SECRET}={HIDDEN}{}", redact_token(&rest[end..]))
+/// Redacts the values of secret fields in a quoted command or reply. A broker that fails to forward a command quotes it.
+pub(crate) fn redact_tokens(mut text: &str) -> String {
+    let mut redacted = String::new();
+    while let Some((before, rest)) = text.split_once('=') {
+        redacted.extend([before, "="]);
+        text = rest;
+        if SECRETS.iter().any(|key| before.ends_with(key)) {
+            redacted.push_str(HIDDEN);
+            text = &rest[rest.find([' ', '"']).unwrap_or(rest.len())..];
+        }
+    }
+    redacted + text
 }
 
 impl BrokerError {
@@ -257,9 +262,9 @@ impl BrokerError {
         Ok(error)
     }
 
-    /// Adds a field that came from a broker: truncated, and without the cluster's internal token.
+    /// Adds a field that came from a broker: truncated, and without tokens.
     pub(crate) fn push_received(&mut self, key: &str, value: &str) {
-        self.fields.push((sanitize(key), if key == SECRET { HIDDEN.to_owned() } else { sanitize(value) }));
+        self.fields.push((sanitize(key), if SECRETS.contains(&key) { HIDDEN.to_owned() } else { sanitize(value) }));
     }
 
     /// A field's value.
@@ -641,6 +646,21 @@ mod tests {
             assert!(error.to_string().contains("internal_token=<secret>"), "{error}");
         }
         assert_eq!(parse("ERROR: unknown_command command=LIST").meaning(), Meaning::Unsupported);
+    }
+
+    #[test]
+    fn ownership_tokens_are_redacted() {
+        use crate::reply::{Grants, Heartbeat, Reply};
+        for text in [
+            "ERROR: x ownership=hunter2",
+            r#"ERROR: x command="BATCH_COMMIT ownerships=hunter2 group=g""#,
+            r#"ERROR: x command="CONSUME ownership=hunter2"#,
+            "OK cooperative=hunter2",
+            "KO cooperative=hunter2",
+        ] {
+            let shown = format!("{:?} {:?}", Grants::parse(&text.into()), Heartbeat::parse(&text.into()));
+            assert!(shown.contains(HIDDEN) && !shown.contains("hunter2"), "{shown}");
+        }
     }
 
     #[test]

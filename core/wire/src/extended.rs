@@ -226,9 +226,11 @@ requests! {
         topic_offsets: Json<BTreeMap<String, Vec<PartitionOffset>>>,
     }
     /// Returns a group's registration epoch.
-    FetchRegistrationEpoch = "FETCH_OFFSET" + "partition=0 include_found=true include_epoch=true" -> reply::RegistrationEpoch {
+    FetchRegistrationEpoch = "FETCH_OFFSET" + "include_found=true include_epoch=true" -> reply::RegistrationEpoch {
         /// Any of the group's topics.
         topic: Topic,
+        /// Any partition whose offset is not reserved by a transaction.
+        partition: u32,
         /// The group.
         group: Group,
     }

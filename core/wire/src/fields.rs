@@ -5,6 +5,8 @@ use std::str::FromStr;
 
 use thiserror::Error;
 
+use crate::error::redact_tokens;
+
 /// The error for a missing or malformed field.
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
 pub enum FieldError {
@@ -138,14 +140,14 @@ pub(crate) fn invalid(name: &str, value: &str, expected: &'static str) -> FieldE
     FieldError::Invalid { name: name.to_owned(), value: excerpt(value), expected }
 }
 
-/// Truncates text to a length that suits an error message.
+/// Truncates text to a length that suits an error message, and redacts its tokens.
 pub(crate) fn excerpt(text: &str) -> String {
     const LONGEST: usize = 120;
     if text.len() <= LONGEST {
-        return text.to_owned();
+        return redact_tokens(text);
     }
     let end = (0..=LONGEST).rev().find(|&i| text.is_char_boundary(i)).unwrap_or(0);
-    format!("{}…", &text[..end])
+    format!("{}…", redact_tokens(&text[..end]))
 }
 
 /// Unquotes a value that starts with `"`. Returns the text and the number of bytes consumed.

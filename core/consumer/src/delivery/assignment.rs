@@ -29,10 +29,11 @@ impl Assignment {
         if inner.is_closing() || !inner.topics.install(topic, member) {
             return;
         }
-        if inner.topics.local_generation() == 1 || is_incremental && inner.buffer.is_empty() {
-            // The poll interval starts when there is something to poll.
+        if inner.topics.local_generation() == 1 || is_incremental && !inner.topics.has_had_partitions {
+            // The poll interval starts when there is something to poll. Later rebalances must not extend it.
             inner.polls.restart_timer();
         }
+        inner.topics.has_had_partitions |= !starts.is_empty();
         starts.iter().for_each(|(partition, start)| inner.buffer.insert(partition, *start));
         if !(is_incremental && starts.is_empty()) {
             inner.events.push(Rebalance::Assigned(starts.keys().cloned().collect()));

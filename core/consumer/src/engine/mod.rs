@@ -166,8 +166,10 @@ impl Engine {
             let change = self.with_group(Selector::reconcile);
             self.apply(change);
         }
-        let Some(shutdown) = &mut self.shutdown else { return };
-        if shutdown.should_leave(self.sessions.values().all(Session::is_flushed)) {
+        let is_flushed = self.shutdown.is_some()
+            && self.with_group(|group, members| group.protocol.flush(members))
+            && self.sessions.values().all(Session::is_flushed);
+        if self.shutdown.as_mut().is_some_and(|shutdown| shutdown.should_leave(is_flushed)) {
             self.each_session(Session::close);
             self.with_group(|group, members| group.protocol.leave(members));
         }

@@ -228,7 +228,9 @@ impl Session {
 
     /// Whether nothing is left to commit, including the offsets that wait for the end of a rebalance.
     pub(super) fn is_flushed(&self) -> bool {
-        self.committer.is_idle() && !(self.member.handover.is_carrying() && self.member.state().is_rebalancing())
+        self.committer.is_idle()
+            && !self.member.has_final_commits()
+            && !(self.member.handover.is_carrying() && self.member.state().is_rebalancing())
     }
 
     /// Revokes all partitions gracefully, then leaves the topic's group.

@@ -102,6 +102,11 @@ pub(crate) trait GroupProtocol: Send {
         Ok(())
     }
 
+    /// Replaces [`reconcile`](Self::reconcile) during a close. Returns false while final commits wait for a rebalance.
+    fn flush(&mut self, _: &mut Members) -> bool {
+        true
+    }
+
     /// Ends the protocol's own membership at close. The members have already been closed.
     fn leave(&mut self, _: &mut Members) {}
 

@@ -3,40 +3,51 @@
 use cursus_wire::{Meaning, reply::GroupStatus};
 use tokio::time::{Duration, Instant, sleep};
 
+use super::member::Kind;
 use crate::error::{Error, ErrorKind};
 pub(super) use crate::offsets::ResetError as JoinError;
 use crate::transport::{Coordinator, RequestError, is_retryable};
 use crate::{context::Context, types::State};
 
-/// Returns `None` if the group does not exist. With `require_existing_group` that is fatal, once it has lasted for as long as
-/// a restarted broker may need to recover.
-pub(super) async fn lookup(cx: &Context, coordinator: &Coordinator) -> Result<Option<GroupStatus>, JoinError> {
-    let (started, mut backoff) = (Instant::now(), cx.backoff());
+/// How often an optional lookup is attempted if the coordinator rejects it with an unknown error.
+const MAX_OPTIONAL_ATTEMPTS: u32 = 5;
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Purpose {
+    /// The join also works without the result, unless `require_existing_group` is set.
+    SingleTopic,
+    /// The join needs the registered topics.
+    MultiTopic,
+}
+
+/// Returns `None` if the group does not exist, or if an optional lookup fails permanently. With `require_existing_group` a
+/// missing group is fatal, once it has been missing for as long as a restarted broker may need to recover.
+pub(super) async fn lookup(
+    cx: &Context,
+    coordinator: &Coordinator,
+    purpose: Purpose,
+) -> Result<Option<GroupStatus>, JoinError> {
+    let (started, mut backoff, mut attempts) = (Instant::now(), cx.backoff(), 0);
     let timeout = Duration::from_millis(cx.settings.topic_missing_timeout_ms());
     let (group, setting) = (coordinator.group().as_str(), cx.settings.spelled("require_existing_group"));
+    let must_exist = cx.settings.require_existing_group();
+    let is_optional = purpose == Purpose::SingleTopic && !must_exist;
     loop {
         let result = coordinator.status().await;
-        if cx.delivery.lifecycle.state() == State::Closing {
-            return Err(RequestError::Withdrawn("the consumer is closing".to_owned()).into());
-        }
+        attempts += 1;
+        check_not_closing(cx)?;
         let error = match result {
             Err(RequestError::Broker(error)) if !is_retryable(&error.meaning()) => error,
             result => return Ok(Some(result?)),
         };
         let (kind, message) = match error.meaning() {
-            // Otherwise the member would register a group that it cannot verify or join.
-            Meaning::Unauthorized if cx.settings.group_protocol() == "multi_topic" => (
-                ErrorKind::Authorization,
-                format!("not allowed to describe multi-topic group {group:?}: grant that permission ({error})"),
-            ),
-            // A classic member checks the group's kind again if its assignment is empty.
-            _ if cx.settings.group_protocol() == "classic" && !cx.settings.require_existing_group() => return Ok(None),
-            // Joining must also work with credentials that may not describe the group.
-            Meaning::GroupNotFound | Meaning::Unauthorized | Meaning::Unsupported
-                if !cx.settings.require_existing_group() =>
-            {
-                return Ok(None);
+            Meaning::Permanent if is_optional && attempts < MAX_OPTIONAL_ATTEMPTS => {
+                sleep(backoff.next()).await;
+                continue;
             }
+            // A classic member checks the group's kind again if its assignment is empty.
+            _ if is_optional => return Ok(None),
+            Meaning::GroupNotFound | Meaning::Unsupported if !must_exist => return Ok(None),
             Meaning::GroupNotFound if started.elapsed() < timeout => {
                 sleep(backoff.next().min(timeout)).await;
                 continue;
@@ -47,19 +58,39 @@ pub(super) async fn lookup(cx: &Context, coordinator: &Coordinator) -> Result<Op
                     "group {group:?} does not exist, and {setting} is set: correct its name, or unset {setting} to create it"
                 ),
             ),
-            Meaning::Unauthorized => (
-                ErrorKind::Authorization,
-                format!("not allowed to describe group {group:?}, which {setting} requires: {error}"),
-            ),
+            Meaning::Unauthorized => {
+                let feature = if purpose == Purpose::MultiTopic { "a multi-topic group" } else { &*setting };
+                let problem = format!("not allowed to describe group {group:?}, which {feature} requires");
+                (ErrorKind::Authorization, format!("{problem}: grant that permission ({error})"))
+            }
             _ => return Err(RequestError::Broker(error).into()),
         };
         return Err(JoinError::Fatal(Error::from_broker(kind, message, error)));
     }
 }
 
-/// The error for a `group_protocol` that the brokers lack.
-pub(super) fn unsupported(cx: &Context, remedy: &str) -> Error {
-    let (name, value) = (cx.settings.spelled("group_protocol"), cx.settings.group_protocol());
-    let message = format!("the brokers do not offer {name}={value}: {remedy}, or set {name} to classic");
-    Error::new(ErrorKind::Unsupported, message)
+/// A join during a close would only rebalance the group twice, and could create or convert it.
+pub(super) fn check_not_closing(cx: &Context) -> Result<(), RequestError> {
+    match cx.delivery.lifecycle.state() {
+        State::Closing => Err(RequestError::Withdrawn("the consumer is closing".to_owned())),
+        _ => Ok(()),
+    }
+}
+
+/// The error for a kind of group that the brokers lack.
+pub(super) fn unsupported(cx: &Context, kind: Kind) -> Error {
+    let [protocol, template] = ["group_protocol", "group_template"].map(|name| cx.settings.spelled(name));
+    let problem = match kind {
+        Kind::MultiTopic => "multi-topic groups need Wire v2, but the connection uses Wire v1: use Wire v2 brokers",
+        Kind::Cooperative if cx.negotiator.protocol().has_group_kinds() => {
+            "cooperative groups are disabled on the brokers: enable consumer_cooperative_enabled there"
+        }
+        Kind::Cooperative => "cooperative groups need Wire v2, but the connection uses Wire v1: use Wire v2 brokers",
+    };
+    let alternative = match kind {
+        _ if cx.settings.group_protocol() == "auto" => "use another group, because this one is of that kind".to_owned(),
+        Kind::Cooperative => format!("set {protocol} to classic"),
+        Kind::MultiTopic => format!("set {protocol} to classic and set {template}"),
+    };
+    Error::new(ErrorKind::Unsupported, format!("{problem}, or {alternative}"))
 }

@@ -10,7 +10,7 @@ use tokio::time::{Duration, Instant, timeout};
 use tokio_util::sync::CancellationToken;
 
 use super::errors::{classify, is_superseded, multi_topic};
-use super::lookup::{JoinError, lookup};
+use super::lookup::{JoinError, Purpose, lookup};
 use super::membership::{Action, Event as Input, Failure, Membership};
 use crate::context::{Context, Scheduler};
 use crate::error::Error;
@@ -38,6 +38,7 @@ pub(crate) enum Response {
     Heartbeat((Member, u64), Result<(), RequestError>),
     Starts(u64, Result<(Starts, BTreeSet<u32>), ResetError>),
     FetchersStopped,
+    FinalCommitsEnded,
 }
 
 /// Work for the topic's other components.
@@ -138,6 +139,10 @@ pub(crate) struct TopicMember {
     pub(crate) is_unsubscribed: bool,
     /// Offsets to commit just before leaving.
     pub(super) final_offsets: OffsetMap,
+    /// The sets of final offsets that an unsubscribed cooperative member is committing.
+    final_commits_in_flight: usize,
+    /// The backoff of the last cooperative session, so that the delay keeps growing if the member switches back and forth.
+    pub(super) session_backoff: Option<Backoff>,
     events: VecDeque<Event>,
     /// The result of the start offset lookup, until it is installed.
     prepared: (Starts, BTreeSet<u32>),
@@ -161,6 +166,8 @@ impl TopicMember {
             progress: Progress::default(),
             is_unsubscribed: false,
             final_offsets: OffsetMap::new(),
+            final_commits_in_flight: 0,
+            session_backoff: None,
             events: VecDeque::new(),
             prepared: Default::default(),
             tenure: Default::default(),
@@ -306,6 +313,7 @@ impl TopicMember {
                 self.identity.machine.end_heartbeat();
                 self.on_result(sender, result);
             }
+            Response::FinalCommitsEnded => self.final_commits_in_flight -= 1,
             Response::FetchersStopped => {
                 self.progress.has_changed = true;
                 self.handle(Input::Stopped);
@@ -351,6 +359,16 @@ impl TopicMember {
     pub(crate) fn on_released(&mut self, uncommitted: OffsetMap) {
         self.final_offsets.extend(uncommitted.into_iter().filter(|_| self.is_unsubscribed));
         self.progress.has_changed = true;
+        // A classic member commits as part of its leave. A cooperative session leaves only after this member has finished.
+        if !self.final_offsets.is_empty() && matches!(self.fencing(), Fencing::Tokens(_)) {
+            let commits = self.commit_final_offsets();
+            self.final_commits_in_flight += 1;
+            self.scheduler.spawn(commits.map(|()| Response::FinalCommitsEnded));
+        }
+    }
+
+    pub(crate) fn has_final_commits(&self) -> bool {
+        self.final_commits_in_flight > 0
     }
 
     /// Withdraws the unsent commits of start offsets. A lookup that is still needed retries its commit.
@@ -369,7 +387,7 @@ impl TopicMember {
 
     /// Whether the topic has been unsubscribed, and the protocol needs nothing more from this member.
     pub(crate) fn is_finished(&self) -> bool {
-        self.is_unsubscribed && self.state().has_ended() && self.progress.fenced.is_none()
+        self.is_unsubscribed && self.state().has_ended() && self.progress.fenced.is_none() && !self.has_final_commits()
     }
 
     /// Commits each partition separately, so that one failure does not affect the others.
@@ -464,8 +482,11 @@ impl TopicMember {
                 let cx = self.cx.clone();
                 let needs_lookup = cx.negotiator.protocol().has_group_kinds() || cx.settings.require_existing_group();
                 self.scheduler.spawn(async move {
-                    let status =
-                        if needs_lookup && generation.is_none() { lookup(&cx, &coordinator).await } else { Ok(None) };
+                    let status = if needs_lookup && generation.is_none() {
+                        lookup(&cx, &coordinator, Purpose::SingleTopic).await
+                    } else {
+                        Ok(None)
+                    };
                     let result = match status {
                         Ok(Some(status)) if !status.topics.is_empty() => return Response::MultiTopic(ticket),
                         Ok(_) => coordinator.join(&request).await.map_err(Into::into),

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use cursus_wire::command::{ProtocolInfo, SUBSCRIPTION_GROUPS};
 
 use super::interface::{self, Change, GroupProtocol, Members};
-use super::lookup::{JoinError, lookup};
+use super::lookup::{JoinError, Purpose, lookup};
 use super::subscription::{SubscriptionGroup, unavailable};
 use super::{classic::Classic, manual::Manual, membership::Event};
 use super::{cooperative::Cooperative, member::Kind, multi_topic::MultiTopic};
@@ -169,6 +169,7 @@ async fn discover(cx: &Context) -> Result<Choice, JoinError> {
     if setting == Setting::Subscription || !cx.negotiator.protocol().has_group_kinds() {
         return Ok(Choice::SingleTopic);
     }
-    let status = lookup(cx, &Coordinator::new(group.clone(), cx.pool.clone(), cx.health.clone())).await?;
+    let purpose = if cx.delivery.subscription.topics().len() > 1 { Purpose::MultiTopic } else { Purpose::SingleTopic };
+    let status = lookup(cx, &Coordinator::new(group.clone(), cx.pool.clone(), cx.health.clone()), purpose).await?;
     Ok(if status.is_some_and(|status| !status.topics.is_empty()) { Choice::MultiTopic } else { Choice::SingleTopic })
 }

@@ -3,7 +3,7 @@
 
 use std::{collections::BTreeMap, sync::Arc};
 
-use cursus_wire::{Group, command::GroupStatus};
+use cursus_wire::Group;
 use tokio::time::{Duration, sleep};
 
 use super::client::{LogClient, MetadataError, MetadataSnapshot, Watermarks};
@@ -61,12 +61,12 @@ impl LogMonitor {
         if std::mem::replace(&mut self.is_checking, true) {
             return;
         }
-        let (client, group, positions) = (self.client.clone(), self.group.clone(), self.positions());
+        let (client, positions) = (self.client.clone(), self.positions());
         let report = async move {
             let metadata = client.metadata().await?;
             let partitions = positions.keys().map(|partition| partition.partition).collect();
             let (watermarks, _) = client.unverified(&metadata, &partitions).await;
-            let count = async { Some(coordinator?.call(&GroupStatus { group }).await.ok()?.partition_count) };
+            let count = async { Some(coordinator?.status().await.ok()?.partition_count) };
             Ok(Report { metadata, positions, watermarks, group_partitions: count.await })
         };
         self.scheduler.spawn(async { Response::Check(report.await) });

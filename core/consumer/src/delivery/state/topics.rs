@@ -17,6 +17,7 @@ pub(crate) struct Topics {
     pub(crate) pattern: Option<(Pattern, bool)>,
     /// An incremental rebalance is in progress.
     pub(crate) is_rebalancing: bool,
+    pub(crate) has_had_partitions: bool,
     /// The number of assignments installed. Unlike the broker's generation, it never decreases.
     local_generation: u64,
 }

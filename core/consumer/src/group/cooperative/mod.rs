@@ -3,6 +3,7 @@
 //! A cooperative join converts a group permanently. With `group_protocol=auto`, each member therefore starts as a classic one,
 //! and switches only after the coordinator has reported that its group is cooperative already.
 
+mod checks;
 mod ownership;
 mod session;
 
@@ -59,11 +60,11 @@ impl Cooperative {
                     GroupSession::new(self.cx.clone(), member, self.may_convert, self.scheduler.child(|it| it)),
                 );
             }
-            return !state.is_locating();
+            return !member.state().is_locating();
         };
-        if session.has_ended() && may_switch {
+        if session.has_ended() && session.next_request().is_none() && may_switch {
             // The group may have been deleted. Another cooperative join would then create a cooperative one.
-            self.sessions.remove(&id);
+            member.session_backoff = self.sessions.remove(&id).map(GroupSession::into_backoff);
             member.switch(Fencing::Generation);
             return false;
         }

@@ -3,24 +3,22 @@
 
 use std::sync::Arc;
 
-use cursus_wire::extended::{CooperativeHeartbeat, CooperativeJoin, CooperativeLeave, Help, Json};
-use cursus_wire::{BrokerError, Meaning, Topic, cooperative::FEATURE, reply::Grants};
+use cursus_wire::extended::{CooperativeHeartbeat, CooperativeJoin, CooperativeLeave, Json};
+use cursus_wire::{BrokerError, Meaning, Topic, reply::Grants};
 use futures_util::future::{BoxFuture, OptionFuture};
 use tokio::time::Instant;
 
-use super::ownership::Ownership;
+use super::{checks, ownership::Ownership};
 use crate::context::{Context, Scheduler};
 use crate::error::{Error, ErrorKind, Result};
-use crate::group::lookup::{JoinError, lookup, unsupported};
-use crate::group::member::{Event, Identity, TopicMember, report_failed_leave, time_out};
+use crate::group::lookup::{JoinError, check_not_closing, unsupported};
+use crate::group::member::{Event, Identity, Kind, TopicMember, report_failed_leave, time_out};
 use crate::group::{errors::classify, interface::Response, membership::Failure};
-use crate::transport::{Coordinator, RequestError, is_retryable};
+use crate::transport::{RequestError, is_retryable};
 use crate::{backoff::Backoff, health::Operation};
 
 /// The attempts to leave while the coordinator is unreachable.
 const MAX_LEAVE_ATTEMPTS: u32 = 6;
-
-const ENABLE_FEATURE: &str = "use Wire v2 brokers with consumer_cooperative_enabled";
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Goal {
@@ -42,7 +40,8 @@ pub(super) struct GroupSession {
     goal: Goal,
     /// The coordinator's last reply, while the session lasts.
     current: Option<Grants>,
-    /// The response to a join was lost. Leaving then starts with another join, which returns the session.
+    /// The response to a join was lost. If the group lists the member, leaving starts with another join, because only
+    /// that returns the session.
     may_have_joined: bool,
     ownership: Ownership,
     final_commits: Option<BoxFuture<'static, ()>>,
@@ -58,12 +57,12 @@ pub(super) struct GroupSession {
 impl GroupSession {
     pub(super) fn new(
         cx: Arc<Context>,
-        member: &TopicMember,
+        member: &mut TopicMember,
         may_convert: bool,
         scheduler: Scheduler<Response>,
     ) -> Self {
         Self {
-            backoff: cx.backoff(),
+            backoff: member.session_backoff.take().unwrap_or_else(|| cx.backoff()),
             cx,
             scheduler,
             identity: member.identity.clone(),
@@ -87,6 +86,10 @@ impl GroupSession {
 
     pub(super) fn has_ended(&self) -> bool {
         self.goal == Goal::Closed && self.is_outside()
+    }
+
+    pub(super) fn into_backoff(self) -> Backoff {
+        self.backoff
     }
 
     pub(super) fn next_request(&self) -> Option<Instant> {
@@ -122,14 +125,14 @@ impl GroupSession {
             }
             (None, _) => {
                 let (cx, is_first, may_convert) = (self.cx.clone(), !self.may_have_joined, self.may_convert);
+                let (request, is_leaving) = (CooperativeJoin { topic, group, member }, self.goal != Goal::Member);
                 Box::pin(async move {
-                    if is_first {
-                        check_joinable(&cx, &coordinator).await?;
+                    if is_leaving || !is_first && check_not_closing(&cx).is_err() {
+                        checks::is_member(&coordinator, &request.member).await?;
+                    } else {
+                        checks::may_join(&cx, &coordinator, is_first, may_convert).await?;
                     }
-                    if !may_convert {
-                        check_exists(&coordinator).await?;
-                    }
-                    Ok(coordinator.join(&CooperativeJoin { topic, group, member }).await?)
+                    Ok(coordinator.join(&request).await?)
                 })
             }
         };
@@ -154,10 +157,15 @@ impl GroupSession {
             Ok(reply) if reply.session == 0 => self.on_fenced(member),
             Ok(reply) => self.on_grants(reply, member),
             Err(JoinError::Request(error)) if error.means(&Meaning::NotOwner) => self.on_fenced(member),
-            Err(JoinError::Request(error))
-                if error.means(&Meaning::GroupNotFound) && !self.may_convert && self.current.is_none() =>
+            Err(JoinError::Request(RequestError::Withdrawn(_))) if self.current.is_none() => self.on_fenced(None),
+            // The group has been deleted, or recreated as a classic one.
+            Err(JoinError::Request(RequestError::Broker(error)))
+                if !self.may_convert
+                    && (error.requires_cooperative_protocol()
+                        || error.meaning() == Meaning::GroupNotFound && self.current.is_none()) =>
             {
-                self.on_fenced(member);
+                self.cx.health.failed(Operation::Membership(self.identity.group.clone()), &error.to_string());
+                self.on_fenced(member.filter(|_| self.current.is_some()));
             }
             Err(JoinError::Request(error)) => self.on_error(&error)?,
             Err(JoinError::Fatal(error)) if self.goal == Goal::Member => return Err(error),
@@ -188,14 +196,21 @@ impl GroupSession {
 
     fn on_error(&mut self, error: &RequestError) -> Result<()> {
         let is_in_transition = matches!(error, RequestError::Broker(error) if is_retryable(&error.meaning()));
-        let is_lost = matches!(error, RequestError::Lost(_) | RequestError::Corrupt(_));
-        self.may_have_joined |= self.current.is_none() && (is_lost || is_in_transition);
+        let may_be_applied = match error {
+            RequestError::Broker(error) => is_in_transition && error.code != "consumer_metadata_recovering",
+            error => matches!(error, RequestError::Lost(_) | RequestError::Corrupt(_)),
+        };
+        self.may_have_joined |= self.current.is_none() && may_be_applied;
         self.due = Some(Instant::now() + self.backoff.next());
         if self.goal == Goal::Member {
             if let RequestError::Broker(error) = error {
                 self.check_rejection(error).inspect_err(|_| (self.due, self.may_have_joined) = (None, false))?;
             }
             self.cx.health.failed(Operation::Membership(self.identity.group.clone()), &error.to_string());
+            if !self.may_convert && self.is_outside() {
+                // The group may be replaced before the retry, so a classic join checks its kind again.
+                self.goal = Goal::Closed;
+            }
             return Ok(());
         }
         // A cluster in transition is retried until the close deadline.
@@ -210,9 +225,9 @@ impl GroupSession {
     fn check_rejection(&self, error: &BrokerError) -> Result<()> {
         let (group, topic, setting) = (&self.identity.group, &self.topic, self.cx.settings.spelled("group_protocol"));
         let problem = match error.code.as_str() {
-            "cooperative_not_enabled" => return Err(unsupported(&self.cx, ENABLE_FEATURE)),
+            "cooperative_not_enabled" => return Err(unsupported(&self.cx, Kind::Cooperative)),
             "invalid_cooperative_payload" => {
-                format!("does not read topic {:?} alone: use another group", topic.as_str())
+                format!("is a multi-topic group, or reads another topic than {:?}: use another group", topic.as_str())
             }
             _ if error.requires_cooperative_protocol() => {
                 format!("has classic members: stop them all before you convert the group, or set {setting} to auto")
@@ -265,7 +280,8 @@ impl GroupSession {
         let Some(current) = self.current.as_ref().filter(|_| self.goal == Goal::Member) else {
             return !member.is_unsubscribed;
         };
-        if std::mem::take(&mut member.progress.has_changed) {
+        // An acknowledgement would invalidate the tokens of the final commits.
+        if !member.has_final_commits() && std::mem::take(&mut member.progress.has_changed) {
             self.ownership.reconcile(&self.cx, current, member);
             let pending = (current.revision, self.ownership.acknowledgements(current).len());
             member.progress.needs_heartbeat |=
@@ -319,32 +335,5 @@ impl GroupSession {
 
     pub(super) fn leave_nowait(&self) {
         self.leave_request().inspect(|request| self.identity.coordinator.send(request));
-    }
-}
-
-/// A broker without the feature would ignore `protocol=cooperative` and add a classic member.
-async fn check_joinable(cx: &Context, coordinator: &Coordinator) -> Result<(), JoinError> {
-    let check = async {
-        let is_possible = cx.negotiator.protocol().has_group_kinds();
-        if !is_possible || !coordinator.call(&Help {}).await?.features.iter().any(|feature| feature == FEATURE) {
-            return Err(JoinError::Fatal(unsupported(cx, ENABLE_FEATURE)));
-        }
-        if cx.settings.require_existing_group() { lookup(cx, coordinator).await.map(drop) } else { Ok(()) }
-    };
-    // Whatever happened to these requests, the join was not sent.
-    check.await.map_err(|error| match error {
-        JoinError::Request(error) if !error.means(&Meaning::Unauthorized) => {
-            RequestError::Unsent(error.to_string()).into()
-        }
-        fatal => fatal,
-    })
-}
-
-/// If the group was deleted since the last attempt, a cooperative join would create it as a cooperative group.
-async fn check_exists(coordinator: &Coordinator) -> Result<(), RequestError> {
-    match coordinator.status().await {
-        Err(error) if error.means(&Meaning::GroupNotFound) => Err(error),
-        Err(error) if !error.means(&Meaning::Unauthorized) => Err(RequestError::Unsent(error.to_string())),
-        _ => Ok(()),
     }
 }

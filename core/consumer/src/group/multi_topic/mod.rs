@@ -15,7 +15,7 @@ use tokio::time::Instant;
 use super::errors::{classify, is_superseded};
 use super::interface::{Change, GroupProtocol, Members, MultiTopicReply as Reply, Registration, Response};
 use super::lookup::{JoinError, unsupported};
-use super::member::{Identity, SHORT_GROUP_MISSING_GRACE, report_failed_leave, time_out};
+use super::member::{Identity, Kind, SHORT_GROUP_MISSING_GRACE, report_failed_leave, time_out};
 use super::membership::{Action, Event, Failure};
 use crate::context::{Context, Scheduler};
 use crate::error::{Error, ErrorKind, Result};
@@ -73,7 +73,11 @@ impl MultiTopic {
         immediate.into_iter().for_each(|event| self.handle(event, members));
         if self.identity.machine.identity().is_none() {
             // An empty group of one topic is deleted with that topic, and its offsets would skip records of the new log.
-            members.iter_mut().for_each(|member| member.handover.end_membership(true));
+            for member in members.iter_mut() {
+                let uncommitted = member.handover.take_carried();
+                member.emit(super::member::Event::Uncommitted(uncommitted));
+                member.handover.end_membership(true);
+            }
         }
         let (Identity { group, machine, .. }, mut status) = (&self.identity, self.cx.health.status());
         match machine.identity() {
@@ -199,6 +203,28 @@ impl MultiTopic {
         }
     }
 
+    fn resync_if_fenced(&mut self, members: &mut Members) {
+        if members.iter().any(|member| member.progress.fenced.is_some()) {
+            self.resync(members);
+            members.iter_mut().for_each(|member| member.progress.fenced = None);
+        }
+    }
+
+    /// Gives each member its part of a new assignment.
+    fn distribute_assignment(&mut self, members: &mut Members) {
+        let machine = &self.identity.machine;
+        if let Some((id, generation)) = machine.identity().filter(|_| machine.is_assigned())
+            && let Some(Registration { epoch, .. }) = self.registration
+            && let Some(mut target) = self.target.take()
+        {
+            for member in members {
+                member.identity.machine.set_identity(id.clone(), generation);
+                member.identity.fencing = Fencing::Registration(epoch);
+                member.assign(target.remove(&member.topic).unwrap_or_default());
+            }
+        }
+    }
+
     fn report_member(&self) {
         let Identity { group, coordinator, machine, .. } = &self.identity;
         machine
@@ -254,27 +280,26 @@ impl GroupProtocol for MultiTopic {
     }
 
     fn reconcile(&mut self, members: &mut Members) -> Result<()> {
-        if members.iter().any(|member| member.progress.fenced.is_some()) {
-            self.resync(members);
-            members.iter_mut().for_each(|member| member.progress.fenced = None);
-        }
-        let (subscription, machine) = (&self.cx.delivery.subscription, &self.identity.machine);
-        let Some(Registration { topics, epoch }) = &self.registration else { return Ok(()) };
+        self.resync_if_fenced(members);
+        let subscription = &self.cx.delivery.subscription;
+        let Some(Registration { topics, .. }) = &self.registration else { return Ok(()) };
         if std::mem::take(&mut self.must_check_subscription) {
             self.cx.check_registered(topics, subscription.pattern().is_none().then_some(&subscription.topics()))?;
         }
-        if let Some((id, generation)) = machine.identity().filter(|_| machine.is_assigned())
-            && let Some(mut target) = self.target.take()
-        {
-            for member in members.iter_mut() {
-                member.identity.machine.set_identity(id.clone(), generation);
-                member.identity.fencing = Fencing::Registration(*epoch);
-                member.assign(target.remove(&member.topic).unwrap_or_default());
-            }
-        }
+        self.distribute_assignment(members);
         let is_installing = members.iter().any(|member| member.state().is_rebalancing());
-        subscription.set_rebalancing(!machine.is_assigned() || is_installing);
+        self.cx.delivery.subscription.set_rebalancing(!self.identity.machine.is_assigned() || is_installing);
         Ok(())
+    }
+
+    fn flush(&mut self, members: &mut Members) -> bool {
+        self.resync_if_fenced(members);
+        if !members.iter().any(|member| member.handover.is_carrying()) {
+            return true;
+        }
+        // Each member commits its carried offsets when it prepares the new assignment.
+        self.distribute_assignment(members);
+        !self.identity.machine.is_rebalancing()
     }
 
     fn check_describable(&self) -> Result<()> {
@@ -293,14 +318,10 @@ impl GroupProtocol for MultiTopic {
     }
 
     fn on_cluster_replaced(&mut self, _: &mut Members) -> Result<()> {
-        Err(unsupported(&self.cx, "use Wire v2 brokers"))
+        Err(unsupported(&self.cx, Kind::MultiTopic))
     }
 
     fn leave(&mut self, members: &mut Members) {
-        for member in members.iter_mut() {
-            let uncommitted = member.progress.fenced.take().unwrap_or_default();
-            member.emit(super::member::Event::Uncommitted(uncommitted));
-        }
         self.handle(Event::Close, members);
     }
 

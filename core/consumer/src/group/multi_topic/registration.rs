@@ -8,34 +8,45 @@ use tokio::time::{Duration, Instant, sleep};
 
 use crate::error::{Error, ErrorKind};
 use crate::group::interface::Registration;
-use crate::group::lookup::{JoinError, lookup, unsupported};
+use crate::group::lookup::{JoinError, Purpose, check_not_closing, lookup, unsupported};
+use crate::group::member::Kind;
 use crate::transport::{Coordinator, RequestError};
-use crate::{context::Context, settings::GroupProtocol, types::State};
+use crate::{context::Context, settings::GroupProtocol};
+
+/// How many partitions per topic are tried for the registration epoch.
+const MAX_EPOCH_PARTITIONS: u32 = 64;
 
 /// Runs before every join. The lookup also finds the current coordinator: a former one would reject the join with
 /// `missing_topic` instead of a redirect.
 pub(super) async fn verify(cx: &Context, coordinator: &Coordinator) -> Result<Registration, JoinError> {
-    let mut status = lookup(cx, coordinator).await?;
+    let mut status = match lookup(cx, coordinator, Purpose::MultiTopic).await {
+        // The wire version is known only after a response.
+        Ok(_) | Err(JoinError::Fatal(_)) if !cx.negotiator.protocol().has_group_kinds() => {
+            return Err(JoinError::Fatal(unsupported(cx, Kind::MultiTopic)));
+        }
+        result => result?,
+    };
+    let may_register = cx.settings.protocol() == GroupProtocol::MultiTopic;
     let (group, glob) = (coordinator.group(), cx.settings.topic_glob());
     let [protocol, glob_setting] = ["group_protocol", "topic_glob"].map(|name| cx.settings.spelled(name));
     let mismatch = |problem| {
         JoinError::Fatal(Error::new(ErrorKind::GroupTopicMismatch, format!("group {:?} {problem}", group.as_str())))
     };
-    if !cx.negotiator.protocol().has_group_kinds() {
-        return Err(JoinError::Fatal(unsupported(cx, "use Wire v2 brokers")));
-    }
     if cx.delivery.subscription.pattern().is_some() {
         return Err(mismatch(format!("has a fixed list of topics: subscribe to them by name, or set {glob_setting}")));
     }
-    if status.is_none() && cx.settings.protocol() == GroupProtocol::MultiTopic {
+    if status.is_none() && may_register {
         register(cx, coordinator).await?;
         status = Some(coordinator.status().await?);
     }
     let status = status.ok_or_else(|| RequestError::Unsent(format!("the coordinator does not know group {group}")))?;
     let topics: BTreeSet<_> = status.topics.iter().filter_map(|name| Topic::new(name).ok()).collect();
-    let Some(topic) = topics.first().cloned() else {
-        return Err(mismatch(format!("is a single-topic group: set {protocol} to auto, or use another group")));
-    };
+    if topics.is_empty() {
+        return Err(mismatch(match may_register {
+            true => format!("is a single-topic group: set {protocol} to auto for its topic, or use another group"),
+            false => "has been recreated as a single-topic group: restart the consumer".to_owned(),
+        }));
+    }
     match glob {
         Some(glob) if glob != status.topic_pattern => {
             let registered = Some(status.topic_pattern).filter(|pattern| !pattern.is_empty());
@@ -47,8 +58,28 @@ pub(super) async fn verify(cx: &Context, coordinator: &Coordinator) -> Result<Re
         Some(_) => {}
         None => cx.check_registered(&topics, Some(&cx.delivery.subscription.topics())).map_err(JoinError::Fatal)?,
     }
-    let epoch = coordinator.call(&FetchRegistrationEpoch { topic, group: group.clone() }).await?.0;
+    let epoch = fetch_epoch(coordinator, &topics).await?;
+    check_not_closing(cx)?;
     Ok(Registration { topics, epoch })
+}
+
+/// Only FETCH_OFFSET reports the epoch, and it fails for a partition whose offset a transaction has reserved.
+async fn fetch_epoch(coordinator: &Coordinator, topics: &BTreeSet<Topic>) -> Result<Option<u64>, RequestError> {
+    let group = coordinator.group();
+    for topic in topics {
+        for partition in 0..MAX_EPOCH_PARTITIONS {
+            match coordinator
+                .call(&FetchRegistrationEpoch { topic: topic.clone(), partition, group: group.clone() })
+                .await
+            {
+                Err(RequestError::Broker(error)) if error.is_unstable_offset() => {}
+                // The topic may have no such partition.
+                Err(error) if partition > 0 && error.means(&Meaning::Permanent) => break,
+                result => return result.map(|epoch| epoch.0),
+            }
+        }
+    }
+    Err(RequestError::Unsent(format!("transactions have reserved the offsets of group {group}")))
 }
 
 /// A new topic reaches the coordinator with a delay, so missing topics are fatal only after `topic_missing_timeout_ms`.
@@ -57,7 +88,8 @@ async fn register(cx: &Context, coordinator: &Coordinator) -> Result<(), JoinErr
     let topics = pattern.is_none().then(|| Vec::from_iter(cx.delivery.subscription.topics()));
     let (request, mut backoff) = (RegisterGroup { group: group.clone(), topics, pattern }, cx.backoff());
     let (started, timeout) = (Instant::now(), Duration::from_millis(cx.settings.topic_missing_timeout_ms()));
-    while cx.delivery.lifecycle.state() != State::Closing {
+    loop {
+        check_not_closing(cx)?;
         let error = match coordinator.call(&request).await {
             Err(RequestError::Broker(error)) => error,
             result => return Ok(result.map(drop)?),
@@ -79,5 +111,4 @@ async fn register(cx: &Context, coordinator: &Coordinator) -> Result<(), JoinErr
         );
         return Err(JoinError::Fatal(Error::from_broker(kind, message, error)));
     }
-    Err(RequestError::Withdrawn("the consumer is closing".to_owned()).into())
 }

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use cursus_wire::binary::MAX_COMMIT_PARTITIONS;
-use cursus_wire::command::{BatchCommit, Commits, GroupStatus};
+use cursus_wire::command::{BatchCommit, Commits};
 use cursus_wire::extended::{Fenced, Json, MultiTopicCommit, PartitionOffset};
 use cursus_wire::reply::BatchCommitted;
 use cursus_wire::{BrokerError, Group, Meaning, cooperative};
@@ -71,7 +71,7 @@ pub(super) async fn reject_multi_topic_group(
     coordinator: &Coordinator,
     group: &Group,
 ) -> Result<Result<(), Error>, RequestError> {
-    let status = match coordinator.call(&GroupStatus { group: group.clone() }).await {
+    let status = match coordinator.status().await {
         // A standby must also work with credentials that may not describe the group.
         Err(RequestError::Broker(error)) if !is_retryable(&error.meaning()) => return Ok(Ok(())),
         result => result?,
@@ -81,7 +81,7 @@ pub(super) async fn reject_multi_topic_group(
     }
     let (group, topics) = (group.as_str(), cut(&status.topics.join(", ")));
     let message = format!(
-        "group {group:?} is a multi-topic group (of {topics:?}), which was registered during the join: restart the consumer"
+        "group {group:?} is a multi-topic group (of {topics:?}), which the lookup before the join did not show: restart the consumer"
     );
     Ok(Err(Error::new(ErrorKind::Unsupported, message)))
 }

@@ -237,12 +237,25 @@ async fn a_dropped_topic_is_neither_listed_nor_delivered_while_its_revocation_is
 async fn a_lost_join_reply_leaves_no_stale_member() {
     let cluster = start(cooperative_options(), 1, 1).await;
     cluster.lose_reply("JOIN_GROUP", 1).unwrap();
-    let consumer =
-        member(&cluster, &[("retry_backoff_ms", 20_000u64.into()), ("retry_backoff_max_ms", 20_000u64.into())]);
+    let consumer = member(&cluster, &long_backoff());
     consumer.start_nowait().unwrap();
     wait_for_requests(&cluster, "JOIN_GROUP", 1).await;
     wait_until("the lost reply", &consumer, |consumer| consumer.statistics().failing_seconds.is_some()).await;
     closed(&consumer).await;
     assert!(cluster.group("g").unwrap().members.is_empty());
     cluster.stop().await;
+}
+
+#[tokio::test]
+async fn close_does_not_repeat_a_join_that_had_no_effect() {
+    for error in ["coordinator_not_available", "consumer_metadata_recovering"] {
+        let cluster = start(cooperative_options(), 1, 1).await;
+        cluster.fail_next("JOIN_GROUP", 1, error).unwrap();
+        let consumer = member(&cluster, &long_backoff());
+        consumer.start_nowait().unwrap();
+        wait_until("the failure", &consumer, |consumer| consumer.statistics().failing_seconds.is_some()).await;
+        closed(&consumer).await;
+        assert_eq!((received(&cluster, "JOIN_GROUP"), cluster.group("g")), (1, None), "{error}");
+        cluster.stop().await;
+    }
 }

@@ -1,18 +1,31 @@
 //! Behaviour that all group protocols share, and the errors for a protocol that does not fit.
 
+use std::sync::Arc;
+
 use cursus_consumer::ErrorKind::{Authorization, GroupTopicMismatch, MaxPollInterval, Unsupported};
-use cursus_embedded::{ClusterConfig, SubscriptionGroups};
+use cursus_consumer::{Consumer, State, Value};
+use cursus_embedded::{Cluster, ClusterConfig, SubscriptionGroups};
 use futures_util::future::join_all;
 
 use super::support::*;
 use crate::common::*;
 
+/// Returns a consumer that has processed record 0 without committing it, and is processing record 1.
+async fn with_one_stored_offset(cluster: &Cluster, more: &[(&str, Value)]) -> Arc<Consumer> {
+    let base = [("enable_auto_commit", true.into()), ("auto_commit_interval_ms", 3_600_000u64.into())];
+    let consumer = consumer_with(cluster, &[&base, more].concat());
+    for _ in 0..2 {
+        within_timeout("a record", consumer.poll_at_most(1, None)).await.unwrap();
+    }
+    consumer
+}
+
 #[tokio::test]
 async fn brokers_without_the_protocol_are_fatal_and_get_no_join() {
     for (config, protocol, remedy) in [
-        (options(), "cooperative", "consumer_cooperative_enabled"),
-        (ClusterConfig::default(), "cooperative", "Wire v2"),
-        (ClusterConfig::default(), "multi_topic", "Wire v2"),
+        (options(), "cooperative", "disabled on the brokers: enable consumer_cooperative_enabled"),
+        (ClusterConfig::default(), "cooperative", "uses Wire v1"),
+        (ClusterConfig::default(), "multi_topic", "classic and set group_template"),
     ] {
         let cluster = start(config, 1, 1).await;
         assert_fatal(&consumer_with(&cluster, &[("group_protocol", protocol.into())]), Unsupported, remedy).await;
@@ -29,7 +42,7 @@ async fn a_group_of_another_kind_is_fatal_and_stays_unchanged() {
         ("cooperative", "classic", Unsupported, "auto or cooperative"),
         ("cooperative", "multi_topic", GroupTopicMismatch, "single-topic group"),
         ("multi_topic", "classic", Unsupported, "multi-topic group"),
-        ("multi_topic", "cooperative", GroupTopicMismatch, "use another group"),
+        ("multi_topic", "cooperative", GroupTopicMismatch, "is a multi-topic group"),
     ] {
         let cluster = start(cooperative_options(), 1, 1).await;
         let [first, second] =
@@ -76,18 +89,8 @@ async fn a_poll_timeout_commits_the_processed_offsets_and_the_next_poll_rejoins(
     join_all(on_v2.into_iter().chain([(wire_v1, "subscription", "UNSUBSCRIBE")]).map(
         async |(config, protocol, leave)| {
             let cluster = start(config, 1, 3).await;
-            let consumer = consumer_with(
-                &cluster,
-                &[
-                    ("group_protocol", protocol.into()),
-                    ("max_poll_interval_ms", 500u64.into()),
-                    ("enable_auto_commit", true.into()),
-                    ("auto_commit_interval_ms", 3_600_000u64.into()),
-                ],
-            );
-            for _ in 0..2 {
-                within_timeout("a record", consumer.poll_at_most(1, None)).await.unwrap();
-            }
+            let given = [("group_protocol", protocol.into()), ("max_poll_interval_ms", 500u64.into())];
+            let consumer = with_one_stored_offset(&cluster, &given).await;
             within_timeout("the poll timeout", wait_for_requests(&cluster, leave, 1)).await;
             assert_eq!(cluster.committed("g", "t"), [(0, 1)].into(), "{protocol}");
             assert_eq!(within_timeout("the error", consumer.poll(None)).await.unwrap_err().kind(), MaxPollInterval);
@@ -111,27 +114,85 @@ async fn a_denied_request_before_the_join_is_fatal_and_creates_no_group() {
 }
 
 #[tokio::test]
-async fn a_classic_member_joins_although_the_group_lookup_fails() {
-    let cluster = start(options(), 1, 1).await;
-    cluster.fail_next("GROUP_STATUS", 1_000, "group_status_failed").unwrap();
-    let consumer = consumer_with(&cluster, &[("group_protocol", "classic".into())]);
-    assert_eq!(offsets(&consumer, 1).await, [0]);
-    finish(&cluster, &[consumer]).await;
+async fn rebalances_do_not_extend_the_poll_interval() {
+    join_all(["classic", "cooperative", "multi_topic"].map(async |protocol| {
+        let cluster = start(cooperative_options(), 1, 1).await;
+        let consumer =
+            consumer_with(&cluster, &[("group_protocol", protocol.into()), ("max_poll_interval_ms", 2_000u64.into())]);
+        offsets(&consumer, 1).await;
+        wait_until(protocol, &consumer, |consumer| {
+            if let Some(metadata) = consumer.group_metadata().ok().filter(|_| has(1)(consumer)) {
+                // This fails until the consumer has noticed the previous expiry.
+                drop(cluster.expire_member("g", &metadata.member));
+            }
+            received(&cluster, "LEAVE_GROUP") > 0
+        })
+        .await;
+        assert_eq!(within_timeout("the error", consumer.poll(None)).await.unwrap_err().kind(), MaxPollInterval);
+        finish(&cluster, &[consumer]).await;
+    }))
+    .await;
 }
 
 #[tokio::test]
-async fn auto_sends_no_cooperative_join_while_the_group_is_reported_missing() {
-    let cluster = start(cooperative_options(), 1, 1).await;
-    let [first, second] =
-        ["cooperative", "auto"].map(|name| consumer_with(&cluster, &[("group_protocol", name.into())]));
-    started(&first).await;
-    closed(&first).await;
-    cluster.fail_next("GROUP_STATUS", 1_000, "group_not_found group=g").unwrap();
-    let check = async {
-        within_timeout("two more joins", wait_for_requests(&cluster, "JOIN_GROUP", 3)).await;
-        assert!(requests(&cluster, "JOIN_GROUP")[1..].iter().all(|join| !join.contains("cooperative")));
-        cluster.clear_faults();
-    };
-    assert_eq!(tokio::join!(offsets(&second, 1), check).0, [0]);
-    finish(&cluster, &[second]).await;
+async fn close_commits_the_processed_offsets_after_a_rebalance() {
+    for (protocol, other) in [("classic", "topic=t "), ("multi_topic", "")] {
+        // The rebalance is either in progress at the close, or first noticed by the final commit.
+        for held in ["SYNC_GROUP", "HEARTBEAT"] {
+            let cluster = start(options(), 1, 3).await;
+            let consumer = with_one_stored_offset(&cluster, &[("group_protocol", protocol.into())]).await;
+            let hold = cluster.hold(held);
+            send(&cluster, &format!("JOIN_GROUP {other}group=g member=zzz")).await;
+            within_timeout(held, hold.reached()).await;
+            tokio::join!(closed(&consumer), async {
+                wait_until("the close", &consumer, |consumer| {
+                    matches!(consumer.state(), State::Closing | State::Closed)
+                })
+                .await;
+                if held == "HEARTBEAT" {
+                    cluster
+                        .wait_for("a commit", |it| received(it, "BATCH_COMMIT") + received(it, "COMMIT_OFFSET") > 0)
+                        .await;
+                }
+                hold.release();
+            });
+            assert_eq!(cluster.committed("g", "t"), [(0, 1)].into(), "{protocol}, {held}");
+            assert_eq!(cluster.group("g").unwrap().members.len(), 1);
+            cluster.stop().await;
+        }
+    }
+}
+
+#[tokio::test]
+async fn a_dropped_topic_commits_its_processed_offsets_at_the_revocation_timeout() {
+    for protocol in ["classic", "cooperative"] {
+        let cluster = start(cooperative_options(), 1, 3).await;
+        cluster.create_topic("u", 1).unwrap();
+        let given = [
+            ("group_protocol", protocol.into()),
+            ("group_template", "{group}.{topic}".into()),
+            ("revocation_timeout_ms", 50u64.into()),
+        ];
+        let consumer = with_one_stored_offset(&cluster, &given).await;
+        consumer.subscribe(["u"]).unwrap();
+        wait_for_requests(&cluster, "LEAVE_GROUP", 1).await;
+        assert_eq!(cluster.committed("g.t", "t"), [(0, 1)].into(), "{protocol}");
+        finish(&cluster, &[consumer]).await;
+    }
+}
+
+#[tokio::test]
+async fn close_withdraws_a_join_that_is_still_being_prepared() {
+    for (protocol, command) in [("classic", "GROUP_STATUS"), ("cooperative", "HELP"), ("multi_topic", "FETCH_OFFSET")] {
+        let cluster = start(cooperative_options(), 1, 1).await;
+        let (hold, consumer) = (cluster.hold(command), consumer_with(&cluster, &[("group_protocol", protocol.into())]));
+        consumer.start_nowait().unwrap();
+        within_timeout(command, hold.reached()).await;
+        tokio::join!(closed(&consumer), async {
+            wait_until("the close", &consumer, |consumer| consumer.state() != State::Rebalancing).await;
+            hold.release();
+        });
+        assert_eq!(received(&cluster, "JOIN_GROUP"), 0, "{protocol}");
+        cluster.stop().await;
+    }
 }

@@ -140,3 +140,19 @@ async fn the_registration_waits_for_a_new_topic() {
     wait_until("both topics", &consumer, has(2)).await;
     finish(&cluster, &[consumer]).await;
 }
+
+#[tokio::test]
+async fn the_registration_epoch_comes_from_a_partition_that_no_transaction_has_reserved() {
+    let cluster = two_topics().await;
+    cluster.fail_next("FETCH_OFFSET", 2, "unstable_offset_commit").unwrap();
+    cluster.fail_next("FETCH_OFFSET", 1, "invalid_partition").unwrap();
+    let consumer = member(&cluster, "multi_topic", &["t", "u"], &[]);
+    offsets(&consumer, 20).await;
+    within_timeout("the commit", consumer.commit(Commit::All, None)).await.unwrap();
+    for (line, (topic, partition)) in
+        requests(&cluster, "FETCH_OFFSET").iter().zip([("t", 0), ("t", 1), ("t", 2), ("u", 0)])
+    {
+        assert!(line.contains(&format!("topic={topic}")) && line.contains(&format!("partition={partition}")), "{line}");
+    }
+    finish(&cluster, &[consumer]).await;
+}

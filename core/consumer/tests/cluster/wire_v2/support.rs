@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use cursus_consumer::{Consumer, Environment, Error, ErrorKind, Settings, State};
+use cursus_consumer::{Consumer, Environment, Error, ErrorKind, Settings, State, Value};
 use cursus_embedded::control_port::Session;
 use cursus_embedded::{Cluster, ClusterConfig, Options, WireVersion};
 
@@ -22,6 +22,11 @@ pub(super) fn options_with(change: impl FnOnce(&mut ClusterConfig)) -> ClusterCo
 
 pub(super) fn cooperative_options() -> ClusterConfig {
     options_with(|config| config.cooperative_groups = true)
+}
+
+/// Settings under which a test ends before the first retry.
+pub(super) fn long_backoff() -> [(&'static str, Value); 2] {
+    [("retry_backoff_ms", 20_000u64.into()), ("retry_backoff_max_ms", 20_000u64.into())]
 }
 
 /// Starts a cluster whose topic `t` has `count` records.
