@@ -28,9 +28,8 @@ async fn joined(fixture: &Fixture) -> GroupMetadata {
 /// A record as it is seen: offset, value and whether it is a marker.
 type Shown = (u64, String, bool);
 
-/// Asserts a partition's visible records. In a cluster, a commit reaches the leader with a delay.
-async fn assert_shown(fixture: &Fixture, partition: u32, isolation: Isolation, expected: &[Shown]) {
-    let request = Consume {
+fn from_start(fixture: &Fixture, partition: u32, isolation: Isolation) -> Consume {
+    Consume {
         topic: fixture.topic.clone(),
         partition,
         offset: 0,
@@ -40,7 +39,12 @@ async fn assert_shown(fixture: &Fixture, partition: u32, isolation: Isolation, e
         isolation: Some(isolation),
         batch: None,
         wait_ms: None,
-    };
+    }
+}
+
+/// Asserts a partition's visible records. In a cluster, a commit reaches the leader with a delay.
+async fn assert_shown(fixture: &Fixture, partition: u32, isolation: Isolation, expected: &[Shown]) {
+    let request = from_start(fixture, partition, isolation);
     let text = |value: &[u8]| String::from_utf8_lossy(value).into_owned();
     within_timeout("the records", async {
         loop {
@@ -192,8 +196,21 @@ async fn a_commit_waits_for_its_coordinator_to_come_back() {
     assert_shown(&fixture, partition, Isolation::ReadCommitted, &[(0, "v".to_owned(), false)]).await;
 }
 
+async fn send_keeps_binary_keys_and_values() {
+    let fixture = Fixture::any().await;
+    fixture.create(3).await;
+    let (mut writer, bytes) = (writer(&fixture, &unique("send")), &b" \xff\n\0"[..]);
+    for partition in 0..3 {
+        writer.send(fixture.topic.as_str(), bytes, bytes, Some(partition)).await.unwrap();
+        let request = Consume { wait_ms: Some(5_000), ..from_start(&fixture, partition, Isolation::ReadCommitted) };
+        let records = ask(&fixture.leader(partition).await, &request).await.expect("a batch").0;
+        assert_eq!(records.iter().map(|record| (record.key, record.value)).collect::<Vec<_>>(), [(bytes, bytes)]);
+    }
+}
+
 crate::harness::tests! {
     one thread:
+        send_keeps_binary_keys_and_values,
         records_and_offsets_are_written_together_or_not_at_all,
         a_newer_writer_fences_the_older_one,
         between_transactions_an_older_writer_is_fenced_too,

@@ -75,3 +75,21 @@ async fn rebalance_fences_a_transaction_from_the_previous_generation() {
     closed(&first).await;
     closed(&second).await;
 }
+
+#[tokio::test]
+async fn the_writer_sends_any_bytes_outside_a_transaction() {
+    for version in cursus_embedded::WireVersion::ALL {
+        let mut config = cursus_embedded::ClusterConfig::default();
+        config.wire_version = version;
+        let cluster = Cluster::start_with(config).await.unwrap();
+        cluster.create_topic("t", 3).unwrap();
+        let (consumer, mut writer) = (consumer(&cluster), TransactionalWriter::new(cluster.brokers(), "x").unwrap());
+        for bytes in [&b" \xff\n\0"[..], b""] {
+            let partition = writer.send("t", bytes, bytes, None).await.unwrap();
+            let record = within_timeout("the record", consumer.poll(None)).await.unwrap().get(0).unwrap();
+            assert_eq!((record.partition(), record.key(), record.value()), (&tp(partition), bytes, bytes));
+        }
+        assert!(writer.send("t", &[0; 70_000], b"", None).await.unwrap_err().to_string().contains("65,535"));
+        closed(&consumer).await;
+    }
+}

@@ -9,10 +9,11 @@ use cursus_wire::binary::frame::{Envelope, Status};
 use cursus_wire::binary::request::Arguments;
 use cursus_wire::binary::{self, negotiation};
 use cursus_wire::compression::Compression;
-use cursus_wire::extended::{AnyCommand, AnyRequest};
 use cursus_wire::{BrokerError, Reply, ReplyError, WireVersion, frame};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::time::{Instant, timeout_at};
+
+use super::request::Encode;
 
 /// How long one attempt waits for a connection or a reply.
 pub(super) const ATTEMPT: Duration = Duration::from_secs(10);
@@ -111,7 +112,7 @@ impl Connection {
     }
 
     /// Sends a request and waits for its reply. Returns the connection only if it is still usable.
-    pub(super) async fn request<R: AnyRequest>(
+    pub(super) async fn request<R: Encode>(
         mut self,
         request: &R,
         deadline: Instant,
@@ -120,15 +121,9 @@ impl Connection {
         (matches!(result, Ok(_) | Err(Failure::Refused(_))).then_some(self), result)
     }
 
-    async fn try_request<R: AnyRequest>(&mut self, request: &R, deadline: Instant) -> Result<R::Reply, Failure> {
+    async fn try_request<R: Encode>(&mut self, request: &R, deadline: Instant) -> Result<R::Reply, Failure> {
         self.last_request_id += 1;
-        let command: AnyCommand = request.clone().into();
-        let frame = match self.version {
-            WireVersion::V1 => frame::encode_text(&command.text()).map_err(|error| error.to_string()),
-            WireVersion::V2 => binary::request::encode(&command, self.last_request_id, Compression::None)
-                .map_err(|error| error.to_string()),
-        };
-        let frame = frame.map_err(Failure::Unsent)?;
+        let frame = request.encode(self.version, self.last_request_id).map_err(Failure::Unsent)?;
         let body = match timeout_at(deadline.min(Instant::now() + ATTEMPT), self.exchange(&frame)).await {
             Ok(Ok(reply)) => reply.map_err(Failure::Refused)?,
             Ok(Err(error)) => return Err(Failure::Closed(error.to_string())),

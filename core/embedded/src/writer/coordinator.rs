@@ -5,11 +5,11 @@ use std::time::Duration;
 
 use cursus_net::Network;
 use cursus_wire::command::FindTransactionCoordinator;
-use cursus_wire::extended::AnyRequest;
 use cursus_wire::{BrokerError, Meaning, Text, WireVersion};
 use tokio::time::{Instant, sleep, timeout_at};
 
 use super::connection::{ATTEMPT, Address, Connection, Failure};
+use super::request::Encode;
 
 /// How long to retry `topic_not_found`, since a new topic takes time to propagate.
 const NEW_TOPIC: Duration = Duration::from_secs(1);
@@ -93,7 +93,7 @@ impl TransactionCoordinator {
         Err(last)
     }
 
-    async fn attempt<R: AnyRequest>(&mut self, request: &R, deadline: Instant) -> Result<R::Reply, Failure> {
+    async fn attempt<R: Encode>(&mut self, request: &R, deadline: Instant) -> Result<R::Reply, Failure> {
         let connection = match self.connection.take() {
             Some(connection) => connection,
             None => {
@@ -120,7 +120,7 @@ impl TransactionCoordinator {
     }
 
     /// Sends a request, and retries temporary failures until the deadline.
-    pub(super) async fn call<R: AnyRequest>(&mut self, request: &R, deadline: Instant) -> Result<R::Reply, CallError> {
+    pub(super) async fn call<R: Encode>(&mut self, request: &R, deadline: Instant) -> Result<R::Reply, CallError> {
         let (begun, mut pause, mut lost) = (Instant::now(), INITIAL_BACKOFF, false);
         loop {
             let last = match self.attempt(request, deadline).await {

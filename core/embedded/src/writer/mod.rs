@@ -6,6 +6,7 @@
 mod connection;
 mod coordinator;
 mod error;
+mod request;
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -21,7 +22,8 @@ use cursus_wire::cooperative::{self, Token};
 use cursus_wire::extended::{self, Fenced};
 use cursus_wire::reply::{ProducerEpoch, TransactionEnded};
 use cursus_wire::{
-    BrokerError, Group, GroupMetadata, InvalidName, Meaning, Member, Request, Text, Topic, partition_of,
+    BrokerError, Group, GroupMetadata, InvalidName, Meaning, Member, Record, Request, Text, Topic, WireVersion,
+    partition_of,
 };
 use tokio::time::Instant;
 
@@ -29,6 +31,7 @@ use connection::Address;
 pub(crate) use connection::send_line;
 use coordinator::{CallError, TransactionCoordinator};
 pub use error::WriterError;
+use request::{Encode, PublishRecord};
 
 /// The default timeout of each call.
 const DEFAULT_TIMEOUT: Duration = Duration::from_secs(30);
@@ -224,7 +227,13 @@ impl TransactionalWriter {
         let deadline = self.deadline();
         let partition = match partition {
             Some(partition) => partition,
-            None => self.choose(&topic, key.as_ref(), deadline).await?,
+            None => {
+                // If the future is dropped during the lookup, the transaction lacks this record and must not be committed.
+                self.stage = Stage::Indeterminate;
+                let chosen = self.choose(&topic, key.as_ref().map_or("", Text::as_str).as_bytes(), deadline).await;
+                self.stage = Stage::Open;
+                chosen?
+            }
         };
         let place = (topic.clone(), partition);
         let sequence = self.sequences.get(&place).copied().unwrap_or(0) + 1;
@@ -247,6 +256,35 @@ impl TransactionalWriter {
         self.stage(&request, deadline).await?;
         self.sequences.insert(place, sequence);
         Ok(partition)
+    }
+
+    /// Writes one record immediately, outside any transaction, and returns its partition. The key and value can be any bytes,
+    /// which a transaction cannot carry. The record may be written twice if a reply is lost.
+    ///
+    /// # Errors
+    ///
+    /// [`InvalidArgument`](WriterError::InvalidArgument) if the record is too large; [`Refused`](WriterError::Refused) or
+    /// [`Unavailable`](WriterError::Unavailable) if the brokers do not acknowledge it.
+    pub async fn send(
+        &mut self,
+        topic: &str,
+        key: &[u8],
+        value: &[u8],
+        partition: Option<u32>,
+    ) -> Result<u32, WriterError> {
+        let (topic, deadline) = (Topic::new(topic).map_err(invalid_name)?, self.deadline());
+        let partition = match partition {
+            Some(partition) => partition,
+            None => self.choose(&topic, key, deadline).await?,
+        };
+        let record = Record { producer_id: b"writer", key, value, ..Record::default() };
+        let request = PublishRecord { topic, partition, record };
+        request.encode(WireVersion::V1, 0).map_err(|problem| {
+            let size = key.len() + value.len();
+            WriterError::InvalidArgument(format!("cannot send {size} bytes to partition {partition}: {problem}"))
+        })?;
+        let reply = self.coordinator.call(&request, deadline).await;
+        reply.map(|_| partition).map_err(|failure| self.failed("PUBLISH", failure))
     }
 
     /// Adds a group's offsets (the next offset to read per partition) to the transaction. The broker checks that the
@@ -450,24 +488,19 @@ impl TransactionalWriter {
         answer.map_err(|failure| self.failed(R::NAME, failure))
     }
 
-    async fn choose(&mut self, topic: &Topic, key: Option<&Text>, deadline: Instant) -> Result<u32, WriterError> {
+    async fn choose(&mut self, topic: &Topic, key: &[u8], deadline: Instant) -> Result<u32, WriterError> {
         let count = match self.counts.get(topic) {
             Some(count) => *count,
             None => {
-                // If the future is dropped during the lookup, the transaction lacks this record and must not be
-                // committed.
-                self.stage = Stage::Indeterminate;
-                let found = self.call(&Metadata { topic: topic.clone() }, deadline).await;
-                self.stage = Stage::Open;
-                let found = found?;
+                let found = self.call(&Metadata { topic: topic.clone() }, deadline).await?;
                 let count = u32::try_from(found.leaders.len()).unwrap_or(u32::MAX).max(1);
                 self.counts.insert(topic.clone(), count);
                 count
             }
         };
         Ok(match key {
-            Some(key) => partition_of(key.as_str().as_bytes(), count),
-            None => {
+            [_, ..] => partition_of(key, count),
+            [] => {
                 let round_robin = self.round_robin;
                 self.round_robin = round_robin.wrapping_add(1);
                 round_robin % count
