@@ -103,6 +103,11 @@ typedef enum {
    * or limit that this client does not support.
    */
   CURSUS_ERR_UNSUPPORTED = 22,
+  /**
+   * A handler failed on its last attempt, or the failure callback failed. The record was not
+   * committed, and the consumer is still open.
+   */
+  CURSUS_ERR_HANDLER_FAILED = 23,
 } cursus_code_t;
 
 /**

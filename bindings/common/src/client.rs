@@ -181,6 +181,21 @@ impl Client {
         Ok(async move { consumer.close(Some(timeout.or_forever())).await })
     }
 
+    /// Starts a graceful stop; see [`Consumer::stop`].
+    pub fn stop(&self, timeout: Timeout) -> Result<()> {
+        guard(|| self.consumer().map(|consumer| consumer.stop(Some(timeout.or_forever()))))
+    }
+
+    /// Call this before [`close`](Self::close). If it returns true, run the pending rebalance callbacks first.
+    pub fn revoke_before_close(&self, timeout: Timeout) -> Result<bool> {
+        guard(|| Ok(self.driver()?.revoke_before_close(Some(timeout.or_forever()))))
+    }
+
+    /// Fails like [`open`](Self::open), except after a stop, when a new iteration ends normally.
+    pub fn check_iterable(&self) -> Result<()> {
+        self.open().map(drop).or_else(|error| if self.driver()?.was_stopped() { Ok(()) } else { Err(error) })
+    }
+
     /// Returns true if the application closed the consumer, and false if it is open or a fatal error closed it.
     pub(crate) fn was_closed(&self) -> Result<bool> {
         let consumer = self.consumer()?;

@@ -13,6 +13,7 @@ pub mod future;
 pub mod logging;
 pub mod panic;
 pub mod poll;
+pub mod run;
 pub mod runtime;
 #[cfg(feature = "testing")]
 pub mod testing;
@@ -26,4 +27,5 @@ pub use future::shared::SharedFuture;
 pub use panic::{guard, guard_async};
 pub use poll::event_loop::{PollEvent, Poller};
 pub use poll::{PollState, Step};
+pub use run::Runner;
 pub use timeout::Timeout;

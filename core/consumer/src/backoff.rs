@@ -17,15 +17,19 @@ impl Backoff {
     }
 
     pub(crate) fn next(&mut self) -> Duration {
-        let whole = self.first.saturating_mul(1 << self.attempt.min(20)).min(self.longest);
         self.attempt = self.attempt.saturating_add(1);
-        let half = whole / 2;
-        half + Duration::from_micros(self.random.below(half.as_micros() as u64 + 1))
+        delay(self.first, self.longest, self.attempt - 1, &*self.random)
     }
 
     pub(crate) fn reset(&mut self) {
         self.attempt = 0;
     }
+}
+
+/// The delay after `attempt` earlier delays.
+pub(crate) fn delay(first: Duration, longest: Duration, attempt: u32, random: &dyn Randomness) -> Duration {
+    let half = first.saturating_mul(1 << attempt.min(20)).min(longest) / 2;
+    half + Duration::from_micros(random.below(half.as_micros() as u64 + 1))
 }
 
 #[cfg(test)]

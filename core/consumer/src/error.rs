@@ -107,6 +107,9 @@ errors! {
     /// The brokers lack a feature that the settings require, or use a record version, group protocol or limit that
     /// this client does not support.
     22 Unsupported "ERR_UNSUPPORTED" "UnsupportedError" retryable=false fatal=true;
+    /// A handler failed on its last attempt, or the failure callback failed. The record was not committed, and the consumer
+    /// is still open.
+    23 HandlerFailed "ERR_HANDLER_FAILED" "HandlerFailedError" retryable=false fatal=false;
 }
 
 impl ErrorKind {

@@ -3,8 +3,8 @@
 
 use std::sync::Arc;
 
-use cursus_consumer::driver::IteratorState;
-use cursus_consumer::{Batch, Record, Result};
+use cursus_consumer::driver::{IteratorState, Lease};
+use cursus_consumer::{Batch, Batching, Record, Result};
 
 use super::source::{NextBatch, NextRecord, PollCall, PollSource};
 use super::{PollState, Step, WaitFuture};
@@ -65,6 +65,19 @@ impl Poller {
     /// Starts an iteration over batches.
     pub fn batches(client: &Arc<Client>) -> Self {
         Self::new(client, Caller::new(), Operation::NextBatch(Arc::default(), None))
+    }
+
+    /// Starts an iteration over batches that are collected by size or time.
+    pub fn batches_of(client: &Arc<Client>, batching: Batching) -> Self {
+        Self::new(client, Caller::new(), Operation::NextBatch(Arc::new(IteratorState::batching(batching)), None))
+    }
+
+    /// Leases the next records of an iteration, after a step has returned a record.
+    pub fn lease(&self) -> Option<Lease> {
+        match &self.source {
+            Operation::NextRecord(iteration, None) if !self.cancelled => self.client.driver().ok()?.lease(iteration),
+            _ => None,
+        }
     }
 
     /// Starts delivering the rebalance events that remain after close.

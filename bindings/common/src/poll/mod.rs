@@ -42,6 +42,8 @@ enum WaitFor {
     Change(Changed, #[allow(dead_code)] Option<WaitGuard>),
     /// The end of a callback that another caller is running.
     CallbackFinished(Pin<Box<OwnedNotified>>),
+    /// The first of the two.
+    Either(Changed, Pin<Box<OwnedNotified>>),
 }
 
 impl Future for WaitFuture {
@@ -50,12 +52,24 @@ impl Future for WaitFuture {
         match self.0.get_mut() {
             Ok(WaitFor::Change(changed, _)) => Pin::new(changed).poll(context),
             Ok(WaitFor::CallbackFinished(finished)) => finished.as_mut().poll(context),
+            Ok(WaitFor::Either(changed, finished)) => match Pin::new(changed).poll(context) {
+                Poll::Pending => finished.as_mut().poll(context),
+                ready => ready,
+            },
             Err(_) => Poll::Ready(()),
         }
     }
 }
 
 impl WaitFuture {
+    /// Waits for a change, or for the end of a running callback.
+    pub(crate) fn either(changed: Changed, finished: Option<Pin<Box<OwnedNotified>>>) -> Self {
+        Self(ForkGuard::new(match finished {
+            Some(finished) => WaitFor::Either(changed, finished),
+            None => WaitFor::Change(changed, None),
+        }))
+    }
+
     /// Waits no longer than the deadline.
     pub async fn until(self, deadline: Deadline) {
         match deadline.remaining() {
@@ -172,8 +186,7 @@ impl Client {
         Ok(())
     }
 
-    /// Returns the next rebalance callback to run, without dequeuing records. Used after close and while record
-    /// handlers run.
+    /// Returns the next rebalance callback to run, without dequeuing records. Used during close.
     ///
     /// If another caller is running a callback, the step is a wait until the deadline passes. From inside a callback
     /// the step is `Done`, because the outer caller runs the remaining callbacks.
@@ -189,7 +202,7 @@ impl Client {
 }
 
 /// Builds the error for a poll or an iteration started from inside a rebalance callback.
-fn reentrancy_error(operation: &str) -> Error {
+pub(crate) fn reentrancy_error(operation: &str) -> Error {
     let message = format!("{operation} is not allowed inside a callback: poll or iterate after the callback returns");
     Error::new(ErrorKind::InvalidState, message)
 }

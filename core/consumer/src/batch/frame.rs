@@ -40,7 +40,7 @@ impl Frame {
     }
 
     /// Adds the frame to `held_bytes` on its first delivery. Dropping the frame subtracts it again.
-    pub(super) fn mark_delivered(&self) {
+    pub(crate) fn mark_delivered(&self) {
         if self.counted.swap(self.bytes(), Ordering::Relaxed) == 0 {
             self.held.fetch_add(self.bytes(), Ordering::Relaxed);
         }

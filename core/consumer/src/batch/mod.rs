@@ -1,5 +1,6 @@
 //! Batches and records, which refer to fetched frames without copying them.
 
+mod batching;
 mod frame;
 mod packed;
 mod part;
@@ -16,6 +17,8 @@ use cursus_wire::GroupMetadata;
 use crate::error::{Error, ErrorKind, Result};
 use crate::types::TopicPartition;
 
+pub use batching::Batching;
+pub(crate) use batching::MAX_DURATION;
 pub(crate) use frame::{AssignmentEpoch, FencedOffsets, Frame, Slice};
 pub use part::{FramePart, Origin, RecordLayout};
 pub(crate) use record::check_offset;

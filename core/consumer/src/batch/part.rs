@@ -73,6 +73,17 @@ impl From<&Record> for FramePart {
 }
 
 impl FramePart {
+    pub(crate) fn new(consumer: u64, slice: Slice) -> Self {
+        slice.frame.mark_delivered();
+        Self { consumer, slice }
+    }
+
+    #[inline]
+    pub(crate) fn record(&self, i: usize) -> Record {
+        assert!(i < self.len(), "record {i} of {}", self.len());
+        Record { consumer: self.consumer, slice: self.slice.clone(), index: self.slice.records.start + i }
+    }
+
     /// Returns `record` and all later records of its frame, so that a binding can copy them in one step and locate each
     /// with [`find`](Self::find). This does not mark the later records as delivered.
     pub fn from_on(record: &Record) -> Self {

@@ -9,17 +9,21 @@ use std::fmt;
 use std::time::Duration;
 
 use super::Consumer;
-use crate::batch::{Batch, Record};
+use crate::batch::{Batch, Batching, Record};
 use crate::delivery::PollGuard;
+use crate::engine::Message;
 use crate::error::{Error, ErrorKind, Result};
+use crate::handler::{Policy, RunOptions};
 use crate::types::Iteration;
 
 pub use crate::batch::{FramePart, Origin, RecordLayout};
 pub use crate::delivery::{
-    Changed, IteratorState, IteratorState as Iterating, RebalanceEvent, RebalanceEvent as Telling, WakeUp,
+    Changed, IteratorState, IteratorState as Iterating, Lease, RebalanceEvent, RebalanceEvent as Telling, WakeUp,
 };
+pub use crate::handler::{Action, Job, Run, RunEvent};
 pub use WaitGuard as Attending;
 pub use cursus_wire::batch::SMALLEST_RECORD;
+pub use tokio_util::sync::CancellationToken;
 
 /// Splits a batch by frame, for bindings that read frame memory directly.
 pub fn parts(batch: &Batch) -> impl ExactSizeIterator<Item = FramePart> {
@@ -148,7 +152,58 @@ impl Driver {
     pub fn try_next_batch(&self, iteration: &IteratorState) -> Result<Iteration<Batch>> {
         self.begin_iteration()?;
         self.restart_after_loop(Some(iteration));
-        self.0.rejoin_if_expired(self.0.0.shared.delivery.polls.next_batch(iteration, self.0.max_poll_records()))
+        let shared = self.0.shared();
+        let found = shared.delivery.polls.next_batch(iteration, self.0.max_poll_records());
+        if let Some(wake_up) = shared.delivery.polls.batch_wake_up(iteration) {
+            shared.environment.runtime.spawn(wake_up);
+        }
+        self.0.rejoin_if_expired(found)
+    }
+
+    /// Leases the records that the iterator's next steps would return. Call it after a step has returned a record. Returns
+    /// `None` if the next step needs more than a dequeue, or if the application acknowledges records.
+    ///
+    /// Any other use of the consumer revokes the lease, so seeks, pauses, commits and rebalances stay exact.
+    pub fn lease(&self, iteration: &IteratorState) -> Option<Lease> {
+        self.0.0.shared.delivery.polls.lease(iteration)
+    }
+
+    /// Starts a run of record handlers, or of batch handlers if `batching` is given. Polls fail until it has ended.
+    ///
+    /// # Errors
+    ///
+    /// [`ErrorKind::InvalidArgument`] for invalid options, and the errors of [`begin_poll`](Self::begin_poll).
+    pub fn run(&self, options: &RunOptions, batching: Option<Batching>, has_failure_callback: bool) -> Result<Run> {
+        self.start_run(Policy::new(self.0.settings(), options, batching, has_failure_callback)?)
+    }
+
+    pub(super) fn start_run(&self, policy: Policy) -> Result<Run> {
+        self.0.start_nowait().or_else(|error| if self.was_stopped() { Ok(()) } else { Err(error) })?;
+        let consumer = self.0.clone();
+        Run::start(self.0.shared(), policy, move |requests| {
+            consumer.refetch(requests.refetch);
+            if requests.rejoin {
+                // This fails only if the engine has ended, which also ends the run.
+                let _ = consumer.send(Message::Rejoin);
+            }
+        })
+    }
+
+    /// Returns true after [`Consumer::stop`]. A signal can arrive before the application's loop begins, so a run or an
+    /// iteration that starts afterwards ends normally.
+    pub fn was_stopped(&self) -> bool {
+        self.0.0.shared.delivery.stop.deadline().is_some()
+    }
+
+    /// Prepares a close in a cooperative group with callbacks: ends delivery and queues the revocation event while commits still
+    /// succeed. Returns false, and does nothing, in other groups. The consumer closes within `timeout` even if the event is never
+    /// handled.
+    pub fn revoke_before_close(&self, timeout: Option<Duration>) -> bool {
+        let applies = self.0.0.shared.delivery.stop.has_cooperative_callback();
+        if applies {
+            super::stop::close_gracefully(&self.0, timeout, false);
+        }
+        applies
     }
 
     /// Marks an iterator's last item as processed without dequeuing another. Call it before running a rebalance

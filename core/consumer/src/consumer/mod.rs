@@ -10,7 +10,7 @@ use tokio::sync::mpsc;
 use tokio::time::{Instant, timeout_at};
 use tracing::Instrument;
 
-use crate::batch::check_offset;
+use crate::batch::{MAX_DURATION, check_offset};
 use crate::delivery::Refetch;
 use crate::engine::{Engine, Message};
 use crate::error::{Error, ErrorKind, Result};
@@ -24,14 +24,15 @@ pub mod driver;
 mod handler;
 mod poll;
 mod query;
+mod run;
 mod seek;
+mod stop;
 mod subscription;
-mod workers;
 
 pub use commit::Commit;
-pub use handler::RunError;
+pub use handler::{Cause, Handler, HandlerError};
 pub use poll::{Batches, Records};
-pub use workers::Worker;
+pub use run::{RunError, Worker};
 
 /// The default timeout of [`Consumer::close`].
 const CLOSE_TIMEOUT: Duration = Duration::from_secs(10);
@@ -322,10 +323,7 @@ impl Consumer {
     ///
     /// Closing starts when the future is first polled, and continues if the future is dropped.
     pub async fn close(&self, timeout: Option<Duration>) {
-        /// About 95 years. The cap keeps the deadline from overflowing.
-        const MAX_TIMEOUT: Duration = Duration::from_secs(3_000_000_000);
-        let timeout = timeout.unwrap_or(CLOSE_TIMEOUT).min(MAX_TIMEOUT);
-        let deadline = Instant::now() + timeout;
+        let deadline = self.0.shared.delivery.stop.deadline().into_iter().fold(close_deadline(timeout), Instant::min);
         self.begin_close(deadline);
         self.until_closed().await;
         // Handlers are cancelled at their next await. The deadline bounds the wait for one that never yields.
@@ -384,6 +382,10 @@ impl std::fmt::Debug for Consumer {
             None => write!(f, "Consumer({topics} without a group, {})", self.state()),
         }
     }
+}
+
+fn close_deadline(timeout: Option<Duration>) -> Instant {
+    Instant::now() + timeout.unwrap_or(CLOSE_TIMEOUT).min(MAX_DURATION)
 }
 
 fn deadline(timeout: Option<Duration>) -> Option<Instant> {

@@ -2,9 +2,9 @@
 
 use std::time::Duration;
 
-use super::driver::{Driver, IteratorState};
+use super::driver::{Driver, IteratorState, Lease};
 use super::{Consumer, deadline, wait};
-use crate::batch::{Batch, Record};
+use crate::batch::{Batch, Batching, Record};
 use crate::engine::Message;
 use crate::error::{ErrorKind, Result};
 use crate::types::Iteration;
@@ -92,12 +92,18 @@ impl Consumer {
     /// # Ok(()) }
     /// ```
     pub fn records(&self) -> Records {
-        Records { consumer: self.clone(), iteration: IteratorState::default() }
+        Records { consumer: self.clone(), iteration: IteratorState::default(), lease: None }
     }
 
     /// Like [`records`](Self::records), but yields batches of at most `max_poll_records` records.
     pub fn batches(&self) -> Batches {
         Batches { consumer: self.clone(), iteration: IteratorState::default() }
+    }
+
+    /// Like [`batches`](Self::batches), but waits for a batch to fill. Its size replaces `max_poll_records`, while
+    /// `max_poll_bytes` still applies.
+    pub fn batches_of(&self, batching: Batching) -> Batches {
+        Batches { consumer: self.clone(), iteration: IteratorState::batching(batching) }
     }
 
     /// Passes a result through, and rejoins the group if the result reports an exceeded poll interval.
@@ -119,6 +125,7 @@ impl Consumer {
 #[derive(Debug)]
 pub struct Records {
     consumer: Consumer,
+    lease: Option<Lease>,
     iteration: IteratorState,
 }
 
@@ -139,7 +146,13 @@ impl Records {
     ///
     /// Dropping the future loses no records.
     pub async fn next(&mut self) -> Result<Option<Record>> {
-        next(&self.consumer, |driver| driver.try_next_record(&self.iteration)).await
+        if let Some(record) = self.lease.as_ref().and_then(|lease| Some(lease.record(lease.claim()?))) {
+            return Ok(Some(record));
+        }
+        self.lease = None;
+        let record = next(&self.consumer, |driver| driver.try_next_record(&self.iteration)).await?;
+        self.lease = self.consumer.0.shared.delivery.polls.lease(&self.iteration);
+        Ok(record)
     }
 }
 
@@ -169,6 +182,10 @@ impl Batches {
 
 async fn next<T>(consumer: &Consumer, step: impl Fn(&Driver) -> Result<Iteration<T>>) -> Result<Option<T>> {
     let driver = consumer.driver();
+    // This step comes before the wait begins, because a drain treats the wait as proof that the last item's offset is stored.
+    if let Iteration::Item(item) = step(&driver)? {
+        return Ok(Some(item));
+    }
     let _wait_guard = driver.begin_wait();
     loop {
         let changed = driver.changed();

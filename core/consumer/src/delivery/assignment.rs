@@ -35,7 +35,10 @@ impl Assignment {
         }
         inner.topics.has_had_partitions |= !starts.is_empty();
         starts.iter().for_each(|(partition, start)| inner.buffer.insert(partition, *start));
-        if !(is_incremental && starts.is_empty()) {
+        if inner.stop_deadline.is_some() {
+            // The application will get no records of these partitions, so it needs neither callback.
+            starts.keys().for_each(|partition| _ = inner.buffer.get_mut(partition).map(PartitionState::report));
+        } else if !(is_incremental && starts.is_empty()) {
             inner.events.push(Rebalance::Assigned(starts.keys().cloned().collect()));
         }
         if inner.topics.is_stable() {
@@ -147,21 +150,14 @@ impl Assignment {
 
 fn report_stale(inner: &mut Inner, removed: &Removed) {
     inner.events.mark_lost(|partition| removed.contains_key(partition));
-    for (partition, state) in removed {
-        // An unsubscribed topic needs no error, except to cancel its unfinished handlers.
-        let has_handler = inner.polls.has_handlers() && state.acks.first_open() < state.position;
-        if inner.topics.is_active(&partition.topic) || has_handler {
-            inner.events.add_stale(partition);
-        }
-    }
+    // An unsubscribed topic needs no error.
+    let stale = removed.keys().filter(|partition| inner.topics.is_active(&partition.topic));
+    stale.for_each(|partition| inner.events.add_stale(partition));
 }
 
 fn is_in_use(inner: &Inner, partitions: &BTreeSet<TopicPartition>) -> bool {
-    let is_busy = |name, state: &PartitionState| {
-        state.handling > 0 || inner.polls.is_awaited_for(name) && state.has_records_in_progress()
-    };
     inner.events.has_revocation(partitions)
-        || partitions.iter().any(|name| inner.buffer.get(name).is_some_and(|state| is_busy(name, state)))
+        || partitions.iter().any(|name| inner.buffer.get(name).is_some_and(|state| inner.is_busy(name, state)))
 }
 
 fn uncommitted(removed: Removed) -> OffsetMap {

@@ -1,104 +1,199 @@
-//! Tracks the progress of handlers, which replace polls while `run` is active.
+//! The handler scheduler's side of the buffer. Handlers replace polls while a run is active.
 
 use std::sync::Arc;
 
+use tokio::time::Instant;
+
 use super::flow::Refetch;
-use super::state::{Acks, Monitor};
-use crate::batch::{AssignmentEpoch, Record, Slice};
+use super::state::{Acks, Config, Grant, Inner, Lease, Monitor, PartitionSnapshot};
+use crate::batch::{AssignmentEpoch, MemberInfo, Slice};
+use crate::error::Result;
 use crate::settings::CommitMode;
-use crate::{error::Result, types::TopicPartition};
+use crate::types::{State, TopicPartition};
 
 pub(crate) struct Handlers(pub(super) Arc<Monitor>);
 
 impl Handlers {
-    /// Reserves the records for handlers. From now on only completed handlers store offsets.
-    pub(crate) fn attach(&self) -> Result<()> {
-        let inner = &mut *self.0.lock();
-        inner.check_pollable()?;
-        inner.polls.check_not_polling(self.0.config.spelling)?;
-        inner.offsets.requeue_item(&mut inner.buffer);
-        inner.polls.set_handlers(true);
-        for (_, state) in inner.buffer.iter_mut(None) {
-            // In `ack` mode the handlers start at the first unacknowledged record, since their commits would cover it.
-            let unacknowledged = state.acks.oldest().filter(|_| self.0.config.commit_mode == CommitMode::Ack);
-            state.acks = Acks::at(unacknowledged.map_or(state.position, |(offset, _)| offset.min(state.position)));
-        }
-        inner.offsets.forget(|_| true);
-        inner.offsets.is_auto = false;
-        Ok(())
-    }
-
-    pub(crate) fn detach(&self) {
+    /// Reserves the records for handlers. From now on only completed handlers store offsets. With `is_unordered`, records
+    /// of a partition complete out of order, so even an explicit commit stops at the first unfinished one.
+    pub(crate) fn attach(&self, is_unordered: bool) -> Result<Refetch> {
         self.0.update(|inner| {
-            inner.polls.set_handlers(false);
-            inner.offsets.is_auto = self.0.config.commit_mode == CommitMode::Auto;
-        });
+            if inner.stop_deadline.is_none() || inner.polls.has_handlers() {
+                inner.check_pollable()?;
+            }
+            inner.polls.check_not_polling(self.0.config.spelling)?;
+            inner.offsets.requeue_item(&mut inner.buffer);
+            inner.polls.set_handlers(true);
+            for (_, state) in inner.buffer.iter_mut(None) {
+                // In `ack` mode the handlers start at the first unacknowledged record, since their commits would cover it.
+                let unacknowledged = state.acks.oldest().filter(|_| self.0.config.commit_mode == CommitMode::Ack);
+                state.acks = Acks::at(unacknowledged.map_or(state.position, |(offset, _)| offset.min(state.position)));
+            }
+            inner.offsets.forget(|_| true);
+            inner.offsets.is_auto = false;
+            inner.offsets.caps_commits |= is_unordered;
+            Ok(rewind(inner))
+        })
     }
 
     pub(crate) fn are_attached(&self) -> bool {
         self.0.lock().polls.has_handlers()
     }
 
-    /// Records the start of a handler call. Returns false if a revocation or a seek has made the slice stale.
-    pub(crate) fn begin_call(&self, slice: &Slice) -> bool {
-        let mut inner = self.0.lock();
-        let state = inner.buffer.current(&slice.partition, slice.epoch);
-        let Some(state) = state.filter(|state| state.is_source_of(slice) && !state.revoking) else { return false };
-        state.handling += 1;
-        inner.polls.begin_handler();
-        true
-    }
-
-    pub(crate) fn end_call(&self, partition: &TopicPartition, epoch: AssignmentEpoch) {
-        let mut inner = self.0.lock();
-        inner.polls.end_handler();
-        let Some(state) = inner.buffer.current(partition, epoch) else { return };
-        state.handling -= 1;
-        self.0.notify_if(state.revoking, inner);
-    }
-
-    /// Marks a record and all earlier ones as processed, unless a seek came in between. Returns false if the worker must stop.
-    pub(crate) fn complete(&self, record: &Record) -> bool {
-        let mut inner = self.0.lock();
-        if !inner.polls.has_handlers() || inner.check_open().is_err() {
-            return false;
+    /// Runs one critical section of the scheduler. The leases of other handlers stay valid.
+    pub(crate) fn access<T>(&self, action: impl FnOnce(&mut HandlerView<'_>) -> T) -> (T, EngineRequests) {
+        let mut inner = self.0.lock_keeping_leases();
+        let mut view =
+            HandlerView { inner: &mut inner, config: &self.0.config, notifies: false, requests: Default::default() };
+        let result = action(&mut view);
+        let HandlerView { notifies, requests, .. } = view;
+        self.0.notify_if(notifies, inner);
+        if notifies {
+            self.0.resumed.notify_waiters();
         }
-        let Some(state) = inner.buffer.current(record.partition(), record.slice.epoch) else { return false };
-        if state.is_source_of(&record.slice) {
-            state.acks.advance(record.offset() + 1);
-            state.processed = state.processed.max(Some(state.acks.first_open()));
-        }
-        true
+        (result, requests)
+    }
+}
+
+/// Messages to send to the engine after the lock is released.
+#[derive(Default)]
+pub(crate) struct EngineRequests {
+    pub(crate) refetch: Refetch,
+    pub(crate) rejoin: bool,
+}
+
+/// The locked delivery state, as the scheduler sees it.
+pub(crate) struct HandlerView<'a> {
+    inner: &'a mut Inner,
+    config: &'a Config,
+    notifies: bool,
+    requests: EngineRequests,
+}
+
+impl HandlerView<'_> {
+    /// Wakes all waiters once the lock is released.
+    pub(crate) fn notify(&mut self) {
+        self.notifies = true;
     }
 
-    /// Applies backpressure for a handler with a full queue, independently of `pause`.
-    pub(crate) fn throttle(&self, partition: &TopicPartition, epoch: AssignmentEpoch) {
-        let buffer = &mut self.0.lock().buffer;
-        if buffer.current(partition, epoch).is_some() {
-            buffer.set_flag(partition, |state| state.throttled = true);
-            buffer.grant();
-        }
+    pub(crate) fn check_open(&self) -> Result<()> {
+        self.inner.check_open()
     }
 
-    /// Returns true if the partition's fetcher must restart.
-    pub(crate) fn unthrottle(&self, partition: &TopicPartition, epoch: AssignmentEpoch) -> bool {
-        self.0.update(|inner| {
-            inner.buffer.current(partition, epoch).is_some()
-                && inner.buffer.set_flag(partition, |state| state.throttled = false).is_some()
-        })
+    pub(crate) fn is_closed(&self) -> bool {
+        self.inner.state == State::Closed
     }
 
-    /// Unthrottles every partition and moves it back to its first unhandled record.
-    pub(crate) fn rewind(&self) -> Refetch {
-        self.0.update(|inner| {
-            let mut moved: Refetch = inner.buffer.iter().map(|(name, state)| (name.clone(), state.epoch)).collect();
-            moved.retain(|(name, _)| {
-                let was_evicted = inner.buffer.set_flag(name, |state| state.throttled = false).is_some();
-                let (first, position) = (inner.buffer[name].acks.first_open(), inner.buffer[name].position);
-                first < position && inner.buffer.reposition(name, first, inner.polls.has_handlers()).is_some()
-                    || was_evicted
-            });
-            moved
-        })
+    pub(crate) fn stop_deadline(&self) -> Option<Instant> {
+        self.inner.stop_deadline
     }
+
+    /// Changes whenever the result of [`hold_partitions`](Self::hold_partitions) or a stop may have changed.
+    pub(crate) fn version(&self) -> (u64, bool, bool) {
+        (self.inner.buffer.version(), self.inner.events.has_callback(), self.inner.stop_deadline.is_some())
+    }
+
+    pub(crate) fn has_runnable_callback(&self) -> bool {
+        self.inner.has_runnable_callback()
+    }
+
+    /// Discards the errors that a poll would return, and rejoins after a poll timeout.
+    pub(crate) fn skip_poll_errors(&mut self) {
+        self.requests.rejoin |= self.inner.events.take_timeout().is_some();
+        self.notifies |= !self.inner.events.take_stale().is_empty() || self.requests.rejoin;
+    }
+
+    /// Takes new partitions once their assignment callback has returned, and lists all that the handlers hold.
+    pub(crate) fn hold_partitions(&mut self) -> Vec<(TopicPartition, PartitionSnapshot)> {
+        let may_take = !self.inner.events.has_callback() && self.inner.stop_deadline.is_none();
+        let held = self.inner.buffer.iter_mut(None).filter_map(|(partition, state)| {
+            state.is_held |= may_take && !state.revoking;
+            state.is_held.then(|| (partition.clone(), state.snapshot))
+        });
+        held.collect()
+    }
+
+    /// Lets a revocation or a stop proceed.
+    pub(crate) fn release(&mut self, partition: &TopicPartition) {
+        self.inner.buffer.get_mut(partition).into_iter().for_each(|state| state.is_held = false);
+        self.notify();
+    }
+
+    pub(crate) fn is_subscribed(&self, partition: &TopicPartition) -> bool {
+        self.inner.topics.is_active(&partition.topic)
+    }
+
+    pub(crate) fn member(&mut self, partition: &TopicPartition) -> Option<Arc<MemberInfo>> {
+        self.inner.topics.member_of(&partition.topic).cloned()
+    }
+
+    /// The assignment and seek epochs of the partitions that have records to deliver.
+    pub(crate) fn deliverable(&self) -> Vec<(AssignmentEpoch, u64)> {
+        self.inner.buffer.deliverable().map(|state| (state.epoch, state.seek_epoch)).collect()
+    }
+
+    /// Dequeues records of one frame within both limits. The first record is returned whatever its size.
+    pub(crate) fn dequeue(&mut self, partition: &TopicPartition, records: usize, bytes: usize) -> Option<Slice> {
+        let buffer = &mut self.inner.buffer;
+        let count = buffer.select(partition).then(|| buffer.count_within(bytes))??.clamp(1, records);
+        let slice = buffer.pop(count, true, Instant::now())?;
+        buffer.grant();
+        slice.frame.mark_delivered();
+        Some(slice)
+    }
+
+    /// Marks records as processed, unless a seek came in between. Returns the end of the processed prefix.
+    pub(crate) fn complete(&mut self, slice: &Slice) -> Option<u64> {
+        let state = self.inner.buffer.get_mut(&slice.partition).filter(|state| state.is_source_of(slice))?;
+        state.complete(slice.first_offset()..slice.next_offset());
+        Some(state.acks.first_open())
+    }
+
+    /// Leases dequeued records to a handler. Claiming one marks all earlier records of the partition as processed.
+    pub(crate) fn lease(&mut self, slice: Slice) -> Lease {
+        let (grant, lease) = Grant::new(self.config.consumer_id, slice);
+        self.inner.leases.push(grant);
+        lease
+    }
+
+    /// Revokes the lease of one partition, or all leases.
+    pub(crate) fn revoke_leases(&mut self, epoch: Option<AssignmentEpoch>) {
+        self.inner.revoke_leases(|slice| epoch.is_none_or(|epoch| slice.epoch == epoch));
+    }
+
+    /// Reports the number of running jobs, and whether a call has returned, for `max_poll_interval_ms`.
+    pub(crate) fn set_running(&mut self, count: usize, has_returned: bool, now: Instant) {
+        self.inner.polls.set_running(count, has_returned, now);
+    }
+
+    /// Stops or resumes fetching a partition, independently of `pause`. Its buffered records can be evicted meanwhile.
+    pub(crate) fn set_throttled(&mut self, partition: &TopicPartition, throttled: bool) {
+        let evicted = self.inner.buffer.set_flag(partition, |state| state.throttled = throttled);
+        self.requests.refetch.extend(evicted.map(|epoch| (partition.clone(), epoch)));
+        self.inner.buffer.grant();
+        self.notify();
+    }
+
+    /// Returns the records to polls, starting at the first unfinished record of each partition.
+    pub(crate) fn detach(&mut self) {
+        self.revoke_leases(None);
+        self.requests.refetch.extend(rewind(self.inner));
+        self.inner.buffer.iter_mut(None).for_each(|(_, state)| state.is_held = false);
+        self.inner.buffer.grant();
+        self.inner.polls.set_handlers(false);
+        self.inner.offsets.is_auto = self.config.commit_mode == CommitMode::Auto;
+        self.inner.offsets.caps_commits = self.config.commit_mode == CommitMode::Ack;
+        self.notify();
+    }
+}
+
+/// Unthrottles every partition and moves it back to its first unfinished record.
+fn rewind(inner: &mut Inner) -> Refetch {
+    let mut moved: Refetch = inner.buffer.iter().map(|(name, state)| (name.clone(), state.epoch)).collect();
+    moved.retain(|(name, _)| {
+        let was_evicted = inner.buffer.set_flag(name, |state| state.throttled = false).is_some();
+        let (first, position) = (inner.buffer[name].acks.first_open(), inner.buffer[name].position);
+        first < position && inner.buffer.reposition(name, first, true).is_some() || was_evicted
+    });
+    moved
 }

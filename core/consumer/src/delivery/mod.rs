@@ -21,6 +21,7 @@ mod offsets;
 mod polls;
 mod redelivery;
 mod state;
+mod stop;
 mod subscription;
 #[cfg(test)]
 mod tests;
@@ -30,10 +31,11 @@ use std::sync::Arc;
 use cursus_wire::Topic;
 
 pub(crate) use flow::Refetch;
+pub(crate) use handlers::{EngineRequests, HandlerView};
 pub(crate) use intake::Reservation;
 pub use notifications::{RebalanceEvent, WakeUp};
 pub(crate) use polls::PollGuard;
-pub use state::{Changed, IteratorState};
+pub use state::{Changed, IteratorState, Lease};
 pub(crate) use state::{PartitionSnapshot, Stale, Start};
 
 use crate::settings::{CommitMode, Spelling};
@@ -50,6 +52,7 @@ pub(crate) struct Delivery {
     pub(crate) handlers: handlers::Handlers,
     pub(crate) offsets: offsets::Offsets,
     pub(crate) redelivery: redelivery::Redelivery,
+    pub(crate) stop: stop::Stop,
     pub(crate) notifications: notifications::Notifications,
 }
 
@@ -75,6 +78,7 @@ impl Delivery {
             handlers: handlers::Handlers(monitor.clone()),
             offsets: offsets::Offsets(monitor.clone()),
             redelivery: redelivery::Redelivery(monitor.clone()),
+            stop: stop::Stop(monitor.clone()),
             notifications: notifications::Notifications(monitor),
         }
     }

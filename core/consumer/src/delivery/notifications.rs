@@ -23,9 +23,7 @@ impl Notifications {
         if inner.state == State::Closed {
             inner.events.drop_unseen_assignments();
         }
-        // The rebalancing error comes first. Otherwise its handler would clean up the state of the new assignment.
-        let is_assignment = matches!(inner.events.peek()?, Rebalance::Assigned(_));
-        if is_assignment && (inner.has_poll_error() || inner.check_open().is_err()) {
+        if !inner.has_runnable_callback() {
             return None;
         }
         let (rebalance, is_lost) = inner.events.begin_callback()?;

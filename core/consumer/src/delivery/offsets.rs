@@ -31,7 +31,10 @@ impl Offsets {
         inner.check_open()?;
         if let Some(other) = offsets.keys().find(|partition| !inner.topics.was_ever_subscribed(&partition.topic)) {
             let topics: Vec<_> = inner.topics.subscribed().iter().map(Topic::to_string).collect();
-            let message = format!("{other} can't be committed: this consumer reads topic {}", topics.join(", "));
+            let message = match topics.join(", ").as_str() {
+                "" => format!("{other} can't be committed: this consumer has no subscription"),
+                topics => format!("{other} can't be committed: this consumer reads topic {topics}"),
+            };
             return Err(Error::new(ErrorKind::InvalidArgument, message));
         }
         let mut fenced = FencedOffsets::new();
@@ -48,7 +51,7 @@ impl Offsets {
                 return Err(Error::new(ErrorKind::InvalidArgument, message));
             }
             // If nothing is unacknowledged, the offset may also cover records that a seek has skipped.
-            let limit = state.acks.oldest().map_or(u64::MAX, |_| self.commit_limit(state));
+            let limit = state.acks.oldest().map_or(u64::MAX, |_| commit_limit(&inner, state));
             if let Some(offset) = capped(state, *offset, limit) {
                 fenced.insert(partition.clone(), (state.epoch, offset));
             }
@@ -63,18 +66,13 @@ impl Offsets {
         let mut fenced = FencedOffsets::new();
         for slice in slices {
             let state = &inner.buffer[&slice.partition];
-            let limit = self.commit_limit(state).min(state.void_from(slice));
+            let limit = commit_limit(&inner, state).min(state.void_from(slice));
             if let Some(offset) = capped(state, slice.next_offset(), limit) {
                 let (_, highest) = fenced.entry(slice.partition.clone()).or_insert((slice.epoch, offset));
                 *highest = offset.max(*highest);
             }
         }
         Ok(fenced)
-    }
-
-    /// In `ack` mode, no commit passes the first unacknowledged record.
-    fn commit_limit(&self, state: &PartitionState) -> u64 {
-        if self.0.config.commit_mode == CommitMode::Ack { state.acks.first_open() } else { u64::MAX }
     }
 
     /// The offsets for a commit without arguments: all polled records, or with acks or handlers the processed prefix. Stops
@@ -169,6 +167,7 @@ impl Offsets {
                 state.processed = state.processed.max(prefix);
             }
         }
+        self.0.notify_if(inner.stop_deadline.is_some(), inner);
         Ok(())
     }
 
@@ -199,6 +198,11 @@ impl Offsets {
     pub(crate) fn is_current(&self, partition: &TopicPartition, epoch: AssignmentEpoch) -> bool {
         self.0.lock().buffer.current(partition, epoch).is_some()
     }
+}
+
+/// In `ack` mode and with unordered handlers, no commit passes the first unfinished record.
+fn commit_limit(inner: &Inner, state: &PartitionState) -> u64 {
+    if inner.offsets.caps_commits { state.acks.first_open() } else { u64::MAX }
 }
 
 /// Lowers an offset to `limit`. Returns `None` if that leaves nothing to commit.

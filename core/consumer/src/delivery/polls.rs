@@ -2,13 +2,16 @@
 
 use std::sync::Arc;
 
-use tokio::time::{Duration, Instant};
+use tokio::time::{Duration, Instant, sleep_until};
 
-use super::state::{Inner, IteratorState, Monitor, concurrent_use};
+use super::state::{Grant, Inner, IteratorState, Lease, Monitor, concurrent_use};
 use crate::batch::{Batch, Record, Slice};
 use crate::error::{Error, ErrorKind, Result};
 use crate::settings::CommitMode;
 use crate::types::{Iteration, Rebalance, State, listed};
+
+/// The memory of leased records is released only when the lease ends, so leases are short.
+const MAX_LEASE: usize = 1_000;
 
 pub(crate) struct Polls(pub(super) Arc<Monitor>);
 
@@ -87,9 +90,40 @@ impl Polls {
     }
 
     pub(crate) fn next_batch(&self, iterator: &IteratorState, max: usize) -> Result<Iteration<Batch>> {
-        self.step(iterator, |inner, _| {
+        self.step(iterator, |inner, now| {
+            let mut max = max;
+            if let Some(mut timer) = iterator.batch_timer() {
+                max = timer.limits.max_records;
+                let slices = inner.buffer.deliverable().flat_map(|state| &state.queue);
+                let available = slices.map(|slice| slice.records.len()).sum();
+                let bytes: u64 = inner.buffer.deliverable().map(|state| state.buffered).sum();
+                // Prefetching may stop well below the buffer's limit, after which the batch could not grow.
+                let limit = (self.0.config.max_buffered / 2).min(self.0.config.max_poll_bytes as u64);
+                timer.is_due(available, bytes >= limit, now).then_some(())?;
+            }
             self.dequeue(inner, max).inspect(|batch| self.on_item(inner, iterator, batch.slices()))
         })
+    }
+
+    /// Returns a task to spawn if the iterator must be woken when its batch is due.
+    pub(crate) fn batch_wake_up(&self, iterator: &IteratorState) -> Option<impl Future<Output = ()> + use<>> {
+        let (due, monitor) = (iterator.batch_timer()?.next_wake_up()?, Arc::downgrade(&self.0));
+        Some(async move {
+            sleep_until(due).await;
+            monitor.upgrade().into_iter().for_each(|monitor| monitor.notify());
+        })
+    }
+
+    pub(crate) fn lease(&self, iterator: &IteratorState) -> Option<Lease> {
+        let inner = &mut *self.0.lock();
+        let has_event = inner.events.has_callback() || inner.events.has_timeout() || !inner.events.stale().is_empty();
+        let is_draining = inner.polls.is_awaited() || inner.stop_deadline.is_some();
+        if has_event || is_draining || !inner.offsets.allows_lease(iterator) || inner.check_pollable().is_err() {
+            return None;
+        }
+        let (grant, lease) = Grant::new(self.0.config.consumer_id, inner.buffer.peek(MAX_LEASE)?);
+        inner.leases.push(grant);
+        Some(lease)
     }
 
     /// Dequeues exactly one record, so that the position never passes the records that the application has seen.
@@ -162,7 +196,11 @@ fn may_deliver(inner: &mut Inner) -> Result<bool> {
     if inner.events.is_in_callback() || matches!(inner.events.peek(), Some(Rebalance::Revoked(_))) {
         return Ok(false);
     }
-    if inner.has_poll_error() { Err(take_poll_error(inner)) } else { Ok(inner.events.peek().is_none()) }
+    if inner.has_poll_error() {
+        Err(take_poll_error(inner))
+    } else {
+        Ok(inner.events.peek().is_none() && inner.stop_deadline.is_none())
+    }
 }
 
 #[cold]

@@ -383,11 +383,12 @@ async fn the_poll_interval_starts_at_the_first_assignment_only() {
 async fn running_handlers_keep_the_poll_interval_timer_running() {
     let delivery = delivery(1 << 20, false);
     install(&delivery, &[(0, 0), (1, 0)]);
-    push(&delivery, 0, epoch(&delivery, 0), 0..1).unwrap();
-    let batch = delivery.polls.try_next(1).unwrap().unwrap();
-    let slice = &batch.slices()[0];
-    let (begin, end) =
-        (|| assert!(delivery.handlers.begin_call(slice)), || delivery.handlers.end_call(&slice.partition, slice.epoch));
+    let running = std::cell::Cell::new(0);
+    let set = |count, has_returned| {
+        running.set(count);
+        delivery.handlers.access(|view| view.set_running(count, has_returned, tokio::time::Instant::now()));
+    };
+    let (begin, end) = (|| set(running.get() + 1, false), || set(running.get() - 1, true));
     let later = || tokio::time::advance(Duration::from_secs(10));
     let idle = || delivery.polls.idle_time().map(|idle| idle.as_secs());
     let attending = delivery.polls.begin_wait();

@@ -58,6 +58,9 @@ pub enum cursus_code_t {
     /// The brokers lack a feature that the settings require, or use a record version, group protocol or limit that
     /// this client does not support.
     CURSUS_ERR_UNSUPPORTED = 22,
+    /// A handler failed on its last attempt, or the failure callback failed. The record was not committed, and the consumer
+    /// is still open.
+    CURSUS_ERR_HANDLER_FAILED = 23,
 }
 
 impl From<ErrorKind> for cursus_code_t {
@@ -85,6 +88,7 @@ impl From<ErrorKind> for cursus_code_t {
             ErrorKind::OffsetGap => Self::CURSUS_ERR_OFFSET_GAP,
             ErrorKind::Tls => Self::CURSUS_ERR_TLS,
             ErrorKind::Unsupported => Self::CURSUS_ERR_UNSUPPORTED,
+            ErrorKind::HandlerFailed => Self::CURSUS_ERR_HANDLER_FAILED,
             other => unreachable!("{other:?} has no C error code"),
         }
     }

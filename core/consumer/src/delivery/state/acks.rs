@@ -1,6 +1,6 @@
 //! Tracks out-of-order acknowledgements and the contiguous prefix that can be committed.
 
-use std::collections::BTreeMap;
+use std::{collections::BTreeMap, ops::Range};
 
 use tokio::time::Instant;
 
@@ -101,11 +101,13 @@ impl Acks {
 
     /// Returns the new end of the contiguous prefix if it has grown.
     pub(crate) fn acknowledge(&mut self, offset: u64) -> Option<u64> {
-        if offset < self.done || offset >= self.delivered {
-            return None;
-        }
+        self.acknowledge_all(offset..offset + 1)
+    }
+
+    /// Like [`acknowledge`](Self::acknowledge), for the delivered records in a range.
+    pub(crate) fn acknowledge_all(&mut self, offsets: Range<u64>) -> Option<u64> {
         let before = self.done;
-        self.add(offset, offset + 1);
+        self.add(offsets.start, offsets.end.min(self.delivered));
         (self.done > before).then_some(self.done)
     }
 

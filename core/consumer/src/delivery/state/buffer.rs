@@ -31,6 +31,8 @@ pub(crate) struct Counts {
 pub(crate) struct Buffer {
     partitions: BTreeMap<TopicPartition, PartitionState>,
     last_epoch: u64,
+    /// Increases when a partition is added, removed, revoked, moved, paused or resumed.
+    version: u64,
     order: RoundRobin,
     pub(crate) budget: Budget,
     counts: Counts,
@@ -81,6 +83,7 @@ impl Buffer {
 
     pub(crate) fn insert(&mut self, partition: &TopicPartition, start: Start) {
         self.last_epoch += 1;
+        self.version += 1;
         self.partitions.insert(partition.clone(), PartitionState::new(AssignmentEpoch(self.last_epoch), start));
     }
 
@@ -88,6 +91,7 @@ impl Buffer {
         &mut self,
         which: impl Fn(&TopicPartition, &PartitionState) -> bool,
     ) -> BTreeMap<TopicPartition, PartitionState> {
+        self.version += 1;
         let mut removed: BTreeMap<_, _> = self.partitions.extract_if(.., |name, state| which(name, state)).collect();
         removed.values_mut().for_each(|state| clear_queue(state, &mut self.budget));
         self.order.retain(|partition| !removed.contains_key(partition));
@@ -96,6 +100,7 @@ impl Buffer {
 
     /// Marks partitions as being revoked and discards their records. Returns those that were not marked yet.
     pub(super) fn stop(&mut self, which: impl Fn(&TopicPartition) -> bool) -> Vec<TopicPartition> {
+        self.version += 1;
         let mut stopped = Vec::new();
         for (partition, state) in self.partitions.iter_mut().filter(|(name, state)| which(name) && !state.revoking) {
             state.revoking = true;
@@ -115,6 +120,30 @@ impl Buffer {
 
     pub(super) fn has_records(&self) -> bool {
         !self.order.is_empty()
+    }
+
+    pub(crate) fn version(&self) -> u64 {
+        self.version
+    }
+
+    /// The partitions that have records and are not paused.
+    pub(crate) fn deliverable(&self) -> impl Iterator<Item = &PartitionState> {
+        self.order.iter().map(|partition| &self.partitions[partition])
+    }
+
+    /// Makes a partition the next to deliver. Returns false if it has nothing to deliver.
+    pub(crate) fn select(&mut self, partition: &TopicPartition) -> bool {
+        let state = self.partitions.get(partition).filter(|state| !state.is_parked() && !state.queue.is_empty());
+        state.map(|_| self.order.put_first(partition)).is_some()
+    }
+
+    /// Up to `max` of the records that [`pop`](Self::pop) would return. Excludes the last record of a frame, whose dequeue may
+    /// have to start a fetch.
+    pub(crate) fn peek(&mut self, max: usize) -> Option<Slice> {
+        let (partition, limit) = self.order.next()?;
+        let front = self.partitions.get(partition)?.queue.front()?;
+        let count = (front.records.len() - 1).min(max).min(limit);
+        (count > 0).then(|| Slice { records: front.records.start..front.records.start + count, ..front.clone() })
     }
 
     /// Appends the records from the fetch position on. Returns the next offset to fetch, and whether to wake polls.
@@ -229,7 +258,9 @@ impl Buffer {
         let state = self.partitions.get_mut(partition)?;
         let (was_parked, bytes) = (state.is_parked(), state.buffered);
         self.budget.subtract(state, bytes);
+        let was_paused = state.paused;
         set(state);
+        self.version += u64::from(state.paused != was_paused);
         self.budget.add(state, bytes);
         match (was_parked, state.is_parked()) {
             (false, true) => self.order.remove(partition),
@@ -247,6 +278,7 @@ impl Buffer {
         reset_acks: bool,
     ) -> Option<&mut PartitionState> {
         let state = self.partitions.get_mut(partition)?;
+        self.version += 1;
         state.seek_epoch += 1;
         state.submitted_at_seek = state.submitted;
         (state.position, state.start, state.returned, state.evicted) = (offset, offset, None, false);

@@ -50,7 +50,7 @@ impl PendingEvents {
         self.timeout = Some(error(stale.into_iter().collect()));
     }
 
-    pub(super) fn has_timeout(&self) -> bool {
+    pub(crate) fn has_timeout(&self) -> bool {
         self.timeout.is_some()
     }
 
@@ -60,6 +60,15 @@ impl PendingEvents {
 
     pub(crate) fn enable_callbacks(&mut self) {
         self.has_callbacks = true;
+    }
+
+    pub(crate) fn are_enabled(&self) -> bool {
+        self.has_callbacks
+    }
+
+    /// Whether a callback is queued or running.
+    pub(crate) fn has_callback(&self) -> bool {
+        self.is_in_callback || !self.rebalances.is_empty()
     }
 
     pub(crate) fn peek(&self) -> Option<&Rebalance> {

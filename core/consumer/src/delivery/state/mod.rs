@@ -3,10 +3,12 @@
 mod ack_loops;
 mod acks;
 mod batch_history;
+mod batch_timer;
 mod budget;
 pub(super) mod buffer;
 mod delivery_times;
 mod events;
+mod leases;
 mod offset_store;
 mod partition;
 mod poll_state;
@@ -19,16 +21,19 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use cursus_wire::Topic;
-use tokio::sync::Notify;
+use tokio::{sync::Notify, time::Instant};
 
 pub(super) use acks::Acks;
 pub(super) use batch_history::Span;
 pub(crate) use buffer::{Counts, Stale};
+pub(super) use leases::Grant;
+pub use leases::Lease;
 pub use offset_store::IteratorState;
 pub(crate) use partition::{PartitionSnapshot, PartitionState, Start};
 pub(super) use poll_state::concurrent_use;
 pub use wakers::Changed;
 
+use crate::batch::Slice;
 use crate::error::{Error, ErrorKind, Result};
 use crate::settings::{CommitMode, Spelling};
 use crate::types::{Rebalance, State, TopicPartition};
@@ -57,6 +62,8 @@ impl Monitor {
         let inner = Mutex::new(Inner {
             state: State::New,
             fatal: None,
+            stop_deadline: None,
+            leases: Vec::new(),
             topics: topics::Topics::new(topic),
             buffer: buffer::Buffer::new(config.max_buffered),
             polls: poll_state::PollState::new(),
@@ -69,7 +76,17 @@ impl Monitor {
         Self { inner, changed: Arc::default(), armed: AtomicUsize::new(0), resumed: Notify::new(), config }
     }
 
+    #[inline]
     pub(super) fn lock(&self) -> MutexGuard<'_, Inner> {
+        let mut inner = self.lock_keeping_leases();
+        if !inner.leases.is_empty() {
+            inner.revoke_leases(|_| true);
+        }
+        inner
+    }
+
+    /// The stored offsets may lag behind the leases.
+    pub(super) fn lock_keeping_leases(&self) -> MutexGuard<'_, Inner> {
         // Nothing should panic under this lock. If it does, continuing is better than a panic in every later poll.
         self.inner.lock().unwrap_or_else(PoisonError::into_inner)
     }
@@ -119,6 +136,10 @@ impl Monitor {
 pub(super) struct Inner {
     pub(super) state: State,
     pub(super) fatal: Option<Error>,
+    /// Set by a graceful stop, which ends delivery.
+    pub(super) stop_deadline: Option<Instant>,
+    /// The lease of one iterator, or those of the handlers.
+    pub(super) leases: Vec<Grant>,
     pub(super) topics: topics::Topics,
     pub(super) buffer: buffer::Buffer,
     pub(super) polls: poll_state::PollState,
@@ -130,6 +151,37 @@ pub(super) struct Inner {
 }
 
 impl Inner {
+    /// Ends leases and applies their progress. The last claimed record of each is still in progress.
+    pub(super) fn revoke_leases(&mut self, which: impl Fn(&Slice) -> bool) {
+        for claimed in self.leases.extract_if(.., |grant| which(&grant.slice)).filter_map(Grant::revoke) {
+            let now = self.polls.restart_timer();
+            if self.polls.has_handlers() {
+                let state = self.buffer.get_mut(&claimed.partition);
+                state.into_iter().for_each(|state| state.complete(0..claimed.next_offset() - 1));
+            } else {
+                self.buffer.pop(claimed.records.len(), !self.offsets.is_auto, now);
+                self.offsets.on_claimed(claimed, &mut self.buffer);
+                self.polls.on_records();
+                self.buffer.grant();
+            }
+        }
+    }
+
+    /// Whether a revocation or a stop must wait for the application's work on this partition.
+    pub(super) fn is_busy(&self, partition: &TopicPartition, state: &PartitionState) -> bool {
+        state.is_held || self.polls.is_awaited_for(partition) && state.has_records_in_progress()
+    }
+
+    /// Whether the next rebalance callback may start. A revocation's callback waits until the handlers have drained. An
+    /// assignment's waits for the rebalancing error, whose handler would otherwise clean up the state of the new assignment.
+    pub(super) fn has_runnable_callback(&self) -> bool {
+        let is_draining = |name| self.buffer.get(name).is_some_and(|state| state.revoking && state.is_held);
+        self.events.peek().filter(|_| !self.events.is_in_callback()).is_some_and(|event| match event {
+            Rebalance::Revoked(partitions) => !partitions.iter().any(is_draining),
+            Rebalance::Assigned(_) => !self.has_poll_error() && self.check_open().is_ok(),
+        })
+    }
+
     pub(super) fn is_closing(&self) -> bool {
         matches!(self.state, State::Closing | State::Closed)
     }
@@ -181,8 +233,10 @@ impl Inner {
         for partition in revoked.iter().filter(|partition| self.buffer[partition].has_records_in_progress()) {
             self.polls.await_next_poll(partition);
         }
-        if !revoked.is_empty() {
-            self.events.push(Rebalance::Revoked(revoked.clone()));
+        let mut unreported = revoked.clone();
+        unreported.retain(|partition| self.buffer.get_mut(partition).is_some_and(PartitionState::report));
+        if !unreported.is_empty() {
+            self.events.push(Rebalance::Revoked(unreported));
         }
         revoked
     }
@@ -195,7 +249,8 @@ impl Inner {
         let removed = self.buffer.remove(which);
         self.polls.forget(|partition| removed.contains_key(partition));
         self.offsets.forget(|partition| removed.contains_key(partition));
-        let lost: Vec<_> = removed.iter().filter(|(_, state)| !state.revoking).map(|(name, _)| name.clone()).collect();
+        let lost: Vec<_> =
+            removed.iter().filter(|(_, state)| !state.is_reported).map(|(name, _)| name.clone()).collect();
         if !lost.is_empty() {
             self.events.push(Rebalance::Revoked(lost));
         }
@@ -210,9 +265,7 @@ impl Inner {
             return self.events.has_timeout();
         }
         let is_reassigned = |partition| self.buffer.get(partition).is_some_and(|state| !state.revoking);
-        // Handlers of removed partitions must be cancelled without delay.
-        self.polls.has_handlers()
-            || self.events.is_urgent()
+        self.events.is_urgent()
             || stale.iter().any(is_reassigned)
             || !self.buffer.iter().any(|(name, state)| state.revoking && self.topics.is_active(&name.topic))
     }
@@ -222,7 +275,10 @@ impl Inner {
         if self.state == State::Closing && self.fatal.is_none() || self.events.is_in_callback() {
             return false;
         }
-        self.check_open().is_err() || self.events.peek().is_some() || self.has_poll_error() || self.buffer.has_records()
+        self.check_open().is_err()
+            || self.events.peek().is_some()
+            || self.has_poll_error()
+            || self.buffer.has_records() && self.stop_deadline.is_none()
     }
 
     /// Requeues the unacknowledged items of ended loops. Returns false if polls can no longer receive records.

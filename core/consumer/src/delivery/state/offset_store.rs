@@ -1,18 +1,28 @@
 //! Auto-commit bookkeeping: remembers the records in progress, and stores their offsets at the next poll or iterator step.
 
 use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Mutex, MutexGuard, PoisonError};
 
-use super::{buffer::Buffer, partition::PartitionState};
-use crate::batch::{AssignmentEpoch, FencedOffsets, Slice};
+use super::{batch_timer::BatchTimer, buffer::Buffer, partition::PartitionState};
+use crate::batch::{AssignmentEpoch, Batching, FencedOffsets, Slice};
 use crate::settings::CommitMode;
 use crate::types::TopicPartition;
 
 /// The identity of one iterator. Only its own next step marks its last item as processed, because a loop that ended early
 /// may have failed on that item.
 #[derive(Debug, Default)]
-pub struct IteratorState(AtomicU64);
+pub struct IteratorState(AtomicU64, Option<Mutex<BatchTimer>>);
 
 impl IteratorState {
+    /// Creates the state of a batch iterator that waits for its batches to fill.
+    pub fn batching(limits: Batching) -> Self {
+        Self(AtomicU64::new(0), Some(Mutex::new(BatchTimer::new(limits))))
+    }
+
+    pub(crate) fn batch_timer(&self) -> Option<MutexGuard<'_, BatchTimer>> {
+        self.1.as_ref().map(|timer| timer.lock().unwrap_or_else(PoisonError::into_inner))
+    }
+
     /// 0 before the first step.
     pub(crate) fn id(&self) -> u64 {
         self.0.load(Ordering::Relaxed)
@@ -25,6 +35,8 @@ pub(crate) struct OffsetStore {
     pub(crate) is_auto: bool,
     /// The application acknowledges records, so only acknowledged ones count as processed.
     pub(crate) uses_acks: bool,
+    /// No commit may pass the first unacknowledged record.
+    pub(crate) caps_commits: bool,
     /// The offsets after the records of the last poll.
     polled: FencedOffsets,
     /// The last item of an iterator. It is redelivered if another iterator or a poll takes over.
@@ -36,7 +48,8 @@ pub(crate) struct OffsetStore {
 
 impl OffsetStore {
     pub(super) fn new(mode: CommitMode) -> Self {
-        Self { is_auto: mode == CommitMode::Auto, uses_acks: mode == CommitMode::Ack, ..Self::default() }
+        let uses_acks = mode == CommitMode::Ack;
+        Self { is_auto: mode == CommitMode::Auto, uses_acks, caps_commits: uses_acks, ..Self::default() }
     }
 
     /// Gives an iterator its id. Returns false if it already has one.
@@ -57,6 +70,23 @@ impl OffsetStore {
 
     pub(crate) fn on_item(&mut self, slices: &[Slice]) {
         self.item.extend_from_slice(slices);
+    }
+
+    /// Whether this iterator's steps need no more bookkeeping than [`on_claimed`](Self::on_claimed).
+    pub(crate) fn allows_lease(&self, iterator: &IteratorState) -> bool {
+        if self.is_auto { self.iterator != 0 && self.iterator == iterator.id() } else { !self.uses_acks }
+    }
+
+    /// Has the effect of one iterator step per record.
+    pub(super) fn on_claimed(&mut self, mut claimed: Slice, buffer: &mut Buffer) {
+        if self.is_auto {
+            let last = Slice { records: claimed.records.end - 1..claimed.records.end, ..claimed.clone() };
+            claimed.records.end -= 1;
+            for slice in self.item.drain(..).chain([claimed]).filter(|slice| !slice.records.is_empty()) {
+                store(buffer, &slice.partition, slice.epoch, slice.next_offset());
+            }
+            self.item.push(last);
+        }
     }
 
     pub(crate) fn on_requeued(&mut self, slices: &[Slice]) {

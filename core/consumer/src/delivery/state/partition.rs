@@ -28,7 +28,7 @@ pub(crate) struct PartitionSnapshot {
     pub(crate) returned: Option<u64>,
     pub(crate) buffered: u64,
     pub(crate) paused: bool,
-    /// Paused internally, because the partition's handler has a full queue.
+    /// Paused internally, because the partition's handlers have stalled.
     pub(crate) throttled: bool,
     /// The partition is being revoked or unsubscribed. No more records are delivered, but commits still succeed.
     pub(crate) revoking: bool,
@@ -42,8 +42,10 @@ pub(crate) struct PartitionState {
     /// Buffered records were evicted during a pause, and must be fetched again on resume.
     pub(crate) evicted: bool,
     pub(crate) acks: Acks,
-    /// The number of running handlers: 0 or 1.
-    pub(crate) handling: u32,
+    /// The handlers have taken the partition and not drained it yet.
+    pub(crate) is_held: bool,
+    /// The revocation callback was queued, or is not needed.
+    pub(crate) is_reported: bool,
     /// The start offset, or the target of the last seek.
     pub(crate) start: u64,
     /// The highest offset that was committed or submitted for a commit.
@@ -78,6 +80,16 @@ impl PartitionState {
 
     pub(crate) fn has_records_in_progress(&self) -> bool {
         self.returned > self.committed.max(self.processed)
+    }
+
+    /// Returns true once, if the revocation callback must be queued.
+    pub(crate) fn report(&mut self) -> bool {
+        !std::mem::replace(&mut self.is_reported, true)
+    }
+
+    /// Marks the records of a handler as processed.
+    pub(crate) fn complete(&mut self, offsets: Range<u64>) {
+        self.snapshot.processed = self.snapshot.processed.max(self.acks.acknowledge_all(offsets));
     }
 
     pub(crate) fn note_nack(&mut self, offset: u64) {

@@ -15,7 +15,7 @@ pub(crate) struct PollState {
     /// The polls, iterators and armed wake-ups that wait for records. They suspend the poll-interval timer.
     waiting: u32,
     /// Running handlers. They keep the timer running although their dispatcher waits for records.
-    handling: u32,
+    handling: usize,
     /// The last poll has returned no records yet.
     is_idle: bool,
     /// Partitions under revocation whose records may be in progress until the next poll.
@@ -86,20 +86,19 @@ impl PollState {
         }
     }
 
-    pub(crate) fn begin_handler(&mut self) {
-        if self.handling == 0 {
-            self.restart_timer();
+    /// The timer restarts when the first handler starts, and whenever one returns.
+    pub(crate) fn set_running(&mut self, count: usize, has_returned: bool, now: Instant) {
+        if std::mem::replace(&mut self.handling, count) == 0 || has_returned {
+            self.last_activity = now;
         }
-        self.handling += 1;
     }
 
-    pub(crate) fn end_handler(&mut self) {
-        self.handling -= 1;
-        self.restart_timer();
+    pub(crate) fn is_awaited(&self) -> bool {
+        !self.awaited.is_empty()
     }
 
     /// Delays a partition's revocation until the next poll, if the application is processing the result of the last one.
-    pub(super) fn await_next_poll(&mut self, partition: &TopicPartition) {
+    pub(crate) fn await_next_poll(&mut self, partition: &TopicPartition) {
         if !self.has_handlers && !self.is_idle {
             self.awaited.insert(partition.clone());
         }

@@ -21,6 +21,10 @@ impl RoundRobin {
         self.partitions.is_empty()
     }
 
+    pub(super) fn iter(&self) -> impl Iterator<Item = &TopicPartition> {
+        self.partitions.iter()
+    }
+
     /// Returns the current partition and how many more records it may deliver.
     pub(super) fn next(&mut self) -> Option<(&TopicPartition, usize)> {
         if self.partitions.len() <= 1 {
@@ -48,7 +52,7 @@ impl RoundRobin {
         self.partitions.push_back(partition.clone());
     }
 
-    /// Moves a partition to the front, because records of it were requeued.
+    /// Moves a partition to the front.
     pub(super) fn put_first(&mut self, partition: &TopicPartition) {
         if self.partitions.front() != Some(partition) {
             self.remove(partition);

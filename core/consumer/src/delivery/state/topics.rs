@@ -127,6 +127,10 @@ impl Topics {
         self.topics.get_mut(topic)?.member.as_mut()
     }
 
+    pub(crate) fn is_cooperative(&self) -> bool {
+        self.topics.values().filter_map(|state| state.member.as_ref()).any(|member| member.ownership.is_some())
+    }
+
     pub(crate) fn any_member(&self) -> Option<Arc<MemberInfo>> {
         let mut members =
             self.topics.values().filter(|state| !state.is_dropped).filter_map(|state| state.member.as_ref());

@@ -41,9 +41,10 @@ fn records_evicted_from_a_throttled_partition_are_fetched_again() {
     install(&delivery, &[(0, 0), (1, 0)]);
     let (zero, one, other) = (epoch(&delivery, 0), epoch(&delivery, 1), tp(1));
     push(&delivery, 0, zero, 0..10).unwrap();
-    delivery.handlers.throttle(&tp(0), zero);
+    delivery.handlers.access(|view| view.set_throttled(&tp(0), true));
     drop(delivery.intake.reserve(&other, one, 0, size).now_or_never().expect("throttled records are evicted"));
-    assert!(delivery.handlers.unthrottle(&tp(0), zero), "the fetcher must be restarted");
+    let ((), requests) = delivery.handlers.access(|view| view.set_throttled(&tp(0), false));
+    assert_eq!(requests.refetch, [(tp(0), zero)], "the fetcher must be restarted");
     delivery.flow.pause(&[tp(0)]).unwrap();
     assert!(delivery.flow.resume(&[tp(0)]).unwrap().is_empty(), "once is enough");
 }

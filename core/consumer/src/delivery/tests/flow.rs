@@ -100,20 +100,19 @@ fn paused_records_are_evicted_under_pressure_and_fetched_again() {
 fn a_handler_that_completes_after_a_seek_or_its_run_stores_nothing() {
     let delivery = delivery(1 << 20, false);
     install(&delivery, &[(0, 0)]);
-    delivery.handlers.attach().unwrap();
+    delivery.handlers.attach(false).unwrap();
     push(&delivery, 0, epoch(&delivery, 0), 0..10).unwrap();
     let old = delivery.polls.try_next(10).unwrap().unwrap();
-    assert!(delivery.handlers.complete(&old.get(2).unwrap()), "this covers the earlier records");
+    (0..3).for_each(|index| assert!(complete(&delivery, &old.get(index).unwrap())));
     assert_eq!(delivery.assignment.get(&tp(0)).unwrap().processed, Some(3));
     delivery.flow.seek(&tp(0), 2).unwrap();
     push(&delivery, 0, epoch(&delivery, 0), 2..10).unwrap();
     let new = delivery.polls.try_next(10).unwrap().unwrap();
-    assert!(delivery.handlers.complete(&old.get(5).unwrap()), "the worker continues at the new position");
-    assert!(delivery.handlers.complete(&new.get(0).unwrap()));
-    assert_eq!(delivery.handlers.rewind().len(), 1);
+    assert!(!complete(&delivery, &old.get(5).unwrap()), "the record is from before the seek");
+    assert!(complete(&delivery, &new.get(0).unwrap()));
+    assert_eq!(detach(&delivery).len(), 1);
     assert_eq!(delivery.assignment.get(&tp(0)).unwrap().position, 3, "the new 5 isn't handled");
-    delivery.handlers.detach();
-    assert!(!delivery.handlers.complete(&new.get(7).unwrap()), "the run has ended");
+    assert!(!complete(&delivery, &new.get(7).unwrap()), "the run has ended");
     push(&delivery, 0, epoch(&delivery, 0), 3..10).unwrap();
     delivery.polls.try_next(10).unwrap().unwrap();
     assert_eq!(delivery.offsets.of_all(&[]).unwrap()[&tp(0)].1, 10, "polls determine the offsets again");
@@ -123,15 +122,14 @@ fn a_handler_that_completes_after_a_seek_or_its_run_stores_nothing() {
 fn handlers_rewind_only_their_unfinished_records_during_close() {
     let delivery = delivery(1 << 20, true);
     install(&delivery, &[(0, 0), (1, 7)]);
-    delivery.handlers.attach().unwrap();
+    delivery.handlers.attach(false).unwrap();
     push(&delivery, 0, epoch(&delivery, 0), 0..10).unwrap();
     push(&delivery, 1, epoch(&delivery, 1), 7..17).unwrap();
     let batch = delivery.polls.try_next(5).unwrap().unwrap();
-    delivery.handlers.throttle(&tp(0), delivery.assignment.get(&tp(0)).unwrap().epoch);
-    assert!(delivery.handlers.complete(&batch.get(0).unwrap()));
+    delivery.handlers.access(|view| view.set_throttled(&tp(0), true));
+    assert!(complete(&delivery, &batch.get(0).unwrap()));
     delivery.lifecycle.seal();
-    assert_eq!(delivery.handlers.rewind(), [(tp(0), epoch(&delivery, 0))], "the other partition delivered nothing");
-    delivery.handlers.detach();
+    assert_eq!(detach(&delivery), [(tp(0), epoch(&delivery, 0))], "the other partition delivered nothing");
     assert_eq!((delivery.intake.counts().buffered_bytes, delivery.assignment.get(&tp(0)).unwrap().position), (0, 1));
     assert_eq!(delivery.offsets.uncommitted(&topic())[&tp(0)].1, 1, "handled records are still committed");
 }
@@ -181,7 +179,7 @@ fn handlers_do_not_rewind_below_a_late_start_offset() {
     for others_went_on in [false, true] {
         let delivery = delivery(1 << 20, false);
         install(&delivery, &[(0, 0), (1, 0)]);
-        delivery.handlers.attach().unwrap();
+        delivery.handlers.attach(false).unwrap();
         // The start offset is corrected after the assignment, by a reset or a higher committed offset.
         for partition in [0, 1] {
             let epoch = epoch(&delivery, partition);
@@ -193,8 +191,7 @@ fn handlers_do_not_rewind_below_a_late_start_offset() {
         }
         push(&delivery, 0, epoch(&delivery, 0), 1000..1010).unwrap();
         delivery.polls.try_next(5).unwrap();
-        delivery.handlers.rewind();
-        delivery.handlers.detach();
+        detach(&delivery);
         let positions = [0, 1].map(|partition| delivery.assignment.get(&tp(partition)).unwrap().position);
         assert_eq!(positions, [1000, 1000]);
     }
@@ -217,16 +214,23 @@ fn a_commit_from_before_a_backwards_seek_does_not_cover_redelivered_records() {
     let delivery = delivery(1 << 20, false);
     install(&delivery, &[(0, 0)]);
     let epoch = epoch(&delivery, 0);
-    delivery.handlers.attach().unwrap();
+    delivery.handlers.attach(false).unwrap();
     push(&delivery, 0, epoch, 0..50).unwrap();
     let batch = delivery.polls.try_next(50).unwrap().unwrap();
-    assert!((0..50).all(|index| delivery.handlers.complete(&batch.get(index).unwrap())));
+    assert!((0..50).all(|index| complete(&delivery, &batch.get(index).unwrap())));
     assert_eq!(delivery.offsets.uncommitted(&topic())[&tp(0)].1, 50);
     delivery.flow.seek(&tp(0), 3).unwrap();
     push(&delivery, 0, epoch, 0..50).unwrap();
     delivery.polls.try_next(10).unwrap();
     delivery.offsets.set_committed(&tp(0), epoch, 50);
-    delivery.handlers.rewind();
-    delivery.handlers.detach();
+    detach(&delivery);
     assert_eq!(delivery.assignment.get(&tp(0)).unwrap().position, 3, "its handler failed at the first");
+}
+
+fn complete(delivery: &Delivery, record: &crate::Record) -> bool {
+    delivery.handlers.access(|view| view.complete(&record.to_slice())).0.is_some()
+}
+
+fn detach(delivery: &Delivery) -> Refetch {
+    delivery.handlers.access(|view| view.detach()).1.refetch
 }

@@ -41,9 +41,9 @@ fn the_unfinished_item_of_an_ended_loop_is_delivered_next() {
     assert_eq!(batch(&another), [(0, 5), (0, 6)]);
     assert_eq!(batch(&another), [(0, 7), (0, 8)]);
     assert_eq!(processed(), Some(7));
-    delivery.handlers.attach().unwrap();
+    delivery.handlers.attach(false).unwrap();
     assert_eq!(offsets(&delivery.polls.try_next(10).unwrap().unwrap()), [(0, 7), (0, 8), (0, 9)], "handlers too");
-    delivery.handlers.detach();
+    delivery.handlers.access(|view| view.detach());
 }
 
 #[test]

@@ -1,0 +1,247 @@
+//! Runs handlers as tasks of an async executor.
+
+use std::collections::BTreeMap;
+use std::fmt;
+use std::panic::{AssertUnwindSafe, resume_unwind};
+use std::pin::Pin;
+use std::sync::Arc;
+
+use futures_util::FutureExt;
+use tokio::runtime::Handle;
+use tokio::sync::mpsc::{UnboundedSender, unbounded_channel};
+
+use super::{Cause, Consumer, Handler, HandlerError};
+use crate::batch::{Record, Slice};
+use crate::error::{Error, ErrorKind, Result};
+use crate::handler::{Policy, Run, RunEvent, RunOptions};
+use crate::types::TopicPartition;
+
+/// The task that handles one partition. [`Consumer::run_on`] passes it to the application's executor.
+pub type Worker = Pin<Box<dyn Future<Output = ()> + Send>>;
+
+/// The error returned by [`Consumer::run`].
+#[derive(Debug)]
+pub enum RunError<E> {
+    /// A handler failed. The record is delivered again, unless the application seeks in its partition.
+    Handler {
+        /// The record's partition.
+        partition: TopicPartition,
+        /// The record's offset.
+        offset: u64,
+        /// The error that the handler returned.
+        error: E,
+    },
+    /// The consumer failed or could not run handlers.
+    Consumer(Error),
+}
+
+impl<E: fmt::Display> fmt::Display for RunError<E> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Handler { partition, offset, error } => {
+                write!(f, "the handler failed at offset {offset} of {partition}: {error}")
+            }
+            Self::Consumer(error) => write!(f, "{error}"),
+        }
+    }
+}
+
+impl<E: std::error::Error + 'static> std::error::Error for RunError<E> {
+    fn source(&self) -> Option<&(dyn std::error::Error + 'static)> {
+        match self {
+            Self::Handler { error, .. } => Some(error),
+            Self::Consumer(error) => Some(error),
+        }
+    }
+}
+
+impl Consumer {
+    /// Calls `handler` for every record. Returns once the consumer has been stopped or closed through a clone.
+    /// [`run_with`](Self::run_with) adds key ordering, batches, retries and timeouts.
+    ///
+    /// Records of one partition are handled one at a time and in order; partitions run concurrently. A record is
+    /// processed when its handler returns `Ok`. Processed records are committed every `auto_commit_interval_ms`, sooner
+    /// after a rebalance, and at close, regardless of `enable_auto_commit`. Those commits also cover records returned
+    /// by earlier polls, so finish processing them first.
+    ///
+    /// A rebalance cancels the handlers of revoked partitions at their next `await`, and waits for them before it
+    /// starts on the new assignment. Close cancels all handlers and waits for them until its timeout. Unfinished
+    /// records are redelivered. After a stop or a graceful revocation, a handler may finish its current
+    /// record first. If handlers are running and none returns for `max_poll_interval_ms`, the consumer leaves the
+    /// group.
+    ///
+    /// While handlers run, polls, iterators and a second `run` are rejected. A seek discards the partition's queued
+    /// records, and its current record if the handler fails. [`Commit::All`](crate::Commit::All) commits the processed
+    /// records.
+    ///
+    /// Workers are spawned on the current runtime. If the engine shares that runtime, a handler that blocks its thread
+    /// can delay heartbeats. Use another runtime or [`run_on`](Self::run_on) for such handlers.
+    ///
+    /// # Errors
+    ///
+    /// - [`RunError::Handler`] if a handler fails. The other handlers finish their current records first. The next
+    ///   `run` or `poll` resumes at the failed record.
+    /// - [`RunError::Consumer`] with the consumer's fatal error, or with [`ErrorKind::InvalidState`] without a group,
+    ///   during another run or poll, or outside a tokio runtime.
+    ///
+    /// # Panics
+    ///
+    /// A handler's panic propagates to the caller.
+    ///
+    /// # Cancel safety
+    ///
+    /// Dropping the future cancels the handlers. Their unfinished records are delivered again.
+    ///
+    /// # Examples
+    ///
+    /// ```no_run
+    /// # async fn example(consumer: cursus_consumer::Consumer) -> Result<(), Box<dyn std::error::Error>> {
+    /// consumer.run(|record| async move { std::str::from_utf8(record.value()).map(|text| println!("{text}")) }).await?;
+    /// # Ok(()) }
+    /// ```
+    pub async fn run<H, F, E>(&self, handler: H) -> Result<(), RunError<E>>
+    where
+        H: Fn(Record) -> F + Send + Sync + 'static,
+        F: Future<Output = std::result::Result<(), E>> + Send + 'static,
+        E: Send + 'static,
+    {
+        let runtime = current_runtime().map_err(RunError::Consumer)?;
+        self.run_on(move |worker| drop(runtime.spawn(worker)), handler).await
+    }
+
+    /// Like [`run`](Self::run), on an executor of your choice. `spawn` receives one worker per partition and
+    /// assignment. It must schedule the worker to run to completion, and return without waiting for it.
+    ///
+    /// # Errors
+    ///
+    /// As for `run`, and [`RunError::Consumer`] with [`ErrorKind::InvalidState`] if a worker is dropped before it
+    /// completes.
+    pub async fn run_on<S, H, F, E>(&self, spawn: S, handler: H) -> Result<(), RunError<E>>
+    where
+        S: Fn(Worker) + Send,
+        H: Fn(Record) -> F + Send + Sync + 'static,
+        F: Future<Output = std::result::Result<(), E>> + Send + 'static,
+        E: Send + 'static,
+    {
+        self.check_group("a handler").map_err(RunError::Consumer)?;
+        let run = self.driver().start_run(Policy::partition_workers(self.settings())).map_err(RunError::Consumer)?;
+        let mut workers = BTreeMap::<_, UnboundedSender<Worker>>::new();
+        let send_to_worker = move |source: Slice, task| {
+            let key = (source.partition, source.epoch);
+            if !workers.contains_key(&key) {
+                workers.retain(|(partition, epoch), _| self.shared().delivery.offsets.is_current(partition, *epoch));
+                let (sender, mut tasks) = unbounded_channel();
+                workers.insert(key.clone(), sender);
+                spawn(Box::pin(async move {
+                    while let Some(task) = tasks.recv().await {
+                        task.await;
+                    }
+                }));
+            }
+            // If the worker is gone, dropping the task ends the run.
+            drop(workers[&key].send(task));
+        };
+        dispatch(self, run, Handler::records(handler), send_to_worker).await.map_err(|error| match error {
+            HandlerError::Failed { records, cause: Cause::Error(error), .. } => {
+                let failed = &records.slices()[0];
+                RunError::Handler { partition: failed.partition.clone(), offset: failed.first_offset(), error }
+            }
+            HandlerError::Failed { cause: Cause::TimedOut(error), .. } | HandlerError::Consumer(error) => {
+                RunError::Consumer(error)
+            }
+        })
+    }
+
+    /// Like [`run`](Self::run), with a choice of ordering, concurrency, batches, retries and a timeout. Each partition is
+    /// committed up to its first unfinished record. A pause takes effect immediately, and no group is required.
+    ///
+    /// # Errors
+    ///
+    /// [`HandlerError::Failed`] after the last retry, unless a [failure callback](Handler::on_failure) succeeds.
+    /// [`HandlerError::Consumer`] for invalid options, and as for `run`.
+    ///
+    /// # Cancel safety
+    ///
+    /// Dropping the future cancels the handlers. Delivery resumes at the first unfinished record of each partition.
+    ///
+    /// # Examples
+    ///
+    /// ```no_run
+    /// use cursus_consumer::{Handler, Ordering, RunOptions};
+    ///
+    /// # async fn save(_: &[u8]) -> std::io::Result<()> { Ok(()) }
+    /// # async fn example(consumer: cursus_consumer::Consumer) -> Result<(), Box<dyn std::error::Error>> {
+    /// let options = RunOptions::default().ordering(Ordering::Key).concurrency(64).max_retries(3);
+    /// consumer.run_with(options, Handler::records(|record| async move { save(record.value()).await })).await?;
+    /// # Ok(()) }
+    /// ```
+    pub async fn run_with<T, H, F, E>(
+        &self,
+        options: RunOptions,
+        handler: Handler<T, H, E>,
+    ) -> Result<(), HandlerError<E>>
+    where
+        T: Send + 'static,
+        H: Fn(T) -> F + Send + Sync + 'static,
+        F: Future<Output = std::result::Result<(), E>> + Send + 'static,
+        E: Send + 'static,
+    {
+        let runtime = current_runtime()?;
+        let run = self.driver().run(&options, handler.batching, handler.on_failure.is_some())?;
+        dispatch(self, run, handler, |_, task| drop(runtime.spawn(task))).await
+    }
+}
+
+fn current_runtime() -> Result<Handle> {
+    let message = "run needs a tokio runtime: await it inside one, or use run_on with another executor";
+    Handle::try_current().map_err(|_| Error::new(ErrorKind::InvalidState, message))
+}
+
+/// Spawns a task for each job until the run ends. `spawn` also receives the source of the job's first record.
+async fn dispatch<T, H, F, E>(
+    consumer: &Consumer,
+    run: Run,
+    handler: Handler<T, H, E>,
+    mut spawn: impl FnMut(Slice, Worker),
+) -> Result<(), HandlerError<E>>
+where
+    T: Send + 'static,
+    H: Fn(T) -> F + Send + Sync + 'static,
+    F: Future<Output = std::result::Result<(), E>> + Send + 'static,
+    E: Send + 'static,
+{
+    let (handler, mut failure) = (Arc::new(handler), None);
+    let (report, mut reports) = unbounded_channel();
+    loop {
+        let changed = consumer.shared().delivery.lifecycle.changed();
+        let event = run.try_next();
+        let report_received = match event {
+            Ok(Some(RunEvent::Start(mut job))) => {
+                let (source, handler, report) = (job.record().slice, handler.clone(), report.clone());
+                let task = async move {
+                    let cancellation = job.cancellation();
+                    let result = tokio::select! {
+                        biased;
+                        () = cancellation.cancelled() => return,
+                        result = AssertUnwindSafe(handler.perform(&mut job)).catch_unwind() => result,
+                    };
+                    // The job is dropped last, so that the run cannot end before it has the failure or panic.
+                    result.map(Result::err).transpose().into_iter().for_each(|failed| drop(report.send(failed)));
+                };
+                spawn(source, Box::pin(task));
+                continue;
+            }
+            Ok(Some(RunEvent::Cancel(_))) => continue,
+            Ok(None) => tokio::select! {
+                biased;
+                Some(received) = reports.recv() => received,
+                () = changed => continue,
+            },
+            ended => match reports.try_recv() {
+                Ok(received) => received,
+                Err(_) => return ended.map(drop).map_err(|error| failure.unwrap_or(error.into())),
+            },
+        };
+        failure = Some(report_received.unwrap_or_else(|panic| resume_unwind(panic)));
+    }
+}

@@ -1,0 +1,61 @@
+//! The graceful stop.
+
+use std::time::Duration;
+
+use tokio::time::{Instant, timeout_at};
+
+use super::{Consumer, close_deadline};
+
+impl Consumer {
+    /// Starts a graceful stop and returns immediately. It can be called from a handler or from the body of a loop.
+    ///
+    /// The consumer delivers no more records, and waits for running handlers, for the next step of a loop and for outstanding
+    /// acknowledgements. Then it [closes](Self::close): `run` and iterators end normally, and a poll fails with
+    /// [`ErrorKind::Closed`](crate::ErrorKind::Closed).
+    ///
+    /// A timeout of `None` means 10 seconds. Work that is unfinished after three quarters of it is cancelled and not committed.
+    /// A later call can only shorten the timeout.
+    ///
+    /// # Examples
+    ///
+    /// ```no_run
+    /// # async fn example(consumer: cursus_consumer::Consumer) -> std::io::Result<()> {
+    /// tokio::signal::ctrl_c().await?;
+    /// consumer.stop(None);
+    /// # Ok(()) }
+    /// ```
+    pub fn stop(&self, timeout: Option<Duration>) {
+        close_gracefully(self, timeout, true);
+    }
+}
+
+/// Closes after the revocation callback and, with `drains`, after the work in progress.
+pub(super) fn close_gracefully(consumer: &Consumer, timeout: Option<Duration>, drains: bool) {
+    let (shared, deadline) = (consumer.shared(), close_deadline(timeout));
+    let is_first = shared.delivery.stop.begin(deadline);
+    if !drains {
+        shared.delivery.stop.report_revocation();
+    }
+    if !is_first {
+        return;
+    }
+    let (consumer, close_at) = (consumer.clone(), deadline - deadline.duration_since(Instant::now()) / 4);
+    shared.environment.runtime.spawn(async move {
+        let stop = &consumer.shared().delivery.stop;
+        let finished = async {
+            if drains {
+                stop.idle().await;
+                stop.report_revocation();
+            }
+            stop.settled(drains).await;
+        };
+        if timeout_at(close_at, finished).await.is_err() {
+            tracing::warn!(
+                target: "cursus_consumer::stalled",
+                "closing before the application has finished its records or callbacks, because the timeout is nearly over. \
+                 Uncommitted records will be redelivered; pass a longer timeout to avoid that"
+            );
+        }
+        consumer.begin_close(deadline);
+    });
+}

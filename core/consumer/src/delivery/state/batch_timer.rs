@@ -1,0 +1,34 @@
+//! Decides when an iterator that batches by size or time delivers. Until then, the records stay in the buffer.
+
+use tokio::time::Instant;
+
+use crate::batch::Batching;
+
+#[derive(Debug)]
+pub(crate) struct BatchTimer {
+    pub(crate) limits: Batching,
+    /// When the batch that is filling must be delivered.
+    due: Option<Instant>,
+    /// The last wake-up that was scheduled.
+    scheduled: Option<Instant>,
+}
+
+impl BatchTimer {
+    pub(super) fn new(limits: Batching) -> Self {
+        Self { limits, due: None, scheduled: None }
+    }
+
+    /// Returns true if the `available` records must be delivered now.
+    pub(crate) fn is_due(&mut self, available: usize, is_memory_full: bool, now: Instant) -> bool {
+        let due = self.due.unwrap_or(now + self.limits.max_wait);
+        let is_due = available >= self.limits.max_records || is_memory_full || now >= due;
+        self.due = (available > 0 && !is_due).then_some(due);
+        is_due
+    }
+
+    /// Returns the time of a wake-up to schedule. At most one is outstanding, however many batches fill up early.
+    pub(crate) fn next_wake_up(&mut self) -> Option<Instant> {
+        let is_needed = |due: &Instant| self.scheduled.is_none_or(|at| at != *due && at <= Instant::now());
+        self.due.filter(is_needed).inspect(|due| self.scheduled = Some(*due))
+    }
+}

@@ -1,0 +1,72 @@
+//! The steps of a graceful stop that precede `close`. The consumer is still open, so commits succeed.
+
+use std::sync::Arc;
+
+use tokio::time::Instant;
+
+use super::state::{Inner, Monitor, PartitionState};
+use crate::types::Rebalance;
+
+pub(crate) struct Stop(pub(super) Arc<Monitor>);
+
+impl Stop {
+    /// Ends delivery for good. Returns false if the consumer is closing, or stopping with an earlier deadline.
+    pub(crate) fn begin(&self, deadline: Instant) -> bool {
+        self.0.update(|inner| {
+            if inner.is_closing() || inner.stop_deadline.is_some_and(|earlier| earlier <= deadline) {
+                return false;
+            }
+            inner.stop_deadline = Some(deadline);
+            inner.buffer.keys().for_each(|partition| inner.polls.await_next_poll(partition));
+            true
+        })
+    }
+
+    pub(crate) fn deadline(&self) -> Option<Instant> {
+        self.0.lock().stop_deadline
+    }
+
+    /// Whether a revocation callback would run in a cooperative group, where it must be able to commit.
+    pub(crate) fn has_cooperative_callback(&self) -> bool {
+        let inner = self.0.lock();
+        inner.check_open().is_ok() && inner.events.are_enabled() && inner.topics.is_cooperative()
+    }
+
+    /// Waits until the handlers have drained, or the application's loop has finished its current records.
+    pub(crate) async fn idle(&self) {
+        self.until(|inner| !inner.buffer.iter().any(|(partition, state)| inner.is_busy(partition, state))).await;
+    }
+
+    /// Queues the revocation callback for all partitions that have not had one.
+    pub(crate) fn report_revocation(&self) {
+        self.0.update(|inner| {
+            let revoked = inner.buffer.iter_mut(None).filter_map(|(name, state)| state.report().then(|| name.clone()));
+            let revoked: Vec<_> = revoked.collect();
+            if !revoked.is_empty() {
+                inner.events.push(Rebalance::Revoked(revoked));
+            }
+            inner.events.drop_unseen_assignments();
+        });
+    }
+
+    /// Waits for the callbacks and, with `awaits_acks`, for the acknowledgements of delivered records.
+    pub(crate) async fn settled(&self, awaits_acks: bool) {
+        let is_open = |state: &PartitionState| state.acks.oldest().is_some_and(|(offset, _)| offset < state.position);
+        self.until(|inner| {
+            let awaits_acks = awaits_acks && inner.offsets.uses_acks && !inner.polls.has_handlers();
+            !(inner.events.has_callback() || awaits_acks && inner.buffer.values().any(is_open))
+        })
+        .await;
+    }
+
+    async fn until(&self, condition: impl Fn(&Inner) -> bool) {
+        let holds = |inner: &Inner| inner.is_closing() || condition(inner);
+        loop {
+            let changed = self.0.changed();
+            if holds(&self.0.lock()) {
+                return;
+            }
+            changed.await;
+        }
+    }
+}

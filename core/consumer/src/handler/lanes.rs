@@ -1,0 +1,194 @@
+//! Orders the dequeued records of one partition. A lane has at most one item running or waiting for a retry.
+
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::hash::{DefaultHasher, Hasher};
+use std::sync::Arc;
+
+use tokio::time::{Duration, Instant};
+
+use super::{Ordering, Policy};
+use crate::batch::{Batching, Slice};
+
+/// The next step of a [`Job`](super::Job).
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Action {
+    /// Call the handler with the job's record or batch.
+    Handle,
+    /// The last attempt failed. Call the failure callback.
+    Report,
+    /// The record or batch ends the run. Keep it and its cause for the run's error.
+    Fail,
+    /// The job has ended.
+    Exit,
+}
+
+/// The record or batch of one call.
+#[derive(Debug, Clone)]
+pub(super) struct Item {
+    lane: u64,
+    pub(super) slices: Arc<[Slice]>,
+    pub(super) action: Action,
+    pub(super) attempt: u32,
+    pub(super) timed_out: bool,
+}
+
+impl Item {
+    pub(super) fn offset(&self) -> u64 {
+        self.slices[0].first_offset()
+    }
+}
+
+#[derive(Default)]
+struct Lane {
+    /// Records and the time at which they were dequeued.
+    queue: VecDeque<(Slice, Instant)>,
+    len: usize,
+    /// The lane is ready, or has an item.
+    is_scheduled: bool,
+}
+
+impl Lane {
+    /// Removes up to `max` records of one frame, all below `limit`.
+    fn pop(&mut self, max: usize, limit: u64) -> Option<Slice> {
+        let (front, _) = self.queue.front_mut().filter(|(front, _)| max > 0 && front.first_offset() < limit)?;
+        let end = if front.next_offset() <= limit { front.records.end } else { front.frame.batch.position_of(limit) };
+        let records = front.records.start..end.min(front.records.start.saturating_add(max));
+        self.len -= records.len();
+        if records == front.records {
+            return self.queue.pop_front().map(|(slice, _)| slice);
+        }
+        front.records.start = records.end;
+        Some(Slice { records, ..front.clone() })
+    }
+}
+
+enum Ready {
+    Lane(u64),
+    Again(Item),
+}
+
+pub(super) struct Lanes {
+    ordering: Ordering,
+    batching: Batching,
+    /// Keys share this many lanes. Batches need few, because a single key would rarely fill one.
+    lane_count: u64,
+    lanes: BTreeMap<u64, Lane>,
+    /// By first offset. The lowest goes first, which lets the committed offset advance.
+    ready: BTreeMap<u64, Ready>,
+    /// The lanes that wait for a full batch, by deadline.
+    filling: BTreeSet<(Instant, u64)>,
+    /// The items in backoff, by deadline and offset.
+    retries: BTreeMap<(Instant, u64), Item>,
+}
+
+impl Lanes {
+    pub(super) fn new(policy: &Policy) -> Self {
+        Self {
+            ordering: policy.options.ordering,
+            batching: policy.batching.unwrap_or(Batching { max_records: 1, max_wait: Duration::ZERO }),
+            lane_count: policy.batching.map_or(u64::MAX, |_| policy.options.concurrency as u64),
+            lanes: BTreeMap::new(),
+            ready: BTreeMap::new(),
+            filling: BTreeSet::new(),
+            retries: BTreeMap::new(),
+        }
+    }
+
+    pub(super) fn push(&mut self, slice: Slice, now: Instant) {
+        if self.ordering != Ordering::Key {
+            return self.push_to(0, slice, now);
+        }
+        for index in slice.records.clone() {
+            // The partitioner's hash would send all keys of a partition to the same few lanes.
+            let mut hasher = DefaultHasher::new();
+            hasher.write(slice.frame.batch.marked_payload(index).payload.key);
+            self.push_to(hasher.finish() % self.lane_count, Slice { records: index..index + 1, ..slice.clone() }, now);
+        }
+    }
+
+    fn push_to(&mut self, id: u64, slice: Slice, now: Instant) {
+        let lane = self.lanes.entry(id).or_default();
+        lane.len += slice.records.len();
+        lane.queue.push_back((slice, now));
+        if !lane.is_scheduled {
+            self.schedule(id, now);
+        }
+    }
+
+    /// Files a lane without an item as ready or filling, or removes it if it is empty.
+    fn schedule(&mut self, id: u64, now: Instant) {
+        let Some(lane) = self.lanes.get_mut(&id) else { return };
+        let Some((front, since)) = lane.queue.front() else { return drop(self.lanes.remove(&id)) };
+        let due = *since + self.batching.max_wait;
+        lane.is_scheduled = lane.len >= self.batching.max_records || due <= now;
+        if lane.is_scheduled {
+            self.filling.remove(&(due, id));
+            self.ready.insert(front.first_offset(), Ready::Lane(id));
+        } else {
+            self.filling.insert((due, id));
+        }
+    }
+
+    pub(super) fn first_ready(&self) -> Option<u64> {
+        self.ready.keys().next().copied()
+    }
+
+    /// Takes the first ready item, which must start below `limit`. A new batch also ends below it.
+    pub(super) fn take(&mut self, limit: u64, now: Instant) -> Option<Item> {
+        let id = match self.ready.pop_first()?.1 {
+            Ready::Lane(id) => id,
+            Ready::Again(item) => return Some(item),
+        };
+        let (lane, mut left) = (self.lanes.get_mut(&id)?, self.batching.max_records);
+        let slices =
+            std::iter::from_fn(|| lane.pop(left, limit).inspect(|slice| left -= slice.records.len())).collect();
+        if self.ordering == Ordering::None {
+            self.schedule(id, now);
+        }
+        Some(Item { lane: id, slices, action: Action::Handle, attempt: 1, timed_out: false })
+    }
+
+    /// Up to `max` records that follow an item in its lane.
+    pub(super) fn peek(&self, item: &Item, max: usize) -> Option<Slice> {
+        let (front, _) = self.lanes.get(&item.lane)?.queue.front().filter(|_| max > 0)?;
+        Some(Slice { records: front.records.start..front.records.end.min(front.records.start + max), ..front.clone() })
+    }
+
+    /// Removes the records that a job has claimed from the result of [`peek`](Self::peek).
+    pub(super) fn skip(&mut self, item: &Item, count: usize) {
+        self.lanes.get_mut(&item.lane).and_then(|lane| lane.pop(count, u64::MAX));
+    }
+
+    pub(super) fn complete(&mut self, item: &Item, now: Instant) {
+        if self.ordering != Ordering::None {
+            self.schedule(item.lane, now);
+        }
+    }
+
+    /// Returns an item, to be taken again immediately or at the given time. Its lane stays blocked.
+    pub(super) fn put_back(&mut self, item: Item, at: Option<Instant>) {
+        match at {
+            Some(at) => drop(self.retries.insert((at, item.offset()), item)),
+            None => drop(self.ready.insert(item.offset(), Ready::Again(item))),
+        }
+    }
+
+    pub(super) fn first_in_backoff(&self) -> Option<u64> {
+        self.retries.keys().map(|(_, offset)| *offset).min()
+    }
+
+    /// Readies the retries and batches that are due. With `flushes`, all batches are.
+    pub(super) fn expire(&mut self, now: Instant, flushes: bool) {
+        while let Some(due) = self.retries.first_entry().filter(|retry| retry.key().0 <= now) {
+            let item = due.remove();
+            self.put_back(item, None);
+        }
+        while let Some(&(due, id)) = self.filling.first().filter(|(due, _)| flushes || *due <= now) {
+            self.schedule(id, due);
+        }
+    }
+
+    pub(super) fn next_deadline(&self) -> Option<Instant> {
+        self.retries.keys().next().into_iter().chain(self.filling.first()).map(|(due, _)| *due).min()
+    }
+}

@@ -1,0 +1,17 @@
+//! Owns the scheduling of handler calls for every language: ordering, concurrency, batching, retries, timeouts and draining.
+//!
+//! The scheduler moves a bounded window of each partition from the delivery buffer into *lanes*, whose records must be handled
+//! one after another. An *item* is the record or batch of one call. A [`Job`] is a thread or task of the application that takes
+//! items until none is ready.
+
+mod lanes;
+mod options;
+mod partition;
+mod run;
+mod scheduler;
+mod window;
+
+pub use lanes::Action;
+pub(crate) use options::Policy;
+pub use options::{Ordering, RunOptions};
+pub use run::{Job, Run, RunEvent};

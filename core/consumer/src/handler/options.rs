@@ -1,0 +1,165 @@
+//! The options of a run, and their validation.
+
+use std::{str::FromStr, time::Duration};
+
+use crate::batch::{Batching, MAX_DURATION};
+use crate::error::{Error, ErrorKind, Result};
+use crate::settings::{Settings, Spelling};
+
+/// Below the number of gaps that a partition's acknowledgements can track.
+const MAX_PENDING: usize = 50_000;
+
+/// The records that are handled one at a time and in offset order.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub enum Ordering {
+    /// The records of a partition.
+    #[default]
+    Partition,
+    /// The records of a partition that have the same key. Records without a key count as one key.
+    Key,
+    /// Any records may be handled concurrently.
+    None,
+}
+
+impl FromStr for Ordering {
+    type Err = Error;
+
+    fn from_str(name: &str) -> Result<Self> {
+        match name {
+            "partition" => Ok(Self::Partition),
+            "key" => Ok(Self::Key),
+            "none" => Ok(Self::None),
+            _ => {
+                let message = format!("ordering={name:?} is not accepted: it must be partition, key or none");
+                Err(Error::new(ErrorKind::InvalidArgument, message))
+            }
+        }
+    }
+}
+
+/// The options of [`Consumer::run_with`](crate::Consumer::run_with).
+#[derive(Debug, Clone)]
+#[must_use]
+pub struct RunOptions {
+    pub(super) concurrency: usize,
+    pub(super) ordering: Ordering,
+    pub(super) max_retries: u32,
+    pub(super) retry_backoff: Duration,
+    pub(super) max_retry_backoff: Option<Duration>,
+    pub(super) handler_timeout: Option<Duration>,
+    max_pending: Option<usize>,
+}
+
+impl Default for RunOptions {
+    fn default() -> Self {
+        Self {
+            concurrency: 16,
+            ordering: Ordering::Partition,
+            max_retries: 0,
+            retry_backoff: Duration::from_millis(100),
+            max_retry_backoff: None,
+            handler_timeout: None,
+            max_pending: None,
+        }
+    }
+}
+
+impl RunOptions {
+    /// Limits the number of concurrent calls. The default is 16.
+    pub fn concurrency(self, concurrency: usize) -> Self {
+        Self { concurrency, ..self }
+    }
+
+    /// Chooses the records that must be handled in order. The default is [`Ordering::Partition`].
+    pub fn ordering(self, ordering: Ordering) -> Self {
+        Self { ordering, ..self }
+    }
+
+    /// Sets how often a failed call is repeated. The default is 0.
+    pub fn max_retries(self, max_retries: u32) -> Self {
+        Self { max_retries, ..self }
+    }
+
+    /// Sets the delay before the first retry, by default 100 ms. It doubles with each retry, and jitter shortens it by up to half.
+    pub fn retry_backoff(self, delay: Duration) -> Self {
+        Self { retry_backoff: delay.min(MAX_DURATION), ..self }
+    }
+
+    /// Limits the delay between retries. The default is 10 s, or the first delay if that is longer.
+    pub fn max_retry_backoff(self, delay: Duration) -> Self {
+        Self { max_retry_backoff: Some(delay.min(MAX_DURATION)), ..self }
+    }
+
+    /// Cancels a call after this time and counts it as failed. There is no timeout by default.
+    pub fn handler_timeout(self, timeout: Duration) -> Self {
+        Self { handler_timeout: Some(timeout.min(MAX_DURATION)), ..self }
+    }
+
+    /// Limits the records per partition from the first unfinished one on, to at most 50,000. The default is 1,000 with
+    /// partition ordering and 10,000 otherwise, or more if the batches or the concurrency need it.
+    pub fn max_pending(self, records: usize) -> Self {
+        Self { max_pending: Some(records), ..self }
+    }
+}
+
+/// Validated options, with the defaults applied.
+pub(crate) struct Policy {
+    pub(super) options: RunOptions,
+    pub(super) batching: Option<Batching>,
+    pub(super) has_failure_callback: bool,
+    pub(super) max_pending: usize,
+    /// The contract of `Consumer::run_on`: a job stays on its partition, is never abandoned, and still handles the window's
+    /// records after a pause.
+    pub(super) has_partition_workers: bool,
+}
+
+impl Policy {
+    pub(crate) fn new(
+        settings: &Settings,
+        options: &RunOptions,
+        batching: Option<Batching>,
+        has_failure_callback: bool,
+    ) -> Result<Self> {
+        let invalid = |name, value: usize, rule: &str| {
+            let message = format!("{}={value} is not accepted: it must be {rule}", settings.spelling().spell(name));
+            Err(Error::new(ErrorKind::InvalidArgument, message))
+        };
+        let size = batching.map_or(1, |batching| batching.max_records);
+        let (least, lanes) =
+            if options.ordering == Ordering::Partition { (1_000, 1) } else { (10_000, options.concurrency) };
+        let default = size.saturating_mul(lanes).saturating_mul(4).clamp(least, MAX_PENDING);
+        let max_pending = options.max_pending.unwrap_or(default);
+        if options.concurrency == 0 {
+            return invalid("concurrency", 0, "1 or more");
+        }
+        if options.handler_timeout == Some(Duration::ZERO) {
+            return invalid(timeout_name(settings), 0, "positive, or omitted for no timeout");
+        }
+        if !(1..=MAX_PENDING).contains(&max_pending) {
+            return invalid("max_pending", max_pending, &format!("between 1 and {MAX_PENDING}"));
+        }
+        Ok(Self { options: options.clone(), batching, has_failure_callback, max_pending, has_partition_workers: false })
+    }
+
+    pub(crate) fn partition_workers(settings: &Settings) -> Self {
+        Self {
+            options: RunOptions::default().concurrency(usize::MAX),
+            batching: None,
+            has_failure_callback: false,
+            max_pending: MAX_PENDING.min(settings.max_poll_records() as usize),
+            has_partition_workers: true,
+        }
+    }
+
+    /// Whether a job can go from one record to the next without the scheduler.
+    pub(super) fn allows_leases(&self) -> bool {
+        self.options.ordering == Ordering::Partition
+            && self.batching.is_none()
+            && self.options.handler_timeout.is_none()
+    }
+}
+
+/// JavaScript's durations have their unit in the name.
+pub(super) fn timeout_name(settings: &Settings) -> &'static str {
+    if settings.spelling() == Spelling::Camel { "handlerTimeoutMs" } else { "handler_timeout" }
+}

@@ -1,0 +1,129 @@
+//! One partition in the scheduler, from its assignment or a seek until the next: refilling, backpressure and draining.
+
+use tokio::time::{Duration, Instant};
+
+use super::lanes::{Item, Lanes};
+use super::{Policy, window::Window};
+use crate::delivery::{HandlerView, PartitionSnapshot};
+use crate::types::TopicPartition;
+
+/// How long a window may be full before the partition stops prefetching and leaves the buffer to the others. Throttling it
+/// immediately would stall the fetches of a fast handler.
+const STALL: Duration = Duration::from_millis(500);
+
+pub(super) struct PartitionQueue {
+    pub(super) name: TopicPartition,
+    pub(super) lanes: Lanes,
+    window: Window,
+    full_since: Option<Instant>,
+    is_throttled: bool,
+    is_paused: bool,
+    /// A call from before the last seek or assignment is still running.
+    is_blocked: bool,
+    running: usize,
+    /// The offset after the highest record that was started.
+    started: u64,
+    /// No record from this offset on may start.
+    limit: u64,
+    /// While draining: until when records below `started` may still start. That closes the gaps, which would otherwise keep
+    /// finished records from being committed.
+    drain_until: Option<Instant>,
+    /// The partition is in the scheduler's round-robin queue.
+    pub(super) is_listed: bool,
+}
+
+impl PartitionQueue {
+    pub(super) fn new(name: TopicPartition, policy: &Policy) -> Self {
+        let mut window = Window::default();
+        window.max_records = policy.max_pending;
+        Self {
+            name,
+            lanes: Lanes::new(policy),
+            window,
+            full_since: None,
+            is_throttled: false,
+            is_paused: false,
+            is_blocked: false,
+            running: 0,
+            started: 0,
+            limit: u64::MAX,
+            drain_until: None,
+            is_listed: false,
+        }
+    }
+
+    pub(super) fn configure(&mut self, state: &PartitionSnapshot, policy: &Policy, is_blocked: bool, max_bytes: usize) {
+        self.is_paused = state.paused && !policy.has_partition_workers;
+        (self.is_throttled, self.is_blocked, self.window.max_bytes) = (state.throttled, is_blocked, max_bytes);
+    }
+
+    pub(super) fn drain(&mut self, until: Instant) {
+        self.drain_until = Some(self.drain_until.map_or(until, |earlier| earlier.min(until)));
+        self.limit = self.limit.min(self.started).min(self.lanes.first_in_backoff().unwrap_or(u64::MAX));
+    }
+
+    pub(super) fn is_drained(&self) -> bool {
+        self.drain_until.is_some() && self.running == 0 && !self.is_blocked && !self.has_ready()
+    }
+
+    pub(super) fn has_ready(&self) -> bool {
+        !self.is_paused && !self.is_blocked && self.lanes.first_ready().is_some_and(|offset| offset < self.limit)
+    }
+
+    pub(super) fn take(&mut self, now: Instant) -> Option<Item> {
+        let item = self.has_ready().then(|| self.lanes.take(self.limit, now))??;
+        self.started = self.started.max(item.slices.last()?.next_offset());
+        self.running += 1;
+        Some(item)
+    }
+
+    pub(super) fn may_lease(&self) -> bool {
+        self.drain_until.is_none()
+    }
+
+    pub(super) fn complete(&mut self, item: &Item, view: &mut HandlerView<'_>, now: Instant) {
+        self.running -= 1;
+        item.slices.iter().filter_map(|slice| view.complete(slice)).for_each(|prefix| self.window.advance(prefix));
+        self.lanes.complete(item, now);
+    }
+
+    /// Returns an unfinished item. A drain does not wait for its backoff, and nothing after it could be committed.
+    pub(super) fn put_back(&mut self, item: Item, retry_at: Option<Instant>) {
+        self.running -= 1;
+        if retry_at.is_some() && self.drain_until.is_some() {
+            self.limit = self.limit.min(item.offset());
+        }
+        self.lanes.put_back(item, retry_at);
+    }
+
+    /// Refills the window and applies expired timers. Returns the time of the next timer.
+    pub(super) fn advance(&mut self, view: &mut HandlerView<'_>, now: Instant) -> Option<Instant> {
+        if let Some(until) = self.drain_until {
+            self.limit = if now < until { self.limit } else { 0 };
+            self.lanes.expire(now, true);
+            return (now < until).then_some(until);
+        }
+        let throttle_at = self.refill(view, now);
+        // A batch cannot grow if the window is full and no call will free it.
+        let flushes = self.full_since.is_some() && self.running == 0 && self.lanes.first_ready().is_none();
+        self.lanes.expire(now, flushes);
+        self.lanes.next_deadline().into_iter().chain(throttle_at).min()
+    }
+
+    fn refill(&mut self, view: &mut HandlerView<'_>, now: Instant) -> Option<Instant> {
+        while let Some((records, bytes)) = self.window.next_step() {
+            self.full_since = None;
+            if std::mem::take(&mut self.is_throttled) {
+                view.set_throttled(&self.name, false);
+            }
+            let slice = view.dequeue(&self.name, records, bytes)?;
+            self.window.add(&slice);
+            self.lanes.push(slice, now);
+        }
+        let throttle_at = *self.full_since.get_or_insert(now) + STALL;
+        if now >= throttle_at && !std::mem::replace(&mut self.is_throttled, true) {
+            view.set_throttled(&self.name, true);
+        }
+        (!self.is_throttled).then_some(throttle_at)
+    }
+}

@@ -1,0 +1,219 @@
+//! The non-blocking interface of a run, on which each language executes handlers in its own way.
+
+use std::fmt;
+use std::sync::{Arc, Mutex, PoisonError};
+
+use tokio::time::{Duration, timeout_at};
+use tokio_util::sync::CancellationToken;
+
+use super::scheduler::{Event, Outcome, Scheduler, Work};
+use super::{Action, Ordering, Policy};
+use crate::batch::{Batch, Record};
+use crate::delivery::{EngineRequests, HandlerView, Lease};
+use crate::error::{Error, ErrorKind, Result};
+use crate::shared::Shared;
+
+/// The state that a run shares with its jobs and its timer task.
+struct RunState {
+    shared: Arc<Shared>,
+    /// Locked only under the delivery lock.
+    scheduler: Mutex<Scheduler>,
+    send: Box<dyn Fn(EngineRequests) + Send + Sync>,
+    handler_timeout: Option<Duration>,
+}
+
+impl RunState {
+    fn with<T>(&self, operation: impl FnOnce(&mut Scheduler, &mut HandlerView<'_>) -> T) -> T {
+        let scheduler = || self.scheduler.lock().unwrap_or_else(PoisonError::into_inner);
+        let (result, requests) = self.shared.delivery.handlers.access(|view| scheduler().enter(view, operation));
+        (self.send)(requests);
+        result
+    }
+
+    /// Applies timers and rebalances, even if all of the application's threads are busy.
+    async fn supervise(self: Arc<Self>) {
+        let _wait_guard = self.shared.delivery.polls.begin_wait();
+        loop {
+            let changed = self.shared.delivery.lifecycle.changed();
+            match self.with(Scheduler::tick) {
+                None => return,
+                Some(None) => changed.await,
+                Some(Some(deadline)) => drop(timeout_at(deadline, changed).await),
+            }
+        }
+    }
+}
+
+/// An instruction from the scheduler.
+#[derive(Debug)]
+pub enum RunEvent {
+    /// Execute this job on a thread or task.
+    Start(Job),
+    /// Interrupt the job with this id, if it still runs: its call timed out, its partition was lost, or the consumer is closing.
+    Cancel(u64),
+    /// The consumer is closed.
+    End,
+}
+
+/// A run of handlers. See [`Driver::run`](crate::driver::Driver::run). Dropping it [aborts](Self::abort) it.
+pub struct Run(Arc<RunState>);
+
+impl Run {
+    pub(crate) fn start(
+        shared: &Arc<Shared>,
+        policy: Policy,
+        send: impl Fn(EngineRequests) + Send + Sync + 'static,
+    ) -> Result<Self> {
+        let refetch = shared.delivery.handlers.attach(policy.options.ordering != Ordering::Partition)?;
+        send(EngineRequests { refetch, rejoin: false });
+        let state = Arc::new(RunState {
+            shared: shared.clone(),
+            handler_timeout: policy.options.handler_timeout,
+            scheduler: Mutex::new(Scheduler::new(shared.clone(), policy)),
+            send: Box::new(send),
+        });
+        shared.environment.runtime.spawn(state.clone().supervise());
+        Ok(Self(state))
+    }
+
+    /// Returns the next event. After `None`, wait for [`Driver::changed`](crate::driver::Driver::changed).
+    ///
+    /// # Errors
+    ///
+    /// Once the last job has ended: [`ErrorKind::HandlerFailed`] after [`Action::Fail`], [`ErrorKind::InvalidState`] if a job
+    /// was dropped or the run aborted, or the consumer's fatal error.
+    pub fn try_next(&self) -> Result<Option<RunEvent>> {
+        let event = self.0.with(Scheduler::next_event).map(|event| match event {
+            Event::Start(id, cancellation, work) => {
+                Ok(RunEvent::Start(Job { run: self.0.clone(), id, cancellation, work }))
+            }
+            Event::Cancel(id) => Ok(RunEvent::Cancel(id)),
+            Event::End(result) => result.map(|()| RunEvent::End),
+        });
+        event.transpose()
+    }
+
+    /// Like [`try_next`](Self::try_next), but returns only the id of a [`RunEvent::Cancel`].
+    pub fn next_cancellation(&self) -> Option<u64> {
+        self.0.with(|scheduler, _| scheduler.next_cancellation())
+    }
+
+    /// Ends the run immediately, and marks its jobs as cancelled. The next run or poll starts at the first unfinished record
+    /// of each partition.
+    pub fn abort(&self) {
+        self.0.with(|scheduler, _| scheduler.abort());
+    }
+}
+
+impl Drop for Run {
+    fn drop(&mut self) {
+        self.abort();
+    }
+}
+
+impl fmt::Debug for Run {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("Run")
+    }
+}
+
+/// One unit of concurrency. Call [`begin`](Self::begin), then perform each action and [`finish`](Self::finish) it, until the
+/// action is [`Action::Exit`]. Dropping a job earlier ends the run with an error, unless the job was cancelled.
+pub struct Job {
+    run: Arc<RunState>,
+    id: u64,
+    cancellation: CancellationToken,
+    work: Work,
+}
+
+impl Job {
+    /// Returns the id that [`RunEvent::Cancel`] refers to.
+    pub fn id(&self) -> u64 {
+        self.id
+    }
+
+    /// Returns the current action.
+    #[inline]
+    pub fn action(&self) -> Action {
+        self.work.item.action
+    }
+
+    /// Returns the action to perform after the job has waited for a thread or yielded to its event loop. A seek, pause or
+    /// rebalance in the meantime may have replaced its item. This also restarts the handler timeout.
+    pub fn begin(&mut self) -> Action {
+        if self.action() == Action::Handle { self.report(Outcome::NotStarted) } else { self.action() }
+    }
+
+    /// Reports the result of the current action, and returns the next. A cancelled call never counts as a success.
+    #[inline]
+    pub fn finish(&mut self, succeeded: bool) -> Action {
+        if succeeded && self.work.lease.as_ref().and_then(Lease::claim).is_some() {
+            self.work.claimed += 1;
+            return Action::Handle;
+        }
+        self.report(if succeeded { Outcome::Succeeded } else { Outcome::Failed })
+    }
+
+    fn report(&mut self, outcome: Outcome) -> Action {
+        if self.action() != Action::Exit {
+            match self.run.with(|scheduler, view| scheduler.finish(self.id, &self.work, outcome, view)) {
+                Some(work) => self.work = work,
+                None => self.work.item.action = Action::Exit,
+            }
+        }
+        self.action()
+    }
+
+    /// Returns the current record, or the first record of the current batch.
+    #[inline]
+    pub fn record(&self) -> Record {
+        match &self.work {
+            Work { lease: Some(lease), claimed: claimed @ 1.., .. } => lease.record(claimed - 1),
+            work => Record::first_of(self.run.shared.delivery.consumer_id, work.item.slices[0].clone()),
+        }
+    }
+
+    /// Returns the current batch, whose records belong to one partition, or the current record as a batch.
+    pub fn batch(&self) -> Batch {
+        let slices =
+            if self.work.claimed > 0 { vec![self.record().to_slice()] } else { self.work.item.slices.to_vec() };
+        Batch::new(self.run.shared.delivery.consumer_id, self.work.member.clone(), slices)
+    }
+
+    /// Returns the number of the current or last attempt, starting at 1.
+    #[inline]
+    pub fn attempt(&self) -> u32 {
+        self.work.item.attempt
+    }
+
+    /// Returns the cause for [`Action::Report`] or [`Action::Fail`] if the last attempt timed out. Otherwise the cause is the
+    /// error of this job's previous call.
+    pub fn timeout_error(&self) -> Option<Error> {
+        let timeout = self.run.handler_timeout.filter(|_| self.work.item.timed_out)?;
+        let name = super::options::timeout_name(&self.run.shared.settings);
+        let message = format!("the handler did not return within {timeout:?}: make it faster, or raise {name}");
+        Some(Error::new(ErrorKind::TimedOut, message))
+    }
+
+    /// Returns true if the current call should return as soon as possible.
+    pub fn is_cancelled(&self) -> bool {
+        self.cancellation.is_cancelled()
+    }
+
+    /// Returns a token that is cancelled with the job.
+    pub fn cancellation(&self) -> CancellationToken {
+        self.cancellation.clone()
+    }
+}
+
+impl Drop for Job {
+    fn drop(&mut self) {
+        self.report(Outcome::Dropped);
+    }
+}
+
+impl fmt::Debug for Job {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "Job({}: {:?} {:?})", self.id, self.action(), self.record())
+    }
+}

@@ -1,0 +1,418 @@
+//! Gives ready items to jobs, and decides what follows each call. It runs under the delivery lock and never waits.
+
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::sync::Arc;
+
+use tokio::time::{Duration, Instant};
+use tokio_util::sync::CancellationToken;
+
+use super::lanes::{Action, Item};
+use super::{Policy, partition::PartitionQueue};
+use crate::batch::{AssignmentEpoch, MemberInfo};
+use crate::delivery::{HandlerView, Lease};
+use crate::error::{Error, ErrorKind, Result};
+use crate::{backoff, shared::Shared};
+
+/// How long a call has to return after a timeout or close has cancelled it. Then it is abandoned.
+const CANCEL_GRACE: Duration = Duration::from_secs(1);
+
+/// The most abandoned calls, in addition to the concurrency. Each may hold a thread.
+const MAX_ABANDONED: usize = 1_000;
+
+/// The longest time that a drain spends on starting the records in gaps.
+const MAX_GAP_FILLING: Duration = Duration::from_secs(5);
+
+/// A job gets longer leases while it returns to the scheduler within this time. A slow job gets none, so partitions take turns.
+const FAST: Duration = Duration::from_millis(1);
+const MAX_LEASE: usize = 256;
+
+const DEFAULT_MAX_BACKOFF: Duration = Duration::from_secs(10);
+
+/// A partition's assignment epoch and seek epoch.
+type QueueId = (AssignmentEpoch, u64);
+
+fn queue_of(item: &Item) -> QueueId {
+    (item.slices[0].epoch, item.slices[0].seek_epoch)
+}
+
+/// The scheduler's record of a job.
+struct Slot {
+    item: Item,
+    since: Instant,
+    /// The handler timeout or, once the job is cancelled, the time to abandon it.
+    deadline: Option<Instant>,
+    lease_length: usize,
+    cancellation: CancellationToken,
+    is_cancelled: bool,
+}
+
+/// A job's current item.
+#[derive(Debug)]
+pub(super) struct Work {
+    pub(super) item: Item,
+    pub(super) member: Option<Arc<MemberInfo>>,
+    pub(super) lease: Option<Lease>,
+    /// The number of records claimed from the lease. The last one replaces the item.
+    pub(super) claimed: usize,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Outcome {
+    Succeeded,
+    Failed,
+    NotStarted,
+    Dropped,
+}
+
+pub(super) enum Event {
+    Start(u64, CancellationToken, Work),
+    Cancel(u64),
+    End(Result<()>),
+}
+
+pub(super) struct Scheduler {
+    shared: Arc<Shared>,
+    policy: Policy,
+    /// The time of the current critical section.
+    now: Instant,
+    /// The delivery state's version at the last reconciliation. `None` forces another.
+    version: Option<(u64, bool, bool)>,
+    queues: BTreeMap<QueueId, PartitionQueue>,
+    /// The queues that may have a ready item, in round-robin order.
+    runnable: VecDeque<QueueId>,
+    slots: BTreeMap<u64, Slot>,
+    last_job: u64,
+    cancellations: VecDeque<u64>,
+    abandoned: BTreeSet<u64>,
+    /// The earliest timer.
+    wake_at: Option<Instant>,
+    /// The last request for an event found none.
+    is_awaited: bool,
+    /// Once set, no item starts, and the run ends with the last job.
+    result: Option<Result<()>>,
+    is_detached: bool,
+}
+
+impl Scheduler {
+    pub(super) fn new(shared: Arc<Shared>, policy: Policy) -> Self {
+        Self {
+            shared,
+            policy,
+            now: Instant::now(),
+            version: None,
+            queues: BTreeMap::new(),
+            runnable: VecDeque::new(),
+            slots: BTreeMap::new(),
+            last_job: 0,
+            cancellations: VecDeque::new(),
+            abandoned: BTreeSet::new(),
+            wake_at: None,
+            is_awaited: false,
+            result: None,
+            is_detached: false,
+        }
+    }
+
+    /// Runs an operation on state that reflects every seek, pause and rebalance so far, then publishes its effects.
+    pub(super) fn enter<T>(
+        &mut self,
+        view: &mut HandlerView<'_>,
+        operation: impl FnOnce(&mut Self, &mut HandlerView<'_>) -> T,
+    ) -> T {
+        if self.is_detached {
+            return operation(self, view);
+        }
+        self.now = Instant::now();
+        self.reconcile(view);
+        let result = operation(self, view);
+        self.reconcile(view);
+        view.set_running(self.slots.len(), false, self.now);
+        if self.result.is_some() && self.slots.is_empty() {
+            self.is_detached = true;
+            self.queues.clear();
+            view.detach();
+        }
+        let has_event = !self.cancellations.is_empty() || self.has_free_slot() && !self.runnable.is_empty();
+        if has_event && std::mem::take(&mut self.is_awaited) {
+            view.notify();
+        }
+        result
+    }
+
+    fn reconcile(&mut self, view: &mut HandlerView<'_>) {
+        if let Err(error) = view.check_open() {
+            self.halt(if error.kind() == ErrorKind::Closed { Ok(()) } else { Err(error) }, view);
+            self.queues.clear();
+            return self.cancel(|_| true, CANCEL_GRACE, view);
+        }
+        view.skip_poll_errors();
+        if self.version.replace(view.version()) == self.version {
+            return;
+        }
+        let (held, now, revocation) = (view.hold_partitions(), self.now, self.shared.settings.revocation_timeout());
+        let seek_epochs: BTreeMap<_, _> = held.iter().map(|(_, state)| (state.epoch, state.seek_epoch)).collect();
+        self.queues.retain(|(epoch, seek_epoch), _| seek_epochs.get(epoch) == Some(seek_epoch));
+        self.cancel(|slot| !seek_epochs.contains_key(&queue_of(&slot.item).0), revocation, view);
+        let stale = self.slots.values().filter(|slot| !self.queues.contains_key(&queue_of(&slot.item)));
+        let blocked: BTreeSet<_> = stale.map(|slot| slot.item.slices[0].partition.clone()).collect();
+        let max_bytes = self.shared.settings.max_buffered_bytes() as usize / held.len().max(1);
+        for (name, state) in held {
+            let id = (state.epoch, state.seek_epoch);
+            let queue = self.queues.entry(id).or_insert_with(|| PartitionQueue::new(name, &self.policy));
+            queue.configure(&state, &self.policy, blocked.contains(&queue.name), max_bytes);
+            if self.result.is_some() || !view.is_subscribed(&queue.name) {
+                queue.drain(now);
+            }
+            for deadline in view.stop_deadline().into_iter().chain(state.revoking.then(|| now + revocation)) {
+                queue.drain(now + MAX_GAP_FILLING.min(deadline.duration_since(now) / 2));
+            }
+            self.advance(id, view);
+        }
+    }
+
+    /// Updates a queue after any change to it.
+    fn advance(&mut self, id: QueueId, view: &mut HandlerView<'_>) {
+        let Some(queue) = self.queues.get_mut(&id) else { return };
+        let deadline = queue.advance(view, self.now);
+        if queue.is_drained() {
+            view.release(&queue.name);
+            return drop(self.queues.remove(&id));
+        }
+        if queue.has_ready() && !std::mem::replace(&mut queue.is_listed, true) {
+            self.runnable.push_back(id);
+        }
+        self.wake_by(deadline, view);
+    }
+
+    fn wake_by(&mut self, deadline: Option<Instant>, view: &mut HandlerView<'_>) {
+        if deadline.is_some_and(|deadline| self.wake_at.is_none_or(|earlier| deadline < earlier)) {
+            self.wake_at = deadline;
+            view.notify();
+        }
+    }
+
+    /// Takes newly fetched records and applies expired timers. Returns the next timer, or `None` if the run has ended.
+    pub(super) fn tick(&mut self, view: &mut HandlerView<'_>) -> Option<Option<Instant>> {
+        if self.is_detached {
+            return None;
+        }
+        let now = self.now;
+        let is_due = self.wake_at.take_if(|at| *at <= now).is_some();
+        if is_due {
+            self.expire_jobs(view);
+        }
+        for id in if is_due { self.queues.keys().copied().collect() } else { view.deliverable() } {
+            self.advance(id, view);
+        }
+        Some(self.wake_at)
+    }
+
+    fn expire_jobs(&mut self, view: &mut HandlerView<'_>) {
+        let now = self.now;
+        let is_due = |slot: &Slot| slot.deadline.is_some_and(|deadline| deadline <= now);
+        let overdue: Vec<_> = self.slots.extract_if(.., |_, slot| slot.is_cancelled && is_due(slot)).collect();
+        for (job, slot) in overdue {
+            if self.abandoned.is_empty() {
+                let (partition, offset) = (&slot.item.slices[0].partition, slot.item.offset());
+                tracing::warn!(
+                    target: "cursus_consumer::stalled",
+                    "a cancelled handler of {partition} (from offset {offset}) did not return and was abandoned. It may overlap \
+                     with later calls: make the handler return when it is cancelled"
+                );
+            }
+            self.abandoned.insert(job);
+            self.end_cancelled(slot.item, view);
+        }
+        if self.abandoned.len() > MAX_ABANDONED.saturating_add(self.policy.options.concurrency) {
+            let count = self.abandoned.len();
+            let message = format!(
+                "{count} cancelled handler calls have not returned: make the handler return when it is cancelled"
+            );
+            self.halt(Err(Error::new(ErrorKind::InvalidState, message)), view);
+        }
+        self.cancel(is_due, CANCEL_GRACE, view);
+    }
+
+    fn cancel(&mut self, which: impl Fn(&Slot) -> bool, grace: Duration, view: &mut HandlerView<'_>) {
+        let abandon_at = (!self.policy.has_partition_workers).then(|| self.now + grace);
+        // A job that holds the run's failure runs no application code, and must get to store that failure.
+        for (job, slot) in self.slots.iter_mut().filter(|(_, slot)| slot.item.action != Action::Fail && which(slot)) {
+            if !std::mem::replace(&mut slot.is_cancelled, true) {
+                slot.deadline = slot.deadline.map(|timeout| timeout.max(self.now) + CANCEL_GRACE);
+                slot.cancellation.cancel();
+                self.cancellations.push_back(*job);
+            }
+            slot.deadline = slot.deadline.into_iter().chain(abandon_at).min();
+        }
+        self.wake_by(self.slots.values().filter_map(|slot| slot.deadline).min(), view);
+    }
+
+    /// Lets the running calls finish, and starts no others. The first result wins.
+    fn halt(&mut self, result: Result<()>, view: &mut HandlerView<'_>) {
+        self.result.get_or_insert(result);
+        self.version = None;
+        view.revoke_leases(None);
+    }
+
+    /// Ends the run without waiting for its jobs.
+    pub(super) fn abort(&mut self) {
+        self.result.get_or_insert_with(|| Err(Error::new(ErrorKind::InvalidState, "the run was aborted")));
+        std::mem::take(&mut self.slots).values().for_each(|slot| slot.cancellation.cancel());
+    }
+
+    fn has_free_slot(&self) -> bool {
+        self.result.is_none() && self.slots.len() < self.policy.options.concurrency
+    }
+
+    pub(super) fn next_cancellation(&mut self) -> Option<u64> {
+        self.cancellations.pop_front()
+    }
+
+    pub(super) fn next_event(&mut self, view: &mut HandlerView<'_>) -> Option<Event> {
+        if let Some(job) = self.next_cancellation() {
+            return Some(Event::Cancel(job));
+        }
+        if self.is_detached {
+            // A normal end waits for the final commit, because the program may exit right after it.
+            return self.result.clone().filter(|result| result.is_err() || view.is_closed()).map(Event::End);
+        }
+        let item = self.take(None);
+        self.is_awaited |= item.is_none();
+        let (item, job, cancellation) = (item?, self.last_job + 1, CancellationToken::new());
+        self.last_job = job;
+        Some(Event::Start(job, cancellation.clone(), self.start(job, cancellation, item, 0, view)))
+    }
+
+    /// Takes a ready item of the given queue, or of the next one in turn.
+    fn take(&mut self, only: Option<QueueId>) -> Option<Item> {
+        if !self.has_free_slot() {
+            return None;
+        }
+        loop {
+            let index = only.map_or(Some(0), |only| self.runnable.iter().rposition(|id| *id == only))?;
+            let Some(queue) = self.queues.get_mut(&self.runnable.remove(index)?) else { continue };
+            queue.is_listed = false;
+            if let Some(item) = queue.take(self.now) {
+                return Some(item);
+            }
+        }
+    }
+
+    fn start(
+        &mut self,
+        job: u64,
+        cancellation: CancellationToken,
+        item: Item,
+        lease_length: usize,
+        view: &mut HandlerView<'_>,
+    ) -> Work {
+        let (id, is_handler, since) = (queue_of(&item), item.action == Action::Handle, self.now);
+        if item.action == Action::Fail {
+            self.halt(Err(failure(&item, self.policy.has_failure_callback)), view);
+        }
+        let deadline = self.policy.options.handler_timeout.filter(|_| is_handler).map(|timeout| since + timeout);
+        self.wake_by(deadline, view);
+        self.advance(id, view);
+        let may_lease = self.policy.allows_leases() && is_handler && item.attempt == 1;
+        let queue = self.queues.get(&id).filter(|queue| may_lease && queue.may_lease());
+        let lease = queue.and_then(|queue| queue.lanes.peek(&item, lease_length)).map(|slice| view.lease(slice));
+        let member = self.policy.batching.and_then(|_| view.member(&item.slices[0].partition));
+        let slot = Slot { item: item.clone(), since, deadline, lease_length, cancellation, is_cancelled: false };
+        self.slots.insert(job, slot);
+        Work { item, member, lease, claimed: 0 }
+    }
+
+    /// Records the outcome of a job's call, and returns its next item. `None` ends the job.
+    pub(super) fn finish(
+        &mut self,
+        job: u64,
+        work: &Work,
+        outcome: Outcome,
+        view: &mut HandlerView<'_>,
+    ) -> Option<Work> {
+        self.abandoned.remove(&job);
+        let Slot { mut item, since, lease_length, cancellation, is_cancelled, .. } = self.slots.remove(&job)?;
+        let (id, now) = (queue_of(&item), self.now);
+        if let Some(lease) = &work.lease {
+            view.revoke_leases(Some(id.0));
+            if let Some(last) = work.claimed.checked_sub(1) {
+                self.queues.get_mut(&id).into_iter().for_each(|queue| queue.lanes.skip(&item, work.claimed));
+                item.slices = Arc::new([lease.record(last).to_slice()]);
+            }
+        }
+        if is_cancelled {
+            self.end_cancelled(item, view);
+            return None;
+        }
+        view.set_running(self.slots.len() + 1, outcome != Outcome::NotStarted, now);
+        match (outcome, self.queues.get_mut(&id)) {
+            _ if item.action == Action::Fail => self.put_back(item, None),
+            (Outcome::Succeeded, Some(queue)) => queue.complete(&item, view, now),
+            (Outcome::Succeeded | Outcome::NotStarted, _) => self.put_back(item, None),
+            (Outcome::Dropped, _) => {
+                let message = "a handler's worker was dropped before its end: its executor may have shut down";
+                self.halt(Err(Error::new(ErrorKind::InvalidState, message)), view);
+                self.put_back(item, None);
+            }
+            (Outcome::Failed, _) => match self.on_failure(&mut item, false) {
+                // This job has the cause, so it continues with the item.
+                None if item.action == Action::Report || self.result.is_none() => {
+                    return Some(self.start(job, cancellation, item, 0, view));
+                }
+                retry_at => self.put_back(item, retry_at),
+            },
+        }
+        self.advance(id, view);
+        // The application may have no other thread to run a rebalance callback.
+        if outcome != Outcome::NotStarted && view.has_runnable_callback() {
+            return None;
+        }
+        let next = self.take(self.policy.has_partition_workers.then_some(id))?;
+        let lease_length = if now - since < FAST { MAX_LEASE.min(lease_length * 4 + 1) } else { 0 };
+        Some(self.start(job, cancellation, next, lease_length, view))
+    }
+
+    /// If the item's queue still exists, the handler timeout caused the cancellation.
+    fn end_cancelled(&mut self, mut item: Item, view: &mut HandlerView<'_>) {
+        let (id, retry_at) = (queue_of(&item), self.on_failure(&mut item, true));
+        view.set_running(self.slots.len(), true, self.now);
+        self.put_back(item, retry_at);
+        self.advance(id, view);
+    }
+
+    fn put_back(&mut self, item: Item, retry_at: Option<Instant>) {
+        match self.queues.get_mut(&queue_of(&item)) {
+            Some(queue) => queue.put_back(item, retry_at),
+            // The item is stale, and may have been blocking its partition's new queue.
+            None => self.version = None,
+        }
+    }
+
+    /// Sets the item's next action. Returns the time of the retry, if one remains.
+    fn on_failure(&self, item: &mut Item, timed_out: bool) -> Option<Instant> {
+        let (options, was_handler) = (&self.policy.options, item.action == Action::Handle);
+        if was_handler && item.attempt <= options.max_retries {
+            let longest = options.max_retry_backoff.unwrap_or(DEFAULT_MAX_BACKOFF.max(options.retry_backoff));
+            let random = &*self.shared.environment.randomness;
+            let delay = backoff::delay(options.retry_backoff, longest, item.attempt - 1, random);
+            item.attempt = item.attempt.saturating_add(1);
+            return Some(self.now + delay);
+        }
+        item.action = if was_handler && self.policy.has_failure_callback { Action::Report } else { Action::Fail };
+        item.timed_out = timed_out;
+        None
+    }
+}
+
+fn failure(item: &Item, has_failure_callback: bool) -> Error {
+    let (partition, offset, attempt) = (&item.slices[0].partition, item.offset(), item.attempt);
+    let (failed, remedy) = match has_failure_callback {
+        true => ("the handler and the failure callback", ""),
+        false => ("the handler", "; set a failure callback to continue past it"),
+    };
+    let message = format!(
+        "{failed} failed at offset {offset} of {partition}, on attempt {attempt}. The record was not committed and will be \
+         redelivered{remedy}"
+    );
+    Error::new(ErrorKind::HandlerFailed, message)
+}
