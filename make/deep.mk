@@ -22,6 +22,7 @@ deep: ## Run all of the long test suites; takes most of a day
 	$(MAKE) simulate SEEDS=$(or $(SEEDS),10000) ARGS="--keep-going --subscription"
 	$(MAKE) simulate SEEDS=$(or $(SEEDS),10000) ARGS="--keep-going --cooperative"
 	$(MAKE) simulate SEEDS=$(or $(SEEDS),10000) ARGS="--keep-going --multi-topic"
+	$(MAKE) simulate SEEDS=$(or $(SEEDS),10000) ARGS="--keep-going --handlers"
 	$(MAKE) explore
 	$(MAKE) test-node test-c RELEASE=1
 	$(MAKE) pythons

@@ -6,6 +6,7 @@
 
 mod application;
 mod draw;
+mod handlers;
 mod network;
 mod oracle;
 mod plan;
@@ -14,6 +15,7 @@ mod shrink;
 mod topics;
 mod world;
 
+pub use handlers::{HandlerOutcome, run_handlers};
 pub use oracle::Checks;
 pub use plan::{Action, MemberPlan, Plan, Step, Style};
 pub use scene::{Scene, play};

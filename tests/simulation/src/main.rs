@@ -9,7 +9,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
 use clap::Parser;
-use cursus_simulation::{Checks, Outcome, Plan, run, shrink};
+use cursus_simulation::{Checks, Outcome, Plan, run, run_handlers, shrink};
 use cursus_wire::WireVersion;
 
 /// Runs the engine and the embedded cluster on a simulated network and clock.
@@ -36,6 +36,9 @@ struct Arguments {
     /// With a multi-topic group, on wire version 2.
     #[arg(long, conflicts_with_all = ["plan", "subscription", "cooperative"])]
     multi_topic: bool,
+    /// With failing, slow and stuck handlers. Each seed chooses its wire version and group protocol.
+    #[arg(long, conflicts_with_all = ["plan", "subscription", "cooperative", "multi_topic", "wire_version", "shrink"])]
+    handlers: bool,
     /// The wire protocol of the brokers: 1 or 2.
     #[arg(long, default_value_t = WireVersion::V1, value_name = "VERSION", conflicts_with = "plan")]
     #[arg(default_value_ifs = [("cooperative", "true", "2"), ("multi_topic", "true", "2")])]
@@ -96,6 +99,9 @@ impl Totals {
 
 fn main() -> ExitCode {
     let arguments = Arguments::parse();
+    if arguments.handlers {
+        return handlers(&arguments);
+    }
     if let Err(error) = arguments.drawn(arguments.from).check() {
         return refuse(&error);
     }
@@ -119,6 +125,26 @@ fn main() -> ExitCode {
         None if arguments.shrink => refuse("--shrink needs a failing --seed N or --plan FILE"),
         None => many(&arguments),
     }
+}
+
+fn handlers(arguments: &Arguments) -> ExitCode {
+    let (from, count) = arguments.seed.map_or((arguments.from, arguments.seeds), |seed| (seed, 1));
+    let (seeds, mut totals, mut violations) = (from..from.saturating_add(count), BTreeMap::<_, u64>::new(), 0);
+    for seed in seeds.clone() {
+        match run_handlers(seed) {
+            Ok(counts) => counts.into_iter().for_each(|(kind, count)| *totals.entry(kind).or_default() += count),
+            Err(violation) => {
+                println!("seed {seed} FAILED {violation}");
+                violations += 1;
+                if !arguments.keep_going {
+                    return ExitCode::FAILURE;
+                }
+            }
+        }
+    }
+    totals.iter().for_each(|(kind, count)| println!("  {count:>9} {kind}"));
+    println!("seeds {seeds:?} with handlers: {violations} violations");
+    if violations == 0 { ExitCode::SUCCESS } else { ExitCode::FAILURE }
 }
 
 fn refuse(why: &str) -> ExitCode {

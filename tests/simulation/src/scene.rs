@@ -4,7 +4,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::{Duration, UNIX_EPOCH};
 
 use cursus_consumer::{Consumer, Environment, Settings, Value};
-use cursus_embedded::{Cluster, Options};
+use cursus_embedded::{Cluster, ClusterConfig};
 use tokio::runtime::{Builder, Handle};
 use tokio::time::timeout;
 
@@ -24,19 +24,15 @@ pub struct Scene {
 }
 
 /// Plays a scene to its end.
-pub fn play<T>(options: Options, scene: impl AsyncFnOnce(&Scene) -> T) -> T {
+pub fn play<T>(options: impl Into<ClusterConfig>, scene: impl AsyncFnOnce(&Scene) -> T) -> T {
     let runtime = Builder::new_current_thread().enable_time().start_paused(true).build().expect("a runtime");
     runtime.block_on(async {
         let draw = Draw::seeded(1);
         let network = SimulatedNetwork::new(draw.fork());
-        let options = Options {
-            port: Some(9000),
-            date: Some(UNIX_EPOCH),
-            network: network.brokers(),
-            randomness: draw.fork().randomness(),
-            ..options
-        };
-        let cluster = Cluster::start(options).await.expect("a cluster on a simulated network");
+        let mut options = options.into();
+        (options.port, options.date) = (Some(9000), Some(UNIX_EPOCH));
+        (options.network, options.randomness) = (network.brokers(), draw.fork().randomness());
+        let cluster = Cluster::start_with(options).await.expect("a cluster on a simulated network");
         let set = Scene { cluster, network, draw, hosts: AtomicUsize::new(0) };
         timeout(STUCK, scene(&set)).await.expect("the scene did not finish in a simulated hour")
     })

@@ -2,6 +2,7 @@
 
 mod beyond;
 mod half_open;
+mod handlers;
 mod rolling;
 mod slow;
 mod topics;

@@ -1,0 +1,286 @@
+//! Seeded runs of failing, slow and stuck handlers, while members restart, seek and pause, and brokers fail.
+//!
+//! The checks never call the consumer from a handler, because that would revoke the leases of fast handlers.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::{Arc, Mutex, MutexGuard};
+use std::time::Duration;
+
+use cursus_consumer::driver::parts;
+use cursus_consumer::{Batch, Batching, Consumer, Handler, HandlerError, Ordering, RunOptions};
+use cursus_embedded::{Cluster, ClusterConfig, WireVersion};
+use tokio::task::JoinHandle;
+use tokio::time::{Instant, sleep, timeout};
+
+use crate::draw::Draw;
+use crate::scene::{Scene, play};
+
+/// The number of times that each kind of event occurred, or the first violation.
+pub type HandlerOutcome = Result<BTreeMap<&'static str, u64>, String>;
+
+#[derive(Default)]
+struct History {
+    /// Per partition, the offsets that no handler or failure callback has finished, and their keys.
+    unfinished: BTreeMap<u32, BTreeMap<u64, u64>>,
+    /// Per assignment and lane, the last offset that finished.
+    last: BTreeMap<([u64; 3], u64), u64>,
+    /// The consumer, partition and lane of each record in progress.
+    running: BTreeSet<(u64, u32, u64)>,
+    calls: BTreeMap<u64, usize>,
+    is_settling: bool,
+    counts: BTreeMap<&'static str, u64>,
+    violation: Option<String>,
+}
+
+struct Trial {
+    cluster: Cluster,
+    draw: Draw,
+    ordering: Ordering,
+    concurrency: usize,
+    max_pending: u64,
+    /// One call in this many is not an immediate success.
+    rarity: u64,
+    history: Mutex<History>,
+}
+
+/// A call in progress. Cancellation drops it.
+struct Call<'a> {
+    trial: &'a Trial,
+    origin: [u64; 3],
+    partition: u32,
+    /// Offsets and lanes.
+    records: Vec<(u64, u64)>,
+}
+
+impl History {
+    fn require(&mut self, holds: bool, rule: &str, partition: u32, offset: u64) {
+        if !holds {
+            self.violation.get_or_insert(format!("{rule}: offset {offset} of partition {partition}"));
+        }
+    }
+}
+
+impl<'a> Call<'a> {
+    fn begin(trial: &'a Trial, batch: &Batch) -> Self {
+        let part = parts(batch).next().expect("a batch is never empty");
+        let (origin, partition) = (<[u64; 3]>::from(part.origin()), part.partition().partition);
+        let lane = |offset, key| match trial.ordering {
+            Ordering::Partition => 0,
+            Ordering::Key => key,
+            Ordering::None => offset,
+        };
+        let records: Vec<_> = batch.iter().map(|it| (it.offset(), lane(it.offset(), it.key()[0].into()))).collect();
+        let history = &mut *trial.history();
+        for (index, &(offset, own)) in records.iter().enumerate() {
+            let mut earlier = history.unfinished[&partition].range(..offset);
+            let is_bounded = earlier.clone().next().is_none_or(|(first, _)| offset < first + trial.max_pending);
+            let overtakes = earlier.any(|(at, key)| lane(*at, *key) == own && !records[..index].contains(&(*at, own)));
+            let rules = [
+                (is_bounded, "max_pending was exceeded"),
+                (!overtakes, "an unfinished record was overtaken"),
+                (history.last.get(&(origin, own)) < Some(&offset), "a record was repeated within an assignment"),
+                (!history.running.contains(&(origin[0], partition, own)), "calls of one lane overlap"),
+            ];
+            rules.into_iter().for_each(|(holds, rule)| history.require(holds, rule, partition, offset));
+        }
+        history.running.extend(records.iter().map(|(_, lane)| (origin[0], partition, *lane)));
+        let calls = *history.calls.entry(origin[0]).and_modify(|calls| *calls += 1).or_insert(1);
+        history.require(calls <= trial.concurrency, "the concurrency was exceeded", partition, records[0].0);
+        Self { trial, origin, partition, records }
+    }
+
+    /// Committed offsets only grow, so a premature commit is still visible when the record first finishes.
+    fn finish(self) {
+        let committed = self.trial.cluster.committed("g", "t").get(&self.partition).copied().unwrap_or(0);
+        let mut history = self.trial.history();
+        for &(offset, lane) in &self.records {
+            let is_first = history.unfinished.entry(self.partition).or_default().remove(&offset).is_some();
+            history.require(
+                !is_first || committed <= offset,
+                "an unfinished record was committed",
+                self.partition,
+                offset,
+            );
+            history.last.insert((self.origin, lane), offset);
+        }
+    }
+}
+
+impl Drop for Call<'_> {
+    fn drop(&mut self) {
+        let mut history = self.trial.history();
+        self.records.iter().for_each(|(_, lane)| _ = history.running.remove(&(self.origin[0], self.partition, *lane)));
+        history.calls.entry(self.origin[0]).and_modify(|calls| *calls -= 1);
+    }
+}
+
+impl Trial {
+    fn history(&self) -> MutexGuard<'_, History> {
+        self.history.lock().expect("the checks do not panic")
+    }
+
+    fn count(&self, kind: &'static str) -> &'static str {
+        *self.history().counts.entry(kind).or_default() += 1;
+        kind
+    }
+
+    fn millis(&self, choices: &[u64]) -> Duration {
+        Duration::from_millis(self.draw.pick(choices))
+    }
+
+    /// Serves as the handler and as the failure callback.
+    async fn handle(self: Arc<Self>, batch: Batch) -> Result<(), ()> {
+        let call = Call::begin(&self, &batch);
+        let is_fast = self.history().is_settling || !self.draw.one_in(self.rarity);
+        let kind = match self.draw.below(30) {
+            _ if is_fast => "fast call",
+            0 => "stuck call",
+            1..10 => "failed call",
+            _ => "slow call",
+        };
+        match self.count(kind) {
+            "stuck call" => std::future::pending().await,
+            "failed call" => return Err(()),
+            "slow call" => sleep(self.millis(&[1, 5, 20, 400])).await,
+            _ => {}
+        }
+        call.finish();
+        Ok(())
+    }
+
+    async fn run_once(self: &Arc<Self>, consumer: &Consumer) -> Result<(), HandlerError<()>> {
+        let (draw, handler, callback) = (&self.draw, self.clone(), self.clone());
+        let options = RunOptions::default().ordering(self.ordering).concurrency(self.concurrency);
+        let mut options = options.max_pending(self.max_pending as usize).max_retries(draw.pick(&[0, 1, 3]));
+        if draw.one_in(2) {
+            options = options.handler_timeout(self.millis(&[10, 300]));
+        }
+        let report = move |batch| {
+            callback.count("failure callback");
+            callback.clone().handle(batch)
+        };
+        if draw.one_in(3) {
+            let batching = Batching::new(draw.pick(&[2, 7, 100]), self.millis(&[0, 50]))?;
+            let handler = Handler::batches(batching, move |batch| handler.clone().handle(batch));
+            let handler = if draw.one_in(2) { handler.on_failure(move |batch, _| report(batch)) } else { handler };
+            return consumer.run_with(options, handler).await;
+        }
+        let single = |record| Batch::from_records([&record]).expect("one record has one consumer");
+        let handler = Handler::records(move |record| handler.clone().handle(single(record)));
+        let handler =
+            if draw.one_in(2) { handler.on_failure(move |record, _| report(single(record))) } else { handler };
+        consumer.run_with(options, handler).await
+    }
+
+    /// Starts a member that runs handlers again after each failure, until it is closed.
+    fn member(self: &Arc<Self>, scene: &Scene, protocol: &str) -> (Consumer, JoinHandle<()>) {
+        let consumer = scene.consumer(&[
+            ("group_protocol", protocol.into()),
+            ("auto_commit_interval_ms", self.draw.pick(&[50u64, 1_000]).into()),
+            ("max_poll_interval_ms", 5_000u64.into()),
+            ("revocation_timeout_ms", 2_000u64.into()),
+            ("fetch_batch_size", self.draw.pick(&[7u64, 1_000]).into()),
+        ]);
+        let (trial, own) = (self.clone(), consumer.clone());
+        let task = tokio::spawn(async move {
+            loop {
+                match timeout(trial.millis(&[2_000, 1 << 30, 1 << 30]), trial.run_once(&own)).await {
+                    Ok(Ok(())) => return,
+                    Ok(Err(HandlerError::Failed { .. })) => trial.count("failed run"),
+                    Ok(Err(HandlerError::Consumer(error))) => {
+                        return trial.history().violation = Some(error.to_string());
+                    }
+                    Err(_) => trial.count("dropped run"),
+                };
+                // The calls of a dropped run end when their tasks are next polled.
+                sleep(Duration::from_millis(1)).await;
+            }
+        });
+        (consumer, task)
+    }
+
+    async fn stop(&self, (consumer, task): (Consumer, JoinHandle<()>)) -> Result<(), String> {
+        let limit = self.millis(&[200, 4_000]);
+        consumer.stop(Some(limit));
+        let ended = timeout(limit + Duration::from_millis(50), task).await.map_err(|_| "a stop missed its deadline")?;
+        ended.map_err(|panic| panic.to_string())
+    }
+
+    fn produce(&self, partition: u32, key_count: u64) {
+        let first = self.cluster.end_offsets("t")[&partition];
+        let keys: Vec<_> = (0..self.draw.between(1, 80)).map(|_| self.draw.below(key_count)).collect();
+        let records = keys.iter().map(|key| (vec![*key as u8], "v"));
+        self.cluster.produce("t", partition, records).expect("the topic exists");
+        self.history().unfinished.entry(partition).or_default().extend((first..).zip(keys));
+    }
+}
+
+/// Runs one seed. It checks the order of calls, their bounds, and that exactly the finished records are committed in the end.
+///
+/// # Errors
+///
+/// A description of the first violation.
+pub fn run_handlers(seed: u64) -> HandlerOutcome {
+    let (draw, mut config) = (Draw::seeded(seed), ClusterConfig::default());
+    let (version, protocol) =
+        draw.pick(&[(WireVersion::V1, "classic"), (WireVersion::V2, "classic"), (WireVersion::V2, "cooperative")]);
+    (config.wire_version, config.cooperative_groups) = (version, version == WireVersion::V2);
+    play(config, async |scene| {
+        let (cluster, partitions, keys) = (&scene.cluster, draw.between(1, 4), draw.pick(&[1, 5, 100]));
+        cluster.create_topic("t", partitions as u32).expect("the topic is new");
+        let trial = Arc::new(Trial {
+            cluster: cluster.clone(),
+            draw: draw.fork(),
+            ordering: draw.pick(&[Ordering::Partition, Ordering::Key, Ordering::Key, Ordering::None]),
+            concurrency: draw.pick(&[1, 3, 32]),
+            max_pending: draw.pick(&[1, 20, 1_000]),
+            rarity: draw.pick(&[1, 4, 30]),
+            history: Mutex::default(),
+        });
+        let mut members: Vec<_> = (0..draw.between(1, 3)).map(|_| trial.member(scene, protocol)).collect();
+        for _ in 0..12 {
+            trial.produce(draw.below(partitions) as u32, keys);
+            sleep(trial.millis(&[5, 200, 1_500])).await;
+            let consumer = members[0].0.clone();
+            let assigned = consumer.assignment();
+            // A fault has no effect if it races with a rebalance.
+            match trial.count(draw.pick(&[
+                "restart",
+                "pause",
+                "seek",
+                "cut connections",
+                "lost commit reply",
+                "failover",
+            ])) {
+                "restart" => {
+                    trial.stop(members.remove(0)).await?;
+                    members.push(trial.member(scene, protocol));
+                }
+                "pause" => {
+                    drop(consumer.pause(&assigned));
+                    sleep(trial.millis(&[1, 700])).await;
+                    drop(consumer.resume(&consumer.paused()));
+                }
+                "seek" => drop(assigned.first().map(|partition| consumer.seek(partition, 0))),
+                "cut connections" => drop(cluster.cut_connections(None)),
+                "lost commit reply" => drop(cluster.lose_reply("BATCH_COMMIT", 1)),
+                _ => drop(cluster.move_coordinator("g", draw.below(3) as usize)),
+            }
+        }
+        trial.history().is_settling = true;
+        let deadline = Instant::now() + Duration::from_secs(180);
+        let total = |offsets: BTreeMap<u32, u64>| offsets.values().sum::<u64>();
+        while total(cluster.committed("g", "t")) < total(cluster.end_offsets("t")) {
+            if Instant::now() > deadline {
+                return Err(format!("commits stalled at {:?}", cluster.committed("g", "t")));
+            }
+            sleep(Duration::from_millis(200)).await;
+        }
+        for member in members {
+            trial.stop(member).await?;
+        }
+        let history = std::mem::take(&mut *trial.history());
+        let lost = history.unfinished.iter().find(|(_, offsets)| !offsets.is_empty());
+        history.violation.or(lost.map(|lost| format!("records were lost: {lost:?}"))).map_or(Ok(history.counts), Err)
+    })
+}

@@ -1,0 +1,230 @@
+//! Handlers, batches and stops, whose timing is exact on the simulated clock.
+
+use std::collections::BTreeMap;
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+
+use cursus_consumer::driver::{Action, Job, Run, RunEvent};
+use cursus_consumer::{Batching, Commit, Consumer, ErrorKind, Handler, Ordering, RunOptions, State};
+use cursus_embedded::{ClusterConfig, Options, WireVersion};
+use cursus_simulation::{Scene, play, run_handlers};
+use tokio::time::{Instant, sleep, timeout};
+
+const SECOND: Duration = Duration::from_secs(1);
+
+/// Creates the topic. A record's key is its offset modulo `keys`.
+fn fill(scene: &Scene, partitions: u32, records: u64, keys: u64) {
+    scene.cluster.create_topic("t", partitions).unwrap();
+    for partition in 0..partitions {
+        scene.cluster.produce("t", partition, (0..records).map(|i| ((i % keys).to_string(), "v"))).unwrap();
+    }
+}
+
+fn committed(scene: &Scene) -> Vec<u64> {
+    scene.cluster.committed("g", "t").into_values().collect()
+}
+
+fn by_key() -> RunOptions {
+    RunOptions::default().ordering(Ordering::Key)
+}
+
+type Finished = Arc<Mutex<Vec<(u32, u64)>>>;
+
+/// Runs a handler that takes the given number of milliseconds for each offset.
+fn spawn(consumer: &Consumer, options: RunOptions, finished: &Finished, millis: fn(u64) -> u64) {
+    let (consumer, finished) = (consumer.clone(), finished.clone());
+    let handler = Handler::records(move |record| {
+        let finished = finished.clone();
+        async move {
+            sleep(Duration::from_millis(millis(record.offset()))).await;
+            finished.lock().unwrap().push((record.partition().partition, record.offset()));
+            Ok::<_, ()>(())
+        }
+    });
+    tokio::spawn(async move { consumer.run_with(options, handler).await });
+}
+
+async fn next_job(consumer: &Consumer, run: &Run) -> Job {
+    loop {
+        let changed = consumer.driver().changed();
+        match run.try_next().unwrap() {
+            Some(RunEvent::Start(job)) => return job,
+            Some(event) => assert!(matches!(event, RunEvent::Cancel(_))),
+            None => changed.await,
+        }
+    }
+}
+
+#[test]
+fn seeded_handlers_keep_their_order_and_lose_nothing() {
+    let counts: BTreeMap<_, _> =
+        (0..100).flat_map(|seed| run_handlers(seed).unwrap_or_else(|error| panic!("seed {seed}: {error}"))).collect();
+    assert_eq!(counts.len(), 13, "some kinds of event never occurred: {counts:?}");
+}
+
+#[test]
+fn a_stuck_key_blocks_commits_and_causes_backpressure() {
+    play(Options::default(), async |scene| {
+        fill(scene, 1, 1_000, 10);
+        let (consumer, finished) = (scene.consumer(&[]), Finished::default());
+        spawn(&consumer, by_key().max_pending(80), &finished, |offset| if offset == 3 { 60_000 } else { 1 });
+        sleep(30 * SECOND).await;
+        let position = consumer.position(&consumer.assignment()[0]).unwrap();
+        assert!((70..=80).contains(&position));
+        assert_eq!(finished.lock().unwrap().len(), (0..position).filter(|offset| offset % 10 != 3).count());
+        consumer.commit(Commit::Offsets(&[(consumer.assignment()[0].clone(), position)].into()), None).await.unwrap();
+        assert_eq!(committed(scene), [3]);
+        sleep(60 * SECOND).await;
+        assert_eq!((finished.lock().unwrap().len(), committed(scene)), (1_000, vec![1_000]));
+    });
+}
+
+#[test]
+fn stops_and_cooperative_revocations_repeat_no_record() {
+    let mut config = ClusterConfig::default();
+    (config.wire_version, config.cooperative_groups) = (WireVersion::V2, true);
+    play(config, async |scene| {
+        fill(scene, 2, 3_000, 20);
+        let finished = Finished::default();
+        let members = [(); 2].map(|()| scene.consumer(&[("group_protocol", "cooperative".into())]));
+        for member in &members {
+            spawn(member, by_key().max_pending(200), &finished, |offset| if offset % 20 == 0 { 200 } else { 20 });
+            sleep(8 * SECOND).await;
+        }
+        assert_eq!(members[0].assignment().len(), 1);
+        assert!(finished.lock().unwrap().len() < 5_000);
+        members[0].stop(None);
+        sleep(90 * SECOND).await;
+        assert_eq!((finished.lock().unwrap().len(), committed(scene)), (6_000, vec![3_000, 3_000]));
+    });
+}
+
+#[test]
+fn a_retry_waits_for_its_backoff_without_occupying_a_slot() {
+    play(Options::default(), async |scene| {
+        fill(scene, 1, 4, 2);
+        let consumer = scene.consumer(&[]);
+        let run =
+            consumer.driver().run(&by_key().concurrency(1).max_retries(2).retry_backoff(SECOND), None, true).unwrap();
+        let mut job = next_job(&consumer, &run).await;
+        assert_eq!((job.finish(false), job.record().offset()), (Action::Handle, 1));
+        assert_eq!((job.finish(true), job.record().offset(), job.finish(true)), (Action::Handle, 3, Action::Exit));
+        for (attempt, next) in [(2, Action::Exit), (3, Action::Report)] {
+            let (began, longest) = (Instant::now(), SECOND * (attempt - 1));
+            job = next_job(&consumer, &run).await;
+            assert!((longest / 2..=longest).contains(&began.elapsed()));
+            assert_eq!((job.record().offset(), job.attempt(), job.finish(false)), (0, attempt, next));
+        }
+        sleep(10 * SECOND).await;
+        assert!(committed(scene).is_empty(), "the failure callback has not returned");
+        assert_eq!((job.finish(true), job.record().offset()), (Action::Handle, 2));
+        sleep(10 * SECOND).await;
+        assert_eq!(committed(scene), [2]);
+    });
+}
+
+#[test]
+fn a_call_that_ignores_its_timeout_is_abandoned_and_never_counts() {
+    play(Options::default(), async |scene| {
+        fill(scene, 1, 4, 1);
+        let consumer = scene.consumer(&[]);
+        let run = consumer.driver().run(&by_key().concurrency(1).handler_timeout(3 * SECOND), None, false).unwrap();
+        let (mut stuck, began) = (next_job(&consumer, &run).await, Instant::now());
+        let failed = next_job(&consumer, &run).await;
+        assert_eq!((began.elapsed(), stuck.is_cancelled(), stuck.finish(true)), (4 * SECOND, true, Action::Exit));
+        assert_eq!((failed.action(), failed.timeout_error().unwrap().kind()), (Action::Fail, ErrorKind::TimedOut));
+        drop(failed);
+        assert_eq!(run.try_next().unwrap_err().kind(), ErrorKind::HandlerFailed);
+        assert_eq!(consumer.poll(None).await.unwrap().get(0).unwrap().offset(), 0);
+    });
+}
+
+#[test]
+fn a_pause_or_commit_is_exact_for_a_fast_handler() {
+    play(Options::default(), async |scene| {
+        fill(scene, 1, 400, 1);
+        let consumer = scene.consumer(&[]);
+        let run = consumer.driver().run(&RunOptions::default(), None, false).unwrap();
+        let mut job = next_job(&consumer, &run).await;
+        sleep(SECOND).await;
+        (1..=50).for_each(|offset| assert_eq!((job.finish(true), job.record().offset()), (Action::Handle, offset)));
+        consumer.pause(&consumer.assignment()).unwrap();
+        consumer.commit(Commit::All, None).await.unwrap();
+        assert_eq!((committed(scene), job.finish(true)), (vec![50], Action::Exit));
+        consumer.resume(&consumer.assignment()).unwrap();
+        assert_eq!(next_job(&consumer, &run).await.record().offset(), 51);
+    });
+}
+
+#[test]
+fn a_seek_pause_or_close_is_exact_for_a_fast_loop() {
+    play(Options::default(), async |scene| {
+        fill(scene, 1, 400, 1);
+        let consumer = scene.consumer(&[]);
+        let mut records = consumer.records();
+        let mut read = async |offsets: std::ops::Range<u64>| {
+            for offset in offsets {
+                assert_eq!(records.next().await.unwrap().unwrap().offset(), offset);
+            }
+        };
+        read(0..10).await;
+        let all = consumer.assignment();
+        assert_eq!(consumer.position(&all[0]), Some(10));
+        read(10..20).await;
+        consumer.seek(&all[0], 100).unwrap();
+        read(100..110).await;
+        consumer.pause(&all).unwrap();
+        timeout(SECOND, read(110..111)).await.unwrap_err();
+        consumer.resume(&all).unwrap();
+        read(110..120).await;
+        consumer.close(None).await;
+        assert_eq!(committed(scene), [119], "the last record was still in progress");
+    });
+}
+
+#[test]
+fn a_batch_is_delivered_when_it_is_full_or_due() {
+    play(Options::default(), async |scene| {
+        fill(scene, 2, 350, 1);
+        let mut batches = scene.consumer(&[]).batches_of(Batching::new(600, 20 * SECOND).unwrap());
+        for expected in [(600, 0), (100, 20)] {
+            let began = Instant::now();
+            assert_eq!((batches.next().await.unwrap().unwrap().len(), began.elapsed().as_secs()), expected);
+        }
+    });
+}
+
+#[test]
+fn a_stop_waits_for_the_current_record_of_a_loop_until_its_deadline() {
+    for (mode, seconds, expected) in [("auto", 5, 2), ("ack", 5, 2), ("auto", 20, 1)] {
+        play(Options::default(), async |scene| {
+            fill(scene, 1, 10, 1);
+            let consumer = scene.consumer(&[("commit_mode", mode.into())]);
+            let mut records = consumer.records();
+            while let Some(record) = records.next().await.unwrap() {
+                if record.offset() == 1 {
+                    consumer.stop(None);
+                }
+                let (consumer, work) = (consumer.clone(), sleep(seconds * SECOND));
+                match mode {
+                    "ack" => drop(tokio::spawn(async move { (work.await, consumer.ack(&record)) })),
+                    _ => work.await,
+                }
+            }
+            assert_eq!((consumer.state(), committed(scene), scene.members("g")), (State::Closed, vec![expected], 0));
+        });
+    }
+}
+
+#[test]
+fn a_run_that_starts_after_a_stop_ends_normally() {
+    play(Options::default(), async |scene| {
+        fill(scene, 1, 10, 1);
+        let consumer = scene.consumer(&[]);
+        consumer.stop(None);
+        for _ in 0..2 {
+            consumer.run(|_| async { Err("no record is expected") }).await.unwrap();
+            assert_eq!(consumer.state(), State::Closed);
+        }
+    });
+}
