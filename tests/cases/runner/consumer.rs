@@ -59,6 +59,10 @@ impl World {
                     other => Err(format!("the state is {other}")),
                 }
             }
+            Step::Stop(step) => self
+                .reader(&step.consumer)
+                .map(|reader| reader.consumer.stop(step.timeout_ms.map(Duration::from_millis))),
+            Step::Run(step) => self.run_handlers(step).await,
             Step::Save(step) => {
                 let batch = locked(&self.reader(&step.consumer)?.last).clone();
                 if batch.is_empty() {

@@ -189,6 +189,13 @@ steps! {
     Listen { consumer: String, }
     Told { consumer: String, is: Vec<Change>, within_ms: Option<u64>, }
     Close { consumer: String, timeout_ms: Option<u64>, }
+    Stop { consumer: String, timeout_ms: Option<u64>, }
+    Run {
+        consumer: String, concurrency: Option<usize>, ordering: Option<String>, #[serde(default)] max_retries: u32,
+        handler_timeout_ms: Option<u64>, max_records: Option<usize>, #[serde(default)] max_wait_ms: u64,
+        #[serde(default)] fail: BTreeMap<u64, u32>, #[serde(default)] hang: Vec<u64>, stop_after: Option<usize>, stop_timeout_ms: Option<u64>,
+        #[serde(default)] handled: Ranges, reported: Option<Vec<u64>>, sizes: Option<Vec<usize>>, failed: Option<[u64; 2]>, error: Option<Failure>,
+    }
     Save { consumer: String, r#as: String, }
     Remember { consumer: String, statistic: String, r#as: String, }
     State { consumer: String, is: String, within_ms: Option<u64>, }

@@ -6,6 +6,7 @@ mod cluster;
 mod consumer;
 mod control;
 mod format;
+mod handlers;
 mod queries;
 mod transactions;
 mod world;
