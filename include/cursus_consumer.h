@@ -118,6 +118,12 @@ typedef enum {
 typedef struct cursus_batch_t cursus_batch_t;
 
 /**
+ * One call of a handler or failure callback. It is valid until that call returns, and any thread
+ * may use it until then.
+ */
+typedef struct cursus_call_t cursus_call_t;
+
+/**
  * A consumer, either a member of a consumer group or with manually assigned partitions.
  *
  * All functions except `cursus_consumer_free` are thread-safe. With "enable_auto_commit", poll from
@@ -168,6 +174,18 @@ typedef struct cursus_partition_stats_t cursus_partition_stats_t;
 
 /** An immutable list of partitions. The caller must free it. */
 typedef struct cursus_partitions_t cursus_partitions_t;
+
+/** The options of a run. `cursus_run_new` copies them and reports invalid values. */
+typedef struct cursus_run_options_t cursus_run_options_t;
+
+/**
+ * A run of handlers. It starts no threads: each thread that calls `cursus_run_work` executes one
+ * handler at a time.
+ *
+ * A partition is committed up to its first unfinished record. Polls fail until the run has ended. A
+ * run keeps its consumer alive, even after `cursus_consumer_free`.
+ */
+typedef struct cursus_run_t cursus_run_t;
 
 /**
  * A builder for consumer settings. Each setting has a typed setter and can also be set by name.
@@ -263,6 +281,40 @@ typedef struct {
 typedef void (*cursus_rebalance_callback_t)(const cursus_partition_t *partitions,
                                             size_t count,
                                             void *user_data);
+
+/**
+ * A handler for one record, which is valid during the call. Return true if it was processed, or
+ * else false or `cursus_call_fail`.
+ *
+ * The handler must not poll, iterate, call `cursus_run_work`, or free the run or the consumer.
+ */
+typedef bool (*cursus_record_handler_t)(const cursus_record_t *record,
+                                        cursus_call_t *call,
+                                        void *user_data);
+
+/**
+ * A callback for a record or batch whose last attempt has failed. Return true to commit it and
+ * continue, or false to end the run. The arguments are valid during the call, and the restrictions
+ * of a handler apply.
+ *
+ * `cause` is `CURSUS_ERR_TIMED_OUT` after a handler timeout, and otherwise has the message from
+ * `cursus_call_fail`.
+ */
+typedef bool (*cursus_failure_callback_t)(const cursus_batch_t *records,
+                                          const cursus_error_t *cause,
+                                          cursus_call_t *call,
+                                          void *user_data);
+
+/**
+ * Like `cursus_record_handler_t`, for a batch of one partition. The batch succeeds or fails as a
+ * whole.
+ */
+typedef bool (*cursus_batch_handler_t)(const cursus_batch_t *batch,
+                                       cursus_call_t *call,
+                                       void *user_data);
+
+/** Frees the payload of `cursus_call_fail_with`. */
+typedef void (*cursus_free_payload_t)(void *payload);
 
 /**
  * A log callback. `level` is "error", "warn", "info" or "debug". Both strings are valid during the
@@ -735,12 +787,28 @@ cursus_error_t *cursus_consumer_poll_up_to(cursus_consumer_t *consumer,
                                            cursus_batch_t **batch);
 
 /**
+ * Start a graceful stop and return immediately. This is the only async-signal-safe function.
+ *
+ * The consumer delivers no more records, and waits for running handlers, for the next poll or
+ * iteration step, and for outstanding acknowledgements. Then it commits, leaves the group and
+ * closes: runs and iterations end normally, and a poll fails with `CURSUS_ERR_CLOSED`. Call
+ * `cursus_consumer_close` after that to wait for the end.
+ *
+ * Work that is unfinished after three quarters of `timeout_ms` is cancelled and not committed. A
+ * later call can only shorten the timeout. Returns false, and does nothing, for NULL, for an
+ * invalid timeout and in a forked child.
+ */
+bool cursus_consumer_stop(cursus_consumer_t *consumer,
+                          int64_t timeout_ms);
+
+/**
  * Flush pending commits, commit processed records, leave the group and stop all background work.
  * Blocks for at most `timeout_ms`; 10,000 is a good value.
  *
  * This is idempotent and thread-safe: every call returns once the consumer is closed. Work
  * abandoned at the timeout is listed in the statistic "given_up". A poll in progress fails with
- * `CURSUS_ERR_CLOSED`. Pending callbacks run before the function returns.
+ * `CURSUS_ERR_CLOSED`. Pending callbacks run before the function returns. In a cooperative group,
+ * the revocation callback runs first and can still commit.
  */
 cursus_error_t *cursus_consumer_close(cursus_consumer_t *consumer,
                                       int64_t timeout_ms);
@@ -1339,8 +1407,8 @@ cursus_error_t *cursus_consumer_on_assigned(cursus_consumer_t *consumer,
  * like that of `cursus_consumer_on_assigned`.
  *
  * The callback can still commit the partitions if `cursus_consumer_subscribe` removed their topic,
- * or in a cooperative or subscription group. Otherwise another member may already own them, and a
- * commit fails.
+ * during `cursus_consumer_stop`, if a cooperative or subscription group moves them, and during
+ * close in a cooperative group. Otherwise another member may already own them, and a commit fails.
  */
 cursus_error_t *cursus_consumer_on_revoked(cursus_consumer_t *consumer,
                                            cursus_rebalance_callback_t callback,
@@ -1377,7 +1445,8 @@ cursus_error_t *cursus_consumer_event_fd(cursus_consumer_t *consumer,
 
 /**
  * From inside a callback, make the enclosing poll or iteration step return without records as soon
- * as the callback returns.
+ * as the callback returns. Inside `cursus_run_work`, a rebalance or commit callback aborts the run
+ * with it.
  *
  * This is for wrappers in languages with exceptions, which must not propagate through C. The
  * wrapper catches the exception, calls this function, and rethrows after the poll, so no records
@@ -1388,6 +1457,16 @@ void cursus_return_early(void);
 /** Create an iteration, without dequeuing any records. The caller must free it. */
 cursus_error_t *cursus_iteration_new(cursus_consumer_t *consumer,
                                      cursus_iteration_t **iteration);
+
+/**
+ * Like `cursus_iteration_new`, for batches by size or time. `cursus_iteration_next_batch` returns a
+ * batch when it has `max_records` records, or `max_wait_ms` after its first record arrived, or
+ * earlier if the buffer is full.
+ */
+cursus_error_t *cursus_iteration_new_batches(cursus_consumer_t *consumer,
+                                             size_t max_records,
+                                             int64_t max_wait_ms,
+                                             cursus_iteration_t **iteration);
 
 /**
  * Wait for the next record. May block. `*record` is NULL once the consumer is closed. Otherwise it
@@ -1418,6 +1497,152 @@ cursus_error_t *cursus_iteration_next_batch(cursus_iteration_t *iteration,
 
 /** End an iteration and free it. NULL is allowed. */
 void cursus_iteration_free(cursus_iteration_t *iteration);
+
+/** Create options with the default values. The caller must free them. */
+cursus_run_options_t *cursus_run_options_new(void);
+
+/**
+ * Limit the number of concurrent calls; the default is 16. The number of threads in
+ * `cursus_run_work` also limits it.
+ */
+void cursus_run_options_set_concurrency(cursus_run_options_t *options,
+                                        size_t value);
+
+/**
+ * Choose the records that are handled one at a time and in order: those of a "partition" (the
+ * default), those of a partition with the same "key", or "none".
+ */
+void cursus_run_options_set_ordering(cursus_run_options_t *options,
+                                     const char *value);
+
+/** Set how often a failed call is repeated; the default is 0. */
+void cursus_run_options_set_max_retries(cursus_run_options_t *options, uint32_t value);
+
+/** Set the delay before the first retry; the default is 100. It doubles with each retry. */
+void cursus_run_options_set_retry_backoff_ms(cursus_run_options_t *options, int64_t value);
+
+/** Limit the delay between retries; the default is 10,000. */
+void cursus_run_options_set_max_retry_backoff_ms(cursus_run_options_t *options,
+                                                 int64_t value);
+
+/** Cancel a call after this time and count it as failed; the default is `CURSUS_WAIT_FOREVER`. */
+void cursus_run_options_set_handler_timeout_ms(cursus_run_options_t *options, int64_t value);
+
+/**
+ * Limit the records per partition from the first unfinished one on. A stuck record then causes
+ * backpressure.
+ */
+void cursus_run_options_set_max_pending(cursus_run_options_t *options,
+                                        size_t value);
+
+/** Limit the size of a batch in `cursus_run_new_batches`; the default is "max_poll_records". */
+void cursus_run_options_set_max_records(cursus_run_options_t *options, size_t value);
+
+/**
+ * Set how long `cursus_run_new_batches` waits for a batch to fill after its first record; the
+ * default is 0.
+ */
+void cursus_run_options_set_max_wait_ms(cursus_run_options_t *options,
+                                        int64_t value);
+
+/** Free options. NULL is allowed. */
+void cursus_run_options_free(cursus_run_options_t *options);
+
+/**
+ * Create a run of record handlers, and start the consumer. The caller must free the run.
+ *
+ * `options` and `on_failure` may be NULL. Both callbacks receive `user_data`, on several threads at
+ * once. Fails with `CURSUS_ERR_INVALID_ARGUMENT` if an option is invalid.
+ */
+cursus_error_t *cursus_run_new(cursus_consumer_t *consumer,
+                               cursus_run_options_t *options,
+                               cursus_record_handler_t handler,
+                               cursus_failure_callback_t on_failure,
+                               void *user_data,
+                               cursus_run_t **run);
+
+/**
+ * Like `cursus_run_new`, with a handler for batches. The options "max_records" and "max_wait_ms"
+ * limit them.
+ */
+cursus_error_t *cursus_run_new_batches(cursus_consumer_t *consumer,
+                                       cursus_run_options_t *options,
+                                       cursus_batch_handler_t handler,
+                                       cursus_failure_callback_t on_failure,
+                                       void *user_data,
+                                       cursus_run_t **run);
+
+/**
+ * Execute handlers and the consumer's callbacks on this thread until the run ends. Blocks. Any
+ * number of threads may call it, and all get the same result. Do not call it from a callback.
+ *
+ * Returns NULL once the consumer has been stopped or closed. Fails with `CURSUS_ERR_HANDLER_FAILED`
+ * if a record's last attempt failed and no failure callback accepted it; see
+ * `cursus_error_records`. The consumer then stays open, and the next run or poll delivers that
+ * record again.
+ *
+ * A handler that ignores its cancellation keeps its thread, but the other threads continue and
+ * return without it.
+ */
+cursus_error_t *cursus_run_work(cursus_run_t *run);
+
+/**
+ * End a run immediately and cancel its calls. `cursus_run_work` then fails with
+ * `CURSUS_ERR_INVALID_STATE`. The consumer stays open, and the next run or poll starts at the first
+ * unfinished records. To finish them instead, use `cursus_consumer_stop`.
+ */
+void cursus_run_abort(cursus_run_t *run);
+
+/**
+ * Free a run, and abort it if it has not ended. Every call of `cursus_run_work` must have returned.
+ * NULL is allowed.
+ */
+void cursus_run_free(cursus_run_t *run);
+
+/**
+ * Return the number of this attempt, starting at 1. In a failure callback, this is the number of
+ * attempts that were made.
+ */
+uint32_t cursus_call_attempt(cursus_call_t *call);
+
+/**
+ * Return true if the call should return as soon as possible: it has timed out, its partition was
+ * lost, or the consumer is closing. A cancelled call never counts as a success.
+ */
+bool cursus_call_is_cancelled(cursus_call_t *call);
+
+/**
+ * Block until the call is cancelled or the timeout has passed, and return
+ * `cursus_call_is_cancelled`. Use it instead of sleeping. An invalid timeout counts as 0.
+ */
+bool cursus_call_wait_for_cancellation(cursus_call_t *call,
+                                       int64_t timeout_ms);
+
+/**
+ * Get the call's records as a batch, to keep them or to read their details. The caller must free
+ * it. It has group metadata only in a run of batch handlers.
+ */
+cursus_error_t *cursus_call_batch(cursus_call_t *call,
+                                  cursus_batch_t **batch);
+
+/**
+ * Set the cause of this call's failure, and return false: `return cursus_call_fail(call, "no such
+ * account");`. The message is copied.
+ */
+bool cursus_call_fail(cursus_call_t *call,
+                      const char *message);
+
+/**
+ * Like `cursus_call_fail`, and attach your own error object, which `cursus_error_payload` returns
+ * from the cause.
+ *
+ * Unless `free_payload` is NULL, it is called once, on one of your threads, when the last copy of
+ * the cause is freed.
+ */
+bool cursus_call_fail_with(cursus_call_t *call,
+                           const char *message,
+                           void *payload,
+                           cursus_free_payload_t free_payload);
 
 /**
  * Set the log callback for all consumers in the process. It receives messages at `level` or above:
@@ -1495,6 +1720,26 @@ bool cursus_error_broker_field(const cursus_error_t *error,
                                size_t i,
                                const char **name,
                                const char **value);
+
+/**
+ * For `CURSUS_ERR_HANDLER_FAILED` from a run, return the failed batch, or the failed record as a
+ * batch. Otherwise return NULL.
+ */
+const cursus_batch_t *cursus_error_records(const cursus_error_t *error);
+
+/**
+ * For `CURSUS_ERR_HANDLER_FAILED` from a run, return the number of attempts. Otherwise return 0.
+ */
+uint32_t cursus_error_attempts(const cursus_error_t *error);
+
+/**
+ * For `CURSUS_ERR_HANDLER_FAILED` from a run, return why the last attempt or the failure callback
+ * failed; see `cursus_failure_callback_t`. Otherwise return NULL. Do not free it.
+ */
+const cursus_error_t *cursus_error_cause(const cursus_error_t *error);
+
+/** Return the payload that `cursus_call_fail_with` attached to a cause, or NULL. */
+void *cursus_error_payload(const cursus_error_t *cause);
 
 /**
  * Copy an error, for example to keep one passed to a callback. The caller must free the copy.

@@ -21,6 +21,7 @@
 #include <utility>
 #include <vector>
 
+#include "cursus/handlers.hpp"
 #include "cursus/log.hpp"
 #include "cursus/records.hpp"
 
@@ -75,9 +76,11 @@ public:
       : hooks_(std::make_unique<hooks>()),
         consumer_(detail::take_output<handle>([&](auto out) { return cursus_consumer_new(source.get(), out); })) {}
   consumer(consumer &&) = default;
+  ~consumer() { close_quietly(); }
   /** Closes the current consumer before taking over `other`. */
   consumer &operator=(consumer &&other) noexcept {
     if (this != &other) {
+      close_quietly();
       consumer_.reset();
       hooks_ = std::move(other.hooks_);
       consumer_ = std::move(other.consumer_);
@@ -110,6 +113,22 @@ public:
   /** Iterates over batches until the consumer is closed. */
   iteration<batch> batches() &;
   iteration<batch> batches() && = delete;
+  /** Iterates over batches of `max_records` records, or of those that have arrived `max_wait` after the first. */
+  iteration<batch> batches(std::size_t max_records, timeout max_wait = std::chrono::seconds(0)) &;
+
+  /**
+   * Calls a handler for each record until the consumer is stopped or closed: see `runner::work`.
+   *
+   * It starts `options.concurrency` threads and joins them, so it also waits for a handler that ignores its cancellation.
+   */
+  void run(handler<record> process, const run_options &options = {}, failure_callback<record> on_failure = nullptr) {
+    runner<record>(*this, std::move(process), options, std::move(on_failure)).work_on_threads(options.concurrency);
+  }
+  /** Like `run`, for batches of one partition. */
+  void run_batches(handler<batch> process, const run_options &options = {},
+                   failure_callback<batch> on_failure = nullptr) {
+    runner<batch>(*this, std::move(process), options, std::move(on_failure)).work_on_threads(options.concurrency);
+  }
 
   void commit(const batch &target, timeout limit = forever) {
     check(cursus_consumer_commit(get(), target.get(), limit.milliseconds()));
@@ -255,6 +274,10 @@ public:
     return fd;
   }
 
+  /** Starts a graceful stop and returns immediately. It is async-signal-safe: see `cursus_consumer_stop`. */
+  bool stop(timeout limit = std::chrono::seconds(10)) noexcept {
+    return cursus_consumer_stop(get(), limit.milliseconds());
+  }
   void close(timeout limit = std::chrono::seconds(10)) {
     check_with_callbacks(cursus_consumer_close(get(), limit.milliseconds()));
   }
@@ -288,15 +311,15 @@ private:
     hook assigned, revoked, lost;
   };
 
-  struct closer {
-    void operator()(cursus_consumer_t *consumer) const noexcept {
-      cursus_error_free(cursus_consumer_close(consumer, 10'000));
-      cursus_consumer_free(consumer);
-      // A destructor cannot throw, so discard any exception from a callback.
-      detail::pending_exception() = nullptr;
-    }
-  };
-  using handle = std::unique_ptr<cursus_consumer_t, closer>;
+  using handle = unique<cursus_consumer_t, cursus_consumer_free>;
+
+  /** Runs while the handle is still set, because the revocation callback may commit through this object. */
+  void close_quietly() noexcept {
+    if (!consumer_) return;
+    cursus_error_free(cursus_consumer_close(get(), 10'000));
+    // A destructor cannot throw, so discard any exception from a callback.
+    detail::pending_exception() = nullptr;
+  }
 
   static void check_with_callbacks(cursus_error_t *error) {
     if (detail::pending_exception()) {
@@ -348,7 +371,7 @@ private:
         [&](auto out) { return cursus_consumer_end_offsets(get(), source, count, limit.milliseconds(), out); });
   }
 
-  // Declared first, so that the hooks outlive the consumer, whose destructor runs them.
+  // Declared first, so that the hooks outlive the consumer.
   std::unique_ptr<hooks> hooks_;
   handle consumer_;
 };
@@ -401,6 +424,10 @@ private:
 
   explicit iteration(cursus_consumer_t *source)
       : iteration_(detail::take_output<handle>([&](auto out) { return cursus_iteration_new(source, out); })) {}
+  iteration(cursus_consumer_t *source, std::size_t max_records, timeout max_wait)
+      : iteration_(detail::take_output<handle>([&](auto out) {
+          return cursus_iteration_new_batches(source, max_records, max_wait.milliseconds(), out);
+        })) {}
 
   void next() {
     item_.reset();
@@ -422,5 +449,15 @@ private:
 
 inline iteration<record> consumer::records() & { return iteration<record>(get()); }
 inline iteration<batch> consumer::batches() & { return iteration<batch>(get()); }
+inline iteration<batch> consumer::batches(std::size_t max_records, timeout max_wait) & {
+  return iteration<batch>(get(), max_records, max_wait);
+}
+
+template <class Item>
+runner<Item>::runner(consumer &source, handler<Item> handle, const run_options &options,
+                     failure_callback<Item> on_failure)
+    : handle_(std::move(handle)), on_failure_(std::move(on_failure)) {
+  start(source.get(), options);
+}
 
 }  // namespace cursus

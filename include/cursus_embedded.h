@@ -483,6 +483,19 @@ cursus_embedded_error_t *cursus_embedded_writer_publish(cursus_embedded_writer_t
                                                         const char *value);
 
 /**
+ * Write one record immediately, outside any transaction. The key and the value may be binary, and
+ * NULL if their length is 0. `partition` is as for `cursus_embedded_writer_publish`. The record may
+ * be written twice if a reply is lost.
+ */
+cursus_embedded_error_t *cursus_embedded_writer_send(cursus_embedded_writer_t *writer,
+                                                     const char *topic,
+                                                     uint32_t partition,
+                                                     const uint8_t *key,
+                                                     size_t key_length,
+                                                     const uint8_t *value,
+                                                     size_t value_length);
+
+/**
  * Add a group's offsets to the transaction: the next offset to read from each partition. Take
  * `group`, `topic`, `member` and `generation` from a `cursus_group_metadata_t`.
  */

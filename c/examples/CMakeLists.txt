@@ -9,9 +9,10 @@ find_package(cursus_consumer REQUIRED)
 add_executable(poll poll.c)
 target_link_libraries(poll cursus::consumer)
 
+find_package(Threads REQUIRED)
 add_executable(service service.cpp)
 target_compile_features(service PRIVATE cxx_std_17)
-target_link_libraries(service cursus::consumer)
+target_link_libraries(service cursus::consumer Threads::Threads)
 
 if(CMAKE_SYSTEM_NAME STREQUAL Linux)
   add_executable(epoll epoll.c)

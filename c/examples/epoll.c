@@ -66,10 +66,14 @@ static int signals(void) {
   return signalfd(-1, &set, SFD_CLOEXEC);
 }
 
-/* Polls without blocking and counts the records. Returns false after a non-retryable error. */
+/* Polls without blocking and counts the records. Returns false after a stop or a non-retryable error. */
 static bool consume(cursus_consumer_t *consumer, size_t *seen) {
   cursus_batch_t *batch;
   cursus_error_t *error = cursus_consumer_poll(consumer, 0, &batch);
+  if (cursus_error_code(error) == CURSUS_ERR_CLOSED) {
+    cursus_error_free(error);
+    return false;
+  }
   bool retry = !error || cursus_error_is_retryable(error);
   if (failed(error)) return retry;
   /* Process the records here. With auto-commit, the next poll marks them as processed. */
@@ -104,7 +108,9 @@ int main(int count, char **arguments) {
     struct epoll_event event;
     if (epoll_wait(epoll, &event, 1, -1) != 1) continue;
     if (event.data.fd == stop) {
-      running = false;
+      /* Keep polling: the consumer commits the last batch and closes, and the poll then reports that. */
+      cursus_consumer_stop(consumer, 10000);
+      epoll_ctl(epoll, EPOLL_CTL_DEL, stop, NULL);
     } else if (event.data.fd == records) {
       running = consume(consumer, &seen);
     } else {

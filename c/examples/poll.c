@@ -10,11 +10,11 @@
 
 #include <cursus_consumer.h>
 
-static volatile sig_atomic_t stopping = 0;
+static cursus_consumer_t *consumer;
 
 static void stop(int number) {
   (void)number;
-  stopping = 1;
+  cursus_consumer_stop(consumer, 10000);
 }
 
 /* Prints and frees an error. Returns true if there was one. */
@@ -30,11 +30,11 @@ static void process(const cursus_record_t *record) {
          (int)record->value.length, (const char *)record->value.data);
 }
 
-/* Polls until a signal arrives. Returns false after a failure. */
-static bool run(cursus_consumer_t *consumer) {
-  while (!stopping) {
+/* Polls until the consumer has stopped. Returns false after a failure. */
+static bool run(void) {
+  for (;;) {
     cursus_batch_t *batch;
-    cursus_error_t *error = cursus_consumer_poll(consumer, 1000, &batch);
+    cursus_error_t *error = cursus_consumer_poll(consumer, CURSUS_WAIT_FOREVER, &batch);
     if (!error) {
       size_t count;
       const cursus_record_t *records = cursus_batch_records(batch, &count);
@@ -45,9 +45,13 @@ static bool run(cursus_consumer_t *consumer) {
         cursus_batch_free(batch);
         return false;
       }
-      /* Use a timeout, so that unreachable brokers cannot block shutdown. Uncommitted records are redelivered. */
+      /* A stop waits for the next poll, so this commit also succeeds after a signal. */
       if (count > 0) error = cursus_consumer_commit(consumer, batch, 5000);
       cursus_batch_free(batch);
+    }
+    if (cursus_error_code(error) == CURSUS_ERR_CLOSED) {
+      cursus_error_free(error);
+      return true;
     }
     /*
      * After a retryable error such as a rebalance, poll again. Revoked partitions restart at their last commit, so
@@ -56,7 +60,6 @@ static bool run(cursus_consumer_t *consumer) {
     bool retry = cursus_error_is_retryable(error);
     if (failed(error) && !retry) return false;
   }
-  return true;
 }
 
 int main(int count, char **arguments) {
@@ -64,20 +67,20 @@ int main(int count, char **arguments) {
     fprintf(stderr, "usage: %s HOST:PORT[,HOST:PORT] TOPIC GROUP\n", arguments[0]);
     return 2;
   }
-  signal(SIGINT, stop);
-  signal(SIGTERM, stop);
-
   cursus_settings_t *settings = cursus_settings_new();
   cursus_settings_set_brokers(settings, arguments[1]);
   cursus_settings_set_topic(settings, arguments[2]);
   cursus_settings_set_group_id(settings, arguments[3]);
   cursus_settings_set_commit_mode(settings, "manual");
-  cursus_consumer_t *consumer;
   cursus_error_t *error = cursus_consumer_new(settings, &consumer);
   cursus_settings_free(settings);
   if (failed(error)) return 1;
 
-  bool ok = run(consumer);
+  signal(SIGINT, stop);
+  signal(SIGTERM, stop);
+  bool ok = run();
+  signal(SIGINT, SIG_DFL);
+  signal(SIGTERM, SIG_DFL);
   ok = !failed(cursus_consumer_close(consumer, 10000)) && ok;
   cursus_consumer_free(consumer);
   return ok ? 0 : 1;

@@ -24,6 +24,8 @@ void call_with_nulls(const char *name, Returned (*function)(Arguments...)) {
     cursus_embedded_error_free(error);
   } else if constexpr (std::is_same_v<Returned, cursus_settings_t *>) {
     cursus_settings_free(function());
+  } else if constexpr (std::is_same_v<Returned, cursus_run_options_t *>) {
+    cursus_run_options_free(function());
   } else {
     function(Arguments{}...);
   }

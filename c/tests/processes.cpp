@@ -30,6 +30,8 @@ TEST(in_a_fork_inherited_consumers_fail_and_new_ones_work) {
   const int code = forked([&] {
     FAILS(CURSUS_ERR_FORKED, "create a new one in the child", consumer.poll(time_limit));
     FAILS(CURSUS_ERR_FORKED, "", consumer.commit(batch));
+    FAILS(CURSUS_ERR_FORKED, "", consumer.run([](auto &) {}));
+    CHECK(!consumer.stop());
     FAILS(CURSUS_ERR_FORKED, "", consumer.close());
     EQUAL(consumer.state(), CURSUS_STATE_CLOSED);
     EQUAL(batch[0].value().size(), 10u);

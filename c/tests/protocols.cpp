@@ -52,6 +52,27 @@ TEST(cooperative_new_owner_starts_at_the_commit_from_on_revoked) {
   EQUAL(polled(second)[0].offset(), 3u);
 }
 
+TEST(cooperative_close_lets_on_revoked_commit_and_survives_its_exception) {
+  for (const std::string ending : {"close", "exception", "destructor"}) {
+    group_cluster cluster;
+    int calls = 0;
+    {
+      auto consumer = cluster.member();
+      consumer.on_revoked([&](auto &) {
+        calls++;
+        consumer.commit_all(time_limit);
+        if (ending == "exception") consumer.poll(0s);
+      });
+      poll_until(consumer, [](auto count) { return count == 10; });
+      if (ending == "close") consumer.close();
+      if (ending == "exception") FAILS(CURSUS_ERR_INVALID_STATE, "inside a callback", consumer.close());
+      EQUAL(consumer.state() == CURSUS_STATE_CLOSED, ending != "destructor");
+    }
+    EQUAL(calls, 1);
+    EQUAL(cluster.committed("t", 0) + cluster.committed("t", 1), 10u);
+  }
+}
+
 TEST(cooperative_loss_goes_to_on_lost_or_else_on_revoked) {
   for (const std::string expected : {"lost", "revoked"}) {
     group_cluster cluster;

@@ -74,6 +74,13 @@ public:
     cursus::check(cursus_embedded_fill(*this, "t", count, value_size));
   }
 
+  /** Returns the offset that the group "g" has committed for partition 0, or 0. */
+  std::uint64_t committed() const {
+    std::uint64_t offset = 0;
+    cursus::check(cursus_embedded_committed(*this, "g", "t", 0, &offset));
+    return offset;
+  }
+
   /** Returns the settings of a consumer of this cluster. */
   cursus::settings settings(const char *group = "g") const {
     return {{"brokers", brokers()}, {"topic", "t"}, {"group_id", group}};

@@ -77,6 +77,26 @@ using offset_gap_error = error_of<CURSUS_ERR_OFFSET_GAP>;
 using tls_error = error_of<CURSUS_ERR_TLS>;
 using unsupported_error = error_of<CURSUS_ERR_UNSUPPORTED>;
 
+class batch;
+
+/** A handler failed on its last attempt, or the failure callback failed. The consumer is still open. */
+template <>
+class error_of<CURSUS_ERR_HANDLER_FAILED> : public error {
+public:
+  explicit error_of(cursus_error_t *source, std::exception_ptr thrown = nullptr)
+      : error(source), thrown_(std::move(thrown)) {}
+
+  /** The failed batch, or the failed record as a batch. */
+  batch records() const;
+  std::uint32_t attempts() const noexcept { return cursus_error_attempts(get()); }
+  /** The exception of the handler or failure callback, or a `timed_out_error` after the handler timeout. */
+  std::exception_ptr cause() const;
+
+private:
+  std::exception_ptr thrown_;
+};
+using handler_failed_error = error_of<CURSUS_ERR_HANDLER_FAILED>;
+
 /** Throws a C error as the exception class for its code. Does nothing for NULL. */
 inline void check(cursus_error_t *source) {
   // There is no default case, so that the compiler warns about a missing code.
@@ -104,6 +124,7 @@ inline void check(cursus_error_t *source) {
     case CURSUS_ERR_OFFSET_GAP: throw offset_gap_error(source);
     case CURSUS_ERR_TLS: throw tls_error(source);
     case CURSUS_ERR_UNSUPPORTED: throw unsupported_error(source);
+    case CURSUS_ERR_HANDLER_FAILED: throw handler_failed_error(source);
   }
   throw error(source);
 }
@@ -171,6 +192,18 @@ inline void rethrow() {
   if (pending_exception()) std::rethrow_exception(std::exchange(pending_exception(), nullptr));
 }
 
+inline std::exception_ptr to_exception(const cursus_error_t *source) {
+  try {
+    return check(cursus_error_copy(source)), nullptr;
+  } catch (...) {
+    return std::current_exception();
+  }
+}
+
 }  // namespace detail
+
+inline std::exception_ptr handler_failed_error::cause() const {
+  return thrown_ ? thrown_ : detail::to_exception(cursus_error_cause(get()));
+}
 
 }  // namespace cursus

@@ -135,6 +135,7 @@ public:
   }
 
 private:
+  friend class call;
   friend class consumer;
   template <class>
   friend class iteration;
@@ -150,5 +151,7 @@ private:
   const cursus_record_t *records_ = nullptr;
   std::size_t count_ = 0;
 };
+
+inline batch handler_failed_error::records() const { return batch(cursus_batch_copy(cursus_error_records(get()))); }
 
 }  // namespace cursus

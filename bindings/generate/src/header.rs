@@ -24,6 +24,9 @@ pub(crate) fn consumer(root: &Path) -> String {
         "callbacks",
         "shared",
         "iteration",
+        "run_options",
+        "run",
+        "call",
         "logging",
         "partitions",
         "errors",
@@ -71,8 +74,16 @@ fn header(root: &Path, library: &str, files: &[&str], about: &str) -> String {
 const POINTERS: [&str; 5] = ["Address", "Out", "Array", "Text", "UserData"];
 
 /// Types with interior mutability. Rust takes them by shared reference, but `const` would mislead C callers.
-const SHARED: [&str; 5] =
-    ["cursus_consumer_t", "cursus_settings_t", "cursus_iteration_t", "cursus_embedded_t", "cursus_embedded_writer_t"];
+const SHARED: [&str; 8] = [
+    "cursus_consumer_t",
+    "cursus_settings_t",
+    "cursus_iteration_t",
+    "cursus_run_options_t",
+    "cursus_run_t",
+    "cursus_call_t",
+    "cursus_embedded_t",
+    "cursus_embedded_writer_t",
+];
 
 /// Rewrites cbindgen's output as idiomatic C.
 fn to_idiomatic_c(mut header: String) -> String {

@@ -3,7 +3,7 @@ set(folder ${PROJECT_SOURCE_DIR}/../../tests/cases)
 
 find_package(Threads REQUIRED)
 add_executable(cases main.cpp cases.cpp context.cpp reader.cpp
-  cluster_steps.cpp poll_steps.cpp consumer_steps.cpp query_steps.cpp)
+  cluster_steps.cpp poll_steps.cpp consumer_steps.cpp handler_steps.cpp query_steps.cpp)
 target_include_directories(cases SYSTEM PRIVATE ${NLOHMANN_JSON})
 target_compile_definitions(cases PRIVATE CASES="${folder}")
 target_link_libraries(cases PRIVATE Threads::Threads)

@@ -160,7 +160,7 @@ private:
 
 /** Step implementations by name. */
 using steps = std::map<std::string, std::function<void(context &, const json &)>>;
-extern const steps cluster_steps, poll_steps, consumer_steps, query_steps;
+extern const steps cluster_steps, poll_steps, consumer_steps, handler_steps, query_steps;
 
 /** Replaces each `from` in a text. */
 std::string replaced(std::string text, const std::string &from, const std::string &to);

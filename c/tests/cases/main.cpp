@@ -38,7 +38,7 @@ void run(context &context, const json &step) {
     const std::string begun = given["step"];
     return ended(context.begun.take(begun), within(given), begun + " did not finish in time");
   }
-  for (const steps *some : {&cluster_steps, &poll_steps, &consumer_steps, &query_steps}) {
+  for (const steps *some : {&cluster_steps, &poll_steps, &consumer_steps, &handler_steps, &query_steps}) {
     if (const auto found = some->find(name); found != some->end()) return found->second(context, given);
   }
   throw mismatch("unknown step " + name);

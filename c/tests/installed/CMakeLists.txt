@@ -24,7 +24,7 @@ foreach(kind shared static)
       [ $(uname) != Linux ] || ${CMAKE_C_COMPILER} -std=$standard ${strict} ${examples}/epoll.c ${${kind}} -o epoll
     done
     for standard in c++20 c++17; do
-      ${CMAKE_CXX_COMPILER} -std=$standard ${strict} ${examples}/service.cpp ${${kind}} -o service
+      ${CMAKE_CXX_COMPILER} -std=$standard ${strict} -pthread ${examples}/service.cpp ${${kind}} -o service
     done")
   set_tests_properties(examples.${kind} PROPERTIES ENVIRONMENT PKG_CONFIG_PATH=${folder}/pkgconfig)
 endforeach()

@@ -56,7 +56,6 @@ int main(int, char **arguments) {
   CHECK(WIFEXITED(status) && WEXITSTATUS(status) == 0);
   cursus::consumer next(cluster.settings());
   const auto committed = next.committed(0, time_limit).value_or(0) + next.committed(1, time_limit).value_or(0);
-  // Auto-commit does not cover the record or batch that was in progress when the signal arrived.
-  CHECK(committed >= (port > 0 ? 1 : 99) && committed <= 100);
+  EQUAL(committed, 100u);
   return 0;
 }

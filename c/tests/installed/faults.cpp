@@ -8,12 +8,6 @@
 
 #include "../test.hpp"
 
-static std::uint64_t committed(const cluster &cluster) {
-  std::uint64_t offset;
-  cursus::check(cursus_embedded_committed(cluster, "g", "t", 0, &offset));
-  return offset;
-}
-
 int main(int, char **arguments) {
   const bool failure = arguments[2] == std::string("failure");
   cluster cluster(1, /*wire_version=*/2);
@@ -32,7 +26,7 @@ int main(int, char **arguments) {
   } else {
     // Another member joins and leaves. The example can commit only after it has joined the new generation.
     cursus::consumer(cluster.settings()).start(time_limit);
-    while (committed(cluster) == 0) {
+    while (cluster.committed() == 0) {
       CHECK(waitpid(example, &status, WNOHANG) == 0);
       cluster.fill(1);
       usleep(20'000);
@@ -41,5 +35,5 @@ int main(int, char **arguments) {
   }
   CHECK(waitpid(example, &status, 0) == example && WIFEXITED(status));
   EQUAL(WEXITSTATUS(status), failure ? 1 : 0);
-  EQUAL(committed(cluster) == 0, failure);
+  EQUAL(cluster.committed() == 0, failure);
 }

@@ -45,8 +45,9 @@ pub extern "C" fn cursus_consumer_on_assigned(
 /// Register a callback for partitions revoked by a rebalance, by close or by a fatal error. It runs like that of
 /// `cursus_consumer_on_assigned`.
 ///
-/// The callback can still commit the partitions if `cursus_consumer_subscribe` removed their topic, or in a cooperative
-/// or subscription group. Otherwise another member may already own them, and a commit fails.
+/// The callback can still commit the partitions if `cursus_consumer_subscribe` removed their topic, during
+/// `cursus_consumer_stop`, if a cooperative or subscription group moves them, and during close in a cooperative group.
+/// Otherwise another member may already own them, and a commit fails.
 #[unsafe(no_mangle)]
 pub extern "C" fn cursus_consumer_on_revoked(
     consumer: Option<&cursus_consumer_t>,

@@ -60,11 +60,15 @@ impl From<State> for cursus_state_t {
 
 /// Validates a `timeout_ms` argument.
 pub(crate) fn timeout(milliseconds: i64) -> Result<Timeout> {
+    named_timeout("timeout_ms", milliseconds)
+}
+
+pub(crate) fn named_timeout(name: &str, milliseconds: i64) -> Result<Timeout> {
     match (milliseconds, u64::try_from(milliseconds)) {
         (CURSUS_WAIT_FOREVER, _) => Ok(Timeout::NEVER),
         (_, Ok(milliseconds)) => Ok(Timeout::from_duration(Duration::from_millis(milliseconds))),
         _ => {
-            let message = format!("invalid timeout_ms={milliseconds}: use 0 or more, or CURSUS_WAIT_FOREVER");
+            let message = format!("invalid {name}={milliseconds}: use 0 or more, or CURSUS_WAIT_FOREVER");
             Err(Error::new(ErrorKind::InvalidArgument, message))
         }
     }
@@ -93,7 +97,7 @@ pub extern "C" fn cursus_consumer_new(
         let consumer = consumer.cleared("consumer")?;
         crate::logging::install_default();
         let client = Client::new(settings.required("settings")?.build()?)?;
-        consumer.put(Some(Box::new(cursus_consumer_t(Arc::new(Shared::new(client))))));
+        consumer.put(Some(Box::new(cursus_consumer_t(Arc::new(Shared::new(client)?)))));
         Ok(())
     })
 }
@@ -189,12 +193,27 @@ fn poll(
     Ok(())
 }
 
+/// Start a graceful stop and return immediately. This is the only async-signal-safe function.
+///
+/// The consumer delivers no more records, and waits for running handlers, for the next poll or iteration step, and for
+/// outstanding acknowledgements. Then it commits, leaves the group and closes: runs and iterations end normally, and a poll
+/// fails with `CURSUS_ERR_CLOSED`. Call `cursus_consumer_close` after that to wait for the end.
+///
+/// Work that is unfinished after three quarters of `timeout_ms` is cancelled and not committed. A later call can only shorten
+/// the timeout. Returns false, and does nothing, for NULL, for an invalid timeout and in a forked child.
+#[unsafe(no_mangle)]
+pub extern "C" fn cursus_consumer_stop(consumer: Option<&cursus_consumer_t>, timeout_ms: i64) -> bool {
+    // `CURSUS_WAIT_FOREVER` converts to the longest timeout.
+    timeout_ms >= CURSUS_WAIT_FOREVER
+        && consumer.is_some_and(|consumer| consumer.0.stop.request(timeout_ms.cast_unsigned()))
+}
+
 /// Flush pending commits, commit processed records, leave the group and stop all background work. Blocks for at most
 /// `timeout_ms`; 10,000 is a good value.
 ///
 /// This is idempotent and thread-safe: every call returns once the consumer is closed. Work abandoned at the timeout is
 /// listed in the statistic "given_up". A poll in progress fails with `CURSUS_ERR_CLOSED`. Pending callbacks run before
-/// the function returns.
+/// the function returns. In a cooperative group, the revocation callback runs first and can still commit.
 #[unsafe(no_mangle)]
 pub extern "C" fn cursus_consumer_close(
     consumer: Option<&cursus_consumer_t>,
@@ -202,9 +221,12 @@ pub extern "C" fn cursus_consumer_close(
 ) -> Option<Box<cursus_error_t>> {
     ffi_result(|| {
         let (consumer, timeout) = (consumer.required("consumer")?, timeout(timeout_ms)?);
-        let deadline = timeout.deadline();
-        let _ = wait(consumer.client().close(timeout)?, Timeout::NEVER.deadline());
-        let shared = consumer.shared();
+        let (shared, deadline) = (consumer.shared(), timeout.deadline());
+        if shared.client.revoke_before_close(timeout)? {
+            shared.run_callbacks(deadline)?;
+        }
+        let remaining = deadline.remaining().map_or(Timeout::NEVER, Timeout::from_duration);
+        let _ = wait(shared.client.close(remaining)?, Timeout::NEVER.deadline());
         shared.commit_callbacks.wait_for_all(Timeout::CLOSE.deadline());
         shared.run_callbacks(deadline)
     })

@@ -1,11 +1,13 @@
 //! `cursus_error_t`.
 
 use std::ffi::CString;
+use std::sync::Arc;
 
 use cursus_bindings_common::guard;
-use cursus_c_pointers::{Address, Out, Text, text};
+use cursus_c_pointers::{Address, Out, Text, UserData, text};
 use cursus_consumer::{BrokerError, Error, ErrorClass, Result};
 
+use crate::batch::cursus_batch_t;
 use crate::generated::codes::cursus_code_t;
 use crate::partitions::cursus_partition_t;
 
@@ -19,6 +21,37 @@ pub struct cursus_error_t {
     broker: Option<Broker>,
     stale: Vec<cursus_partition_t<'static>>,
     owned: Vec<cursus_partition_t<'static>>,
+    failure: Option<Arc<HandlerFailure>>,
+    pub(crate) payload: Option<Arc<Payload>>,
+}
+
+/// The failure that ended a run.
+pub(crate) struct HandlerFailure {
+    pub(crate) records: cursus_batch_t,
+    pub(crate) attempts: u32,
+    pub(crate) cause: cursus_error_t,
+}
+
+/// Frees the payload of `cursus_call_fail_with`.
+pub type cursus_free_payload_t = Option<extern "C" fn(payload: UserData)>;
+
+/// The application's own error object.
+pub(crate) struct Payload {
+    pub(crate) data: UserData,
+    pub(crate) free: cursus_free_payload_t,
+}
+
+impl Drop for Payload {
+    fn drop(&mut self) {
+        self.free.inspect(|free| free(self.data));
+    }
+}
+
+impl cursus_error_t {
+    pub(crate) fn with_failure(error: &Error, failure: &Arc<HandlerFailure>) -> Self {
+        let error = Error::new(error.kind(), format!("{error}. Cause: {}", failure.cause.error));
+        Self { failure: Some(Arc::clone(failure)), ..error.into() }
+    }
 }
 
 /// A broker's error response as C strings.
@@ -46,6 +79,8 @@ impl From<Error> for cursus_error_t {
             broker: error.broker().map(Broker::from),
             stale: cursus_partition_t::all(error.stale()),
             owned: cursus_partition_t::all(error.still_owned()),
+            failure: None,
+            payload: None,
             error,
         }
     }
@@ -146,10 +181,36 @@ fn broker(error: Option<&cursus_error_t>) -> Option<&Broker> {
     error?.broker.as_ref()
 }
 
+/// For `CURSUS_ERR_HANDLER_FAILED` from a run, return the failed batch, or the failed record as a batch. Otherwise return NULL.
+#[unsafe(no_mangle)]
+pub extern "C" fn cursus_error_records(error: Option<&cursus_error_t>) -> Option<&cursus_batch_t> {
+    Some(&error?.failure.as_ref()?.records)
+}
+
+/// For `CURSUS_ERR_HANDLER_FAILED` from a run, return the number of attempts. Otherwise return 0.
+#[unsafe(no_mangle)]
+pub extern "C" fn cursus_error_attempts(error: Option<&cursus_error_t>) -> u32 {
+    error.and_then(|error| error.failure.as_ref()).map_or(0, |failure| failure.attempts)
+}
+
+/// For `CURSUS_ERR_HANDLER_FAILED` from a run, return why the last attempt or the failure callback failed; see
+/// `cursus_failure_callback_t`. Otherwise return NULL. Do not free it.
+#[unsafe(no_mangle)]
+pub extern "C" fn cursus_error_cause(error: Option<&cursus_error_t>) -> Option<&cursus_error_t> {
+    Some(&error?.failure.as_ref()?.cause)
+}
+
+/// Return the payload that `cursus_call_fail_with` attached to a cause, or NULL.
+#[unsafe(no_mangle)]
+pub extern "C" fn cursus_error_payload(cause: Option<&cursus_error_t>) -> UserData {
+    cause.and_then(|cause| cause.payload.as_ref()).map_or(UserData::null(), |payload| payload.data)
+}
+
 /// Copy an error, for example to keep one passed to a callback. The caller must free the copy. Returns NULL for NULL.
 #[unsafe(no_mangle)]
 pub extern "C" fn cursus_error_copy(error: Option<&cursus_error_t>) -> Option<Box<cursus_error_t>> {
-    error.map(|error| Box::new(error.error.clone().into()))
+    let cursus_error_t { error, failure, payload, .. } = error?;
+    Some(Box::new(cursus_error_t { failure: failure.clone(), payload: payload.clone(), ..error.clone().into() }))
 }
 
 /// Free an error. NULL is allowed.

@@ -1,4 +1,4 @@
-//! A file descriptor that signals readiness to an application's event loop.
+//! A file descriptor that signals readiness to an event loop.
 
 use std::os::fd::OwnedFd;
 
@@ -22,6 +22,7 @@ impl EventFd {
         })
     }
 
+    /// This is async-signal-safe.
     pub(crate) fn signal(&self) {
         if self.process != fork::process_id() {
             return;

@@ -7,10 +7,10 @@ use cursus_bindings_common::timeout::Deadline;
 use cursus_bindings_common::{Caller, PollState};
 use cursus_c_pointers::{Address, Out, Required as _};
 use cursus_consumer::driver::IteratorState;
-use cursus_consumer::{Batch, Error, ErrorKind, Record, Result, State};
+use cursus_consumer::{Batch, Batching, Error, ErrorKind, Record, Result, State};
 
 use crate::batch::{cursus_batch_t, cursus_record_t};
-use crate::consumer::{cursus_consumer_t, timeout};
+use crate::consumer::{cursus_consumer_t, named_timeout, timeout};
 use crate::errors::{cursus_error_t, ffi_result, or_on_panic};
 use crate::partitions::intern_topic;
 use crate::shared::Shared;
@@ -43,18 +43,35 @@ pub extern "C" fn cursus_iteration_new(
 ) -> Option<Box<cursus_error_t>> {
     ffi_result(|| {
         let iteration = iteration.cleared("iteration")?;
-        let shared = Arc::clone(consumer.required("consumer")?.shared());
-        shared.client.driver()?;
-        iteration.put(Some(Box::new(cursus_iteration_t {
-            shared,
-            state: IteratorState::default(),
-            last: Mutex::default(),
-        })));
+        iteration.put(Some(cursus_iteration_t::new(consumer, IteratorState::default())?));
+        Ok(())
+    })
+}
+
+/// Like `cursus_iteration_new`, for batches by size or time. `cursus_iteration_next_batch` returns a batch when it has
+/// `max_records` records, or `max_wait_ms` after its first record arrived, or earlier if the buffer is full.
+#[unsafe(no_mangle)]
+pub extern "C" fn cursus_iteration_new_batches(
+    consumer: Option<&cursus_consumer_t>,
+    max_records: usize,
+    max_wait_ms: i64,
+    iteration: Out<'_, Option<Box<cursus_iteration_t>>>,
+) -> Option<Box<cursus_error_t>> {
+    ffi_result(|| {
+        let iteration = iteration.cleared("iteration")?;
+        let batching = Batching::new(max_records, named_timeout("max_wait_ms", max_wait_ms)?.or_forever())?;
+        iteration.put(Some(cursus_iteration_t::new(consumer, IteratorState::batching(batching))?));
         Ok(())
     })
 }
 
 impl cursus_iteration_t {
+    fn new(consumer: Option<&cursus_consumer_t>, state: IteratorState) -> Result<Box<Self>> {
+        let shared = Arc::clone(consumer.required("consumer")?.shared());
+        shared.client.driver()?;
+        Ok(Box::new(Self { shared, state, last: Mutex::default() }))
+    }
+
     /// Converts a timeout to an error, because C callers take NULL to mean the end of the iteration.
     fn check_timeout<T>(&self, next: Option<T>, deadline: Deadline) -> Result<Option<T>> {
         let is_timed_out =

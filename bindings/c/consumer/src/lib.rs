@@ -10,6 +10,7 @@
 mod assignment;
 mod batch;
 mod blocking;
+mod call;
 mod callbacks;
 mod commit;
 mod commit_callbacks;
@@ -23,7 +24,10 @@ mod logging;
 mod partitions;
 mod queries;
 mod rebalance_callbacks;
+mod run;
+mod run_options;
 mod settings;
 mod shared;
 mod statistics;
+mod stop;
 mod version;

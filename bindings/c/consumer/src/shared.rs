@@ -1,4 +1,4 @@
-//! The state that a consumer shares with its iterations, and the blocking poll loop that runs callbacks.
+//! The state that a consumer shares with its iterations and runs, and the blocking poll loop that runs callbacks.
 
 use std::cell::Cell;
 use std::pin::pin;
@@ -17,10 +17,12 @@ use crate::commit_callbacks::CommitCallbacks;
 use crate::event_fd::EventFd;
 use crate::logging;
 use crate::rebalance_callbacks::RebalanceCallbacks;
+use crate::stop::StopSignal;
 
 /// The client, with the application's callbacks and event descriptor.
 pub(crate) struct Shared {
-    pub(crate) client: Client,
+    pub(crate) client: Arc<Client>,
+    pub(crate) stop: StopSignal,
     pub(crate) callbacks: RebalanceCallbacks,
     pub(crate) commit_callbacks: Arc<CommitCallbacks>,
     /// The event descriptor, created on first request.
@@ -35,7 +37,7 @@ thread_local! {
 }
 
 /// From inside a callback, make the enclosing poll or iteration step return without records as soon as the callback
-/// returns.
+/// returns. Inside `cursus_run_work`, a rebalance or commit callback aborts the run with it.
 ///
 /// This is for wrappers in languages with exceptions, which must not propagate through C. The wrapper catches the
 /// exception, calls this function, and rethrows after the poll, so no records are lost.
@@ -44,11 +46,38 @@ pub extern "C" fn cursus_return_early() {
     RETURN_EARLY.set(true);
 }
 
+/// Runs callbacks, and also returns whether one of them called [`cursus_return_early`].
+pub(crate) fn returns_early<T>(callbacks: impl FnOnce() -> T) -> (T, bool) {
+    RETURN_EARLY.set(false);
+    (callbacks(), RETURN_EARLY.take())
+}
+
 impl Shared {
-    pub(crate) fn new(client: Client) -> Self {
+    pub(crate) fn new(client: Client) -> Result<Self> {
+        let client = Arc::new(client);
+        let stop = StopSignal::new(&client)?;
         let event = Arc::new(OnceLock::new());
         let commit_callbacks = Arc::new(CommitCallbacks::new(Arc::clone(&event)));
-        Self { client, callbacks: RebalanceCallbacks::default(), commit_callbacks, event, wake_up: OnceLock::new() }
+        Ok(Self {
+            client,
+            stop,
+            callbacks: RebalanceCallbacks::default(),
+            commit_callbacks,
+            event,
+            wake_up: OnceLock::new(),
+        })
+    }
+
+    pub(crate) fn apply_stop(&self) -> Result<()> {
+        self.stop.apply(&self.client)
+    }
+
+    /// Runs the log and commit callbacks, until one calls [`cursus_return_early`].
+    pub(crate) fn run_queued_callbacks(&self) {
+        if let Some(log) = logging::current() {
+            log.flush();
+        }
+        while !RETURN_EARLY.get() && self.commit_callbacks.run_next() {}
     }
 
     /// Blocks until the poll completes, running log, commit and rebalance callbacks meanwhile.
@@ -58,13 +87,11 @@ impl Shared {
         RETURN_EARLY.set(false);
         loop {
             let completed = pin!(self.commit_callbacks.completed());
-            if let Some(log) = logging::current() {
-                log.flush();
-            }
-            while !RETURN_EARLY.get() && self.commit_callbacks.run_next() {}
+            self.run_queued_callbacks();
             if RETURN_EARLY.take() {
                 return Ok(S::Item::default());
             }
+            self.apply_stop()?;
             match self.client.step(&mut state)? {
                 Step::Done(item) => return Ok(item),
                 Step::Callback(event) => self.run_rebalance_callback(event)?,

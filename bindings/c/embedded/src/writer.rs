@@ -69,6 +69,26 @@ pub extern "C" fn cursus_embedded_writer_publish(
     })
 }
 
+/// Write one record immediately, outside any transaction. The key and the value may be binary, and NULL if their length is 0.
+/// `partition` is as for `cursus_embedded_writer_publish`. The record may be written twice if a reply is lost.
+#[unsafe(no_mangle)]
+pub extern "C" fn cursus_embedded_writer_send(
+    writer: Option<&cursus_embedded_writer_t>,
+    topic: Text<'_>,
+    partition: u32,
+    key: Array<'_, u8>,
+    key_length: usize,
+    value: Array<'_, u8>,
+    value_length: usize,
+) -> Option<Box<cursus_embedded_error_t>> {
+    ffi_result(async {
+        let (key, value) = (key.required(key_length, "key")?, value.required(value_length, "value")?);
+        let partition = (partition != CURSUS_EMBEDDED_ALL).then_some(partition);
+        lock(writer).await?.send(topic.required("topic")?, key, value, partition).await?;
+        Ok(())
+    })
+}
+
 /// Add a group's offsets to the transaction: the next offset to read from each partition. Take `group`, `topic`,
 /// `member` and `generation` from a `cursus_group_metadata_t`.
 #[unsafe(no_mangle)]

@@ -8,6 +8,7 @@
 
 #![allow(non_camel_case_types)]
 
+use std::borrow::Cow;
 use std::ffi::{CStr, CString, c_char, c_void};
 use std::marker::PhantomData;
 
@@ -43,13 +44,19 @@ impl<'a> Text<'a> {
 
     /// Returns the string, `None` if it is NULL, or an error if it is not UTF-8.
     pub fn optional(self, name: &str) -> Result<Option<&'a str>> {
-        if self.0.is_null() {
-            return Ok(None);
-        }
+        let Some(text) = self.get() else { return Ok(None) };
+        text.to_str().map(Some).or_else(|_| invalid(format!("{name} is not UTF-8: {}", text.to_string_lossy())))
+    }
+
+    /// Returns the string with invalid UTF-8 replaced, or `None` if it is NULL.
+    pub fn lossy(self) -> Option<Cow<'a, str>> {
+        self.get().map(CStr::to_string_lossy)
+    }
+
+    fn get(self) -> Option<&'a CStr> {
         // SAFETY: the C caller guarantees that a non-null pointer is a NUL-terminated string that does not change
         // during the call.
-        let text = unsafe { CStr::from_ptr(self.0) };
-        text.to_str().map(Some).or_else(|_| invalid(format!("{name} is not UTF-8: {}", text.to_string_lossy())))
+        (!self.0.is_null()).then(|| unsafe { CStr::from_ptr(self.0) })
     }
 }
 
@@ -234,6 +241,13 @@ impl<'a, T: Sync> Required<'a, T> for Option<&'a T> {
 #[repr(transparent)]
 #[derive(Clone, Copy, Debug)]
 pub struct UserData(*mut c_void);
+
+impl UserData {
+    /// Returns a null pointer.
+    pub fn null() -> Self {
+        Self(std::ptr::null_mut())
+    }
+}
 
 // SAFETY: Rust never dereferences the pointer. The header documents the threads on which callbacks run.
 unsafe impl Send for UserData {}

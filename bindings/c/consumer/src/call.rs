@@ -1,0 +1,107 @@
+//! `cursus_call_t`: the context of one call of a handler or failure callback.
+
+use std::sync::{Arc, Mutex, PoisonError};
+
+use cursus_bindings_common::ForkGuard;
+use cursus_bindings_common::future::blocking::block_until;
+use cursus_c_pointers::{Out, Required as _, Text, UserData};
+use cursus_consumer::driver::Job;
+use cursus_consumer::{Error, ErrorKind, Result};
+
+use crate::batch::cursus_batch_t;
+use crate::consumer::timeout;
+use crate::errors::{Payload, cursus_error_t, cursus_free_payload_t, ffi_result, or_on_panic};
+
+/// One call of a handler or failure callback. It is valid until that call returns, and any thread may use it until then.
+pub struct cursus_call_t {
+    pub(crate) job: ForkGuard<Job>,
+    /// Set by the application during the call.
+    cause: Mutex<Option<Box<cursus_error_t>>>,
+}
+
+fn handler_error(message: &str) -> cursus_error_t {
+    Error::new(ErrorKind::HandlerFailed, message.to_owned()).into()
+}
+
+impl cursus_call_t {
+    pub(crate) fn new(job: Job) -> Self {
+        Self { job: ForkGuard::new(job), cause: Mutex::default() }
+    }
+
+    pub(crate) fn clear_cause(&mut self) -> Option<Box<cursus_error_t>> {
+        self.cause.get_mut().unwrap_or_else(PoisonError::into_inner).take()
+    }
+
+    /// Takes the reason why the previous call failed.
+    pub(crate) fn take_cause(&mut self) -> Result<cursus_error_t> {
+        let given = self.clear_cause().map(|cause| *cause);
+        let cause = self.job.get()?.timeout_error().map(Into::into).or(given);
+        Ok(cause.unwrap_or_else(|| handler_error("the callback returned false")))
+    }
+}
+
+fn job(call: Option<&cursus_call_t>) -> Option<&Job> {
+    call?.job.get().ok()
+}
+
+/// Return the number of this attempt, starting at 1. In a failure callback, this is the number of attempts that were made.
+#[unsafe(no_mangle)]
+pub extern "C" fn cursus_call_attempt(call: Option<&cursus_call_t>) -> u32 {
+    job(call).map_or(0, Job::attempt)
+}
+
+/// Return true if the call should return as soon as possible: it has timed out, its partition was lost, or the consumer is
+/// closing. A cancelled call never counts as a success.
+#[unsafe(no_mangle)]
+pub extern "C" fn cursus_call_is_cancelled(call: Option<&cursus_call_t>) -> bool {
+    job(call).is_none_or(Job::is_cancelled)
+}
+
+/// Block until the call is cancelled or the timeout has passed, and return `cursus_call_is_cancelled`. Use it instead of
+/// sleeping. An invalid timeout counts as 0.
+#[unsafe(no_mangle)]
+pub extern "C" fn cursus_call_wait_for_cancellation(call: Option<&cursus_call_t>, timeout_ms: i64) -> bool {
+    if let (Some(job), Ok(timeout)) = (job(call), timeout(timeout_ms)) {
+        or_on_panic(None, || block_until(job.cancellation().cancelled(), timeout.deadline()));
+    }
+    cursus_call_is_cancelled(call)
+}
+
+/// Get the call's records as a batch, to keep them or to read their details. The caller must free it. It has group
+/// metadata only in a run of batch handlers.
+#[unsafe(no_mangle)]
+pub extern "C" fn cursus_call_batch(
+    call: Option<&cursus_call_t>,
+    batch: Out<'_, Option<Box<cursus_batch_t>>>,
+) -> Option<Box<cursus_error_t>> {
+    ffi_result(|| {
+        let batch = batch.cleared("batch")?;
+        batch.put(Some(Box::new(call.required("call")?.job.get()?.batch().into())));
+        Ok(())
+    })
+}
+
+/// Set the cause of this call's failure, and return false: `return cursus_call_fail(call, "no such account");`. The message
+/// is copied.
+#[unsafe(no_mangle)]
+pub extern "C" fn cursus_call_fail(call: Option<&cursus_call_t>, message: Text<'_>) -> bool {
+    cursus_call_fail_with(call, message, UserData::null(), None)
+}
+
+/// Like `cursus_call_fail`, and attach your own error object, which `cursus_error_payload` returns from the cause.
+///
+/// Unless `free_payload` is NULL, it is called once, on one of your threads, when the last copy of the cause is freed.
+#[unsafe(no_mangle)]
+pub extern "C" fn cursus_call_fail_with(
+    call: Option<&cursus_call_t>,
+    message: Text<'_>,
+    payload: UserData,
+    free_payload: cursus_free_payload_t,
+) -> bool {
+    let mut cause = handler_error(message.lossy().as_deref().unwrap_or("the callback gave no reason"));
+    cause.payload = Some(Arc::new(Payload { data: payload, free: free_payload }));
+    let replaced = call.map(|call| call.cause.lock().unwrap_or_else(PoisonError::into_inner).replace(Box::new(cause)));
+    // This runs application code, so the lock must have been released.
+    drop(replaced);
+    false
+}

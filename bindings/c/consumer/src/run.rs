@@ -1,0 +1,224 @@
+//! `cursus_run_t`, which executes the scheduler's jobs on the application's threads.
+
+use std::pin::pin;
+use std::sync::{Arc, Mutex, OnceLock, PoisonError};
+
+use cursus_bindings_common::{Caller, Runner, Step, Timeout, guard};
+use cursus_c_pointers::{Out, Required as _, UserData};
+use cursus_consumer::driver::{Action, Job, RunEvent};
+use cursus_consumer::{ErrorKind, Result};
+use futures_util::future::select;
+
+use crate::batch::{cursus_batch_t, cursus_record_t};
+use crate::blocking::wait;
+use crate::call::cursus_call_t;
+use crate::consumer::cursus_consumer_t;
+use crate::errors::{HandlerFailure, cursus_error_t, ffi_result, or_on_panic};
+use crate::partitions::intern_topic;
+use crate::run_options::cursus_run_options_t;
+use crate::shared::{Shared, returns_early};
+
+/// A handler for one record, which is valid during the call. Return true if it was processed, or else false or
+/// `cursus_call_fail`.
+///
+/// The handler must not poll, iterate, call `cursus_run_work`, or free the run or the consumer.
+pub type cursus_record_handler_t =
+    Option<extern "C" fn(record: &cursus_record_t, call: &cursus_call_t, user_data: UserData) -> bool>;
+
+/// Like `cursus_record_handler_t`, for a batch of one partition. The batch succeeds or fails as a whole.
+pub type cursus_batch_handler_t =
+    Option<extern "C" fn(batch: &cursus_batch_t, call: &cursus_call_t, user_data: UserData) -> bool>;
+
+/// A callback for a record or batch whose last attempt has failed. Return true to commit it and continue, or false to end the
+/// run. The arguments are valid during the call, and the restrictions of a handler apply.
+///
+/// `cause` is `CURSUS_ERR_TIMED_OUT` after a handler timeout, and otherwise has the message from `cursus_call_fail`.
+pub type cursus_failure_callback_t = Option<
+    extern "C" fn(records: &cursus_batch_t, cause: &cursus_error_t, call: &cursus_call_t, user_data: UserData) -> bool,
+>;
+
+/// A run of handlers. It starts no threads: each thread that calls `cursus_run_work` executes one handler at a time.
+///
+/// A partition is committed up to its first unfinished record. Polls fail until the run has ended. A run keeps its consumer
+/// alive, even after `cursus_consumer_free`.
+pub struct cursus_run_t {
+    runner: Runner,
+    shared: Arc<Shared>,
+    handler: Handler,
+    on_failure: cursus_failure_callback_t,
+    user_data: UserData,
+    /// Held by the one idle thread that waits for the engine, so that a change does not wake them all.
+    waiter: Mutex<()>,
+    failure: OnceLock<Arc<HandlerFailure>>,
+}
+
+enum Handler {
+    Record(extern "C" fn(&cursus_record_t, &cursus_call_t, UserData) -> bool),
+    Batch(extern "C" fn(&cursus_batch_t, &cursus_call_t, UserData) -> bool),
+}
+
+impl cursus_run_t {
+    fn start(
+        consumer: Option<&cursus_consumer_t>,
+        options: Option<&cursus_run_options_t>,
+        handler: Handler,
+        on_failure: cursus_failure_callback_t,
+        user_data: UserData,
+    ) -> Result<Box<Self>> {
+        let shared = Arc::clone(consumer.required("consumer")?.shared());
+        let options = options.map(cursus_run_options_t::values).unwrap_or_default();
+        let batching = match handler {
+            Handler::Record(_) => None,
+            Handler::Batch(_) => Some(options.batching(shared.client.consumer()?.settings())?),
+        };
+        let runner = shared.client.run(&options.build()?, batching, on_failure.is_some())?;
+        let (waiter, failure) = Default::default();
+        Ok(Box::new(Self { runner, shared, handler, on_failure, user_data, waiter, failure }))
+    }
+
+    fn work(&self) -> Result<()> {
+        let (shared, caller) = (&self.shared, Caller::this_thread());
+        shared.client.driver()?;
+        shared.commit_callbacks.reject_reentrant("run")?;
+        loop {
+            self.run_callback(|| shared.run_queued_callbacks());
+            let waiter = self.waiter.lock().unwrap_or_else(PoisonError::into_inner);
+            let completed = pin!(shared.commit_callbacks.completed());
+            shared.apply_stop()?;
+            match self.runner.step(&caller)? {
+                Step::Wait(change) if shared.commit_callbacks.is_empty() => {
+                    wait(select(pin!(change), completed), Timeout::NEVER.deadline());
+                }
+                // A thread cannot be interrupted, so handlers check for cancellation themselves.
+                Step::Wait(_) | Step::Done(RunEvent::Cancel(_)) => {}
+                Step::Callback(event) => {
+                    drop(waiter);
+                    self.run_callback(|| {
+                        event.rebalance().map(|change| shared.callbacks.call(change, event.is_lost()))
+                    })?;
+                    event.done();
+                }
+                Step::Done(RunEvent::Start(job)) => {
+                    drop(waiter);
+                    self.execute(job)?;
+                }
+                Step::Done(RunEvent::End) => return Ok(()),
+            }
+        }
+    }
+
+    /// Aborts the run if the callback calls `cursus_return_early`.
+    fn run_callback<T>(&self, callback: impl FnOnce() -> T) -> T {
+        let (result, must_abort) = returns_early(callback);
+        if must_abort {
+            self.runner.abort();
+        }
+        result
+    }
+
+    fn execute(&self, mut job: Job) -> Result<()> {
+        let (mut action, mut call) = (job.begin(), cursus_call_t::new(job));
+        loop {
+            let succeeded = match action {
+                Action::Handle => self.handle(&mut call)?,
+                Action::Report => {
+                    let (cause, records) = (call.take_cause()?, call.job.get()?.batch().into());
+                    self.on_failure.is_some_and(|callback| callback(&records, &cause, &call, self.user_data))
+                }
+                Action::Fail => {
+                    let (cause, job) = (call.take_cause()?, call.job.get()?);
+                    let failure = HandlerFailure { records: job.batch().into(), attempts: job.attempt(), cause };
+                    self.failure.get_or_init(|| Arc::new(failure));
+                    false
+                }
+                Action::Exit => return Ok(()),
+            };
+            // A job lasts as long as there is a backlog, and there may be no idle thread.
+            self.run_callback(|| self.shared.run_queued_callbacks());
+            self.shared.apply_stop()?;
+            action = call.job.get_mut()?.finish(succeeded);
+        }
+    }
+
+    fn handle(&self, call: &mut cursus_call_t) -> Result<bool> {
+        call.clear_cause();
+        let job = call.job.get()?;
+        let succeeded = match self.handler {
+            Handler::Batch(handler) => handler(&job.batch().into(), call, self.user_data),
+            Handler::Record(handler) => {
+                let record = job.record();
+                let view = cursus_record_t::new(intern_topic(&record.partition().topic), &record.view());
+                handler(&view, call, self.user_data)
+            }
+        };
+        // A child that the handler has forked must not continue the run.
+        call.job.get().map(|_| succeeded)
+    }
+}
+
+/// Create a run of record handlers, and start the consumer. The caller must free the run.
+///
+/// `options` and `on_failure` may be NULL. Both callbacks receive `user_data`, on several threads at once. Fails with
+/// `CURSUS_ERR_INVALID_ARGUMENT` if an option is invalid.
+#[unsafe(no_mangle)]
+pub extern "C" fn cursus_run_new(
+    consumer: Option<&cursus_consumer_t>,
+    options: Option<&cursus_run_options_t>,
+    handler: cursus_record_handler_t,
+    on_failure: cursus_failure_callback_t,
+    user_data: UserData,
+    run: Out<'_, Option<Box<cursus_run_t>>>,
+) -> Option<Box<cursus_error_t>> {
+    ffi_result(|| {
+        let (run, handler) = (run.cleared("run")?, Handler::Record(*handler.as_ref().required("handler")?));
+        run.put(Some(cursus_run_t::start(consumer, options, handler, on_failure, user_data)?));
+        Ok(())
+    })
+}
+
+/// Like `cursus_run_new`, with a handler for batches. The options "max_records" and "max_wait_ms" limit them.
+#[unsafe(no_mangle)]
+pub extern "C" fn cursus_run_new_batches(
+    consumer: Option<&cursus_consumer_t>,
+    options: Option<&cursus_run_options_t>,
+    handler: cursus_batch_handler_t,
+    on_failure: cursus_failure_callback_t,
+    user_data: UserData,
+    run: Out<'_, Option<Box<cursus_run_t>>>,
+) -> Option<Box<cursus_error_t>> {
+    ffi_result(|| {
+        let (run, handler) = (run.cleared("run")?, Handler::Batch(*handler.as_ref().required("handler")?));
+        run.put(Some(cursus_run_t::start(consumer, options, handler, on_failure, user_data)?));
+        Ok(())
+    })
+}
+
+/// Execute handlers and the consumer's callbacks on this thread until the run ends. Blocks. Any number of threads may call it,
+/// and all get the same result. Do not call it from a callback.
+///
+/// Returns NULL once the consumer has been stopped or closed. Fails with `CURSUS_ERR_HANDLER_FAILED` if a record's last attempt
+/// failed and no failure callback accepted it; see `cursus_error_records`. The consumer then stays open, and the next run or
+/// poll delivers that record again.
+///
+/// A handler that ignores its cancellation keeps its thread, but the other threads continue and return without it.
+#[unsafe(no_mangle)]
+pub extern "C" fn cursus_run_work(run: Option<&cursus_run_t>) -> Option<Box<cursus_error_t>> {
+    let error = guard(|| run.required("run")?.work()).err()?;
+    Some(Box::new(match run.and_then(|run| run.failure.get()) {
+        Some(failure) if error.kind() == ErrorKind::HandlerFailed => cursus_error_t::with_failure(&error, failure),
+        _ => error.into(),
+    }))
+}
+
+/// End a run immediately and cancel its calls. `cursus_run_work` then fails with `CURSUS_ERR_INVALID_STATE`. The consumer stays
+/// open, and the next run or poll starts at the first unfinished records. To finish them instead, use `cursus_consumer_stop`.
+#[unsafe(no_mangle)]
+pub extern "C" fn cursus_run_abort(run: Option<&cursus_run_t>) {
+    or_on_panic((), || run.into_iter().for_each(|run| run.runner.abort()));
+}
+
+/// Free a run, and abort it if it has not ended. Every call of `cursus_run_work` must have returned. NULL is allowed.
+#[unsafe(no_mangle)]
+pub extern "C" fn cursus_run_free(run: Option<Box<cursus_run_t>>) {
+    or_on_panic((), || drop(run));
+}

@@ -1,0 +1,99 @@
+//! Passes stop requests from signal handlers to the engine, whose own `stop` takes locks and allocates.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering::SeqCst};
+use std::time::Duration;
+
+use cursus_bindings_common::future::blocking::block_until;
+use cursus_bindings_common::{Client, Timeout, fork, runtime};
+use cursus_consumer::{Error, ErrorKind, Result};
+use tokio::net::unix::pipe::Receiver;
+use tokio::task::JoinHandle;
+
+use crate::event_fd::EventFd;
+
+/// The timeout value that stands for no request.
+const NOT_REQUESTED: u64 = u64::MAX;
+
+/// The shortest timeouts so far, in milliseconds. A later request with a longer one would have no effect.
+struct Timeouts {
+    requested: AtomicU64,
+    applied: AtomicU64,
+}
+
+impl Timeouts {
+    fn apply(&self, client: &Client) -> Result<()> {
+        let requested = self.requested.load(SeqCst);
+        if requested < self.applied.load(SeqCst) {
+            client.stop(Timeout::from_duration(Duration::from_millis(requested)))?;
+            self.applied.fetch_min(requested, SeqCst);
+        }
+        Ok(())
+    }
+}
+
+/// A self-pipe, and the task that stops the consumer when it is written to.
+pub(crate) struct StopSignal {
+    process: u32,
+    timeouts: Arc<Timeouts>,
+    event: EventFd,
+    /// The running calls of `request`. The stop can make another thread free the consumer before they have returned.
+    callers: AtomicUsize,
+    /// `None` only during the drop.
+    task: Option<JoinHandle<()>>,
+}
+
+impl StopSignal {
+    pub(crate) fn new(client: &Arc<Client>) -> Result<Self> {
+        let timeouts = Arc::new(Timeouts { requested: NOT_REQUESTED.into(), applied: NOT_REQUESTED.into() });
+        let event = EventFd::new()?;
+        // The registration needs the runtime's context.
+        let register = async { Receiver::from_owned_fd_unchecked(event.read.try_clone()?) };
+        let receiver =
+            block_until(register, Timeout::NEVER.deadline()).expect("there is no deadline").map_err(|error| {
+                Error::new(ErrorKind::Internal, format!("cannot register the stop file descriptor: {error}"))
+            })?;
+        let (client, pending) = (Arc::downgrade(client), Arc::clone(&timeouts));
+        let task = runtime::handle()?.spawn(async move {
+            while receiver.readable().await.is_ok() {
+                while receiver.try_read(&mut [0; 64]).is_ok_and(|length| length > 0) {}
+                if client.upgrade().is_none_or(|client| pending.apply(&client).is_err()) {
+                    return;
+                }
+            }
+        });
+        Ok(Self { process: fork::process_id(), timeouts, event, callers: AtomicUsize::new(0), task: Some(task) })
+    }
+
+    /// Returns false in a forked child. This must stay async-signal-safe: only atomics and one `write`. That write cannot find
+    /// the descriptor full, so it leaves `errno` unchanged.
+    pub(crate) fn request(&self, timeout_ms: u64) -> bool {
+        if self.process != fork::process_id() {
+            return false;
+        }
+        let timeout_ms = timeout_ms.min(NOT_REQUESTED - 1);
+        self.callers.fetch_add(1, SeqCst);
+        if timeout_ms < self.timeouts.requested.fetch_min(timeout_ms, SeqCst) {
+            self.event.signal();
+        }
+        self.callers.fetch_sub(1, SeqCst);
+        true
+    }
+
+    /// Applies a request without waiting for the task. Call it before dequeuing, so that no record follows a stop.
+    pub(crate) fn apply(&self, client: &Client) -> Result<()> {
+        self.timeouts.apply(client)
+    }
+}
+
+impl Drop for StopSignal {
+    fn drop(&mut self) {
+        if self.process != fork::process_id() {
+            return std::mem::forget(self.task.take());
+        }
+        while self.callers.load(SeqCst) > 0 {
+            std::thread::yield_now();
+        }
+        self.task.iter().for_each(JoinHandle::abort);
+    }
+}

@@ -1,0 +1,102 @@
+// The `run` and `stop` steps.
+
+#include "context.hpp"
+
+namespace {
+
+void stop(cursus::consumer &consumer, const json &step, const char *timeout) {
+  if (!consumer.stop(std::chrono::milliseconds(step.value(timeout, 10'000)))) throw mismatch("the stop was rejected");
+}
+
+/** The scripted handler of a `run` step, and the history of its calls. */
+class script {
+public:
+  script(cursus::consumer &consumer, const json &step) : consumer_(consumer), step_(step) {}
+
+  void handle(const cursus::batch &batch, const cursus::call &call) {
+    const auto offset = batch[0].offset();
+    const json hang = step_.value("hang", json::array());
+    if (std::count(hang.begin(), hang.end(), offset) && call.wait_for_cancellation()) return;
+    const std::lock_guard lock(mutex_);
+    if (++attempts_[{batch[0].partition(), offset}] <=
+        step_.value("fail", json::object()).value(std::to_string(offset), 0u)) {
+      throw std::runtime_error("scripted failure");
+    }
+    for (const auto record : batch) handled_[record.partition()].push_back(record.offset());
+    sizes_.push_back(batch.size());
+    stop_if_done();
+  }
+
+  template <class Item>
+  cursus::failure_callback<Item> failure_callback() {
+    if (!step_.contains("reported")) return nullptr;
+    return [this](const Item &, std::exception_ptr, const cursus::call &call) {
+      const std::lock_guard lock(mutex_);
+      reported_.push_back(call.batch()[0].offset());
+      stop_if_done();
+    };
+  }
+
+  void check() {
+    if (step_.contains("ordering")) {
+      for (auto &[partition, offsets] : handled_) std::sort(offsets.begin(), offsets.end());
+    }
+    equal("handled", handled_, ranges(step_.value("handled", json::object())));
+    equal("reported", reported_, step_.value("reported", json::array()));
+    if (step_.contains("sizes")) equal("sizes", sizes_, step_["sizes"]);
+  }
+
+private:
+  void stop_if_done() {
+    if (step_.value("stop_after", 0u) == sizes_.size() + reported_.size()) stop(consumer_, step_, "stop_timeout_ms");
+  }
+
+  cursus::consumer &consumer_;
+  const json &step_;
+  std::mutex mutex_;
+  std::map<std::pair<std::uint32_t, std::uint64_t>, unsigned> attempts_;
+  std::map<std::uint32_t, std::deque<std::uint64_t>> handled_;
+  json reported_ = json::array(), sizes_ = json::array();
+};
+
+cursus::run_options options_of(const json &step) {
+  cursus::run_options options;
+  options.concurrency = step.value("concurrency", options.concurrency);
+  options.max_retries = step.value("max_retries", options.max_retries);
+  if (step.contains("ordering"))
+    options.ordering = step["ordering"] == "key" ? cursus::ordering::key : cursus::ordering::none;
+  if (step.contains("handler_timeout_ms")) options.handler_timeout = within(step, "handler_timeout_ms");
+  if (step.contains("max_records")) options.max_records = step["max_records"].get<std::size_t>();
+  if (step.contains("max_wait_ms")) options.max_wait = within(step, "max_wait_ms");
+  return options;
+}
+
+void run(context &context, const json &step) {
+  auto &consumer = context.consumer(step["consumer"]).consumer;
+  const auto options = options_of(step);
+  script script(consumer, step);
+  json failed;
+  context.expect(step, [&] {
+    try {
+      if (options.max_records) {
+        consumer.run_batches([&](auto &batch, auto &call) { script.handle(batch, call); }, options,
+                             script.failure_callback<cursus::batch>());
+      } else {
+        consumer.run([&](auto &, auto &call) { script.handle(call.batch(), call); }, options,
+                     script.failure_callback<cursus::record>());
+      }
+    } catch (const cursus::handler_failed_error &error) {
+      failed = {error.records()[0].offset(), error.attempts()};
+    }
+  });
+  equal("the failure", failed, step.value("failed", json()));
+  script.check();
+}
+
+}  // namespace
+
+const steps handler_steps = {
+    {"run", run},
+    {"stop",
+     [](context &context, const json &step) { stop(context.consumer(step["consumer"]).consumer, step, "timeout_ms"); }},
+};

@@ -1,0 +1,262 @@
+// Record and batch handlers: ordering, failures and cancellation.
+
+#include <atomic>
+#include <cstring>
+#include <future>
+
+#include "test.hpp"
+
+struct rejected : std::runtime_error {
+  using runtime_error::runtime_error;
+};
+
+/** Returns the exception of the given type that a call must throw. */
+template <class Exception>
+static Exception thrown(const std::function<void()> &body) {
+  try {
+    body();
+  } catch (const Exception &exception) {
+    return exception;
+  }
+  fail(__FILE__, __LINE__, "the call should have failed");
+}
+
+template <class Exception>
+static Exception thrown(std::exception_ptr cause) {
+  return thrown<Exception>([&] { std::rethrow_exception(cause); });
+}
+
+static cursus::run_options with_retries(std::uint32_t count) {
+  cursus::run_options options;
+  options.max_retries = count;
+  options.retry_backoff = 1ms;
+  return options;
+}
+
+using writer = cursus::unique<cursus_embedded_writer_t, cursus_embedded_writer_free>;
+
+static writer new_writer(const cluster &cluster) {
+  cursus_embedded_writer_t *created = nullptr;
+  cursus::check(cursus_embedded_writer_new(cluster.brokers(), "writer", 20'000, &created));
+  return writer(created);
+}
+
+static void send(const writer &to, const char *topic, std::string_view key, std::string_view value) {
+  const auto bytes = [](std::string_view text) { return reinterpret_cast<const std::uint8_t *>(text.data()); };
+  cursus::check(cursus_embedded_writer_send(to.get(), topic, CURSUS_EMBEDDED_ALL, bytes(key), key.size(), bytes(value),
+                                            value.size()));
+}
+
+TEST(blocked_key_holds_up_only_its_own_records) {
+  cluster cluster(1);
+  const auto producer = new_writer(cluster);
+  for (const char *key : {"a", "a", "b", "b"}) send(producer, "t", key, "value");
+  cursus::consumer consumer(cluster.settings());
+  cursus::run_options options;
+  options.ordering = cursus::ordering::key;
+  std::promise<void> other_key_done;
+  std::string order;
+  consumer.run(
+      [&](const cursus::record &record) {
+        if (record.offset() == 0) other_key_done.get_future().wait();
+        order += shown(record.offset());
+        if (record.offset() == 3) other_key_done.set_value();
+        if (record.offset() == 1) consumer.stop();
+      },
+      options);
+  EQUAL(order, "2301");
+  EQUAL(cluster.committed(), 4u);
+}
+
+TEST(last_failure_carries_the_record_and_the_exception) {
+  cluster cluster(1);
+  cluster.fill(5);
+  cursus::consumer consumer(cluster.settings());
+  const auto handle = [](const cursus::record &record, const cursus::call &call) {
+    EQUAL(call.batch()[0].offset(), record.offset());
+    if (record.offset() == 2) throw rejected("attempt " + shown(call.attempt()));
+  };
+  const auto error = thrown<cursus::handler_failed_error>([&] { consumer.run(handle, with_retries(2)); });
+  EQUAL(error.records()[0].offset(), 2u);
+  EQUAL(error.attempts(), 3u);
+  EQUAL(shown(thrown<rejected>(error.cause()).what()), "attempt 3");
+  CHECK(std::strstr(error.what(), "attempt 3"));
+  const auto second =
+      thrown<cursus::handler_failed_error>([&] { consumer.run(handle, {}, [](auto &, auto) { throw 7; }); });
+  EQUAL(thrown<int>(second.cause()), 7);
+  EQUAL(polled(consumer)[0].offset(), 2u);
+  consumer.close();
+  EQUAL(cluster.committed(), 2u);
+}
+
+TEST(failure_callback_sends_a_binary_record_to_a_dead_letter_topic) {
+  for (const auto version : {1, 2}) {
+    cluster cluster(1, version);
+    cursus::check(cursus_embedded_create_topic(cluster, "dead", 1));
+    const std::string binary(" \0\xff\n", 4);
+    const auto producer = new_writer(cluster);
+    send(producer, "t", "key", binary);
+    cursus::consumer consumer(cluster.settings());
+    consumer.run([](auto &) { throw rejected("not JSON"); }, with_retries(1),
+                 [&](const cursus::record &record, std::exception_ptr cause, const cursus::call &call) {
+                   EQUAL(thrown<rejected>(cause).what() + shown(call.attempt()), "not JSON2");
+                   send(producer, "dead", record.key(), record.value());
+                   consumer.stop();
+                 });
+    EQUAL(cluster.committed(), 1u);
+    cursus::consumer dead(cluster.settings("other").set("topic", "dead"));
+    EQUAL(polled(dead)[0].value(), binary);
+  }
+}
+
+TEST(handler_timeout_cancels_the_call_and_is_the_cause) {
+  cluster cluster(1);
+  cluster.fill(1);
+  cursus::consumer consumer(cluster.settings());
+  auto options = with_retries(1);
+  options.handler_timeout = 50ms;
+  // The only thread is inside the handler when the timeout expires.
+  cursus::runner<cursus::record> runner(
+      consumer, [](auto &, auto &call) { CHECK(call.wait_for_cancellation(time_limit)); }, options);
+  const auto error = thrown<cursus::handler_failed_error>([&] { runner.work(); });
+  EQUAL(error.attempts(), 2u);
+  CHECK(std::strstr(thrown<cursus::timed_out_error>(error.cause()).what(), "handler_timeout"));
+}
+
+TEST(lost_partition_cancels_its_handler_and_is_handled_again) {
+  cluster cluster(1);
+  cluster.fill(1);
+  cursus::consumer consumer(cluster.settings().set("heartbeat_interval_ms", 50));
+  std::atomic<int> calls = 0;
+  consumer.run([&](auto &, const cursus::call &call) {
+    CHECK(!call.wait_for_cancellation(0s));
+    if (++calls == 2) return CHECK(consumer.stop());
+    cursus::check(
+        cursus_embedded_expire_member(cluster, "g", cursus_group_metadata_member(consumer.group_metadata().get())));
+    CHECK(call.wait_for_cancellation(time_limit));
+  });
+  EQUAL(calls.load(), 2);
+  EQUAL(cluster.committed(), 1u);
+}
+
+TEST(other_threads_return_without_a_stuck_handler) {
+  cluster cluster(1);
+  cluster.fill(1);
+  cursus::consumer consumer(cluster.settings());
+  std::promise<void> entered, released;
+  cursus::runner<cursus::record> runner(consumer, [&](auto &, auto &call) {
+    entered.set_value();
+    released.get_future().wait();
+    CHECK(call.is_cancelled());
+  });
+  std::thread stuck([&] { runner.work(); });
+  entered.get_future().wait();
+  consumer.stop(100ms);
+  runner.work();
+  released.set_value();
+  stuck.join();
+  EQUAL(cluster.committed(), 0u);
+}
+
+TEST(one_busy_thread_serves_every_partition_and_the_callbacks) {
+  cluster cluster(2);
+  cluster.fill(100'000);
+  cursus::check(cursus_embedded_create_topic(cluster, "u", 1));
+  cursus::consumer consumer(cluster.settings().set("group_template", "{group}.{topic}"));
+  int handled[2] = {};
+  bool is_subscribed = false;
+  consumer.on_assigned([&](auto &partitions) {
+    if (partitions.at(0).topic == "u") consumer.stop();
+  });
+  cursus::runner<cursus::record>(consumer, [&](const cursus::record &record, auto &call) {
+    CHECK(++handled[record.partition()] < 20'000);
+    call.wait_for_cancellation(1ms);
+    if (handled[0] && handled[1] && !std::exchange(is_subscribed, true)) consumer.subscribe({"t", "u"});
+  }).work();
+  CHECK(is_subscribed);
+}
+
+TEST(callback_exception_or_abort_ends_the_run_and_loses_no_record) {
+  cluster cluster(1);
+  cluster.fill(3);
+  cursus::consumer consumer(cluster.settings());
+  consumer.on_assigned([](auto &) { throw rejected("no database"); });
+  thrown<rejected>([&] { consumer.run([](auto &) { CHECK(false); }); });
+  cursus::runner<cursus::record> runner(consumer, [&](const cursus::record &record) {
+    if (record.offset() == 1) runner.abort();
+  });
+  FAILS(CURSUS_ERR_INVALID_STATE, "", consumer.poll(0s));
+  FAILS(CURSUS_ERR_INVALID_STATE, "", runner.work());
+  EQUAL(polled(consumer)[0].offset(), 1u);
+}
+
+TEST(batches_are_limited_by_size_or_time) {
+  cluster cluster(1);
+  cluster.fill(10);
+  cursus::consumer handling(cluster.settings()), looping(cluster.settings("other"));
+  std::string sizes;
+  const auto count = [&](cursus::consumer &consumer, const cursus::batch &batch) {
+    sizes += shown(batch.size());
+    if (batch[batch.size() - 1].offset() == 9) consumer.stop();
+  };
+  cursus::run_options options;
+  options.max_records = 4;
+  options.max_wait = 1s;
+  handling.run_batches([](auto &) { throw rejected("batch"); }, options,
+                       [&](auto &batch, auto) { count(handling, batch); });
+  for (const auto &batch : looping.batches(3, 1s)) count(looping, batch);
+  EQUAL(sizes, "4423331");
+  EQUAL(cluster.committed(), 10u);
+}
+
+TEST(c_handler_failure_reaches_every_thread_and_frees_each_payload_once) {
+  cluster cluster(1);
+  cluster.fill(1);
+  cursus::consumer consumer(cluster.settings());
+  std::atomic<int> freed = 0;
+  const auto handle = [](const cursus_record_t *, cursus_call_t *call, void *counter) {
+    return cursus_call_fail_with(call, "bad \xff", counter,
+                                 [](void *payload) { ++*static_cast<std::atomic<int> *>(payload); });
+  };
+  cursus_run_options_t *options = cursus_run_options_new();
+  cursus_run_options_set_max_retries(options, 1);
+  cursus_run_t *run = nullptr;
+  cursus::check(cursus_run_new(consumer.get(), options, handle, nullptr, &freed, &run));
+  cursus_run_options_free(options);
+  auto other = std::async(std::launch::async, cursus_run_work, run);
+  cursus_error_t *errors[] = {cursus_run_work(run), other.get(), nullptr};
+  errors[2] = cursus_error_copy(errors[0]);
+  cursus_run_free(run);
+  for (auto *error : errors) {
+    EQUAL(freed.load(), 1);
+    EQUAL(cursus_batch_count(cursus_error_records(error)), 1u);
+    CHECK(cursus_error_payload(cursus_error_cause(error)) == &freed);
+    const auto cause = thrown<cursus::handler_failed_error>([&] { cursus::check(error); }).cause();
+    EQUAL(shown(thrown<cursus::error>(cause).what()), "bad \xef\xbf\xbd");
+  }
+  EQUAL(freed.load(), 2);
+}
+
+TEST(invalid_run_options_are_rejected_by_name) {
+  cluster cluster(1);
+  cursus::consumer consumer(cluster.settings());
+  const auto rejects = [&](const char *message, auto set, auto value) {
+    const cursus::unique<cursus_run_options_t, cursus_run_options_free> options(cursus_run_options_new());
+    set(options.get(), value);
+    const auto handle = [](const cursus_batch_t *, cursus_call_t *, void *) { return true; };
+    cursus_run_t *run;
+    FAILS(CURSUS_ERR_INVALID_ARGUMENT, message,
+          cursus::check(cursus_run_new_batches(consumer.get(), options.get(), handle, nullptr, nullptr, &run)));
+    CHECK(!run);
+  };
+  rejects("concurrency=0", cursus_run_options_set_concurrency, 0);
+  rejects("ordering=\"keys\"", cursus_run_options_set_ordering, "keys");
+  rejects(" retry_backoff_ms=-2", cursus_run_options_set_retry_backoff_ms, -2);
+  rejects("max_retry_backoff_ms=-2", cursus_run_options_set_max_retry_backoff_ms, -2);
+  rejects("handler_timeout", cursus_run_options_set_handler_timeout_ms, 0);
+  rejects("max_pending=0", cursus_run_options_set_max_pending, 0);
+  rejects("1 or more", cursus_run_options_set_max_records, 0);
+  rejects("max_wait_ms=-2", cursus_run_options_set_max_wait_ms, -2);
+  FAILS(CURSUS_ERR_INVALID_ARGUMENT, "handler is NULL", consumer.run(nullptr));
+  FAILS(CURSUS_ERR_INVALID_ARGUMENT, "1 or more", consumer.batches(0));
+}

@@ -1,0 +1,92 @@
+// The graceful stop, mostly from signal handlers.
+
+#include <pthread.h>
+#include <signal.h>
+#include <unistd.h>
+
+#include <atomic>
+#include <cerrno>
+
+#include "test.hpp"
+
+static void stop_on_sigterm(cursus::consumer &consumer) {
+  static std::atomic<cursus::consumer *> target;
+  target = &consumer;
+  signal(SIGTERM, [](int) {
+    // Each call shortens the timeout, so that none can be skipped.
+    static std::atomic<int> timeout_ms = 100'000'000;
+    const int before = errno;
+    if (!target.load()->stop(std::chrono::milliseconds(--timeout_ms)) || errno != before) _exit(3);
+  });
+}
+
+TEST(signal_during_a_record_commits_it_and_delivers_no_other) {
+  for (const std::string style : {"run", "records", "poll"}) {
+    cluster cluster(1);
+    cluster.fill(100);
+    cursus::consumer consumer(cluster.settings());
+    stop_on_sigterm(consumer);
+    int handled = 0;
+    const auto process = [&](const cursus::record &) {
+      if (++handled == 5) raise(SIGTERM);
+    };
+    if (style == "run") {
+      consumer.run(process);
+    } else if (style == "records") {
+      for (const auto &record : consumer.records()) process(record);
+    } else {
+      FAILS(CURSUS_ERR_CLOSED, "", for (;;) process(consumer.poll_up_to(1)[0]));
+      consumer.close();
+    }
+    EQUAL(handled, 5);
+    EQUAL(cluster.committed(), 5u);
+  }
+}
+
+TEST(signal_ends_an_idle_run_or_loop) {
+  for (const bool is_run : {true, false}) {
+    cluster cluster(1);
+    cursus::consumer consumer(cluster.settings());
+    stop_on_sigterm(consumer);
+    std::thread sender([&] {
+      cursus::check(cursus_embedded_wait_for_members(cluster, "g", 1, 20'000));
+      consumer.start(time_limit);
+      kill(getpid(), SIGTERM);
+    });
+    if (is_run) consumer.run([](auto &) { CHECK(false); });
+    for (const auto &record : consumer.records()) CHECK(!record.get());
+    sender.join();
+    EQUAL(consumer.state(), CURSUS_STATE_CLOSED);
+  }
+}
+
+TEST(signals_can_interrupt_calls_that_hold_locks_or_allocate) {
+  cluster cluster(1);
+  cluster.fill(1);
+  cursus::consumer consumer(cluster.settings());
+  // The stop waits for the next poll, so the consumer stays open meanwhile.
+  polled(consumer);
+  stop_on_sigterm(consumer);
+  std::atomic<bool> is_done = false;
+  std::thread sender([&, receiver = pthread_self()] {
+    for (int i = 0; i < 2'000; i++, usleep(10)) pthread_kill(receiver, SIGTERM);
+    is_done = true;
+  });
+  while (!is_done) EQUAL(cursus_stats_records(consumer.stats().get()), 1u);
+  sender.join();
+  FAILS(CURSUS_ERR_CLOSED, "", consumer.poll());
+  consumer.close();
+  EQUAL(cluster.committed(), 1u);
+}
+
+TEST(stop_needs_no_further_call_and_a_later_run_ends_normally) {
+  cluster cluster(1);
+  cluster.fill(1);
+  cursus::consumer consumer(cluster.settings());
+  consumer.start(time_limit);
+  CHECK(!consumer.stop(-1s) && !cursus_consumer_stop(nullptr, 0));
+  CHECK(consumer.stop(cursus::forever));
+  cursus::check(cursus_embedded_wait_for_members(cluster, "g", 0, 20'000));
+  consumer.run([](auto &) { CHECK(false); });
+  EQUAL(consumer.state(), CURSUS_STATE_CLOSED);
+}

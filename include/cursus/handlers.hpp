@@ -1,0 +1,242 @@
+// Concurrent handlers with retries. Part of cursus_consumer.hpp.
+
+#pragma once
+
+#include <cstddef>
+#include <cstdint>
+#include <exception>
+#include <functional>
+#include <memory>
+#include <mutex>
+#include <new>
+#include <optional>
+#include <thread>
+#include <type_traits>
+#include <utility>
+#include <vector>
+
+#include "records.hpp"
+
+namespace [[gnu::visibility("default")]] cursus {
+
+/** The records that are handled one at a time and in offset order. */
+enum class ordering { partition, key, none };
+
+/** The options of a run. Each has a `cursus_run_options_set_` function, which documents it and its default. */
+struct run_options {
+  std::size_t concurrency = 16;
+  cursus::ordering ordering = cursus::ordering::partition;
+  std::uint32_t max_retries = 0;
+  std::optional<timeout> retry_backoff{}, max_retry_backoff{}, handler_timeout{};
+  std::optional<std::size_t> max_pending{};
+  /** Only for batch handlers. */
+  std::optional<std::size_t> max_records{};
+  /** Only for batch handlers. */
+  std::optional<timeout> max_wait{};
+};
+
+/** The optional last argument of a handler or failure callback. It is valid until that call returns. */
+class call {
+public:
+  explicit call(cursus_call_t *source) : call_(source) {}
+
+  /** The number of this attempt, starting at 1. */
+  std::uint32_t attempt() const { return cursus_call_attempt(call_); }
+  /** True after the handler timeout, the loss of the partition, or close. The call should then return. */
+  bool is_cancelled() const { return cursus_call_is_cancelled(call_); }
+  /** Sleeps until the call is cancelled or the time has passed. Returns `is_cancelled()`. */
+  bool wait_for_cancellation(timeout limit = forever) const {
+    return cursus_call_wait_for_cancellation(call_, limit.milliseconds());
+  }
+  /** The call's records, as a batch that can be kept and has their details. */
+  cursus::batch batch() const {
+    return cursus::batch::from_output([&](auto out) { return cursus_call_batch(call_, out); });
+  }
+
+  cursus_call_t *get() const { return call_; }
+
+private:
+  cursus_call_t *call_;
+};
+
+namespace detail {
+
+/** A `std::function` whose target may omit the last parameter, the call. */
+template <class... Arguments>
+struct with_optional_call : std::function<void(Arguments..., const call &)> {
+  using base = std::function<void(Arguments..., const call &)>;
+
+  with_optional_call(std::nullptr_t = nullptr) {}
+  template <class Target>
+  with_optional_call(Target target) {
+    if constexpr (std::is_invocable_v<Target &, Arguments..., const call &>) {
+      static_assert(std::is_void_v<std::invoke_result_t<Target &, Arguments..., const call &>>,
+                    "return void, and throw to fail");
+      base::operator=(std::move(target));
+    } else {
+      static_assert(std::is_void_v<std::invoke_result_t<Target &, Arguments...>>, "return void, and throw to fail");
+      if (std::function<void(Arguments...)> inner = std::move(target)) {
+        base::operator=([inner = std::move(inner)](Arguments... arguments, const call &) { inner(arguments...); });
+      }
+    }
+  }
+};
+
+inline auto to_c(const run_options &source) {
+  unique<cursus_run_options_t, cursus_run_options_free> owner(cursus_run_options_new());
+  auto *options = owner.get();
+  const auto set_time = [&](auto set, const std::optional<timeout> &time) {
+    if (time) set(options, time->milliseconds());
+  };
+  cursus_run_options_set_concurrency(options, source.concurrency);
+  if (source.ordering == ordering::key) cursus_run_options_set_ordering(options, "key");
+  if (source.ordering == ordering::none) cursus_run_options_set_ordering(options, "none");
+  cursus_run_options_set_max_retries(options, source.max_retries);
+  set_time(cursus_run_options_set_retry_backoff_ms, source.retry_backoff);
+  set_time(cursus_run_options_set_max_retry_backoff_ms, source.max_retry_backoff);
+  set_time(cursus_run_options_set_handler_timeout_ms, source.handler_timeout);
+  set_time(cursus_run_options_set_max_wait_ms, source.max_wait);
+  if (source.max_pending) cursus_run_options_set_max_pending(options, *source.max_pending);
+  if (source.max_records) cursus_run_options_set_max_records(options, *source.max_records);
+  return owner;
+}
+
+/** Runs a handler, and stores its exception as the payload of the failure. */
+template <class Body>
+bool fail_on_exception(cursus_call_t *context, Body body) noexcept {
+  const auto fail = [&](const char *message) {
+    return cursus_call_fail_with(context, message, new (std::nothrow) std::exception_ptr(std::current_exception()),
+                                 [](void *payload) { delete static_cast<std::exception_ptr *>(payload); });
+  };
+  try {
+    return body(), true;
+  } catch (const std::exception &exception) {
+    return fail(exception.what());
+  } catch (...) {
+    return fail("an exception that is not a std::exception");
+  }
+}
+
+/** Converts the cause of a failure in a run whose handlers use `fail_on_exception`. */
+inline std::exception_ptr exception_of(const cursus_error_t *cause) {
+  const auto *thrown = static_cast<const std::exception_ptr *>(cursus_error_payload(cause));
+  return thrown ? *thrown : to_exception(cause);
+}
+
+}  // namespace detail
+
+/** `void(const Item &)` or `void(const Item &, const call &)`. It fails by throwing, and runs on several threads at once. */
+template <class Item>
+using handler = detail::with_optional_call<const Item &>;
+
+/**
+ * `void(const Item &, std::exception_ptr cause)`, optionally with a `const call &`. It runs after the last failed attempt.
+ * If it returns, the item is committed. If it throws, the run ends.
+ */
+template <class Item>
+using failure_callback = detail::with_optional_call<const Item &, std::exception_ptr>;
+
+class consumer;
+
+/** A run of `record` or `batch` handlers on your own threads. `consumer::run` also starts the threads. */
+template <class Item>
+class runner {
+public:
+  /** Starts the consumer, which must outlive the runner. */
+  runner(consumer &source, handler<Item> handle, const run_options &options = {},
+         failure_callback<Item> on_failure = nullptr);
+  runner(const runner &) = delete;
+  runner &operator=(const runner &) = delete;
+
+  /**
+   * Executes handlers until the consumer is stopped or closed. Any number of threads may call it, and must return before the
+   * runner is destroyed.
+   *
+   * Throws `handler_failed_error`. An exception from a rebalance or commit callback aborts the run, and propagates on its thread.
+   */
+  void work() {
+    cursus_error_t *error = cursus_run_work(get());
+    if (detail::pending_exception()) {
+      cursus_error_free(error);
+      const std::lock_guard lock(mutex_);
+      // It takes precedence over the errors that the other threads get for the abort.
+      exception_ = detail::pending_exception();
+      detail::rethrow();
+    }
+    if (const auto *cause = cursus_error_cause(error)) throw handler_failed_error(error, detail::exception_of(cause));
+    check(error);
+  }
+
+  /** Ends the run immediately: see `cursus_run_abort`. */
+  void abort() noexcept { cursus_run_abort(get()); }
+
+  cursus_run_t *get() const noexcept { return run_.get(); }
+
+private:
+  friend class consumer;
+
+  void start(cursus_consumer_t *source, const run_options &options) {
+    run_ = detail::take_output<decltype(run_)>([&](auto out) {
+      const auto on_failure = on_failure_ ? report : nullptr;
+      if constexpr (std::is_same_v<Item, record>) {
+        return cursus_run_new(source, detail::to_c(options).get(), handle_ ? dispatch : nullptr, on_failure, this, out);
+      } else {
+        return cursus_run_new_batches(source, detail::to_c(options).get(), handle_ ? dispatch : nullptr, on_failure,
+                                      this, out);
+      }
+    });
+  }
+
+  /** Works on `count` new threads and on this one, so that one thread is always free for callbacks. */
+  void work_on_threads(std::size_t count) {
+    std::vector<std::thread> threads;
+    keep_exception([&] {
+      while (threads.size() < count) threads.emplace_back([this] { keep_exception([this] { work(); }); });
+      work();
+    });
+    for (auto &thread : threads) thread.join();
+    if (exception_) std::rethrow_exception(exception_);
+  }
+
+  template <class Body>
+  void keep_exception(Body body) noexcept {
+    try {
+      body();
+    } catch (...) {
+      const std::lock_guard lock(mutex_);
+      if (!exception_) exception_ = std::current_exception();
+      // The run is still going if a thread could not be started.
+      abort();
+    }
+  }
+
+  using c_item = std::conditional_t<std::is_same_v<Item, record>, cursus_record_t, cursus_batch_t>;
+
+  static Item wrap(const cursus_record_t *source) { return Item(source); }
+  static Item wrap(const cursus_batch_t *source) {
+    if constexpr (std::is_same_v<Item, record>) {
+      std::size_t count;
+      return record(cursus_batch_records(source, &count));
+    } else {
+      return batch(cursus_batch_copy(source));
+    }
+  }
+
+  static bool dispatch(const c_item *item, cursus_call_t *context, void *self) {
+    return detail::fail_on_exception(context, [&] { static_cast<runner *>(self)->handle_(wrap(item), call(context)); });
+  }
+  static bool report(const cursus_batch_t *records, const cursus_error_t *cause, cursus_call_t *context, void *self) {
+    return detail::fail_on_exception(context, [&] {
+      static_cast<runner *>(self)->on_failure_(wrap(records), detail::exception_of(cause), call(context));
+    });
+  }
+
+  handler<Item> handle_;
+  failure_callback<Item> on_failure_;
+  std::mutex mutex_;
+  /** The exception that `work_on_threads` throws. */
+  std::exception_ptr exception_;
+  unique<cursus_run_t, cursus_run_free> run_;
+};
+
+}  // namespace cursus
