@@ -1,40 +1,27 @@
-// Graceful shutdown: on SIGTERM the service finishes the current record and commits it, so nothing is reprocessed.
+// Handles partitions concurrently. On SIGTERM the service finishes its current records and commits them, so nothing is
+// reprocessed.
 //
 //     node examples/service.mjs BROKERS TOPIC GROUP
-//
-// Each record is acknowledged after processing. Acknowledged records are committed periodically and on close.
 
 import { setTimeout as sleep } from 'node:timers/promises'
 
-import { Consumer, MaxPollIntervalError, RebalancingError } from 'cursus-consumer'
+import { Consumer } from 'cursus-consumer'
 
 const [brokers, topic, groupId] = process.argv.slice(2)
 const stop = new AbortController()
 process.once('SIGTERM', () => stop.abort())
 
-async function work(record) {
-  await sleep(1)
+// This signal aborts if the call times out or its partition is lost.
+async function work(record, { signal }) {
+  await sleep(1, undefined, { signal })
   console.log(`${record.partition}@${record.offset}`)
 }
 
-const consumer = new Consumer({ brokers, topic, groupId, commitMode: 'ack' })
+const consumer = new Consumer({ brokers, topic, groupId })
 try {
-  while (!stop.signal.aborted) {
-    try {
-      for (const record of await consumer.poll({ signal: stop.signal })) {
-        await work(record)
-        consumer.ack(record)
-        if (stop.signal.aborted) break
-      }
-    } catch (error) {
-      if (stop.signal.aborted) break
-      // A rebalance or a poll timeout revoked these partitions. Their next owner starts at the last commit, so drop any records
-      // that you still hold from `error.stale`, and poll again.
-      if (!(error instanceof RebalancingError || error instanceof MaxPollIntervalError)) throw error
-    }
-  }
+  await consumer.run(work, { handlerTimeoutMs: 30_000, signal: stop.signal })
 } finally {
-  // Commits the acknowledged records, even if a record has failed.
+  // Commits the finished records, even if a record has failed.
   await consumer.close()
 }
 console.log('stopped')

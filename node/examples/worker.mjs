@@ -10,8 +10,8 @@ import { Consumer } from 'cursus-consumer'
 const [brokers, topic, groupId] = process.argv.slice(2)
 const consumer = new Consumer({ brokers, topic, groupId, commitMode: 'auto' })
 
-// Closing ends the loop. A record that is still being processed is redelivered to the next consumer.
-process.once('SIGINT', () => void consumer.close())
+// Stopping lets the current record finish, commits it and ends the loop.
+process.once('SIGINT', () => consumer.stop())
 
 try {
   for await (const record of consumer) {

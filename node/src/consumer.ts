@@ -7,13 +7,27 @@
 import { EventEmitter } from 'node:events'
 import { inspect } from 'node:util'
 
+import { asBatch, spansOf, startPositions, withInherited } from './arguments.js'
+import { type Deserializers, deserializersOf } from './deserializers.js'
 import { awaitNative, type ErrorDescription, toError, native } from './engine.js'
-import { type CursusError, InvalidArgumentError } from './errors.js'
-import { yieldToEventLoop, deadlineAfter, KeepAlive, shouldYield, withTimeout } from './eventloop.js'
-import type { GroupDescription, GroupMetadata } from './group.js'
+import { type CursusError, InvalidStateError } from './errors.js'
+import { yieldToEventLoop, deadlineAfter, KeepAlive, noop, onAbort, shouldYield, withTimeout } from './eventloop.js'
+import { type GroupDescription, type GroupMetadata, withRedaction } from './group.js'
+import { checkRun, type Handler, type RunBatchesOptions, type RunOptions } from './handlers.js'
 import { installDefaultLogger } from './logs.js'
 import { BatchIterator, RecordIterator } from './iterators.js'
-import { checkWait, warnOfExtraArguments, warnOfUnknownFields } from './options.js'
+import {
+  type BatchOptions,
+  checkBatching,
+  checkCount,
+  checkNames,
+  checkObject,
+  checkStop,
+  checkWait,
+  type StopOptions,
+  warnOfExtraArguments,
+  warnOfUnknownFields,
+} from './options.js'
 import {
   byPartition,
   offset as checkedOffset,
@@ -22,7 +36,6 @@ import {
   type Offsets,
   type Partition,
   type PartitionStart,
-  type PartitionArg,
   partitions,
   partitionArg,
   partitionArgs,
@@ -31,9 +44,11 @@ import {
 } from './partition.js'
 import { PollDriver } from './poll.js'
 import { Batch, Record } from './records.js'
+import { Runner } from './runner.js'
 import type { ConsumerSettings } from './settings.js'
 import type { State } from './state.js'
 import type { PartitionStatistics, Statistics } from './statistics.js'
+import { RecordStream } from './stream.js'
 
 /** The time limit of a call. */
 export interface TimeoutOptions {
@@ -72,6 +87,9 @@ export interface ConsumerEvents {
 /** An event listener. Except for `state`, its return value is awaited. */
 export type ConsumerListener<E extends keyof ConsumerEvents> = (...args: ConsumerEvents[E]) => unknown
 
+/** A record, a batch or an array of records, with any deserializers. */
+export type Records = Record<unknown, unknown> | Iterable<Record<unknown, unknown>>
+
 /** A commit in progress. It continues even if this object is discarded. */
 export interface PendingCommit {
   /** True once the commit has succeeded or failed. */
@@ -88,7 +106,7 @@ export interface PendingCommit {
  *
  * {@link ConsumerSettings} lists the settings. Only `brokers` is required. With a `groupId`, the group assigns the
  * partitions of `topic`, or of the topics passed to {@link Consumer.subscribe}. Without one, call {@link
- * Consumer.assign}.
+ * Consumer.assign}. Keys and values are buffers, unless you add {@link Deserializers} to the settings.
  *
  * The consumer connects on the first `start`, `poll`, `assign`, iteration or broker query. It then keeps the process
  * alive, like an open socket, until it is closed or garbage collected. {@link Consumer.unref} disables that.
@@ -102,24 +120,32 @@ export interface PendingCommit {
  *
  * After `close`, methods fail with `ClosedError`; after a fatal error they fail with that error.
  */
-export class Consumer extends EventEmitter<ConsumerEvents> implements AsyncIterable<Record>, AsyncDisposable {
+export class Consumer<K = Buffer, V = Buffer>
+  extends EventEmitter<ConsumerEvents>
+  implements AsyncIterable<Record<K, V>>, AsyncDisposable
+{
   readonly #native: native.Consumer
   /** Keeps the process alive from the first call until close, and while any call is pending. */
   readonly #keepAlive = new KeepAlive()
-  readonly #driver: PollDriver = new PollDriver(this, this.#keepAlive, () => {
-    this.#begin()
-  })
+  readonly #driver: PollDriver
+  /** Notifies streams of a graceful stop. */
+  readonly #stopping = new AbortController()
   /** Resolves after the `closed` state has been emitted. */
   #watched: Promise<void> | undefined
 
   /** @throws {InvalidSettingError} for an unknown or invalid setting. The message lists the valid choices. */
-  constructor(settings: ConsumerSettings) {
+  constructor(settings: ConsumerSettings & Deserializers<K, V>) {
     super()
-    if (typeof settings !== 'object' || settings === null) {
-      throw new TypeError(`settings must be an object, not ${typeName(settings)}`)
-    }
+    checkObject('settings', settings)
+    this.#driver = new PollDriver(this, this.#keepAlive, deserializersOf(settings), () => {
+      this.#begin()
+    })
     installDefaultLogger()
-    this.#native = new native.Consumer(withInherited(settings))
+    this.#native = new native.Consumer({
+      ...withInherited(settings),
+      keyDeserializer: undefined,
+      valueDeserializer: undefined,
+    })
   }
 
   /** Add a listener for one of the {@link ConsumerEvents}. */
@@ -218,15 +244,15 @@ export class Consumer extends EventEmitter<ConsumerEvents> implements AsyncItera
    * Aborting with `signal` loses no records. Abandoning the promise in `Promise.race` does, because the poll keeps
    * running.
    */
-  async poll(options: PollOptions = {}): Promise<Batch> {
+  async poll(options: PollOptions = {}): Promise<Batch<K, V>> {
     checkWait(options, 'signal', 'maxRecords')
     const { timeoutMs, maxRecords, signal } = options
-    if (maxRecords !== undefined) checkCount(maxRecords)
+    checkCount('maxRecords', maxRecords, 1, 'maxPollRecords')
     signal?.throwIfAborted()
     const poller = this.#native.poll(timeoutMs, maxRecords)
     const deadline = deadlineAfter(timeoutMs)
     if (shouldYield()) await yieldToEventLoop()
-    const found = await this.#driver.next(poller, () => this.#driver.batch(poller), signal, deadline)
+    const found = await this.#driver.next(poller, () => this.#driver.batch<K, V>(poller.take()), signal, deadline)
     return found.value ?? new Batch([], this.#driver.weak)
   }
 
@@ -241,18 +267,18 @@ export class Consumer extends EventEmitter<ConsumerEvents> implements AsyncItera
    * consumer or an offset that was not read; `TimedOutError` if the commit timed out before it was sent;
    * `CommitOutcomeUnknownError` if it timed out after it was sent.
    */
-  async commit(what?: Record | Iterable<Record> | Offsets, options: TimeoutOptions = {}): Promise<void> {
+  async commit(what?: Records | Offsets, options: TimeoutOptions = {}): Promise<void> {
     await this.#keepAlive.wait(this.#commit(what, options))
   }
 
-  #commit(what: Record | Iterable<Record> | Offsets | undefined, options: TimeoutOptions): number {
+  #commit(what: Records | Offsets | undefined, options: TimeoutOptions): number {
     checkWait(options)
     const promise = this.#startCommit(what, options.timeoutMs)
     this.#begin()
     return promise
   }
 
-  #startCommit(what: Record | Iterable<Record> | Offsets | undefined, timeoutMs: number | undefined): number {
+  #startCommit(what: Records | Offsets | undefined, timeoutMs: number | undefined): number {
     if (what === undefined) return this.#native.commitAll(timeoutMs)
     if (what instanceof Record) return this.#native.commitRecords([what._ref()], timeoutMs)
     const input = offsets(what)
@@ -272,7 +298,7 @@ export class Consumer extends EventEmitter<ConsumerEvents> implements AsyncItera
    * offset that was not read. A later failure is reported only by `result`, never as an unhandled rejection. `close`
    * waits for the commit.
    */
-  commitAsync(what?: Record | Iterable<Record> | Offsets, options: TimeoutOptions = {}): PendingCommit {
+  commitAsync(what?: Records | Offsets, options: TimeoutOptions = {}): PendingCommit {
     return pending(this.#keepAlive.wait(this.#commit(what, options)) as Promise<void>)
   }
 
@@ -286,7 +312,7 @@ export class Consumer extends EventEmitter<ConsumerEvents> implements AsyncItera
    * @throws {InvalidStateError} in the commit modes `auto` and `manual`, and without a group.
    * @throws {InvalidArgumentError} for a record of another consumer.
    */
-  ack(records: Record | Iterable<Record>): void {
+  ack(records: Records): void {
     if (records instanceof Record) this.#native.ack(records._chunk.index, records._i)
     else this.#native.ackBatch(spansOf(records))
   }
@@ -297,7 +323,7 @@ export class Consumer extends EventEmitter<ConsumerEvents> implements AsyncItera
    * Stop processing the batch afterwards. Given a batch or an array, this does the same for each of its records. It works in every
    * commit mode. It has no effect on a revoked partition, and cannot undo a commit.
    */
-  nack(records: Record | Iterable<Record>): void {
+  nack(records: Records): void {
     if (records instanceof Record) this.#native.nack(records._chunk.index, records._i)
     else this.#native.nackBatch(spansOf(records))
   }
@@ -484,7 +510,7 @@ export class Consumer extends EventEmitter<ConsumerEvents> implements AsyncItera
    * @throws {InvalidStateError} before the first assignment or without a group.
    */
   groupMetadata(): GroupMetadata {
-    return this.#native.groupMetadata() as GroupMetadata
+    return withRedaction(this.#native.groupMetadata() as GroupMetadata)
   }
 
   /**
@@ -526,7 +552,7 @@ export class Consumer extends EventEmitter<ConsumerEvents> implements AsyncItera
   }
 
   /** The records of a batch that may still be committed: see {@link Batch.owned}. */
-  owned(batch: Batch): Batch {
+  owned(batch: Batch<K, V>): Batch<K, V> {
     if (!(batch instanceof Batch)) throw new TypeError(`expected a Batch, not ${typeName(batch)}`)
     const owned = this.#native.owned(batch._last())
     return new Batch(
@@ -542,12 +568,36 @@ export class Consumer extends EventEmitter<ConsumerEvents> implements AsyncItera
   }
 
   /**
+   * Begin a graceful stop: deliver no more records, finish those in progress, commit, leave the group and close.
+   *
+   * This returns immediately, so you can call it from a handler, a loop body or a signal listener. Await the run or the
+   * loop, which ends normally once the consumer is closed. `timeoutMs` defaults to 10 seconds. Records that are
+   * unfinished after three quarters of it are not committed, and their handlers are aborted.
+   */
+  stop(options: TimeoutOptions = {}): void {
+    checkWait(options)
+    const { timeoutMs = native.closeTimeoutMs() } = options
+    native.checkTimeout(timeoutMs)
+    this.#begin()
+    this.#native.stop(timeoutMs)
+    this.#keepAlive.enabled = true
+    this.#stopping.abort()
+  }
+
+  /** Stops the consumer when the signal aborts, until the returned function is called. */
+  #stopOnAbort({ signal, stopTimeoutMs }: StopOptions): () => void {
+    return signal === undefined ? noop : onAbort(signal, this.stop.bind(this, { timeoutMs: stopTimeoutMs }))
+  }
+
+  /**
    * Flush pending commits, commit processed records, leave the group and stop all background work.
    *
    * This is idempotent: every call resolves once the consumer is closed. `timeoutMs` defaults to 10 seconds, and work
    * abandoned at the timeout is listed in `stats().givenUp`. A poll in progress rejects with `ClosedError`, and an
-   * iteration ends. Finally, the `revoked` listeners run. One that is still running at the deadline continues in the
-   * background.
+   * iteration ends. Handlers are aborted; {@link Consumer.stop} lets them finish.
+   *
+   * In a cooperative group the `revoked` listeners run first, and can commit. Otherwise they run last. One that is
+   * still running at the deadline continues in the background.
    */
   async close(options: TimeoutOptions = {}): Promise<void> {
     checkWait(options)
@@ -556,6 +606,9 @@ export class Consumer extends EventEmitter<ConsumerEvents> implements AsyncItera
     const deadline = deadlineAfter(timeoutMs)
     // Undo `unref`, so that the process does not exit before closing completes.
     this.#keepAlive.enabled = true
+    if (this.#native.revokeBeforeClose(timeoutMs)) {
+      await this.#driver.revokeBeforeClose(this.#native.closing(timeoutMs), deadline)
+    }
     await this.#keepAlive.wait(this.#native.close(timeoutMs))
     await this.#watched
     await this.#driver.close(closing, deadline, () => this.#native.closing(Infinity))
@@ -584,21 +637,93 @@ export class Consumer extends EventEmitter<ConsumerEvents> implements AsyncItera
    * If the loop body exceeds `maxPollIntervalMs`, the iterator rejects with `MaxPollIntervalError` once. A new loop
    * rejoins the group.
    */
-  batches(...extra: []): AsyncIterableIterator<Batch> {
-    warnOfExtraArguments('batches', extra, 'use poll for maxRecords, timeoutMs and signal')
-    this.#native.checkOpen()
-    return new BatchIterator(this.#driver, this.#native.batches())
+  batches(options: BatchOptions = {}): AsyncIterableIterator<Batch<K, V>> {
+    if (typeof options !== 'object' || options === null) {
+      warnOfExtraArguments('batches', [options], 'pass options such as { maxRecords }')
+      return this.batches()
+    }
+    warnOfUnknownFields('batches', options, 'maxRecords', 'maxWaitMs', 'signal', 'stopTimeoutMs')
+    checkBatching(options)
+    checkStop(options)
+    this.#native.checkIterable()
+    return new BatchIterator(
+      this.#driver,
+      this.#native.batches(options as native.BatchingArg),
+      this.#stopOnAbort(options),
+    )
   }
 
   /**
    * Iterate over records until the consumer is closed. Otherwise like {@link Consumer.batches}.
    *
-   * Streams read ahead, so auto-commit would commit records that are still buffered. With `Readable.from(consumer)` or
-   * `pipeline`, set `commitMode` to `ack` and acknowledge in the last stage.
+   * For a pipeline, use {@link Consumer.stream}. `Readable.from` reads ahead, so auto-commit would commit records that
+   * are still buffered.
    */
-  [Symbol.asyncIterator](): AsyncIterableIterator<Record> {
-    this.#native.checkOpen()
-    return new RecordIterator(this.#driver, this.#native.records())
+  records(options: StopOptions = {}): AsyncIterableIterator<Record<K, V>> {
+    checkNames(options, 'signal', 'stopTimeoutMs')
+    checkStop(options)
+    this.#native.checkIterable()
+    return new RecordIterator(this.#driver, this.#native.records(), this.#stopOnAbort(options))
+  }
+
+  /** Iterate over records: see {@link Consumer.records}. */
+  [Symbol.asyncIterator](): AsyncIterableIterator<Record<K, V>> {
+    return this.records()
+  }
+
+  /**
+   * Read records as a stream that commits only those passed to {@link RecordStream.ack}.
+   *
+   * A graceful stop ends the stream at once, so that later stages can flush. The consumer closes when their records are
+   * acknowledged. Await `close` after the pipeline to wait for the final commit.
+   *
+   * @throws {InvalidStateError} in a group, unless `commitMode` is `ack`.
+   */
+  stream(options: StopOptions = {}): RecordStream<K, V> {
+    this.#native.checkIterable()
+    const { group, commitMode } = this.#native
+    if (group !== null && commitMode !== 'ack') {
+      throw new InvalidStateError(
+        `a stream commits only acknowledged records, but commitMode is ${commitMode ?? 'not set'}: set commitMode to ack`,
+      )
+    }
+    return new RecordStream({
+      records: this.records(options),
+      stopping: this.#stopping.signal,
+      ack: group === null ? noop : this.ack.bind(this),
+      deferError: this.#driver.deferError.bind(this.#driver),
+    })
+  }
+
+  /**
+   * Call a handler for each record, concurrently, until the consumer is stopped or closed.
+   *
+   * Each partition is committed up to its first unfinished record. The run continues across rebalances. If a record
+   * fails after its last retry and `onFailure` does not accept it, the other calls finish and the run rejects with
+   * `HandlerFailedError`. The consumer then stays open.
+   */
+  async run(handler: Handler<Record<K, V>>, options: RunOptions<Record<K, V>> = {}): Promise<void> {
+    checkRun(handler, options)
+    await this.#run('record', handler, options)
+  }
+
+  /** Like {@link Consumer.run}, but the handler receives batches. A batch succeeds or fails as a whole. */
+  async runBatches(handler: Handler<Batch<K, V>>, options: RunBatchesOptions<Batch<K, V>> = {}): Promise<void> {
+    checkRun(handler, options, 'maxRecords', 'maxWaitMs')
+    checkBatching(options)
+    await this.#run('batch', handler, options)
+  }
+
+  #run<T extends Record<K, V> | Batch<K, V>>(
+    kind: 'record' | 'batch',
+    handler: Handler<T>,
+    options: RunBatchesOptions<T>,
+  ): Promise<void> {
+    const { onFailure } = options
+    const batching = kind === 'batch' ? (options as native.BatchingArg) : undefined
+    const runner = this.#native.run(options as native.RunArg, onFailure !== undefined, batching)
+    const removeListener = this.#stopOnAbort(options)
+    return new Runner(this.#driver, runner, kind, handler, onFailure).run().finally(removeListener)
   }
 
   /** Closes the consumer at the end of `await using`. */
@@ -613,60 +738,13 @@ export class Consumer extends EventEmitter<ConsumerEvents> implements AsyncItera
   }
 }
 
-/** Converts a batch or another iterable of records. Returns `undefined` for anything else. */
-function asBatch(input: unknown): Batch | undefined {
-  if (input instanceof Batch) return input
-  if (typeof input !== 'object' || input === null || !(Symbol.iterator in input)) return undefined
-  const items = [...(input as Iterable<unknown>)]
-  return items.every((item) => item instanceof Record) ? Batch.from(items) : undefined
-}
-
-function spansOf(records: unknown): native.Span[] {
-  const batch = asBatch(records)
-  if (batch === undefined)
-    throw new TypeError(`expected a Record, a Batch or an array of records, not ${typeName(records)}`)
-  return batch._parts().map(({ chunk, from, to }) => ({ index: chunk.index, from, to }))
-}
-
 const SUBSCRIBE_REMEDY = 'pass several topics as an array, and settings such as autoOffsetReset to the constructor'
-
-/** Converts every form of the argument of `assign`. */
-function startPositions(input: unknown): PartitionArg[] {
-  const start = (partition: PartitionStart): PartitionArg => {
-    warnOfUnknownFields('assign', partition, 'topic', 'partition', 'offset')
-    const target = partitionArg(partition)
-    const offset = typeof partition === 'object' ? (partition.offset ?? undefined) : undefined
-    return offset === undefined ? target : { ...target, offset: checkedOffset(offset) }
-  }
-  if (typeof input === 'object' && input !== null && !('topic' in input)) {
-    const byKey = offsets(input, true)
-    if (byKey !== undefined) return byKey
-    if (Symbol.iterator in input) return Array.from(input as Iterable<PartitionStart>, start)
-  }
-  return [start(input as PartitionStart)]
-}
-
-function checkCount(maxRecords: unknown): void {
-  if (typeof maxRecords !== 'number') throw new TypeError(`maxRecords must be a number, not ${typeName(maxRecords)}`)
-  if (maxRecords >= 1 && (Number.isInteger(maxRecords) || maxRecords === Infinity)) return
-  throw new InvalidArgumentError(
-    `maxRecords=${maxRecords} is not accepted: it must be 1 or more, or omitted to use maxPollRecords`,
-  )
-}
-
-const names = native.settingNames()
-
-/** Copies inherited settings, such as class getters, because the addon reads only own properties. */
-function withInherited(settings: object): object {
-  const inherited = names.filter((name) => name in settings && !Object.hasOwn(settings, name))
-  return { ...Object.fromEntries(inherited.map((name) => [name, settings[name as never]])), ...settings }
-}
 
 /**
  * Emits `state` events and releases the keep-alive on close. The reference is weak, so that an unreferenced consumer is
  * garbage collected and leaves its group.
  */
-async function watch(consumer: WeakRef<Consumer>, keepAlive: KeepAlive): Promise<void> {
+async function watch(consumer: WeakRef<Consumer<unknown, unknown>>, keepAlive: KeepAlive): Promise<void> {
   let state: State = 'new'
   while (state !== 'closed') {
     const next = consumer.deref()?._watch(state)

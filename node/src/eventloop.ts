@@ -115,26 +115,57 @@ const TIME_SLICE_MS = 2
 /** The time of the first poll in the current event loop iteration. */
 let sliceStart: number | undefined
 
+/** While clock reads are closer together than this, in milliseconds, more and more calls skip theirs. */
+const FAST_LOOP_MS = 0.05
+/** This bounds the delay if a fast loop suddenly becomes slow. */
+const MAX_SKIPPED_READS = 8
+const clock = { lastRead: 0, stride: 0, skips: 0 }
+
 /**
  * Returns true if polling must yield. Buffered records resolve as microtasks, so a loop that awaits nothing else would
  * starve timers and sockets.
  */
 export function shouldYield(): boolean {
+  if (clock.skips === 0) return isSliceOver()
+  clock.skips -= 1
+  return false
+}
+
+function isSliceOver(): boolean {
+  const time = now()
   if (sliceStart === undefined) {
-    sliceStart = now()
+    sliceStart = time
     setImmediate(resetTimeSlice)
-    return false
-  }
-  return now() - sliceStart >= TIME_SLICE_MS
+  } else if (time - sliceStart >= TIME_SLICE_MS) return true
+  clock.skips = clock.stride = time - clock.lastRead < FAST_LOOP_MS ? Math.min(clock.stride + 1, MAX_SKIPPED_READS) : 0
+  clock.lastRead = time
+  return false
 }
 
 function resetTimeSlice(): void {
   sliceStart = undefined
+  clock.skips = 0
 }
 
-/** Lets timers and I/O callbacks run. */
-export async function yieldToEventLoop(): Promise<void> {
-  await new Promise((resolve) => setImmediate(resolve))
+let nextTurn: Promise<void> | undefined
+
+/** Lets timers and I/O callbacks run. All callers resume together, so that they share the next time slice. */
+export function yieldToEventLoop(): Promise<void> {
+  return (nextTurn ??= new Promise((resolve) => {
+    setImmediate(() => {
+      nextTurn = undefined
+      resolve()
+    })
+  }))
+}
+
+/** Calls `listener` when the signal aborts, or now if it already has. Returns a function that removes the listener. */
+export function onAbort(signal: AbortSignal, listener: () => void): () => void {
+  if (signal.aborted) listener()
+  else signal.addEventListener('abort', listener, { once: true })
+  return () => {
+    signal.removeEventListener('abort', listener)
+  }
 }
 
 export async function sleep(ms: number): Promise<void> {

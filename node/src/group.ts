@@ -4,6 +4,8 @@
  * @module
  */
 
+import { inspect } from 'node:util'
+
 import type { TopicPartition } from './partition.js'
 
 /** A consumer's group membership in one generation, which a transactional offset commit needs. */
@@ -16,7 +18,10 @@ export interface GroupMetadata {
   readonly member: string
   /** The group's generation. */
   readonly generation: number
-  /** The partition ownership tokens of a cooperative group, which a transaction needs. Absent in other groups. */
+  /**
+   * The partition ownership tokens of a cooperative group, which a transaction needs. Absent in other groups.
+   * `util.inspect` redacts them; `JSON.stringify` and `structuredClone` keep them.
+   */
   readonly ownership?: string
 }
 
@@ -57,4 +62,17 @@ export interface GroupDescription {
   readonly members: readonly GroupMember[]
   /** Every partition of the topic, including unassigned ones. */
   readonly partitions: ReadonlyMap<TopicPartition, PartitionDescription>
+}
+
+/** Enumerable, so that a copy made by spreading is redacted too. */
+const REDACTION = {
+  [inspect.custom](this: GroupMetadata): GroupMetadata {
+    const { group, topic, member, generation } = this
+    return { group, topic, member, generation, ownership: '<redacted>' }
+  },
+}
+
+/** Keeps the ownership tokens out of `console.log` and `util.inspect`. @internal */
+export function withRedaction(metadata: GroupMetadata): GroupMetadata {
+  return metadata.ownership === undefined ? metadata : { ...metadata, ...REDACTION }
 }

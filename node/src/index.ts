@@ -20,10 +20,13 @@ export {
   type ConsumerListener,
   type PendingCommit,
   type PollOptions,
+  type Records,
   type TimeoutOptions,
   type WaitOptions,
 } from './consumer.js'
+export type { Deserializers } from './deserializers.js'
 export type { RecordDetails } from './details.js'
+export { loadSettings, type LoadSettingsOptions } from './environment.js'
 export {
   AuthenticationError,
   AuthorizationError,
@@ -35,6 +38,8 @@ export {
   type CursusErrorOptions,
   ForkedError,
   GroupTopicMismatchError,
+  HandlerFailedError,
+  type HandlerFailedErrorOptions,
   InternalError,
   InvalidArgumentError,
   InvalidSettingError,
@@ -53,9 +58,12 @@ export {
   UnsupportedError,
 } from './errors.js'
 export type { GroupDescription, GroupMember, GroupMetadata, PartitionDescription } from './group.js'
+export type { Handler, HandlerContext, Ordering, RunBatchesOptions, RunOptions } from './handlers.js'
 export { type Logger, type LogLevel, setLogger } from './logs.js'
+export type { BatchOptions, StopOptions } from './options.js'
 export { type Offset, type Offsets, type Partition, type PartitionStart, TopicPartition } from './partition.js'
 export { Batch, Record, type RecordFields } from './records.js'
 export type { ConsumerSettings } from './settings.js'
 export type { State } from './state.js'
 export type { PartitionStatistics, Statistics } from './statistics.js'
+export type { RecordStream } from './stream.js'

@@ -6,7 +6,7 @@
 
 import type { native } from './engine.js'
 import { yieldToEventLoop, shouldYield } from './eventloop.js'
-import { type Batch, Chunk, Record } from './records.js'
+import { type Batch, type Chunk, Record } from './records.js'
 import type { PollDriver } from './poll.js'
 
 /** Like an async generator, this iterator serializes concurrent calls to `next` and ends after an error. */
@@ -19,14 +19,19 @@ abstract class PollIterator<T> implements AsyncIterableIterator<T> {
   constructor(
     protected readonly driver: PollDriver,
     protected readonly poller: native.Poller,
+    private readonly onEnd: () => void,
   ) {}
 
   protected abstract readonly build: (found: number | 'records') => T
 
+  /** Whether `next` may dequeue an item now: no other call is pending, and the event loop does not need a turn. */
+  protected isReady(): boolean {
+    return this.#last === undefined && !this.#done && !shouldYield()
+  }
+
   next(): Promise<IteratorResult<T, undefined>> {
     try {
-      // Fast path: no other call is pending and a record is buffered.
-      if (this.#last === undefined && !this.#done && !shouldYield()) {
+      if (this.isReady()) {
         const found = this.driver.tryNext(this.poller, this.build)
         if (found !== undefined) return Promise.resolve(found)
       }
@@ -64,6 +69,7 @@ abstract class PollIterator<T> implements AsyncIterableIterator<T> {
   #cancel(): void {
     this.#done = true
     this.poller.cancel()
+    this.onEnd()
   }
 
   [Symbol.asyncIterator](): this {
@@ -72,17 +78,24 @@ abstract class PollIterator<T> implements AsyncIterableIterator<T> {
 }
 
 /** Iterates over records. */
-export class RecordIterator extends PollIterator<Record> {
+export class RecordIterator<K, V> extends PollIterator<Record<K, V>> {
   #chunk: Chunk | undefined
+  readonly #claim = this.poller.claimFunction()
 
-  protected override readonly build = (found: number | 'records'): Record => {
+  override next(): Promise<IteratorResult<Record<K, V>, undefined>> {
+    const index = this.isReady() ? this.#claim() : -1
+    // With an object literal as the argument, V8 can omit the lookup of `then`.
+    return index < 0 ? super.next() : Promise.resolve({ done: false, value: new Record(this.#chunk!, index) })
+  }
+
+  protected override readonly build = (found: number | 'records'): Record<K, V> => {
     if (found !== 'records') return new Record(this.#chunk!, found)
-    this.#chunk = Chunk.all(this.poller.take())[0]!
+    this.#chunk = this.driver.chunk(this.poller.take())
     return new Record(this.#chunk, 0)
   }
 }
 
 /** Iterates over batches. */
-export class BatchIterator extends PollIterator<Batch> {
-  protected override readonly build = (): Batch => this.driver.batch(this.poller)
+export class BatchIterator<K, V> extends PollIterator<Batch<K, V>> {
+  protected override readonly build = (): Batch<K, V> => this.driver.batch(this.poller.take())
 }

@@ -1,15 +1,68 @@
 /**
- * Validation of options objects.
+ * Options that several methods share, and the validation of options objects.
  *
  * @module
  */
 
+import { InvalidArgumentError } from './base-errors.js'
 import { isPlainObject, typeName } from './partition.js'
+
+/** The options that stop a loop, a stream or a handler run. */
+export interface StopOptions {
+  /** Aborting it calls {@link Consumer.stop}, so the operation ends without an error and the consumer closes. */
+  readonly signal?: AbortSignal | undefined
+  /** The time limit of that stop. 10,000 by default. */
+  readonly stopTimeoutMs?: number | undefined
+}
+
+/** The options of {@link Consumer.batches}. */
+export interface BatchOptions extends StopOptions {
+  /** The maximum number of records in a batch. The setting `maxPollRecords` by default. */
+  readonly maxRecords?: number | undefined
+  /** How long an incomplete batch waits for more records. 0 by default. A batch is never empty. */
+  readonly maxWaitMs?: number | undefined
+}
+
+export function checkObject(name: string, input: unknown): void {
+  if (typeof input !== 'object' || input === null)
+    throw new TypeError(`${name} must be an object, not ${typeName(input)}`)
+}
+
+export function checkFunction(name: string, input: unknown): void {
+  if (typeof input !== 'function') throw new TypeError(`${name} must be a function, not ${typeName(input)}`)
+}
+
+/** Checks an optional count, which may be `Infinity`. */
+export function checkCount(name: string, input: unknown, min: number, fallback = 'the default'): void {
+  if (input === undefined) return
+  if (typeof input !== 'number') throw new TypeError(`${name} must be a number, not ${typeName(input)}`)
+  if (input >= min && (Number.isInteger(input) || input === Infinity)) return
+  const expected = input >= min ? 'a whole number' : `${min} or more`
+  throw new InvalidArgumentError(
+    `${name}=${input} is not accepted: it must be ${expected}, or omitted to use ${fallback}`,
+  )
+}
+
+/** Checks an optional number of milliseconds. */
+export function checkDuration(name: string, input: unknown): void {
+  if (input === undefined) return
+  if (typeof input !== 'number') throw new TypeError(`${name} must be a number of milliseconds, not ${typeName(input)}`)
+  if (!(input >= 0)) throw new InvalidArgumentError(`${name}=${input} is not accepted: it must be 0 or more`)
+}
+
+export function checkStop({ signal, stopTimeoutMs }: StopOptions): void {
+  checkSignal(signal)
+  checkDuration('stopTimeoutMs', stopTimeoutMs)
+}
+
+export function checkBatching({ maxRecords, maxWaitMs }: BatchOptions): void {
+  checkCount('maxRecords', maxRecords, 1, 'maxPollRecords')
+  checkDuration('maxWaitMs', maxWaitMs)
+}
 
 /** Rejects unknown options, so that a misspelled one is not silently ignored. */
 export function checkNames(input: object, ...names: string[]): void {
-  if (typeof input !== 'object' || input === null)
-    throw new TypeError(`options must be an object, not ${typeName(input)}`)
+  checkObject('options', input)
   for (const name in input) {
     if (!names.includes(name)) throw new TypeError(`unknown option ${name}: choose from ${names.join(', ')}`)
   }
@@ -22,6 +75,10 @@ export function checkWait(input: { timeoutMs?: unknown; signal?: unknown }, ...m
   if (timeoutMs !== undefined && typeof timeoutMs !== 'number') {
     throw new TypeError(`timeoutMs must be a number of milliseconds, not ${typeName(timeoutMs)}`)
   }
+  checkSignal(signal)
+}
+
+function checkSignal(signal: unknown): void {
   // Use duck typing, because `instanceof` fails for a signal from another realm, such as a test runner's sandbox.
   const { aborted, throwIfAborted } = Object(signal) as Partial<AbortSignal>
   if (signal !== undefined && (typeof aborted !== 'boolean' || typeof throwIfAborted !== 'function')) {

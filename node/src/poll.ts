@@ -1,15 +1,16 @@
 /**
- * The loop behind `poll`, iteration and `close`: it steps a native poller, waits, and runs rebalance listeners.
+ * The loop behind polls, iteration, handlers and `close`: it steps the addon, waits, and runs rebalance listeners.
  *
  * @module
  */
 
 import { AsyncLocalStorage } from 'node:async_hooks'
 
+import type { Deserializers } from './deserializers.js'
 import type { native } from './engine.js'
-import { type KeepAlive, noop, settlesBy } from './eventloop.js'
+import { type KeepAlive, noop, settlesBy, shouldYield, yieldToEventLoop } from './eventloop.js'
 import { partitions, type TopicPartition } from './partition.js'
-import { Batch, type BatchOwner } from './records.js'
+import { Batch, type BatchOwner, Chunk } from './records.js'
 import type { State } from './state.js'
 
 /** The consumer, as far as the poll loop needs it. */
@@ -18,9 +19,12 @@ interface Consumer extends BatchOwner {
   rawListeners(event: 'assigned' | 'revoked' | 'lost'): unknown[]
 }
 
+/** An operation that the addon advances step by step. */
+type Operation = native.Poller | native.Runner
+
 /** The async context of running listeners. It identifies their poller, so that reentrant polls can be rejected. */
 interface ListenerContext {
-  poller: native.Poller | undefined
+  poller: Operation | undefined
 }
 
 const listenerContext = new AsyncLocalStorage<ListenerContext>()
@@ -32,6 +36,7 @@ type Build<T> = (found: number | 'records') => T
 export class PollDriver {
   readonly #consumer: Consumer
   readonly #keepAlive: KeepAlive
+  readonly #deserializers: Deserializers<unknown, unknown> | undefined
   readonly #begin: () => void
   /** Errors of listeners that outlasted the timeout of their call. The next call throws them. */
   readonly #lateErrors: unknown[] = []
@@ -40,16 +45,27 @@ export class PollDriver {
   /** Given to batches, which must not keep their consumer alive. */
   readonly weak: WeakRef<Consumer>
 
-  constructor(consumer: Consumer, keepAlive: KeepAlive, begin: () => void) {
+  constructor(
+    consumer: Consumer,
+    keepAlive: KeepAlive,
+    deserializers: Deserializers<unknown, unknown> | undefined,
+    begin: () => void,
+  ) {
     this.#consumer = consumer
     this.#keepAlive = keepAlive
+    this.#deserializers = deserializers
     this.#begin = begin
     this.weak = new WeakRef(consumer)
   }
 
-  /** Takes the batch that the last step dequeued. */
-  batch(poller: native.Poller): Batch {
-    return Batch.fromBuffers(poller.take(), this.weak)
+  /** Wraps the addon's buffers in a batch of this consumer. */
+  batch<K, V>(buffers: readonly Buffer[]): Batch<K, V> {
+    return Batch.fromChunks(Chunk.all(buffers, this.#deserializers), this.weak)
+  }
+
+  /** Wraps the addon's buffers in one chunk of this consumer. */
+  chunk(buffers: readonly Buffer[]): Chunk {
+    return new Chunk(buffers[0]!, buffers[1]!, this.#deserializers)
   }
 
   /** Returns the next item if it is available without waiting or running listeners. */
@@ -71,7 +87,7 @@ export class PollDriver {
     deadline = Infinity,
   ): Promise<IteratorResult<T, undefined>> {
     const outer = listenerContext.getStore()?.poller
-    if (outer !== undefined) poller.nestIn(outer)
+    if (outer !== undefined) poller.nestIn(outer.caller())
     try {
       for (;;) {
         signal?.throwIfAborted()
@@ -91,9 +107,39 @@ export class PollDriver {
     }
   }
 
+  /** Steps a handler run until it ends. Listeners are not awaited, so that jobs start and time out while they run. */
+  async run(runner: native.Runner, onEvent: (event: number) => void, onError: (error: unknown) => void): Promise<void> {
+    const outer = listenerContext.getStore()?.poller
+    if (outer !== undefined) runner.nestIn(outer.caller())
+    this.#begin()
+    this.#throwLateError()
+    for (;;) {
+      // Let calls that have returned report their outcome before the next one can block the thread.
+      await Promise.resolve()
+      while (shouldYield()) await yieldToEventLoop()
+      const found = runner.next()
+      if (found === 'end') return
+      if (found === 'wait') await this.#keepAlive.wait(runner.wait())
+      else if (found === 'rebalance') this.#dispatch(runner).catch(onError)
+      else onEvent(found)
+    }
+  }
+
   /** Throws if called from a listener that this poller is running, because queueing the call would deadlock. */
   rejectReentrant(poller: native.Poller): void {
     if (listenerContext.getStore()?.poller === poller) poller.rejectReentrant()
+  }
+
+  /** Delivers the events that precede a cooperative close. Errors are deferred, so that the close continues. */
+  async revokeBeforeClose(poller: native.Poller, deadline: number): Promise<void> {
+    const errors = this.#lateErrors.splice(0)
+    await this.next(poller, noop, undefined, deadline).catch((error: unknown) => errors.push(error))
+    this.#lateErrors.unshift(...errors)
+  }
+
+  /** Keeps an error for the next poll or `close` to throw. */
+  deferError(error: unknown): void {
+    this.#lateErrors.push(error)
   }
 
   /** Delivers the last events of a closed consumer. Events that remain at the deadline follow when the running listener ends. */
@@ -135,7 +181,7 @@ export class PollDriver {
   }
 
   /** Calls the listeners for a rebalance, and waits for them. */
-  async #dispatch(poller: native.Poller): Promise<void> {
+  async #dispatch(poller: Operation): Promise<void> {
     const [kind, entries] = poller.rebalance()
     const event = kind === 'lost' && this.#consumer.rawListeners(kind).length === 0 ? 'revoked' : kind
     const call: ListenerContext = { poller }

@@ -10,10 +10,11 @@ import { createHash } from 'node:crypto'
 import { inspect, types } from 'node:util'
 import { markAsUntransferable } from 'node:worker_threads'
 
+import { type Deserializers, deserializersOf } from './deserializers.js'
 import type { RecordDetails } from './details.js'
 import { native } from './engine.js'
 import { InvalidStateError } from './errors.js'
-import type { GroupMetadata } from './group.js'
+import { type GroupMetadata, withRedaction } from './group.js'
 import { withJson } from './json.js'
 import { warnOfUnknownFields } from './options.js'
 import { offset as checkedOffset, type Offset, TopicPartition, typeName } from './partition.js'
@@ -51,6 +52,7 @@ export class Chunk {
   constructor(
     readonly index: Buffer,
     readonly bytes: Buffer,
+    readonly deserializers: Deserializers<unknown, unknown> | undefined,
   ) {
     // A pooled buffer may be misaligned for 64-bit access.
     if (index.byteOffset % 8 !== 0) this.index = index = Buffer.from(new Uint8Array(index).buffer)
@@ -68,9 +70,9 @@ export class Chunk {
   }
 
   /** Wraps the alternating index and data buffers that the addon returns. */
-  static all(buffers: readonly Buffer[]): Chunk[] {
+  static all(buffers: readonly Buffer[], deserializers: Deserializers<unknown, unknown> | undefined): Chunk[] {
     const all: Chunk[] = []
-    for (let i = 0; i < buffers.length; i += 2) all.push(new Chunk(buffers[i]!, buffers[i + 1]!))
+    for (let i = 0; i < buffers.length; i += 2) all.push(new Chunk(buffers[i]!, buffers[i + 1]!, deserializers))
     return all
   }
 
@@ -103,18 +105,18 @@ export class Chunk {
     const [, , topic, group, member] = this.words as unknown as [number, number, number, number, number]
     if (group === 0) return undefined
     const [id, ownership] = this.#text(topic + group, member).split('\n') as [string, string?]
-    return {
+    return withRedaction({
       group: this.#text(topic, group),
       topic: this.topic,
       member: id,
       ...(ownership !== undefined && { ownership }),
       generation: Number(this.longs[3]),
-    }
+    })
   }
 }
 
 /** The fields of a record constructed by the application. */
-export interface RecordFields {
+export interface RecordFields<K = Buffer, V = Buffer> extends Deserializers<K, V> {
   /** The topic's name. */
   readonly topic: string
   /** The partition's number, from 0. */
@@ -127,15 +129,25 @@ export interface RecordFields {
   readonly key?: Uint8Array | string
 }
 
-function payload(name: string, input: unknown): Uint8Array {
+/** Converts a key or a value to bytes. @internal */
+export function payload(name: string, input: unknown): Uint8Array {
   if (typeof input === 'string') return Buffer.from(input)
   if (types.isUint8Array(input)) return input
   throw new TypeError(`the ${name} must be a Buffer, a Uint8Array or a string, not ${typeName(input)}`)
 }
 
+function chunkOf(fields: RecordFields<unknown, unknown>): Chunk {
+  const names = ['topic', 'partition', 'offset', 'key', 'value', 'keyDeserializer', 'valueDeserializer']
+  warnOfUnknownFields('new Record', fields, ...names)
+  const { topic, partition, offset, key = '', value } = fields
+  const topicPartition = new TopicPartition(topic, partition)
+  const buffers = native.newRecord(topicPartition, checkedOffset(offset), payload('key', key), payload('value', value))
+  return Chunk.all(buffers, deserializersOf(fields))[0]!
+}
+
 /**
- * A consumed record. Its key and value are views into a buffer shared with neighbouring records. You may modify them,
- * and the change is visible through every reference to this record.
+ * A consumed record. Without {@link Deserializers}, its key and value are views into a buffer shared with neighbouring
+ * records. You may modify them, and the change is visible through every reference to this record.
  *
  * Compare records with {@link Record.equals} or with a test framework's deep equality. The fields are getters, so a
  * spread or a structured clone is empty: use {@link Record.detach} for a copy, {@link Record.toJSON} for plain data,
@@ -144,30 +156,18 @@ function payload(name: string, input: unknown): Uint8Array {
  * For tests, construct one with `new Record({ topic: 'orders', partition: 0, offset: 7n, value: '…' })`. Such a record
  * cannot be committed.
  */
-export class Record {
+export class Record<K = Buffer, V = Buffer> {
   // Private, so that a spread or a structured clone does not carry the neighbouring records along.
   readonly #chunk: Chunk
   readonly #i: number
+  #deserialized: { key?: unknown; value?: unknown } | undefined
 
   /** @throws {InvalidArgumentError} if a field exceeds the protocol's limits. */
-  constructor(fields: RecordFields)
+  constructor(fields: RecordFields<K, V>)
   /** @internal */
   constructor(chunk: Chunk, i: number)
-  constructor(from: Chunk | RecordFields, i = 0) {
-    if (from instanceof Chunk) {
-      this.#chunk = from
-    } else {
-      warnOfUnknownFields('new Record', from, 'topic', 'partition', 'offset', 'key', 'value')
-      const { topic, partition, offset, key = '', value } = from
-      const topicPartition = new TopicPartition(topic, partition)
-      const buffers = native.newRecord(
-        topicPartition,
-        checkedOffset(offset),
-        payload('key', key),
-        payload('value', value),
-      )
-      this.#chunk = Chunk.all(buffers)[0]!
-    }
+  constructor(from: Chunk | RecordFields<K, V>, i = 0) {
+    this.#chunk = from instanceof Chunk ? from : chunkOf(from)
     this.#i = i
   }
 
@@ -206,13 +206,29 @@ export class Record {
     return this.#chunk.longs[(this.#chunk.first + RECORD * this.#i) >> 1]!
   }
 
-  /** The key. The protocol does not distinguish an empty key from a missing one. */
-  get key(): Buffer {
+  /** The key, or the result of `keyDeserializer`. The protocol does not distinguish an empty key from a missing one. */
+  get key(): K {
+    const deserialize = this.#chunk.deserializers?.keyDeserializer
+    if (deserialize === undefined) return this.#bytes(2) as K
+    const cache = (this.#deserialized ??= {})
+    return ('key' in cache ? cache.key : (cache.key = deserialize(this.#bytes(2)))) as K
+  }
+
+  /** The payload, or the result of `valueDeserializer`. */
+  get value(): V {
+    const deserialize = this.#chunk.deserializers?.valueDeserializer
+    if (deserialize === undefined) return this.#bytes(3) as V
+    const cache = (this.#deserialized ??= {})
+    return ('value' in cache ? cache.value : (cache.value = deserialize(this.#bytes(3)))) as V
+  }
+
+  /** The raw key, without deserialization. */
+  get keyBytes(): Buffer {
     return this.#bytes(2)
   }
 
-  /** The payload. */
-  get value(): Buffer {
+  /** The raw value, without deserialization. */
+  get valueBytes(): Buffer {
     return this.#bytes(3)
   }
 
@@ -229,7 +245,7 @@ export class Record {
 
   /** Decodes the optional fields: producer, event and transaction data. Invalid UTF-8 in a text field becomes U+FFFD. */
   details(): RecordDetails {
-    return withJson({ ...native.recordDetails(this.#chunk.index, this.#i, this.key, this.value) })
+    return withJson({ ...native.recordDetails(this.#chunk.index, this.#i, this.keyBytes, this.valueBytes) })
   }
 
   /**
@@ -237,8 +253,9 @@ export class Record {
    *
    * The copy can be committed like the original.
    */
-  detach(): Record {
-    return new Record(Chunk.all(native.copyRecord(this.#chunk.index, this.#i, this.key, this.value))[0]!, 0)
+  detach(): Record<K, V> {
+    const buffers = native.copyRecord(this.#chunk.index, this.#i, this.keyBytes, this.valueBytes)
+    return new Record(Chunk.all(buffers, this.#chunk.deserializers)[0]!, 0)
   }
 
   /**
@@ -246,29 +263,36 @@ export class Record {
    * original, until its partition is revoked.
    */
   pack(): Buffer {
-    return native.packRecord(this.#chunk.index, this.#i, this.key, this.value)
+    return native.packRecord(this.#chunk.index, this.#i, this.keyBytes, this.valueBytes)
   }
 
-  /** @throws {InvalidArgumentError} if the bytes are not the output of {@link Record.pack}. */
-  static unpack(packed: Uint8Array): Record {
-    return new Record(Chunk.all(native.unpackRecord(payload('packed record', packed)))[0]!, 0)
+  /**
+   * Restore a packed record. Deserializers are not packed, so pass them again.
+   *
+   * @throws {InvalidArgumentError} if the bytes are not the output of {@link Record.pack}.
+   */
+  static unpack(packed: Uint8Array): Record
+  static unpack<K = Buffer, V = Buffer>(packed: Uint8Array, deserializers: Deserializers<K, V>): Record<K, V>
+  static unpack<K, V>(packed: Uint8Array, deserializers: Deserializers<K, V> = {}): Record<K, V> {
+    const buffers = native.unpackRecord(payload('packed record', packed))
+    return new Record(Chunk.all(buffers, deserializersOf(deserializers))[0]!, 0)
   }
 
   /** True if both records have the same partition, offset, key and value. */
-  equals(other: Record): boolean {
+  equals(other: Record<unknown, unknown>): boolean {
     return (
       this.offset === other.offset &&
       this.topicPartition === other.topicPartition &&
-      this.key.equals(other.key) &&
-      this.value.equals(other.value)
+      this.keyBytes.equals(other.keyBytes) &&
+      this.valueBytes.equals(other.valueBytes)
     )
   }
 
   /**
-   * Convert to plain data. The offset is a string, to keep its precision, and the key and value are decoded as UTF-8.
+   * Convert to plain data. The offset is a string, to keep its precision, and the raw key and value are read as UTF-8.
    */
   toJSON(): { topic: string; partition: number; offset: string; key: string; value: string } {
-    const { topic, partition, offset, key, value } = this
+    const { topic, partition, offset, keyBytes: key, valueBytes: value } = this
     return { topic, partition, offset: String(offset), key: key.toString(), value: value.toString() }
   }
 
@@ -279,7 +303,7 @@ export class Record {
 
   /** Describe the record without its contents, which may be sensitive. */
   toString(): string {
-    return `Record ${this.topic}-${this.partition}@${this.offset}, key of ${this.key.length} bytes, value of ${this.value.length} bytes`
+    return `Record ${this.topic}-${this.partition}@${this.offset}, key of ${this.keyBytes.length} bytes, value of ${this.valueBytes.length} bytes`
   }
 
   /** @internal */
@@ -292,15 +316,15 @@ export class Record {
  * A type tag that is equal exactly for equal records. Deep equality in Jest, Vitest, Chai and `node:assert` compares type tags and own
  * properties. Own properties would have to be filled in for every record; a tag costs nothing until it is compared.
  */
-function contentTag(type: string, records: Iterable<Record>): string {
+function contentTag(type: string, records: Iterable<Record<unknown, unknown>>): string {
   const hash = createHash('sha256')
-  for (const record of records) hash.update(record.toString()).update(record.key).update(record.value)
+  for (const record of records) hash.update(record.toString()).update(record.keyBytes).update(record.valueBytes)
   return `${type} ${hash.digest('base64url')}`
 }
 
 /** The consumer, as far as its batches need it. @internal */
 export interface BatchOwner {
-  owned(batch: Batch): Batch
+  owned(batch: Batch<unknown, unknown>): Batch<unknown, unknown>
 }
 
 /** A range of consecutive records in a chunk. @internal */
@@ -315,7 +339,7 @@ export interface Span {
  *
  * A batch stays readable after a rebalance or close, but can then no longer be committed.
  */
-export class Batch implements Iterable<Record> {
+export class Batch<K = Buffer, V = Buffer> implements Iterable<Record<K, V>> {
   /** The number of records. */
   readonly length: number
   readonly #spans: readonly Span[]
@@ -340,9 +364,9 @@ export class Batch implements Iterable<Record> {
   }
 
   /** @internal */
-  static fromBuffers(buffers: readonly Buffer[], consumer: WeakRef<BatchOwner>): Batch {
+  static fromChunks<K, V>(chunks: readonly Chunk[], consumer: WeakRef<BatchOwner>): Batch<K, V> {
     const whole = (chunk: Chunk): Span => ({ chunk, from: 0, to: chunk.length })
-    return new Batch(Chunk.all(buffers).map(whole), consumer)
+    return new Batch(chunks.map(whole), consumer)
   }
 
   /**
@@ -350,7 +374,7 @@ export class Batch implements Iterable<Record> {
    *
    * Committing it commits each partition up to its highest offset.
    */
-  static from(records: Iterable<Record>): Batch {
+  static from<K = Buffer, V = Buffer>(records: Iterable<Record<K, V>>): Batch<K, V> {
     const spans: Span[] = []
     for (const record of records) {
       if (!(record instanceof Record)) throw new TypeError(`a batch can contain only records, not ${typeName(record)}`)
@@ -362,7 +386,7 @@ export class Batch implements Iterable<Record> {
     return new Batch(spans)
   }
 
-  [Symbol.iterator](): IterableIterator<Record> {
+  [Symbol.iterator](): IterableIterator<Record<K, V>> {
     const spans = this.#spans
     let at = 0
     let i = spans[0]?.from ?? 0
@@ -379,7 +403,7 @@ export class Batch implements Iterable<Record> {
   }
 
   /** The record at an index, or `undefined` if it is out of range. A negative index counts from the end. */
-  at(index: number): Record | undefined {
+  at(index: number): Record<K, V> | undefined {
     let i = Math.trunc(index) || 0
     if (i < 0) i += this.length
     if (i < 0) return undefined
@@ -391,7 +415,7 @@ export class Batch implements Iterable<Record> {
   }
 
   /** Like `Array.prototype.slice`. The result is a batch and can be committed. */
-  slice(start = 0, end = this.length): Batch {
+  slice(start = 0, end = this.length): Batch<K, V> {
     const clamp = (index: number) => Math.min(Math.max(index < 0 ? index + this.length : index, 0), this.length)
     let [skip, left] = [clamp(start), clamp(end) - clamp(start)]
     const spans: Span[] = []
@@ -421,22 +445,28 @@ export class Batch implements Iterable<Record> {
 
   /**
    * Every record's value, in order, as buffers or decoded strings: `batch.values('utf8').map((text) =>
-   * JSON.parse(text))`.
+   * JSON.parse(text))`. A deserializer applies unless you pass an encoding.
    *
    * For ASCII data, strings are much faster than buffers. They are then slices of one large string and keep all of it
    * in memory, so use `record.value.toString()` for values that you retain.
    */
-  values(): Buffer[]
+  values(): V[]
   values(encoding: BufferEncoding): string[]
-  values(encoding?: BufferEncoding): (Buffer | string)[] {
+  values(encoding?: BufferEncoding): unknown[] {
+    if (encoding === undefined && this.#hasDeserializers()) return Array.from(this, (record) => record.value)
     return this.#fields(3, encoding)
   }
 
   /** Every record's key, in order, like {@link Batch.values}. A record without a key has an empty one. */
-  keys(): Buffer[]
+  keys(): K[]
   keys(encoding: BufferEncoding): string[]
-  keys(encoding?: BufferEncoding): (Buffer | string)[] {
+  keys(encoding?: BufferEncoding): unknown[] {
+    if (encoding === undefined && this.#hasDeserializers()) return Array.from(this, (record) => record.key)
     return this.#fields(2, encoding)
+  }
+
+  #hasDeserializers(): boolean {
+    return this.#spans.some(({ chunk }) => chunk.deserializers !== undefined)
   }
 
   #fields(field: number, encoding: BufferEncoding | undefined): (Buffer | string)[] {
@@ -476,7 +506,7 @@ export class Batch implements Iterable<Record> {
   }
 
   /** Split the batch into one batch per partition. Each can be committed separately. */
-  byPartition(): Map<TopicPartition, Batch> {
+  byPartition(): Map<TopicPartition, Batch<K, V>> {
     const all = new Map<TopicPartition, Span[]>()
     for (const part of this._parts()) {
       const { topicPartition } = new Record(part.chunk, part.from)
@@ -517,12 +547,12 @@ export class Batch implements Iterable<Record> {
    *
    * @throws {InvalidStateError} for a batch built with {@link Batch.from}. Use {@link Consumer.owned} for those.
    */
-  owned(): Batch {
+  owned(): Batch<K, V> {
     if (this.#consumer === undefined) {
       throw new InvalidStateError('a batch built with Batch.from has no consumer: use consumer.owned(batch)')
     }
     // If the consumer was garbage collected, nothing can be committed.
-    return this.#consumer.deref()?.owned(this) ?? new Batch([])
+    return (this.#consumer.deref()?.owned(this) as Batch<K, V> | undefined) ?? new Batch([])
   }
 
   /** Convert to plain data: see {@link Record.toJSON}. */

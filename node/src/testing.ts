@@ -28,6 +28,7 @@ import type { GroupMetadata } from './group.js'
 import { withJson } from './json.js'
 import { checkNames, checkWait, warnOfUnknownFields } from './options.js'
 import { checkNumber, type Offsets, offsets, typeName } from './partition.js'
+import { payload } from './records.js'
 
 /** Keeps the process alive while a cluster or writer call is pending. */
 const keepAlive = new KeepAlive()
@@ -419,6 +420,19 @@ export class TransactionalWriter {
     const { key, partition } = options
     if (partition !== undefined) checkNumber(partition)
     const promise = this.#native.publish(topic, text('key', key ?? ''), text('value', value), partition)
+    return (await keepAlive.wait(promise)) as number
+  }
+
+  /**
+   * Write one record immediately, outside any transaction, and return its partition.
+   *
+   * Unlike `publish`, this accepts any bytes as the key and the value. Concurrent calls are safe.
+   */
+  async send(topic: string, value: Payload, options: PublishOptions = {}): Promise<number> {
+    checkNames(options, 'key', 'partition')
+    const { key, partition } = options
+    if (partition !== undefined) checkNumber(partition)
+    const promise = this.#native.send(topic, payload('key', key ?? ''), payload('value', value), partition)
     return (await keepAlive.wait(promise)) as number
   }
 

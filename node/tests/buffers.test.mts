@@ -54,3 +54,19 @@ for (const [count, size] of [
     }
   })
 }
+
+void test('a process and a worker exit cleanly in the middle of a loop and a run', async (t) => {
+  const cluster = await startCluster(t)
+  await cluster.fill('t', 1000, 1024)
+  const program = `(async () => {
+    const { Consumer } = await import('cursus-consumer')
+    const [looping, running] = [0, 1].map(() => new Consumer({ brokers: '${cluster.brokers}', topic: 't' }))
+    for (const consumer of [looping, running]) consumer.assign([0])
+    for await (const record of looping) {
+      if (record.offset === 300n) await running.run(({ offset }) => offset === 300n && process.exit())
+    }
+  })()`
+  const inWorker = `import { Worker } from 'node:worker_threads'
+    new Worker(${JSON.stringify(program)}, { eval: true, execArgv: [] })`
+  for (const source of [program, inWorker]) assert.deepEqual(await runNode(source), { code: 0, out: '' })
+})

@@ -9,7 +9,7 @@ import { test, type TestContext } from 'node:test'
 import { Consumer } from 'cursus-consumer'
 import type { EmbeddedCluster } from 'cursus-consumer/testing'
 
-import { consume, PACKAGE, TIMEOUT, produce, startCluster } from './support.mjs'
+import { committed, consume, PACKAGE, TIMEOUT, produce, startCluster } from './support.mjs'
 
 interface Program {
   process: ChildProcess
@@ -52,6 +52,7 @@ void test('the worker prints each record until Ctrl-C', async (t) => {
   worker.process.kill('SIGINT')
   assert.equal(await end(worker), 0)
   assert.equal(Object.keys((await cluster.group('g'))!.members).length, 0)
+  assert.equal(await committed(cluster), 100)
 })
 
 void test('the service finishes its current record on SIGTERM and reprocesses nothing', async (t) => {
@@ -176,4 +177,25 @@ void test('the exactly-once example survives a rebalance, and commits nothing of
   await cluster.produce('t', [{ key: 'the writer rejects spaces', value: 'v' }, 'next'])
   assert.match(String(await end(program)), /InvalidArgumentError/)
   assert.deepEqual(await cluster.committed('g', 't'), new Map([[0, 5n]]))
+})
+
+void test('the dead-letter example keeps binary values intact, and commits past them', async (t) => {
+  const cluster = await startCluster(t, { wireVersion: 2 })
+  await cluster.createTopic('dead', 1)
+  const binary = Buffer.from([0x20, 0xff, 0, 0xfe, 0x0a])
+  await cluster.produce(
+    't',
+    [binary, binary, '{"id":7}'].map((value, i) => ({ key: `k${i}`, value })),
+  )
+  const program = start(t, 'dead_letters.mjs', cluster, 't', 'g', 'dead')
+  const letters: Buffer[] = []
+  const reader = consume(cluster, { topic: 'dead', groupId: 'reader' })
+  for await (const record of reader.records({ signal: AbortSignal.timeout(TIMEOUT) })) {
+    if (letters.push(record.value) === 2) break
+  }
+  program.process.kill('SIGTERM')
+  assert.equal(await end(program), 0)
+  assert.deepEqual(letters, [binary, binary])
+  assert.deepEqual(program.lines, ['order 7'])
+  assert.equal(await committed(cluster), 3)
 })

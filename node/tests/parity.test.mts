@@ -19,7 +19,6 @@ const stubs = ['_native.pyi', '_cluster.py', 'testing.py']
 /** Python methods that have no direct counterpart. */
 const OWN: Record<string, string[]> = {
   Consumer: ['onAssigned', 'onRevoked', 'onLost'], // these are events
-  Record: ['keyBytes', 'valueBytes'], // there are no deserializers, so key and value are already bytes
   Batch: ['index', 'count', 'columns'], // use [...batch].indexOf; JavaScript has no Arrow capsule interface
 }
 

@@ -2,11 +2,12 @@
 
 import assert from 'node:assert/strict'
 import { test, type TestContext } from 'node:test'
+import { inspect } from 'node:util'
 
 import { type Consumer, RebalancingError, type Record } from 'cursus-consumer'
 import { TransactionalWriter } from 'cursus-consumer/testing'
 
-import { consume, startCluster, TIMEOUT } from './support.mjs'
+import { committed, consume, startCluster, TIMEOUT } from './support.mjs'
 
 const COOPERATIVE = { groupProtocol: 'cooperative', heartbeatIntervalMs: 50 } as const
 
@@ -79,4 +80,50 @@ void test('a multi-topic group commits every topic', async (t) => {
   await consumer.commit(await pollUntil(consumer, (count) => count === 12))
   assert.deepEqual([...(await cluster.committed('g', 't')).values()], [5n, 5n])
   assert.deepEqual([...(await cluster.committed('g', 'u')).values()], [2n])
+})
+
+void test('inspecting group metadata does not show the ownership tokens', async (t) => {
+  const consumer = consume(await start(t), COOPERATIVE)
+  const metadata = (await consumer.poll()).groupMetadata()!
+  for (const copy of [metadata, { ...metadata }, consumer.groupMetadata()]) {
+    const text = inspect({ copy }, { showHidden: true })
+    assert.ok(text.includes("ownership: '<redacted>'") && text.includes(metadata.member), text)
+    assert.ok(!text.includes(metadata.ownership!))
+    assert.equal(structuredClone(copy).ownership, metadata.ownership)
+  }
+})
+
+void test('a revoked listener can commit during a cooperative close', async (t) => {
+  const cluster = await start(t)
+  const consumer = consume(cluster, COOPERATIVE)
+  consumer.on('revoked', () => consumer.commit({ 0: 3, 1: 4 }))
+  await pollUntil(consumer, (count) => count === 10)
+  await Promise.all([consumer.close(), consumer.close()])
+  assert.deepEqual([await committed(cluster, 0), await committed(cluster, 1)], [3, 4])
+})
+
+void test('a revoked listener can commit when a cooperative close ends an idle loop', async (t) => {
+  const cluster = await start(t)
+  const consumer = consume(cluster, COOPERATIVE)
+  consumer.on('revoked', () => consumer.commit())
+  await pollUntil(consumer, (count) => count === 10)
+  const [next] = await Promise.all([consumer.records().next(), consumer.close()])
+  assert.equal(next.done, true)
+  assert.equal(await committed(cluster), 5)
+})
+
+void test('a cooperative close completes if its revoked listener fails, hangs or closes', async (t) => {
+  const cluster = await start(t)
+  const member = async (groupId: string, listener: () => unknown) => {
+    const consumer = consume(cluster, { ...COOPERATIVE, groupId }).on('revoked', listener)
+    await pollUntil(consumer, (count) => count > 0)
+    return consumer
+  }
+  const failing = await member('failing', () => Promise.reject(new Error('listener failed')))
+  await assert.rejects(failing.close(), /listener failed/)
+  const hanging = await member('hanging', () => new Promise(() => {}))
+  await hanging.close({ timeoutMs: 100 })
+  const closing: Consumer = await member('closing', () => closing.close())
+  await closing.close()
+  assert.deepEqual([failing.state, hanging.state, closing.state], ['closed', 'closed', 'closed'])
 })

@@ -4,7 +4,7 @@ import { execFile } from 'node:child_process'
 import type { TestContext } from 'node:test'
 import { fileURLToPath } from 'node:url'
 
-import { Consumer, type ConsumerSettings } from 'cursus-consumer'
+import { Consumer, type ConsumerSettings, type Deserializers } from 'cursus-consumer'
 import { type ClusterOptions, EmbeddedCluster } from 'cursus-consumer/testing'
 
 /** The package's folder. */
@@ -14,7 +14,7 @@ export const PACKAGE = fileURLToPath(new URL('..', import.meta.url))
 export const TIMEOUT = 30_000
 
 /** The consumers of a cluster, which are closed before it ends. */
-const consumers = new WeakMap<EmbeddedCluster, Consumer[]>()
+const consumers = new WeakMap<EmbeddedCluster, Consumer<unknown, unknown>[]>()
 
 /** A cluster with the topic `t`, which ends with the test. */
 export async function startCluster(
@@ -41,11 +41,31 @@ export async function produce(cluster: EmbeddedCluster, count: number): Promise<
 }
 
 /** Creates a consumer of the topic `t` in the group `g`. It is closed with the cluster. */
-export function consume(cluster: EmbeddedCluster, settings: Partial<ConsumerSettings> = {}): Consumer {
+export function consume<K = Buffer, V = Buffer>(
+  cluster: EmbeddedCluster,
+  settings: Partial<ConsumerSettings> & Deserializers<K, V> = {},
+): Consumer<K, V> {
   const made = { brokers: cluster.brokers, topic: 't', groupId: 'g', enableAutoCommit: false, fetchWaitMs: 100 }
   const consumer = new Consumer({ ...made, ...settings })
   consumers.get(cluster)!.push(consumer)
   return consumer
+}
+
+/** The offset that the group `g` has committed in a partition of `t`. */
+export async function committed(cluster: EmbeddedCluster, partition = 0): Promise<number> {
+  return Number((await cluster.committed('g', 't')).get(partition) ?? 0)
+}
+
+/** The numbers from `start` up to, but excluding, `end`. */
+export function range(start: number, end: number): number[] {
+  return Array.from({ length: end - start }, (_, i) => start + i)
+}
+
+/** A promise with the function that resolves it. */
+export function deferred(): { promise: Promise<void>; resolve: () => void } {
+  let resolve = () => {}
+  const promise = new Promise<void>((settle) => (resolve = settle))
+  return { promise, resolve }
 }
 
 /** A program's exit status and output. */

@@ -31,7 +31,8 @@ void test('an ignored argument causes one warning', async (t) => {
     for (let i = 0; i < 2; i++) {
       alone.assign([{ topic: 't', partition: 0, ofset: 5 }])
       alone.assign(0, 5)
-      alone.batches({ maxRecords: 1 })
+      alone.batches(1)
+      alone.batches({ timeoutMs: 1 })
       member.subscribe('t', { fromBeginning: true })
       new Record({ topic: 't', partition: 0, offset: 0, value: '', headers: {} })
     }
@@ -44,6 +45,7 @@ void test('an ignored argument causes one warning', async (t) => {
     'assign ignores the property ofset',
     'assign ignores its extra argument',
     'batches ignores its extra argument',
+    'batches ignores the property timeoutMs',
     'subscribe ignores its extra argument',
     'new Record ignores the property headers',
   ])

@@ -1,7 +1,9 @@
 //! Converts arguments that the TypeScript layer has already type-checked and normalized.
 
-use cursus_bindings_common::{PartitionRef, Timeout};
-use cursus_consumer::{Error, ErrorKind, Result, Topic, TopicPartition};
+use std::time::Duration;
+
+use cursus_bindings_common::{Client, PartitionRef, Timeout};
+use cursus_consumer::{Batching, Error, ErrorKind, Result, RunOptions, Topic, TopicPartition};
 use napi::Env;
 use napi::bindgen_prelude::BigInt;
 use napi_derive::napi;
@@ -67,4 +69,62 @@ pub fn check_timeout(env: &Env, milliseconds: f64) -> napi::Result<()> {
 /// Converts a timeout in milliseconds. `None` means no limit.
 pub(crate) fn timeout(milliseconds: Option<f64>) -> Result<Timeout> {
     milliseconds.map_or(Ok(Timeout::NEVER), Timeout::from_milliseconds)
+}
+
+fn duration(milliseconds: f64) -> Result<Duration> {
+    Timeout::from_milliseconds(milliseconds).map(Timeout::or_forever)
+}
+
+/// The size and time limits of a batch.
+#[napi(object, object_to_js = false)]
+pub struct BatchingArg {
+    pub max_records: Option<f64>,
+    pub max_wait_ms: Option<f64>,
+}
+
+impl BatchingArg {
+    pub(crate) fn resolve(&self, client: &Client) -> Result<Batching> {
+        let default = client.consumer()?.settings().max_poll_records() as usize;
+        Batching::new(self.max_records.map_or(default, |max| max as usize), duration(self.max_wait_ms.unwrap_or(0.0))?)
+    }
+}
+
+/// The options of a handler run. A count of `Infinity` becomes the largest integer.
+#[napi(object, object_to_js = false)]
+pub struct RunArg {
+    pub concurrency: Option<f64>,
+    pub ordering: Option<String>,
+    pub max_retries: Option<f64>,
+    pub retry_backoff_ms: Option<f64>,
+    pub max_retry_backoff_ms: Option<f64>,
+    pub handler_timeout_ms: Option<f64>,
+    pub max_pending: Option<f64>,
+}
+
+impl RunArg {
+    pub(crate) fn resolve(&self) -> Result<RunOptions> {
+        let mut options = RunOptions::default();
+        if let Some(count) = self.concurrency {
+            options = options.concurrency(count as usize);
+        }
+        if let Some(name) = &self.ordering {
+            options = options.ordering(name.parse()?);
+        }
+        if let Some(count) = self.max_retries {
+            options = options.max_retries(count as u32);
+        }
+        if let Some(milliseconds) = self.retry_backoff_ms {
+            options = options.retry_backoff(duration(milliseconds)?);
+        }
+        if let Some(milliseconds) = self.max_retry_backoff_ms {
+            options = options.max_retry_backoff(duration(milliseconds)?);
+        }
+        if let Some(limit) = timeout(self.handler_timeout_ms)?.limit() {
+            options = options.handler_timeout(limit);
+        }
+        if let Some(count) = self.max_pending {
+            options = options.max_pending(count as usize);
+        }
+        Ok(options)
+    }
 }

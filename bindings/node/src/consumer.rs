@@ -13,10 +13,11 @@ use napi::bindgen_prelude::{BigInt, Object};
 use napi_derive::napi;
 use tokio::sync::oneshot;
 
-use crate::arguments::{PartitionArg, offset, offsets, partition_refs, starts, timeout};
+use crate::arguments::{BatchingArg, PartitionArg, RunArg, offset, offsets, partition_refs, starts, timeout};
 use crate::hooks::{enter, promise};
 use crate::poller::Poller;
 use crate::records::{RecordRef, Span, position, positions};
+use crate::runner::Runner;
 use crate::settings::settings;
 use crate::value::OwnedValue;
 
@@ -89,10 +90,15 @@ impl Consumer {
         self.client.group().map(str::to_owned)
     }
 
-    /// Throws if the consumer is closed.
+    #[napi(getter)]
+    pub fn commit_mode(&self, env: &Env) -> napi::Result<Option<String>> {
+        enter(env, || Ok(self.client.consumer()?.settings().commit_mode().map(str::to_owned)))
+    }
+
+    /// Throws if the consumer is closed, unless a graceful stop closed it.
     #[napi]
-    pub fn check_open(&self, env: &Env) -> napi::Result<()> {
-        enter(env, || self.client.open().map(drop))
+    pub fn check_iterable(&self, env: &Env) -> napi::Result<()> {
+        enter(env, || self.client.check_iterable())
     }
 
     /// Enables rebalance events.
@@ -104,6 +110,17 @@ impl Consumer {
     #[napi]
     pub fn start(&self, env: &Env, timeout_ms: Option<f64>) -> napi::Result<f64> {
         self.spawn(env, |client| client.start(timeout(timeout_ms)?))
+    }
+
+    #[napi]
+    pub fn stop(&self, env: &Env, timeout_ms: f64) -> napi::Result<()> {
+        enter(env, || self.client.stop(Timeout::from_milliseconds(timeout_ms)?))
+    }
+
+    /// Returns true if a poller from `closing` must deliver a revocation before `close` is called.
+    #[napi]
+    pub fn revoke_before_close(&self, env: &Env, timeout_ms: f64) -> napi::Result<bool> {
+        enter(env, || self.client.revoke_before_close(Timeout::from_milliseconds(timeout_ms)?))
     }
 
     /// Closes the consumer. The poller from `closing` then delivers the remaining rebalance events.
@@ -130,8 +147,25 @@ impl Consumer {
     }
 
     #[napi]
-    pub fn batches(&self) -> Poller {
-        CommonPoller::batches(&self.client).into()
+    pub fn batches(&self, env: &Env, batching: BatchingArg) -> napi::Result<Poller> {
+        if batching.max_records.is_none() && batching.max_wait_ms.is_none() {
+            return Ok(CommonPoller::batches(&self.client).into());
+        }
+        enter(env, || Ok(CommonPoller::batches_of(&self.client, batching.resolve(&self.client)?).into()))
+    }
+
+    #[napi]
+    pub fn run(
+        &self,
+        env: &Env,
+        options: RunArg,
+        has_failure_callback: bool,
+        batching: Option<BatchingArg>,
+    ) -> napi::Result<Runner> {
+        enter(env, || {
+            let batching = batching.map(|batching| batching.resolve(&self.client)).transpose()?;
+            Runner::start(&self.client, &options.resolve()?, batching, has_failure_callback)
+        })
     }
 
     #[napi]

@@ -12,15 +12,19 @@
 #![allow(clippy::needless_pass_by_value)]
 
 mod arguments;
+mod chunk_cache;
 mod consumer;
 #[cfg(feature = "testing")]
 mod embedded;
 mod errors;
+mod fast_call;
 mod hooks;
 mod logging;
 mod poller;
 mod records;
+mod runner;
 mod settings;
+mod step;
 mod value;
 #[cfg(feature = "testing")]
 mod writer;

@@ -1,42 +1,62 @@
 //! Exposes the polling state machine to the package, which waits and runs listeners between steps. Records are dequeued
 //! synchronously on the JavaScript thread, so a cancelled wait loses none.
 
-use std::pin::pin;
+use std::cell::RefCell;
+use std::ops::Range;
+use std::rc::Rc;
 
-use cursus_bindings_common::callbacks::RebalanceEvent;
 use cursus_bindings_common::{PollEvent, Poller as CommonPoller};
-use cursus_consumer::driver::FramePart;
-use cursus_consumer::{Error, Rebalance};
-use futures_util::future::select;
+use cursus_consumer::Record;
+use cursus_consumer::driver::{FramePart, Lease};
 use napi::Env;
 use napi::bindgen_prelude::{BufferSlice, Either};
 use napi_derive::napi;
-use tokio::sync::oneshot;
 
-use crate::hooks::{enter, promise};
-use crate::records;
+use crate::fast_call::{FastFunction, fast_function};
+use crate::hooks::enter;
+use crate::records::{self, READ_AHEAD};
+use crate::step::{Caller, StepState};
 use crate::value::OwnedValue;
-
-/// The number of records transferred at a time when iterating record by record. It is about as many as the engine
-/// delivers before it switches partitions.
-const READ_AHEAD: usize = 256;
 
 #[napi]
 pub struct Poller {
     poller: CommonPoller,
-    /// The result of the last step, which `take`, `rebalance` or `wait` consumes.
-    found: PollEvent,
-    /// The rebalance event whose listeners are running.
-    event: Option<RebalanceEvent>,
+    step: StepState,
     /// The source and length of the last chunk, when iterating record by record.
     last_chunk: Option<(FramePart, usize)>,
-    /// Dropping this ends the current wait.
-    waiting: Option<oneshot::Sender<()>>,
+    lease: Rc<RefCell<Option<ChunkLease>>>,
+}
+
+/// A lease on records that are already in the last chunk.
+struct ChunkLease {
+    lease: Lease,
+    /// The chunk indexes of the next claims. The lease may extend past the chunk, but is not used there.
+    indexes: Range<usize>,
+}
+
+impl ChunkLease {
+    fn claim(&mut self) -> Option<usize> {
+        let index = self.indexes.next()?;
+        self.lease.claim().map(|_| index)
+    }
 }
 
 impl From<CommonPoller> for Poller {
     fn from(poller: CommonPoller) -> Self {
-        Self { poller, found: PollEvent::End, event: None, last_chunk: None, waiting: None }
+        Self { poller, step: StepState::default(), last_chunk: None, lease: Rc::default() }
+    }
+}
+
+impl Poller {
+    /// Returns the indexes in the last chunk from `record` to the end, if the chunk contains the record.
+    fn indexes_from(&self, record: &Record) -> Option<Range<usize>> {
+        let (part, count) = self.last_chunk.as_ref()?;
+        Some(part.find(record)?..*count).filter(|indexes| !indexes.is_empty())
+    }
+
+    fn renew_lease(&self) {
+        let in_chunk = |lease: Lease| Some(ChunkLease { indexes: self.indexes_from(&lease.record(0))?, lease });
+        self.lease.replace(self.poller.lease().and_then(in_chunk));
     }
 }
 
@@ -44,25 +64,27 @@ impl From<CommonPoller> for Poller {
 impl Poller {
     /// Advances the operation. Returns the next record's index in the last chunk, or the next action: `records` to call
     /// `take`, `rebalance` to run listeners, `wait` to wait, or `end`.
-    #[napi(ts_return_type = "number | 'records' | 'rebalance' | 'wait' | 'end'")]
+    #[napi(catch_unwind, ts_return_type = "number | 'records' | 'rebalance' | 'wait' | 'end'")]
     pub fn next(&mut self, env: &Env) -> napi::Result<Either<u32, &'static str>> {
         // Drop any unconsumed result first, so that its rebalance event is delivered again.
-        self.found = PollEvent::End;
-        self.found = enter(env, || self.poller.step())?;
-        Ok(Either::B(match &self.found {
-            PollEvent::Record(record) => {
-                let at = self.last_chunk.as_ref().and_then(|(part, count)| part.find(record).filter(|at| at < count));
-                if let Some(at) = at {
-                    return Ok(Either::A(at as u32));
-                }
-                "records"
-            }
-            PollEvent::Batch(batch) if batch.is_empty() => "end",
-            PollEvent::Batch(_) => "records",
-            PollEvent::Callback(_) => "rebalance",
-            PollEvent::Wait(..) => "wait",
-            PollEvent::End => "end",
-        }))
+        self.step.result = None;
+        self.lease.take();
+        let result = enter(env, || self.poller.step())?;
+        if let PollEvent::Record(record) = &result
+            && let Some(indexes) = self.indexes_from(record)
+        {
+            self.renew_lease();
+            return Ok(Either::A(indexes.start as u32));
+        }
+        Ok(Either::B(self.step.store(result)))
+    }
+
+    /// Creates the fast path of `next`: a function that dequeues a record and returns its index in the last chunk, or
+    /// returns -1 if the iterator must call `next`.
+    #[napi(ts_return_type = "() => number")]
+    pub fn claim_function<'env>(&self, env: &'env Env) -> napi::Result<FastFunction<'env>> {
+        let lease = Rc::clone(&self.lease);
+        fast_function(env, move |_| lease.borrow_mut().as_mut().and_then(ChunkLease::claim).map_or(-1, |i| i as i32))
     }
 
     /// Returns the dequeued records as chunks. When iterating record by record, the chunk starts with the dequeued
@@ -71,62 +93,44 @@ impl Poller {
     pub fn take<'env>(&mut self, env: &'env Env) -> napi::Result<Vec<BufferSlice<'env>>> {
         // The driver requeues the records if the conversion fails.
         let driver = enter(env, || self.poller.client().driver())?;
-        match std::mem::replace(&mut self.found, PollEvent::End) {
-            PollEvent::Batch(batch) => records::buffers(env, &batch).inspect_err(|_| driver.requeue(&batch)),
-            PollEvent::Record(record) => {
+        match self.step.result.take() {
+            Some(PollEvent::Batch(batch)) => records::buffers(env, &batch).inspect_err(|_| driver.requeue(&batch)),
+            Some(PollEvent::Record(record)) => {
                 let part = FramePart::from_on(&record);
-                let last_chunk = records::first_chunk(env, &part, READ_AHEAD);
+                let last_chunk = records::chunk(env, &part, 0..READ_AHEAD);
                 let (buffers, count) = last_chunk.inspect_err(|_| driver.requeue_record(&record))?;
                 self.last_chunk = Some((part, count));
+                self.renew_lease();
                 Ok(buffers)
             }
             _ => Ok(Vec::new()),
         }
     }
 
-    /// Returns the pending rebalance event's name and partitions.
     #[napi(ts_return_type = "['assigned' | 'revoked' | 'lost', [string, number][]]")]
     pub fn rebalance(&mut self, env: &Env) -> napi::Result<OwnedValue> {
-        let PollEvent::Callback(event) = std::mem::replace(&mut self.found, PollEvent::End) else {
-            return Ok(OwnedValue::Undefined);
-        };
-        let event = self.event.insert(event);
-        let (name, partitions) = match enter(env, || event.rebalance())? {
-            Rebalance::Assigned(partitions) => ("assigned", partitions),
-            Rebalance::Revoked(partitions) if event.is_lost() => ("lost", partitions),
-            Rebalance::Revoked(partitions) => ("revoked", partitions),
-            // `Rebalance` is non-exhaustive.
-            _ => return Ok(OwnedValue::Undefined),
-        };
-        Ok(OwnedValue::list([name.into(), OwnedValue::list(partitions)]))
+        self.step.rebalance(env)
     }
 
-    /// Marks the rebalance event as delivered. Call this even if a listener failed.
     #[napi]
     pub fn rebalance_done(&mut self) {
-        if let Some(event) = self.event.take() {
-            event.done();
-        }
+        self.step.rebalance_done();
     }
 
-    /// Returns the id of a promise that resolves when another step may make progress, or on cancellation.
     #[napi]
     pub fn wait(&mut self, env: &Env) -> napi::Result<f64> {
-        let found = std::mem::replace(&mut self.found, PollEvent::End);
-        let (keep, ended) = oneshot::channel();
-        self.waiting = Some(keep);
-        promise(env, async move {
-            if let PollEvent::Wait(waiting, deadline) = found {
-                drop(select(pin!(waiting.until(deadline)), ended).await);
-            }
-            Ok::<_, Error>(())
-        })
+        self.step.wait(env)
+    }
+
+    #[napi]
+    pub fn caller(&self) -> Caller {
+        Caller(self.poller.caller())
     }
 
     /// Marks this operation as started from inside a listener that `outer` is running.
     #[napi]
-    pub fn nest_in(&mut self, outer: &Poller) {
-        self.poller.nest_in(outer.poller.caller());
+    pub fn nest_in(&mut self, outer: &Caller) {
+        self.poller.nest_in(outer.0.clone());
     }
 
     /// Throws the error that a poll would get from inside the listener that this poller is running.
@@ -139,9 +143,9 @@ impl Poller {
     /// processed.
     #[napi]
     pub fn cancel(&mut self) {
-        self.waiting = None;
+        self.step.cancel();
         self.last_chunk = None;
-        self.found = PollEvent::End;
+        self.lease.take();
         self.poller.cancel();
     }
 }

@@ -20,6 +20,7 @@
 //! fields are decoded on demand.
 
 use std::cell::Cell;
+use std::ops::Range;
 
 use cursus_bindings_common::details::{FIELDS, Getter};
 use cursus_consumer::driver::{FramePart, Origin, RecordLayout, pack, unpack};
@@ -33,7 +34,11 @@ use crate::arguments::{self, PartitionArg};
 use crate::hooks::enter;
 
 /// The size limit of a chunk, which one record may exceed. Retaining any record retains its whole chunk.
-const MAX_CHUNK_BYTES: usize = 1 << 20;
+pub(crate) const MAX_CHUNK_BYTES: usize = 1 << 20;
+
+/// The number of records transferred at a time when they are delivered one by one. It is about as many as the engine
+/// delivers before it switches partitions. `INDEX_BITS` in `node/src/runner.ts` depends on it.
+pub(crate) const READ_AHEAD: usize = 256;
 
 const HEAD: usize = 32;
 const PART: usize = 32;
@@ -171,14 +176,14 @@ pub(crate) fn buffers<'env>(env: &'env Env, batch: &Batch) -> napi::Result<Vec<B
     Ok(all)
 }
 
-/// Converts up to `limit` leading records of a part to one chunk. Returns its buffers and its record count.
-pub(crate) fn first_chunk<'env>(
+/// Converts as much of a range of records as fits in one chunk. Returns its buffers and its record count.
+pub(crate) fn chunk<'env>(
     env: &'env Env,
     part: &FramePart,
-    limit: usize,
+    range: Range<usize>,
 ) -> napi::Result<(Vec<BufferSlice<'env>>, usize)> {
     let mut chunk = SCRATCH.take();
-    let count = chunk.add(part, 0, limit);
+    let count = chunk.add(part, range.start, range.len());
     let buffers = chunk.buffers(env, None)?;
     SCRATCH.set(chunk);
     Ok((buffers.into(), count))
@@ -270,7 +275,7 @@ fn record(index: &[u8], i: u32, key: &[u8], value: &[u8]) -> Result<Record> {
 
 /// Converts a single record to a chunk.
 fn single_record_chunk<'env>(env: &'env Env, record: Result<Record>) -> napi::Result<Vec<BufferSlice<'env>>> {
-    first_chunk(env, &FramePart::from(&enter(env, || record)?), 1).map(|(buffers, _)| buffers)
+    chunk(env, &FramePart::from(&enter(env, || record)?), 0..1).map(|(buffers, _)| buffers)
 }
 
 /// Constructs a record from its fields.

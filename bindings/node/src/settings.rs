@@ -7,6 +7,7 @@ use napi::{Env, Result, ValueType};
 use napi_derive::napi;
 
 use crate::hooks::enter;
+use crate::value::OwnedValue;
 
 pub(crate) fn settings(env: &Env, input: &Object<'_>) -> Result<Settings> {
     let mut settings = Settings::builder().spelled(Spelling::Camel);
@@ -62,4 +63,19 @@ fn text(input: Unknown<'_>) -> Result<String> {
 #[napi]
 pub fn setting_names() -> Vec<String> {
     SETTINGS.iter().map(|row| Spelling::Camel.spell(row.name).into_owned()).collect()
+}
+
+/// Validates one setting and returns its canonical value, or `undefined` if it is not set.
+#[napi(ts_return_type = "unknown")]
+pub fn read_setting(env: &Env, name: String, input: Unknown<'_>) -> Result<OwnedValue> {
+    let value = setting(input)?;
+    enter(env, || Settings::builder().spelled(Spelling::Camel).set(&name, value.clone()).map(drop))?;
+    let row = SETTINGS.iter().find(|row| Spelling::Camel.spell(row.name) == name);
+    Ok(match row.map(|row| row.normalize(value)) {
+        Some(Value::Integer(number)) => OwnedValue::Number(number as f64),
+        Some(Value::Boolean(flag)) => flag.into(),
+        Some(Value::List(entries)) => OwnedValue::list(&entries),
+        Some(Value::Text(text)) => OwnedValue::Text(text),
+        _ => OwnedValue::Undefined,
+    })
 }

@@ -70,6 +70,19 @@ impl Writer {
     }
 
     #[napi]
+    pub fn send(
+        &self,
+        env: &Env,
+        topic: String,
+        key: &[u8],
+        value: &[u8],
+        partition: Option<u32>,
+    ) -> napi::Result<f64> {
+        let (key, value) = (key.to_vec(), value.to_vec());
+        self.call(env, move |core| Box::pin(async move { core.send(&topic, &key, &value, partition).await }))
+    }
+
+    #[napi]
     pub fn send_offsets(&self, env: &Env, metadata: Member, partitions: Vec<PartitionArg>) -> napi::Result<f64> {
         let offsets = enter(env, || transaction_offsets(&metadata.topic, offsets(&partitions)?))?;
         let Member { group, topic, member, generation, ownership } = metadata;

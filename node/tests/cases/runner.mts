@@ -3,12 +3,14 @@
 import { Failure, GRACE, longest, Mismatch, type Step, within } from './cases.mjs'
 import { clusterSteps } from './cluster.mjs'
 import { consumerSteps } from './consumer.mjs'
+import { handlerSteps } from './handlers.mjs'
 import { querySteps } from './queries.mjs'
 import { CaseContext } from './context.mjs'
 
 const steps: Record<string, (context: CaseContext, step: Step) => Promise<void>> = {
   ...clusterSteps,
   ...consumerSteps,
+  ...handlerSteps,
   ...querySteps,
   begin(context, { as, step }) {
     if (context.begun.has(as)) throw new Mismatch(`there is a step ${as} already`)

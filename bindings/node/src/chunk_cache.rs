@@ -1,0 +1,143 @@
+//! Tracks the chunks that the package holds for record handlers, so that each record is copied once, in any order of
+//! delivery.
+//!
+//! A frame is divided into windows of equal length, and a window becomes a chunk when its first record is delivered.
+//! The package keeps chunks in an array. Their slots are reused, so it needs no notice of evictions.
+
+use std::collections::BTreeMap;
+
+use cursus_consumer::Record;
+use cursus_consumer::driver::FramePart;
+use napi::Env;
+use napi::bindgen_prelude::BufferSlice;
+use slab::Slab;
+
+use crate::records::{self, MAX_CHUNK_BYTES, READ_AHEAD};
+
+/// A frame is evicted if it is unused while this many bytes are delivered. Its partition may be paused or revoked.
+const SWEEP_BYTES: usize = 16 << 20;
+
+/// A chunk's slot times [`READ_AHEAD`], plus a record's index in that chunk.
+pub(crate) type Location = u32;
+
+#[derive(Default)]
+pub(crate) struct ChunkCache {
+    /// Keyed by the address of the first record's value.
+    frames: BTreeMap<usize, CachedFrame>,
+    chunks: Slab<CachedChunk>,
+    bytes_since_sweep: usize,
+}
+
+struct CachedFrame {
+    part: FramePart,
+    /// The number of leading records of `part` that this entry covers. Another entry covers the rest.
+    len: usize,
+    undelivered: usize,
+    mean_record_bytes: usize,
+    window_len: usize,
+    /// The slot of each window's chunk.
+    slots: Vec<Option<usize>>,
+    used_since_sweep: bool,
+}
+
+struct CachedChunk {
+    /// Less than the window's length if the chunk reached its size limit.
+    len: usize,
+    undelivered: usize,
+}
+
+fn address(record: &Record) -> usize {
+    record.value().as_ptr().addr()
+}
+
+/// Returns the key and the entry of a record's frame, and the record's index in that entry.
+fn find<'a>(
+    frames: &'a mut BTreeMap<usize, CachedFrame>,
+    record: &Record,
+) -> Option<(usize, &'a mut CachedFrame, usize)> {
+    let (key, frame) = frames.range_mut(..=address(record)).next_back()?;
+    let index = frame.part.find(record).filter(|index| *index < frame.len)?;
+    Some((*key, frame, index))
+}
+
+impl ChunkCache {
+    /// Returns the location of a record that is already in a chunk, and counts it as delivered.
+    pub(crate) fn deliver(&mut self, record: &Record) -> Option<Location> {
+        let (key, frame, index) = find(&mut self.frames, record)?;
+        let (window, index) = (index / frame.window_len, index % frame.window_len);
+        let slot = frame.slots[window]?;
+        let chunk = Some(&mut self.chunks[slot]).filter(|chunk| index < chunk.len)?;
+        chunk.undelivered -= 1;
+        if chunk.undelivered == 0 {
+            self.chunks.remove(slot);
+            frame.slots[window] = None;
+        }
+        self.bytes_since_sweep += frame.mean_record_bytes;
+        frame.used_since_sweep = true;
+        frame.undelivered -= 1;
+        if frame.undelivered == 0 {
+            release(&mut self.chunks, frame);
+            self.frames.remove(&key);
+        }
+        Some((slot * READ_AHEAD + index) as Location)
+    }
+
+    /// Copies the window of a record to a chunk, and returns its slot and buffers. Returns `None` if the window already
+    /// has a chunk.
+    pub(crate) fn load<'env>(
+        &mut self,
+        env: &'env Env,
+        record: &Record,
+    ) -> napi::Result<Option<(u32, Vec<BufferSlice<'env>>)>> {
+        if find(&mut self.frames, record).is_none() {
+            self.insert(record);
+        }
+        let Some((_, frame, index)) = find(&mut self.frames, record) else { return Ok(None) };
+        let window = index / frame.window_len;
+        if frame.slots[window].is_some() {
+            return Ok(None);
+        }
+        let start = window * frame.window_len;
+        let end = frame.len.min(start + frame.window_len);
+        let (buffers, len) = records::chunk(env, &frame.part, start..end)?;
+        let slot = self.chunks.insert(CachedChunk { len, undelivered: end - start });
+        frame.slots[window] = Some(slot);
+        Ok(Some((slot as u32, buffers)))
+    }
+
+    fn insert(&mut self, record: &Record) {
+        let part = FramePart::from_on(record);
+        self.evict(&part);
+        let next = self.frames.range(address(record)..).next().map(|(_, frame)| &frame.part);
+        let covered = next.filter(|next| std::ptr::eq(next.memory(), part.memory())).map_or(0, FramePart::len);
+        let len = part.len() - covered;
+        let bytes = part.encoded(len - 1).as_ptr_range().end.addr() - part.encoded(0).as_ptr().addr();
+        let mean_record_bytes = bytes / len;
+        // Aim for half the limit, because record sizes vary.
+        let window_len = (MAX_CHUNK_BYTES / 2 / mean_record_bytes).clamp(1, READ_AHEAD);
+        let slots = vec![None; len.div_ceil(window_len)];
+        let frame =
+            CachedFrame { part, len, undelivered: len, mean_record_bytes, window_len, slots, used_since_sweep: true };
+        self.frames.insert(address(record), frame);
+    }
+
+    /// Evicts unused frames, and those that a seek or a rebalance separates from `current`.
+    fn evict(&mut self, current: &FramePart) {
+        let sweep = self.bytes_since_sweep >= SWEEP_BYTES;
+        self.bytes_since_sweep %= SWEEP_BYTES;
+        self.frames.retain(|_, frame| {
+            let is_stale = frame.part.origin() != current.origin() && frame.part.partition() == current.partition();
+            let evict = is_stale || (sweep && !std::mem::take(&mut frame.used_since_sweep));
+            if evict {
+                release(&mut self.chunks, frame);
+            }
+            !evict
+        });
+    }
+}
+
+fn release(chunks: &mut Slab<CachedChunk>, frame: &CachedFrame) {
+    for slot in frame.slots.iter().flatten() {
+        chunks.remove(*slot);
+    }
+}

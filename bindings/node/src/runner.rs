@@ -1,0 +1,202 @@
+//! Exposes a handler run to the package. The engine schedules jobs, and `node/src/runner.ts` calls the handler for each.
+
+use std::cell::RefCell;
+use std::rc::Rc;
+use std::sync::Arc;
+
+use cursus_bindings_common::{Client, PollEvent, Runner as CommonRunner, Step, Timeout, callbacks};
+use cursus_consumer::driver::{Action, FramePart, Job, RunEvent};
+use cursus_consumer::{Batching, Result, RunOptions};
+use napi::Env;
+use napi::bindgen_prelude::{BufferSlice, Either};
+use napi_derive::napi;
+use slab::Slab;
+
+use crate::chunk_cache::ChunkCache;
+use crate::fast_call::{FastFunction, fast_function};
+use crate::hooks::enter;
+use crate::records;
+use crate::step::{Caller, StepState};
+use crate::value::OwnedValue;
+
+// The outcome of a job's last call, in the two low bits of the argument of `advance`. The fourth value repeats
+// the current action.
+const NOT_CALLED: u32 = 0;
+const SUCCEEDED: u32 = 1;
+const FAILED: u32 = 2;
+
+// The results of `advance` other than a location. `node/src/runner.ts` describes them.
+const EXIT: i32 = -1;
+const LOAD: i32 = -2;
+const HANDLE: i32 = -3;
+const REPORT: i32 = -4;
+const FAIL: i32 = -5;
+
+#[napi]
+pub struct Runner {
+    /// `None` once the run is cancelled.
+    runner: Option<CommonRunner>,
+    caller: callbacks::Caller,
+    /// The identity under which the last listeners ran. The run continues meanwhile, under a new one.
+    listener: callbacks::Caller,
+    step: StepState,
+    jobs: Rc<RefCell<Jobs>>,
+}
+
+/// The jobs that have not exited, which the package identifies by their slots.
+#[derive(Default)]
+struct Jobs {
+    running: Slab<Job>,
+    cache: ChunkCache,
+    has_batches: bool,
+}
+
+impl Jobs {
+    fn advance(&mut self, slot: usize, outcome: u32) -> i32 {
+        let Some(job) = self.running.get_mut(slot) else { return EXIT };
+        let action = match outcome {
+            NOT_CALLED if job.action() == Action::Report && job.is_cancelled() => Action::Exit,
+            NOT_CALLED => job.begin(),
+            SUCCEEDED | FAILED => job.finish(outcome == SUCCEEDED),
+            _ => job.action(),
+        };
+        match action {
+            // A retry gets its own copy, because the failed attempt may have written to the record.
+            Action::Handle if self.has_batches || job.attempt() > 1 => HANDLE,
+            Action::Handle => self.cache.deliver(&job.record()).map_or(LOAD, |location| location as i32),
+            Action::Report => REPORT,
+            Action::Fail => FAIL,
+            Action::Exit => {
+                self.running.remove(slot);
+                EXIT
+            }
+        }
+    }
+}
+
+impl Runner {
+    pub(crate) fn start(
+        client: &Arc<Client>,
+        options: &RunOptions,
+        batching: Option<Batching>,
+        has_failure_callback: bool,
+    ) -> Result<Self> {
+        Ok(Self {
+            runner: Some(client.run(options, batching, has_failure_callback)?),
+            caller: callbacks::Caller::new(),
+            listener: callbacks::Caller::new(),
+            step: StepState::default(),
+            jobs: Rc::new(RefCell::new(Jobs { has_batches: batching.is_some(), ..Jobs::default() })),
+        })
+    }
+}
+
+#[napi]
+impl Runner {
+    /// Advances the run. Returns the slot of a job to start, the bitwise complement of the slot of a job to cancel, or
+    /// an action as `Poller.next` does.
+    #[napi(ts_return_type = "number | 'rebalance' | 'wait' | 'end'")]
+    pub fn next(&mut self, env: &Env) -> napi::Result<Either<i32, &'static str>> {
+        self.step.result = None;
+        let result = loop {
+            let Some(runner) = &self.runner else { break PollEvent::End };
+            let step = enter(env, || runner.step(&self.caller))?;
+            let running = &mut self.jobs.borrow_mut().running;
+            match step {
+                Step::Done(RunEvent::Start(job)) => return Ok(Either::A(running.insert(job) as i32)),
+                Step::Done(RunEvent::Cancel(id)) => {
+                    if let Some((slot, _)) = running.iter().find(|(_, job)| job.id() == id) {
+                        return Ok(Either::A(!(slot as i32)));
+                    }
+                }
+                Step::Done(RunEvent::End) => break PollEvent::End,
+                Step::Callback(event) => {
+                    self.listener = std::mem::replace(&mut self.caller, callbacks::Caller::new());
+                    break PollEvent::Callback(event);
+                }
+                Step::Wait(waiting) => break PollEvent::Wait(waiting, Timeout::NEVER.deadline()),
+            }
+        };
+        Ok(Either::B(self.step.store(result)))
+    }
+
+    /// Creates the function `advance(slot << 2 | outcome)`, which reports the outcome of a job's last call. It returns
+    /// the cache location of the next record to handle, or a negative action.
+    #[napi(ts_return_type = "(slotAndOutcome: number) => number")]
+    pub fn advance_function<'env>(&self, env: &'env Env) -> napi::Result<FastFunction<'env>> {
+        let jobs = Rc::clone(&self.jobs);
+        fast_function(env, move |argument| jobs.borrow_mut().advance(argument as usize >> 2, argument & 3))
+    }
+
+    /// Reports the outcome of a call before the job yields to the event loop.
+    #[napi(catch_unwind)]
+    pub fn finish(&self, slot: u32, succeeded: bool) {
+        if let Some(job) = self.jobs.borrow_mut().running.get_mut(slot as usize) {
+            job.finish(succeeded);
+        }
+    }
+
+    /// Copies a job's record and its neighbours. Returns the chunk's cache slot and buffers, or `null` if the record
+    /// does not fit in its chunk.
+    #[napi(catch_unwind)]
+    pub fn load<'env>(&self, env: &'env Env, slot: u32) -> napi::Result<Option<(u32, Vec<BufferSlice<'env>>)>> {
+        let Jobs { running, cache, .. } = &mut *self.jobs.borrow_mut();
+        cache.load(env, &running[slot as usize].record())
+    }
+
+    /// Copies a job's record or batch to chunks of its own.
+    #[napi(catch_unwind)]
+    pub fn copy<'env>(&self, env: &'env Env, slot: u32) -> napi::Result<Vec<BufferSlice<'env>>> {
+        let jobs = self.jobs.borrow();
+        let job = &jobs.running[slot as usize];
+        if jobs.has_batches {
+            return records::buffers(env, &job.batch());
+        }
+        records::chunk(env, &FramePart::from(&job.record()), 0..1).map(|(buffers, _)| buffers)
+    }
+
+    #[napi(catch_unwind)]
+    pub fn attempt(&self, slot: u32) -> u32 {
+        self.jobs.borrow().running[slot as usize].attempt()
+    }
+
+    /// Describes the error of a job whose last attempt timed out.
+    #[napi(catch_unwind, ts_return_type = "any")]
+    pub fn timeout_error(&self, slot: u32) -> OwnedValue {
+        self.jobs.borrow().running[slot as usize].timeout_error().into()
+    }
+
+    #[napi(ts_return_type = "['assigned' | 'revoked' | 'lost', [string, number][]]")]
+    pub fn rebalance(&mut self, env: &Env) -> napi::Result<OwnedValue> {
+        self.step.rebalance(env)
+    }
+
+    #[napi]
+    pub fn rebalance_done(&mut self) {
+        self.step.rebalance_done();
+    }
+
+    #[napi]
+    pub fn wait(&mut self, env: &Env) -> napi::Result<f64> {
+        self.step.wait(env)
+    }
+
+    #[napi]
+    pub fn caller(&self) -> Caller {
+        Caller(self.listener.clone())
+    }
+
+    /// Marks this run as started from inside a listener that `outer` is running.
+    #[napi]
+    pub fn nest_in(&mut self, outer: &Caller) {
+        self.caller = outer.0.clone().nested();
+    }
+
+    /// Ends the run and releases its frames. Unfinished records are delivered again.
+    #[napi(catch_unwind)]
+    pub fn cancel(&mut self) {
+        self.step.cancel();
+        self.runner = None;
+        self.jobs.take();
+    }
+}

@@ -1,0 +1,84 @@
+//! The steps that polls and handler runs have in common: running rebalance listeners, and waiting.
+
+use std::pin::pin;
+
+use cursus_bindings_common::PollEvent;
+use cursus_bindings_common::callbacks::{self, RebalanceEvent};
+use cursus_consumer::{Error, Rebalance};
+use futures_util::future::select;
+use napi::Env;
+use napi_derive::napi;
+use tokio::sync::oneshot;
+
+use crate::hooks::{enter, promise};
+use crate::value::OwnedValue;
+
+/// The identity of an operation, used to detect calls from inside its listeners.
+#[napi]
+pub struct Caller(pub(crate) callbacks::Caller);
+
+/// The state that an operation keeps between two steps.
+#[derive(Default)]
+pub(crate) struct StepState {
+    /// The result of the last step, until the package consumes it. Dropping a rebalance event delivers it again.
+    pub(crate) result: Option<PollEvent>,
+    /// The rebalance event whose listeners are running.
+    event: Option<RebalanceEvent>,
+    /// Dropping this ends the current wait.
+    waiting: Option<oneshot::Sender<()>>,
+}
+
+impl StepState {
+    /// Keeps a step's result, and returns the name of the action that consumes it.
+    pub(crate) fn store(&mut self, result: PollEvent) -> &'static str {
+        match self.result.insert(result) {
+            PollEvent::Batch(batch) if batch.is_empty() => "end",
+            PollEvent::Record(_) | PollEvent::Batch(_) => "records",
+            PollEvent::Callback(_) => "rebalance",
+            PollEvent::Wait(..) => "wait",
+            PollEvent::End => "end",
+        }
+    }
+
+    /// Returns the pending rebalance event's name and partitions.
+    pub(crate) fn rebalance(&mut self, env: &Env) -> napi::Result<OwnedValue> {
+        let Some(PollEvent::Callback(event)) = self.result.take() else {
+            return Ok(OwnedValue::Undefined);
+        };
+        let event = self.event.insert(event);
+        let (name, partitions) = match enter(env, || event.rebalance())? {
+            Rebalance::Assigned(partitions) => ("assigned", partitions),
+            Rebalance::Revoked(partitions) if event.is_lost() => ("lost", partitions),
+            Rebalance::Revoked(partitions) => ("revoked", partitions),
+            // `Rebalance` is non-exhaustive.
+            _ => return Ok(OwnedValue::Undefined),
+        };
+        Ok(OwnedValue::list([name.into(), OwnedValue::list(partitions)]))
+    }
+
+    /// Marks the rebalance event as delivered. Call this even if a listener failed.
+    pub(crate) fn rebalance_done(&mut self) {
+        if let Some(event) = self.event.take() {
+            event.done();
+        }
+    }
+
+    /// Returns the id of a promise that resolves when another step may make progress, or on cancellation.
+    pub(crate) fn wait(&mut self, env: &Env) -> napi::Result<f64> {
+        let result = self.result.take();
+        let (keep, ended) = oneshot::channel();
+        self.waiting = Some(keep);
+        promise(env, async move {
+            if let Some(PollEvent::Wait(waiting, deadline)) = result {
+                drop(select(pin!(waiting.until(deadline)), ended).await);
+            }
+            Ok::<_, Error>(())
+        })
+    }
+
+    /// Ends the current wait and discards the last result. Running listeners keep their event.
+    pub(crate) fn cancel(&mut self) {
+        self.waiting = None;
+        self.result = None;
+    }
+}

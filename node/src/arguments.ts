@@ -1,0 +1,56 @@
+/**
+ * Converts the arguments of the consumer's methods to the forms that the addon takes.
+ *
+ * @module
+ */
+
+import { native } from './engine.js'
+import { warnOfUnknownFields } from './options.js'
+import {
+  offset as checkedOffset,
+  offsets,
+  type PartitionArg,
+  partitionArg,
+  type PartitionStart,
+  typeName,
+} from './partition.js'
+import { Batch, Record } from './records.js'
+
+/** Converts a batch or another iterable of records. Returns `undefined` for anything else. */
+export function asBatch(input: unknown): Batch<unknown, unknown> | undefined {
+  if (input instanceof Batch) return input
+  if (typeof input !== 'object' || input === null || !(Symbol.iterator in input)) return undefined
+  const items = [...(input as Iterable<unknown>)]
+  return items.every((item) => item instanceof Record) ? Batch.from(items) : undefined
+}
+
+export function spansOf(records: unknown): native.Span[] {
+  const batch = asBatch(records)
+  if (batch === undefined)
+    throw new TypeError(`expected a Record, a Batch or an array of records, not ${typeName(records)}`)
+  return batch._parts().map(({ chunk, from, to }) => ({ index: chunk.index, from, to }))
+}
+
+/** Converts every form of the argument of `assign`. */
+export function startPositions(input: unknown): PartitionArg[] {
+  const start = (partition: PartitionStart): PartitionArg => {
+    warnOfUnknownFields('assign', partition, 'topic', 'partition', 'offset')
+    const target = partitionArg(partition)
+    const offset = typeof partition === 'object' ? (partition.offset ?? undefined) : undefined
+    return offset === undefined ? target : { ...target, offset: checkedOffset(offset) }
+  }
+  if (typeof input === 'object' && input !== null && !('topic' in input)) {
+    const byKey = offsets(input, true)
+    if (byKey !== undefined) return byKey
+    if (Symbol.iterator in input) return Array.from(input as Iterable<PartitionStart>, start)
+  }
+  return [start(input as PartitionStart)]
+}
+
+const names = native.settingNames()
+
+/** Copies inherited settings, such as class getters, because the addon reads only own properties. */
+export function withInherited(settings: object): object {
+  const inherited = names.filter((name) => name in settings && !Object.hasOwn(settings, name))
+  return { ...Object.fromEntries(inherited.map((name) => [name, settings[name as never]])), ...settings }
+}

@@ -1,0 +1,51 @@
+/**
+ * Settings from environment variables.
+ *
+ * @module
+ */
+
+import { native } from './engine.js'
+import { InvalidSettingError } from './errors.js'
+import { checkObject } from './options.js'
+import type { ConsumerSettings } from './settings.js'
+
+const PREFIX = 'CURSUS_CONSUMER_'
+/** Kubernetes sets these for every service whose name starts with cursus-consumer. */
+const SERVICE = /^(.+_)?(SERVICE_HOST|PORT(_.*)?)$/
+
+/** The options of {@link loadSettings}. Any setting given here overrides its environment variable. */
+export interface LoadSettingsOptions extends Omit<ConsumerSettings, 'brokers'> {
+  /** The bootstrap brokers. */
+  readonly brokers?: ConsumerSettings['brokers'] | undefined
+  /** The variables to read. `process.env` by default. */
+  readonly environment?: Readonly<Record<string, string | undefined>> | undefined
+}
+
+/**
+ * Load settings from the environment, for `new Consumer(loadSettings())`.
+ *
+ * `CURSUS_CONSUMER_GROUP_ID` sets `groupId`, and lists are comma-separated. Options override the environment, as in
+ * `loadSettings({ topic: 'orders' })`. An empty value, `null` or `undefined` counts as not set, and overrides nothing.
+ * Missing and conflicting settings are detected only when the consumer is created.
+ *
+ * @throws {InvalidSettingError} for an unknown setting or an invalid value. The message names the variable.
+ */
+export function loadSettings(options: LoadSettingsOptions = {}): ConsumerSettings {
+  checkObject('options', options)
+  const { environment = process.env, ...overrides } = options
+  checkObject('environment', environment)
+  const entries: [string, unknown][] = []
+  for (const [variable, text] of Object.entries(environment)) {
+    const suffix = variable.slice(PREFIX.length)
+    if (!variable.startsWith(PREFIX) || SERVICE.test(suffix) || text === undefined) continue
+    const name = suffix.toLowerCase().replace(/_([a-z\d])/g, (_, letter: string) => letter.toUpperCase())
+    try {
+      entries.push([name, native.readSetting(name, text)])
+    } catch (error) {
+      if (!(error instanceof InvalidSettingError)) throw error
+      throw new InvalidSettingError(`environment variable ${variable}: ${error.message}`)
+    }
+  }
+  for (const [name, value] of Object.entries(overrides)) entries.push([name, native.readSetting(name, value ?? null)])
+  return Object.fromEntries(entries.filter(([, value]) => value !== undefined)) as unknown as ConsumerSettings
+}

@@ -1,0 +1,79 @@
+/**
+ * The types and options of `Consumer.run` and `Consumer.runBatches`.
+ *
+ * @module
+ */
+
+import {
+  type BatchOptions,
+  checkCount,
+  checkDuration,
+  checkFunction,
+  checkNames,
+  checkStop,
+  type StopOptions,
+} from './options.js'
+import { typeName } from './partition.js'
+
+/** Information about one call of a handler. */
+export interface HandlerContext {
+  /** The number of this attempt, from 1. */
+  readonly attempt: number
+  /**
+   * Aborts if the call times out, its partition is lost or the consumer closes. The call then no longer counts as a
+   * success. A graceful stop aborts it only near its deadline. Pass it on to `fetch` and similar functions.
+   */
+  readonly signal: AbortSignal
+}
+
+/** Processes a record or a batch. Its result is awaited, and an exception or a rejection is a failure. */
+export type Handler<T> = (item: T, context: HandlerContext) => unknown
+
+/** Records of one partition are handled one at a time and in order: all of them, those with equal keys, or none. */
+export type Ordering = 'partition' | 'key' | 'none'
+
+/** The options of {@link Consumer.run}. `T` is the type that the handler receives. */
+export interface RunOptions<T> extends StopOptions {
+  /** The maximum number of handler calls in progress. 16 by default. */
+  readonly concurrency?: number | undefined
+  /** `partition` by default. */
+  readonly ordering?: Ordering | undefined
+  /** The number of retries after a failure, or `Infinity`. A retry delays only its key or partition. 0 by default. */
+  readonly maxRetries?: number | undefined
+  /** The delay before the first retry, which doubles with each further one. 100 by default. */
+  readonly retryBackoffMs?: number | undefined
+  /** The longest delay before a retry. 10,000 by default. */
+  readonly maxRetryBackoffMs?: number | undefined
+  /**
+   * The time after which a call is aborted and fails with `TimedOutError`. It includes time in which other code blocks
+   * the event loop. Unlimited by default.
+   */
+  readonly handlerTimeoutMs?: number | undefined
+  /** The number of records by which a partition may run ahead of its first unfinished record, up to 50,000. */
+  readonly maxPending?: number | undefined
+  /**
+   * Called after the last attempt has failed, for example to write to a dead-letter topic. The item is committed once
+   * the result resolves. If this callback fails or is omitted, the run rejects with `HandlerFailedError`.
+   */
+  readonly onFailure?: ((item: T, cause: unknown, context: HandlerContext) => unknown) | undefined
+}
+
+/** The options of {@link Consumer.runBatches}. */
+export interface RunBatchesOptions<T> extends RunOptions<T>, BatchOptions {}
+
+const COUNTS = ['concurrency', 'maxRetries', 'maxPending'] as const
+const DURATIONS = ['retryBackoffMs', 'maxRetryBackoffMs', 'handlerTimeoutMs'] as const
+
+/** Checks the arguments of a run. `more` names further options, which the caller checks. @internal */
+export function checkRun<T>(handler: Handler<T>, options: RunOptions<T>, ...more: string[]): void {
+  checkFunction('the handler', handler)
+  checkNames(options, ...COUNTS, 'ordering', ...DURATIONS, 'onFailure', 'signal', 'stopTimeoutMs', ...more)
+  for (const name of COUNTS) checkCount(name, options[name], name === 'maxRetries' ? 0 : 1)
+  for (const name of DURATIONS) checkDuration(name, options[name])
+  const { ordering, onFailure } = options
+  if (ordering !== undefined && typeof ordering !== 'string') {
+    throw new TypeError(`ordering must be 'partition', 'key' or 'none', not ${typeName(ordering)}`)
+  }
+  if (onFailure !== undefined) checkFunction('onFailure', onFailure)
+  checkStop(options)
+}

@@ -1,0 +1,102 @@
+/**
+ * A consumer's records as a readable stream.
+ *
+ * @module
+ */
+
+import { Readable } from 'node:stream'
+
+import { ClosedError, MaxPollIntervalError, RebalancingError } from './errors.js'
+import { onAbort, yieldToEventLoop } from './eventloop.js'
+import type { Record } from './records.js'
+
+/** The consumer, as far as its stream needs it. @internal */
+export interface StreamSource<K, V> {
+  readonly records: AsyncIterator<Record<K, V>>
+  /** Aborts when a graceful stop begins. */
+  readonly stopping: AbortSignal
+  ack(records: Record<unknown, unknown> | Iterable<Record<unknown, unknown>>): void
+  /** Keeps an error that occurs after the end of the stream, for `close` to throw. */
+  deferError(error: unknown): void
+}
+
+/**
+ * The result of {@link Consumer.stream}: an object stream of records, which continues across rebalances.
+ *
+ * Call {@link RecordStream.ack} in the last stage of the pipeline, and in any stage that drops a record. Destroying the
+ * stream leaves the consumer open, and its next stream or loop starts with the unacknowledged records.
+ */
+export class RecordStream<K = Buffer, V = Buffer> extends Readable {
+  readonly #source: StreamSource<K, V>
+  readonly #removeStopListener: () => void
+  #ended = false
+
+  /** @internal */
+  constructor(source: StreamSource<K, V>) {
+    // The engine prefetches. A second buffer here would deliver records after their partition is revoked or paused.
+    super({ objectMode: true, highWaterMark: 0 })
+    this.#source = source
+    this.#removeStopListener = onAbort(source.stopping, () => void this.#drain())
+  }
+
+  /**
+   * Mark a record, a batch or an array of records as processed, in any order.
+   *
+   * Unlike {@link Consumer.ack}, this does not throw if a partition was revoked or the consumer has closed. It skips
+   * the affected records, which their next owner reads again, and returns false.
+   */
+  ack(records: Record<unknown, unknown> | Iterable<Record<unknown, unknown>>): boolean {
+    if (typeof records === 'object' && records !== null && Symbol.iterator in records) {
+      return Array.from(records, (record) => this.ack(record)).every(Boolean)
+    }
+    try {
+      this.#source.ack(records)
+      return true
+    } catch (error) {
+      if ([RebalancingError, MaxPollIntervalError, ClosedError].some((type) => error instanceof type)) return false
+      throw error
+    }
+  }
+
+  override [Symbol.asyncIterator](): NodeJS.AsyncIterator<Record<K, V>> {
+    return super[Symbol.asyncIterator]() as NodeJS.AsyncIterator<Record<K, V>>
+  }
+
+  /** @internal */
+  override _read(): void {
+    this.#source.records
+      .next()
+      .then((result) => {
+        if (result.done === true) this.#end()
+        else this.push(result.value)
+      })
+      .catch((error: unknown) => {
+        if (this.#ended) this.#source.deferError(error)
+        else this.destroy(error as Error)
+      })
+  }
+
+  /**
+   * Ends the stream before the consumer closes, so that a stage that collects records can flush and acknowledge them.
+   * One more iterator step runs the `revoked` listeners.
+   */
+  async #drain(): Promise<void> {
+    // A record may be dequeued and not yet pushed.
+    await yieldToEventLoop()
+    this.#end()
+    this._read()
+  }
+
+  #end(): void {
+    if (this.#ended || this.destroyed) return
+    this.#ended = true
+    this.push(null)
+  }
+
+  /** @internal */
+  override _destroy(error: Error | null, callback: (error: Error | null) => void): void {
+    this.#removeStopListener()
+    if (!this.readableEnded) void this.#source.records.return?.()
+    callback(error)
+  }
+}

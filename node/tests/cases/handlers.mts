@@ -1,0 +1,68 @@
+/** Handler steps: run and stop. */
+
+import assert from 'node:assert/strict'
+import { once } from 'node:events'
+
+import { Batch, type HandlerContext, HandlerFailedError, type Record as Read } from 'cursus-consumer'
+
+import { ranges, type Step } from './cases.mjs'
+import type { CaseContext } from './context.mjs'
+
+type Item = Read<unknown, unknown> | Batch<unknown, unknown>
+
+const recordsOf = (item: Item) => (item instanceof Batch ? [...item] : [item])
+const firstOffset = (item: Item) => Number(recordsOf(item)[0]!.offset)
+
+export const handlerSteps: Record<string, (context: CaseContext, step: Step) => Promise<void>> = {
+  async stop(context, { consumer, timeout_ms: timeoutMs }) {
+    context.reader(consumer).consumer.stop({ timeoutMs })
+  },
+  /** Runs a scripted handler until the run ends. */
+  async run(context, step) {
+    const { consumer } = context.reader(step.consumer)
+    const [handled, reported, sizes] = [new Map<number, number[]>(), [] as number[], [] as number[]]
+    const stopIfDone = () => {
+      if (sizes.length + reported.length === step.stop_after) consumer.stop({ timeoutMs: step.stop_timeout_ms })
+    }
+    const handler = async (item: Item, { attempt, signal }: HandlerContext) => {
+      if (step.hang?.includes(firstOffset(item))) {
+        await once(signal, 'abort')
+        return
+      }
+      if (attempt <= (step.fail?.[firstOffset(item)] ?? 0)) throw new Error('scripted failure')
+      for (const { partition, offset } of recordsOf(item)) {
+        handled.set(partition, [...(handled.get(partition) ?? []), Number(offset)])
+      }
+      sizes.push(recordsOf(item).length)
+      stopIfDone()
+    }
+    const onFailure = (item: Item) => {
+      reported.push(firstOffset(item))
+      stopIfDone()
+    }
+    const options = {
+      concurrency: step.concurrency,
+      ordering: step.ordering,
+      maxRetries: step.max_retries,
+      handlerTimeoutMs: step.handler_timeout_ms,
+      onFailure: step.reported && onFailure,
+    }
+    let failed: number[] | undefined
+    await context.outcome(step.error, async () => {
+      try {
+        if (step.max_records === undefined) await consumer.run(handler, options)
+        else
+          await consumer.runBatches(handler, { ...options, maxRecords: step.max_records, maxWaitMs: step.max_wait_ms })
+      } catch (error) {
+        if (!(error instanceof HandlerFailedError)) throw error
+        failed = [firstOffset(error.record ?? error.batch!), error.attempts]
+      }
+    })
+    if (step.ordering !== undefined) for (const offsets of handled.values()) offsets.sort((a, b) => a - b)
+    assert.deepEqual(
+      { failed, handled, reported },
+      { failed: step.failed, handled: ranges(step.handled ?? {}), reported: step.reported ?? [] },
+    )
+    if (step.sizes !== undefined) assert.deepEqual(sizes, step.sizes)
+  },
+}

@@ -1,0 +1,81 @@
+/** `Consumer.stream`. */
+
+import assert from 'node:assert/strict'
+import { Writable } from 'node:stream'
+import { pipeline } from 'node:stream/promises'
+import { test } from 'node:test'
+
+import { type Record, UnknownTopicError } from 'cursus-consumer'
+
+import { committed, consume, range, startCluster, TIMEOUT } from './support.mjs'
+
+const ACK = { commitMode: 'ack', heartbeatIntervalMs: 50 } as const
+
+void test('a failed pipeline commits only acknowledged records, and the next stream resumes there', async (t) => {
+  const cluster = await startCluster(t, { records: 100 })
+  const consumer = consume(cluster, ACK)
+  const stream = consumer.stream()
+  const sink = new Writable({
+    objectMode: true,
+    write(record: Record, _, done) {
+      if (record.offset < 5n) stream.ack(record)
+      setImmediate(done, record.offset < 5n ? null : new Error('the database is down'))
+    },
+  })
+  await assert.rejects(pipeline(stream, sink), /the database is down/)
+  const [next] = (await consumer.stream().take(1).toArray()) as Record[]
+  assert.equal(next!.offset, 5n)
+  await consumer.close()
+  assert.equal(await committed(cluster), 5)
+})
+
+void test('a stream continues after a rebalance, without records of the old assignment', async (t) => {
+  const cluster = await startCluster(t, { records: 3 })
+  const consumer = consume(cluster, ACK)
+  const [stream, acks] = [consumer.stream(), [] as string[]]
+  for await (const record of stream) {
+    if (acks.length === 0) {
+      await cluster.expireMember('g', consumer.groupMetadata().member)
+      await cluster.waitForMembers('g', 1, TIMEOUT)
+    }
+    acks.push(`${record.offset} ${stream.ack(record)}`)
+    if (record.offset === 2n) break
+  }
+  assert.deepEqual(acks, ['0 false', '0 true', '1 true', '2 true'])
+  await consumer.close()
+  assert.equal(await committed(cluster), 3)
+})
+
+void test('a stop lets a collecting stage flush, then runs the listeners and closes', async (t) => {
+  const cluster = await startCluster(t, { records: 100 })
+  const consumer = consume(cluster, ACK)
+  consumer.on('revoked', () => Promise.reject(new Error('listener failed')))
+  const [stream, collected] = [consumer.stream(), [] as Record[]]
+  for await (const record of stream) if (collected.push(record) === 7) consumer.stop({ timeoutMs: 2 * TIMEOUT })
+  assert.equal(stream.ack(collected), true)
+  await cluster.waitFor(() => consumer.state === 'closed', { timeoutMs: TIMEOUT })
+  assert.equal(await committed(cluster), 7)
+  assert.equal(stream.ack(collected), false)
+  await assert.rejects(consumer.close(), /listener failed/)
+})
+
+void test('close ends a stream, and a fatal error destroys it', async (t) => {
+  const cluster = await startCluster(t)
+  const consumer = consume(cluster, ACK)
+  const records = consumer.stream().toArray()
+  await consumer.start()
+  await consumer.close()
+  assert.deepEqual(await records, [])
+  const missing = consume(cluster, { ...ACK, groupId: 'other', topic: 'missing', topicMissingTimeoutMs: 50 })
+  await assert.rejects(missing.stream().toArray(), UnknownTopicError)
+})
+
+void test('a stream requires ack mode only in a group', async (t) => {
+  const cluster = await startCluster(t, { records: 3 })
+  assert.throws(() => consume(cluster, { enableAutoCommit: true }).stream(), /set commitMode to ack/)
+  const consumer = consume(cluster, { groupId: null, valueDeserializer: Number })
+  consumer.assign([0])
+  const [stream, values] = [consumer.stream(), [] as number[]]
+  for await (const record of stream) if (stream.ack(record) && values.push(record.value) === 3) break
+  assert.deepEqual(values, range(0, 3))
+})
