@@ -4,7 +4,7 @@
     uvicorn fastapi_worker:app --app-dir examples
 
 - The consumer shares the server's event loop, so it needs no thread and does not block requests.
-- On shutdown, the worker finishes and acknowledges the current record, then leaves the group.
+- On shutdown, the worker finishes and commits the current records, then leaves the group.
 - `/health` fails if the worker has died, so that a supervisor can restart the service.
 """
 
@@ -13,7 +13,7 @@ from collections import Counter
 from collections.abc import AsyncGenerator
 from contextlib import asynccontextmanager
 
-from cursus_consumer import AsyncConsumer, MaxPollIntervalError, RebalancingError, Record, load_settings
+from cursus_consumer import AsyncConsumer, Record, load_settings
 from fastapi import FastAPI, HTTPException
 
 
@@ -23,34 +23,20 @@ class Worker:
     def __init__(self, consumer: AsyncConsumer) -> None:
         self.consumer = consumer
         self.totals = Counter[str]()
-        self.stopping = False
 
     async def process(self, record: Record) -> None:
         """Process a record. This may await a database or another service."""
         self.totals[record.key.decode()] += 1
 
-    async def run(self) -> None:
-        """Process records until `stopping` is set."""
-        while not self.stopping:
-            try:
-                for record in await self.consumer.poll(timeout=0.5):
-                    await self.process(record)
-                    self.consumer.ack(record)
-                    if self.stopping:
-                        break
-            except (RebalancingError, MaxPollIntervalError):
-                # The new owners resume at the last commit, and the next poll returns the new assignment's records.
-                continue
-
 
 @asynccontextmanager
 async def lifespan(app: FastAPI) -> AsyncGenerator[None]:
     """Run the worker for as long as the server runs."""
-    async with AsyncConsumer(**load_settings(commit_mode="ack")) as consumer:
+    async with AsyncConsumer(**load_settings()) as consumer:
         app.state.worker = worker = Worker(consumer)
-        app.state.running = running = asyncio.create_task(worker.run())
+        app.state.running = running = asyncio.create_task(consumer.run(worker.process))
         yield
-        worker.stopping = True
+        consumer.stop()
         await running
 
 

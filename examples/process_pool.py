@@ -2,21 +2,20 @@
 
     python examples/process_pool.py BROKERS TOPIC GROUP
 
-- A partition is paused while a worker processes its batch. This preserves order and provides backpressure.
-- Each batch is committed after its worker finishes. If the partition was revoked, the commit is rejected and the new
-  owner processes the records again.
-- The main process keeps polling, to stay in the group.
+- `run_batches` calls the handler for one batch per partition at a time. The handler waits for a worker process, which
+  preserves order and provides backpressure.
+- A batch is committed after its worker finishes. If the partition was lost meanwhile, the new owner processes the
+  records again.
 - Workers are spawned, because a forked child could inherit locks held by other threads.
 """
 
 import signal
 import sys
-from concurrent.futures import Future, ProcessPoolExecutor
-from contextlib import suppress
+from concurrent.futures import ProcessPoolExecutor
 from multiprocessing import get_context
 from zlib import crc32
 
-from cursus_consumer import Batch, Consumer, MaxPollIntervalError, RebalancingError, TopicPartition
+from cursus_consumer import Batch, Consumer
 
 
 def work(batch: Batch) -> str:
@@ -29,47 +28,20 @@ def work(batch: Batch) -> str:
 
 def main(brokers: str, topic: str, group: str) -> None:
     """Submit work until SIGTERM or Ctrl-C, then finish and commit the batches in progress."""
-    stopping: list[int] = []
-    for ending in (signal.SIGTERM, signal.SIGINT):
-        signal.signal(ending, lambda number, _: stopping.append(number))
-    running: dict[TopicPartition, tuple[Batch, Future[str]]] = {}
-    with (
-        ProcessPoolExecutor(mp_context=get_context("spawn")) as pool,
-        Consumer(brokers=brokers, topic=topic, group_id=group, commit_mode="manual") as consumer,
-    ):
-        while running or not stopping:
-            if stopping:
-                with suppress(RebalancingError):
-                    consumer.pause(consumer.assignment())
-            try:
-                # Use a short timeout, so that finished batches are committed promptly.
-                batch = consumer.poll(timeout=0.05)
-            except (RebalancingError, MaxPollIntervalError) as error:
-                for partition in error.stale:
-                    running.pop(partition, None)
-                # A pause that came just after the rebalance has paused the new assignment.
-                with suppress(RebalancingError):
-                    consumer.resume(set(consumer.paused()) - set(running))
-                continue
-            for partition, part in batch.by_partition().items():
-                # A rebalance may have revoked the partition since the poll. Its next owner reads these records again.
-                with suppress(RebalancingError):
-                    consumer.pause(partition)
-                    running[partition] = part, pool.submit(work, part)
-            for partition, (part, done) in list(running.items()):
-                if done.done():
-                    del running[partition]
-                    finish(consumer, partition, part, done.result())
+    # Ctrl-C also reaches the workers, which must finish their batches.
+    pool = ProcessPoolExecutor(
+        mp_context=get_context("spawn"), initializer=signal.signal, initargs=(signal.SIGINT, signal.SIG_IGN)
+    )
 
+    def handle(batch: Batch) -> None:
+        result, last = pool.submit(work, batch).result(), batch[-1]
+        # A single write, so that the lines of concurrent handlers do not mix.
+        print(f"{last.topic_partition}: {len(batch)} records up to {last.offset}, {result}\n", end="", flush=True)
 
-def finish(consumer: Consumer, partition: TopicPartition, part: Batch, result: str) -> None:
-    """Commit a processed batch and resume its partition."""
-    try:
-        consumer.commit_async(part)
-        consumer.resume(partition)
-    except RebalancingError:
-        return  # The next poll also reports the rebalance, with the revoked partitions.
-    print(f"{partition}: {len(part)} records up to {part[-1].offset}, {result}", flush=True)
+    with pool, Consumer(brokers=brokers, topic=topic, group_id=group) as consumer:
+        for number in (signal.SIGTERM, signal.SIGINT):
+            signal.signal(number, lambda _number, _frame: consumer.stop())
+        consumer.run_batches(handle)
 
 
 if __name__ == "__main__":

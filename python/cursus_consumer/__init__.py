@@ -15,6 +15,7 @@ from typing import TYPE_CHECKING, Any
 from cursus_consumer import errors
 from cursus_consumer._details import RecordDetails
 from cursus_consumer._group import GroupDescription, GroupMember, GroupMetadata, PartitionDescription
+from cursus_consumer._handlers import HandlerContext, RunOptions, handler_context
 from cursus_consumer._loading import load_settings
 from cursus_consumer._native import BaseConsumer, Batch, Consumer, PendingCommit, Record, TopicPartition, __version__
 from cursus_consumer._settings import ConsumerSettings, OptionalSettings
@@ -30,6 +31,7 @@ from cursus_consumer.errors import (
     CursusError,
     ForkedError,
     GroupTopicMismatchError,
+    HandlerFailedError,
     InternalError,
     InvalidArgumentError,
     InvalidSettingError,
@@ -68,6 +70,8 @@ __all__ = [
     "GroupMember",
     "GroupMetadata",
     "GroupTopicMismatchError",
+    "HandlerContext",
+    "HandlerFailedError",
     "InternalError",
     "InvalidArgumentError",
     "InvalidSettingError",
@@ -84,6 +88,7 @@ __all__ = [
     "Record",
     "RecordDetails",
     "RecordTooLargeError",
+    "RunOptions",
     "State",
     "Statistics",
     "TimedOutError",
@@ -94,6 +99,7 @@ __all__ = [
     "UnsupportedError",
     "__version__",
     "errors",
+    "handler_context",
     "load_settings",
 ]
 

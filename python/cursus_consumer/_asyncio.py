@@ -6,21 +6,37 @@ descriptor, so it needs no extra thread and works on any event loop with `add_re
 
 import asyncio
 import time
-from collections.abc import AsyncIterator, Mapping, Sequence
+from collections.abc import AsyncIterator, Callable, Iterator, Mapping, Sequence
 from contextlib import suppress
 from contextvars import ContextVar
 from datetime import timedelta
 from inspect import isawaitable
 from types import EllipsisType, TracebackType
-from typing import Any, Generic, TypeVar, final, overload
+from typing import TYPE_CHECKING, Any, Generic, TypeVar, final, overload
 
 from cursus_consumer._callbacks import finish
 from cursus_consumer._group import GroupDescription
-from cursus_consumer._native import AsyncResult, BaseConsumer, Batch, Poller, RebalanceEvent, Record, TopicPartition
+from cursus_consumer._handlers import RunOptions
+from cursus_consumer._handlers.tasks import TaskRun
+from cursus_consumer._native import (
+    AsyncResult,
+    BaseConsumer,
+    Batch,
+    Job,
+    Poller,
+    RebalanceEvent,
+    Record,
+    Runner,
+    TopicPartition,
+)
 from cursus_consumer._typing import K, Partitions, Timeout, V
 from cursus_consumer.errors import ForkedError
 
+if TYPE_CHECKING:
+    from typing_extensions import Unpack
+
 _T = TypeVar("_T")
+_NO_LEASE: Iterator[Any] = iter(())
 
 
 def _settle(ready: "asyncio.Future[None]") -> None:
@@ -39,6 +55,16 @@ async def await_result(operation: AsyncResult[_T]) -> _T:
         finally:
             loop.remove_reader(fd)
         return operation.result()
+
+
+async def _yield_to_loop() -> None:
+    """Let other tasks run. A timer or socket that is ready needs two iterations of the loop to resume its task."""
+    for _ in range(3):
+        await asyncio.sleep(0)
+
+
+def _remaining(deadline: float | None) -> float | None:
+    return None if deadline is None else max(deadline - time.monotonic(), 0)
 
 
 def _deadline(timeout: Timeout) -> float | None:
@@ -73,8 +99,8 @@ class AsyncConsumer(BaseConsumer[K, V]):
 
     It needs no extra thread, and works with uvloop and with several event loops in one process.
 
-    Cancelling a poll loses no records. A cancelled `commit` or `close` continues in the background, and its result is
-    discarded. Polling yields to the event loop every few milliseconds, even while records are buffered.
+    Cancelling a poll loses no records. A cancelled `commit` or `close` continues in the background, and a failed commit
+    is logged. Polling yields to the event loop every few milliseconds, even while records are buffered.
 
     Callbacks may be coroutine functions. Each runs in its own task, which continues if the call that awaits it is
     cancelled or times out. No record of the new assignment is returned before the callback is done. If it then fails,
@@ -164,17 +190,50 @@ class AsyncConsumer(BaseConsumer[K, V]):
 
     async def close(self, timeout: Timeout = 10.0) -> None:
         """Commit processed records, leave the group and stop all background work: see `Consumer.close`."""
-        closed, poller = self._async_calls.close(timeout)
+        revocation = self._async_calls.revoke_before_close(timeout)
         deadline = _deadline(timeout)
+        if revocation is not None:
+            # If this is cancelled, the callback continues, and the engine closes after it.
+            try:
+                await self._drive(revocation, revocation.next(), deadline, closing=True)
+            except Exception as error:
+                self._failures.append(error)
+        closed, poller = self._async_calls.close(_remaining(deadline))
         await await_result(closed)
         await self._drive(poller, poller.next(), deadline, closing=True)
         self._close_returned = True
         if self._failures:
             raise self._failures.pop(0)
 
-    def batches(self) -> "AsyncIterator[Batch[K, V]]":
+    async def run(
+        self,
+        handler: Callable[[Record[K, V]], object],
+        *,
+        on_failure: Callable[[Record[K, V], Exception], object] | None = None,
+        **options: "Unpack[RunOptions]",
+    ) -> None:
+        """Await `handler(record)` for each record in concurrent tasks, until stopped or closed: see `Consumer.run`.
+
+        A call gets `asyncio.CancelledError` if it times out, its partition is lost, the consumer is closed or `run` is
+        cancelled. Its record is then not committed. A plain function runs on the event loop, so it must not block.
+        """
+        await self._run(TaskRun(self, handler, on_failure, None, options))
+
+    async def run_batches(
+        self,
+        handler: Callable[[Batch[K, V]], object],
+        *,
+        max_records: int | None = None,
+        max_wait: Timeout = 0.0,
+        on_failure: Callable[[Batch[K, V], Exception], object] | None = None,
+        **options: "Unpack[RunOptions]",
+    ) -> None:
+        """Like `run`, but await `handler(batch)`: see `Consumer.run_batches`."""
+        await self._run(TaskRun(self, handler, on_failure, (max_records, max_wait), options))
+
+    def batches(self, max_records: int | None = None, max_wait: Timeout = 0.0) -> "AsyncIterator[Batch[K, V]]":
         """Iterate over batches until the consumer is closed: see `Consumer.batches`."""
-        return _Iterator(self, self._async_calls.batches())
+        return _Iterator(self, self._async_calls.batches(max_records, max_wait))
 
     def __aiter__(self) -> "AsyncIterator[Record[K, V]]":
         """Iterate over records until the consumer is closed, like `for` over a `Consumer`."""
@@ -189,25 +248,34 @@ class AsyncConsumer(BaseConsumer[K, V]):
         with suppress(ForkedError):
             await self.close()
 
+    async def _run(self, run: TaskRun) -> None:
+        events = _RunEvents(self, run.runner)
+        try:
+            await run.run(events.next)
+        finally:
+            events.abandon_callback()
+
     async def _drive(
         self,
         poller: Poller[_T],
-        step: _T | RebalanceEvent | AsyncResult[None] | None,
+        step: _T | RebalanceEvent | AsyncResult[None] | EllipsisType | None,
         deadline: float | None = None,
         *,
         closing: bool = False,
     ) -> _T | None:
         """Step the poller until it has an item or ends. Nothing is awaited after an item is dequeued."""
-        if isinstance(step, AsyncResult):
+        if isinstance(step, (AsyncResult, EllipsisType)):
             outer = context.poller if (context := _current_callback.get()) else None
             if outer is not None:
                 poller.nest_in(outer)
-            if outer is not None or _requeue_orphaned_events():
+            if (outer is not None or _requeue_orphaned_events()) and step is not ...:
                 # Step again: the wait may be for the enclosing callback or an orphaned one, and would never end.
                 step = poller.next()
         while True:
             if isinstance(step, AsyncResult):
                 await await_result(step)
+            elif isinstance(step, EllipsisType):
+                await _yield_to_loop()
             elif isinstance(step, RebalanceEvent):
                 if not await self._dispatch(step, _CallbackContext(poller), deadline):
                     return None
@@ -218,13 +286,17 @@ class AsyncConsumer(BaseConsumer[K, V]):
                 raise self._failures.pop(0)
             step = poller.next()
 
-    async def _dispatch(self, event: RebalanceEvent, context: _CallbackContext, deadline: float | None) -> bool:
-        """Start a callback and return whether it finished by the deadline. If not, it continues in the background."""
+    def _start_callback(self, event: RebalanceEvent, context: _CallbackContext) -> "asyncio.Task[None]":
         task = asyncio.create_task(self._callback_task(event, context))
         _callbacks[task] = event
         task.add_done_callback(lambda done: _callbacks.pop(done, None))
+        return task
+
+    async def _dispatch(self, event: RebalanceEvent, context: _CallbackContext, deadline: float | None) -> bool:
+        """Start a callback and return whether it finished by the deadline. If not, it continues in the background."""
+        task = self._start_callback(event, context)
         try:
-            await asyncio.wait([task], timeout=None if deadline is None else max(deadline - time.monotonic(), 0))
+            await asyncio.wait([task], timeout=_remaining(deadline))
         except asyncio.CancelledError:
             context.abandoned = True
             done = task.done() and not task.cancelled()
@@ -283,18 +355,62 @@ def _requeue_orphaned_events() -> bool:
 
 
 @final
+class _RunEvents:
+    """The jobs and cancellations of a run. They continue during a rebalance callback."""
+
+    def __init__(self, consumer: AsyncConsumer[Any, Any], runner: Runner) -> None:
+        self._consumer, self._runner = consumer, runner
+        self._poller = consumer._async_calls.run(runner)
+        self._callback: asyncio.Task[None] | None = None
+        self._context: _CallbackContext | None = None
+        if (outer := _current_callback.get()) and outer.poller:
+            self._poller.nest_in(outer.poller)
+        _requeue_orphaned_events()
+
+    async def next(self) -> Job | int | None:
+        while True:
+            if self._consumer._failures:
+                raise self._consumer._failures.pop(0)
+            if self._callback and self._callback.done():
+                self._callback.result()
+            step = self._poller.next()
+            if isinstance(step, AsyncResult):
+                await await_result(step)
+            elif isinstance(step, EllipsisType):
+                await _yield_to_loop()
+            elif isinstance(step, RebalanceEvent):
+                self._context = _CallbackContext(self._poller)
+                self._callback = self._consumer._start_callback(step, self._context)
+                # Another step of the callback's own poller would count as reentrant.
+                self._poller = self._consumer._async_calls.run(self._runner)
+            elif step is None and self._callback and not self._callback.done():
+                await asyncio.wait([self._callback])
+            else:
+                return step
+
+    def abandon_callback(self) -> None:
+        if self._context:
+            self._context.abandoned = True
+
+
+@final
 class _Iterator(Generic[_T]):
     """An async iterator over a consumer's records or batches."""
 
-    __slots__ = ("_consumer", "_failures", "_poller")
+    __slots__ = ("_consumer", "_failures", "_leased", "_poller")
 
     def __init__(self, consumer: AsyncConsumer[Any, Any], poller: Poller[_T]) -> None:
         self._consumer, self._failures, self._poller = consumer, consumer._failures, poller
+        self._leased: Iterator[_T] = _NO_LEASE
 
     def __aiter__(self) -> "_Iterator[_T]":
         return self
 
     async def __anext__(self) -> _T:
+        # Unlike a native awaitable, a coroutine returns its result without raising StopIteration.
+        if (record := next(self._leased, None)) is not None:
+            return record
+        self._leased = _NO_LEASE
         if self._failures:
             raise self._failures.pop(0)
         step = self._poller.next()
@@ -302,4 +418,5 @@ class _Iterator(Generic[_T]):
             step = await self._consumer._drive(self._poller, step)
             if step is None:
                 raise StopAsyncIteration
+        self._leased = self._poller.lease() or _NO_LEASE
         return step

@@ -8,6 +8,7 @@ from typing_extensions import CapsuleType, Self, TypeVar, Unpack, disjoint_base
 
 from cursus_consumer._details import RecordDetails
 from cursus_consumer._group import GroupDescription, GroupMetadata
+from cursus_consumer._handlers import RunOptions
 from cursus_consumer._settings import ConsumerSettings
 from cursus_consumer._state import State
 from cursus_consumer._statistics import Statistics
@@ -26,11 +27,13 @@ __all__ = [
     "Consumer",
     "EmbeddedCluster",
     "Hold",
+    "Job",
     "PendingCommit",
     "Poller",
     "RebalanceEvent",
     "Record",
     "Records",
+    "Runner",
     "TopicPartition",
     "Transaction",
     "TransactionalWriter",
@@ -290,13 +293,21 @@ class BaseConsumer(Generic[_K, _V]):
         Errors that are detected locally are raised immediately: a revoked partition, records of another consumer, or an
         offset that was not read. Commits started while another is in flight are merged into the next request. A commit
         that cannot be sent before the timeout is cancelled. The commit proceeds even if you discard the result, and
-        `close` waits for it.
+        `close` waits for it. A failure that is never retrieved is logged as a warning.
         """
 
     @overload
     def commit_async(
         self, what: Mapping[TopicPartition, int] | Mapping[int, int], timeout: Timeout = None
     ) -> PendingCommit: ...
+    def stop(self, timeout: Timeout = 10.0) -> None:
+        """Start a graceful shutdown and return immediately. Safe in signal handlers, record handlers and other threads.
+
+        The consumer delivers no more records, and waits for running handlers, the current loop body or outstanding
+        acknowledgements. It then calls `on_revoked`, commits, leaves the group and closes, all within `timeout`.
+        Loops and `run` end normally, and `poll` raises `ClosedError`. Unfinished records are not committed.
+        """
+
     def ack(self, record: Record[_K, _V] | Collection[Record[_K, _V]]) -> None:
         """Mark a record, a batch or a list of records as processed, in any order. Does not block.
 
@@ -555,12 +566,52 @@ class Consumer(BaseConsumer[_K, _V]):
 
         This is idempotent and thread-safe: every call returns once the consumer is closed. Work abandoned at the
         timeout is listed in `stats().given_up`. A poll in progress raises `ClosedError`, and an iteration ends.
-        Finally, `close` calls the `on_revoked` callback and waits for callbacks on other threads. If it is interrupted,
-        closing continues in the background.
+        Running handlers are cancelled: use `stop` to let them finish.
+
+        `close` calls the `on_revoked` callback and waits for callbacks on other threads. In a cooperative group it does
+        so first, and the callback can still commit. If `close` is interrupted, closing continues in the background.
         """
 
-    def batches(self) -> Batches[_K, _V]:
+    def run(
+        self,
+        handler: Callable[[Record[_K, _V]], object],
+        *,
+        on_failure: Callable[[Record[_K, _V], Exception], object] | None = None,
+        **options: Unpack[RunOptions],
+    ) -> None:
+        """Call `handler(record)` for each record on a pool of threads, until the consumer is stopped or closed.
+
+        A record is processed once its handler returns, and each partition is committed up to its first unprocessed
+        record. `RunOptions` lists the options for concurrency, ordering, retries and timeouts. A handler gets its
+        attempt number and cancellation from `handler_context()`. Rebalance callbacks run on the calling thread.
+
+        After a record's last attempt has failed, `on_failure(record, cause)` is called, and the record is processed
+        once that returns. Without `on_failure`, or if it raises, `run` raises `HandlerFailedError`.
+
+        Ctrl-C cancels the running calls and waits up to a second for them. So does a handler that raises `SystemExit`,
+        or that returns an awaitable, a future or a generator, which is a `TypeError`. The consumer then stays open, and
+        delivers the unfinished records again.
+        """
+
+    def run_batches(
+        self,
+        handler: Callable[[Batch[_K, _V]], object],
+        *,
+        max_records: int | None = None,
+        max_wait: Timeout = 0.0,
+        on_failure: Callable[[Batch[_K, _V], Exception], object] | None = None,
+        **options: Unpack[RunOptions],
+    ) -> None:
+        """Like `run`, but call `handler(batch)` and `on_failure(batch, cause)`. A batch succeeds or fails as a whole.
+
+        `max_records` and `max_wait` are as for `batches`. Each batch has records of one partition.
+        """
+
+    def batches(self, max_records: int | None = None, max_wait: Timeout = 0.0) -> Batches[_K, _V]:
         """Iterate over batches until the consumer is closed, continuing across rebalances.
+
+        A batch is returned once it has `max_records` records (by default `max_poll_records`), or with fewer after
+        `max_wait` seconds. It is never empty.
 
         With `enable_auto_commit`, requesting the next batch marks the previous one as processed. After an exception or
         `break`, the next loop or poll redelivers the current batch. Only one loop can be active in this mode, and a
@@ -608,12 +659,16 @@ class AsyncCalls(Generic[_K, _V]):
     def partitions_for(self, topic: str, timeout: Timeout) -> AsyncResult[list[TopicPartition]]: ...
     def lag(self, timeout: Timeout) -> AsyncResult[dict[TopicPartition, int]]: ...
     def describe_group(self, timeout: Timeout) -> AsyncResult[GroupDescription]: ...
+    def revoke_before_close(self, timeout: Timeout) -> Poller[None] | None:
+        """Return a poller for the rebalance callbacks that must run before `close`, if there are any."""
+
     def close(self, timeout: Timeout = 10.0) -> tuple[AsyncResult[None], Poller[None]]:
         """Start closing. Return the result to await and a poller for the remaining rebalance callbacks."""
 
     def poll(self, timeout: Timeout, max_records: int | None) -> Poller[Batch[_K, _V]]: ...
     def records(self) -> Poller[Record[_K, _V]]: ...
-    def batches(self) -> Poller[Batch[_K, _V]]: ...
+    def run(self, runner: Runner) -> Poller[Job | int]: ...
+    def batches(self, max_records: int | None, max_wait: Timeout) -> Poller[Batch[_K, _V]]: ...
 
 @final
 class AsyncResult(Generic[_T]):
@@ -629,19 +684,74 @@ class AsyncResult(Generic[_T]):
 
 @final
 class Poller(Generic[_T]):
-    """Drives a poll, an iteration, or the callbacks that remain after close, without blocking."""
+    """Drives a poll, an iteration, handlers, or the callbacks of a close, without blocking."""
 
-    def next(self) -> _T | RebalanceEvent | AsyncResult[None] | None:
+    def next(self) -> _T | RebalanceEvent | AsyncResult[None] | EllipsisType | None:
         """Advance the operation.
 
-        Returns a record or a batch, a `RebalanceEvent` to handle, an `AsyncResult` to await, or None at the end.
+        Returns an item, a `RebalanceEvent` to handle, an `AsyncResult` to await, `...` if the task must yield to the
+        event loop, or None at the end. An item is a record, a batch, a job to start or the id of a job to cancel.
         """
+
+    def lease(self) -> Iterator[_T] | None:
+        """Lease the records after the one that `next` has just returned, if possible."""
 
     def cancel(self) -> None:
         """Cancel the operation."""
 
     def nest_in(self, outer: Poller[Any]) -> None:
         """Mark this operation as started from inside a callback that `outer` is running."""
+
+@final
+class Runner:
+    """Starts handlers on a consumer. `batching` is `(max_records, max_wait)`, or None for single records."""
+
+    def __new__(
+        cls,
+        consumer: BaseConsumer[Any, Any],
+        options: dict[str, object],
+        batching: tuple[int | None, Timeout] | None,
+        has_failure_callback: bool,
+    ) -> Self: ...
+    def next_job(self, consumer: BaseConsumer[Any, Any]) -> Job | None:
+        """Block until there is a job to start, running rebalance callbacks meanwhile. Returns None at the end."""
+
+    def abort(self) -> None:
+        """Cancel all jobs and rewind to the first unfinished records."""
+
+@final
+class Job:
+    """An iterator over the items to pass to a handler. Requesting the next item reports that the last call succeeded.
+
+    When the iteration ends, `action` has the reason, and iterating again continues the job.
+    """
+
+    def __iter__(self) -> Self: ...
+    def __next__(self) -> Any: ...
+    @property
+    def id(self) -> int: ...
+    @property
+    def action(self) -> Literal["yield", "report", "fail", "exit"]:
+        """The next action: yield to the event loop, call `on_failure`, record the run's failure, or exit."""
+
+    @property
+    def item(self) -> Any:
+        """The current record or batch."""
+
+    @property
+    def timeout_error(self) -> CursusError | None:
+        """The cause of the failure if the last attempt timed out."""
+
+    @property
+    def attempt(self) -> int: ...
+    @property
+    def cancelled(self) -> bool: ...
+    def wait_cancelled(self, timeout: Timeout) -> bool: ...
+    def finish(self, succeeded: bool) -> None:
+        """Report the outcome of the current call or action."""
+
+    def release(self) -> None:
+        """Free the job's records. If the job has neither exited nor been cancelled, this ends the run with an error."""
 
 @final
 class RebalanceEvent:
@@ -661,7 +771,8 @@ class RebalanceEvent:
 class PendingCommit:
     """A commit in progress. It continues even if this object is discarded.
 
-    A failure is raised only by `result` or `await`. Uncommitted records are redelivered after a rebalance or a restart.
+    A failure is raised by `result` or `await`. Otherwise it is logged as a warning when this object is discarded.
+    Uncommitted records are redelivered after a rebalance or a restart.
     """
 
     def done(self) -> bool:
@@ -782,14 +893,23 @@ class Hold:
 class TransactionalWriter:
     """A producer for tests and examples that writes records and group offsets in atomic transactions.
 
-    It works with embedded and real brokers, given as `host:port`. A writer runs one transaction at a time and must not
-    be used concurrently. A newer writer with the same transactional id fences this one, which then raises
+    It works with embedded and real brokers, given as `host:port`. A writer runs one transaction at a time, and only
+    `send` may be called concurrently. A newer writer with the same transactional id fences this one, which then raises
     `FencedError`. Each call retries transient errors for up to `timeout` seconds.
 
     If a call is interrupted, for example by Ctrl-C, the transaction can only be aborted.
     """
 
     def __new__(cls, brokers: str | Sequence[str], transactional_id: str, *, timeout: Timeout = 30.0) -> Self: ...
+    def send(
+        self, topic: str, value: str | bytes, *, key: str | bytes | None = None, partition: int | None = None
+    ) -> int:
+        """Write one record immediately, outside any transaction, and return its partition.
+
+        The key and value can be any bytes. Concurrent calls wait for each other. The record may be written twice if a
+        response is lost.
+        """
+
     def begin(self) -> None:
         """Begin a transaction. Raises `FencedError` if a newer writer has the same transactional id."""
 
@@ -799,7 +919,7 @@ class TransactionalWriter:
         """Add a record to the transaction and return its partition.
 
         Without `partition`, a record with a key is partitioned by its hash, and others round-robin. The value must be
-        text without leading or trailing whitespace. The key must not contain whitespace.
+        text without leading or trailing whitespace. The key must not contain whitespace. For binary data, use `send`.
         """
 
     # Mapping keys are invariant, so the result of `next_offsets` needs its own overload.

@@ -6,10 +6,10 @@ error closes the consumer (`fatal`).
 
 from collections.abc import Iterable
 from dataclasses import dataclass
-from typing import TYPE_CHECKING, ClassVar
+from typing import TYPE_CHECKING, Any, ClassVar
 
 if TYPE_CHECKING:
-    from cursus_consumer._native import TopicPartition
+    from cursus_consumer._native import Batch, Record, TopicPartition
 
 __all__ = [
     "AuthenticationError",
@@ -21,6 +21,7 @@ __all__ = [
     "CursusError",
     "ForkedError",
     "GroupTopicMismatchError",
+    "HandlerFailedError",
     "InternalError",
     "InvalidArgumentError",
     "InvalidSettingError",
@@ -279,3 +280,20 @@ class UnsupportedError(CursusError):
     code = "ERR_UNSUPPORTED"
     number = 22
     fatal = True
+
+
+class HandlerFailedError(CursusError):
+    """A handler's last attempt failed, and `on_failure` is not set or failed too. `__cause__` is the last error.
+
+    The record or batch is not committed. The consumer stays open and delivers it again.
+    """
+
+    code = "ERR_HANDLER_FAILED"
+    number = 23
+
+    record: "Record[Any, Any] | None" = None
+    """The record that failed in `run`."""
+    batch: "Batch[Any, Any] | None" = None
+    """The batch that failed in `run_batches`."""
+    attempts: int = 0
+    """How often the handler was called with it."""

@@ -3,6 +3,9 @@
 import asyncio
 import threading
 from collections.abc import AsyncIterator, Callable, Coroutine, Iterator
+from concurrent.futures import ThreadPoolExecutor
+from contextvars import copy_context
+from functools import partial
 from inspect import iscoroutinefunction
 from typing import Any, TypeVar
 
@@ -52,11 +55,27 @@ class BlockingAdapter:
 
         return call
 
+    def run(self, handler: Callable[..., object], **options: Any) -> None:
+        self.run_on_threads(self.consumer.run, handler=handler, **options)
+
+    def run_batches(self, handler: Callable[..., object], **options: Any) -> None:
+        self.run_on_threads(self.consumer.run_batches, handler=handler, **options)
+
+    def run_on_threads(self, run: Callable[..., Coroutine[Any, Any, None]], **arguments: Any) -> None:
+        async def call(function: Callable[..., object], *given: object) -> object:
+            return await self.loop.run_in_executor(pool, copy_context().run, function, *given)
+
+        for name in ("handler", "on_failure"):
+            if callable(arguments.get(name)):
+                arguments[name] = partial(call, arguments[name])
+        with ThreadPoolExecutor(32) as pool:
+            self.wait(run(**arguments))
+
     def __iter__(self) -> Iterator[Any]:
         return self.iterate(self.consumer.__aiter__())
 
-    def batches(self) -> Iterator[Any]:
-        return self.iterate(self.consumer.batches())
+    def batches(self, **options: Any) -> Iterator[Any]:
+        return self.iterate(self.consumer.batches(**options))
 
     def iterate(self, found: AsyncIterator[Any]) -> Iterator[Any]:
         """Convert an async iterator to a blocking one."""

@@ -1,16 +1,21 @@
 """Shared fixtures: clusters with short timeouts, and consumers that are closed after each test."""
 
+import asyncio
+import gc
 import uuid
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Coroutine, Iterator
 from typing import Any
 
 import pytest
+import uvloop
 from cursus_consumer import Consumer
 from cursus_consumer.testing import EmbeddedCluster
+from support import TIMEOUT
 
 pytest_plugins = ["pytester"]
 
 MakeConsumer = Callable[..., Consumer]
+Run = Callable[[Coroutine[Any, Any, None]], None]
 MakeCluster = Callable[..., EmbeddedCluster]
 
 
@@ -51,7 +56,13 @@ def group() -> str:
 
 
 @pytest.fixture
-def make_consumer(request: pytest.FixtureRequest, group: str) -> Iterator[MakeConsumer]:
+def consumer_class() -> MakeConsumer:
+    """The class of the test's consumers. Parametrize it with `BlockingAdapter` to test `AsyncConsumer`."""
+    return Consumer
+
+
+@pytest.fixture
+def make_consumer(request: pytest.FixtureRequest, group: str, consumer_class: MakeConsumer) -> Iterator[MakeConsumer]:
     """Return a factory for consumers with short intervals. They default to the test's cluster, topic and group.
 
     With `standalone=True`, the consumer has no group.
@@ -71,7 +82,7 @@ def make_consumer(request: pytest.FixtureRequest, group: str) -> Iterator[MakeCo
             "connect_timeout_ms": 1000,
             "request_timeout_ms": 2000,
         }
-        consumer = Consumer(**{**quick, **settings})
+        consumer = consumer_class(**{**quick, **settings})
         consumers.append(consumer)
         return consumer
 
@@ -90,3 +101,18 @@ def consumer(make_consumer: MakeConsumer) -> Consumer:
 def standalone(make_consumer: MakeConsumer) -> Consumer:
     """A consumer of `orders` without a group."""
     return make_consumer(standalone=True)
+
+
+@pytest.fixture(params=["asyncio", "uvloop"])
+def run(request: pytest.FixtureRequest) -> Iterator[Run]:
+    """Run a coroutine on each kind of event loop, and check that the loop reports no errors."""
+    loop = uvloop.new_event_loop() if request.param == "uvloop" else asyncio.new_event_loop()
+    messages: list[dict[str, Any]] = []
+    loop.set_exception_handler(lambda _, context: messages.append(context))
+    loop.set_debug(True)
+    yield lambda main: loop.run_until_complete(asyncio.wait_for(main, TIMEOUT))
+    left = asyncio.all_tasks(loop)
+    loop.run_until_complete(loop.shutdown_asyncgens())
+    loop.close()
+    gc.collect()
+    assert (left, messages) == (set(), [])

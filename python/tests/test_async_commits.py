@@ -1,11 +1,13 @@
 """Asynchronous commits and per-record acknowledgements."""
 
+import asyncio
 import gc
 from typing import Any
 
 import pytest
 from conftest import MakeConsumer
 from cursus_consumer import (
+    AsyncConsumer,
     AuthorizationError,
     ClosedError,
     Consumer,
@@ -162,3 +164,32 @@ def test_invalid_acks_are_rejected(cluster: EmbeddedCluster, make_consumer: Make
     with pytest.raises(RebalancingError) as caught:
         consumer.ack(record)
     assert caught.value.stale == [record.topic_partition]
+
+
+def test_only_unretrieved_failures_are_logged(read: Consumer, caplog: pytest.LogCaptureFixture) -> None:
+    read.commit({0: 9})
+    with pytest.raises(OffsetRegressionError):
+        read.commit({0: 1})
+    with pytest.raises(OffsetRegressionError):
+        read.commit_async({0: 2}).result()
+    read.commit_async({0: 3})
+    until(lambda: "lower offset 3" in caplog.text, "the failure is logged")
+    assert caplog.text.count("lower offset") == 1 and "never retrieved" in caplog.text
+
+
+def test_failure_of_a_cancelled_commit_is_logged(
+    cluster: EmbeddedCluster, group: str, caplog: pytest.LogCaptureFixture
+) -> None:
+    cluster.produce("orders", ["a"])
+
+    async def main() -> None:
+        consumer = AsyncConsumer(brokers=cluster.brokers, topic="orders", group_id=group, commit_mode="manual")
+        batch = await consumer.poll()
+        with cluster.hold("BATCH_COMMIT") as hold:
+            commit = asyncio.create_task(consumer.commit(batch))
+            await asyncio.to_thread(cluster.wait_for, hold.is_reached)
+            commit.cancel()
+            await consumer.close(0)
+
+    asyncio.run(main())
+    until(lambda: "never retrieved: the commit of orders" in caplog.text, "the failure is logged")

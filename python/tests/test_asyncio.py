@@ -4,13 +4,14 @@ import asyncio
 import gc
 import threading
 import weakref
-from collections.abc import Awaitable, Callable, Coroutine, Iterator
+from collections.abc import Awaitable, Callable
 from contextlib import suppress
 from pathlib import Path
 from typing import Any, TypeVar
 
 import pytest
 import uvloop
+from conftest import Run
 from cursus_consumer import (
     AsyncConsumer,
     ClosedError,
@@ -24,7 +25,6 @@ from cursus_consumer.testing import EmbeddedCluster
 from support import TIMEOUT, Background, partitions, positions, run_python
 
 _T = TypeVar("_T")
-Run = Callable[[Coroutine[Any, Any, None]], None]
 
 QUICK: dict[str, Any] = {
     "topic": "orders",
@@ -32,21 +32,6 @@ QUICK: dict[str, Any] = {
     "fetch_wait_ms": 100,
     "retry_backoff_max_ms": 100,
 }
-
-
-@pytest.fixture(params=["asyncio", "uvloop"])
-def run(request: pytest.FixtureRequest) -> Iterator[Run]:
-    """Run a coroutine on each kind of event loop, and check that the loop reports no errors."""
-    loop = uvloop.new_event_loop() if request.param == "uvloop" else asyncio.new_event_loop()
-    messages: list[dict[str, Any]] = []
-    loop.set_exception_handler(lambda _, context: messages.append(context))
-    loop.set_debug(True)
-    yield lambda main: loop.run_until_complete(asyncio.wait_for(main, TIMEOUT))
-    left = asyncio.all_tasks(loop)
-    loop.run_until_complete(loop.shutdown_asyncgens())
-    loop.close()
-    gc.collect()
-    assert (left, messages) == (set(), [])
 
 
 @pytest.fixture

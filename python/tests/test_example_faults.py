@@ -10,7 +10,7 @@ from typing import Any
 
 import pytest
 from conftest import MakeConsumer
-from cursus_consumer import AsyncConsumer, Batch, Consumer, Record
+from cursus_consumer import AsyncConsumer, Batch, Consumer, HandlerFailedError, Record
 from cursus_consumer.testing import EmbeddedCluster
 from support import Background, until
 from test_examples import load
@@ -51,7 +51,7 @@ def test_a_blocking_example(
         """A consumer whose first batch is revoked before the example sees it."""
 
         def __init__(self, **settings: Any) -> None:
-            self.consumer = Consumer(**settings | {"heartbeat_interval_ms": 50})
+            self.consumer = Consumer(**settings | {"heartbeat_interval_ms": 50, "auto_commit_interval_ms": 50})
 
         def __getattr__(self, name: str) -> Any:
             return getattr(self.consumer, name)
@@ -66,6 +66,9 @@ def test_a_blocking_example(
             if batch := self.consumer.poll(timeout):
                 rebalance_once(self.consumer)
             return batch
+
+        def run_batches(self, handler: Callable[[Batch], None]) -> None:
+            self.consumer.run_batches(lambda batch: (rebalance_once(self.consumer), handler(batch)))
 
     def process(record: Record) -> str:
         return {b"1": "done"}[record.value]
@@ -85,8 +88,9 @@ def test_a_blocking_example(
         running = Background(lambda: example.main(",".join(cluster.brokers), "orders", *arguments))
         until(lambda: stored() == 5 or running.error, "the records are processed")
         cluster.produce("orders", [BAD, b"1"], 0)
-        with pytest.raises((KeyError, UnicodeDecodeError), match="xff"):
+        with pytest.raises((KeyError, UnicodeDecodeError, HandlerFailedError)) as raised:
             running.result()
+        assert "xff" in str(raised.value.__cause__ or raised.value)
         assert stored() == 5
 
 
@@ -95,18 +99,17 @@ def test_the_web_worker(cluster: EmbeddedCluster, group: str, rebalance_once: Re
 
     async def main() -> None:
         async with AsyncConsumer(
-            brokers=cluster.brokers, topic="orders", group_id=group, commit_mode="ack", heartbeat_interval_ms=50
+            brokers=cluster.brokers, topic="orders", group_id=group, heartbeat_interval_ms=50
         ) as consumer:
             worker = load("fastapi_worker").Worker(consumer)
-            process = worker.process
 
             async def interrupted(record: Record) -> None:
                 rebalance_once(consumer)
-                await process(record)
+                await worker.process(record)
 
-            worker.process = interrupted
-            await worker.run()
+            await consumer.run(interrupted)
 
-    with pytest.raises(UnicodeDecodeError):
+    with pytest.raises(HandlerFailedError) as raised:
         asyncio.run(main())
+    assert isinstance(raised.value.__cause__, UnicodeDecodeError)
     assert cluster.committed(group, "orders") == {0: 5}

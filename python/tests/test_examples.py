@@ -26,7 +26,7 @@ from opentelemetry import trace
 from opentelemetry.sdk.trace import TracerProvider
 from opentelemetry.sdk.trace.export import SimpleSpanProcessor
 from opentelemetry.sdk.trace.export.in_memory_span_exporter import InMemorySpanExporter
-from support import TIMEOUT, Background, line_of, until
+from support import TIMEOUT, Background, line_of, poll_records, until
 
 EXAMPLES = Path(__file__).parent.parent.parent / "examples"
 Start = Callable[..., "subprocess.Popen[str]"]
@@ -201,3 +201,24 @@ def test_tracing_emits_a_span_per_partition_and_records_failures(
     assert sum(span["attributes"]["messaging.batch.message_count"] for span in found) == 3
     [failed] = [event for span in found for event in span["events"]]
     assert failed["attributes"]["cursus.offset"] == 1
+
+
+def test_dead_letters_keep_their_binary_values(cluster: EmbeddedCluster, start: Start, group: str) -> None:
+    cluster.create_topic("dead", 1)
+    poison = b" \xff\x00\n"
+    cluster.produce("orders", [("a b", '{"id": 1}'), ("a b", poison), ("a b", '{"id": 2}')], partition=0)
+    program = start("dead_letter", "orders", group, "dead")
+    until(lambda: line_of(program).endswith("processed order 2"), "the last order is processed")
+    program.terminate()
+    assert (program.communicate(timeout=TIMEOUT)[1], program.returncode) == ("", 0)
+    assert cluster.committed(group, "orders") == {0: 3}
+    with Consumer(brokers=cluster.brokers, topic="dead", group_id="audit") as audit:
+        assert [(record.key, record.value) for record in poll_records(audit, 1)] == [(b"a b", poison)]
+
+
+def test_record_is_not_committed_without_its_dead_letter(cluster: EmbeddedCluster, start: Start, group: str) -> None:
+    cluster.produce("orders", [("a", '{"id": 1}'), ("a", "bad"), ("b", '{"id": 2}')], partition=0)
+    program = start("dead_letter", "orders", group, "not a topic")
+    errors = program.communicate(timeout=TIMEOUT)[1]
+    assert "HandlerFailedError" in errors and "JSONDecodeError" in errors
+    assert cluster.committed(group, "orders") == {0: 1}

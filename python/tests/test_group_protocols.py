@@ -1,5 +1,6 @@
 """Cooperative and multi-topic groups, with `Consumer` and `AsyncConsumer`."""
 
+import asyncio
 import pickle
 from collections.abc import Callable, Iterator
 from contextlib import ExitStack, closing, suppress
@@ -9,7 +10,7 @@ from typing import Any
 import pytest
 from blocking_adapter import BlockingAdapter
 from conftest import MakeCluster, MakeConsumer
-from cursus_consumer import Consumer, RebalancingError, TopicPartition
+from cursus_consumer import AsyncConsumer, Consumer, RebalancingError, TopicPartition
 from cursus_consumer.testing import EmbeddedCluster, TransactionalWriter
 from support import TIMEOUT, partitions, poll_records, until
 
@@ -106,3 +107,51 @@ def test_multi_topic_group_commits_every_topic(cluster: EmbeddedCluster, member:
     consumer.subscribe(["orders", "refunds"])
     consumer.commit(poll_records(consumer, 12), TIMEOUT)
     assert [cluster.committed("g", topic) for topic in ("orders", "refunds")] == [{0: 5, 1: 5}, {0: 2}]
+
+
+@pytest.mark.parametrize("method", ["commit", "commit_async"])
+@pytest.mark.parametrize("ending", ["close", "stop"])
+def test_on_revoked_can_commit_during_shutdown(
+    cluster: EmbeddedCluster, member: MakeConsumer, method: str, ending: str
+) -> None:
+    consumer = member()
+    revoked: list[TopicPartition] = []
+
+    @consumer.on_revoked
+    def commit(consumer: Consumer, partitions: list[TopicPartition]) -> None:
+        getattr(consumer, method)(dict.fromkeys(partitions, 3))
+        revoked.extend(partitions)
+
+    for count, _ in enumerate(consumer, 1):
+        if count == 10:
+            getattr(consumer, ending)()
+    assert (cluster.committed("g", "orders"), revoked, consumer.state) == ({0: 3, 1: 3}, partitions(0, 1), "closed")
+
+
+def test_close_completes_if_on_revoked_raises(member: MakeConsumer) -> None:
+    consumer = member()
+    consumer.on_revoked(lambda *_: 1 / 0)
+    poll_records(consumer, 10)
+    with pytest.raises(ZeroDivisionError):
+        consumer.close()
+    assert consumer.state == "closed"
+
+
+def test_on_revoked_can_commit_after_close_is_cancelled(cluster: EmbeddedCluster) -> None:
+    async def main() -> None:
+        consumer = AsyncConsumer(
+            brokers=cluster.brokers, topic="orders", group_id="g", group_protocol="cooperative", commit_mode="manual"
+        )
+        batch = await consumer.poll(max_records=1)
+
+        @consumer.on_revoked
+        async def commit(*_: object) -> None:
+            close.cancel()
+            await asyncio.wait([close])
+            await consumer.commit(batch)
+
+        close = asyncio.create_task(consumer.close())
+        await asyncio.to_thread(until, lambda: consumer.state == "closed", "the consumer is closed")
+
+    asyncio.run(main())
+    assert sum(cluster.committed("g", "orders").values()) == 1

@@ -6,6 +6,7 @@ import subprocess
 import sys
 import threading
 from collections.abc import Callable
+from concurrent.futures import ThreadPoolExecutor
 from dataclasses import replace
 
 import pytest
@@ -277,3 +278,11 @@ def test_a_child_cannot_use_a_writer_that_it_inherited(cluster: EmbeddedCluster)
         ",".join(cluster.brokers),
     )
     assert cluster.end_offsets("orders")[0] == 2
+
+
+def test_threads_share_a_writer_to_send_binary_records(writer: TransactionalWriter, consumer: Consumer) -> None:
+    values = [b"", *(bytes([byte]) for byte in range(0, 256, 8))]
+    with ThreadPoolExecutor(8) as pool:
+        assert set(pool.map(lambda value: writer.send("orders", value, key=value, partition=1), values)) == {1}
+    records = poll_records(consumer, len(values))
+    assert sorted((record.key, record.value) for record in records) == [(value, value) for value in values]

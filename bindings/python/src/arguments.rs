@@ -1,6 +1,7 @@
 //! Argument conversions with stricter checks than PyO3's: `bool` is rejected, and timeouts must not be negative.
 
 use std::sync::OnceLock;
+use std::time::Duration;
 
 use cursus_bindings_common::Timeout;
 use pyo3::exceptions::{PyOverflowError, PyTypeError};
@@ -27,6 +28,7 @@ pub(crate) const CLOSE: Seconds = Seconds(Timeout::CLOSE);
 
 impl Seconds {
     pub(crate) const NEVER: Self = Self(Timeout::NEVER);
+    pub(crate) const ZERO: Self = Self(Timeout::from_duration(Duration::ZERO));
 }
 
 impl<'py> FromPyObject<'_, 'py> for Seconds {
@@ -97,6 +99,7 @@ impl<'py, T: TryFrom<u64>> FromPyObject<'_, 'py> for Unsigned<T> {
 }
 
 /// The `max_records` argument. A value above `usize::MAX` means no limit.
+#[derive(Clone, Copy)]
 pub(crate) struct MaxRecords(pub(crate) usize);
 
 impl<'py> FromPyObject<'_, 'py> for MaxRecords {

@@ -81,7 +81,7 @@ impl Batch {
     fn positions<'a>(&'a self, value: &'a Bound<'_, PyAny>) -> impl Iterator<Item = usize> + 'a {
         let wanted = value.cast::<Record>().ok();
         (0..self.batch.len()).filter(move |i| {
-            let found = self.batch.get(*i).map(Record::from);
+            let found = self.batch.get(*i).map(Record::new);
             found.zip(wanted).is_some_and(|(found, wanted)| found == *wanted.get())
         })
     }
@@ -101,7 +101,8 @@ impl Batch {
             entry.cast_into::<Record>().map(Bound::unbind).map_err(rejection)
         };
         let all = all.into_iter().map(record).collect::<PyResult<Vec<_>>>()?;
-        let batch = cursus_consumer::Batch::from_records(all.iter().map(|record| &record.get().record));
+        let records: Vec<_> = all.iter().map(|record| record.get().record()).collect();
+        let batch = cursus_consumer::Batch::from_records(records.iter().map(AsRef::as_ref));
         let mut deserializers = all.iter().map(|record| Record::deserializers(record.bind(py)));
         let first = deserializers.next().unwrap_or(DeserializersRef::NONE);
         if !deserializers.all(|other| other.is_same(&first)) {

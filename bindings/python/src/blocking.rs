@@ -1,10 +1,11 @@
 //! `Consumer`: the methods that block the calling thread.
 
-use std::sync::Arc;
+use std::sync::{Arc, Mutex};
 
-use cursus_bindings_common::{Caller, Client, PollState, Step};
+use cursus_bindings_common::{Caller, Client, PollState, Timeout};
 use cursus_consumer::Result;
 use cursus_consumer::driver::IteratorState;
+use pyo3::exceptions::PyException;
 use pyo3::prelude::*;
 use pyo3::types::{PyDict, PyList, PyTuple};
 
@@ -14,9 +15,10 @@ use crate::commits::CommitArg;
 use crate::consumer::BaseConsumer;
 use crate::errors::OrRaise;
 use crate::group;
+use crate::interpreter::call_python;
 use crate::iterators::{Batches, Records};
 use crate::partition::{PartitionArg, PartitionsArg, TopicPartition, offset_dict};
-use crate::runtime::{wait, wait_forever};
+use crate::runtime::{enter, wait_forever};
 use crate::shared::Shared;
 
 /// A blocking consumer, either a member of a consumer group or with manually assigned partitions.
@@ -51,6 +53,23 @@ fn client<'a>(consumer: &'a Bound<'_, Consumer>) -> &'a Client {
 /// Blocks until an engine call completes. The engine enforces the timeout, so that its error can name the cause.
 fn block_on<T: Send>(py: Python<'_>, call: impl Future<Output = Result<T>> + Send) -> PyResult<T> {
     wait_forever(py, call)?.or_raise(py)
+}
+
+/// Runs handlers on the Python package's thread pool.
+fn run_on_threads<'py>(
+    consumer: &Bound<'py, Consumer>,
+    handler: &Bound<'py, PyAny>,
+    on_failure: Option<&Bound<'py, PyAny>>,
+    batching: Option<(Option<usize>, Option<f64>)>,
+    options: Option<Bound<'py, PyDict>>,
+) -> PyResult<()> {
+    let py = consumer.py();
+    let options = options.unwrap_or_else(|| PyDict::new(py));
+    let arguments = (consumer, handler, on_failure, batching, options).into_pyobject(py)?;
+    let run = call_python(|| {
+        py.import("cursus_consumer._handlers.threads")?.getattr("ThreadRun")?.call1(&arguments)?.getattr("run")
+    })?;
+    call_python(|| run.call0()).map(drop)
 }
 
 #[pymethods]
@@ -110,7 +129,7 @@ impl Consumer {
         text_signature = "($self, what=..., timeout=None)"
     )]
     fn commit(slf: &Bound<'_, Self>, what: CommitArg<'_>, timeout: Seconds) -> PyResult<()> {
-        block_on(slf.py(), what.begin(client(slf), timeout).or_raise(slf.py())?)
+        enter(slf.py(), || what.begin(client(slf), timeout))?.result(slf.py(), Seconds::NEVER)
     }
 
     /// Fetch the earliest retained offset of the given partitions, or of all assigned ones.
@@ -204,24 +223,70 @@ impl Consumer {
     ///
     /// This is idempotent and thread-safe: every call returns once the consumer is closed. Work abandoned at the
     /// timeout is listed in `stats().given_up`. A poll in progress raises `ClosedError`, and an iteration ends.
-    /// Finally, `close` calls the `on_revoked` callback and waits for callbacks on other threads. If it is interrupted,
-    /// closing continues in the background.
+    /// Running handlers are cancelled: use `stop` to let them finish.
+    ///
+    /// `close` calls the `on_revoked` callback and waits for callbacks on other threads. In a cooperative group it does
+    /// so first, and the callback can still commit. If `close` is interrupted, closing continues in the background.
     #[pyo3(signature = (timeout=CLOSE), text_signature = "($self, timeout=10.0)")]
     fn close(slf: &Bound<'_, Self>, timeout: Seconds) -> PyResult<()> {
         let (py, shared) = (slf.py(), shared(slf));
         let deadline = timeout.0.deadline();
+        let is_revoking = shared.client.revoke_before_close(timeout.0).or_raise(py)?;
+        let revoked = if is_revoking { shared.drain_callbacks(slf, deadline) } else { Ok(()) };
         // The engine enforces the timeout, and keeps closing after an interrupt.
-        wait_forever(py, shared.client.close(timeout.0).or_raise(py)?)?;
-        loop {
-            match shared.client.next_callback(&Caller::this_thread(), deadline).or_raise(slf.py())? {
-                Step::Callback(event) => shared.dispatch(slf, event)?,
-                Step::Wait(change) => drop(wait(py, change, deadline)?),
-                Step::Done(()) => return Ok(()),
-            }
+        let closed = shared.close(deadline.remaining().map_or(Timeout::NEVER, Timeout::from_duration)).or_raise(py)?;
+        if revoked.as_ref().is_err_and(|error| !error.is_instance_of::<PyException>(py)) {
+            return revoked;
         }
+        block_on(py, closed)?;
+        revoked.and(shared.drain_callbacks(slf, deadline))
+    }
+
+    /// Call `handler(record)` for each record on a pool of threads, until the consumer is stopped or closed.
+    ///
+    /// A record is processed once its handler returns, and each partition is committed up to its first unprocessed
+    /// record. `RunOptions` lists the options for concurrency, ordering, retries and timeouts. A handler gets its
+    /// attempt number and cancellation from `handler_context()`. Rebalance callbacks run on the calling thread.
+    ///
+    /// After a record's last attempt has failed, `on_failure(record, cause)` is called, and the record is processed
+    /// once that returns. Without `on_failure`, or if it raises, `run` raises `HandlerFailedError`.
+    ///
+    /// Ctrl-C cancels the running calls and waits up to a second for them. So does a handler that raises `SystemExit`,
+    /// or that returns an awaitable, a future or a generator, which is a `TypeError`. The consumer then stays open, and
+    /// delivers the unfinished records again.
+    #[pyo3(signature = (handler, *, on_failure=None, **options))]
+    fn run<'py>(
+        slf: &Bound<'py, Self>,
+        handler: &Bound<'py, PyAny>,
+        on_failure: Option<&Bound<'py, PyAny>>,
+        options: Option<Bound<'py, PyDict>>,
+    ) -> PyResult<()> {
+        run_on_threads(slf, handler, on_failure, None, options)
+    }
+
+    /// Like `run`, but call `handler(batch)` and `on_failure(batch, cause)`. A batch succeeds or fails as a whole.
+    ///
+    /// `max_records` and `max_wait` are as for `batches`. Each batch has records of one partition.
+    #[pyo3(
+        signature = (handler, *, max_records=None, max_wait=Seconds::ZERO, on_failure=None, **options),
+        text_signature = "($self, handler, *, max_records=None, max_wait=0.0, on_failure=None, **options)"
+    )]
+    fn run_batches<'py>(
+        slf: &Bound<'py, Self>,
+        handler: &Bound<'py, PyAny>,
+        max_records: Option<MaxRecords>,
+        max_wait: Seconds,
+        on_failure: Option<&Bound<'py, PyAny>>,
+        options: Option<Bound<'py, PyDict>>,
+    ) -> PyResult<()> {
+        let batching = (max_records.map(|limit| limit.0), max_wait.0.limit().map(|wait| wait.as_secs_f64()));
+        run_on_threads(slf, handler, on_failure, Some(batching), options)
     }
 
     /// Iterate over batches until the consumer is closed, continuing across rebalances.
+    ///
+    /// A batch is returned once it has `max_records` records (by default `max_poll_records`), or with fewer after
+    /// `max_wait` seconds. It is never empty.
     ///
     /// With `enable_auto_commit`, requesting the next batch marks the previous one as processed. After an exception or
     /// `break`, the next loop or poll redelivers the current batch. Only one loop can be active in this mode, and a
@@ -230,10 +295,15 @@ impl Consumer {
     ///
     /// If the loop body exceeds `max_poll_interval_ms`, the iterator raises `MaxPollIntervalError` once. Iterating
     /// again rejoins the group.
-    fn batches(slf: Bound<'_, Self>) -> PyResult<Batches> {
+    #[pyo3(
+        signature = (max_records=None, max_wait=Seconds::ZERO),
+        text_signature = "($self, max_records=None, max_wait=0.0)"
+    )]
+    fn batches(slf: Bound<'_, Self>, max_records: Option<MaxRecords>, max_wait: Seconds) -> PyResult<Batches> {
         let shared = Arc::clone(shared(&slf));
-        shared.client.open().or_raise(slf.py())?;
-        Ok(Batches { consumer: slf.into_any().unbind(), shared, iteration: IteratorState::default() })
+        shared.client.check_iterable().or_raise(slf.py())?;
+        let iteration = IteratorState::batching(shared.batching(slf.py(), max_records, max_wait)?);
+        Ok(Batches { consumer: slf.into_any().unbind(), shared, iteration })
     }
 
     /// Iterate over records until the consumer is closed, continuing across rebalances.
@@ -247,8 +317,13 @@ impl Consumer {
     /// again rejoins the group.
     fn __iter__(slf: Bound<'_, Self>) -> PyResult<Records> {
         let shared = Arc::clone(shared(&slf));
-        shared.client.open().or_raise(slf.py())?;
-        Ok(Records { consumer: slf.into_any().unbind(), shared, iteration: IteratorState::default() })
+        shared.client.check_iterable().or_raise(slf.py())?;
+        Ok(Records {
+            consumer: slf.into_any().unbind(),
+            shared,
+            iteration: IteratorState::default(),
+            lease: Mutex::default(),
+        })
     }
 
     fn __enter__(slf: Bound<'_, Self>) -> PyResult<Bound<'_, Self>> {

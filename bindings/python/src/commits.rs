@@ -1,5 +1,9 @@
 //! The arguments of `commit`, `ack` and `nack`, and the `PendingCommit` that `commit_async` returns.
 
+use std::borrow::Borrow;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+
 use cursus_bindings_common::client::{CommitTarget, PartitionRef};
 use cursus_bindings_common::{Client, ForkGuard, SharedFuture};
 use cursus_consumer::{Error, ErrorKind, Result};
@@ -8,13 +12,13 @@ use pyo3::prelude::*;
 use pyo3::types::{PyBytes, PyEllipsis, PyMapping, PyString};
 
 use crate::arguments::Seconds;
-use crate::async_result::{AsyncResult, to_none};
+use crate::async_result::AsyncResult;
 use crate::batch::Batch;
 use crate::errors::OrRaise;
 use crate::interpreter::{call_python, type_name};
 use crate::partition::offsets;
 use crate::record::Record;
-use crate::runtime::{enter, wait};
+use crate::runtime::wait;
 
 /// A record, a batch, or a collection of records.
 pub(crate) enum RecordsArg<'py> {
@@ -37,9 +41,9 @@ impl<'py> RecordsArg<'py> {
         }
         let items = call_python(|| value.try_iter()?.collect::<PyResult<Vec<_>>>())?;
         let records: Option<Vec<_>> =
-            items.iter().map(|item| Some(&item.cast::<Record>().ok()?.get().record)).collect();
+            items.iter().map(|item| Some(item.cast::<Record>().ok()?.get().record())).collect();
         records
-            .map(|records| cursus_consumer::Batch::from_records(records).map(Self::Many))
+            .map(|records| cursus_consumer::Batch::from_records(records.iter().map(AsRef::as_ref)).map(Self::Many))
             .transpose()
             .or_raise(value.py())
     }
@@ -62,20 +66,17 @@ pub(crate) enum CommitArg<'py> {
 }
 
 impl CommitArg<'_> {
-    /// Starts the commit and returns its result as a future.
-    pub(crate) fn begin(
-        self,
-        client: &Client,
-        timeout: Seconds,
-    ) -> Result<impl Future<Output = Result<()>> + Send + 'static + use<>> {
-        match self {
+    /// Starts the commit.
+    pub(crate) fn begin(self, client: &Client, timeout: Seconds) -> Result<PendingCommit> {
+        let commit = match self {
             Self::All => client.commit(CommitTarget::All, timeout.0),
             Self::Records(RecordsArg::Many(batch)) => client.commit(CommitTarget::Batch(&batch), timeout.0),
             Self::Records(RecordsArg::One(record)) => {
-                client.commit(CommitTarget::Record(&record.get().record), timeout.0)
+                client.commit(CommitTarget::Record(&record.get().record()), timeout.0)
             }
             Self::Offsets(offsets) => client.commit(CommitTarget::Offsets(offsets), timeout.0),
-        }
+        };
+        PendingCommit::spawn(commit?)
     }
 }
 
@@ -100,15 +101,48 @@ impl<'py> FromPyObject<'_, 'py> for CommitArg<'py> {
     }
 }
 
+/// A commit's result. It logs a failure that the application never retrieved, because it discarded the
+/// `PendingCommit`, or because its `commit` call was cancelled or interrupted.
+struct Outcome {
+    result: ForkGuard<Result<()>>,
+    retrieved: AtomicBool,
+}
+
+impl Outcome {
+    fn retrieve(&self) -> Result<()> {
+        self.retrieved.store(true, Ordering::Relaxed);
+        self.result.get()?.clone()
+    }
+}
+
+impl Drop for Outcome {
+    fn drop(&mut self) {
+        if let (false, Ok(Err(error))) = (*self.retrieved.get_mut(), self.result.get()) {
+            tracing::warn!(target: "cursus_consumer::group", "a commit failed and its result was never retrieved: {error}");
+        }
+    }
+}
+
 /// A commit in progress. It continues even if this object is discarded.
 ///
-/// A failure is raised only by `result` or `await`. Uncommitted records are redelivered after a rebalance or a restart.
+/// A failure is raised by `result` or `await`. Otherwise it is logged as a warning when this object is discarded.
+/// Uncommitted records are redelivered after a rebalance or a restart.
 #[pyclass(frozen, weakref, module = "cursus_consumer")]
-pub(crate) struct PendingCommit(ForkGuard<SharedFuture<()>>);
+pub(crate) struct PendingCommit(ForkGuard<SharedFuture<Arc<Outcome>>>);
 
 impl PendingCommit {
-    pub(crate) fn spawn(py: Python<'_>, commit: impl Future<Output = Result<()>> + Send + 'static) -> PyResult<Self> {
-        enter(py, || SharedFuture::spawn(commit)).map(|pending| Self(ForkGuard::new(pending)))
+    fn spawn(commit: impl Future<Output = Result<()>> + Send + 'static) -> Result<Self> {
+        let outcome = async { Ok(Arc::new(Outcome { result: ForkGuard::new(commit.await), retrieved: false.into() })) };
+        Ok(Self(ForkGuard::new(SharedFuture::spawn(outcome)?)))
+    }
+
+    /// Prepares an asyncio wait for the commit that `begin` returns.
+    pub(crate) fn awaitable<P: Borrow<Self>>(
+        py: Python<'_>,
+        begin: impl FnOnce() -> Result<P>,
+    ) -> PyResult<AsyncResult> {
+        let done = || Ok(begin()?.borrow().0.get()?.done());
+        AsyncResult::spawn(py, done, |py, outcome| outcome.retrieve().map(|()| py.None()).or_raise(py))
     }
 }
 
@@ -124,10 +158,10 @@ impl PendingCommit {
     /// Raises `TimedOutError` on timeout, in which case the commit continues. This method can be called repeatedly and
     /// from several threads.
     #[pyo3(signature = (timeout=Seconds::NEVER), text_signature = "($self, timeout=None)")]
-    fn result(&self, py: Python<'_>, timeout: Seconds) -> PyResult<()> {
+    pub(crate) fn result(&self, py: Python<'_>, timeout: Seconds) -> PyResult<()> {
         let pending = self.0.get().or_raise(py)?;
         match wait(py, pending.done(), timeout.0.deadline())? {
-            Some(result) => result.or_raise(py),
+            Some(outcome) => outcome.and_then(|outcome| outcome.retrieve()).or_raise(py),
             None => {
                 let message = "the commit is still in progress: call result() again";
                 Err(Error::new(ErrorKind::TimedOut, message)).or_raise(py)
@@ -137,13 +171,13 @@ impl PendingCommit {
 
     /// Await the commit. This is the asyncio form of `result`.
     fn __await__<'py>(&self, py: Python<'py>) -> PyResult<Bound<'py, PyAny>> {
-        let awaited = AsyncResult::spawn(py, || Ok(self.0.get()?.done()), to_none)?;
+        let awaited = Self::awaitable(py, || Ok(self))?;
         call_python(|| py.import("cursus_consumer._asyncio")?.getattr("await_result")?.call1((awaited,)))?
             .call_method0("__await__")
     }
 
     fn __repr__(&self) -> String {
-        let result = self.0.get().map(SharedFuture::result);
+        let result = self.0.get().map(|pending| pending.result().map(|outcome| outcome?.result.get()?.clone()));
         match result {
             Err(_) => "<PendingCommit of another process>".to_owned(),
             Ok(None) => "<PendingCommit, in progress>".to_owned(),

@@ -11,7 +11,7 @@ use pyo3::gc::PyVisit;
 use pyo3::prelude::*;
 use pyo3::types::{PyDict, PyString};
 
-use crate::arguments::{Seconds, Unsigned};
+use crate::arguments::{CLOSE, Seconds, Unsigned};
 use crate::asyncio::AsyncCalls;
 use crate::batch::Batch;
 use crate::callbacks::Callback;
@@ -123,13 +123,23 @@ impl BaseConsumer {
     /// Errors that are detected locally are raised immediately: a revoked partition, records of another consumer, or an
     /// offset that was not read. Commits started while another is in flight are merged into the next request. A commit
     /// that cannot be sent before the timeout is cancelled. The commit proceeds even if you discard the result, and
-    /// `close` waits for it.
+    /// `close` waits for it. A failure that is never retrieved is logged as a warning.
     #[pyo3(
         signature = (what=CommitArg::All, timeout=Seconds::NEVER),
         text_signature = "($self, what=..., timeout=None)"
     )]
     fn commit_async(&self, py: Python<'_>, what: CommitArg<'_>, timeout: Seconds) -> PyResult<PendingCommit> {
-        PendingCommit::spawn(py, what.begin(self.client(), timeout).or_raise(py)?)
+        enter(py, || what.begin(self.client(), timeout))
+    }
+
+    /// Start a graceful shutdown and return immediately. Safe in signal handlers, record handlers and other threads.
+    ///
+    /// The consumer delivers no more records, and waits for running handlers, the current loop body or outstanding
+    /// acknowledgements. It then calls `on_revoked`, commits, leaves the group and closes, all within `timeout`.
+    /// Loops and `run` end normally, and `poll` raises `ClosedError`. Unfinished records are not committed.
+    #[pyo3(signature = (timeout=CLOSE), text_signature = "($self, timeout=10.0)")]
+    fn stop(&self, py: Python<'_>, timeout: Seconds) -> PyResult<()> {
+        enter(py, || self.client().stop(timeout.0))
     }
 
     /// Mark a record, a batch or a list of records as processed, in any order. Does not block.
@@ -141,7 +151,7 @@ impl BaseConsumer {
     /// commit modes `auto` and `manual`, and without a group; `InvalidArgumentError` for a record of another consumer.
     fn ack(&self, py: Python<'_>, record: RecordsArg<'_>) -> PyResult<()> {
         match record {
-            RecordsArg::One(record) => self.client().ack(&record.get().record).or_raise(py),
+            RecordsArg::One(record) => self.client().ack(&record.get().record()).or_raise(py),
             RecordsArg::Many(batch) => self.client().ack_batch(&batch).or_raise(py),
         }
     }
@@ -152,7 +162,7 @@ impl BaseConsumer {
     /// it. This works in every commit mode. It has no effect on a revoked partition, and cannot undo a commit.
     fn nack(&self, py: Python<'_>, record: RecordsArg<'_>) -> PyResult<()> {
         match record {
-            RecordsArg::One(record) => self.client().nack(&record.get().record).or_raise(py),
+            RecordsArg::One(record) => self.client().nack(&record.get().record()).or_raise(py),
             RecordsArg::Many(batch) => self.client().nack_batch(&batch).or_raise(py),
         }
     }

@@ -1,6 +1,6 @@
 //! The blocking iterators over a consumer's records and batches.
 
-use std::sync::Arc;
+use std::sync::{Arc, Mutex};
 
 use cursus_bindings_common::{Caller, PollState};
 use cursus_consumer::driver::IteratorState;
@@ -8,7 +8,10 @@ use pyo3::PyTraverseError;
 use pyo3::gc::PyVisit;
 use pyo3::prelude::*;
 
+use crate::async_result::lock;
 use crate::batch::Batch;
+use crate::errors::OrRaise;
+use crate::lease::Lease;
 use crate::record::Record;
 use crate::shared::Shared;
 
@@ -18,6 +21,24 @@ pub(crate) struct Records {
     pub(crate) consumer: Py<PyAny>,
     pub(crate) shared: Arc<Shared>,
     pub(crate) iteration: IteratorState,
+    /// No Python code runs under this lock.
+    pub(crate) lease: Mutex<Option<Lease>>,
+}
+
+impl Records {
+    /// Takes a record from the buffer, waiting if necessary, and leases the following ones.
+    #[inline(never)]
+    fn step<'py>(&self, py: Python<'py>) -> PyResult<Option<Bound<'py, Record>>> {
+        // Free the old frame before a possibly long wait.
+        *lock(&self.lease) = None;
+        let next = PollState::record(Caller::this_thread(), &self.iteration);
+        let Some(record) = self.shared.poll(self.consumer.bind(py), next)? else { return Ok(None) };
+        if let Some(lease) = self.shared.client.driver().or_raise(py)?.lease(&self.iteration) {
+            let lease = Lease::new(py, lease)?;
+            *lock(&self.lease) = Some(lease);
+        }
+        self.shared.record(py, record).map(Some)
+    }
 }
 
 impl Drop for Records {
@@ -38,8 +59,15 @@ impl Records {
     }
 
     fn __next__<'py>(&self, py: Python<'py>) -> PyResult<Option<Bound<'py, Record>>> {
-        let next = PollState::record(Caller::this_thread(), &self.iteration);
-        self.shared.poll(self.consumer.bind(py), next)?.map(|record| self.shared.record(py, record)).transpose()
+        // A pending signal would raise after the claim, and the record would be lost.
+        py.check_signals()?;
+        // A forked child may have inherited the lock while it was held.
+        self.shared.client.driver().or_raise(py)?;
+        let claimed = lock(&self.lease).as_ref().and_then(|lease| lease.claim(py));
+        match claimed {
+            Some(source) => self.shared.record(py, source).map(Some),
+            None => self.step(py),
+        }
     }
 }
 

@@ -22,13 +22,18 @@ mod errors;
 mod group;
 mod interpreter;
 mod iterators;
+mod job;
+mod lease;
 mod logging;
 mod partition;
+mod poller;
 mod record;
+mod runner;
 mod runtime;
 mod settings;
 mod shared;
 mod statistics;
+mod time_slice;
 #[cfg(feature = "testing")]
 mod writer;
 
@@ -48,7 +53,7 @@ mod _native {
     use crate::{
         arrow::Columns,
         async_result::AsyncResult,
-        asyncio::{AsyncCalls, Poller, RebalanceEvent},
+        asyncio::AsyncCalls,
         batch::{Batch, BatchIterator, unpack_batch},
         blocking::Consumer,
         commits::PendingCommit,
@@ -56,9 +61,12 @@ mod _native {
         errors::{error_table, raise_error},
         interpreter::shutdown,
         iterators::{Batches, Records},
+        job::Job,
         logging::stop_logging,
         partition::TopicPartition,
+        poller::{Poller, RebalanceEvent},
         record::{Record, unpack_record},
+        runner::Runner,
         settings::{read_setting, setting_names},
         statistics::statistic_names,
     };

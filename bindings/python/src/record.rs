@@ -1,11 +1,12 @@
 //! `Record`: a view into a fetched frame. The key and value are copied on first access.
 
+use std::borrow::Cow;
 use std::hash::{Hash, Hasher};
 use std::sync::OnceLock;
 
 use cursus_bindings_common::details::{FIELDS, Getter};
 use cursus_consumer::Topic;
-use cursus_consumer::driver::{pack, unpack};
+use cursus_consumer::driver::{Lease, pack, unpack};
 use pyo3::PyTraverseError;
 use pyo3::exceptions::PyTypeError;
 use pyo3::gc::PyVisit;
@@ -31,7 +32,7 @@ use crate::runtime::enter;
 /// committed.
 #[pyclass(frozen, eq, hash, generic, subclass, module = "cursus_consumer")]
 pub(crate) struct Record {
-    pub(crate) record: cursus_consumer::Record,
+    source: Source,
     key: Lazy<PyBytes>,
     value: Lazy<PyBytes>,
 }
@@ -43,6 +44,22 @@ pub(crate) struct Deserialized {
     deserializers: DeserializersRef,
     key: Lazy<PyAny>,
     value: Lazy<PyAny>,
+}
+
+/// A lease as a Python object, so that its records share their frame without atomic operations.
+#[pyclass(frozen, module = "cursus_consumer._native")]
+pub(crate) struct SharedLease(pub(crate) Lease);
+
+/// The location of a record's data.
+pub(crate) enum Source {
+    Owned(cursus_consumer::Record),
+    Leased(Py<SharedLease>, usize),
+}
+
+impl From<cursus_consumer::Record> for Source {
+    fn from(record: cursus_consumer::Record) -> Self {
+        Self::Owned(record)
+    }
 }
 
 /// A lazily created key or value.
@@ -61,30 +78,59 @@ impl<T> Lazy<T> {
         }
         let object = make()?;
         // If threads race, all of them return the first object stored.
-        let _ = self.0.set(object.clone().unbind());
-        Ok(self.0.get().map_or(object, |object| object.bind(py).clone()))
-    }
-}
-
-impl From<cursus_consumer::Record> for Record {
-    fn from(record: cursus_consumer::Record) -> Self {
-        Self { record, key: Lazy::empty(), value: Lazy::empty() }
+        match self.0.set(object.clone().unbind()) {
+            Ok(()) => Ok(object),
+            Err(_) => Ok(self.0.get().map_or(object, |first| first.bind(py).clone())),
+        }
     }
 }
 
 impl Record {
+    pub(crate) fn new(source: impl Into<Source>) -> Self {
+        Self { source: source.into(), key: Lazy::empty(), value: Lazy::empty() }
+    }
+
+    fn location(&self) -> &cursus_consumer::TopicPartition {
+        match &self.source {
+            Source::Owned(record) => record.partition(),
+            Source::Leased(lease, _) => lease.get().0.part().partition(),
+        }
+    }
+
+    #[inline]
+    fn bytes(&self, field: Part) -> &[u8] {
+        match (&self.source, field) {
+            (Source::Owned(record), Part::Key) => record.key(),
+            (Source::Owned(record), Part::Value) => record.value(),
+            (Source::Leased(lease, index), _) => {
+                let part = lease.get().0.part();
+                let layout = part.layout(*index);
+                &part.memory()[if matches!(field, Part::Key) { layout.key } else { layout.value }]
+            }
+        }
+    }
+
+    /// Returns the record in the form that the engine's methods take.
+    pub(crate) fn record(&self) -> Cow<'_, cursus_consumer::Record> {
+        match &self.source {
+            Source::Owned(record) => Cow::Borrowed(record),
+            Source::Leased(lease, index) => Cow::Owned(lease.get().0.record(*index)),
+        }
+    }
+
     /// Wraps an engine record in a Python object.
+    #[inline]
     pub(crate) fn wrap<'py>(
         py: Python<'py>,
-        record: cursus_consumer::Record,
+        record: impl Into<Source>,
         deserializers: &DeserializersRef,
     ) -> PyResult<Bound<'py, Self>> {
         if deserializers.is_none() {
-            return Bound::new(py, Self::from(record));
+            return Bound::new(py, Self::new(record));
         }
         let (key, value) = (Lazy::empty(), Lazy::empty());
         let more = Deserialized { deserializers: deserializers.clone_ref(py), key, value };
-        let object = Bound::new(py, PyClassInitializer::from(Self::from(record)).add_subclass(more))?;
+        let object = Bound::new(py, PyClassInitializer::from(Self::new(record)).add_subclass(more))?;
         Ok(object.into_super())
     }
 
@@ -97,7 +143,7 @@ impl Record {
 
 impl PartialEq for Record {
     fn eq(&self, other: &Self) -> bool {
-        let (this, other) = (self.record.view(), other.record.view());
+        let (this, other) = (self.record(), other.record());
         (this.offset(), this.partition(), this.key(), this.value())
             == (other.offset(), other.partition(), other.key(), other.value())
     }
@@ -105,7 +151,7 @@ impl PartialEq for Record {
 
 impl Hash for Record {
     fn hash<H: Hasher>(&self, hasher: &mut H) {
-        (self.record.partition(), self.record.offset()).hash(hasher);
+        (self.location(), self.offset()).hash(hasher);
     }
 }
 
@@ -170,37 +216,40 @@ impl Record {
     /// The topic's name.
     #[getter]
     fn topic(&self) -> &str {
-        self.record.partition().topic.as_str()
+        self.location().topic.as_str()
     }
 
     /// The partition's number.
     #[getter]
     fn partition(&self) -> u32 {
-        self.record.partition().partition
+        self.location().partition
     }
 
     /// The topic and partition as a `TopicPartition`.
     #[getter]
     fn topic_partition(&self) -> TopicPartition {
-        TopicPartition(self.record.partition().clone())
+        TopicPartition(self.location().clone())
     }
 
     /// The record's offset in its partition.
     #[getter]
     fn offset(&self) -> u64 {
-        self.record.offset()
+        match &self.source {
+            Source::Owned(record) => record.offset(),
+            Source::Leased(lease, index) => lease.get().0.part().layout(*index).offset,
+        }
     }
 
     /// The key. The protocol does not distinguish an empty key from a missing one.
     #[getter]
     fn key<'py>(&self, py: Python<'py>) -> PyResult<Bound<'py, PyBytes>> {
-        self.key.get(py, || Ok(PyBytes::new(py, self.record.key())))
+        self.key.get(py, || Ok(PyBytes::new(py, self.bytes(Part::Key))))
     }
 
     /// The payload.
     #[getter]
     fn value<'py>(&self, py: Python<'py>) -> PyResult<Bound<'py, PyBytes>> {
-        self.value.get(py, || Ok(PyBytes::new(py, self.record.value())))
+        self.value.get(py, || Ok(PyBytes::new(py, self.bytes(Part::Value))))
     }
 
     /// The raw key, without deserialization.
@@ -218,14 +267,15 @@ impl Record {
     /// True for a transaction control record. These are delivered only with `read_isolation="read_uncommitted"`.
     #[getter]
     fn is_control(&self) -> bool {
-        self.record.is_control()
+        self.record().is_control()
     }
 
     /// Decode the optional fields: producer, event and transaction data.
     ///
     /// Invalid UTF-8 in a text field becomes U+FFFD.
     fn details<'py>(&self, py: Python<'py>) -> PyResult<Bound<'py, PyAny>> {
-        let (details, fields) = (self.record.details(), PyDict::new(py));
+        let record = self.record();
+        let (details, fields) = (record.details(), PyDict::new(py));
         for field in FIELDS {
             let name = field.name;
             let written = match field.getter {
@@ -245,18 +295,18 @@ impl Record {
     ///
     /// The copy can be committed like the original.
     fn detach<'py>(slf: &Bound<'py, Self>) -> PyResult<Bound<'py, Self>> {
-        Self::wrap(slf.py(), slf.get().record.detach(), &Self::deserializers(slf))
+        Self::wrap(slf.py(), slf.get().record().detach(), &Self::deserializers(slf))
     }
 
     fn __repr__(&self, py: Python<'_>) -> PyResult<String> {
-        let record = self.record.view();
+        let record = self.record();
         let (key, value) = (preview(py, record.key())?, preview(py, record.value())?);
         Ok(format!("<Record {}@{}, key={key}, value={value}>", record.partition(), record.offset()))
     }
 
     fn __reduce__<'py>(slf: &Bound<'py, Self>) -> PyResult<(Bound<'py, PyAny>, Bound<'py, PyTuple>)> {
         let unpack = slf.py().import("cursus_consumer._native")?.getattr("_unpack_record")?;
-        let packed = PyBytes::new(slf.py(), &pack(&slf.get().record));
+        let packed = PyBytes::new(slf.py(), &pack(&slf.get().record()));
         Ok((unpack, Self::deserializers(slf).pickled(packed)?))
     }
 }
@@ -266,13 +316,13 @@ impl Deserialized {
     #[getter]
     fn key<'py>(slf: &Bound<'py, Self>) -> PyResult<Bound<'py, PyAny>> {
         let (py, this, record) = (slf.py(), slf.get(), slf.as_super().get());
-        this.key.get(py, || this.deserializers.apply(py, Part::Key, record.record.key()))
+        this.key.get(py, || this.deserializers.apply(py, Part::Key, record.bytes(Part::Key)))
     }
 
     #[getter]
     fn value<'py>(slf: &Bound<'py, Self>) -> PyResult<Bound<'py, PyAny>> {
         let (py, this, record) = (slf.py(), slf.get(), slf.as_super().get());
-        this.value.get(py, || this.deserializers.apply(py, Part::Value, record.record.value()))
+        this.value.get(py, || this.deserializers.apply(py, Part::Value, record.bytes(Part::Value)))
     }
 
     /// There is no `__clear__`, because the record is immutable. The other objects in a cycle break it.

@@ -1,23 +1,24 @@
 //! The state that a consumer shares with its iterators and pollers, and the blocking poll loop.
 
-use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, LazyLock};
-use std::time::{Duration, Instant};
+use std::sync::Arc;
 
 use cursus_bindings_common::callbacks::RebalanceEvent;
 use cursus_bindings_common::poll::source::PollSource;
-use cursus_bindings_common::{Client, PollState, Step};
-use cursus_consumer::{Rebalance, TopicPartition as Partition};
+use cursus_bindings_common::timeout::Deadline;
+use cursus_bindings_common::{Caller, Client, PollState, SharedFuture, Step, Timeout};
+use cursus_consumer::{Batching, Rebalance, Result, TopicPartition as Partition};
 use pyo3::prelude::*;
 
+use crate::arguments::{MaxRecords, Seconds};
 use crate::batch::Batch;
 use crate::callbacks::Callback;
 use crate::deserializers::DeserializersRef;
 use crate::errors::OrRaise;
 use crate::interpreter::{call_python, replace_stop_iteration};
 use crate::partition::TopicPartition;
-use crate::record::Record;
+use crate::record::{Record, Source};
 use crate::runtime::wait;
+use crate::time_slice::TimeSlice;
 
 /// The client, with the application's callbacks and deserializers.
 pub(crate) struct Shared {
@@ -51,6 +52,27 @@ impl Shared {
                 }
                 Step::Callback(event) => self.dispatch(consumer, event)?,
                 Step::Wait(change) => drop(wait(py, change, state.deadline())?),
+            }
+        }
+    }
+
+    /// Starts closing in a task of its own, which continues if the returned future is dropped.
+    pub(crate) fn close(&self, timeout: Timeout) -> Result<impl Future<Output = Result<()>> + Send + use<>> {
+        let closing = self.client.close(timeout)?;
+        let closing = SharedFuture::spawn(async {
+            closing.await;
+            Ok(())
+        })?;
+        Ok(closing.done())
+    }
+
+    /// Runs the pending rebalance callbacks, and waits for those on other threads until the deadline.
+    pub(crate) fn drain_callbacks(&self, consumer: &Bound<'_, PyAny>, deadline: Deadline) -> PyResult<()> {
+        loop {
+            match self.client.next_callback(&Caller::this_thread(), deadline).or_raise(consumer.py())? {
+                Step::Callback(event) => self.dispatch(consumer, event)?,
+                Step::Wait(change) => drop(wait(consumer.py(), change, deadline)?),
+                Step::Done(()) => return Ok(()),
             }
         }
     }
@@ -96,37 +118,23 @@ impl Shared {
         Ok(callback.map(|callback| (callback, partitions.as_slice())))
     }
 
+    /// Converts the arguments of `batches` and `run_batches`.
+    pub(crate) fn batching(
+        &self,
+        py: Python<'_>,
+        max_records: Option<MaxRecords>,
+        max_wait: Seconds,
+    ) -> PyResult<Batching> {
+        let default = self.client.consumer().or_raise(py)?.settings().max_poll_records() as usize;
+        Batching::new(max_records.map_or(default, |limit| limit.0), max_wait.0.or_forever()).or_raise(py)
+    }
+
     pub(crate) fn batch(&self, py: Python<'_>, batch: cursus_consumer::Batch) -> Batch {
         Batch::new(batch, Arc::downgrade(&self.client), self.deserializers.clone_ref(py))
     }
 
-    pub(crate) fn record<'py>(&self, py: Python<'py>, record: cursus_consumer::Record) -> PyResult<Bound<'py, Record>> {
+    #[inline]
+    pub(crate) fn record<'py>(&self, py: Python<'py>, record: impl Into<Source>) -> PyResult<Bound<'py, Record>> {
         Record::wrap(py, record, &self.deserializers)
-    }
-}
-
-/// How long a task may dequeue buffered records before it must yield to the event loop.
-const TIME_SLICE: Duration = Duration::from_millis(2);
-
-/// Tracks the time since polling last yielded, so that a full buffer cannot starve the event loop.
-#[derive(Default)]
-pub(crate) struct TimeSlice(AtomicU64);
-
-impl TimeSlice {
-    /// Returns true if the task must yield. The first call after a reset starts a new slice.
-    pub(crate) fn is_exhausted(&self) -> bool {
-        static EPOCH: LazyLock<Instant> = LazyLock::new(Instant::now);
-        // Add 1, because 0 means that the slice was reset.
-        let now = EPOCH.elapsed().as_micros() as u64 + 1;
-        match self.0.load(Ordering::Relaxed) {
-            0 => self.0.store(now, Ordering::Relaxed),
-            since if now.saturating_sub(since) >= TIME_SLICE.as_micros() as u64 => return true,
-            _ => {}
-        }
-        false
-    }
-
-    pub(crate) fn reset(&self) {
-        self.0.store(0, Ordering::Relaxed);
     }
 }

@@ -1,7 +1,6 @@
 //! `cursus_consumer.testing.TransactionalWriter`, which writes records and group offsets atomically.
 
 use std::pin::Pin;
-use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use cursus_bindings_common::testing::transaction_offsets;
@@ -11,6 +10,7 @@ use cursus_embedded::{GroupMetadata, TransactionalWriter as Core, WriterError};
 use pyo3::exceptions::{PyException, PyTypeError};
 use pyo3::prelude::*;
 use pyo3::types::{PyBytes, PyString, PyTuple};
+use tokio::sync::Mutex;
 
 use crate::arguments::{Seconds, Unsigned};
 use crate::errors::{OrRaise, cluster_exception, exception, invalid_argument};
@@ -25,41 +25,21 @@ type WriterFuture<'a, T> = Pin<Box<dyn Future<Output = Result<T, WriterError>> +
 
 /// A producer for tests and examples that writes records and group offsets in atomic transactions.
 ///
-/// It works with embedded and real brokers, given as `host:port`. A writer runs one transaction at a time and must not
-/// be used concurrently. A newer writer with the same transactional id fences this one, which then raises
+/// It works with embedded and real brokers, given as `host:port`. A writer runs one transaction at a time, and only
+/// `send` may be called concurrently. A newer writer with the same transactional id fences this one, which then raises
 /// `FencedError`. Each call retries transient errors for up to `timeout` seconds.
 ///
 /// If a call is interrupted, for example by Ctrl-C, the transaction can only be aborted.
 #[pyclass(frozen, weakref, module = "cursus_consumer.testing")]
-pub(crate) struct TransactionalWriter(ForkGuard<Mutex<Option<Core>>>);
-
-/// Holds the writer during a call and returns it to its slot on drop.
-struct Lease<'a> {
-    slot: &'a Mutex<Option<Core>>,
-    core: Option<Core>,
-}
-
-impl Drop for Lease<'_> {
-    fn drop(&mut self) {
-        *lock(self.slot) = self.core.take();
-    }
-}
-
-fn lock(slot: &Mutex<Option<Core>>) -> MutexGuard<'_, Option<Core>> {
-    slot.lock().unwrap_or_else(PoisonError::into_inner)
-}
+pub(crate) struct TransactionalWriter(ForkGuard<Mutex<Core>>);
 
 impl TransactionalWriter {
     fn call<T: Send>(&self, py: Python<'_>, run: impl FnOnce(&mut Core) -> WriterFuture<'_, T>) -> PyResult<T> {
-        let slot = self.0.get().or_raise(py)?;
-        let mut lease = Lease { slot, core: lock(slot).take() };
-        let Some(core) = &mut lease.core else {
-            // Another call holds the writer. Dropping this empty lease could overwrite the slot.
-            std::mem::forget(lease);
+        let Ok(mut core) = self.0.get().or_raise(py)?.try_lock() else {
             let message = "another thread is using this writer: serialize the calls or use one writer per thread";
             return Err(exception(py, &Error::new(ErrorKind::InvalidState, message)));
         };
-        wait_forever(py, run(core))?.map_err(|error| cluster_exception(py, error.into()))
+        wait_forever(py, run(&mut core))?.map_err(|error| cluster_exception(py, error.into()))
     }
 }
 
@@ -77,7 +57,7 @@ impl TransactionalWriter {
         };
         enter(py, process::handle)?;
         let core = Core::new(&brokers, transactional_id).map_err(|error| cluster_exception(py, error.into()))?;
-        Ok(Self(ForkGuard::new(Mutex::new(Some(core.with_timeout(timeout.0.or_forever()))))))
+        Ok(Self(ForkGuard::new(Mutex::new(core.with_timeout(timeout.0.or_forever())))))
     }
 
     /// Begin a transaction. Raises `FencedError` if a newer writer has the same transactional id.
@@ -88,7 +68,7 @@ impl TransactionalWriter {
     /// Add a record to the transaction and return its partition.
     ///
     /// Without `partition`, a record with a key is partitioned by its hash, and others round-robin. The value must be
-    /// text without leading or trailing whitespace. The key must not contain whitespace.
+    /// text without leading or trailing whitespace. The key must not contain whitespace. For binary data, use `send`.
     #[pyo3(signature = (topic, value, *, key=None, partition=None))]
     fn publish(
         &self,
@@ -103,6 +83,25 @@ impl TransactionalWriter {
         self.call(py, |core| {
             Box::pin(async move { core.publish(&topic, &key, &value, partition.map(|partition| partition.0)).await })
         })
+    }
+
+    /// Write one record immediately, outside any transaction, and return its partition.
+    ///
+    /// The key and value can be any bytes. Concurrent calls wait for each other. The record may be written twice if a
+    /// response is lost.
+    #[pyo3(signature = (topic, value, *, key=None, partition=None))]
+    fn send(
+        &self,
+        py: Python<'_>,
+        topic: &str,
+        value: &Bound<'_, PyAny>,
+        key: Option<&Bound<'_, PyAny>>,
+        partition: Option<Unsigned<u32>>,
+    ) -> PyResult<u32> {
+        let (value, key) = (bytes("value", value)?, key.map(|key| bytes("key", key)).transpose()?.unwrap_or_default());
+        let (core, partition) = (self.0.get().or_raise(py)?, partition.map(|partition| partition.0));
+        let sent = wait_forever(py, async { core.lock().await.send(topic, key, value, partition).await })?;
+        sent.map_err(|error| cluster_exception(py, error.into()))
     }
 
     /// Add a group's offsets to the transaction: the next offset to read from each partition.
@@ -149,25 +148,32 @@ impl TransactionalWriter {
 
     fn __repr__(&self) -> String {
         match self.0.get() {
-            Ok(slot) => match &*lock(slot) {
-                Some(core) => format!("<TransactionalWriter {}>", core.transactional_id()),
-                None => "<TransactionalWriter in a call>".to_owned(),
+            Ok(slot) => match slot.try_lock() {
+                Ok(core) => format!("<TransactionalWriter {}>", core.transactional_id()),
+                Err(_) => "<TransactionalWriter in a call>".to_owned(),
             },
             Err(_) => "<TransactionalWriter of another process>".to_owned(),
         }
     }
 }
 
-/// Converts a key or value to text, which the transaction commands require.
-fn text(what: &str, value: &Bound<'_, PyAny>) -> PyResult<String> {
+fn bytes<'a>(what: &str, value: &'a Bound<'_, PyAny>) -> PyResult<&'a [u8]> {
     if let Ok(text) = value.cast::<PyString>() {
-        return text.extract();
+        return Ok(text.to_str()?.as_bytes());
     }
     let Ok(bytes) = value.cast::<PyBytes>() else {
         return Err(PyTypeError::new_err(format!("the {what} must be str or bytes, not {}", type_name(value))));
     };
-    String::from_utf8(bytes.as_bytes().to_vec()).map_err(|error| {
-        invalid_argument(value.py(), format!("the {what} of a transactional record must be UTF-8: {error}"))
+    Ok(bytes.as_bytes())
+}
+
+/// Converts a key or value to text, which the transaction commands require.
+fn text(what: &str, value: &Bound<'_, PyAny>) -> PyResult<String> {
+    String::from_utf8(bytes(what, value)?.to_vec()).map_err(|error| {
+        invalid_argument(
+            value.py(),
+            format!("the {what} of a transactional record must be UTF-8 ({error}): use send() for binary data"),
+        )
     })
 }
 

@@ -10,10 +10,11 @@ from support import Background
 from case_runner.cases import Arguments, Failure, Mismatch, within
 from case_runner.cluster_steps import ClusterSteps
 from case_runner.consumer_steps import ConsumerSteps
+from case_runner.handler_steps import HandlerSteps
 from case_runner.query_steps import QuerySteps
 
 
-class Runner(ClusterSteps, ConsumerSteps, QuerySteps):
+class Runner(ClusterSteps, ConsumerSteps, HandlerSteps, QuerySteps):
     """Combines all steps, and adds those that run another step in the background."""
 
     def do_begin(self, step: Arguments) -> None:

@@ -1,0 +1,46 @@
+//! The fast path of record loops: records that an iterator can claim without locking the consumer's buffer.
+
+use std::sync::Arc;
+
+use cursus_bindings_common::ForkGuard;
+use cursus_consumer::driver;
+use pyo3::prelude::*;
+
+use crate::record::{Record, SharedLease, Source};
+use crate::shared::Shared;
+
+pub(crate) struct Lease(ForkGuard<Py<SharedLease>>);
+
+impl Lease {
+    pub(crate) fn new(py: Python<'_>, lease: driver::Lease) -> PyResult<Self> {
+        Ok(Self(ForkGuard::new(Py::new(py, SharedLease(lease))?)))
+    }
+
+    /// Advances the iteration. Returns `None` if the iterator must take a normal step instead.
+    #[inline]
+    pub(crate) fn claim(&self, py: Python<'_>) -> Option<Source> {
+        let lease = self.0.get().ok()?;
+        lease.get().0.claim().map(|index| Source::Leased(lease.clone_ref(py), index))
+    }
+}
+
+/// The records that `async for` can take without stepping its poller or yielding to the event loop.
+#[pyclass(frozen, module = "cursus_consumer._native")]
+pub(crate) struct LeasedRecords {
+    pub(crate) lease: Lease,
+    pub(crate) shared: Arc<Shared>,
+}
+
+#[pymethods]
+impl LeasedRecords {
+    fn __iter__(slf: Py<Self>) -> Py<Self> {
+        slf
+    }
+
+    fn __next__<'py>(&self, py: Python<'py>) -> PyResult<Option<Bound<'py, Record>>> {
+        if self.shared.time_slice.is_exhausted(1) {
+            return Ok(None);
+        }
+        self.lease.claim(py).map(|source| self.shared.record(py, source)).transpose()
+    }
+}

@@ -1,0 +1,144 @@
+//! `Poller`: the steps of an operation that an event loop drives.
+
+use std::sync::{Arc, Mutex};
+
+use cursus_bindings_common::callbacks::RebalanceEvent as CommonEvent;
+use cursus_bindings_common::{Caller, PollEvent, Poller as CommonPoller, Step, Timeout};
+use cursus_consumer::driver::RunEvent;
+use pyo3::prelude::*;
+use pyo3::types::{PyEllipsis, PyList};
+
+use crate::async_result::{AsyncResult, lock, to_none};
+use crate::lease::{Lease, LeasedRecords};
+use crate::partition::TopicPartition;
+use crate::runner::Runner;
+use crate::runtime::enter;
+use crate::shared::Shared;
+
+enum Operation {
+    Poll(Box<Mutex<CommonPoller>>),
+    Run { runner: Py<Runner>, caller: Mutex<Caller> },
+}
+
+/// Drives a poll, an iteration, handlers, or the callbacks of a close, without blocking.
+#[pyclass(frozen, generic, module = "cursus_consumer._native")]
+pub(crate) struct Poller {
+    shared: Arc<Shared>,
+    operation: Operation,
+}
+
+impl Poller {
+    pub(crate) fn new(shared: &Arc<Shared>, poller: CommonPoller) -> Self {
+        Self { shared: Arc::clone(shared), operation: Operation::Poll(Box::new(Mutex::new(poller))) }
+    }
+
+    pub(crate) fn for_run(shared: &Arc<Shared>, runner: Py<Runner>) -> Self {
+        let operation = Operation::Run { runner, caller: Mutex::new(Caller::new()) };
+        Self { shared: Arc::clone(shared), operation }
+    }
+}
+
+#[pymethods]
+impl Poller {
+    /// Advance the operation.
+    ///
+    /// Returns an item, a `RebalanceEvent` to handle, an `AsyncResult` to await, `...` if the task must yield to the
+    /// event loop, or None at the end. An item is a record, a batch, a job to start or the id of a job to cancel.
+    fn next<'py>(&self, py: Python<'py>) -> PyResult<Option<Bound<'py, PyAny>>> {
+        let shared = &self.shared;
+        if shared.time_slice.is_exhausted(1) {
+            shared.time_slice.reset();
+            return Ok(Some(PyEllipsis::get(py).to_owned().into_any()));
+        }
+        loop {
+            let found = match &self.operation {
+                Operation::Poll(poller) => enter(py, || lock(poller).step())?,
+                Operation::Run { runner, caller } => match enter(py, || runner.get().runner.step(&lock(caller)))? {
+                    Step::Done(RunEvent::Start(job)) => {
+                        return Ok(Some(Bound::new(py, runner.get().task_job(job))?.into_any()));
+                    }
+                    Step::Done(RunEvent::Cancel(job)) => return Ok(Some(job.into_pyobject(py)?.into_any())),
+                    Step::Done(RunEvent::End) => PollEvent::End,
+                    Step::Callback(event) => PollEvent::Callback(event),
+                    Step::Wait(change) => PollEvent::Wait(change, Timeout::NEVER.deadline()),
+                },
+            };
+            return Ok(Some(match found {
+                PollEvent::End => return Ok(None),
+                PollEvent::Record(record) => shared.record(py, record)?.into_any(),
+                PollEvent::Batch(batch) => Bound::new(py, shared.batch(py, batch))?.into_any(),
+                PollEvent::Wait(waiting, deadline) => {
+                    shared.time_slice.reset();
+                    let waited = async move {
+                        waiting.until(deadline).await;
+                        Ok(())
+                    };
+                    Bound::new(py, AsyncResult::spawn(py, || Ok(waited), to_none)?)?.into_any()
+                }
+                PollEvent::Callback(event) => {
+                    let Some((callback, partitions)) = shared.callback(py, &event)? else {
+                        event.done();
+                        continue;
+                    };
+                    let partitions = TopicPartition::list(py, partitions)?.unbind();
+                    Bound::new(py, RebalanceEvent { callback, partitions, event: Mutex::new(Some(event)) })?.into_any()
+                }
+            }));
+        }
+    }
+
+    /// Lease the records after the one that `next` has just returned, if possible.
+    fn lease(&self, py: Python<'_>) -> PyResult<Option<LeasedRecords>> {
+        let Operation::Poll(poller) = &self.operation else { return Ok(None) };
+        let Some(lease) = lock(poller).lease() else { return Ok(None) };
+        Ok(Some(LeasedRecords { lease: Lease::new(py, lease)?, shared: Arc::clone(&self.shared) }))
+    }
+
+    /// Cancel the operation.
+    fn cancel(&self) {
+        match &self.operation {
+            Operation::Poll(poller) => lock(poller).cancel(),
+            Operation::Run { runner, .. } => runner.get().runner.abort(),
+        }
+    }
+
+    /// Mark this operation as started from inside a callback that `outer` is running.
+    fn nest_in(&self, outer: &Bound<'_, Self>) {
+        // Take one lock at a time, because two pollers may be nested in each other.
+        let outer = match &outer.get().operation {
+            Operation::Poll(poller) => lock(poller).caller(),
+            Operation::Run { caller, .. } => lock(caller).clone(),
+        };
+        match &self.operation {
+            Operation::Poll(poller) => lock(poller).nest_in(outer),
+            Operation::Run { caller, .. } => *lock(caller) = outer.nested(),
+        }
+    }
+}
+
+/// A rebalance callback to run, and the partitions to pass to it.
+#[pyclass(frozen, module = "cursus_consumer._native")]
+pub(crate) struct RebalanceEvent {
+    #[pyo3(get)]
+    callback: Py<PyAny>,
+    #[pyo3(get)]
+    partitions: Py<PyList>,
+    event: Mutex<Option<CommonEvent>>,
+}
+
+#[pymethods]
+impl RebalanceEvent {
+    /// Deliver the event again later, because the callback was cancelled.
+    fn requeue(&self) {
+        let event = lock(&self.event).take();
+        drop(event);
+    }
+
+    /// Mark the event as delivered. Call this even if the callback failed.
+    fn done(&self) {
+        let event = lock(&self.event).take();
+        if let Some(event) = event {
+            event.done();
+        }
+    }
+}

@@ -1,0 +1,108 @@
+//! `Runner`: the source of the jobs of one `run` call. The Python package runs them on threads or tasks.
+
+use std::sync::Arc;
+
+use cursus_bindings_common::{Caller, Runner as CommonRunner, Step};
+use cursus_consumer::RunOptions;
+use cursus_consumer::driver::{self, RunEvent};
+use pyo3::exceptions::PyTypeError;
+use pyo3::prelude::*;
+use pyo3::types::PyDict;
+
+use crate::arguments::{MaxRecords, Seconds, Unsigned};
+use crate::consumer::BaseConsumer;
+use crate::errors::{OrRaise, invalid_argument};
+use crate::job::{Job, LoopBudget};
+use crate::runtime::{enter, wait_forever};
+use crate::shared::Shared;
+
+const OPTIONS: &str =
+    "concurrency, ordering, max_retries, retry_backoff, max_retry_backoff, handler_timeout, max_pending";
+
+/// Applies one keyword argument of `run`.
+fn apply_option(options: RunOptions, name: &str, value: &Bound<'_, PyAny>) -> PyResult<RunOptions> {
+    let count = || value.extract::<Unsigned<usize>>().map(|count| count.0);
+    let duration = || value.extract::<Seconds>().map(|seconds| seconds.0.or_forever());
+    Ok(match name {
+        "handler_timeout" if value.is_none() => options,
+        "concurrency" => options.concurrency(count()?),
+        "ordering" => options.ordering(value.extract::<String>()?.parse().or_raise(value.py())?),
+        "max_retries" => options.max_retries(value.extract::<Unsigned<u32>>()?.0),
+        "retry_backoff" => options.retry_backoff(duration()?),
+        "max_retry_backoff" => options.max_retry_backoff(duration()?),
+        "handler_timeout" => options.handler_timeout(duration()?),
+        "max_pending" => options.max_pending(count()?),
+        _ => return Err(PyTypeError::new_err(format!("unknown option: use {OPTIONS} or on_failure"))),
+    })
+}
+
+fn run_options(arguments: &Bound<'_, PyDict>) -> PyResult<RunOptions> {
+    let py = arguments.py();
+    arguments.iter().try_fold(RunOptions::default(), |options, (name, value)| {
+        apply_option(options, &name.extract::<String>()?, &value).map_err(|error| {
+            let message = format!("argument '{name}': {}", error.value(py));
+            if error.is_instance_of::<PyTypeError>(py) {
+                PyTypeError::new_err(message)
+            } else {
+                invalid_argument(py, message)
+            }
+        })
+    })
+}
+
+/// Starts handlers on a consumer. `batching` is `(max_records, max_wait)`, or None for single records.
+#[pyclass(frozen, module = "cursus_consumer._native")]
+pub(crate) struct Runner {
+    pub(crate) runner: CommonRunner,
+    shared: Arc<Shared>,
+    is_batched: bool,
+    budget: Arc<LoopBudget>,
+}
+
+impl Runner {
+    /// Wraps a job that runs on an event loop.
+    pub(crate) fn task_job(&self, job: driver::Job) -> Job {
+        self.job(job, Some(Arc::clone(&self.budget)))
+    }
+
+    fn job(&self, job: driver::Job, budget: Option<Arc<LoopBudget>>) -> Job {
+        Job::new(job, Arc::clone(&self.shared), self.is_batched, budget)
+    }
+}
+
+#[pymethods]
+impl Runner {
+    #[new]
+    fn new(
+        consumer: &Bound<'_, BaseConsumer>,
+        options: &Bound<'_, PyDict>,
+        batching: Option<(Option<MaxRecords>, Seconds)>,
+        has_failure_callback: bool,
+    ) -> PyResult<Self> {
+        let (py, shared, options) = (consumer.py(), Arc::clone(&consumer.get().shared), run_options(options)?);
+        let batching =
+            batching.map(|(max_records, max_wait)| shared.batching(py, max_records, max_wait)).transpose()?;
+        let runner = enter(py, || shared.client.run(&options, batching, has_failure_callback))?;
+        Ok(Self { runner, shared, is_batched: batching.is_some(), budget: Arc::default() })
+    }
+
+    /// Block until there is a job to start, running rebalance callbacks meanwhile. Returns None at the end.
+    fn next_job(&self, consumer: &Bound<'_, PyAny>) -> PyResult<Option<Job>> {
+        let py = consumer.py();
+        loop {
+            match enter(py, || self.runner.step(&Caller::this_thread()))? {
+                Step::Done(RunEvent::Start(job)) => return Ok(Some(self.job(job, None))),
+                // A thread cannot be interrupted. Its handler sees the cancellation through the job.
+                Step::Done(RunEvent::Cancel(_)) => {}
+                Step::Done(RunEvent::End) => return Ok(None),
+                Step::Callback(event) => self.shared.dispatch(consumer, event)?,
+                Step::Wait(change) => wait_forever(py, change)?,
+            }
+        }
+    }
+
+    /// Cancel all jobs and rewind to the first unfinished records.
+    fn abort(&self) {
+        self.runner.abort();
+    }
+}

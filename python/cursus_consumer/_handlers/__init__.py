@@ -1,0 +1,65 @@
+"""The public types of `run`. The engine schedules the handler calls, and the submodules make them."""
+
+from contextvars import ContextVar
+from datetime import timedelta
+from typing import Literal, TypedDict, final
+
+from cursus_consumer._native import Job
+from cursus_consumer._typing import Timeout
+from cursus_consumer.errors import InvalidStateError
+
+current_job: ContextVar[Job] = ContextVar("cursus_consumer_job")
+
+
+class RunOptions(TypedDict, total=False):
+    """The keyword arguments of `run` and `run_batches`. Times are in seconds."""
+
+    concurrency: int
+    """The maximum number of calls at a time. Default: 16."""
+    ordering: Literal["partition", "key", "none"]
+    """Which records are handled one at a time, in order. Default: those of a partition."""
+    max_retries: int
+    """How often a failed call is repeated. A retry delays only its own key or partition. Default: 0."""
+    retry_backoff: float | timedelta
+    """The delay before the first retry. It doubles with each further one. Default: 0.1."""
+    max_retry_backoff: float | timedelta
+    """The longest delay before a retry. Default: 10."""
+    handler_timeout: Timeout
+    """The time after which a call is cancelled and fails with `TimedOutError`. Default: no limit."""
+    max_pending: int
+    """The maximum number of records per partition that are scheduled but cannot be committed yet."""
+
+
+@final
+class HandlerContext:
+    """The state of a handler call, from `handler_context()`. It is valid until that call returns."""
+
+    __slots__ = ("_job",)
+
+    def __init__(self, job: Job) -> None:
+        self._job = job
+
+    @property
+    def attempt(self) -> int:
+        """The number of this attempt, starting at 1."""
+        return self._job.attempt
+
+    @property
+    def cancelled(self) -> bool:
+        """True if the call timed out, its partition was lost or the run has ended. Its result is then ignored."""
+        return self._job.cancelled
+
+    def wait_cancelled(self, timeout: Timeout = None) -> bool:
+        """Block until the call is cancelled or the timeout passes, and return `cancelled`.
+
+        Use it instead of `time.sleep` on a thread. A coroutine gets `asyncio.CancelledError` instead.
+        """
+        return self._job.wait_cancelled(timeout)
+
+
+def handler_context() -> HandlerContext:
+    """Return the state of the current handler or `on_failure` call. Raises `InvalidStateError` elsewhere."""
+    job = current_job.get(None)
+    if job is None:
+        raise InvalidStateError("no handler is running here: call handler_context() inside a handler or on_failure")
+    return HandlerContext(job)

@@ -1,0 +1,109 @@
+"""Runs handlers on asyncio tasks."""
+
+import asyncio
+from collections.abc import Awaitable, Callable
+from functools import partial
+from inspect import isawaitable
+from types import CoroutineType
+
+from cursus_consumer._handlers import current_job
+from cursus_consumer._handlers.base import CANCELLATION_TIMEOUT, BaseRun, cause_of, reject_deferred
+from cursus_consumer._native import Job
+
+# Strong references, because the event loop keeps only weak ones and an abandoned task outlives its run.
+_all_tasks: set["asyncio.Task[None]"] = set()
+
+
+class TaskRun(BaseRun):
+    """A run of `AsyncConsumer`, with one task per job."""
+
+    async def run(self, next_event: Callable[[], Awaitable[Job | int | None]]) -> None:
+        """Start and cancel tasks until the run ends. An event is a job to start or the id of one to cancel."""
+        uncancelled: dict[int, asyncio.Task[None]] = {}
+
+        def on_done(job: Job, task: "asyncio.Task[None]") -> None:
+            _all_tasks.discard(task)
+            uncancelled.pop(job.id, None)
+            job.release()
+
+        try:
+            with self.worker_errors():
+                while (event := await next_event()) is not None:
+                    if isinstance(event, Job):
+                        task = asyncio.create_task(self._work_or_interrupt(event), name="cursus-handler")
+                        uncancelled[event.id] = task
+                        _all_tasks.add(task)
+                        task.add_done_callback(partial(on_done, event))
+                    elif event in uncancelled:
+                        uncancelled.pop(event).cancel()
+        finally:
+            self.runner.abort()
+            # The loop is closed if this coroutine is being garbage collected.
+            if tasks := [task for task in uncancelled.values() if not task.get_loop().is_closed() and task.cancel()]:
+                await asyncio.wait(tasks, timeout=CANCELLATION_TIMEOUT)
+
+    async def _work_or_interrupt(self, job: Job) -> None:
+        try:
+            await self._work(job)
+        except (asyncio.CancelledError, GeneratorExit, KeyboardInterrupt):
+            raise
+        except BaseException as error:
+            self.interrupt(job, error)
+
+    async def _work(self, job: Job) -> None:
+        current_job.set(job)
+        handler, last_error = self.handler, None
+        while True:
+            try:
+                for item in job:
+                    result = handler(item)
+                    # The usual case, without the cost of another coroutine.
+                    if type(result) is CoroutineType:
+                        result = await result
+                    if result is not None:
+                        await _complete(result)
+            except (Exception, asyncio.CancelledError) as error:
+                last_error = await _as_failure(job, error)
+                job.finish(False)
+                continue
+            match job.action:
+                case "yield":
+                    await asyncio.sleep(0)
+                case "report":
+                    await self._report(job, cause_of(job, last_error))
+                case "fail":
+                    self.fail(job, cause_of(job, last_error))
+                case _:
+                    return
+
+    async def _report(self, job: Job, cause: Exception) -> None:
+        assert self.on_failure is not None
+        try:
+            await _complete(self.on_failure(job.item, cause))
+        except (Exception, asyncio.CancelledError) as error:
+            self.report_failed(job, await _as_failure(job, error), cause)
+        else:
+            job.finish(True)
+
+
+async def _complete(result: object) -> None:
+    """Await a function's result, and any awaitable that this returns in turn."""
+    while isawaitable(result):
+        awaited, result = result, await result
+        # Some connections and cursors return themselves.
+        if result is awaited:
+            return
+    reject_deferred(result)
+
+
+async def _as_failure(job: Job, error: Exception | asyncio.CancelledError) -> Exception:
+    """Convert a cancellation that the run did not cause, such as that of an awaited future, to an ordinary error."""
+    if isinstance(error, Exception):
+        return error
+    # At shutdown, all tasks are cancelled together. Let the run's own task abort, so that `on_failure` is not called.
+    await asyncio.sleep(0)
+    if job.cancelled:
+        raise error
+    failure = RuntimeError("the call raised CancelledError, although the consumer had not cancelled it")
+    failure.__cause__ = error
+    return failure

@@ -1,0 +1,104 @@
+"""Runs handlers on threads. `ThreadPoolExecutor` is unsuitable, because a stuck handler would block process exit."""
+
+import os
+import time
+from contextvars import copy_context
+from inspect import iscoroutinefunction
+from queue import SimpleQueue
+from threading import Thread
+
+from cursus_consumer._handlers import current_job
+from cursus_consumer._handlers.base import CANCELLATION_TIMEOUT, BaseRun, cause_of, reject_deferred
+from cursus_consumer._native import Job
+
+
+class ThreadRun(BaseRun):
+    """A run of `Consumer`. It starts threads on demand and reuses them."""
+
+    def check_function(self, name: str, function: object) -> None:
+        """Also reject coroutine functions."""
+        super().check_function(name, function)
+        if iscoroutinefunction(function):
+            raise TypeError(f"{name} is a coroutine function, which Consumer cannot await: use AsyncConsumer")
+
+    def run(self) -> None:
+        """Pass jobs to the threads until the run ends."""
+        queue: SimpleQueue[Job | None] = SimpleQueue()
+        workers: list[_Worker] = []
+        unfinished: set[Job] = set()
+        try:
+            with self.worker_errors():
+                while job := self.runner.next_job(self.consumer):
+                    unfinished.add(job)
+                    if len(workers) < len(unfinished):
+                        workers.append(_Worker(self, queue, unfinished, len(workers)))
+                        workers[-1].start()
+                    queue.put(job)
+        finally:
+            # The engine has already waited for the calls that it cancelled.
+            awaited = [worker for worker in workers if worker.is_alive() and not worker.is_cancelled()]
+            self.runner.abort()
+            for _ in workers:
+                queue.put(None)
+            deadline = time.monotonic() + CANCELLATION_TIMEOUT
+            for worker in awaited:
+                worker.join(deadline - time.monotonic())
+
+    def work(self, job: Job) -> None:
+        """Make a job's calls on the current thread."""
+        current_job.set(job)
+        handler, last_error = self.handler, None
+        while True:
+            try:
+                for item in job:
+                    if (result := handler(item)) is not None:
+                        reject_deferred(result)
+            except Exception as error:
+                last_error = error
+                job.finish(False)
+                continue
+            match job.action:
+                case "report":
+                    self._report(job, cause_of(job, last_error))
+                case "fail":
+                    self.fail(job, cause_of(job, last_error))
+                case _:
+                    return
+
+    def _report(self, job: Job, cause: Exception) -> None:
+        assert self.on_failure is not None
+        try:
+            reject_deferred(self.on_failure(job.item, cause))
+        except Exception as error:
+            self.report_failed(job, error, cause)
+        else:
+            job.finish(True)
+
+
+class _Worker(Thread):
+    """Runs jobs from a queue, each with a copy of the context variables of the caller of `run`."""
+
+    def __init__(self, owner: ThreadRun, queue: SimpleQueue[Job | None], unfinished: set[Job], number: int) -> None:
+        super().__init__(name=f"cursus-handler-{number}", daemon=True)
+        self.owner, self.queue, self.unfinished = owner, queue, unfinished
+        self.variables = copy_context()
+        self.job: Job | None = None
+        self.process = os.getpid()
+
+    def is_cancelled(self) -> bool:
+        job = self.job
+        return job is not None and job.cancelled
+
+    def run(self) -> None:
+        while job := self.queue.get():
+            self.job = job
+            try:
+                self.variables.copy().run(self.owner.work, job)
+            except BaseException as error:
+                self.owner.interrupt(job, error)
+            finally:
+                self.job = None
+                self.unfinished.remove(job)
+                job.release()
+            if os.getpid() != self.process:
+                return  # The handler forked, and the child gets no more jobs.

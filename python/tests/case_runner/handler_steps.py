@@ -1,0 +1,78 @@
+"""Handler steps: run and stop."""
+
+from collections.abc import Sequence
+from threading import Lock
+
+from cursus_consumer import Consumer, HandlerFailedError, Record, handler_context
+
+from case_runner.cases import Arguments, Mismatch, equal, ranges
+from case_runner.context import CaseContext
+
+Item = Record | Sequence[Record]
+
+
+def records_of(item: Item) -> Sequence[Record]:
+    return [item] if isinstance(item, Record) else item
+
+
+class Script:
+    """The handler and failure callback of a `run` step, and the history of their calls."""
+
+    def __init__(self, consumer: Consumer, step: Arguments) -> None:
+        self.consumer, self.step, self.lock = consumer, step, Lock()
+        self.handled: dict[int, list[int]] = {}
+        self.reported: list[int] = []
+        self.sizes: list[int] = []
+        self.failed: list[int] | None = None
+
+    def handle(self, item: Item) -> None:
+        records, context = records_of(item), handler_context()
+        if records[0].offset in self.step.get("hang", []):
+            context.wait_cancelled()
+            return
+        if context.attempt <= self.step.get("fail", {}).get(str(records[0].offset), 0):
+            raise ValueError("scripted failure")
+        with self.lock:
+            self.handled.setdefault(records[0].partition, []).extend(record.offset for record in records)
+            self.sizes.append(len(records))
+            self.stop_if_done()
+
+    def on_failure(self, item: Item, _: Exception) -> None:
+        with self.lock:
+            self.reported.append(records_of(item)[0].offset)
+            self.stop_if_done()
+
+    def stop_if_done(self) -> None:
+        if len(self.sizes) + len(self.reported) == self.step.get("stop_after"):
+            self.consumer.stop(self.step.get("stop_timeout_ms", 10_000) / 1000)
+
+    def run(self) -> None:
+        step = self.step
+        options = {
+            name: step[name] for name in ("concurrency", "ordering", "max_retries", "max_records") if name in step
+        }
+        options |= {name: step[f"{name}_ms"] / 1000 for name in ("handler_timeout", "max_wait") if f"{name}_ms" in step}
+        run = self.consumer.run_batches if "max_records" in step else self.consumer.run
+        try:
+            run(self.handle, on_failure=self.on_failure if "reported" in step else None, **options)
+        except HandlerFailedError as error:
+            self.failed = [records_of(error.record or error.batch or [])[0].offset, error.attempts]
+
+
+class HandlerSteps(CaseContext):
+    def do_stop(self, step: Arguments) -> None:
+        self.reader(step["consumer"]).consumer.stop(step.get("timeout_ms", 10_000) / 1000)
+
+    def do_run(self, step: Arguments) -> None:
+        script = Script(self.reader(step["consumer"]).consumer, step)
+        self.outcome(step.get("error"), script.run)
+        if "ordering" in step:
+            for offsets in script.handled.values():
+                offsets.sort()
+        if problem := (
+            equal("the failure", script.failed, step.get("failed"))
+            or equal("handled", script.handled, ranges(step.get("handled", {})))
+            or equal("reported", script.reported, step.get("reported", []))
+            or equal("sizes", script.sizes, step.get("sizes", script.sizes))
+        ):
+            raise Mismatch(problem)
