@@ -104,7 +104,9 @@ def run_example(example: str, **given: object) -> dict[str, Any]:
     return names
 
 
-TESTED_SEPARATELY = re.compile("SIGTERM|tls|set_gauge|ConnectionError|cursus_fault|basicConfig|acknowledge")
+TESTED_SEPARATELY = re.compile(
+    "SIGTERM|tls|set_gauge|ConnectionError|cursus_fault|basicConfig|acknowledge|commit_revoked"
+)
 
 
 @pytest.mark.parametrize("name", [name for name, block in EXAMPLES.items() if not TESTED_SEPARATELY.search(block)])

@@ -1,0 +1,18 @@
+"""Runs the manual's example of a cooperative group."""
+
+from conftest import MakeCluster
+from cursus_consumer import Record
+from test_documentation import Enough, example_with, run_example
+
+
+def test_close_commits_the_processed_records_in_on_revoked(make_cluster: MakeCluster) -> None:
+    cluster = make_cluster(wire_version=2, cooperative_groups=True)
+    cluster.create_topic("orders", 1)
+    cluster.fill("orders", 10, 10)
+
+    def process(record: Record) -> None:
+        if record.offset == 7:
+            raise Enough
+
+    run_example(example_with("def commit_revoked"), brokers=cluster.brokers, process=process)
+    assert cluster.committed("billing", "orders") == {0: 7}
