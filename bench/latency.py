@@ -11,7 +11,7 @@ from contextlib import ExitStack
 from statistics import median
 from uuid import uuid4
 
-from measuring import add_wire_version, built, cluster, peers, publish, told
+from measuring import add_wire_version, built, cluster, peers, publish, result_of
 
 RATE = 1_000
 MODES = ("auto", "streaming", "polling")
@@ -40,9 +40,9 @@ def main() -> None:
                 write = [bench, "publish", brokers, busy, "--partitions=6", more, f"--rate={RATE}"]
                 with subprocess.Popen(write) as writer:
                     options = [brokers, f"--seconds={arguments.seconds}"]
-                    read = told([*command, *options, busy, f"--group=busy-{uuid4()}"])
+                    read = result_of([*command, *options, busy, f"--group=busy-{uuid4()}"])
                     writer.kill()
-                rest = told([*command, *options, idle, f"--group=idle-{uuid4()}"])
+                rest = result_of([*command, *options, idle, f"--group=idle-{uuid4()}"])
                 measured[name].append((read["p50_ms"], read["p99_ms"], read["cores"] * 100, rest["cores"] * 100))
     print(f"{'':<24}{'p50':>10}{'p99':>12}{'of a core':>12}{'idle, 64 partitions':>22}")
     for name, rounds in measured.items():

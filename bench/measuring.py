@@ -33,14 +33,14 @@ class Program:
     def measure(self, options: list[str]) -> None:
         """Read the topic once, in a group of its own."""
         command = [*self.command, *(self.elsewhere or options)]
-        measured = told([*command, *([f"--group=bench-{uuid4()}"] if self.in_group else [])])
+        measured = result_of([*command, *([f"--group=bench-{uuid4()}"] if self.in_group else [])])
         self.rates.append(measured["records"] / measured["seconds"])
         self.costs.append((measured["user_seconds"] + measured["system_seconds"]) / measured["records"])
         if "loop_delay_p99_ms" in measured:
             self.delays.append(measured["loop_delay_p99_ms"])
 
 
-def told(command: list[str]) -> dict[str, float]:
+def result_of(command: list[str]) -> dict[str, float]:
     """Run a program, and return the result on its last line."""
     done = subprocess.run(command, stdout=subprocess.PIPE, check=False, text=True)
     if done.returncode != 0:
@@ -74,6 +74,15 @@ def cluster(
     command += [f"--produce={TOPIC}:{records}:{size}" for records, size in produced]
     with process([*command, f"--wire-version={wire_version}"]) as ready:
         yield ",".join(ready["brokers"])
+
+
+@contextmanager
+def keyed(records: int, wire_version: int) -> Iterator[list[str]]:
+    """Run a cluster with 10,000 keys in 4 partitions, and yield the options to read them."""
+    with cluster(built(), 3, 1, [], wire_version) as brokers:
+        options = [f"--brokers={brokers}", "--topic=keyed", f"--records={records}"]
+        publish(built(), [*options, "--partitions=4", "--keys=10000"])
+        yield options
 
 
 @contextmanager

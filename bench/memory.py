@@ -7,7 +7,7 @@ first idles, so that prefetching fills the buffer. The figure includes the progr
 
 import argparse
 
-from measuring import TOPIC, add_wire_version, built, cluster, told
+from measuring import TOPIC, add_wire_version, built, cluster, result_of
 
 LIMIT = 64 << 20
 
@@ -17,7 +17,7 @@ def peak(partitions: int, records: int, size: int, mode: str, idle: int, wire_ve
     with cluster(built(), 3, partitions, [(records, size)], wire_version) as brokers:
         command = [str(built() / "cursus-bench"), "engine", f"--brokers={brokers}", f"--topic={TOPIC}"]
         command += ["--group=memory", f"--records={records}", f"--idle={idle}", f"--set=mode={mode}"]
-        return told(command)["peak_bytes"]
+        return result_of(command)["peak_bytes"]
 
 
 def main() -> None:

@@ -1,10 +1,13 @@
 // Reads a topic once from Node and prints the measurements. Needs `make node`.
 
+import { setTimeout as sleep } from 'node:timers/promises'
+
 import { Consumer } from '../node/index.mjs'
 import { measure, options } from './meter.mjs'
 
 // An empty poll of this length fails the benchmark.
 const POLL_TIMEOUT = 10_000
+const [CONCURRENCY, DELAY] = [256, 10]
 
 /** Take the next batch. */
 async function poll(consumer) {
@@ -41,14 +44,36 @@ const programs = {
       if (--records === 0) break
     }
   },
+  /** Run a handler that only reads the value. */
+  async handler(consumer, records) {
+    await consumer.run(async (record) => {
+      record.value
+      if (--records === 0) void consumer.stop()
+    })
+  },
+  /** Run a handler that waits, ordered by key. */
+  async slow(consumer, records) {
+    const handle = async () => {
+      await sleep(DELAY)
+      if (--records === 0) void consumer.stop()
+    }
+    await consumer.run(handle, { ordering: 'key', concurrency: CONCURRENCY })
+  },
+  /** Perform the same waits without using the consumer. */
+  async tasks(_, records) {
+    const work = async () => {
+      while (records-- > 0) await sleep(DELAY)
+    }
+    await Promise.all(Array.from({ length: CONCURRENCY }, work))
+  },
 }
 
-const { brokers, topic, records, batch, group, program } = options()
+const { brokers, topic, records, batch = 8192, group, program } = options()
 const consumer = new Consumer({
   brokers,
   topic,
   groupId: group,
-  enableAutoCommit: false,
+  enableAutoCommit: program === 'iterate',
   fetchBatchSize: Number(batch),
 })
 const left = Number(records) - (await poll(consumer)).length

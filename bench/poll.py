@@ -2,16 +2,18 @@
 
 import argparse
 import asyncio
+import itertools
 import json
 import resource
 import time
 from collections.abc import Awaitable, Callable, Iterable
 from typing import Any
 
-from cursus_consumer import AsyncConsumer, Batch, Consumer
+from cursus_consumer import AsyncConsumer, Batch, Consumer, Record
 
 # An empty poll of this length fails the benchmark.
 POLL_TIMEOUT = 10.0
+CONCURRENCY, DELAY = 256, 0.01
 
 
 class Meter:
@@ -82,6 +84,18 @@ def iterate(consumer: Consumer, records: int) -> None:
             break
 
 
+def handler(consumer: Consumer, records: int) -> None:
+    """Run a handler that only reads the value."""
+    countdown = itertools.count(records - 1, -1)
+
+    def handle(record: Record) -> None:
+        _ = record.value
+        if not next(countdown):
+            consumer.stop()
+
+    consumer.run(handle)
+
+
 async def polls(consumer: AsyncConsumer, records: int) -> None:
     """Poll on an event loop, and take every record's value."""
     while records > 0:
@@ -100,7 +114,50 @@ async def loop(consumer: AsyncConsumer, records: int) -> None:
             break
 
 
-ASYNC: dict[str, Callable[[AsyncConsumer, int], Awaitable[None]]] = {"async-records": polls, "async-iterate": loop}
+async def async_handler(consumer: AsyncConsumer, records: int) -> None:
+    """Run a coroutine handler that only reads the value."""
+
+    async def handle(record: Record) -> None:
+        nonlocal records
+        _ = record.value
+        records -= 1
+        if not records:
+            consumer.stop()
+
+    await consumer.run(handle)
+
+
+async def slow(consumer: AsyncConsumer, records: int) -> None:
+    """Run a handler that waits, ordered by key."""
+
+    async def handle(_: Record) -> None:
+        nonlocal records
+        await asyncio.sleep(DELAY)
+        records -= 1
+        if not records:
+            consumer.stop()
+
+    await consumer.run(handle, ordering="key", concurrency=CONCURRENCY)
+
+
+async def tasks(_: AsyncConsumer, records: int) -> None:
+    """Perform the same waits without using the consumer."""
+    remaining = iter(range(records))
+
+    async def work() -> None:
+        for _ in remaining:
+            await asyncio.sleep(DELAY)
+
+    await asyncio.gather(*(work() for _ in range(CONCURRENCY)))
+
+
+ASYNC: dict[str, Callable[[AsyncConsumer, int], Awaitable[None]]] = {
+    "async-records": polls,
+    "async-iterate": loop,
+    "async-handler": async_handler,
+    "slow": slow,
+    "tasks": tasks,
+}
 
 
 async def delays(found: list[float]) -> None:
@@ -129,6 +186,7 @@ PROGRAMS: dict[str, Callable[[Consumer, int], None]] = {
     "values": values,
     "records": one_by_one,
     "iterate": iterate,
+    "handler": handler,
 }
 
 
@@ -153,7 +211,7 @@ def main() -> None:
         "brokers": arguments.brokers.split(","),
         "topic": arguments.topic,
         "group_id": arguments.group,
-        "enable_auto_commit": False,
+        "enable_auto_commit": arguments.program.endswith("iterate"),
         "fetch_batch_size": arguments.batch,
         "max_poll_records": arguments.most,
     }

@@ -10,7 +10,7 @@ from pathlib import Path
 from statistics import median
 from uuid import uuid4
 
-from measuring import TOPIC, Program, add_wire_version, built, cluster, told
+from measuring import TOPIC, Program, add_wire_version, built, cluster, result_of
 
 PARTITIONS = (1, 6, 64, 250, 1_000)
 # How many records there are of each size.
@@ -44,7 +44,7 @@ def members(count: int, rounds: int, wire_version: int) -> dict[str, float]:
     command = [str(built() / "cursus-bench"), "members", f"--members={count}"]
     with cluster(built(), 3, max(MEMBERS), [(max(MEMBERS), 100)], wire_version) as brokers:
         options = [f"--brokers={brokers}", f"--topic={TOPIC}"]
-        runs = [told([*command, *options, f"--group={uuid4()}"]) for _ in range(rounds)]
+        runs = [result_of([*command, *options, f"--group={uuid4()}"]) for _ in range(rounds)]
     return {name: median(run[name] for run in runs) for name in runs[0]}
 
 

@@ -8,6 +8,7 @@ affects them alike. Figures are medians over the rounds. A ratio is the median o
 import argparse
 import importlib.util
 import os
+import re
 import sys
 from collections.abc import Iterator
 from contextlib import ExitStack, contextmanager
@@ -23,6 +24,7 @@ from measuring import (
     add_wire_version,
     built,
     cluster,
+    keyed,
     peers,
     process,
     publish,
@@ -41,6 +43,8 @@ PYTHON = {
     "Python, for record in consumer": ["iterate"],
     "asyncio, record by record": ["async-records"],
     "asyncio, async for record": ["async-iterate"],
+    "Python, empty handler": ["handler"],
+    "asyncio, empty handler": ["async-handler"],
 }
 NODE = {
     "Node, batches": "batches",
@@ -48,7 +52,9 @@ NODE = {
     "Node, batch.values()": "values",
     "Node, record by record": "records",
     "Node, for await record": "iterate",
+    "Node, empty handler": "handler",
 }
+SLOW_RECORDS = 76_800
 # Kafka clients read 100-byte records from librdkafka's mock cluster, up to its retention limit.
 RDKAFKA = HERE / "rdkafka"
 RDKAFKA_RECORDS = 100_000
@@ -64,6 +70,13 @@ BESIDE = [
     ("Node, record by record", NODE_RDKAFKA),
     ("Node, for await record", NODE_RDKAFKA),
     ("Node, record by record", "plain JavaScript"),
+    ("Node, for await record", "plain JavaScript"),
+    ("asyncio, async for record", CONFLUENT),
+    ("Rust, empty handler", "Rust, record loop"),
+    ("Python, empty handler", "Python, for record in consumer"),
+    ("asyncio, empty handler", "asyncio, async for record"),
+    ("Node, empty handler", "Node, for await record"),
+    *((f"{name}, 10 ms handler", f"{name}, 10 ms tasks") for name in ("Rust", "asyncio", "Node")),
 ]
 
 
@@ -73,6 +86,8 @@ def programs(binaries: Path, wire_version: int) -> list[Program]:
     found = [
         Program("bare loop", [rust, "bare"], in_group=False),
         *(Program(name, [rust, *arguments]) for name, arguments in ENGINE.items()),
+        Program("Rust, record loop", [rust, "handlers", "iterate"]),
+        Program("Rust, empty handler", [rust, "handlers", "handler"]),
     ]
     # Wire v1 never compresses responses.
     if wire_version == 2:
@@ -93,6 +108,16 @@ def programs(binaries: Path, wire_version: int) -> list[Program]:
     else:
         print("the Node package isn't built: it is left out (make node)\n")
     return found + [Program(name, command) for name, command in peers().items()]
+
+
+def slow(found: list[Program], options: list[str]) -> list[Program]:
+    """List the 10 ms handlers and their baselines, for the asynchronous languages that are built."""
+    return [
+        Program(program.name.replace("empty handler", name), [*program.command[:-1], workload], elsewhere=options)
+        for program in found
+        if re.fullmatch("(Rust|asyncio|Node), empty handler", program.name)
+        for name, workload in (("10 ms handler", "slow"), ("10 ms tasks", "tasks"))
+    ]
 
 
 @contextmanager
@@ -137,7 +162,7 @@ def beside(tree: Path) -> list[Program]:
         [str(tree / ".venv/bin/python"), str(tree / "bench/poll.py")],
     )
     found = [Program(name, [rust, *arguments]) for name, arguments in ENGINE.items()]
-    found += [Program(name, [*python, *what]) for name, what in PYTHON.items()]
+    found += [Program(name, [*python, *what]) for name, what in PYTHON.items() if "handler" not in name]
     missing = [program.command[0] for program in found if not Path(program.command[0]).exists()]
     if missing:
         raise SystemExit(f"{missing[0]} isn't there: run `make bench` in {tree} first")
@@ -200,7 +225,7 @@ def parsed() -> argparse.Namespace:
     parser.add_argument("--batch", type=int, default=8192, help="maximum records per frame")
     parser.add_argument("--rounds", type=int, default=5)
     parser.add_argument("--quick", action="store_true", help="a quarter of the records, two rounds")
-    parser.add_argument("--only", default="", help="run only programs whose name contains this text")
+    parser.add_argument("--only", default="", help="run only programs whose name matches this regular expression")
     parser.add_argument("--chart", type=Path, help="write a chart to this file")
     parser.add_argument(
         "--beside",
@@ -228,7 +253,8 @@ def main() -> None:
         options = stack.enter_context(filled(arguments, binaries))
         if arguments.on is None:
             measured += stack.enter_context(rdkafka(arguments.size))
-        measured = [measured[0], *(program for program in measured[1:] if arguments.only in program.name)]
+            measured += slow(measured, stack.enter_context(keyed(SLOW_RECORDS, arguments.wire_version)))
+        measured = [measured[0], *(program for program in measured[1:] if re.search(arguments.only, program.name))]
         # The first read of freshly written memory is slower.
         Program("warm-up", measured[0].command, in_group=False).measure(options)
         for number in range(arguments.rounds):
@@ -241,7 +267,7 @@ def main() -> None:
                     each.measure(options)
     print(table(measured, others))
     if arguments.chart:
-        draw(measured, title, arguments.chart)
+        draw([program for program in measured if "10 ms" not in program.name], title, arguments.chart)
 
 
 if __name__ == "__main__":

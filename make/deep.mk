@@ -5,10 +5,10 @@
 target/c/bench-poll: bench/poll.c c
 	@$(call CC_WITH_CURSUS,$<,$@)
 
-# WHAT=wire and groups need only the Rust binaries and the standard library.
-RUST_ONLY = $(filter wire groups,$(WHAT))
+# WHAT=wire, groups and stuck need only the Rust binaries and the standard library.
+RUST_ONLY = $(filter wire groups stuck,$(WHAT))
 
-bench: $(if $(RUST_ONLY),,python node target/c/bench-poll $(VENV)/.test) ## Measure and chart throughput in each language; or WHAT=latency, start, memory, scaling, wire, groups
+bench: $(if $(RUST_ONLY),,python node target/c/bench-poll $(VENV)/.test) ## Measure and chart throughput in each language; or WHAT=latency, start, memory, scaling, wire, groups, stuck
 	cargo build --release --locked -p cursus-bench -p cursus-embedded
 	@$(if $(RUST_ONLY),,$(PIP) -r bench/requirements.txt)
 	$(if $(RUST_ONLY),$(PYTHON),$(BIN)/python) bench/$(or $(WHAT),throughput).py $(or $(ARGS),$(if $(WHAT),,--chart docs/throughput.svg))

@@ -6,6 +6,7 @@
 mod bare;
 mod connection;
 mod engine;
+mod handlers;
 mod latency;
 mod members;
 mod meter;
@@ -57,6 +58,15 @@ enum Program {
         #[arg(long, default_value_t = 0)]
         idle: u64,
     },
+    /// Handlers and their baselines.
+    Handlers {
+        workload: handlers::Workload,
+        #[command(flatten)]
+        source: Source,
+        /// The consumer group; each run needs one of its own.
+        #[arg(long)]
+        group: String,
+    },
     /// Measures publish-to-poll latency and idle CPU use.
     Latency {
         #[command(flatten)]
@@ -106,6 +116,9 @@ enum Program {
         /// Records per second; unlimited by default.
         #[arg(long)]
         rate: Option<u64>,
+        /// The number of distinct keys, which occur in random order. Records have no key by default.
+        #[arg(long)]
+        keys: Option<u64>,
     },
 }
 
@@ -129,6 +142,11 @@ struct Source {
 fn main() -> Result<()> {
     let measured = match Arguments::parse().program {
         Program::Bare { source, depth } => bare::run(&source, depth)?,
+        Program::Handlers { workload, source, group } => handlers::run(
+            engine::settings(&source, &group, &["enable_auto_commit=true".into()])?,
+            source.records,
+            workload,
+        )?,
         Program::Latency { source, group, settings, seconds } => {
             let settings = engine::settings(&source, &group, &settings)?;
             println!("{}", latency::run(settings, Duration::from_secs(seconds))?);
@@ -142,9 +160,9 @@ fn main() -> Result<()> {
             println!("{}", serde_json::to_string(&worker::run(engine::settings(&source, &group, &settings)?)?)?);
             return Ok(());
         }
-        Program::Publish { source, partitions, size, rate } => {
+        Program::Publish { source, partitions, size, rate, keys } => {
             let topic = Topic::new(&source.topic)?;
-            return publish::run(&source.brokers, &topic, partitions, source.records, size, rate);
+            return publish::run(&source.brokers, &topic, partitions, source.records, size, rate, keys);
         }
         Program::Engine { source, group, touch, settings, threads, idle } => {
             let settings = engine::settings(&source, &group, &settings)?;

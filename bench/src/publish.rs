@@ -4,6 +4,7 @@ use std::io::{Write as _, copy, sink};
 use std::thread::{sleep, spawn};
 use std::time::{Duration, Instant, SystemTime};
 
+use cursus_consumer::net::{Randomness as _, SplitMix};
 use cursus_wire::command::Create;
 use cursus_wire::reply::Published;
 use cursus_wire::{Record, Reply as _, Topic};
@@ -26,6 +27,7 @@ pub(crate) fn run(
     records: u64,
     size: usize,
     rate: Option<u64>,
+    keys: Option<u64>,
 ) -> Result<()> {
     let mut bootstrap = Connection::bootstrap(brokers)?;
     bootstrap.call(Create { topic: topic.clone(), partitions: Some(partitions) })?;
@@ -39,6 +41,7 @@ pub(crate) fn run(
     }
     let begun = Instant::now();
     let mut value = vec![b'v'; size.max(8)];
+    let (random, stride) = (SplitMix::seeded(1), u64::from(partitions));
     let (mut sent, mut turn) = (0, 0);
     while sent < records {
         let count = rate.map_or(AT_ONCE, |_| 1).min(records - sent);
@@ -48,8 +51,12 @@ pub(crate) fn run(
         }
         value[..8].copy_from_slice(&now().to_be_bytes());
         let record = Record { producer_id: b"bench", value: &value, ..Default::default() };
+        // Each key belongs to one partition.
+        let draw = |keys: u64| (random.below(keys.div_ceil(stride)) * stride + u64::from(turn)).to_string();
+        let drawn: Vec<_> = (0..count).map(|_| keys.map(draw).unwrap_or_default()).collect();
+        let batch: Vec<_> = drawn.iter().map(|key| Record { key: key.as_bytes(), ..record }).collect();
         let at = turn as usize % leaders.len();
-        let request = leaders[at].encode_batch(topic, turn, &vec![record; count as usize])?;
+        let request = leaders[at].encode_batch(topic, turn, &batch)?;
         match rate {
             Some(_) => leaders[at].socket.write_all(&request)?,
             None => drop(Published::parse(&leaders[at].exchange(&request)?)?),
