@@ -121,11 +121,13 @@ impl FramePart {
 
     /// Returns the number of records, which is at least 1.
     #[allow(clippy::len_without_is_empty)]
+    #[inline]
     pub fn len(&self) -> usize {
         self.slice.records.len()
     }
 
     /// Returns the whole frame. It may contain undelivered records, so bindings must expose it as read-only.
+    #[inline]
     pub fn memory(&self) -> &[u8] {
         self.slice.frame.batch.frame()
     }
@@ -136,6 +138,7 @@ impl FramePart {
     }
 
     /// Returns the location of record `i`. Panics if `i` is out of range.
+    #[inline]
     pub fn layout(&self, i: usize) -> RecordLayout {
         assert!(i < self.len(), "record {i} of {}", self.len());
         let record = RecordView::new(&self.slice, self.slice.records.start + i);

@@ -174,8 +174,14 @@ async fn persistently_unknown_group_is_rejoined() {
     let member = consumer.statistics().member;
     cluster.fail_next("HEARTBEAT", 1, "group_not_found group=g").unwrap();
     cluster.fail_next("JOIN_GROUP", 100_000, "group_not_found group=g").unwrap();
-    denied_for_half_a_minute(&cluster).await;
-    wait_until("the membership to be abandoned", &consumer, |c| c.state() == State::Rebalancing).await;
+    // A clock jump can time out a request, which restarts the half minute.
+    let is_resuming =
+        || cluster.requests().iter().rfind(|it| it.command == "JOIN_GROUP").unwrap().text.contains("generation=");
+    for _ in 0..3 {
+        denied_for_half_a_minute(&cluster).await;
+    }
+    wait_until("the membership to be abandoned", &consumer, |c| c.state() == State::Rebalancing && !is_resuming())
+        .await;
     cluster.clear_faults();
     wait_until("a new member id", &consumer, |c| {
         c.statistics().rebalances == 1 && c.state() == State::Running && c.statistics().member != member
