@@ -39,6 +39,7 @@ nav:
       - C and C++: c/README.md
   - docs/compatibility.md
   - docs/consuming.md
+  - docs/handlers.md
   - docs/offsets.md
   - Transactions: docs/transactions.md
   - docs/groups.md

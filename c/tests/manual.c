@@ -86,6 +86,24 @@ static void retries_and_stops_on_sigterm(void) {
   finish(consumer);
 }
 
+static cursus_consumer_t *handling;
+
+static void stop_handlers(int number) {
+  (void)number;
+  cursus_consumer_stop(handling, TIMEOUT_MS);
+}
+
+static void handlers_retry_and_commit(void) {
+  handling = new_consumer("handlers", NULL, "auto");
+  app.fail_at_call = 2;
+  app.stop_at_call = 11;
+  signal(SIGTERM, stop_handlers);
+  SUCCEEDS(run_handlers(handling));
+  signal(SIGTERM, SIG_DFL);
+  EXPECT(app.calls == 11 && committed("handlers") == 10);
+  finish(handling);
+}
+
 static void exports_lag_seeks_and_commits(void) {
   cursus_consumer_t *consumer = new_consumer("seek", NULL, "manual");
   SUCCEEDS(cursus_consumer_start(consumer, TIMEOUT_MS));
@@ -131,6 +149,7 @@ int main(void) {
   SUCCEEDS(enable_logging());
 
   retries_and_stops_on_sigterm();
+  handlers_retry_and_commit();
   exports_lag_seeks_and_commits();
   polls_a_manual_assignment();
   subscribes_to_two_topics();

@@ -50,12 +50,16 @@ function runFragment(cluster: EmbeddedCluster, code: string): Promise<ExitResult
 }
 
 const START = 'await consumer.start()'
+const STOP_AT_LOG = 'const { log } = console; console.log = (size) => { log(size); consumer.stop() }'
 const COUNT = 'let count = 0n; work = async () => count++'
 const ALL_COMMITTED = 'print(count === await consumer.committed(0))'
 
 /** Text that identifies a fragment, code to run before and after it, and the expected output. */
 const FRAGMENTS: [text: string, before: string, after: string, output: RegExp][] = [
   ['consumer.batches()', '', '', /^0\n$/],
+  ['consumer.run(', '', '', /^0\n$/],
+  ['consumer.runBatches', STOP_AT_LOG, '', /^[1-9]0?\n$/],
+  ['consumer.batches({', STOP_AT_LOG, '', /^[1-9]0?\n$/],
   ['while (true)', '', '', /^0\n$/],
   [
     'consumer.nack',
