@@ -102,6 +102,7 @@ export class Runner<T extends Record<unknown, unknown> | Batch<unknown, unknown>
     let outcome = NOT_CALLED
     let cause: unknown
     for (;;) {
+      while (outcome === NOT_CALLED && shouldYield()) await yieldToEventLoop()
       const action = this.#nextAction(slot, outcome)
       if (action === EXIT) return
       const item = action >= 0 ? this.#cached(action) : this.#copy(slot)
@@ -129,7 +130,6 @@ export class Runner<T extends Record<unknown, unknown> | Batch<unknown, unknown>
       // Report the outcome first, so that the wait does not count towards the handler timeout.
       this.runner.finish(slot, outcome === SUCCEEDED)
       outcome = NOT_CALLED
-      while (shouldYield()) await yieldToEventLoop()
     }
   }
 

@@ -55,7 +55,6 @@ impl Jobs {
     fn advance(&mut self, slot: usize, outcome: u32) -> i32 {
         let Some(job) = self.running.get_mut(slot) else { return EXIT };
         let action = match outcome {
-            NOT_CALLED if job.action() == Action::Report && job.is_cancelled() => Action::Exit,
             NOT_CALLED => job.begin(),
             SUCCEEDED | FAILED => job.finish(outcome == SUCCEEDED),
             _ => job.action(),
@@ -133,6 +132,7 @@ impl Runner {
     pub fn finish(&self, slot: u32, succeeded: bool) {
         if let Some(job) = self.jobs.borrow_mut().running.get_mut(slot as usize) {
             job.finish(succeeded);
+            job.suspend();
         }
     }
 

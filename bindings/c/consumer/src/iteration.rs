@@ -49,7 +49,7 @@ pub extern "C" fn cursus_iteration_new(
 }
 
 /// Like `cursus_iteration_new`, for batches by size or time. `cursus_iteration_next_batch` returns a batch when it has
-/// `max_records` records, or `max_wait_ms` after its first record arrived, or earlier if the buffer is full.
+/// `max_records` records, or `max_wait_ms` after it began to fill, or earlier if the buffer is full.
 #[unsafe(no_mangle)]
 pub extern "C" fn cursus_iteration_new_batches(
     consumer: Option<&cursus_consumer_t>,

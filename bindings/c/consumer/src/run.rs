@@ -133,6 +133,7 @@ impl cursus_run_t {
                 }
                 Action::Exit => return Ok(()),
             };
+            call.job.get()?.suspend();
             // A job lasts as long as there is a backlog, and there may be no idle thread.
             self.run_callback(|| self.shared.run_queued_callbacks());
             self.shared.apply_stop()?;

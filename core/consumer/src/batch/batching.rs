@@ -8,7 +8,7 @@ use crate::error::Result;
 /// Caps durations, so that adding them to the clock cannot overflow. About 95 years.
 pub(crate) const MAX_DURATION: Duration = Duration::from_secs(3_000_000_000);
 
-/// Delivers a batch when it has `max_records` records, or `max_wait` after its first record was available. A batch is
+/// Delivers a batch when it has `max_records` records, or `max_wait` after it began to fill. A batch is
 /// delivered earlier if it reaches a memory limit, and is never empty.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Batching {

@@ -66,6 +66,7 @@ impl<T, H: Fn(T) -> F, F: Future<Output = Result<(), E>>, E> Handler<T, H, E> {
             action = job.finish(error.is_none());
             calls += 1;
             if calls % CALLS_PER_YIELD == 0 {
+                job.suspend();
                 tokio::task::yield_now().await;
                 action = job.begin();
             }

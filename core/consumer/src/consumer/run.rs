@@ -6,9 +6,10 @@ use std::panic::{AssertUnwindSafe, resume_unwind};
 use std::pin::Pin;
 use std::sync::Arc;
 
-use futures_util::FutureExt;
+use futures_util::{FutureExt, future::join};
 use tokio::runtime::Handle;
-use tokio::sync::mpsc::{UnboundedSender, unbounded_channel};
+use tokio::sync::mpsc::{UnboundedReceiver, unbounded_channel};
+use tokio_util::task::TaskTracker;
 
 use super::{Cause, Consumer, Handler, HandlerError};
 use crate::batch::{Record, Slice};
@@ -125,23 +126,10 @@ impl Consumer {
     {
         self.check_group("a handler").map_err(RunError::Consumer)?;
         let run = self.driver().start_run(Policy::partition_workers(self.settings())).map_err(RunError::Consumer)?;
-        let mut workers = BTreeMap::<_, UnboundedSender<Worker>>::new();
-        let send_to_worker = move |source: Slice, task| {
-            let key = (source.partition, source.epoch);
-            if !workers.contains_key(&key) {
-                workers.retain(|(partition, epoch), _| self.shared().delivery.offsets.is_current(partition, *epoch));
-                let (sender, mut tasks) = unbounded_channel();
-                workers.insert(key.clone(), sender);
-                spawn(Box::pin(async move {
-                    while let Some(task) = tasks.recv().await {
-                        task.await;
-                    }
-                }));
-            }
-            // If the worker is gone, dropping the task ends the run.
-            drop(workers[&key].send(task));
-        };
-        dispatch(self, run, Handler::records(handler), send_to_worker).await.map_err(|error| match error {
+        let (jobs, sources) = unbounded_channel();
+        let run = dispatch(self, run, Handler::records(handler), move |source, task| drop(jobs.send((source, task))));
+        let (result, ()) = join(run, run_on_workers(self, spawn, sources)).await;
+        result.map_err(|error| match error {
             HandlerError::Failed { records, cause: Cause::Error(error), .. } => {
                 let failed = &records.slices()[0];
                 RunError::Handler { partition: failed.partition.clone(), offset: failed.first_offset(), error }
@@ -190,6 +178,38 @@ impl Consumer {
         let run = self.driver().run(&options, handler.batching, handler.on_failure.is_some())?;
         dispatch(self, run, handler, |_, task| drop(runtime.spawn(task))).await
     }
+}
+
+/// Runs each task on the worker of its partition and assignment. Returns when the channel is closed and all workers have exited.
+async fn run_on_workers(consumer: &Consumer, spawn: impl Fn(Worker), mut tasks: UnboundedReceiver<(Slice, Worker)>) {
+    let (delivery, tracker) = (&consumer.shared().delivery, TaskTracker::new());
+    let (mut workers, mut version) = (BTreeMap::new(), None);
+    loop {
+        let changed = delivery.lifecycle.changed();
+        if version.replace(delivery.handlers.access(|view| view.version()).0) != version {
+            workers.retain(|(partition, epoch), _| delivery.offsets.is_current(partition, *epoch));
+        }
+        let next = tokio::select! {
+            biased;
+            next = tasks.recv() => next,
+            () = changed => continue,
+        };
+        let Some((source, task)) = next else { break };
+        let worker = workers.entry((source.partition, source.epoch)).or_insert_with(|| {
+            let (sender, mut tasks) = unbounded_channel::<Worker>();
+            spawn(Box::pin(tracker.track_future(async move {
+                while let Some(task) = tasks.recv().await {
+                    task.await;
+                }
+            })));
+            sender
+        });
+        // If the worker is gone, dropping the task ends the run.
+        drop(worker.send(task));
+    }
+    drop(workers);
+    tracker.close();
+    tracker.wait().await;
 }
 
 fn current_runtime() -> Result<Handle> {

@@ -31,7 +31,7 @@ impl Handlers {
             }
             inner.offsets.forget(|_| true);
             inner.offsets.is_auto = false;
-            inner.offsets.caps_commits |= is_unordered;
+            inner.offsets.is_unordered = is_unordered;
             Ok(rewind(inner))
         })
     }
@@ -178,11 +178,11 @@ impl HandlerView<'_> {
     pub(crate) fn detach(&mut self) {
         self.revoke_leases(None);
         self.requests.refetch.extend(rewind(self.inner));
-        self.inner.buffer.iter_mut(None).for_each(|(_, state)| state.is_held = false);
+        self.inner.buffer.release_from_handlers();
         self.inner.buffer.grant();
         self.inner.polls.set_handlers(false);
         self.inner.offsets.is_auto = self.config.commit_mode == CommitMode::Auto;
-        self.inner.offsets.caps_commits = self.config.commit_mode == CommitMode::Ack;
+        self.inner.offsets.is_unordered = false;
         self.notify();
     }
 }

@@ -51,7 +51,7 @@ impl Offsets {
                 return Err(Error::new(ErrorKind::InvalidArgument, message));
             }
             // If nothing is unacknowledged, the offset may also cover records that a seek has skipped.
-            let limit = state.acks.oldest().map_or(u64::MAX, |_| commit_limit(&inner, state));
+            let limit = state.acks.oldest().map_or(u64::MAX, |_| self.commit_limit(&inner, state));
             if let Some(offset) = capped(state, *offset, limit) {
                 fenced.insert(partition.clone(), (state.epoch, offset));
             }
@@ -66,13 +66,19 @@ impl Offsets {
         let mut fenced = FencedOffsets::new();
         for slice in slices {
             let state = &inner.buffer[&slice.partition];
-            let limit = commit_limit(&inner, state).min(state.void_from(slice));
+            let limit = self.commit_limit(&inner, state).min(state.void_from(slice));
             if let Some(offset) = capped(state, slice.next_offset(), limit) {
                 let (_, highest) = fenced.entry(slice.partition.clone()).or_insert((slice.epoch, offset));
                 *highest = offset.max(*highest);
             }
         }
         Ok(fenced)
+    }
+
+    /// In `ack` mode and with unordered handlers, no commit passes the first unfinished record.
+    fn commit_limit(&self, inner: &Inner, state: &PartitionState) -> u64 {
+        let is_capped = inner.offsets.is_unordered || self.0.config.commit_mode == CommitMode::Ack;
+        if is_capped { state.acks.first_open() } else { u64::MAX }
     }
 
     /// The offsets for a commit without arguments: all polled records, or with acks or handlers the processed prefix. Stops
@@ -119,7 +125,7 @@ impl Offsets {
         let Some(state) = inner.buffer.current(partition, epoch) else { return };
         state.own_commit = state.own_commit.max(Some(offset));
         state.commit(offset);
-        self.0.notify_if(state.revoking, inner);
+        self.0.notify_if(state.revoking || inner.stop_deadline.is_some(), inner);
     }
 
     /// Records the group's committed offset, and skips the records below it unless the application has seeked. Returns true
@@ -198,11 +204,6 @@ impl Offsets {
     pub(crate) fn is_current(&self, partition: &TopicPartition, epoch: AssignmentEpoch) -> bool {
         self.0.lock().buffer.current(partition, epoch).is_some()
     }
-}
-
-/// In `ack` mode and with unordered handlers, no commit passes the first unfinished record.
-fn commit_limit(inner: &Inner, state: &PartitionState) -> u64 {
-    if inner.offsets.caps_commits { state.acks.first_open() } else { u64::MAX }
 }
 
 /// Lowers an offset to `limit`. Returns `None` if that leaves nothing to commit.

@@ -14,7 +14,9 @@ impl Redelivery {
         let mut inner = self.0.lock();
         inner.check_pollable()?;
         let spans = inner.batches.with_successors(slices, &inner.buffer);
-        Ok(rewind(&mut inner, spans))
+        let rewound = rewind(&mut inner, spans);
+        self.0.notify_if(inner.stop_deadline.is_some(), inner);
+        Ok(rewound)
     }
 
     /// In `ack` mode, requeues the records that ended loops left unacknowledged. Call it before each poll, with `None`, and

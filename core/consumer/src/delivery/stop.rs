@@ -37,9 +37,10 @@ impl Stop {
         self.until(|inner| !inner.buffer.iter().any(|(partition, state)| inner.is_busy(partition, state))).await;
     }
 
-    /// Queues the revocation callback for all partitions that have not had one.
+    /// Cancels the remaining handlers, and queues the revocation callback for all partitions that have not had one.
     pub(crate) fn report_revocation(&self) {
         self.0.update(|inner| {
+            inner.buffer.release_from_handlers();
             let revoked = inner.buffer.iter_mut(None).filter_map(|(name, state)| state.report().then(|| name.clone()));
             let revoked: Vec<_> = revoked.collect();
             if !revoked.is_empty() {

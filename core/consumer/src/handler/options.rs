@@ -109,7 +109,7 @@ pub(crate) struct Policy {
     pub(super) has_failure_callback: bool,
     pub(super) max_pending: usize,
     /// The contract of `Consumer::run_on`: a job stays on its partition, is never abandoned, and still handles the window's
-    /// records after a pause.
+    /// records after a pause. A failure counts even after a seek, and a new assignment waits for all cancelled jobs.
     pub(super) has_partition_workers: bool,
 }
 

@@ -87,6 +87,19 @@ impl PartitionQueue {
         self.lanes.complete(item, now);
     }
 
+    pub(super) fn has_started(&self) -> bool {
+        self.started > 0
+    }
+
+    /// Returns an item whose call never began. A drain needs it only if a later record was started.
+    pub(super) fn put_back_unstarted(&mut self, item: Item) {
+        if item.slices.last().is_some_and(|last| last.next_offset() == self.started) {
+            self.started = item.offset();
+            self.drain_until.into_iter().for_each(|until| self.drain(until));
+        }
+        self.put_back(item, None);
+    }
+
     /// Returns an unfinished item. A drain does not wait for its backoff, and nothing after it could be committed.
     pub(super) fn put_back(&mut self, item: Item, retry_at: Option<Instant>) {
         self.running -= 1;

@@ -139,9 +139,21 @@ impl Job {
     }
 
     /// Returns the action to perform after the job has waited for a thread or yielded to its event loop. A seek, pause or
-    /// rebalance in the meantime may have replaced its item. This also restarts the handler timeout.
+    /// rebalance in the meantime may have replaced its item. This also starts the handler timeout.
     pub fn begin(&mut self) -> Action {
-        if self.action() == Action::Handle { self.report(Outcome::NotStarted) } else { self.action() }
+        if self.action() == Action::Handle || self.is_cancelled() {
+            self.report(Outcome::NotStarted)
+        } else {
+            self.action()
+        }
+    }
+
+    /// Stops the handler timeout until the next `begin` or `finish`. Call it before the job yields or runs other callbacks, so
+    /// that a record cannot time out before its handler is called.
+    pub fn suspend(&self) {
+        if self.run.handler_timeout.is_some() {
+            self.run.with(|scheduler, _| scheduler.suspend(self.id));
+        }
     }
 
     /// Reports the result of the current action, and returns the next. A cancelled call never counts as a success.

@@ -155,11 +155,13 @@ impl Scheduler {
         self.cancel(|slot| !seek_epochs.contains_key(&queue_of(&slot.item).0), revocation, view);
         let stale = self.slots.values().filter(|slot| !self.queues.contains_key(&queue_of(&slot.item)));
         let blocked: BTreeSet<_> = stale.map(|slot| slot.item.slices[0].partition.clone()).collect();
+        let awaits_cancelled = self.policy.has_partition_workers && self.slots.values().any(|slot| slot.is_cancelled);
         let max_bytes = self.shared.settings.max_buffered_bytes() as usize / held.len().max(1);
         for (name, state) in held {
             let id = (state.epoch, state.seek_epoch);
             let queue = self.queues.entry(id).or_insert_with(|| PartitionQueue::new(name, &self.policy));
-            queue.configure(&state, &self.policy, blocked.contains(&queue.name), max_bytes);
+            let is_blocked = blocked.contains(&queue.name) || awaits_cancelled && !queue.has_started();
+            queue.configure(&state, &self.policy, is_blocked, max_bytes);
             if self.result.is_some() || !view.is_subscribed(&queue.name) {
                 queue.drain(now);
             }
@@ -280,7 +282,14 @@ impl Scheduler {
         self.is_awaited |= item.is_none();
         let (item, job, cancellation) = (item?, self.last_job + 1, CancellationToken::new());
         self.last_job = job;
-        Some(Event::Start(job, cancellation.clone(), self.start(job, cancellation, item, 0, view)))
+        let work = self.start(job, cancellation.clone(), item, 0, view);
+        self.suspend(job);
+        Some(Event::Start(job, cancellation, work))
+    }
+
+    /// Stops the handler timeout of a job that is not in a call.
+    pub(super) fn suspend(&mut self, job: u64) {
+        self.slots.get_mut(&job).filter(|slot| !slot.is_cancelled).into_iter().for_each(|slot| slot.deadline = None);
     }
 
     /// Takes a ready item of the given queue, or of the next one in turn.
@@ -340,7 +349,7 @@ impl Scheduler {
                 item.slices = Arc::new([lease.record(last).to_slice()]);
             }
         }
-        if is_cancelled {
+        if is_cancelled && outcome != Outcome::NotStarted {
             self.end_cancelled(item, view);
             return None;
         }
@@ -348,7 +357,9 @@ impl Scheduler {
         match (outcome, self.queues.get_mut(&id)) {
             _ if item.action == Action::Fail => self.put_back(item, None),
             (Outcome::Succeeded, Some(queue)) => queue.complete(&item, view, now),
-            (Outcome::Succeeded | Outcome::NotStarted, _) => self.put_back(item, None),
+            (Outcome::NotStarted, Some(queue)) => queue.put_back_unstarted(item),
+            (Outcome::Succeeded | Outcome::NotStarted, None) => self.put_back(item, None),
+            (Outcome::Failed, None) if !self.policy.has_partition_workers => self.put_back(item, None),
             (Outcome::Dropped, _) => {
                 let message = "a handler's worker was dropped before its end: its executor may have shut down";
                 self.halt(Err(Error::new(ErrorKind::InvalidState, message)), view);
@@ -364,7 +375,7 @@ impl Scheduler {
         }
         self.advance(id, view);
         // The application may have no other thread to run a rebalance callback.
-        if outcome != Outcome::NotStarted && view.has_runnable_callback() {
+        if is_cancelled || outcome != Outcome::NotStarted && view.has_runnable_callback() {
             return None;
         }
         let next = self.take(self.policy.has_partition_workers.then_some(id))?;

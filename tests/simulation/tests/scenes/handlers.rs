@@ -24,6 +24,12 @@ fn committed(scene: &Scene) -> Vec<u64> {
     scene.cluster.committed("g", "t").into_values().collect()
 }
 
+fn cooperative() -> ClusterConfig {
+    let mut config = ClusterConfig::default();
+    (config.wire_version, config.cooperative_groups) = (WireVersion::V2, true);
+    config
+}
+
 fn by_key() -> RunOptions {
     RunOptions::default().ordering(Ordering::Key)
 }
@@ -81,9 +87,7 @@ fn a_stuck_key_blocks_commits_and_causes_backpressure() {
 
 #[test]
 fn stops_and_cooperative_revocations_repeat_no_record() {
-    let mut config = ClusterConfig::default();
-    (config.wire_version, config.cooperative_groups) = (WireVersion::V2, true);
-    play(config, async |scene| {
+    play(cooperative(), async |scene| {
         fill(scene, 2, 3_000, 20);
         let finished = Finished::default();
         let members = [(); 2].map(|()| scene.consumer(&[("group_protocol", "cooperative".into())]));
@@ -130,6 +134,7 @@ fn a_call_that_ignores_its_timeout_is_abandoned_and_never_counts() {
         let consumer = scene.consumer(&[]);
         let run = consumer.driver().run(&by_key().concurrency(1).handler_timeout(3 * SECOND), None, false).unwrap();
         let (mut stuck, began) = (next_job(&consumer, &run).await, Instant::now());
+        stuck.begin();
         let failed = next_job(&consumer, &run).await;
         assert_eq!((began.elapsed(), stuck.is_cancelled(), stuck.finish(true)), (4 * SECOND, true, Action::Exit));
         assert_eq!((failed.action(), failed.timeout_error().unwrap().kind()), (Action::Fail, ErrorKind::TimedOut));
@@ -226,5 +231,53 @@ fn a_run_that_starts_after_a_stop_ends_normally() {
             consumer.run(|_| async { Err("no record is expected") }).await.unwrap();
             assert_eq!(consumer.state(), State::Closed);
         }
+    });
+}
+
+#[test]
+fn a_job_that_waits_for_its_turn_neither_times_out_nor_starts_after_a_stop() {
+    play(Options::default(), async |scene| {
+        fill(scene, 1, 4, 4);
+        let consumer = scene.consumer(&[]);
+        let run = consumer.driver().run(&by_key().concurrency(1).handler_timeout(SECOND), None, true).unwrap();
+        let mut job = next_job(&consumer, &run).await;
+        for offset in 0..2 {
+            sleep(5 * SECOND).await;
+            assert_eq!((job.begin(), job.record().offset(), job.attempt()), (Action::Handle, offset, 1));
+            job.finish(true);
+            job.suspend();
+        }
+        consumer.stop(None);
+        assert_eq!(job.begin(), Action::Exit);
+    });
+}
+
+#[test]
+fn a_seek_backwards_keeps_the_unfinished_records_of_other_keys() {
+    play(Options::default(), async |scene| {
+        fill(scene, 1, 4, 4);
+        let consumer = scene.consumer(&[]);
+        let run = consumer.driver().run(&by_key(), None, true).unwrap();
+        let (mut slow, mut seeking) = (next_job(&consumer, &run).await, next_job(&consumer, &run).await);
+        consumer.seek(seeking.record().partition(), 1).unwrap();
+        assert_eq!((seeking.finish(false), slow.finish(true)), (Action::Exit, Action::Exit));
+        assert_eq!(next_job(&consumer, &run).await.record().offset(), 0);
+    });
+}
+
+#[test]
+fn a_call_that_returns_after_the_last_revocation_callback_is_not_committed() {
+    play(cooperative(), async |scene| {
+        fill(scene, 1, 4, 4);
+        let consumer = scene.consumer(&[("group_protocol", "cooperative".into())]);
+        let run = consumer.driver().run(&by_key(), None, false).unwrap();
+        let mut job = next_job(&consumer, &run).await;
+        job.finish(true);
+        consumer.driver().listen();
+        assert!(consumer.driver().revoke_before_close(None));
+        consumer.driver().next_rebalance().unwrap().done();
+        assert_eq!((job.finish(true), job.is_cancelled()), (Action::Exit, true));
+        consumer.close(None).await;
+        assert_eq!(committed(scene), [1]);
     });
 }

@@ -126,6 +126,12 @@ impl Buffer {
         self.version
     }
 
+    /// Takes all partitions from the handlers, whose running calls no longer count.
+    pub(crate) fn release_from_handlers(&mut self) {
+        self.version += 1;
+        self.partitions.values_mut().for_each(|state| state.is_held = false);
+    }
+
     /// The partitions that have records and are not paused.
     pub(crate) fn deliverable(&self) -> impl Iterator<Item = &PartitionState> {
         self.order.iter().map(|partition| &self.partitions[partition])

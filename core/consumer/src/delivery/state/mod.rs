@@ -221,6 +221,9 @@ impl Inner {
     /// Moves a partition. Records from `offset` on no longer count as processed.
     pub(super) fn seek(&mut self, partition: &TopicPartition, offset: u64) {
         self.offsets.forget(|other| other == partition);
+        // Unordered handlers may have left earlier records unfinished, which a seek backwards must not skip.
+        let state = self.buffer.get(partition).filter(|state| self.offsets.is_unordered && offset <= state.position);
+        let offset = state.map_or(offset, |state| offset.min(state.acks.first_open()));
         if let Some(state) = self.buffer.reposition(partition, offset, self.polls.has_handlers()) {
             state.processed = state.processed.map(|processed| processed.min(offset));
             state.has_seeked = true;

@@ -35,8 +35,8 @@ pub(crate) struct OffsetStore {
     pub(crate) is_auto: bool,
     /// The application acknowledges records, so only acknowledged ones count as processed.
     pub(crate) uses_acks: bool,
-    /// No commit may pass the first unacknowledged record.
-    pub(crate) caps_commits: bool,
+    /// Handlers complete the records of a partition out of order.
+    pub(crate) is_unordered: bool,
     /// The offsets after the records of the last poll.
     polled: FencedOffsets,
     /// The last item of an iterator. It is redelivered if another iterator or a poll takes over.
@@ -49,7 +49,7 @@ pub(crate) struct OffsetStore {
 impl OffsetStore {
     pub(super) fn new(mode: CommitMode) -> Self {
         let uses_acks = mode == CommitMode::Ack;
-        Self { is_auto: mode == CommitMode::Auto, uses_acks, caps_commits: uses_acks, ..Self::default() }
+        Self { is_auto: mode == CommitMode::Auto, uses_acks, ..Self::default() }
     }
 
     /// Gives an iterator its id. Returns false if it already has one.
