@@ -52,7 +52,7 @@ pub(crate) enum Query {
 }
 
 impl CommitRequest {
-    /// Queues one commit per topic. If there are several, the returned future reports the first error; the others may succeed.
+    /// Queues one commit per topic. If there are several, the returned future combines their results.
     pub(super) fn fan_out(mut self, cx: &Arc<Context>, sessions: &mut Sessions) -> Option<BoxFuture<'static, ()>> {
         if let Err(stale) = cx.delivery.offsets.submit(&self.offsets) {
             let _ = self.responder.send(Err(stale));
@@ -75,9 +75,25 @@ impl CommitRequest {
         }
         Some(Box::pin(async move {
             let closed = |_| Err(cx.delivery.lifecycle.closed_error());
-            let result = join_all(results).await.into_iter().try_for_each(|result| result.unwrap_or_else(closed));
-            let _ = self.responder.send(result);
+            let results: Vec<_> =
+                join_all(results).await.into_iter().map(|result| result.unwrap_or_else(closed)).collect();
+            let _ = self.responder.send(combine(&results));
         }))
+    }
+}
+
+/// Returns the first error of several topics' commits. A timeout promises that nothing was sent, so that must hold for them all.
+fn combine(results: &[Result<()>]) -> Result<()> {
+    let errors: Vec<_> = results.iter().filter_map(|result| result.as_ref().err()).collect();
+    match errors.iter().min_by_key(|error| error.kind() == ErrorKind::TimedOut) {
+        Some(error) if error.kind() == ErrorKind::TimedOut && errors.len() < results.len() => {
+            let (late, all) = (errors.len(), results.len());
+            let message = format!(
+                "the commit was applied in part: {late} of its {all} topics could not be sent in time. Commit again"
+            );
+            Err(Error::new(ErrorKind::CommitOutcomeUnknown, message))
+        }
+        error => error.map_or(Ok(()), |error| Err(Error::clone(error))),
     }
 }
 
@@ -154,4 +170,23 @@ fn respond<T: Send + 'static>(
         }
         health.cancelled(&Operation::Query);
     })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::ErrorKind::{CommitOutcomeUnknown as Unknown, Rebalancing, TimedOut};
+    use super::*;
+
+    #[test]
+    fn a_commit_of_several_topics_times_out_only_if_all_of_them_do() {
+        let failed = |kind| Err(Error::new(kind, ""));
+        for (other, expected) in [
+            (Ok(()), Unknown),
+            (failed(Unknown), Unknown),
+            (failed(Rebalancing), Rebalancing),
+            (failed(TimedOut), TimedOut),
+        ] {
+            assert_eq!(combine(&[failed(TimedOut), other]).unwrap_err().kind(), expected);
+        }
+    }
 }
