@@ -1460,8 +1460,8 @@ cursus_error_t *cursus_iteration_new(cursus_consumer_t *consumer,
 
 /**
  * Like `cursus_iteration_new`, for batches by size or time. `cursus_iteration_next_batch` returns a
- * batch when it has `max_records` records, or `max_wait_ms` after its first record arrived, or
- * earlier if the buffer is full.
+ * batch when it has `max_records` records, or `max_wait_ms` after it began to fill, or earlier if
+ * the buffer is full.
  */
 cursus_error_t *cursus_iteration_new_batches(cursus_consumer_t *consumer,
                                              size_t max_records,

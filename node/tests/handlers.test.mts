@@ -244,3 +244,16 @@ void test('invalid options are rejected by name, and unlimited ones are accepted
   const names = ['concurrency', 'maxRetries', 'maxRetryBackoffMs', 'handlerTimeoutMs', 'maxRecords']
   await consumer.runBatches(stop, Object.fromEntries(names.map((name) => [name, Infinity])))
 })
+
+void test('waiting for other synchronous calls does not count towards the timeout', async (t) => {
+  const cluster = await startCluster(t, { partitions: 1 })
+  await cluster.fill('t', 80, 1)
+  const consumer = consume(cluster, AUTO)
+  let calls = 0
+  const block = () => {
+    Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, 50)
+    if (++calls === 80) consumer.stop()
+  }
+  await consumer.run(block, { ordering: 'none', concurrency: 80, handlerTimeoutMs: 2500 })
+  assert.equal(calls, 80)
+})

@@ -425,7 +425,8 @@ class BaseConsumer(Generic[_K, _V]):
 
         It runs like the `on_assigned` callback, before the poll raises `RebalancingError` or `MaxPollIntervalError`,
         and inside `close`. It can still commit the partitions if `subscribe` removed their topic, or in a cooperative
-        or subscription group. Otherwise another member may already own them, and a commit fails.
+        group (or with the embedded cluster's `subscription_groups`). Otherwise another member may already own them,
+        and a commit fails.
         """
 
     def on_lost(self, callback: _Callback) -> _Callback:

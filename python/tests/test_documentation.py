@@ -105,7 +105,7 @@ def run_example(example: str, **given: object) -> dict[str, Any]:
 
 
 TESTED_SEPARATELY = re.compile(
-    "SIGTERM|tls|set_gauge|ConnectionError|cursus_fault|basicConfig|acknowledge|commit_revoked"
+    "SIGTERM|consumer.run|tls|set_gauge|ConnectionError|cursus_fault|basicConfig|acknowledge|commit_revoked"
 )
 
 
@@ -178,17 +178,36 @@ def test_retry_example_redelivers_the_failed_record_in_order(
 
 
 def test_readme_retries_and_commits_only_processed_records(cluster: EmbeddedCluster, begun: list[Consumer]) -> None:
-    [example] = [block for block in python_blocks(REPOSITORY / "README.md") if "nack" in block]
+    [example] = [block for block in python_blocks(REPOSITORY / "README.md") if "max_retries" in block]
     cluster.produce("orders", ["second"], partition=1)
     attempts: list[int] = []
 
     def process(record: Record) -> None:
         attempts.append(record.offset)
         if attempts != [0, 0]:
-            raise Enough if record.offset else ConnectionError
+            raise ConnectionError
 
-    run_example(example, process=process)
-    assert (attempts, cluster.committed("billing", "orders")) == ([0, 0, 1], {1: 1})
+    with pytest.raises(cursus_consumer.HandlerFailedError):
+        run_example(example, process=process)
+    assert (attempts, cluster.committed("billing", "orders")) == ([0, 0, 1, 1, 1, 1], {1: 1})
+
+
+@pytest.mark.parametrize("text", ["concurrency=64", "run_batches", "dead_letter"])
+def test_handler_example_commits(cluster, make_consumer, text):
+    cluster.create_topic("orders.failed", 1)
+    cluster.produce("orders", [b"\xff"], partition=0)
+    consumer = make_consumer(group_id="billing")
+
+    def process(_):
+        if text != "dead_letter" or cursus_consumer.handler_context().attempt == 4:
+            consumer.stop()
+        if text == "dead_letter":
+            raise ValueError
+
+    writer = testing.TransactionalWriter(brokers=cluster.brokers, transactional_id="failed")
+    run_example(example_with(text), consumer=consumer, process=process, writer=writer)
+    assert cluster.committed("billing", "orders") == {0: 1}
+    assert cluster.end_offsets("orders.failed") == {0: int(text == "dead_letter")}
 
 
 def fail_at_30(record: Record) -> None:

@@ -281,7 +281,8 @@ impl BaseConsumer {
     ///
     /// It runs like the `on_assigned` callback, before the poll raises `RebalancingError` or `MaxPollIntervalError`,
     /// and inside `close`. It can still commit the partitions if `subscribe` removed their topic, or in a cooperative
-    /// or subscription group. Otherwise another member may already own them, and a commit fails.
+    /// group (or with the embedded cluster's `subscription_groups`). Otherwise another member may already own them,
+    /// and a commit fails.
     fn on_revoked<'py>(&self, callback: Bound<'py, PyAny>) -> PyResult<Bound<'py, PyAny>> {
         self.set_callback(&self.shared.on_revoked, callback)
     }

@@ -64,13 +64,14 @@ impl Active {
     fn advance(&mut self) -> bool {
         if self.in_call {
             self.finish(true);
-        } else if self.job.action() == Action::Report && self.job.is_cancelled() {
-            self.finish(false);
         } else {
             self.job.begin();
         }
         self.in_call = self.job.action() == Action::Handle
             && !self.budget.as_ref().is_some_and(|budget| budget.must_yield(self.job.id()));
+        if !self.in_call {
+            self.job.suspend();
+        }
         self.in_call
     }
 }
