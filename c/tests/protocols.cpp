@@ -64,12 +64,16 @@ TEST(cooperative_close_lets_on_revoked_commit_and_survives_its_exception) {
         if (ending == "exception") consumer.poll(0s);
       });
       poll_until(consumer, [](auto count) { return count == 10; });
+      // Without another poll, the last batch may be unfinished.
+      if (ending != "destructor") consumer.poll(0s);
       if (ending == "close") consumer.close();
       if (ending == "exception") FAILS(CURSUS_ERR_INVALID_STATE, "inside a callback", consumer.close());
       EQUAL(consumer.state() == CURSUS_STATE_CLOSED, ending != "destructor");
     }
     EQUAL(calls, 1);
-    EQUAL(cluster.committed("t", 0) + cluster.committed("t", 1), 10u);
+    for (const auto partition : {0u, 1u}) {
+      EQUAL(cluster.committed("t", partition), ending == "destructor" ? CURSUS_NO_OFFSET : 5u);
+    }
   }
 }
 

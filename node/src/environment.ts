@@ -43,7 +43,9 @@ export function loadSettings(options: LoadSettingsOptions = {}): ConsumerSetting
       entries.push([name, native.readSetting(name, text)])
     } catch (error) {
       if (!(error instanceof InvalidSettingError)) throw error
-      throw new InvalidSettingError(`environment variable ${variable}: ${error.message}`)
+      const toVariable = (setting: string) => PREFIX + setting.replace(/[A-Z]/g, '_$&').toUpperCase()
+      const message = error.message.replace(/(?<=did you mean )\w+/, toVariable)
+      throw new InvalidSettingError(`environment variable ${variable}: ${message}`)
     }
   }
   for (const [name, value] of Object.entries(overrides)) entries.push([name, native.readSetting(name, value ?? null)])

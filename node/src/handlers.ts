@@ -4,6 +4,8 @@
  * @module
  */
 
+import { types } from 'node:util'
+
 import {
   type BatchOptions,
   checkCount,
@@ -66,7 +68,7 @@ const DURATIONS = ['retryBackoffMs', 'maxRetryBackoffMs', 'handlerTimeoutMs'] as
 
 /** Checks the arguments of a run. `more` names further options, which the caller checks. @internal */
 export function checkRun<T>(handler: Handler<T>, options: RunOptions<T>, ...more: string[]): void {
-  checkFunction('the handler', handler)
+  checkHandler('the handler', handler)
   checkNames(options, ...COUNTS, 'ordering', ...DURATIONS, 'onFailure', 'signal', 'stopTimeoutMs', ...more)
   for (const name of COUNTS) checkCount(name, options[name], name === 'maxRetries' ? 0 : 1)
   for (const name of DURATIONS) checkDuration(name, options[name])
@@ -74,6 +76,13 @@ export function checkRun<T>(handler: Handler<T>, options: RunOptions<T>, ...more
   if (ordering !== undefined && typeof ordering !== 'string') {
     throw new TypeError(`ordering must be 'partition', 'key' or 'none', not ${typeName(ordering)}`)
   }
-  if (onFailure !== undefined) checkFunction('onFailure', onFailure)
+  if (onFailure !== undefined) checkHandler('onFailure', onFailure)
   checkStop(options)
+}
+
+function checkHandler(name: string, handler: unknown): void {
+  checkFunction(name, handler)
+  if (types.isGeneratorFunction(handler)) {
+    throw new TypeError(`${name} is a generator function, so calling it does not run it: remove the *`)
+  }
 }

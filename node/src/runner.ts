@@ -4,6 +4,8 @@
  * @module
  */
 
+import { types } from 'node:util'
+
 import { type ErrorDescription, type native, toError } from './engine.js'
 import { HandlerFailedError, type HandlerFailedErrorOptions } from './errors.js'
 import { shouldYield, yieldToEventLoop } from './eventloop.js'
@@ -119,7 +121,12 @@ export class Runner<T extends Record<unknown, unknown> | Batch<unknown, unknown>
       const context = (this.#calls[slot] = new CallContext(attempt))
       try {
         // Awaiting a synchronous handler too makes the jobs take turns.
-        await (action === REPORT ? onFailure!(item, cause, context) : handler(item, context))
+        const result = await (action === REPORT ? onFailure!(item, cause, context) : handler(item, context))
+        // `records.map(async …)` returns before its work is done. A retry must not overlap with any of that work.
+        if (Array.isArray(result) && result.some(types.isPromise)) {
+          await Promise.allSettled(result)
+          await Promise.all(result)
+        }
         outcome = SUCCEEDED
       } catch (error) {
         cause = error

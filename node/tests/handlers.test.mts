@@ -257,3 +257,19 @@ void test('waiting for other synchronous calls does not count towards the timeou
   await consumer.run(block, { ordering: 'none', concurrency: 80, handlerTimeoutMs: 2500 })
   assert.equal(calls, 80)
 })
+
+void test('work that a handler returns without finishing it is not committed', async (t) => {
+  const cluster = await startCluster(t, { partitions: 1 })
+  await cluster.fill('t', 3, 1)
+  const consumer = consume(cluster, AUTO)
+  await assert.rejects(
+    consumer.run(function* () {}),
+    /generator function/,
+  )
+  await assert.rejects(
+    consumer.run(() => {}, { handlerTimeoutMs: 600_000 }),
+    /maxPollIntervalMs/,
+  )
+  const failure = await failureOf(consumer.run(() => [Promise.reject(new Error('late'))]))
+  assert.equal(failure.record?.offset, 0n)
+})

@@ -224,3 +224,17 @@ def test_invalid_options_are_named(consumer: Consumer) -> None:
         for name, value in options.items():
             with pytest.raises(error, match=name):
                 consumer.run_batches(print, **{name: value})
+
+
+@pytest.mark.parametrize("handler", [lambda batch: map(print, batch), lambda _: [Future()]])
+def test_lazy_batch_work_is_not_committed(cluster, consumer, handler):
+    cluster.produce("orders", ["a"], partition=0)
+    with pytest.raises(TypeError, match="unfinished"):
+        consumer.run_batches(handler)
+    assert consumer.position(0) == 0
+
+
+def test_a_backoff_of_none_selects_the_default(cluster, consumer):
+    cluster.produce("orders", ["a"], partition=0)
+    with pytest.raises(HandlerFailedError, match="attempt 2"):
+        consumer.run(lambda _: 1 / 0, ordering="KEY", max_retries=1, retry_backoff=None)

@@ -24,7 +24,7 @@ fn apply_option(options: RunOptions, name: &str, value: &Bound<'_, PyAny>) -> Py
     let count = || value.extract::<Unsigned<usize>>().map(|count| count.0);
     let duration = || value.extract::<Seconds>().map(|seconds| seconds.0.or_forever());
     Ok(match name {
-        "handler_timeout" if value.is_none() => options,
+        "handler_timeout" | "retry_backoff" | "max_retry_backoff" if value.is_none() => options,
         "concurrency" => options.concurrency(count()?),
         "ordering" => options.ordering(value.extract::<String>()?.parse().or_raise(value.py())?),
         "max_retries" => options.max_retries(value.extract::<Unsigned<u32>>()?.0),

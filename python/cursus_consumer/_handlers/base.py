@@ -17,6 +17,7 @@ CANCELLATION_TIMEOUT = 1.0
 _DEFERRED: dict[type, str] = {
     GeneratorType: "remove the yield",
     AsyncGeneratorType: "remove the yield",
+    map: "use a for loop",
     Future: "wait for the future's result in the function",
     Awaitable: "use AsyncConsumer",
 }
@@ -27,8 +28,14 @@ class DeferredWork(BaseException):
     """A function returned before doing its work. Not an `Exception`, so that `on_failure` cannot skip the record."""
 
 
-def reject_deferred(result: object) -> None:
+def _is_unfinished(item: Any) -> bool:
+    return not item.done() if hasattr(item, "add_done_callback") else isinstance(item, CoroutineType)
+
+
+def reject_deferred(result: Any) -> None:
     """Raise `DeferredWork` if a function's result stands for work that may not have run."""
+    if result.__class__ is list and any(map(_is_unfinished, result)):
+        raise DeferredWork("the handler or on_failure returned a list of unfinished work: wait for it in the function")
     if isinstance(result, _DEFERRED_TYPES):
         remedy = next(remedy for kind, remedy in _DEFERRED.items() if isinstance(result, kind))
         # This avoids a second report, that the coroutine was never awaited.

@@ -99,7 +99,15 @@ impl HandlerView<'_> {
 
     /// Discards the errors that a poll would return, and rejoins after a poll timeout.
     pub(crate) fn skip_poll_errors(&mut self) {
-        self.requests.rejoin |= self.inner.events.take_timeout().is_some();
+        if self.inner.events.take_timeout().is_some() {
+            self.requests.rejoin = true;
+            let setting = self.config.spelling.spell("max_poll_interval_ms");
+            tracing::warn!(
+                target: "cursus_consumer::stalled",
+                "no handler returned within {setting}, so the calls were cancelled and the consumer rejoins its group: set a handler \
+                 timeout, or raise that setting"
+            );
+        }
         self.notifies |= !self.inner.events.take_stale().is_empty() || self.requests.rejoin;
     }
 

@@ -100,6 +100,10 @@ impl Offsets {
         }
         let offset_of = |(partition, state): (&TopicPartition, &PartitionState)| {
             let returned = state.returned.filter(|_| !inner.offsets.uses_acks && !inner.polls.has_handlers());
+            // A close may follow a failure in the middle of the last batch, and its revocation callback cannot know that.
+            let is_interrupted =
+                inner.stop_deadline.is_some() && state.is_reported && inner.polls.is_awaited_for(partition);
+            let returned = returned.filter(|_| !is_interrupted);
             let held =
                 undelivered.iter().filter_map(|part| part.first_offset_in(partition, state.epoch, state.seek_epoch));
             let limits = held.chain(inner.offsets.first_abandoned(partition, state));

@@ -134,6 +134,10 @@ impl Engine {
             self.advance();
         }
         self.with_group(|group, members| group.protocol.report_failed_leave(members));
+        let abandoned = self.cx.health.status().given_up.first().cloned();
+        if let (Some(first), Some(_)) = (abandoned, self.cx.delivery.stop.deadline()) {
+            tracing::warn!(target: "cursus_consumer::stalled", "the shutdown was incomplete, so expect duplicates. It abandoned {first}");
+        }
         self.stop(None).await;
     }
 

@@ -25,7 +25,7 @@ impl FromStr for Ordering {
     type Err = Error;
 
     fn from_str(name: &str) -> Result<Self> {
-        match name {
+        match name.trim().to_ascii_lowercase().as_str() {
             "partition" => Ok(Self::Partition),
             "key" => Ok(Self::Key),
             "none" => Ok(Self::None),
@@ -134,6 +134,14 @@ impl Policy {
         }
         if options.handler_timeout == Some(Duration::ZERO) {
             return invalid(timeout_name(settings), 0, "positive, or omitted for no timeout");
+        }
+        let interval = settings.max_poll_interval();
+        if let Some(timeout) = options.handler_timeout.filter(|timeout| (interval..MAX_DURATION).contains(timeout)) {
+            let (name, setting) = (timeout_name(settings), settings.spelled("max_poll_interval_ms"));
+            let message = format!(
+                "a {name} of {timeout:?} would not expire before {setting} ({interval:?}): lower it, or raise that setting"
+            );
+            return Err(Error::new(ErrorKind::InvalidArgument, message));
         }
         if !(1..=MAX_PENDING).contains(&max_pending) {
             return invalid("max_pending", max_pending, &format!("between 1 and {MAX_PENDING}"));

@@ -199,7 +199,7 @@ impl Inner {
     pub(super) fn check_pollable(&self) -> Result<()> {
         self.check_open()?;
         if self.polls.has_handlers() {
-            let message = "handlers are consuming this consumer's records: wait for run to return before you poll, iterate or run again";
+            let message = "handlers are consuming this consumer's records: wait for run to return before you poll, iterate, nack or run again. To retry a record, let its handler fail";
             return Err(Error::new(ErrorKind::InvalidState, message));
         }
         Ok(())
