@@ -1,5 +1,6 @@
 // Reads a topic once from Node and prints the measurements. Needs `make node`.
 
+import { createRequire } from 'node:module'
 import { setTimeout as sleep } from 'node:timers/promises'
 
 import { Consumer } from '../node/index.mjs'
@@ -14,6 +15,16 @@ async function poll(consumer) {
   const batch = await consumer.poll({ timeoutMs: POLL_TIMEOUT })
   if (batch.length === 0) throw new Error(`nothing came for ${POLL_TIMEOUT} ms`)
   return batch
+}
+
+/** Register the consumer's metrics, and return the registry. */
+async function register(consumer) {
+  const require = createRequire(new URL('../node/package.json', import.meta.url))
+  const registry = require('prom-client').register
+  require('cursus-consumer/prometheus').registerMetrics(consumer, registry)
+  // The first scrape compiles the code.
+  await registry.metrics()
+  return registry
 }
 
 const programs = {
@@ -51,6 +62,11 @@ const programs = {
       if (--records === 0) void consumer.stop()
     })
   },
+  /** The same, with a scrape at the start and then every second. */
+  async metrics(consumer, records) {
+    setInterval(() => registry.metrics(), 1000).unref()
+    await Promise.all([registry.metrics(), programs.handler(consumer, records)])
+  },
   /** Run a handler that waits, ordered by key. */
   async slow(consumer, records) {
     const handle = async () => {
@@ -76,6 +92,7 @@ const consumer = new Consumer({
   enableAutoCommit: program === 'iterate',
   fetchBatchSize: Number(batch),
 })
+const registry = program === 'metrics' && (await register(consumer))
 const left = Number(records) - (await poll(consumer)).length
 const stop = measure(left)
 await programs[program](consumer, left)

@@ -5,6 +5,7 @@ import asyncio
 import itertools
 import json
 import resource
+import threading
 import time
 from collections.abc import Awaitable, Callable, Iterable
 from typing import Any
@@ -190,6 +191,20 @@ PROGRAMS: dict[str, Callable[[Consumer, int], None]] = {
 }
 
 
+def scraper(consumer: Consumer) -> threading.Thread:
+    """Register the metrics, and return a thread that scrapes them at its start and then every second."""
+    from cursus_consumer.prometheus import register_metrics
+    from prometheus_client import generate_latest
+
+    def scrape() -> None:
+        while True:
+            generate_latest()
+            time.sleep(1)
+
+    register_metrics(consumer)
+    return threading.Thread(target=scrape, daemon=True)
+
+
 def parsed(programs: Iterable[str]) -> argparse.Namespace:
     """Read the command line."""
     parser = argparse.ArgumentParser(description=__doc__)
@@ -201,6 +216,7 @@ def parsed(programs: Iterable[str]) -> argparse.Namespace:
     parser.add_argument("--batch", type=int, default=8192)
     parser.add_argument("--group", required=True)
     parser.add_argument("--most", type=int, default=500, help="how many records a poll returns at most")
+    parser.add_argument("--metrics", action="store_true", help="scrape a blocking consumer's metrics meanwhile")
     return parser.parse_args()
 
 
@@ -219,8 +235,11 @@ def main() -> None:
         print(json.dumps(asyncio.run(measure(ASYNC[arguments.program], arguments.records, settings))))
         return
     with Consumer(**settings) as consumer:
+        scrapes = scraper(consumer) if arguments.metrics else None
         left = arguments.records - len(poll(consumer))
         meter = Meter()
+        if scrapes:
+            scrapes.start()
         PROGRAMS[arguments.program](consumer, left)
         measured = meter.stop(left)
     print(json.dumps(measured))

@@ -44,6 +44,7 @@ PYTHON = {
     "asyncio, record by record": ["async-records"],
     "asyncio, async for record": ["async-iterate"],
     "Python, empty handler": ["handler"],
+    "Python, empty handler, metrics": ["handler", "--metrics"],
     "asyncio, empty handler": ["async-handler"],
 }
 NODE = {
@@ -53,6 +54,7 @@ NODE = {
     "Node, record by record": "records",
     "Node, for await record": "iterate",
     "Node, empty handler": "handler",
+    "Node, empty handler, metrics": "metrics",
 }
 SLOW_RECORDS = 76_800
 # Kafka clients read 100-byte records from librdkafka's mock cluster, up to its retention limit.
@@ -76,6 +78,7 @@ BESIDE = [
     ("Python, empty handler", "Python, for record in consumer"),
     ("asyncio, empty handler", "asyncio, async for record"),
     ("Node, empty handler", "Node, for await record"),
+    *((f"{name}, empty handler, metrics", f"{name}, empty handler") for name in ("Rust", "Python", "Node")),
     *((f"{name}, 10 ms handler", f"{name}, 10 ms tasks") for name in ("Rust", "asyncio", "Node")),
 ]
 
@@ -88,6 +91,7 @@ def programs(binaries: Path, wire_version: int) -> list[Program]:
         *(Program(name, [rust, *arguments]) for name, arguments in ENGINE.items()),
         Program("Rust, record loop", [rust, "handlers", "iterate"]),
         Program("Rust, empty handler", [rust, "handlers", "handler"]),
+        Program("Rust, empty handler, metrics", [rust, "handlers", "metrics"]),
     ]
     # Wire v1 never compresses responses.
     if wire_version == 2:

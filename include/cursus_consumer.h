@@ -157,6 +157,15 @@ typedef struct cursus_group_metadata_t cursus_group_metadata_t;
  */
 typedef struct cursus_group_t cursus_group_t;
 
+/** A snapshot of a consumer's liveness and readiness. The caller must free it. */
+typedef struct cursus_health_t cursus_health_t;
+
+/**
+ * The distribution of a duration since the consumer was created. Valid until its `cursus_stats_t`
+ * is freed.
+ */
+typedef struct cursus_histogram_t cursus_histogram_t;
+
 /**
  * An iterator over a consumer's records. It continues across rebalances and ends when the consumer
  * is closed.
@@ -168,6 +177,9 @@ typedef struct cursus_group_t cursus_group_t;
  * An iteration keeps its consumer alive, even after `cursus_consumer_free`.
  */
 typedef struct cursus_iteration_t cursus_iteration_t;
+
+/** A snapshot of the metrics of one or more consumers. The caller must free it. */
+typedef struct cursus_metrics_t cursus_metrics_t;
 
 /** The statistics of one partition. Valid until its `cursus_stats_t` is freed. */
 typedef struct cursus_partition_stats_t cursus_partition_stats_t;
@@ -1755,8 +1767,8 @@ const cursus_partition_t *cursus_partition_stats_partition(const cursus_partitio
 
 /**
  * Get the name and formatted value of statistic `i`, to enumerate all except the per-partition
- * ones. Returns false if `i` is out of range. An absent value is NULL. The strings are valid until
- * the statistics are freed.
+ * ones. Returns false if `i` is out of range. An absent value is NULL, and a histogram is a JSON
+ * object with its count and sum. The strings are valid until the statistics are freed.
  */
 bool cursus_stats_item(const cursus_stats_t *stats,
                        size_t i,
@@ -1893,6 +1905,54 @@ bool cursus_stats_wire_version(const cursus_stats_t *stats, uint64_t *value);
 bool cursus_stats_oldest_unacknowledged_seconds(const cursus_stats_t *stats,
                                                 double *value);
 
+/** Bytes of fetched record batches, after decompression. */
+uint64_t cursus_stats_bytes(const cursus_stats_t *stats);
+
+/** The number of commit requests that failed, including those that were retried. */
+uint64_t cursus_stats_commit_failures(const cursus_stats_t *stats);
+
+/** The number of offset resets because retention had deleted the next record. */
+uint64_t cursus_stats_offset_gaps(const cursus_stats_t *stats);
+
+/**
+ * The number of offsets skipped by the resets in `offset_gaps`. With the policy `latest`, this
+ * includes the retained records that were skipped too.
+ */
+uint64_t cursus_stats_lost_records(const cursus_stats_t *stats);
+
+/** The number of handler calls that repeated a failed call. */
+uint64_t cursus_stats_handler_retries(const cursus_stats_t *stats);
+
+/**
+ * The duration of successful fetch requests, including the broker's wait for records. Streams are
+ * not timed.
+ *
+ * Valid until the statistics are freed.
+ */
+const cursus_histogram_t *cursus_stats_fetch_seconds(const cursus_stats_t *stats);
+
+/**
+ * The duration of commit requests, including failed ones.
+ *
+ * Valid until the statistics are freed.
+ */
+const cursus_histogram_t *cursus_stats_commit_seconds(const cursus_stats_t *stats);
+
+/**
+ * The duration of handler calls. While calls take less than a millisecond, up to 257 are timed
+ * together, and each counts with their mean.
+ *
+ * Valid until the statistics are freed.
+ */
+const cursus_histogram_t *cursus_stats_handler_seconds(const cursus_stats_t *stats);
+
+/**
+ * The duration of each period in the state `rebalancing`, excluding the first assignment.
+ *
+ * Valid until the statistics are freed.
+ */
+const cursus_histogram_t *cursus_stats_rebalance_seconds(const cursus_stats_t *stats);
+
 /** The next offset that poll will return. */
 uint64_t cursus_partition_stats_position(const cursus_partition_stats_t *stats);
 
@@ -1924,6 +1984,99 @@ const char *cursus_partition_stats_leader(const cursus_partition_stats_t *stats)
  */
 bool cursus_partition_stats_unacknowledged_offset(const cursus_partition_stats_t *stats,
                                                   uint64_t *value);
+
+/**
+ * The last known end of the log. It is requested every `metadata_refresh_ms`, and fetched records
+ * raise it. It and the lag are absent until the first response, and while the position is past the
+ * end.
+ *
+ * Returns false, and leaves `value` unchanged, if absent.
+ */
+bool cursus_partition_stats_end_offset(const cursus_partition_stats_t *stats,
+                                       uint64_t *value);
+
+/**
+ * The number of retained offsets between the position and `end_offset`. Control records and aborted
+ * records at the end of the log stop counting once a fetch has found no record there.
+ *
+ * Returns false, and leaves `value` unchanged, if absent.
+ */
+bool cursus_partition_stats_lag(const cursus_partition_stats_t *stats,
+                                uint64_t *value);
+
+/**
+ * Like `lag`, from the committed offset. Without one, it counts from the start offset or the last
+ * seek. It follows the commits of transactions only if commits are manual and the application reads
+ * or exports `metrics`.
+ *
+ * Returns false, and leaves `value` unchanged, if absent.
+ */
+bool cursus_partition_stats_committed_lag(const cursus_partition_stats_t *stats,
+                                          uint64_t *value);
+
+/**
+ * The time since the last successful request for `end_offset`, in seconds.
+ *
+ * Returns false, and leaves `value` unchanged, if absent.
+ */
+bool cursus_partition_stats_lag_age_seconds(const cursus_partition_stats_t *stats, double *value);
+
+/** Return the number of observations. */
+uint64_t cursus_histogram_count(const cursus_histogram_t *histogram);
+
+/** Return the sum of all observations, in seconds. */
+double cursus_histogram_sum(const cursus_histogram_t *histogram);
+
+/**
+ * Get the upper bound of bucket `i` in seconds, and the number of observations at or below it.
+ * Returns false if `i` is out of range. All bounds are finite.
+ */
+bool cursus_histogram_bucket(const cursus_histogram_t *histogram,
+                             size_t i,
+                             double *bound,
+                             uint64_t *count);
+
+/**
+ * Check the consumer's health. Sends no request, and also works after close. The caller must free
+ * the result.
+ */
+cursus_error_t *cursus_consumer_health(cursus_consumer_t *consumer,
+                                       cursus_health_t **health);
+
+/**
+ * Return false after a fatal error or close, and while the application exceeds
+ * `max_poll_interval_ms`.
+ */
+bool cursus_health_live(const cursus_health_t *health);
+
+/**
+ * Return true if the consumer is live, has had its first assignment, is not stopping, and can use
+ * its brokers.
+ */
+bool cursus_health_ready(const cursus_health_t *health);
+
+/** Return why the consumer is not ready, or NULL if it is. Valid until the snapshot is freed. */
+const char *cursus_health_reason(const cursus_health_t *health);
+
+/** Free a health snapshot. NULL is allowed. */
+void cursus_health_free(cursus_health_t *health);
+
+/**
+ * Take a snapshot of the metrics of `count` consumers. Sends no request, and also works after
+ * close. The caller must free it.
+ */
+cursus_error_t *cursus_metrics_collect(cursus_consumer_t *const *consumers,
+                                       size_t count,
+                                       cursus_metrics_t **metrics);
+
+/**
+ * Return the metrics in the Prometheus text format, to serve as `text/plain; version=0.0.4`. Valid
+ * until they are freed.
+ */
+const char *cursus_metrics_text(const cursus_metrics_t *metrics);
+
+/** Free metrics. NULL is allowed. */
+void cursus_metrics_free(cursus_metrics_t *metrics);
 
 #ifdef __cplusplus
 }  // extern "C"

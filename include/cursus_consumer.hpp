@@ -255,6 +255,12 @@ public:
   statistics stats() const {
     return detail::take_output<statistics>([&](auto out) { return cursus_consumer_stats(get(), out); });
   }
+  health_report health() const {
+    const auto found = detail::take_output<unique<cursus_health_t, cursus_health_free>>(
+        [&](auto out) { return cursus_consumer_health(get(), out); });
+    const char *reason = cursus_health_reason(found.get());
+    return {cursus_health_live(found.get()), cursus_health_ready(found.get()), reason ? reason : ""};
+  }
 
   /** A rebalance callback. It runs inside poll, dispatch or close, and must not poll or iterate. */
   using rebalance = std::function<void(const std::vector<topic_partition> &)>;
@@ -446,6 +452,15 @@ private:
   handle iteration_;
   std::optional<Item> item_;
 };
+
+/** Returns the consumers' metrics in the Prometheus text format: `cursus::metrics_text({orders, refunds})`. */
+inline std::string metrics_text(const std::vector<std::reference_wrapper<const consumer>> &consumers) {
+  std::vector<cursus_consumer_t *> handles;
+  for (const consumer &each : consumers) handles.push_back(each.get());
+  const auto metrics = detail::take_output<unique<cursus_metrics_t, cursus_metrics_free>>(
+      [&](auto out) { return cursus_metrics_collect(handles.data(), handles.size(), out); });
+  return cursus_metrics_text(metrics.get());
+}
 
 inline iteration<record> consumer::records() & { return iteration<record>(get()); }
 inline iteration<batch> consumer::batches() & { return iteration<batch>(get()); }

@@ -20,6 +20,8 @@ pub(crate) enum Workload {
     Iterate,
     /// A handler that only reads the value.
     Handler,
+    /// The same, while another thread scrapes the metrics.
+    Metrics,
     /// A handler that waits 10 ms, 256 at a time, ordered by key.
     Slow,
     /// The same waits without a consumer.
@@ -36,6 +38,9 @@ pub(crate) fn run(settings: Settings, records: u64, workload: Workload) -> Resul
         let left =
             if workload == Workload::Tasks { records } else { records - consumer.poll(None).await?.len() as u64 };
         let meter = Meter::start()?;
+        if workload == Workload::Metrics {
+            scrape(consumer.clone());
+        }
         let count = match workload {
             Workload::Iterate => iterate(&consumer, left).await?,
             Workload::Tasks => tasks(left).await,
@@ -45,6 +50,16 @@ pub(crate) fn run(settings: Settings, records: u64, workload: Workload) -> Resul
         consumer.close(None).await;
         measured
     })
+}
+
+/// Formats the metrics immediately and then every second, until the process exits.
+fn scrape(consumer: Consumer) {
+    std::thread::spawn(move || {
+        loop {
+            black_box(cursus_consumer::metrics::exposition(&consumer.metrics()));
+            std::thread::sleep(Duration::from_secs(1));
+        }
+    });
 }
 
 async fn iterate(consumer: &Consumer, count: u64) -> Result<u64> {
@@ -80,7 +95,7 @@ async fn handle(consumer: &Consumer, count: u64, workload: Workload) -> Result<u
         Ok::<_, std::convert::Infallible>(())
     });
     let options = match workload {
-        Workload::Handler => RunOptions::default(),
+        Workload::Handler | Workload::Metrics => RunOptions::default(),
         _ => RunOptions::default().ordering(Ordering::Key).concurrency(CONCURRENCY),
     };
     let stalled = async {

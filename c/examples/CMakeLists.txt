@@ -14,6 +14,9 @@ add_executable(service service.cpp)
 target_compile_features(service PRIVATE cxx_std_17)
 target_link_libraries(service cursus::consumer Threads::Threads)
 
+add_executable(metrics metrics.c)
+target_link_libraries(metrics cursus::consumer Threads::Threads)
+
 if(CMAKE_SYSTEM_NAME STREQUAL Linux)
   add_executable(epoll epoll.c)
   target_link_libraries(epoll cursus::consumer)

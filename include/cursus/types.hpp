@@ -38,6 +38,14 @@ using group = unique<cursus_group_t, cursus_group_free>;
 /** A group membership. Read it with C accessors such as `cursus_group_metadata_member(metadata.get())`. */
 using group_metadata = unique<cursus_group_metadata_t, cursus_group_metadata_free>;
 
+/** A consumer's liveness and readiness. See `cursus_health_live` and `cursus_health_ready`. */
+struct health_report {
+  bool live;
+  bool ready;
+  /** Why the consumer is not ready; empty if it is. */
+  std::string reason;
+};
+
 /** The time limit of a call: any `std::chrono` duration, or `forever`. */
 class timeout {
 public:

@@ -43,6 +43,7 @@ import {
   typeName,
 } from './partition.js'
 import { PollDriver } from './poll.js'
+import type { Health, MetricFamily } from './monitoring.js'
 import { Batch, Record } from './records.js'
 import { Runner } from './runner.js'
 import type { ConsumerSettings } from './settings.js'
@@ -565,6 +566,16 @@ export class Consumer<K = Buffer, V = Buffer>
   stats(): Statistics {
     const found = this.#native.stats() as Statistics
     return { ...found, partitions: byPartition<PartitionStatistics>(found.partitions) }
+  }
+
+  /** The consumer's liveness and readiness. Sends no request, and is also available after close. */
+  health(): Health {
+    return this.#native.health() as Health
+  }
+
+  /** The statistics and health as labelled metrics, for exporters. Also available after close. */
+  metrics(): MetricFamily[] {
+    return this.#native.metrics() as MetricFamily[]
   }
 
   /**

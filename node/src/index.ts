@@ -60,6 +60,7 @@ export {
 export type { GroupDescription, GroupMember, GroupMetadata, PartitionDescription } from './group.js'
 export type { Handler, HandlerContext, Ordering, RunBatchesOptions, RunOptions } from './handlers.js'
 export { type Logger, type LogLevel, setLogger } from './logs.js'
+export type { Health, Histogram, MetricFamily, Sample } from './monitoring.js'
 export type { BatchOptions, StopOptions } from './options.js'
 export { type Offset, type Offsets, type Partition, type PartitionStart, TopicPartition } from './partition.js'
 export { Batch, Record, type RecordFields } from './records.js'

@@ -4,6 +4,7 @@
  * @module
  */
 
+import type { Histogram } from './monitoring.js'
 import type { State } from './state.js'
 import type { TopicPartition } from './partition.js'
 
@@ -24,6 +25,23 @@ export interface PartitionStatistics {
    * used.
    */
   readonly unacknowledgedOffset: bigint | undefined
+  /**
+   * The last known end of the log. It is requested every `metadataRefreshMs`, and fetched records raise it. It and the lag are
+   * absent until the first response, and while the position is past the end.
+   */
+  readonly endOffset: bigint | undefined
+  /**
+   * The number of retained offsets between the position and `endOffset`. Control records and aborted records at the end of the
+   * log stop counting once a fetch has found no record there.
+   */
+  readonly lag: bigint | undefined
+  /**
+   * Like `lag`, from the committed offset. Without one, it counts from the start offset or the last seek. It follows the commits
+   * of transactions only if commits are manual and the application reads or exports `metrics`.
+   */
+  readonly committedLag: bigint | undefined
+  /** The time since the last successful request for `endOffset`, in seconds. */
+  readonly lagAgeSeconds: number | undefined
 }
 
 /** A snapshot of a consumer's statistics. */
@@ -78,4 +96,28 @@ export interface Statistics {
    * used.
    */
   readonly oldestUnacknowledgedSeconds: number | undefined
+  /** Bytes of fetched record batches, after decompression. */
+  readonly bytes: number
+  /** The number of commit requests that failed, including those that were retried. */
+  readonly commitFailures: number
+  /** The number of offset resets because retention had deleted the next record. */
+  readonly offsetGaps: number
+  /**
+   * The number of offsets skipped by the resets in `offsetGaps`. With the policy `latest`, this includes the retained records
+   * that were skipped too.
+   */
+  readonly lostRecords: number
+  /** The number of handler calls that repeated a failed call. */
+  readonly handlerRetries: number
+  /** The duration of successful fetch requests, including the broker's wait for records. Streams are not timed. */
+  readonly fetchSeconds: Histogram
+  /** The duration of commit requests, including failed ones. */
+  readonly commitSeconds: Histogram
+  /**
+   * The duration of handler calls. While calls take less than a millisecond, up to 257 are timed together, and each counts with
+   * their mean.
+   */
+  readonly handlerSeconds: Histogram
+  /** The duration of each period in the state `rebalancing`, excluding the first assignment. */
+  readonly rebalanceSeconds: Histogram
 }

@@ -16,6 +16,7 @@ from cursus_consumer import errors
 from cursus_consumer._details import RecordDetails
 from cursus_consumer._group import GroupDescription, GroupMember, GroupMetadata, PartitionDescription
 from cursus_consumer._handlers import HandlerContext, RunOptions, handler_context
+from cursus_consumer._histogram import Histogram
 from cursus_consumer._loading import load_settings
 from cursus_consumer._native import BaseConsumer, Batch, Consumer, PendingCommit, Record, TopicPartition, __version__
 from cursus_consumer._settings import ConsumerSettings, OptionalSettings
@@ -51,6 +52,7 @@ from cursus_consumer.errors import (
 
 if TYPE_CHECKING:
     from cursus_consumer._asyncio import AsyncConsumer
+    from cursus_consumer._monitoring import Health, MetricFamily, Sample
 
 __all__ = [
     "AsyncConsumer",
@@ -72,11 +74,14 @@ __all__ = [
     "GroupTopicMismatchError",
     "HandlerContext",
     "HandlerFailedError",
+    "Health",
+    "Histogram",
     "InternalError",
     "InvalidArgumentError",
     "InvalidSettingError",
     "InvalidStateError",
     "MaxPollIntervalError",
+    "MetricFamily",
     "OffsetGapError",
     "OffsetRegressionError",
     "OptionalSettings",
@@ -89,6 +94,7 @@ __all__ = [
     "RecordDetails",
     "RecordTooLargeError",
     "RunOptions",
+    "Sample",
     "State",
     "Statistics",
     "TimedOutError",
@@ -111,4 +117,9 @@ def __getattr__(name: str) -> Any:
 
         globals()[name] = AsyncConsumer
         return AsyncConsumer
+    # Defining these dataclasses would slow down the import for programs that do not use them.
+    if name in ("Health", "MetricFamily", "Sample"):
+        from cursus_consumer import _monitoring
+
+        return getattr(_monitoring, name)
     raise AttributeError(f"module {__name__!r} has no attribute {name!r}")

@@ -19,6 +19,6 @@ def _plain(value: object) -> object:
         return value.to_dict()
     if isinstance(value, dict):
         return {str(key): _plain(item) for key, item in value.items()}
-    if isinstance(value, list):
+    if isinstance(value, (list, tuple)):
         return [_plain(item) for item in value]
     return str(value) if isinstance(value, (TopicPartition, Enum)) else value

@@ -9,6 +9,7 @@ from typing_extensions import CapsuleType, Self, TypeVar, Unpack, disjoint_base
 from cursus_consumer._details import RecordDetails
 from cursus_consumer._group import GroupDescription, GroupMetadata
 from cursus_consumer._handlers import RunOptions
+from cursus_consumer._monitoring import Health, MetricFamily
 from cursus_consumer._settings import ConsumerSettings
 from cursus_consumer._state import State
 from cursus_consumer._statistics import Statistics
@@ -448,6 +449,12 @@ class BaseConsumer(Generic[_K, _V]):
 
     def stats(self) -> Statistics:
         """Return a snapshot of the consumer's statistics. Also available after close."""
+
+    def health(self) -> Health:
+        """Return the consumer's liveness and readiness. Sends no request, and is also available after close."""
+
+    def metrics(self) -> list[MetricFamily]:
+        """Return the statistics and health as labelled metrics, for exporters. Also available after close."""
 
     def _enter(self) -> None:
         """Enter a `with` block, and start joining the group if there is a subscription."""

@@ -1,7 +1,8 @@
 """The result of `Consumer.stats`. Generated from the core's tables by `make generate`. Do not edit."""
 
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 
+from cursus_consumer._histogram import Histogram
 from cursus_consumer._json import JsonForm
 from cursus_consumer._native import TopicPartition
 from cursus_consumer._state import State
@@ -17,7 +18,7 @@ class PartitionStatistics(JsonForm):
     """The next offset to fetch. Records between the position and this offset are buffered."""
     committed: int | None = None
     """The last known committed offset; absent if there is none."""
-    buffered_bytes: int
+    buffered_bytes: int = 0
     """Bytes fetched and not yet returned by poll."""
     leader: str | None = None
     """The address of the partition's leader; absent while it is unknown."""
@@ -25,6 +26,20 @@ class PartitionStatistics(JsonForm):
     """The oldest offset that is delivered but not acknowledged, at which commits stop; absent if there is none or `ack`
     is not used.
     """
+    end_offset: int | None = None
+    """The last known end of the log. It is requested every `metadata_refresh_ms`, and fetched records raise it. It and
+    the lag are absent until the first response, and while the position is past the end.
+    """
+    lag: int | None = None
+    """The number of retained offsets between the position and `end_offset`. Control records and aborted records at the
+    end of the log stop counting once a fetch has found no record there.
+    """
+    committed_lag: int | None = None
+    """Like `lag`, from the committed offset. Without one, it counts from the start offset or the last seek. It follows
+    the commits of transactions only if commits are manual and the application reads or exports `metrics`.
+    """
+    lag_age_seconds: float | None = None
+    """The time since the last successful request for `end_offset`, in seconds."""
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -37,7 +52,7 @@ class Statistics(JsonForm):
     """The member id, once joined; absent if the consumer is in several groups."""
     generation: int | None = None
     """The group's generation, once joined; absent if the consumer is in several groups."""
-    local_generation: int
+    local_generation: int = 0
     """A local counter that increases with every assignment."""
     coordinator: str | None = None
     """The coordinator's address, once discovered; absent if the consumer is in several groups."""
@@ -45,27 +60,27 @@ class Statistics(JsonForm):
     """How long the coordinator has been unreachable, in seconds; absent while it responds, even with errors."""
     partitions: dict[TopicPartition, PartitionStatistics]
     """The statistics of each assigned partition."""
-    rebalances: int
+    rebalances: int = 0
     """The number of rebalances, excluding the first assignment."""
-    reconnects: int
+    reconnects: int = 0
     """The number of connections that were lost or abandoned."""
-    corrupt_frames: int
+    corrupt_frames: int = 0
     """The number of responses with a wrong checksum, length or encoding. Each closed its connection."""
-    records: int
+    records: int = 0
     """The number of records that poll has returned."""
-    dropped_records: int
+    dropped_records: int = 0
     """The number of fetched records that were discarded because they were below the position."""
-    skipped_offsets: int
+    skipped_offsets: int = 0
     """The number of offsets skipped because of control records, aborted transactions or compaction."""
-    commits: int
+    commits: int = 0
     """The number of commits that the broker accepted."""
-    overtaken_commits: int
+    overtaken_commits: int = 0
     """The number of commits treated as successful because the group's offset was already higher. This happens if the
     previous owner's last commit becomes visible after the assignment starts.
     """
-    buffered_bytes: int
+    buffered_bytes: int = 0
     """Bytes fetched and not yet returned by poll."""
-    held_bytes: int
+    held_bytes: int = 0
     """Bytes of frames that the application still holds through batches and records."""
     last_error: str | None = None
     """The current or most recent error."""
@@ -79,3 +94,25 @@ class Statistics(JsonForm):
     """The age of the oldest record that is delivered but not acknowledged, in seconds; absent if there is none or `ack`
     is not used.
     """
+    bytes: int = 0
+    """Bytes of fetched record batches, after decompression."""
+    commit_failures: int = 0
+    """The number of commit requests that failed, including those that were retried."""
+    offset_gaps: int = 0
+    """The number of offset resets because retention had deleted the next record."""
+    lost_records: int = 0
+    """The number of offsets skipped by the resets in `offset_gaps`. With the policy `latest`, this includes the
+    retained records that were skipped too.
+    """
+    handler_retries: int = 0
+    """The number of handler calls that repeated a failed call."""
+    fetch_seconds: Histogram = field(default_factory=Histogram)
+    """The duration of successful fetch requests, including the broker's wait for records. Streams are not timed."""
+    commit_seconds: Histogram = field(default_factory=Histogram)
+    """The duration of commit requests, including failed ones."""
+    handler_seconds: Histogram = field(default_factory=Histogram)
+    """The duration of handler calls. While calls take less than a millisecond, up to 257 are timed together, and each
+    counts with their mean.
+    """
+    rebalance_seconds: Histogram = field(default_factory=Histogram)
+    """The duration of each period in the state `rebalancing`, excluding the first assignment."""

@@ -91,7 +91,7 @@ pub(crate) fn statistics() -> String {
     let mut module =
         format!("//! Typed accessors for the statistics. {NOTICE}\n\nuse cursus_c_pointers::{{Out, Text}};\n\n");
     module.push_str(
-        "use crate::consumer::cursus_state_t;\nuse crate::statistics::{cursus_partition_stats_t, cursus_stats_t};\n",
+        "use crate::consumer::cursus_state_t;\nuse crate::histogram::cursus_histogram_t;\nuse crate::statistics::{cursus_partition_stats_t, cursus_stats_t};\n",
     );
     for (owner, rows) in [("stats", STATISTICS), ("partition_stats", PARTITION_STATISTICS)] {
         for row in rows {
@@ -103,7 +103,7 @@ pub(crate) fn statistics() -> String {
 
 /// Appends the accessor of one statistic.
 fn getter(module: &mut String, owner: &str, row: &Statistic) {
-    use StatisticKind::{Integer, Number, Offset, Partitions, State, Text, Texts};
+    use StatisticKind::{Histogram, Integer, Number, Offset, Partitions, State, Text, Texts};
     const BORROWED: &str = "Valid until the statistics are freed.";
     const NULLABLE: &str = "Returns NULL if absent. Valid until the statistics are freed.";
     const OPTIONAL: &str = "Returns false, and leaves `value` unchanged, if absent.";
@@ -119,6 +119,9 @@ fn getter(module: &mut String, owner: &str, row: &Statistic) {
         (Integer | Offset, false) => (None, None, "u64", or("0", format!("integer({name:?}).unwrap_or_default()"))),
         (Integer | Offset, true) => (Some(OPTIONAL), Some("value: Out<'_, u64>"), "bool", put("integer")),
         (Number, true) => (Some(OPTIONAL), Some("value: Out<'_, f64>"), "bool", put("number")),
+        (Histogram, false) => {
+            (Some(BORROWED), None, "Option<&cursus_histogram_t>", format!("stats?.histogram({name:?})"))
+        }
         (State, false) => {
             let body = "stats.map_or(cursus_state_t::CURSUS_STATE_CLOSED, cursus_stats_t::state)";
             (None, None, "cursus_state_t", body.to_owned())

@@ -33,6 +33,9 @@ pub(crate) fn consumer(root: &Path) -> String {
         "generated/codes",
         "statistics",
         "generated/statistics",
+        "histogram",
+        "health",
+        "metrics",
     ];
     header(root, "consumer", &files, about)
 }
@@ -92,8 +95,9 @@ fn to_idiomatic_c(mut header: String) -> String {
         header.replace_range(begin..end, "");
         header = inline_typedef(&header, &name, &pointer);
     }
-    // Fix the declaration of a constant array of constant strings.
+    // Fix the declarations of constant arrays of pointers.
     let header = header.replace("const const char **", "const char *const *");
+    let header = header.replace("const const cursus_consumer_t **", "cursus_consumer_t *const *");
     // Parenthesize the negative macro, so that it cannot parse as a subtraction.
     let header = header.replace("_FOREVER -1", "_FOREVER (-1)");
     let header =

@@ -42,6 +42,7 @@ pub(crate) fn settings() -> String {
 
 pub(crate) fn statistics() -> String {
     let mut module = format!("/**\n * The result of `Consumer.stats`. {NOTICE}\n *\n * @module\n */\n\n");
+    module.push_str("import type { Histogram } from './monitoring.js'\n");
     module
         .push_str("import type { State } from './state.js'\nimport type { TopicPartition } from './partition.js'\n\n");
     interface(&mut module, "PartitionStatistics", "The statistics of one partition.", PARTITION_STATISTICS);
@@ -57,6 +58,7 @@ fn interface(module: &mut String, name: &str, about: &str, rows: &[Statistic]) {
             StatisticKind::Text => "string",
             StatisticKind::Integer | StatisticKind::Number => "number",
             StatisticKind::Offset => "bigint",
+            StatisticKind::Histogram => "Histogram",
             StatisticKind::State => "State",
             StatisticKind::Texts => "readonly string[]",
             StatisticKind::Partitions => "ReadonlyMap<TopicPartition, PartitionStatistics>",

@@ -3,6 +3,7 @@
 use std::fmt::Write as _;
 
 use cursus_consumer::error::ERRORS;
+use cursus_consumer::metrics::METRICS;
 use cursus_consumer::settings::{Kind, SETTINGS};
 use cursus_consumer::statistics::{Kind as StatisticKind, PARTITION_STATISTICS, STATISTICS, Statistic};
 
@@ -80,7 +81,26 @@ pub(crate) fn statistics() -> String {
     table(&mut page, STATISTICS);
     page.push_str("\n## Partition statistics\n\n");
     table(&mut page, PARTITION_STATISTICS);
+    let bounds =
+        Vec::from_iter(cursus_consumer::Histogram::default().buckets().map(|(bound, _)| bound.to_string())).join(", ");
+    page.push_str("\n## Histograms\n\nA histogram has a `count`, a `sum` and cumulative `buckets`. ");
+    let _ = writeln!(page, "The upper bounds in seconds are {bounds}.");
+    metrics(&mut page);
     page
+}
+
+fn metrics(page: &mut String) {
+    page.push_str(
+        "\n## Metrics\n\n`metrics()` and the exporters report these metrics. Each has the labels `group`, `topic` and `consumer`, \
+         which numbers the consumers of a process from 0. Per-partition metrics also have `partition`, and their series end when \
+         the partition is revoked. In the other metrics, `topic` is the setting of that name, and may be empty.\n\n\
+         | Prometheus | OpenTelemetry | Type | Description |\n| --- | --- | --- | --- |\n",
+    );
+    for row in METRICS {
+        let scope = if row.label_names().contains(&"partition") { " per partition" } else { "" };
+        let _ =
+            writeln!(page, "| `{}` | `{}` | {}{scope} | {} |", row.name, row.otel_name, row.kind().name(), row.help);
+    }
 }
 
 fn table(page: &mut String, rows: &[Statistic]) {
@@ -90,6 +110,7 @@ fn table(page: &mut String, rows: &[Statistic]) {
             StatisticKind::Text => "string",
             StatisticKind::Integer | StatisticKind::Offset => "integer",
             StatisticKind::Number => "number",
+            StatisticKind::Histogram => "histogram",
             StatisticKind::State => "state",
             StatisticKind::Texts => "list of strings",
             StatisticKind::Partitions => "statistics by partition",

@@ -53,7 +53,8 @@ fn entries(module: &mut String, rows: &[&Setting]) {
 
 pub(crate) fn statistics() -> String {
     let mut module = format!("\"\"\"The result of `Consumer.stats`. {NOTICE}\"\"\"\n\n");
-    module.push_str("from dataclasses import dataclass\n\nfrom cursus_consumer._json import JsonForm\n");
+    module.push_str("from dataclasses import dataclass, field\n\nfrom cursus_consumer._histogram import Histogram\n");
+    module.push_str("from cursus_consumer._json import JsonForm\n");
     module.push_str("from cursus_consumer._native import TopicPartition\nfrom cursus_consumer._state import State\n");
     class(&mut module, "PartitionStatistics", "The statistics of one partition.", PARTITION_STATISTICS);
     class(&mut module, "Statistics", "A snapshot of a consumer's statistics.", STATISTICS);
@@ -70,13 +71,20 @@ fn class(module: &mut String, name: &str, about: &str, rows: &[Statistic]) {
             StatisticKind::Text => "str",
             StatisticKind::Integer | StatisticKind::Offset => "int",
             StatisticKind::Number => "float",
+            StatisticKind::Histogram => "Histogram",
             StatisticKind::State => "State",
             StatisticKind::Texts => "list[str]",
             StatisticKind::Partitions => "dict[TopicPartition, PartitionStatistics]",
             other => unreachable!("no Python type for {}: {other:?}", row.name),
         };
-        let absent = if row.optional { " | None = None" } else { "" };
-        let _ = writeln!(module, "    {}: {kind}{absent}", row.name);
+        // The defaults keep constructor calls valid when a statistic is added.
+        let default = match row.kind {
+            _ if row.optional => " | None = None",
+            StatisticKind::Integer => " = 0",
+            StatisticKind::Histogram => " = field(default_factory=Histogram)",
+            _ => "",
+        };
+        let _ = writeln!(module, "    {}: {kind}{default}", row.name);
         docstring(module, row.doc, "");
     }
 }

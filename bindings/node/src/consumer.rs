@@ -356,6 +356,16 @@ impl Consumer {
     pub fn stats(&self, env: &Env) -> napi::Result<OwnedValue> {
         enter(env, || Ok((&self.client.consumer()?.statistics()).into()))
     }
+
+    #[napi(ts_return_type = "any")]
+    pub fn health(&self, env: &Env) -> napi::Result<OwnedValue> {
+        enter(env, || Ok(self.client.consumer()?.health().into()))
+    }
+
+    #[napi(ts_return_type = "any")]
+    pub fn metrics(&self, env: &Env) -> napi::Result<OwnedValue> {
+        enter(env, || Ok(OwnedValue::list(self.client.consumer()?.metrics())))
+    }
 }
 
 fn batch(records: &[RecordRef]) -> Result<Batch> {

@@ -1,8 +1,9 @@
 //! Results that are built on any thread and converted to JavaScript values on the JavaScript thread.
 
+use cursus_consumer::metrics::{MetricFamily, Sample, SampleValue};
 use cursus_consumer::settings::Spelling;
 use cursus_consumer::statistics::{Kind, Measure, PARTITION_STATISTICS, STATISTICS, Statistic};
-use cursus_consumer::{GroupDescription, GroupMetadata, Statistics, TopicPartition};
+use cursus_consumer::{GroupDescription, GroupMetadata, HealthReport, Histogram, Statistics, TopicPartition};
 use napi::bindgen_prelude::{BigInt, JsObjectValue, JsValue, Object, ToNapiValue, TypeName, Unknown};
 use napi::{Env, Result, ValueType};
 
@@ -120,6 +121,48 @@ impl From<&GroupDescription> for OwnedValue {
     }
 }
 
+impl From<HealthReport> for OwnedValue {
+    fn from(HealthReport { live, ready, reason, .. }: HealthReport) -> Self {
+        Self::object([("live", live.into()), ("ready", ready.into()), ("reason", reason.as_ref().into())])
+    }
+}
+
+impl From<&Histogram> for OwnedValue {
+    fn from(source: &Histogram) -> Self {
+        let buckets = source.buckets().map(|(bound, count)| (Self::Number(bound), Self::Number(count as f64)));
+        Self::object([
+            ("count", Self::Number(source.count() as f64)),
+            ("sum", Self::Number(source.sum())),
+            ("buckets", buckets.collect()),
+        ])
+    }
+}
+
+impl From<Sample> for OwnedValue {
+    fn from(Sample { labels, value, .. }: Sample) -> Self {
+        let labels = labels.into_iter().map(|(name, value)| (name.to_owned(), Self::Text(value)));
+        let value = match &value {
+            SampleValue::Number(number) => Self::Number(*number),
+            SampleValue::Histogram(histogram) => histogram.into(),
+        };
+        Self::object([("labels", Self::Object(labels.collect())), ("value", value)])
+    }
+}
+
+impl From<MetricFamily> for OwnedValue {
+    fn from(MetricFamily { metric, samples, .. }: MetricFamily) -> Self {
+        Self::object([
+            ("name", metric.name.into()),
+            ("kind", metric.kind().name().into()),
+            ("help", metric.help.into()),
+            ("otelName", metric.otel_name.into()),
+            ("unit", metric.unit.into()),
+            ("labelNames", Self::list(metric.label_names().iter().copied())),
+            ("samples", Self::list(samples)),
+        ])
+    }
+}
+
 impl From<&Statistics> for OwnedValue {
     fn from(source: &Statistics) -> Self {
         statistics(STATISTICS, source.values())
@@ -134,6 +177,7 @@ fn statistics<'a>(rows: &[Statistic], measures: impl Iterator<Item = (&'static s
             Measure::Integer(number) if matches!(row.kind, Kind::Offset) => number.into(),
             Measure::Integer(number) => OwnedValue::Number(number as f64),
             Measure::Number(number) => OwnedValue::Number(number),
+            Measure::Histogram(histogram) => histogram.into(),
             Measure::State(state) => state.name().into(),
             Measure::Texts(texts) => OwnedValue::list(texts),
             Measure::Partitions(partitions) => partitions

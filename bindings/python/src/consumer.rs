@@ -25,7 +25,7 @@ use crate::partition::{AssignmentArg, PartitionArg, PartitionsArg, TopicPartitio
 use crate::runtime::{enter, is_finalizing};
 use crate::settings::{secret, settings};
 use crate::shared::Shared;
-use crate::statistics;
+use crate::{monitoring, statistics};
 
 /// The non-blocking methods of `Consumer` and `AsyncConsumer`. Instantiate one of those instead.
 #[pyclass(frozen, weakref, subclass, generic, module = "cursus_consumer")]
@@ -315,6 +315,18 @@ impl BaseConsumer {
     fn stats<'py>(&self, py: Python<'py>) -> PyResult<Bound<'py, PyAny>> {
         let consumer = self.client().consumer().or_raise(py)?;
         statistics::statistics(py, &enter(py, || Ok(consumer.statistics()))?)
+    }
+
+    /// Return the consumer's liveness and readiness. Sends no request, and is also available after close.
+    fn health<'py>(&self, py: Python<'py>) -> PyResult<Bound<'py, PyAny>> {
+        let consumer = self.client().consumer().or_raise(py)?;
+        monitoring::health(py, enter(py, || Ok(consumer.health()))?)
+    }
+
+    /// Return the statistics and health as labelled metrics, for exporters. Also available after close.
+    fn metrics<'py>(&self, py: Python<'py>) -> PyResult<Vec<Bound<'py, PyAny>>> {
+        let consumer = self.client().consumer().or_raise(py)?;
+        monitoring::metrics(py, enter(py, || Ok(consumer.metrics()))?)
     }
 
     /// Enter a `with` block, and start joining the group if there is a subscription.

@@ -25,6 +25,7 @@ mod iterators;
 mod job;
 mod lease;
 mod logging;
+mod monitoring;
 mod partition;
 mod poller;
 mod record;

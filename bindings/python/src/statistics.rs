@@ -7,6 +7,7 @@ use pyo3::types::PyDict;
 
 use crate::errors::exception;
 use crate::interpreter::call_python;
+use crate::monitoring::histogram;
 use crate::partition::TopicPartition;
 
 const MODULE: &str = "cursus_consumer._statistics";
@@ -33,6 +34,7 @@ fn measure<'py>(py: Python<'py>, value: Measure<'_>) -> PyResult<Bound<'py, PyAn
         Measure::Text(text) => text.into_pyobject(py)?.into_any(),
         Measure::Integer(number) => number.into_pyobject(py)?.into_any(),
         Measure::Number(number) => number.into_pyobject(py)?.into_any(),
+        Measure::Histogram(value) => histogram(py, value)?,
         Measure::State(state) => self::state(py, state)?,
         Measure::Texts(texts) => texts.into_pyobject(py)?.into_any(),
         Measure::Partitions(partitions) => {

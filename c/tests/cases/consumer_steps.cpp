@@ -148,6 +148,21 @@ const steps consumer_steps = {
          context.compare(step["name"], found, step["is"]);
        });
      }},
+    {"metric",
+     [](context &context, const json &step) {
+       const auto &reader = context.consumer(step["consumer"]);
+       const std::string label = step.contains("partition") ? "partition=\"" + step["partition"].dump() + '"' : "";
+       eventually(within(step), [&] { context.compare(step["name"], reader.metric(step["name"], label), step["is"]); });
+     }},
+    {"health",
+     [](context &context, const json &step) {
+       eventually(within(step), [&] {
+         const auto health = context.consumer(step["consumer"]).consumer.health();
+         context.compare("the reason", health.reason.empty() ? json() : json(health.reason), step["reason"]);
+         context.compare("live", health.live, {{"equal", step["live"]}});
+         context.compare("ready", health.ready, {{"equal", step["ready"]}});
+       });
+     }},
     {"assignment",
      [](context &context, const json &step) {
        const auto &consumer = context.consumer(step["consumer"]).consumer;

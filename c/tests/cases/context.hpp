@@ -85,6 +85,8 @@ public:
   std::string state() const;
   /** Returns a statistic by name, or null if it is absent or the partition is not assigned. */
   json statistic(const std::string &name, std::optional<std::uint32_t> partition = std::nullopt) const;
+  /** The value of the first series that has this label, or null. */
+  json metric(const std::string &name, const std::string &label) const;
   /** The last batch with records in it. */
   const cursus::batch &last_batch() const;
 

@@ -1,6 +1,7 @@
 // A case's view of a consumer: rebalance events, record checks, and statistics by name.
 
 #include <algorithm>
+#include <sstream>
 
 #include "context.hpp"
 
@@ -59,6 +60,17 @@ json reader::statistic(const std::string &name, std::optional<std::uint32_t> par
   }
   if (!all.contains(name)) throw mismatch("there is no statistic " + name);
   return all[name].is_object() ? json(all[name].size()) : all[name];
+}
+
+json reader::metric(const std::string &name, const std::string &label) const {
+  std::istringstream text(cursus::metrics_text({consumer}));
+  for (std::string line; std::getline(text, line);) {
+    const std::string series = line.substr(0, line.find('{')), wanted = "cursus_consumer_" + name;
+    if ((series == wanted || series == wanted + "_count") && line.find(label) != std::string::npos) {
+      return std::stoull(line.substr(line.rfind(' ')));
+    }
+  }
+  return nullptr;
 }
 
 json statistics(const cursus::consumer &consumer) {

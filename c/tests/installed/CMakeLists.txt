@@ -48,6 +48,9 @@ foreach(kind cmake shared static)
   endforeach()
 endforeach()
 
+add_test(NAME examples.cmake.metrics COMMAND run_example ${built}/cmake/metrics 0)
+set_tests_properties(examples.cmake.metrics PROPERTIES FIXTURES_REQUIRED cmake TIMEOUT 120 ENVIRONMENT LD_LIBRARY_PATH=${folder})
+
 if(NOT APPLE AND NOT SANITIZER)
   include(static.cmake)
 endif()

@@ -11,17 +11,24 @@
 #include "../test.hpp"
 
 /** Connects to a loopback port and returns the server's response. */
-static std::string request_status(std::uint16_t port) {
+static std::string request_status(std::uint16_t port, const std::string &request = "") {
   sockaddr_in address{};
   address.sin_family = AF_INET;
   address.sin_addr.s_addr = htonl(INADDR_LOOPBACK);
   address.sin_port = htons(port);
   const int socket = ::socket(AF_INET, SOCK_STREAM, 0);
   CHECK(connect(socket, reinterpret_cast<sockaddr *>(&address), sizeof address) == 0);
-  char response[100];
-  const ssize_t length = read(socket, response, sizeof response);
+  CHECK(request.empty() || write(socket, request.data(), request.size()) > 0);
+  std::string response;
+  char part[4096];
+  for (ssize_t length; (length = read(socket, part, sizeof part)) > 0;) response.append(part, length);
   close(socket);
-  return std::string(response, length > 0 ? length : 0);
+  return response;
+}
+
+/** Waits until the response to an HTTP request contains the text. */
+static void await_response(std::uint16_t port, const std::string &path, const char *text) {
+  while (request_status(port, "GET " + path + " HTTP/1.0\r\n\r\n").find(text) == std::string::npos) usleep(10000);
 }
 
 int main(int, char **arguments) {
@@ -33,7 +40,7 @@ int main(int, char **arguments) {
   const pid_t example = fork();
   if (example == 0) {
     dup2(output[1], STDOUT_FILENO);
-    execl(arguments[1], arguments[1], brokers.c_str(), "t", "g", nullptr);
+    execl(arguments[1], arguments[1], brokers.c_str(), "t", "g", arguments[2], nullptr);
     _exit(127);
   }
   close(output[1]);
@@ -42,6 +49,14 @@ int main(int, char **arguments) {
   std::size_t seen = 0;
   std::uint16_t port = 0;
   while (seen < 100 && std::fgets(line, sizeof line, response)) {
+    if (std::sscanf(line, "listening on http://127.0.0.1:%hu", &port) == 1) {
+      await_response(port, "/metrics", "messages_received_total{consumer=\"0\",group=\"g\",topic=\"t\"} 100\n");
+      await_response(port, "/livez", "200 OK");
+      await_response(port, "/readyz", "200 OK");
+      await_response(port, "/", "404 Not Found");
+      seen = 100;
+      break;
+    }
     if (std::sscanf(line, "listening on 127.0.0.1:%hu", &port) != 1) {
       seen++;
       continue;

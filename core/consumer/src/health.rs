@@ -7,6 +7,7 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 use cursus_wire::{Group, Topic, WireVersion};
 use tokio::time::Instant;
 
+use crate::histogram::Histogram;
 use crate::outage::Outage;
 use crate::types::TopicPartition;
 
@@ -80,6 +81,11 @@ pub(crate) struct Status {
     last_disconnect: Option<Instant>,
     pub(crate) commits: u64,
     pub(crate) overtaken_commits: u64,
+    pub(crate) commit_failures: u64,
+    pub(crate) offset_gaps: u64,
+    pub(crate) lost_records: u64,
+    pub(crate) fetch_seconds: Histogram,
+    pub(crate) commit_seconds: Histogram,
     pub(crate) last_error: Option<String>,
     pub(crate) failures: BTreeMap<Operation, OngoingFailure>,
     pub(crate) given_up: Vec<String>,
@@ -113,6 +119,13 @@ impl Health {
     /// for a few seconds, so a disconnect restarts the missing-topic timeout.
     pub(crate) fn since_last_disconnect(&self, start: Instant) -> Instant {
         self.status().last_disconnect.map_or(start, |last_disconnect| last_disconnect.max(start))
+    }
+
+    /// Counts an offset reset that moved a position forward by `skipped` offsets, if any.
+    pub(crate) fn offset_reset(&self, skipped: u64) {
+        let mut status = self.status();
+        status.offset_gaps += u64::from(skipped > 0);
+        status.lost_records = status.lost_records.saturating_add(skipped);
     }
 
     /// Counts a malformed response, which also closes its connection.

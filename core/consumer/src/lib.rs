@@ -33,7 +33,9 @@ mod fetch;
 mod group;
 mod handler;
 mod health;
+mod histogram;
 mod metadata;
+pub mod metrics;
 mod offsets;
 mod outage;
 mod protocol;
@@ -44,10 +46,13 @@ mod transport;
 mod types;
 
 pub use batch::{Batch, Batching, Record, RecordRef, RecordView};
-pub use consumer::{Batches, Cause, Commit, Consumer, Handler, HandlerError, Records, RunError, Worker, driver};
+pub use consumer::{
+    Batches, Cause, Commit, Consumer, Handler, HandlerError, HealthReport, Records, RunError, Worker, driver,
+};
 pub use environment::Environment;
 pub use error::{Error, ErrorKind, Result};
 pub use handler::{Ordering, RunOptions};
+pub use histogram::Histogram;
 pub use settings::{Settings, SettingsBuilder, Value};
 pub use statistics::{PartitionStatistics, Statistics};
 pub use types::{GroupDescription, GroupMember, Iteration, PartitionDescription, Rebalance, State, TopicPartition};

@@ -20,6 +20,8 @@ struct State {
     /// Whether any broker has responded since then.
     has_response: bool,
     is_reported: bool,
+    /// The error of a request that failed on every broker, until any broker responds.
+    unreachable: Option<String>,
 }
 
 impl State {
@@ -44,7 +46,18 @@ impl Outage {
 
     /// A broker responded, but only with metadata or an error.
     pub(crate) fn record_response(&self) {
-        self.state().has_response = true;
+        let mut state = self.state();
+        (state.has_response, state.unreachable) = (true, None);
+    }
+
+    /// A request that any broker could have served got no response.
+    pub(crate) fn record_unreachable(&self, cause: &str) {
+        self.state().unreachable = Some(cause.to_owned());
+    }
+
+    /// Returns the cause while no broker is reachable.
+    pub(crate) fn unreachable(&self) -> Option<String> {
+        self.state().unreachable.clone()
     }
 
     /// A request that began at `started` got no response, or a retryable error.

@@ -12,6 +12,7 @@ use crate::delivery::Delivery;
 use crate::environment::Environment;
 use crate::error::{Error, ErrorKind, Result};
 use crate::health::Health;
+use crate::metrics::SeriesState;
 use crate::settings::{GroupProtocol, Settings};
 use crate::transport::Credentials;
 
@@ -33,6 +34,7 @@ pub(crate) struct Shared {
     pub(crate) settings: Settings,
     pub(crate) delivery: Arc<Delivery>,
     pub(crate) health: Arc<Health>,
+    pub(crate) series: SeriesState,
     pub(crate) environment: Environment,
     pub(crate) credentials: Option<Arc<Credentials>>,
     /// Set once the group is known to be limited to one topic.
@@ -66,6 +68,7 @@ impl Shared {
             settings,
             delivery,
             health: Arc::default(),
+            series: SeriesState::new(),
             environment,
             single_topic,
             is_subscribed: AtomicBool::new(false),

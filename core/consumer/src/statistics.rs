@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use crate::histogram::Histogram;
 use crate::types::{State, TopicPartition};
 
 /// The type of a statistic's value.
@@ -22,6 +23,8 @@ pub enum Kind {
     Texts,
     /// A map of per-partition statistics.
     Partitions,
+    /// A distribution of durations.
+    Histogram,
 }
 
 /// The definition of one statistic.
@@ -56,6 +59,8 @@ pub enum Measure<'a> {
     Texts(&'a [String]),
     /// A map of per-partition statistics.
     Partitions(&'a BTreeMap<TopicPartition, PartitionStatistics>),
+    /// A distribution of durations.
+    Histogram(&'a Histogram),
 }
 
 trait Measured {
@@ -79,6 +84,7 @@ measured! {
     String: |text| Measure::Text(text);
     u64: |number| Measure::Integer(*number);
     f64: |number| Measure::Number(*number);
+    Histogram: |histogram| Measure::Histogram(histogram);
     State: |state| Measure::State(*state);
     Vec<String>: |texts| Measure::Texts(texts);
     BTreeMap<TopicPartition, PartitionStatistics>: |partitions| Measure::Partitions(partitions);
@@ -164,6 +170,26 @@ statistics! {
     /// The age of the oldest record that is delivered but not acknowledged, in seconds; absent if there is none or
     /// `ack` is not used.
     oldest_unacknowledged_seconds: Option<f64> = Number;
+    /// Bytes of fetched record batches, after decompression.
+    bytes: u64 = Integer;
+    /// The number of commit requests that failed, including those that were retried.
+    commit_failures: u64 = Integer;
+    /// The number of offset resets because retention had deleted the next record.
+    offset_gaps: u64 = Integer;
+    /// The number of offsets skipped by the resets in `offset_gaps`. With the policy `latest`, this includes the retained
+    /// records that were skipped too.
+    lost_records: u64 = Integer;
+    /// The number of handler calls that repeated a failed call.
+    handler_retries: u64 = Integer;
+    /// The duration of successful fetch requests, including the broker's wait for records. Streams are not timed.
+    fetch_seconds: Histogram = Histogram;
+    /// The duration of commit requests, including failed ones.
+    commit_seconds: Histogram = Histogram;
+    /// The duration of handler calls. While calls take less than a millisecond, up to 257 are timed together, and each counts
+    /// with their mean.
+    handler_seconds: Histogram = Histogram;
+    /// The duration of each period in the state `rebalancing`, excluding the first assignment.
+    rebalance_seconds: Histogram = Histogram;
 }
 
 statistics! {
@@ -181,6 +207,17 @@ statistics! {
     /// The oldest offset that is delivered but not acknowledged, at which commits stop; absent if there is none or
     /// `ack` is not used.
     unacknowledged_offset: Option<u64> = Offset;
+    /// The last known end of the log. It is requested every `metadata_refresh_ms`, and fetched records raise it. It and the
+    /// lag are absent until the first response, and while the position is past the end.
+    end_offset: Option<u64> = Offset;
+    /// The number of retained offsets between the position and `end_offset`. Control records and aborted records at the end
+    /// of the log stop counting once a fetch has found no record there.
+    lag: Option<u64> = Offset;
+    /// Like `lag`, from the committed offset. Without one, it counts from the start offset or the last seek.
+    /// It follows the commits of transactions only if commits are manual and the application reads or exports `metrics`.
+    committed_lag: Option<u64> = Offset;
+    /// The time since the last successful request for `end_offset`, in seconds.
+    lag_age_seconds: Option<f64> = Number;
 }
 
 #[cfg(test)]
@@ -197,6 +234,10 @@ mod tests {
             buffered_bytes: 0,
             leader: Some("h:1".to_owned()),
             unacknowledged_offset: Some(3),
+            end_offset: Some(9),
+            lag: Some(2),
+            committed_lag: Some(9),
+            lag_age_seconds: Some(0.5),
         };
         let statistics = Statistics {
             state: State::Running,
@@ -221,6 +262,15 @@ mod tests {
             given_up: Vec::new(),
             wire_version: Some(2),
             oldest_unacknowledged_seconds: Some(0.5),
+            bytes: 0,
+            commit_failures: 0,
+            offset_gaps: 0,
+            lost_records: 0,
+            handler_retries: 0,
+            fetch_seconds: Histogram::default(),
+            commit_seconds: Histogram::default(),
+            handler_seconds: Histogram::default(),
+            rebalance_seconds: Histogram::default(),
         };
         let rows = STATISTICS.iter().zip(statistics.values());
         for (row, (name, value)) in rows.chain(PARTITION_STATISTICS.iter().zip(of_partition.values())) {
@@ -232,6 +282,7 @@ mod tests {
                 Measure::State(_) => row.kind == Kind::State,
                 Measure::Texts(_) => row.kind == Kind::Texts,
                 Measure::Partitions(_) => row.kind == Kind::Partitions,
+                Measure::Histogram(_) => row.kind == Kind::Histogram,
             };
             assert!(fits && row.name == name, "{name} is {value:?}, and its row says {row:?}");
         }

@@ -241,6 +241,16 @@ export const consumerSteps: Steps = {
     const reader = context.reader(step.consumer)
     await eventually(() => context.check(step.name, reader.statistic(step.name, step.partition), step.is), within(step))
   },
+  async metric(context, step) {
+    const reader = context.reader(step.consumer)
+    await eventually(() => context.check(step.name, reader.metric(step.name, step.partition), step.is), within(step))
+  },
+  async health(context, step) {
+    await eventually(() => {
+      const { live, ready, reason } = context.reader(step.consumer).consumer.health()
+      return context.check('the reason', reason, step.reason) ?? equal('[live, ready]', [live, ready], [step.live, step.ready])
+    }, within(step))
+  },
   async assignment(context, step) {
     const { consumer } = context.reader(step.consumer)
     await eventually(() => {

@@ -49,6 +49,12 @@ export class Reader {
     )
   }
 
+  metric(name: string, partition?: number): number | undefined {
+    const family = this.consumer.metrics().find((family) => family.name === `cursus_consumer_${name}`)
+    const value = family?.samples.find(({ labels }) => labels.partition === partition?.toString())?.value
+    return typeof value === 'number' ? Math.trunc(value) : value?.count
+  }
+
   statistic(name: string, partition?: number): Step {
     const statistics = this.consumer.stats()
     const of = [...statistics.partitions].find(([where]) => where.partition === partition)?.[1]

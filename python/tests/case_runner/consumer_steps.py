@@ -231,6 +231,18 @@ class ConsumerSteps(CaseContext):
         reader, name = self.reader(step["consumer"]), step["name"]
         eventually(lambda: self.check(name, reader.statistic(name, step.get("partition")), step["is"]), within(step))
 
+    def do_metric(self, step: Arguments) -> None:
+        reader, name = self.reader(step["consumer"]), step["name"]
+        eventually(lambda: self.check(name, reader.metric(name, step.get("partition")), step["is"]), within(step))
+
+    def do_health(self, step: Arguments) -> None:
+        def probe() -> str | None:
+            health = self.reader(step["consumer"]).consumer.health()
+            problem = self.check("the reason", health.reason, step["reason"])
+            return problem or equal("[live, ready]", [health.live, health.ready], [step["live"], step["ready"]])
+
+        eventually(probe, within(step))
+
     def do_assignment(self, step: Arguments) -> None:
         consumer = self.reader(step["consumer"]).consumer
 

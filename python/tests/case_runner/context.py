@@ -38,6 +38,13 @@ class Reader:
         if not right or record.topic not in self.consumer.subscription():
             raise Mismatch(f"{place(record)} came with the key {record.key!r} and the value {record.value[:100]!r}")
 
+    def metric(self, name: str, partition: int | None) -> int | None:
+        family = next(family for family in self.consumer.metrics() if family.name == f"cursus_consumer_{name}")
+        for sample in family.samples:
+            if partition is None or sample.labels["partition"] == str(partition):
+                return int(sample.value) if isinstance(sample.value, float) else sample.value.count
+        return None
+
     def statistic(self, name: str, partition: int | None = None) -> Any:
         statistics: Any = self.consumer.stats()
         if partition is not None:

@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 use std::time::Duration;
 
+use cursus_consumer::metrics::SampleValue;
 use cursus_consumer::statistics::Measure;
 use cursus_consumer::{ErrorKind, TopicPartition};
 use serde_json::Value;
@@ -93,6 +94,20 @@ impl World {
                 becomes(&reader.consumer, within(step.within_ms), look).await
             }
             Step::Statistics(step) => self.statistics(step).await,
+            Step::Metric(step) => {
+                let reader = self.reader(&step.consumer)?;
+                let probe = || self.check(&step.name, &metric(&reader, &step.name, step.partition), &step.is);
+                becomes(&reader.consumer, within(step.within_ms), probe).await
+            }
+            Step::Health(step) => {
+                let reader = self.reader(&step.consumer)?;
+                let probe = || {
+                    let health = reader.consumer.health();
+                    self.check("the reason", &health.reason.into(), &step.reason)?;
+                    equal("[live, ready]", &[health.live, health.ready].into(), &[step.live, step.ready].into())
+                };
+                becomes(&reader.consumer, within(step.within_ms), probe).await
+            }
             Step::Assignment(step) => {
                 let reader = self.reader(&step.consumer)?;
                 let look = || {
@@ -257,6 +272,18 @@ fn intact(reader: &Reader, place: &TopicPartition, offset: u64, key: &[u8], foun
     }
     let (key, found) = (String::from_utf8_lossy(key), String::from_utf8_lossy(&found[..found.len().min(100)]));
     Err(format!("{place}@{offset} came with the key {key:?} and the value {found:?}"))
+}
+
+/// Returns a metric as JSON, with null if it has no such series.
+fn metric(reader: &Reader, name: &str, partition: Option<u32>) -> Value {
+    let (name, label) = (format!("cursus_consumer_{name}"), partition.map(|number| ("partition", number.to_string())));
+    let families = reader.consumer.metrics().into_iter().filter(|family| family.metric.name == name);
+    let sample =
+        families.flat_map(|family| family.samples).find(|sample| label.iter().all(|it| sample.labels.contains(it)));
+    sample.map_or(Value::Null, |sample| match sample.value {
+        SampleValue::Number(number) => (number as u64).into(),
+        SampleValue::Histogram(histogram) => histogram.count().into(),
+    })
 }
 
 /// Returns a statistic as JSON, with null if it is absent.

@@ -200,6 +200,8 @@ steps! {
     Remember { consumer: String, statistic: String, r#as: String, }
     State { consumer: String, is: String, within_ms: Option<u64>, }
     Statistics { consumer: String, name: String, partition: Option<u32>, is: Check, within_ms: Option<u64>, }
+    Metric { consumer: String, name: String, partition: Option<u32>, is: Check, within_ms: Option<u64>, }
+    Health { consumer: String, live: bool, ready: bool, reason: Check, within_ms: Option<u64>, }
     Assignment { consumer: String, is: Assigned, within_ms: Option<u64>, }
     Position { consumer: String, partition: u32, is: Value, within_ms: Option<u64>, }
     Committed { consumer: String, partition: u32, is: Value, within_ms: Option<u64>, }

@@ -9,6 +9,7 @@ use cursus_consumer::{PartitionStatistics, Statistics, TopicPartition};
 
 use crate::consumer::{cursus_consumer_t, cursus_state_t};
 use crate::errors::{cursus_error_t, ffi_result};
+use crate::histogram::cursus_histogram_t;
 use crate::partitions::cursus_partition_t;
 
 /// A snapshot of a consumer's statistics. The caller must free it.
@@ -30,6 +31,7 @@ struct Values {
     integers: BTreeMap<&'static str, u64>,
     numbers: BTreeMap<&'static str, f64>,
     texts: BTreeMap<&'static str, Vec<CString>>,
+    histograms: BTreeMap<&'static str, cursus_histogram_t>,
     /// Names and formatted values, for `cursus_stats_item`.
     formatted: Vec<(CString, Option<CString>)>,
 }
@@ -45,6 +47,7 @@ impl Values {
                 Measure::Text(value) => Some(value.to_owned()),
                 Measure::State(value) => Some(value.to_string()),
                 Measure::Texts(all) => Some(all.join("; ")),
+                Measure::Histogram(value) => Some(format!(r#"{{"count":{},"sum":{}}}"#, value.count(), value.sum())),
                 // Partition statistics are stored separately.
                 _ => continue,
             };
@@ -54,6 +57,7 @@ impl Values {
                 Measure::Number(value) => drop(values.numbers.insert(name, value)),
                 Measure::Text(value) => drop(values.texts.insert(name, vec![text(value)])),
                 Measure::Texts(all) => drop(values.texts.insert(name, all.iter().map(|it| text(it)).collect())),
+                Measure::Histogram(value) => _ = values.histograms.insert(name, cursus_histogram_t(value.clone())),
                 _ => {}
             }
         }
@@ -92,6 +96,10 @@ macro_rules! by_name {
                 self.values.integers.get(name).copied()
             }
 
+            pub(crate) fn number(&self, name: &str) -> Option<f64> {
+                self.values.numbers.get(name).copied()
+            }
+
             pub(crate) fn text(&self, name: &str) -> Text<'_> {
                 self.values.nth(name, 0)
             }
@@ -103,8 +111,8 @@ by_name!(cursus_stats_t);
 by_name!(cursus_partition_stats_t);
 
 impl cursus_stats_t {
-    pub(crate) fn number(&self, name: &str) -> Option<f64> {
-        self.values.numbers.get(name).copied()
+    pub(crate) fn histogram(&self, name: &str) -> Option<&cursus_histogram_t> {
+        self.values.histograms.get(name)
     }
 
     pub(crate) fn nth(&self, name: &str, i: usize) -> Text<'_> {
@@ -129,7 +137,8 @@ pub extern "C" fn cursus_partition_stats_partition(
 }
 
 /// Get the name and formatted value of statistic `i`, to enumerate all except the per-partition ones. Returns false if
-/// `i` is out of range. An absent value is NULL. The strings are valid until the statistics are freed.
+/// `i` is out of range. An absent value is NULL, and a histogram is a JSON object with its count and sum.
+/// The strings are valid until the statistics are freed.
 #[unsafe(no_mangle)]
 pub extern "C" fn cursus_stats_item<'a>(
     stats: Option<&'a cursus_stats_t>,

@@ -22,15 +22,19 @@ mod aliases;
 mod commit;
 pub mod driver;
 mod handler;
+mod health;
 mod poll;
 mod query;
 mod run;
 mod seek;
 mod stop;
 mod subscription;
+#[cfg(any(feature = "prometheus", feature = "opentelemetry"))]
+pub(crate) mod weak;
 
 pub use commit::Commit;
 pub use handler::{Cause, Handler, HandlerError};
+pub use health::HealthReport;
 pub use poll::{Batches, Records};
 pub use run::{RunError, Worker};
 

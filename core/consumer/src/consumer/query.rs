@@ -13,7 +13,7 @@ use crate::engine::{Message, Query, Responder};
 use crate::error::{Error, ErrorKind, Result};
 use crate::health::Operation;
 use crate::offsets::Position;
-use crate::statistics::{PartitionStatistics, Statistics};
+use crate::statistics::Statistics;
 use crate::types::{GroupDescription, LogBounds, State, TopicPartition};
 
 impl Consumer {
@@ -201,21 +201,11 @@ impl Consumer {
         let delivery = &self.0.shared.delivery;
         let (counts, status) = (delivery.intake.counts(), self.0.shared.health.status().clone());
         let unacknowledged = delivery.offsets.unacknowledged();
-        let partition = |(partition, owned): (TopicPartition, PartitionSnapshot)| {
-            let leader = status.leaders.get(&partition).cloned();
-            let unacknowledged_offset = unacknowledged.get(&partition).map(|(offset, _)| *offset);
-            (
-                partition,
-                PartitionStatistics {
-                    position: owned.position,
-                    fetched: owned.fetched,
-                    committed: owned.committed,
-                    buffered_bytes: owned.buffered,
-                    leader,
-                    unacknowledged_offset,
-                },
-            )
-        };
+        let (mut partitions, activity) = (delivery.progress.partitions(), delivery.progress.activity());
+        for (partition, statistics) in &mut partitions {
+            statistics.leader = status.leaders.get(partition).cloned();
+            statistics.unacknowledged_offset = unacknowledged.get(partition).map(|(offset, _)| *offset);
+        }
         let age = |since: Instant| since.elapsed().as_secs_f64();
         let away = status.failures.iter().filter(|(part, _)| matches!(part, Operation::Coordinator(_)));
         let unreachable = away.filter_map(|(_, failure)| failure.unreachable_since).map(age).reduce(f64::max);
@@ -229,7 +219,7 @@ impl Consumer {
             local_generation: delivery.assignment.local_generation(),
             coordinator: only_value(&status.coordinators).cloned(),
             coordinator_unreachable_seconds: unreachable,
-            partitions: delivery.assignment.active().into_iter().map(partition).collect(),
+            partitions,
             rebalances: status.rebalances,
             reconnects: status.reconnects,
             corrupt_frames: status.corrupt_frames,
@@ -245,6 +235,15 @@ impl Consumer {
             given_up: status.given_up,
             wire_version: status.wire_version.map(u64::from),
             oldest_unacknowledged_seconds: unacknowledged.values().map(|(_, age)| age.as_secs_f64()).reduce(f64::max),
+            bytes: counts.bytes,
+            commit_failures: status.commit_failures,
+            offset_gaps: status.offset_gaps,
+            lost_records: status.lost_records,
+            fetch_seconds: status.fetch_seconds,
+            commit_seconds: status.commit_seconds,
+            handler_retries: activity.handler_retries,
+            handler_seconds: activity.handler_seconds,
+            rebalance_seconds: activity.rebalance_seconds,
         }
     }
 }

@@ -42,7 +42,7 @@ impl Assignment {
             inner.events.push(Rebalance::Assigned(starts.keys().cloned().collect()));
         }
         if inner.topics.is_stable() {
-            inner.state = State::Running;
+            inner.set_state(State::Running);
         }
         drop(inner);
         log("assigned", starts.keys());

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use tokio::time::Instant;
 
 use super::flow::Refetch;
-use super::state::{Acks, Config, Grant, Inner, Lease, Monitor, PartitionSnapshot};
+use super::state::{Acks, Activity, Config, Grant, Inner, Lease, Monitor, PartitionSnapshot};
 use crate::batch::{AssignmentEpoch, MemberInfo, Slice};
 use crate::error::Result;
 use crate::settings::CommitMode;
@@ -101,6 +101,7 @@ impl HandlerView<'_> {
     pub(crate) fn skip_poll_errors(&mut self) {
         if self.inner.events.take_timeout().is_some() {
             self.requests.rejoin = true;
+            self.inner.activity.have_handlers_stalled = true;
             let setting = self.config.spelling.spell("max_poll_interval_ms");
             tracing::warn!(
                 target: "cursus_consumer::stalled",
@@ -174,6 +175,10 @@ impl HandlerView<'_> {
         self.inner.polls.set_running(count, has_returned, now);
     }
 
+    pub(crate) fn activity(&mut self) -> &mut Activity {
+        &mut self.inner.activity
+    }
+
     /// Stops or resumes fetching a partition, independently of `pause`. Its buffered records can be evicted meanwhile.
     pub(crate) fn set_throttled(&mut self, partition: &TopicPartition, throttled: bool) {
         let evicted = self.inner.buffer.set_flag(partition, |state| state.throttled = throttled);
@@ -189,6 +194,7 @@ impl HandlerView<'_> {
         self.inner.buffer.release_from_handlers();
         self.inner.buffer.grant();
         self.inner.polls.set_handlers(false);
+        self.inner.activity.have_handlers_stalled = false;
         self.inner.offsets.is_auto = self.config.commit_mode == CommitMode::Auto;
         self.inner.offsets.is_unordered = false;
         self.notify();

@@ -31,7 +31,7 @@ impl Lifecycle {
         self.0.update(|inner| {
             if inner.state != state && (!inner.is_closing() || state == State::Closed) {
                 tracing::debug!(target: "cursus_consumer::group", from = %inner.state, to = %state, "state");
-                inner.state = state;
+                inner.set_state(state);
             }
         });
     }

@@ -19,6 +19,7 @@ mod lifecycle;
 mod notifications;
 mod offsets;
 mod polls;
+mod progress;
 mod redelivery;
 mod state;
 mod stop;
@@ -35,8 +36,8 @@ pub(crate) use handlers::{EngineRequests, HandlerView};
 pub(crate) use intake::Reservation;
 pub use notifications::{RebalanceEvent, WakeUp};
 pub(crate) use polls::PollGuard;
+pub(crate) use state::{Activity, PartitionSnapshot, Stale, Start};
 pub use state::{Changed, IteratorState, Lease};
-pub(crate) use state::{PartitionSnapshot, Stale, Start};
 
 use crate::settings::{CommitMode, Spelling};
 
@@ -51,6 +52,7 @@ pub(crate) struct Delivery {
     pub(crate) polls: polls::Polls,
     pub(crate) handlers: handlers::Handlers,
     pub(crate) offsets: offsets::Offsets,
+    pub(crate) progress: progress::Progress,
     pub(crate) redelivery: redelivery::Redelivery,
     pub(crate) stop: stop::Stop,
     pub(crate) notifications: notifications::Notifications,
@@ -77,6 +79,7 @@ impl Delivery {
             polls: polls::Polls(monitor.clone()),
             handlers: handlers::Handlers(monitor.clone()),
             offsets: offsets::Offsets(monitor.clone()),
+            progress: progress::Progress(monitor.clone()),
             redelivery: redelivery::Redelivery(monitor.clone()),
             stop: stop::Stop(monitor.clone()),
             notifications: notifications::Notifications(monitor),

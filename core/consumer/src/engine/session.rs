@@ -205,7 +205,8 @@ impl Session {
         if self.member.state().is_assigned() && !self.metadata.is_searching() {
             self.monitor.probe();
             if is_full_check {
-                self.monitor.check(self.member.state().is_classic().then(|| self.member.coordinator().clone()));
+                let coordinator = self.member.state().is_classic().then(|| self.member.coordinator().clone());
+                self.monitor.check(coordinator, self.member.offsets());
             }
         }
     }

@@ -9,7 +9,7 @@ use tokio::time::{Duration, Instant};
 
 use super::sizing::FetchSizer;
 use crate::delivery::{Delivery, Reservation, Stale};
-use crate::{batch::AssignmentEpoch, transport::Lease, types::TopicPartition};
+use crate::{batch::AssignmentEpoch, health::Health, transport::Lease, types::TopicPartition};
 
 /// Why a fetcher stopped.
 #[derive(Debug)]
@@ -53,6 +53,7 @@ pub(crate) struct Fallback {
 /// The parameters and position of one fetcher.
 pub(super) struct Fetcher {
     pub(crate) delivery: Arc<Delivery>,
+    pub(crate) health: Arc<Health>,
     pub(crate) partition: TopicPartition,
     pub(crate) epoch: AssignmentEpoch,
     pub(crate) fetch_epoch: u64,
@@ -95,6 +96,11 @@ impl Fetcher {
         if let Some(on_success) = self.on_success.take() {
             on_success();
         }
+    }
+
+    /// Records that the leader had no further record at some time after `since`.
+    pub(super) fn on_caught_up(&self, since: Instant) {
+        self.delivery.progress.on_caught_up(&self.partition, self.position, since);
     }
 
     pub(super) fn push(&mut self, batch: RecordBatch, reservation: Reservation) -> Result<(), Stale> {

@@ -232,6 +232,7 @@ impl FetchManager {
             Step::Reset { fetch_epoch, offset } => {
                 tracing::warn!(target: "cursus_consumer::reading", %partition, from = state.fetched, to = offset, "offset out of range; resetting the position according to auto_offset_reset");
                 delivery.flow.reset(&partition, epoch, fetch_epoch, offset);
+                self.cx.health.offset_reset(offset.saturating_sub(state.fetched));
                 event = Some(Event::Reset(partition.clone(), epoch));
                 Retry::Now
             }

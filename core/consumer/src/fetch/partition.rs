@@ -177,6 +177,7 @@ impl PartitionFetch {
         let (health, failures, partition) = (cx.health.clone(), self.failures.clone(), self.partition.clone());
         let mut fetcher = Fetcher {
             delivery: Arc::clone(&cx.delivery),
+            health: Arc::clone(&health),
             partition: partition.clone(),
             epoch: state.epoch,
             fetch_epoch: state.fetch_epoch,

@@ -72,7 +72,11 @@ pub(super) async fn run(fetcher: &mut Fetcher, mut lease: Lease) -> End {
             return End::Lost(format!("{}: {problem}", lease.connection.address()));
         }
         fetcher.on_response();
+        fetcher.health.status().fetch_seconds.observe(sent.elapsed());
         let is_empty = batch.is_empty();
+        if is_empty {
+            fetcher.on_caught_up(sent);
+        }
         let (before, next) = (fetcher.position, batch.bounds().map_or(0, |(_, last)| last.saturating_add(1)));
         if fetcher.push(batch, reservation).is_err() {
             return End::Stale;

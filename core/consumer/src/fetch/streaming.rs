@@ -3,7 +3,7 @@
 use std::sync::atomic::Ordering;
 
 use cursus_wire::{Meaning, command::Stream as Request, extended::Fenced, reply::StreamFrame};
-use tokio::time::{Duration, timeout};
+use tokio::time::{Duration, Instant, timeout};
 
 use super::fetcher::{End, Fetcher, wrong_partition};
 use crate::transport::{RequestError, StreamPermit};
@@ -46,6 +46,7 @@ async fn read(fetcher: &mut Fetcher, permit: &StreamPermit) -> Result<End, Reque
     };
     let mut full = 0;
     Ok(loop {
+        let waiting_since = Instant::now();
         let head = stream.next_head().await?;
         if head.is_empty() {
             permit.idle.fetch_add(1, Ordering::Relaxed);
@@ -58,7 +59,10 @@ async fn read(fetcher: &mut Fetcher, permit: &StreamPermit) -> Result<End, Reque
         // The payload stays in the socket until memory is available, which applies backpressure.
         let Ok(reservation) = fetcher.reserve(head.memory() as u64).await else { break End::Stale };
         match stream.next().await? {
-            StreamFrame::KeepAlive => fetcher.on_response(),
+            StreamFrame::KeepAlive => {
+                fetcher.on_response();
+                fetcher.on_caught_up(waiting_since);
+            }
             StreamFrame::Records(batch) => {
                 if let Some(problem) = wrong_partition(&fetcher.partition, &batch) {
                     break End::Lost(format!("{}: {problem}", stream.poison()));

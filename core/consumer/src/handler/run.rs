@@ -3,7 +3,7 @@
 use std::fmt;
 use std::sync::{Arc, Mutex, PoisonError};
 
-use tokio::time::{Duration, timeout_at};
+use tokio::time::{Duration, Instant, timeout_at};
 use tokio_util::sync::CancellationToken;
 
 use super::scheduler::{Event, Outcome, Scheduler, Work};
@@ -151,6 +151,9 @@ impl Job {
     /// Stops the handler timeout until the next `begin` or `finish`. Call it before the job yields or runs other callbacks, so
     /// that a record cannot time out before its handler is called.
     pub fn suspend(&self) {
+        if self.work.claimed > 0 {
+            self.work.suspended_at.get_or_init(Instant::now);
+        }
         if self.run.handler_timeout.is_some() {
             self.run.with(|scheduler, _| scheduler.suspend(self.id));
         }

@@ -1,7 +1,7 @@
 //! Gives ready items to jobs, and decides what follows each call. It runs under the delivery lock and never waits.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 
 use tokio::time::{Duration, Instant};
 use tokio_util::sync::CancellationToken;
@@ -9,7 +9,7 @@ use tokio_util::sync::CancellationToken;
 use super::lanes::{Action, Item};
 use super::{Policy, partition::PartitionQueue};
 use crate::batch::{AssignmentEpoch, MemberInfo};
-use crate::delivery::{HandlerView, Lease};
+use crate::delivery::{Activity, HandlerView, Lease};
 use crate::error::{Error, ErrorKind, Result};
 use crate::{backoff, shared::Shared};
 
@@ -46,6 +46,17 @@ struct Slot {
     is_cancelled: bool,
 }
 
+impl Slot {
+    /// Records the handler calls from the start of the item until `end`.
+    fn record_calls(&self, calls: usize, end: Instant, activity: &mut Activity) {
+        if self.item.action == Action::Handle && calls > 0 {
+            activity.handler_seconds.observe_many(calls as u64, end - self.since);
+            activity.handler_retries += u64::from(self.item.attempt > 1);
+            activity.have_handlers_stalled &= self.is_cancelled;
+        }
+    }
+}
+
 /// A job's current item.
 #[derive(Debug)]
 pub(super) struct Work {
@@ -54,6 +65,8 @@ pub(super) struct Work {
     pub(super) lease: Option<Lease>,
     /// The number of records claimed from the lease. The last one replaces the item.
     pub(super) claimed: usize,
+    /// When the job yielded during the lease. The wait that follows is not handler time.
+    pub(super) suspended_at: OnceLock<Instant>,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -223,6 +236,7 @@ impl Scheduler {
                 );
             }
             self.abandoned.insert(job);
+            slot.record_calls(1, now, view.activity());
             self.end_cancelled(slot.item, view);
         }
         if self.abandoned.len() > MAX_ABANDONED.saturating_add(self.policy.options.concurrency) {
@@ -328,7 +342,7 @@ impl Scheduler {
         let member = self.policy.batching.and_then(|_| view.member(&item.slices[0].partition));
         let slot = Slot { item: item.clone(), since, deadline, lease_length, cancellation, is_cancelled: false };
         self.slots.insert(job, slot);
-        Work { item, member, lease, claimed: 0 }
+        Work { item, member, lease, claimed: 0, suspended_at: OnceLock::new() }
     }
 
     /// Records the outcome of a job's call, and returns its next item. `None` ends the job.
@@ -340,7 +354,13 @@ impl Scheduler {
         view: &mut HandlerView<'_>,
     ) -> Option<Work> {
         self.abandoned.remove(&job);
-        let Slot { mut item, since, lease_length, cancellation, is_cancelled, .. } = self.slots.remove(&job)?;
+        let slot = self.slots.remove(&job)?;
+        let (calls, end) = match outcome {
+            Outcome::NotStarted => (work.claimed, *work.suspended_at.get().unwrap_or(&self.now)),
+            _ => (work.claimed + 1, self.now),
+        };
+        slot.record_calls(calls, end, view.activity());
+        let Slot { mut item, since, lease_length, cancellation, is_cancelled, .. } = slot;
         let (id, now) = (queue_of(&item), self.now);
         if let Some(lease) = &work.lease {
             view.revoke_leases(Some(id.0));

@@ -1,15 +1,16 @@
 //! Periodic checks for problems that no fetch reports: a stream from a former leader or a deleted topic, a position beyond the
-//! end of the log, and partitions that the group does not assign.
+//! end of the log, and partitions that the group does not assign. The checks also provide the offsets for the lag statistics.
 
 use std::{collections::BTreeMap, sync::Arc};
 
 use cursus_wire::Group;
-use tokio::time::{Duration, sleep};
+use tokio::time::{Duration, Instant, sleep};
 
 use super::client::{LogClient, MetadataError, MetadataSnapshot, Watermarks};
 use crate::context::{Context, Scheduler};
 use crate::types::{OffsetMap, TopicPartition};
-use crate::{batch::AssignmentEpoch, health::Operation, transport::Coordinator};
+use crate::{batch::AssignmentEpoch, health::Operation, transport::Coordinator, transport::RequestError};
+use crate::{offsets::GroupOffsets, settings::CommitMode};
 
 const PROBES_PER_REFRESH: u32 = 3;
 const MIN_PROBE_INTERVAL: Duration = Duration::from_millis(100);
@@ -24,6 +25,7 @@ pub(crate) struct Report {
     metadata: MetadataSnapshot,
     /// The fetch positions from before the requests. Later ones could legitimately exceed the watermarks.
     positions: OffsetMap,
+    requested: Instant,
     watermarks: BTreeMap<u32, Watermarks>,
     group_partitions: Option<usize>,
 }
@@ -57,17 +59,21 @@ impl LogMonitor {
     }
 
     /// Requests the leaders, the watermarks and, given a coordinator, the group's partition count.
-    pub(crate) fn check(&mut self, coordinator: Option<Arc<Coordinator>>) {
+    pub(crate) fn check(&mut self, coordinator: Option<Arc<Coordinator>>, offsets: Option<GroupOffsets>) {
         if std::mem::replace(&mut self.is_checking, true) {
             return;
         }
-        let (client, positions) = (self.client.clone(), self.positions());
+        let (cx, client, positions) = (self.cx.clone(), self.client.clone(), self.positions());
         let report = async move {
             let metadata = client.metadata().await?;
             let partitions = positions.keys().map(|partition| partition.partition).collect();
+            if let Some(offsets) = offsets {
+                observe_commits(&cx, &offsets).await;
+            }
+            let requested = Instant::now();
             let (watermarks, _) = client.unverified(&metadata, &partitions).await;
             let count = async { Some(coordinator?.status().await.ok()?.partition_count) };
-            Ok(Report { metadata, positions, watermarks, group_partitions: count.await })
+            Ok(Report { metadata, positions, requested, watermarks, group_partitions: count.await })
         };
         self.scheduler.spawn(async { Response::Check(report.await) });
     }
@@ -100,10 +106,13 @@ impl LogMonitor {
     ) {
         let Response::Check(report) = response else { return self.is_probing = false };
         self.is_checking = false;
-        let Ok(Report { metadata, positions, watermarks, group_partitions }) = report else { return };
+        let Ok(Report { metadata, positions, requested, watermarks, group_partitions }) = report else { return };
         let before = std::mem::take(&mut self.off_end);
         for (partition, position) in positions {
-            let Some(end) = watermarks.get(&partition.partition).map(|log| log.bounds.log_end) else { continue };
+            let Some(Watermarks { bounds, .. }) = watermarks.get(&partition.partition) else { continue };
+            let end = bounds.log_end;
+            let retained = (position <= end).then(|| bounds.earliest..self.client.end(bounds));
+            self.cx.delivery.progress.set_bounds(&partition, retained, position, requested);
             if position <= end && !self.report_uncommittable(&partition) {
                 self.cx.health.recovered(&Operation::Position(partition.clone()));
             }
@@ -168,5 +177,24 @@ impl LogMonitor {
              Use another group to consume the others"
         );
         self.cx.health.failed(operation, &reason);
+    }
+}
+
+/// Transactions commit offsets without the consumer, so its metrics would show stalled commits. This costs a request for each
+/// partition with uncommitted records, and therefore runs only with manual commits and exported metrics.
+async fn observe_commits(cx: &Context, offsets: &GroupOffsets) {
+    if !matches!(cx.settings.effective_commit_mode(), CommitMode::Manual | CommitMode::Mixed)
+        || !cx.series.is_exported()
+    {
+        return;
+    }
+    for (partition, statistics) in cx.delivery.progress.partitions() {
+        if partition.topic == offsets.topic && statistics.committed.unwrap_or(0) < statistics.position {
+            match offsets.fetch(partition.partition).await {
+                Ok(offset) => cx.delivery.progress.observe_commit(&partition, offset),
+                Err(RequestError::Broker(_)) => {}
+                Err(_) => return,
+            }
+        }
     }
 }

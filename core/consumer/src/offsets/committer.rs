@@ -134,9 +134,13 @@ impl Committer {
         let delivery = Arc::clone(&self.cx.delivery);
         // The assignment may end while the request waits for a connection.
         let precondition = Arc::new(Precondition::new(move || delivery.offsets.submit(&offsets).is_ok()));
+        let (health, started) = (Arc::clone(&self.cx.health), Instant::now());
         self.scheduler.spawn(async move {
             let mut outcome = protocol.commit(&coordinator, batch, &fencing, &precondition).await;
             outcome.may_be_stored |= precondition.is_in_flight();
+            if !matches!(outcome.result, Err(RequestError::Withdrawn(_))) {
+                health.status().commit_seconds.observe(started.elapsed());
+            }
             Response::Committed { request, sender: (member, generation), outcome }
         });
     }
@@ -167,6 +171,7 @@ impl Committer {
                 return None;
             }
         };
+        self.cx.health.status().commit_failures += u64::from(has_failed(&outcome.result, &sent));
         if outcome.may_be_stored || is_uncertain(&outcome.result, &sent) {
             self.queue.mark_uncertain(&sent);
         }
@@ -247,12 +252,14 @@ impl Committer {
             (*offset < current).then_some((partition, *epoch, current))
         });
         let Some((partition, epoch, current)) = cause else {
+            self.cx.health.status().commit_failures += 1;
             self.reject(sent, ErrorKind::OffsetRegression, error);
             return Event::Outdated;
         };
         let has_seeked = self.cx.delivery.assignment.get(partition).is_some_and(|state| state.has_seeked);
         let event = self.learn([(partition.clone(), (epoch, current))].into(), handover);
         self.cx.health.status().overtaken_commits += u64::from(!has_seeked);
+        self.cx.health.status().commit_failures += u64::from(has_seeked);
         for pending in self.queue.supersede(sent, partition, current, has_seeked) {
             let message = format!("{partition} is committed up to {current}: cannot commit a lower offset. {error}");
             pending.end(Err(Error::from_broker(ErrorKind::OffsetRegression, message, error.clone())));
@@ -358,6 +365,15 @@ impl Committer {
             }
         }
         highest
+    }
+}
+
+/// An offset regression is counted separately, because it may be treated as a success.
+fn has_failed(result: &Result<BatchCommitted, RequestError>, sent: &Sent) -> bool {
+    match result {
+        Ok(reply) => reply.count < sent.offsets.len(),
+        Err(RequestError::Withdrawn(_)) => false,
+        Err(error) => !error.means(&Meaning::OffsetRegression),
     }
 }
 

@@ -347,6 +347,9 @@ impl ConnectionPool {
                 open.push(async move { (self.call(&address, request, None).await, address) });
             }
             if open.is_empty() {
+                if let Some(RequestError::Unsent(cause) | RequestError::Lost(cause)) = &best {
+                    self.context.health.outage.record_unreachable(cause);
+                }
                 return Err(best.unwrap_or_else(|| RequestError::Unsent("no broker is known".to_owned())));
             }
             launch = true;

@@ -14,6 +14,7 @@ mod coordinators;
 mod credential_files;
 mod front_example;
 mod handlers;
+mod health;
 mod leaderless;
 mod leaders;
 mod membership;

@@ -3,6 +3,7 @@
 use cursus_c_pointers::{Out, Text};
 
 use crate::consumer::cursus_state_t;
+use crate::histogram::cursus_histogram_t;
 use crate::statistics::{cursus_partition_stats_t, cursus_stats_t};
 
 /// The lifecycle state.
@@ -168,6 +169,70 @@ pub extern "C" fn cursus_stats_oldest_unacknowledged_seconds(
     value.put_some(stats.and_then(|stats| stats.number("oldest_unacknowledged_seconds")))
 }
 
+/// Bytes of fetched record batches, after decompression.
+#[unsafe(no_mangle)]
+pub extern "C" fn cursus_stats_bytes(stats: Option<&cursus_stats_t>) -> u64 {
+    stats.map_or(0, |stats| stats.integer("bytes").unwrap_or_default())
+}
+
+/// The number of commit requests that failed, including those that were retried.
+#[unsafe(no_mangle)]
+pub extern "C" fn cursus_stats_commit_failures(stats: Option<&cursus_stats_t>) -> u64 {
+    stats.map_or(0, |stats| stats.integer("commit_failures").unwrap_or_default())
+}
+
+/// The number of offset resets because retention had deleted the next record.
+#[unsafe(no_mangle)]
+pub extern "C" fn cursus_stats_offset_gaps(stats: Option<&cursus_stats_t>) -> u64 {
+    stats.map_or(0, |stats| stats.integer("offset_gaps").unwrap_or_default())
+}
+
+/// The number of offsets skipped by the resets in `offset_gaps`. With the policy `latest`, this includes the retained
+/// records that were skipped too.
+#[unsafe(no_mangle)]
+pub extern "C" fn cursus_stats_lost_records(stats: Option<&cursus_stats_t>) -> u64 {
+    stats.map_or(0, |stats| stats.integer("lost_records").unwrap_or_default())
+}
+
+/// The number of handler calls that repeated a failed call.
+#[unsafe(no_mangle)]
+pub extern "C" fn cursus_stats_handler_retries(stats: Option<&cursus_stats_t>) -> u64 {
+    stats.map_or(0, |stats| stats.integer("handler_retries").unwrap_or_default())
+}
+
+/// The duration of successful fetch requests, including the broker's wait for records. Streams are not timed.
+///
+/// Valid until the statistics are freed.
+#[unsafe(no_mangle)]
+pub extern "C" fn cursus_stats_fetch_seconds(stats: Option<&cursus_stats_t>) -> Option<&cursus_histogram_t> {
+    stats?.histogram("fetch_seconds")
+}
+
+/// The duration of commit requests, including failed ones.
+///
+/// Valid until the statistics are freed.
+#[unsafe(no_mangle)]
+pub extern "C" fn cursus_stats_commit_seconds(stats: Option<&cursus_stats_t>) -> Option<&cursus_histogram_t> {
+    stats?.histogram("commit_seconds")
+}
+
+/// The duration of handler calls. While calls take less than a millisecond, up to 257 are timed together, and each counts
+/// with their mean.
+///
+/// Valid until the statistics are freed.
+#[unsafe(no_mangle)]
+pub extern "C" fn cursus_stats_handler_seconds(stats: Option<&cursus_stats_t>) -> Option<&cursus_histogram_t> {
+    stats?.histogram("handler_seconds")
+}
+
+/// The duration of each period in the state `rebalancing`, excluding the first assignment.
+///
+/// Valid until the statistics are freed.
+#[unsafe(no_mangle)]
+pub extern "C" fn cursus_stats_rebalance_seconds(stats: Option<&cursus_stats_t>) -> Option<&cursus_histogram_t> {
+    stats?.histogram("rebalance_seconds")
+}
+
 /// The next offset that poll will return.
 #[unsafe(no_mangle)]
 pub extern "C" fn cursus_partition_stats_position(stats: Option<&cursus_partition_stats_t>) -> u64 {
@@ -215,4 +280,48 @@ pub extern "C" fn cursus_partition_stats_unacknowledged_offset(
     value: Out<'_, u64>,
 ) -> bool {
     value.put_some(stats.and_then(|stats| stats.integer("unacknowledged_offset")))
+}
+
+/// The last known end of the log. It is requested every `metadata_refresh_ms`, and fetched records raise it. It and the
+/// lag are absent until the first response, and while the position is past the end.
+///
+/// Returns false, and leaves `value` unchanged, if absent.
+#[unsafe(no_mangle)]
+pub extern "C" fn cursus_partition_stats_end_offset(
+    stats: Option<&cursus_partition_stats_t>,
+    value: Out<'_, u64>,
+) -> bool {
+    value.put_some(stats.and_then(|stats| stats.integer("end_offset")))
+}
+
+/// The number of retained offsets between the position and `end_offset`. Control records and aborted records at the end
+/// of the log stop counting once a fetch has found no record there.
+///
+/// Returns false, and leaves `value` unchanged, if absent.
+#[unsafe(no_mangle)]
+pub extern "C" fn cursus_partition_stats_lag(stats: Option<&cursus_partition_stats_t>, value: Out<'_, u64>) -> bool {
+    value.put_some(stats.and_then(|stats| stats.integer("lag")))
+}
+
+/// Like `lag`, from the committed offset. Without one, it counts from the start offset or the last seek.
+/// It follows the commits of transactions only if commits are manual and the application reads or exports `metrics`.
+///
+/// Returns false, and leaves `value` unchanged, if absent.
+#[unsafe(no_mangle)]
+pub extern "C" fn cursus_partition_stats_committed_lag(
+    stats: Option<&cursus_partition_stats_t>,
+    value: Out<'_, u64>,
+) -> bool {
+    value.put_some(stats.and_then(|stats| stats.integer("committed_lag")))
+}
+
+/// The time since the last successful request for `end_offset`, in seconds.
+///
+/// Returns false, and leaves `value` unchanged, if absent.
+#[unsafe(no_mangle)]
+pub extern "C" fn cursus_partition_stats_lag_age_seconds(
+    stats: Option<&cursus_partition_stats_t>,
+    value: Out<'_, f64>,
+) -> bool {
+    value.put_some(stats.and_then(|stats| stats.number("lag_age_seconds")))
 }

@@ -19,6 +19,7 @@ pub(crate) struct Stale;
 #[derive(Debug, Clone, Copy, Default)]
 pub(crate) struct Counts {
     pub(crate) records: u64,
+    pub(crate) bytes: u64,
     /// Fetched records that were below the position.
     pub(crate) dropped: u64,
     /// Offsets without a record.
@@ -170,6 +171,8 @@ impl Buffer {
         let next = batch.offset(records.end - 1) + 1;
         self.counts.skipped += (next - state.fetched) - records.len() as u64;
         state.fetched = next;
+        state.log_end.on_records(next);
+        self.counts.bytes += batch.frame().len() as u64;
         let frame = Arc::new(Frame::new(batch, Arc::clone(&self.held)));
         let slice = Slice { partition: partition.clone(), epoch, seek_epoch: state.seek_epoch, frame, records };
         self.budget.add(state, share(&slice));

@@ -2,6 +2,7 @@
 
 mod ack_loops;
 mod acks;
+mod activity;
 mod batch_history;
 mod batch_timer;
 mod budget;
@@ -9,6 +10,7 @@ pub(super) mod buffer;
 mod delivery_times;
 mod events;
 mod leases;
+mod log_end;
 mod offset_store;
 mod partition;
 mod poll_state;
@@ -24,6 +26,7 @@ use cursus_wire::Topic;
 use tokio::{sync::Notify, time::Instant};
 
 pub(super) use acks::Acks;
+pub(crate) use activity::Activity;
 pub(super) use batch_history::Span;
 pub(crate) use buffer::{Counts, Stale};
 pub(super) use leases::Grant;
@@ -72,6 +75,7 @@ impl Monitor {
             ack_loops: Default::default(),
             events: Default::default(),
             wakers: Default::default(),
+            activity: Activity::default(),
         });
         Self { inner, changed: Arc::default(), armed: AtomicUsize::new(0), resumed: Notify::new(), config }
     }
@@ -148,6 +152,7 @@ pub(super) struct Inner {
     pub(super) ack_loops: ack_loops::AckLoops,
     pub(super) events: events::PendingEvents,
     pub(super) wakers: wakers::Wakers,
+    pub(super) activity: Activity,
 }
 
 impl Inner {
@@ -205,10 +210,15 @@ impl Inner {
         Ok(())
     }
 
+    pub(super) fn set_state(&mut self, state: State) {
+        self.state = state;
+        self.activity.on_state(state);
+    }
+
     /// Switches between `Running` and `Rebalancing` according to the topics' assignments.
     pub(super) fn update_state(&mut self) {
         if matches!(self.state, State::Running | State::Rebalancing) {
-            self.state = if self.topics.is_stable() { State::Running } else { State::Rebalancing };
+            self.set_state(if self.topics.is_stable() { State::Running } else { State::Rebalancing });
         }
     }
 

@@ -3,7 +3,7 @@
 use std::collections::VecDeque;
 use std::ops::Range;
 
-use super::acks::Acks;
+use super::{acks::Acks, log_end::LogEnd};
 use crate::batch::{AssignmentEpoch, Slice};
 
 /// The positions and flags of an assigned partition. See the [module documentation](crate::delivery) for the epochs.
@@ -57,6 +57,9 @@ pub(crate) struct PartitionState {
     pub(crate) nacked: Vec<(u64, u64)>,
     /// The unacknowledged offset that the last warning named.
     pub(crate) reported_stall: Option<u64>,
+    pub(crate) log_end: LogEnd,
+    /// The committed offset that the log monitor last saw. It is only reported, and never moves the position.
+    pub(crate) observed_commit: Option<u64>,
 }
 
 impl PartitionState {

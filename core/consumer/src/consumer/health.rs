@@ -1,0 +1,78 @@
+//! Liveness and readiness.
+
+use std::time::Duration;
+
+use super::Consumer;
+use crate::{health::Operation, types::State};
+
+/// A shorter failure, such as a leader change, does not affect readiness.
+const FAILURE_GRACE: Duration = Duration::from_secs(1);
+
+/// The result of [`Consumer::health`].
+#[derive(Debug, Clone, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct HealthReport {
+    /// False after a fatal error or close, and while the application exceeds `max_poll_interval_ms`. A broker outage does
+    /// not affect it.
+    pub live: bool,
+    /// True if the consumer is live, has had its first assignment, is not stopping, and can use its brokers.
+    pub ready: bool,
+    /// Why the consumer is not ready; `None` if it is.
+    pub reason: Option<String>,
+}
+
+impl Consumer {
+    /// Returns the consumer's liveness and readiness. It sends no request and does not start the consumer.
+    pub fn health(&self) -> HealthReport {
+        let failure = self.liveness_failure();
+        let (live, reason) = (failure.is_none(), failure.or_else(|| self.readiness_failure()));
+        HealthReport { live, ready: reason.is_none(), reason }
+    }
+
+    fn liveness_failure(&self) -> Option<String> {
+        let settings = self.settings();
+        match (self.state(), self.fatal_error()) {
+            (_, Some(error)) => Some(error.to_string()),
+            (State::Closed, _) => Some("the consumer is closed".to_owned()),
+            (State::New | State::Closing, _) => None,
+            _ => self.shared().delivery.progress.is_stuck(settings.max_poll_interval()).then(|| {
+                let (name, limit) = (settings.spelled("max_poll_interval_ms"), settings.max_poll_interval_ms());
+                format!("the application has neither polled nor finished a handler call within {name}={limit}")
+            }),
+        }
+    }
+
+    fn readiness_failure(&self) -> Option<String> {
+        let (delivery, state) = (&self.shared().delivery, self.state());
+        if matches!(state, State::Closing | State::Closed) || delivery.stop.deadline().is_some() {
+            return Some("the consumer is stopping".to_owned());
+        }
+        if state == State::New {
+            return Some("the consumer has not started".to_owned());
+        }
+        if let Some(cause) = self.shared().health.outage.unreachable() {
+            return Some(format!("no broker is reachable: {cause}"));
+        }
+        let has_run = delivery.progress.activity().has_run;
+        let failures = self.shared().health.status().failures.clone();
+        let mut lasting = failures.iter().filter(|(_, failure)| failure.since.elapsed() >= FAILURE_GRACE);
+        match lasting.find(|(operation, _)| !has_run || self.depends_on(operation)) {
+            Some((operation, failure)) => Some(format!("{operation} failed: {}", failure.reason)),
+            None => (!has_run).then(|| "the consumer is waiting for its first assignment".to_owned()),
+        }
+    }
+
+    /// Whether a failure of this operation keeps the consumer from delivering or committing its partitions.
+    fn depends_on(&self, operation: &Operation) -> bool {
+        use Operation as Op;
+        match operation {
+            Op::Coordinator(_) | Op::Membership(_) | Op::StartOffsets(_) | Op::Commits(_) | Op::Position(_) => true,
+            // A fetcher that is paused or under backpressure does not retry, so its failure may be outdated.
+            Op::Partition(partition) => {
+                let state = self.shared().delivery.assignment.get(partition);
+                state.is_some_and(|state| !state.is_parked() && state.buffered == 0)
+            }
+            Op::Topic(_) | Op::Topics | Op::Query | Op::UnassignedPartitions(_) => false,
+        }
+    }
+}

@@ -1,0 +1,32 @@
+//! Measurements of handler calls and rebalances.
+
+use tokio::time::Instant;
+
+use crate::{histogram::Histogram, types::State};
+
+#[derive(Clone, Default)]
+pub(crate) struct Activity {
+    pub(crate) handler_seconds: Histogram,
+    pub(crate) handler_retries: u64,
+    /// The handlers exceeded `max_poll_interval_ms`, and no call has finished since.
+    pub(crate) have_handlers_stalled: bool,
+    pub(crate) rebalance_seconds: Histogram,
+    /// The first assignment is complete.
+    pub(crate) has_run: bool,
+    rebalancing_since: Option<Instant>,
+}
+
+impl Activity {
+    pub(super) fn on_state(&mut self, state: State) {
+        match state {
+            State::Rebalancing if self.has_run => _ = self.rebalancing_since.get_or_insert_with(Instant::now),
+            State::Running => {
+                self.has_run = true;
+                if let Some(since) = self.rebalancing_since.take() {
+                    self.rebalance_seconds.observe(since.elapsed());
+                }
+            }
+            _ => {}
+        }
+    }
+}

@@ -1,0 +1,89 @@
+//! The last known bounds of a partition's log, from which lag is computed without a request.
+
+use std::ops::Range;
+
+use tokio::time::{Duration, Instant};
+
+#[derive(Debug, Default)]
+pub(crate) struct LogEnd {
+    report: Option<Report>,
+    /// The offset after the last fetched record, which may be newer than the report.
+    fetched: u64,
+    /// Offsets at which a fetch found no record. They hold control records or aborted transactions.
+    empty: Range<u64>,
+}
+
+#[derive(Debug)]
+struct Report {
+    bounds: Range<u64>,
+    requested: Instant,
+    /// When this end offset first became known.
+    known_since: Instant,
+}
+
+impl LogEnd {
+    /// `may_be_outdated` means that records were fetched while the request was in flight.
+    pub(crate) fn on_report(&mut self, bounds: Range<u64>, requested: Instant, may_be_outdated: bool) {
+        let unchanged = self.report.take().filter(|report| report.bounds.end == bounds.end);
+        let known_since = unchanged.map_or_else(Instant::now, |report| report.known_since);
+        self.report = Some(Report { bounds, requested, known_since });
+        if !may_be_outdated {
+            self.fetched = 0;
+        }
+    }
+
+    pub(crate) fn on_records(&mut self, next: u64) {
+        (self.fetched, self.empty) = (next, 0..0);
+    }
+
+    /// Records that the leader had no record from `offset` on, at some time after `since`.
+    pub(crate) fn on_caught_up(&mut self, offset: u64, since: Instant) {
+        if let Some(report) = self.report.as_ref().filter(|report| report.known_since <= since) {
+            self.empty = offset..report.bounds.end;
+        }
+    }
+
+    pub(crate) fn offset(&self) -> Option<u64> {
+        self.report.as_ref().map(|report| report.bounds.end.max(self.fetched))
+    }
+
+    pub(crate) fn age(&self) -> Option<Duration> {
+        self.report.as_ref().map(|report| report.requested.elapsed())
+    }
+
+    /// The number of retained offsets from `offset` on that may hold a record.
+    pub(crate) fn lag(&self, offset: u64) -> Option<u64> {
+        let (from, end) = (offset.max(self.report.as_ref()?.bounds.start), self.offset()?);
+        let empty = self.empty.end.min(end).saturating_sub(self.empty.start.max(from));
+        Some(end.saturating_sub(from) - empty)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn lag_counts_retained_offsets_up_to_the_newest_known_end() {
+        let mut log = LogEnd::default();
+        assert_eq!(log.lag(0), None);
+        log.on_records(30);
+        log.on_report(10..20, Instant::now(), true);
+        assert_eq!([0, 25, 40].map(|offset| log.lag(offset)), [20, 5, 0].map(Some));
+        log.on_report(0..3, Instant::now(), false);
+        assert_eq!(log.offset(), Some(3));
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn only_a_fetch_sent_after_the_report_proves_offsets_empty() {
+        let (mut log, before) = (LogEnd::default(), Instant::now());
+        tokio::time::advance(Duration::from_secs(1)).await;
+        log.on_report(0..20, before, false);
+        log.on_caught_up(18, before);
+        assert_eq!((log.lag(18), log.age()), (Some(2), Some(Duration::from_secs(1))));
+        log.on_caught_up(18, Instant::now());
+        assert_eq!((log.lag(18), log.lag(10)), (Some(0), Some(8)));
+        log.on_report(0..25, Instant::now(), false);
+        assert_eq!(log.lag(18), Some(5));
+    }
+}

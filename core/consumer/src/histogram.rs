@@ -1,0 +1,71 @@
+//! A histogram of durations with fixed buckets.
+
+use std::fmt;
+use std::time::Duration;
+
+/// The inclusive upper bounds in seconds.
+const BOUNDS: [f64; 17] =
+    [0.0001, 0.0005, 0.001, 0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1.0, 2.5, 5.0, 10.0, 30.0, 60.0, 300.0];
+
+/// The distribution of a duration since the consumer was created.
+#[derive(Clone, Default, PartialEq)]
+pub struct Histogram {
+    /// The last entry counts the durations above every bound.
+    counts: [u64; BOUNDS.len() + 1],
+    sum: f64,
+}
+
+impl Histogram {
+    /// Returns the number of observations.
+    pub fn count(&self) -> u64 {
+        self.counts.iter().sum()
+    }
+
+    /// Returns the sum of all observations, in seconds.
+    pub fn sum(&self) -> f64 {
+        self.sum
+    }
+
+    /// Returns each finite upper bound in seconds, with the number of observations at or below it.
+    pub fn buckets(&self) -> impl Iterator<Item = (f64, u64)> {
+        BOUNDS.into_iter().zip(self.counts).scan(0, |total, (bound, count)| {
+            *total += count;
+            Some((bound, *total))
+        })
+    }
+
+    pub(crate) fn observe(&mut self, duration: Duration) {
+        self.observe_many(1, duration);
+    }
+
+    /// Records operations that were timed together. Each counts with their mean duration.
+    pub(crate) fn observe_many(&mut self, count: u64, total: Duration) {
+        if count > 0 {
+            let total = total.as_secs_f64();
+            self.counts[BOUNDS.iter().take_while(|bound| **bound * (count as f64) < total).count()] += count;
+            self.sum += total;
+        }
+    }
+}
+
+impl fmt::Debug for Histogram {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Histogram").field("count", &self.count()).field("sum", &self.sum).finish_non_exhaustive()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn buckets_are_cumulative_and_include_their_bound() {
+        let mut histogram = Histogram::default();
+        for (count, seconds) in [(1, 1), (4, 8), (0, 7), (1, 301)] {
+            histogram.observe_many(count, Duration::from_secs(seconds));
+        }
+        let buckets: Vec<_> = histogram.buckets().collect();
+        assert_eq!(buckets[9..12], [(0.5, 0), (1.0, 1), (2.5, 5)]);
+        assert_eq!((buckets.last(), histogram.count(), histogram.sum()), (Some(&(300.0, 5)), 6, 310.0));
+    }
+}

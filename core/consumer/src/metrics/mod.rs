@@ -1,0 +1,191 @@
+//! Statistics and health as labelled metrics. Exporters read them on demand, so they add no work per record.
+//!
+//! [`exposition`] formats them for Prometheus without further dependencies. The Cargo features `prometheus` and
+//! `opentelemetry` each add a module for the crate of that name.
+
+#[cfg(feature = "opentelemetry")]
+pub mod opentelemetry;
+#[cfg(feature = "prometheus")]
+pub mod prometheus;
+mod table;
+mod text;
+
+use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
+
+pub use {table::METRICS, text::exposition};
+
+use crate::{Consumer, HealthReport, Histogram, PartitionStatistics, Statistics, TopicPartition};
+
+const LABELS: &[&str] = &["consumer", "group", "topic"];
+const PARTITION_LABELS: &[&str] = &["consumer", "group", "partition", "topic"];
+
+/// The type of a metric.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum MetricKind {
+    /// A number that never decreases.
+    Counter,
+    /// A current value.
+    Gauge,
+    /// A distribution of durations.
+    Histogram,
+}
+
+impl MetricKind {
+    /// Returns the type's name in Prometheus.
+    pub fn name(self) -> &'static str {
+        match self {
+            Self::Counter => "counter",
+            Self::Gauge => "gauge",
+            Self::Histogram => "histogram",
+        }
+    }
+}
+
+/// The definition of one metric.
+#[derive(Debug)]
+pub struct Metric {
+    /// The name in Prometheus.
+    pub name: &'static str,
+    /// The name in OpenTelemetry.
+    pub otel_name: &'static str,
+    /// The unit, in OpenTelemetry's notation.
+    pub unit: &'static str,
+    /// The description.
+    pub help: &'static str,
+    source: Source,
+}
+
+#[derive(Debug)]
+enum Source {
+    Counter(fn(&Statistics) -> u64),
+    Gauge(fn(&Statistics) -> f64),
+    Health(fn(&HealthReport) -> bool),
+    Partition(fn(&PartitionStatistics) -> Option<f64>),
+    Histogram(fn(&Statistics) -> &Histogram),
+}
+
+impl Metric {
+    /// Returns the metric's type.
+    pub fn kind(&self) -> MetricKind {
+        match self.source {
+            Source::Counter(_) => MetricKind::Counter,
+            Source::Gauge(_) | Source::Health(_) | Source::Partition(_) => MetricKind::Gauge,
+            Source::Histogram(_) => MetricKind::Histogram,
+        }
+    }
+
+    /// Returns the names of each sample's labels.
+    pub fn label_names(&self) -> &'static [&'static str] {
+        if matches!(self.source, Source::Partition(_)) { PARTITION_LABELS } else { LABELS }
+    }
+
+    fn samples(&self, consumer: &Consumer, statistics: &Statistics) -> Vec<Sample> {
+        let value = match self.source {
+            Source::Counter(read) => SampleValue::Number(read(statistics) as f64),
+            Source::Gauge(read) => SampleValue::Number(read(statistics)),
+            Source::Health(read) => SampleValue::Number(read(&consumer.health()).into()),
+            Source::Histogram(read) => SampleValue::Histogram(read(statistics).clone()),
+            Source::Partition(read) => {
+                let samples = statistics.partitions.iter().filter_map(|(partition, statistics)| {
+                    Some(Sample {
+                        value: SampleValue::Number(read(statistics)?),
+                        labels: Labels::new(consumer).of(partition),
+                    })
+                });
+                return samples.collect();
+            }
+        };
+        vec![Sample { labels: Labels::new(consumer).of_consumer(), value }]
+    }
+}
+
+/// A metric and its current samples.
+#[derive(Debug, Clone)]
+#[non_exhaustive]
+pub struct MetricFamily {
+    /// The definition.
+    pub metric: &'static Metric,
+    /// One sample for the consumer, or one for each assigned partition whose value is known.
+    pub samples: Vec<Sample>,
+}
+
+/// The current value of one time series.
+#[derive(Debug, Clone, PartialEq)]
+#[non_exhaustive]
+pub struct Sample {
+    /// The labels' names and values, sorted by name.
+    pub labels: Vec<(&'static str, String)>,
+    /// The value.
+    pub value: SampleValue,
+}
+
+/// The value of a [`Sample`].
+#[derive(Debug, Clone, PartialEq)]
+pub enum SampleValue {
+    /// The value of a counter or gauge.
+    Number(f64),
+    /// The value of a histogram.
+    Histogram(Histogram),
+}
+
+/// The label values that identify a consumer.
+#[derive(Clone)]
+struct Labels {
+    consumer: String,
+    group: String,
+    topic: String,
+}
+
+impl Labels {
+    fn new(consumer: &Consumer) -> Self {
+        Self {
+            consumer: consumer.shared().series.number.to_string(),
+            group: consumer.settings().group_id().unwrap_or_default().to_owned(),
+            topic: consumer.settings().topic().map(ToString::to_string).unwrap_or_default(),
+        }
+    }
+
+    fn of_consumer(self) -> Vec<(&'static str, String)> {
+        LABELS.iter().copied().zip([self.consumer, self.group, self.topic]).collect()
+    }
+
+    fn of(self, partition: &TopicPartition) -> Vec<(&'static str, String)> {
+        let values = [self.consumer, self.group, partition.partition.to_string(), partition.topic.to_string()];
+        PARTITION_LABELS.iter().copied().zip(values).collect()
+    }
+}
+
+/// The state that keeps a consumer's time series distinct and its counters monotonic.
+pub(crate) struct SeriesState {
+    /// The consumer's number in this process.
+    number: u64,
+    records: AtomicU64,
+}
+
+impl SeriesState {
+    pub(crate) fn new() -> Self {
+        static NEXT: AtomicU64 = AtomicU64::new(0);
+        Self { number: NEXT.fetch_add(1, Relaxed), records: AtomicU64::new(0) }
+    }
+
+    /// Whether the application has read metrics since the first record was delivered.
+    pub(crate) fn is_exported(&self) -> bool {
+        self.records.load(Relaxed) > 0
+    }
+}
+
+impl Consumer {
+    /// Returns a snapshot of all [`METRICS`]. It sends no request, and also works after close.
+    pub fn metrics(&self) -> Vec<MetricFamily> {
+        let statistics = self.monotonic_statistics();
+        METRICS.iter().map(|metric| MetricFamily { metric, samples: metric.samples(self, &statistics) }).collect()
+    }
+
+    /// `records` decreases when records are requeued, which Prometheus would take for a restart.
+    fn monotonic_statistics(&self) -> Statistics {
+        let mut statistics = self.statistics();
+        statistics.records =
+            self.shared().series.records.fetch_max(statistics.records, Relaxed).max(statistics.records);
+        statistics
+    }
+}

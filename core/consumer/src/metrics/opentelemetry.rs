@@ -1,0 +1,173 @@
+//! Metrics and handler spans for the `opentelemetry` crate, with the attributes of its messaging conventions.
+//!
+//! ```no_run
+//! use cursus_consumer::metrics::opentelemetry::{register, traced};
+//! use opentelemetry::global;
+//!
+//! # async fn save(_: cursus_consumer::Record) -> std::io::Result<()> { Ok(()) }
+//! # async fn example(consumer: cursus_consumer::Consumer) -> Result<(), Box<dyn std::error::Error>> {
+//! register(&consumer, &global::meter("billing"));
+//! consumer.run(traced(&consumer, global::tracer("billing"), save)).await?;
+//! # Ok(()) }
+//! ```
+
+use std::fmt::Display;
+
+use futures_util::future::BoxFuture;
+use opentelemetry::metrics::{AsyncInstrument, Meter};
+use opentelemetry::trace::{FutureExt, SpanKind, Status, TraceContextExt, Tracer};
+use opentelemetry::{Context, KeyValue};
+
+use super::{Labels, METRICS, Metric, MetricKind, Sample, SampleValue};
+use crate::{Batch, Consumer, Histogram, Record, TopicPartition};
+
+/// Reports a consumer's metrics until the consumer is dropped. Several consumers can share a meter.
+///
+/// OpenTelemetry has no observable histogram, so each histogram becomes two counters, `NAME.count` and `NAME.sum`.
+pub fn register(consumer: &Consumer, meter: &Meter) {
+    for metric in METRICS {
+        let counter = |suffix: &str, unit: &'static str, part| {
+            let builder = meter.f64_observable_counter(format!("{}{suffix}", metric.otel_name));
+            builder
+                .with_description(metric.help)
+                .with_unit(unit)
+                .with_callback(callback(consumer, metric, part))
+                .build();
+        };
+        match metric.kind() {
+            MetricKind::Counter => counter("", metric.unit, Histogram::sum),
+            MetricKind::Histogram => {
+                counter(".sum", metric.unit, Histogram::sum);
+                counter(".count", "{operation}", |histogram| histogram.count() as f64);
+            }
+            MetricKind::Gauge => {
+                let builder = meter.f64_observable_gauge(metric.otel_name).with_description(metric.help);
+                builder.with_unit(metric.unit).with_callback(callback(consumer, metric, Histogram::sum)).build();
+            }
+        }
+    }
+}
+
+/// `part` selects the value to report if the metric is a histogram.
+fn callback(
+    consumer: &Consumer,
+    metric: &'static Metric,
+    part: fn(&Histogram) -> f64,
+) -> impl Fn(&dyn AsyncInstrument<f64>) + use<> {
+    let consumer = consumer.downgrade();
+    move |instrument| {
+        let Some(consumer) = consumer.upgrade() else { return };
+        for Sample { labels, value } in metric.samples(&consumer, &consumer.monotonic_statistics()) {
+            let value = match value {
+                SampleValue::Number(value) => value,
+                SampleValue::Histogram(histogram) => part(&histogram),
+            };
+            instrument.observe(value, &attributes(labels));
+        }
+    }
+}
+
+fn attributes(labels: Vec<(&'static str, String)>) -> Vec<KeyValue> {
+    let labels = labels.into_iter().filter(|(_, value)| !value.is_empty()).map(|(name, value)| {
+        let key = match name {
+            "consumer" => "messaging.client.id",
+            "group" => "messaging.consumer.group.name",
+            "topic" => "messaging.destination.name",
+            "partition" => "messaging.destination.partition.id",
+            other => other,
+        };
+        KeyValue::new(key, value)
+    });
+    labels.chain([KeyValue::new("messaging.system", "cursus")]).collect()
+}
+
+/// Wraps a record handler, so that each call runs in a span named `process TOPIC`. A call that fails, panics or is cancelled
+/// gets the error status.
+pub fn traced<T, H, F, E>(
+    consumer: &Consumer,
+    tracer: T,
+    handler: H,
+) -> impl Fn(Record) -> BoxFuture<'static, Result<(), E>> + use<T, H, F, E>
+where
+    T: Tracer<Span: Send + Sync + 'static>,
+    H: Fn(Record) -> F,
+    F: Future<Output = Result<(), E>> + Send + 'static,
+    E: Display,
+{
+    let labels = Labels::new(consumer);
+    move |record| CallSpan::start(&tracer, &labels, record.partition(), record.offset()).run(|| handler(record))
+}
+
+/// Like [`traced`], for a batch handler. The span has the batch's size and its first offset.
+pub fn traced_batches<T, H, F, E>(
+    consumer: &Consumer,
+    tracer: T,
+    handler: H,
+) -> impl Fn(Batch) -> BoxFuture<'static, Result<(), E>> + use<T, H, F, E>
+where
+    T: Tracer<Span: Send + Sync + 'static>,
+    H: Fn(Batch) -> F,
+    F: Future<Output = Result<(), E>> + Send + 'static,
+    E: Display,
+{
+    let labels = Labels::new(consumer);
+    move |batch| {
+        let Some(first) = batch.view(0) else { return Box::pin(handler(batch)) };
+        let call = CallSpan::start(&tracer, &labels, first.partition(), first.offset());
+        call.context.span().set_attribute(KeyValue::new("messaging.batch.message_count", batch.len() as i64));
+        call.run(|| handler(batch))
+    }
+}
+
+/// The span of one handler call. Dropping it ends the span.
+struct CallSpan {
+    context: Context,
+    has_returned: bool,
+}
+
+impl CallSpan {
+    fn start(
+        tracer: &impl Tracer<Span: Send + Sync + 'static>,
+        labels: &Labels,
+        partition: &TopicPartition,
+        offset: u64,
+    ) -> Self {
+        let mut attributes = attributes(labels.clone().of(partition));
+        attributes
+            .extend(["messaging.operation.name", "messaging.operation.type"].map(|key| KeyValue::new(key, "process")));
+        attributes.extend(i64::try_from(offset).map(|offset| KeyValue::new("messaging.cursus.offset", offset)));
+        let builder = tracer.span_builder(format!("process {}", partition.topic)).with_kind(SpanKind::Consumer);
+        Self {
+            context: Context::current_with_span(builder.with_attributes(attributes).start(tracer)),
+            has_returned: false,
+        }
+    }
+
+    fn run<F, E>(mut self, call: impl FnOnce() -> F) -> BoxFuture<'static, Result<(), E>>
+    where
+        F: Future<Output = Result<(), E>> + Send + 'static,
+        E: Display,
+    {
+        let _current = self.context.clone().attach();
+        let future = call().with_current_context();
+        Box::pin(async move {
+            let result = future.await;
+            self.has_returned = true;
+            result.inspect_err(|error| self.fail(std::any::type_name::<E>(), error.to_string()))
+        })
+    }
+
+    fn fail(&self, kind: &'static str, description: String) {
+        self.context.span().set_attribute(KeyValue::new("error.type", kind));
+        self.context.span().set_status(Status::error(description));
+    }
+}
+
+impl Drop for CallSpan {
+    fn drop(&mut self) {
+        if !self.has_returned {
+            self.fail("interrupted", "the handler was cancelled or panicked".to_owned());
+        }
+        self.context.span().end();
+    }
+}

@@ -1,0 +1,79 @@
+//! The metrics of every language. A metric has the name that upstream's Go client uses if the meaning is the same.
+
+use super::{Metric, Source};
+
+macro_rules! metrics {
+    ($(#[doc = $help:literal] $name:ident, $otel_name:literal, $unit:literal = $source:ident($read:expr);)*) => {
+        /// The definitions of all metrics.
+        pub static METRICS: &[Metric] = &[$(Metric {
+            name: concat!("cursus_consumer_", stringify!($name)),
+            otel_name: $otel_name,
+            unit: $unit,
+            help: $help.trim_ascii(),
+            source: Source::$source($read),
+        },)*];
+    };
+}
+
+metrics! {
+    /// Records delivered to polls, loops and handlers.
+    messages_received_total, "messaging.client.consumed.messages", "{message}" = Counter(|it| it.records);
+    /// Bytes of fetched record batches, after decompression.
+    bytes_received_total, "cursus.consumer.received", "By" = Counter(|it| it.bytes);
+    /// Commits that the broker accepted.
+    commit_total, "cursus.consumer.commits", "{commit}" = Counter(|it| it.commits);
+    /// Commit requests that failed, including those that were retried.
+    commit_errors_total, "cursus.consumer.commit.errors", "{error}" = Counter(|it| it.commit_failures);
+    /// Rebalances, excluding the first assignment.
+    rebalance_total, "cursus.consumer.rebalances", "{rebalance}" = Counter(|it| it.rebalances);
+    /// Offset resets because retention had deleted the next record.
+    offset_gap_total, "cursus.consumer.offset.gaps", "{gap}" = Counter(|it| it.offset_gaps);
+    /// Offsets skipped by resets after retention had deleted the next record.
+    lost_records_total, "cursus.consumer.lost_records", "{message}" = Counter(|it| it.lost_records);
+    /// Offsets skipped because of control records, aborted transactions or compaction.
+    skipped_offsets_total, "cursus.consumer.skipped_offsets", "{offset}" = Counter(|it| it.skipped_offsets);
+    /// Handler calls that repeated a failed call.
+    handler_retries_total, "cursus.consumer.handler.retries", "{call}" = Counter(|it| it.handler_retries);
+    /// Connections that were lost or abandoned.
+    reconnects_total, "cursus.consumer.reconnects", "{connection}" = Counter(|it| it.reconnects);
+    /// Responses with a wrong checksum, length or encoding.
+    corrupt_frames_total, "cursus.consumer.corrupt_frames", "{frame}" = Counter(|it| it.corrupt_frames);
+
+    /// 1 if the consumer is live, otherwise 0.
+    live, "cursus.consumer.live", "{status}" = Health(|it| it.live);
+    /// 1 if the consumer is ready, otherwise 0.
+    ready, "cursus.consumer.ready", "{status}" = Health(|it| it.ready);
+    /// Partitions assigned to the consumer.
+    assigned_partitions, "cursus.consumer.assigned_partitions", "{partition}" = Gauge(|it| it.partitions.len() as f64);
+    /// Bytes fetched and not yet delivered.
+    buffered_bytes, "cursus.consumer.buffered", "By" = Gauge(|it| it.buffered_bytes as f64);
+    /// Bytes of frames that the application still holds.
+    held_bytes, "cursus.consumer.held", "By" = Gauge(|it| it.held_bytes as f64);
+    /// Duration of the current failure, or 0.
+    failing_seconds, "cursus.consumer.failing", "s" = Gauge(|it| it.failing_seconds.unwrap_or(0.0));
+    /// Age of the oldest unacknowledged record, or 0.
+    oldest_unacknowledged_seconds, "cursus.consumer.oldest_unacknowledged", "s" =
+        Gauge(|it| it.oldest_unacknowledged_seconds.unwrap_or(0.0));
+
+    /// Offsets between the position and the end of the log.
+    lag, "cursus.consumer.lag", "{offset}" = Partition(|it| Some(it.lag? as f64));
+    /// Offsets between the committed offset and the end of the log.
+    committed_lag, "cursus.consumer.committed_lag", "{offset}" = Partition(|it| Some(it.committed_lag? as f64));
+    /// Age of the end offset from which lag is computed.
+    lag_age_seconds, "cursus.consumer.lag_age", "s" = Partition(|it| it.lag_age_seconds);
+    /// The next offset to deliver.
+    position, "cursus.consumer.position", "{offset}" = Partition(|it| Some(it.position as f64));
+    /// The last known committed offset.
+    committed_offset, "cursus.consumer.committed_offset", "{offset}" = Partition(|it| Some(it.committed? as f64));
+    /// The last known end of the log.
+    end_offset, "cursus.consumer.end_offset", "{offset}" = Partition(|it| Some(it.end_offset? as f64));
+
+    /// Duration of successful fetch requests, including the broker's wait for records.
+    poll_latency_seconds, "cursus.consumer.fetch.duration", "s" = Histogram(|it| &it.fetch_seconds);
+    /// Duration of commit requests.
+    commit_latency_seconds, "cursus.consumer.commit.duration", "s" = Histogram(|it| &it.commit_seconds);
+    /// Duration of handler calls.
+    handler_duration_seconds, "messaging.process.duration", "s" = Histogram(|it| &it.handler_seconds);
+    /// Duration of rebalances, excluding the first assignment.
+    rebalance_duration_seconds, "cursus.consumer.rebalance.duration", "s" = Histogram(|it| &it.rebalance_seconds);
+}

@@ -1,0 +1,68 @@
+//! Health and timings that need a custom handler or every fetch mode. The shared cases cover the rest.
+
+use std::convert::Infallible;
+use std::time::Duration;
+
+use tokio_util::sync::CancellationToken;
+
+use crate::common::*;
+
+#[tokio::test]
+async fn stuck_handlers_end_liveness_across_a_rejoin_until_a_call_returns() {
+    let cluster = cluster_with(1, 1, 1).await;
+    let consumer = consumer_with(&cluster, &[("max_poll_interval_ms", 300u64.into())]);
+    let (release, (called, mut calls)) = (CancellationToken::new(), tokio::sync::mpsc::unbounded_channel());
+    let released = release.clone();
+    let run = consumer.run(move |_| {
+        called.send(()).unwrap();
+        let released = released.clone();
+        async move {
+            released.cancelled().await;
+            Ok::<_, Infallible>(())
+        }
+    });
+    let check = async {
+        for _ in 0..2 {
+            within_timeout("a handler call", calls.recv()).await;
+        }
+        let health = consumer.health();
+        assert!(!health.live && health.reason.unwrap().contains("max_poll_interval_ms=300"));
+        release.cancel();
+        wait_until("readiness", &consumer, |consumer| consumer.health().ready).await;
+        closed(&consumer).await;
+    };
+    tokio::join!(run, check).0.unwrap();
+}
+
+#[tokio::test]
+async fn handler_time_includes_a_slow_call_among_fast_ones() {
+    const DELAY: Duration = Duration::from_millis(50);
+    let cluster = cluster_with(1, 1, 1000).await;
+    let consumer = consumer(&cluster);
+    let stopper = consumer.clone();
+    let run = consumer.run(move |record| {
+        if record.offset() == 999 {
+            stopper.stop(None);
+        }
+        async move {
+            if record.offset() == 700 {
+                tokio::time::sleep(DELAY).await;
+            }
+            Ok::<_, Infallible>(())
+        }
+    });
+    within_timeout("the run", run).await.unwrap();
+    let calls = consumer.statistics().handler_seconds;
+    assert!(calls.count() == 1000 && calls.sum() >= DELAY.as_secs_f64(), "{calls:?}");
+}
+
+#[tokio::test]
+async fn an_empty_fetch_or_a_keep_alive_clears_the_lag_of_a_trailing_marker() {
+    let cluster = cluster_with(1, 1, 10).await;
+    cluster.append_marker("t", 0).unwrap();
+    let consumer = consumer(&cluster);
+    read(&consumer, &mut Seen::default(), 10).await;
+    wait_until("a lag of 0", &consumer, |consumer| consumer.statistics().partitions[&tp(0)].lag == Some(0)).await;
+    assert_eq!(consumer.statistics().partitions[&tp(0)].end_offset, Some(11));
+    closed(&consumer).await;
+}

@@ -1,0 +1,122 @@
+//! The Rust exporters, with a Prometheus registry and the OpenTelemetry SDK.
+
+use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
+use std::time::Duration;
+
+use cursus_consumer::metrics::{self, opentelemetry::traced, opentelemetry::traced_batches};
+use cursus_consumer::{Batching, Consumer, Environment, Handler, RunOptions, Settings};
+use cursus_embedded::{Cluster, Options};
+use opentelemetry::trace::{SpanKind, Status, TracerProvider, get_active_span};
+use opentelemetry::{KeyValue, metrics::MeterProvider};
+use opentelemetry_sdk::metrics::data::{AggregatedMetrics, MetricData};
+use opentelemetry_sdk::metrics::{InMemoryMetricExporter, SdkMeterProvider};
+use opentelemetry_sdk::trace::{InMemorySpanExporter, SdkTracerProvider};
+use prometheus::{Registry, TextEncoder};
+
+const TIMEOUT: Duration = Duration::from_secs(30);
+
+/// A cluster with three records, and two consumers with the same settings.
+async fn setup() -> (Cluster, [Consumer; 2]) {
+    let cluster = Cluster::start(Options::default()).await.unwrap();
+    cluster.create_topic("t", 1).unwrap();
+    cluster.fill("t", 3, 10).unwrap();
+    let settings = || Settings::builder().brokers(cluster.brokers()).topic("t").group_id("007").build().unwrap();
+    let consumers = [(); 2].map(|()| Consumer::new(settings(), Environment::current()));
+    (cluster, consumers)
+}
+
+#[tokio::test]
+async fn a_shared_registry_encodes_the_same_text_as_the_exposition() {
+    let ((_cluster, [first, second]), registry) = (setup().await, Registry::new());
+    metrics::prometheus::register(&first, &registry).unwrap();
+    let collector = metrics::prometheus::register(&second, &registry).unwrap();
+    assert!(metrics::prometheus::register(&first, &registry).is_err());
+    assert_eq!(first.poll(Some(TIMEOUT)).await.unwrap().len(), 3);
+    first.close(None).await;
+
+    let scrape = || TextEncoder::new().encode_to_string(&registry.gather()).unwrap();
+    assert_eq!(scrape(), metrics::exposition(&[first.metrics(), second.metrics()].concat()));
+    registry.unregister(collector).unwrap();
+    assert_eq!(scrape(), metrics::exposition(&first.metrics()));
+    drop(first);
+    assert_eq!(scrape(), "");
+}
+
+#[tokio::test]
+async fn requeued_records_do_not_lower_the_counter() {
+    let (_cluster, [consumer, _]) = setup().await;
+    let batch = consumer.poll(Some(TIMEOUT)).await.unwrap();
+    let received = || consumer.metrics()[0].samples[0].value.clone();
+    assert_eq!(received(), metrics::SampleValue::Number(3.0));
+    consumer.driver().requeue(&batch);
+    assert_eq!((consumer.statistics().records, received()), (0, metrics::SampleValue::Number(3.0)));
+    consumer.close(None).await;
+}
+
+#[tokio::test]
+async fn a_shared_meter_reports_each_consumer() {
+    let ((_cluster, consumers), exporter) = (setup().await, InMemoryMetricExporter::default());
+    let provider = SdkMeterProvider::builder().with_periodic_exporter(exporter.clone()).build();
+    consumers.iter().for_each(|consumer| metrics::opentelemetry::register(consumer, &provider.meter("test")));
+    consumers[0].poll(Some(TIMEOUT)).await.unwrap();
+    provider.force_flush().unwrap();
+
+    let exported = exporter.get_finished_metrics().unwrap();
+    let all = || exported[0].scope_metrics().flat_map(|scope| scope.metrics());
+    let data = |name: &str| all().find(|metric| metric.name() == name).expect(name).data();
+    let AggregatedMetrics::F64(MetricData::Sum(consumed)) = data("messaging.client.consumed.messages") else {
+        panic!("expected a counter")
+    };
+    let mut counts = Vec::from_iter(consumed.data_points().map(|point| point.value()));
+    counts.sort_by(f64::total_cmp);
+    assert_eq!(counts, [0.0, 3.0]);
+    let AggregatedMetrics::F64(MetricData::Gauge(position)) = data("cursus.consumer.position") else {
+        panic!("expected a gauge")
+    };
+    let attributes = Vec::from_iter(position.data_points().flat_map(|point| point.attributes().cloned()));
+    assert!(attributes.contains(&KeyValue::new("messaging.destination.partition.id", "0")));
+    assert!(attributes.contains(&KeyValue::new("messaging.consumer.group.name", "007")));
+    assert!(all().any(|metric| metric.name() == "messaging.process.duration.count"));
+    consumers[0].close(None).await;
+}
+
+#[tokio::test]
+async fn each_attempt_runs_in_its_own_span() {
+    let ((_cluster, [consumer, _]), exporter) = (setup().await, InMemorySpanExporter::default());
+    let provider = SdkTracerProvider::builder().with_simple_exporter(exporter.clone()).build();
+    let (stopper, is_first) = (consumer.clone(), AtomicBool::new(true));
+    let handler = traced(&consumer, provider.tracer("test"), move |record| {
+        if record.offset() == 2 {
+            stopper.stop(None);
+        }
+        let fails = is_first.swap(false, Relaxed);
+        async move {
+            tokio::task::yield_now().await;
+            assert!(get_active_span(|span| span.is_recording()));
+            if fails { Err("disk full") } else { Ok(()) }
+        }
+    });
+    consumer.run_with(RunOptions::default().max_retries(1), Handler::records(handler)).await.unwrap();
+
+    let spans = exporter.get_finished_spans().unwrap();
+    let statuses = Vec::from_iter(spans.iter().map(|span| span.status.clone()));
+    assert_eq!(statuses, [Status::error("disk full"), Status::Unset, Status::Unset, Status::Unset]);
+    for (span, offset) in spans.iter().zip([0, 0, 1, 2]) {
+        assert_eq!((&*span.name, &span.span_kind), ("process t", &SpanKind::Consumer));
+        assert!(span.attributes.contains(&KeyValue::new("messaging.cursus.offset", offset)));
+    }
+}
+
+#[tokio::test]
+async fn a_batch_that_times_out_ends_its_span_with_an_error() {
+    let ((_cluster, [consumer, _]), exporter) = (setup().await, InMemorySpanExporter::default());
+    let provider = SdkTracerProvider::builder().with_simple_exporter(exporter.clone()).build();
+    let handler = traced_batches(&consumer, provider.tracer("test"), |_| std::future::pending::<Result<(), String>>());
+    let options = RunOptions::default().handler_timeout(Duration::from_millis(50));
+    consumer.run_with(options, Handler::batches(Batching::new(3, TIMEOUT).unwrap(), handler)).await.unwrap_err();
+
+    let attributes = &exporter.get_finished_spans().unwrap()[0].attributes;
+    assert!(attributes.contains(&KeyValue::new("messaging.batch.message_count", 3)));
+    assert!(attributes.contains(&KeyValue::new("error.type", "interrupted")));
+    consumer.close(None).await;
+}
