@@ -44,6 +44,7 @@ nav:
   - Transactions: docs/transactions.md
   - docs/groups.md
   - docs/languages.md
+  - docs/monitoring.md
   - docs/operations.md
   - docs/troubleshooting.md
   - docs/security.md

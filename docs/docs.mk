@@ -27,7 +27,7 @@ docs-python: docs-pages reference
 
 docs-node: docs-pages dev-node
 	$(DOCS_NODE)/.bin/typedoc --tsconfig node/src/tsconfig.json --name cursus-consumer --readme none --disableSources \
-		--excludeExternals --out $(SITE)/api/node node/src/index.ts node/src/testing.ts
+		--excludeExternals --out $(SITE)/api/node $(patsubst %,node/src/%.ts,index testing prometheus opentelemetry)
 
 docs-c: docs-pages
 	doxygen docs/site/Doxyfile

@@ -1,11 +1,13 @@
 """A web service that runs a consumer in the lifespan of a FastAPI application.
 
+    pip install fastapi uvicorn prometheus-client
     export CURSUS_CONSUMER_BROKERS=127.0.0.1:9000 CURSUS_CONSUMER_TOPIC=orders CURSUS_CONSUMER_GROUP_ID=totals
     uvicorn fastapi_worker:app --app-dir examples
 
 - The consumer shares the server's event loop, so it needs no thread and does not block requests.
 - On shutdown, the worker finishes and commits the current records, then leaves the group.
-- `/health` fails if the worker has died, so that a supervisor can restart the service.
+- `/livez` fails if the service needs a restart. `/readyz` also fails during a broker outage.
+- `/metrics` serves Prometheus, and `/health` summarises a live worker.
 """
 
 import asyncio
@@ -14,7 +16,9 @@ from collections.abc import AsyncGenerator
 from contextlib import asynccontextmanager
 
 from cursus_consumer import AsyncConsumer, Record, load_settings
-from fastapi import FastAPI, HTTPException
+from cursus_consumer.prometheus import register_metrics
+from fastapi import FastAPI, HTTPException, Response
+from prometheus_client import CONTENT_TYPE_LATEST, generate_latest
 
 
 class Worker:
@@ -33,6 +37,7 @@ class Worker:
 async def lifespan(app: FastAPI) -> AsyncGenerator[None]:
     """Run the worker for as long as the server runs."""
     async with AsyncConsumer(**load_settings()) as consumer:
+        register_metrics(consumer)
         app.state.worker = worker = Worker(consumer)
         app.state.running = running = asyncio.create_task(consumer.run(worker.process))
         yield
@@ -49,13 +54,34 @@ async def totals() -> dict[str, int]:
     return dict(app.state.worker.totals)
 
 
-@app.get("/health")
-async def health() -> dict[str, object]:
-    """Report the worker's health and its last error."""
+@app.get("/metrics")
+def metrics() -> Response:
+    """Return the metrics of the consumer and the process."""
+    return Response(generate_latest(), media_type=CONTENT_TYPE_LATEST)
+
+
+@app.get("/livez")
+async def livez() -> str:
+    """Fail if the run has ended, or the consumer has failed or is stuck."""
     if app.state.running.done():
         raise HTTPException(503, f"the worker has ended: {app.state.running.exception()!r}")
+    if not (status := app.state.worker.consumer.health()).live:
+        raise HTTPException(503, status.reason)
+    return "ok"
+
+
+@app.get("/readyz")
+async def readyz() -> str:
+    """Fail unless the consumer can fetch and commit."""
+    await livez()
+    if not (status := app.state.worker.consumer.health()).ready:
+        raise HTTPException(503, status.reason)
+    return "ok"
+
+
+@app.get("/health")
+async def health() -> dict[str, object]:
+    """Report the worker's state and its last error."""
+    await livez()
     stats = app.state.worker.consumer.stats()
-    # Tolerate a short broker outage, but report a long one.
-    if (stats.failing_seconds or 0) > 60:
-        raise HTTPException(503, stats.last_error)
     return {"state": stats.state, "partitions": len(stats.partitions), "last_error": stats.last_error}

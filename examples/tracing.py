@@ -1,8 +1,9 @@
-"""OpenTelemetry tracing with the messaging conventions: one span per partition of each batch.
+"""OpenTelemetry tracing of a poll loop: one span per partition of each batch.
 
     pip install opentelemetry-distro opentelemetry-exporter-otlp
     OTEL_SERVICE_NAME=billing opentelemetry-instrument python examples/tracing.py BROKERS TOPIC GROUP
 
+- With handlers, `cursus_consumer.opentelemetry.instrument(consumer)` creates the spans for you.
 - A span per record would often cost more than processing it. A failed record becomes a span event with its offset.
 - Cursus records have no headers, so a span cannot link to the producer's. If you control the producer, put the trace
   context into the value.

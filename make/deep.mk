@@ -1,6 +1,6 @@
 # Benchmarks, and the test suites that are too slow for CI.
 
-.PHONY: bench instructions deep simulate explore pythons faults sanitize fuzz soak mutants
+.PHONY: bench instructions deep check-monitoring simulate explore pythons faults sanitize fuzz soak mutants
 
 target/c/bench-poll: bench/poll.c c
 	@$(call CC_WITH_CURSUS,$<,$@)
@@ -8,7 +8,7 @@ target/c/bench-poll: bench/poll.c c
 # WHAT=wire, groups and stuck need only the Rust binaries and the standard library.
 RUST_ONLY = $(filter wire groups stuck,$(WHAT))
 
-bench: $(if $(RUST_ONLY),,python node target/c/bench-poll $(VENV)/.test) ## Measure and chart throughput in each language; or WHAT=latency, start, memory, scaling, wire, groups, stuck
+bench: $(if $(RUST_ONLY),,python node node/node_modules/.ready target/c/bench-poll $(VENV)/.test) ## Measure and chart throughput in each language; or WHAT=latency, start, memory, scaling, wire, groups, stuck
 	cargo build --release --locked -p cursus-bench -p cursus-embedded
 	@$(if $(RUST_ONLY),,$(PIP) -r bench/requirements.txt)
 	$(if $(RUST_ONLY),$(PYTHON),$(BIN)/python) bench/$(or $(WHAT),throughput).py $(or $(ARGS),$(if $(WHAT),,--chart docs/throughput.svg))
@@ -27,12 +27,19 @@ deep: ## Run all of the long test suites; takes most of a day
 	$(MAKE) test-node test-c RELEASE=1
 	$(MAKE) pythons
 	$(MAKE) check-install
+	$(MAKE) check-monitoring
 	$(MAKE) faults
 	$(MAKE) sanitize
 	$(MAKE) instructions
 	$(MAKE) fuzz
 	$(MAKE) soak
 	$(MAKE) mutants
+
+target/c/metrics: c/examples/metrics.c dev-c
+	@$(call CC_WITH_CURSUS,-pthread $<,$@)
+
+check-monitoring: dev target/c/metrics $(VENV)/.test $(PROMETHEUS) ## Scrape the examples with Prometheus and test the alert rules; CURSUS_BROKER_BIN=path
+	PATH="$$PATH:$(CURDIR)/target/prometheus/usr/bin" $(BIN)/python -m pytest -v -rP -p no:asyncio tests/monitoring $(ARGS)
 
 simulate: ## Run fault schedules on a simulated network and clock; SEEDS=10000, or SEED=n to trace one; ARGS=--help
 	cargo run --release --locked -p cursus-simulation -- $(if $(SEED),--seed $(SEED),--seeds $(or $(SEEDS),10000)) $(ARGS)

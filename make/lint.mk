@@ -4,7 +4,7 @@
 
 C_FILES = $(foreach folder,c/examples c/tests c/tests/* include include/* bench demo tests/install,$(wildcard $(addprefix $(folder)/*.,c cpp hpp)))
 PYTHON_SOURCE := python/cursus_consumer examples demo bench scripts
-PYTHON_TESTS := python/tests tests/install
+PYTHON_TESTS := python/tests tests/install tests/monitoring
 
 lint: lint-rust lint-api lint-python lint-node lint-c docs-check ## Check formatting, lints, types, generated files and API compatibility
 

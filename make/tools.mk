@@ -40,6 +40,16 @@ tools: $(VENV)/.lint $(NODE_TOOLS) ## Install the tools of the tests and linters
 target/node/%/node_modules/node/bin/node:
 	mkdir -p target/node/$* && cd target/node/$* && echo '{"private": true}' >package.json && npm install $(NPM_FLAGS) node@$*
 
+PROMETHEUS := $(shell { command -v prometheus && command -v promtool; } >/dev/null || echo target/prometheus/.ready)
+
+# Installing Debian's package would start a system service, so this only unpacks it. promtool may be a separate package.
+target/prometheus/.ready:
+	@command -v apt-get >/dev/null || { echo "Prometheus is missing: put prometheus and promtool on PATH"; exit 1; }
+	mkdir -p $(@D) && cd $(@D) && for name in prometheus promtool; do \
+		[ -x usr/bin/$$name ] || { apt-get download $$name && dpkg-deb -x $${name}_*.deb .; } || exit 1; \
+	done
+	@touch $@
+
 CARGO_TOOLS := cargo-cyclonedx@0.5.10 cargo-deny@0.22.2 cargo-fuzz@0.13.2 cargo-mutants@27.1.0
 
 target/tools/bin/%:

@@ -14,7 +14,8 @@ def main(folder: str) -> None:
     getattr(cursus_consumer, "AsyncConsumer")  # noqa: B009
     pdoc.render.configure(show_source=False, search=True)
     # The package itself exports `errors`.
-    pdoc.pdoc("cursus_consumer", "cursus_consumer.testing", output_directory=Path(folder))
+    modules = [f"cursus_consumer.{name}" for name in ("testing", "prometheus", "opentelemetry")]
+    pdoc.pdoc("cursus_consumer", *modules, output_directory=Path(folder))
 
 
 if __name__ == "__main__":

@@ -121,6 +121,20 @@ static void exports_lag_seeks_and_commits(void) {
   finish(consumer);
 }
 
+static void prints_health_and_metrics(void) {
+  cursus_consumer_t *consumer = new_consumer("monitored", NULL, "manual");
+  SUCCEEDS(cursus_consumer_start(consumer, TIMEOUT_MS));
+  FILE *file = tmpfile();
+  EXPECT(file != NULL);
+  SUCCEEDS(print_health(consumer, file));
+  SUCCEEDS(print_metrics(consumer, file));
+  rewind(file);
+  char line[64];
+  EXPECT(fgets(line, sizeof line, file) && strstr(line, "ready# HELP cursus_consumer_") == line);
+  fclose(file);
+  finish(consumer);
+}
+
 static void polls_a_manual_assignment(void) {
   cursus_consumer_t *consumer = new_consumer(NULL, NULL, NULL);
   SUCCEEDS(assign_partitions(consumer));
@@ -151,6 +165,7 @@ int main(void) {
   retries_and_stops_on_sigterm();
   handlers_retry_and_commit();
   exports_lag_seeks_and_commits();
+  prints_health_and_metrics();
   polls_a_manual_assignment();
   subscribes_to_two_topics();
   cursus_embedded_free(cluster);

@@ -10,7 +10,7 @@ from mkdocs.structure.files import File, Files, InclusionLevel
 ROOT = Path(__file__).resolve().parents[2]
 PAGES = ("*.md", "[a-z]*/README.md", "tests/*/README.md", "docs/*.md", "docs/*.svg", "docs/internals/*.md")
 EXAMPLES = ("examples/*", "node/examples/*", "c/examples/*")
-LEXERS = {".py": "python", ".mjs": "js", ".c": "c", ".cpp": "cpp", ".rs": "rust"}
+LEXERS = {".py": "python", ".mjs": "js", ".c": "c", ".cpp": "cpp", ".rs": "rust", ".yml": "yaml"}
 TABS = {"python": "Python", "js": "Node", "c": "C", "cpp": "C++", "rust": "Rust"}
 CODE_BLOCK = rf"^```({'|'.join(TABS)})\n(?:(?!```).*\n)*```\n*"
 

@@ -45,7 +45,7 @@ import {
 import { PollDriver } from './poll.js'
 import type { Health, MetricFamily } from './monitoring.js'
 import { Batch, Record } from './records.js'
-import { Runner } from './runner.js'
+import { handlerWrappers, Runner } from './runner.js'
 import type { ConsumerSettings } from './settings.js'
 import type { State } from './state.js'
 import type { PartitionStatistics, Statistics } from './statistics.js'
@@ -734,7 +734,8 @@ export class Consumer<K = Buffer, V = Buffer>
     const batching = kind === 'batch' ? (options as native.BatchingArg) : undefined
     const runner = this.#native.run(options as native.RunArg, onFailure !== undefined, batching)
     const removeListener = this.#stopOnAbort(options)
-    return new Runner(this.#driver, runner, kind, handler, onFailure).run().finally(removeListener)
+    const wrapped = handlerWrappers.get(this)?.(handler) ?? handler
+    return new Runner(this.#driver, runner, kind, wrapped, onFailure).run().finally(removeListener)
   }
 
   /** Closes the consumer at the end of `await using`. */

@@ -32,6 +32,25 @@ const FAIL = -5
 /** Any other action is the location of a record to handle: its chunk's slot, followed by this many bits of index. */
 const INDEX_BITS = 8
 
+type Item = Record<unknown, unknown> | Batch<unknown, unknown>
+
+/** Adds behaviour, such as a span, to every call of a handler. */
+export type HandlerWrapper = <T extends Item>(handler: Handler<T>) => Handler<T>
+
+/** The wrapper of each instrumented consumer. A run looks it up once. */
+export const handlerWrappers = new WeakMap<object, HandlerWrapper>()
+
+/** Detects a result such as that of `records.map(async …)`, which returns before its work is done. */
+export function hasPromises(result: unknown): result is unknown[] {
+  return Array.isArray(result) && result.some(types.isPromise)
+}
+
+/** Like `Promise.all`, but rejects only after all promises have settled, so that a retry cannot overlap with them. */
+export async function settleAll(promises: unknown[]): Promise<void> {
+  await Promise.allSettled(promises)
+  await Promise.all(promises)
+}
+
 /** Creates its signal on first use, because an `AbortController` costs more than the rest of a call. */
 class CallContext implements HandlerContext {
   #controller: AbortController | undefined
@@ -51,7 +70,7 @@ class CallContext implements HandlerContext {
 }
 
 /** One call of `run` or `runBatches`. */
-export class Runner<T extends Record<unknown, unknown> | Batch<unknown, unknown>> {
+export class Runner<T extends Item> {
   readonly #advance: (slotAndOutcome: number) => number
   /** The call in progress of each job, by job slot. */
   readonly #calls: (CallContext | undefined)[] = []
@@ -122,11 +141,7 @@ export class Runner<T extends Record<unknown, unknown> | Batch<unknown, unknown>
       try {
         // Awaiting a synchronous handler too makes the jobs take turns.
         const result = await (action === REPORT ? onFailure!(item, cause, context) : handler(item, context))
-        // `records.map(async …)` returns before its work is done. A retry must not overlap with any of that work.
-        if (Array.isArray(result) && result.some(types.isPromise)) {
-          await Promise.allSettled(result)
-          await Promise.all(result)
-        }
+        if (hasPromises(result)) await settleAll(result)
         outcome = SUCCEEDED
       } catch (error) {
         cause = error

@@ -19,7 +19,7 @@ const readme = await readFile(join(PACKAGE, 'README.md'), 'utf8')
 const names = (await readdir(DOCS)).filter((name) => name.endsWith('.md'))
 const pages = [readme, ...(await Promise.all(names.map((name) => readFile(join(DOCS, name), 'utf8'))))]
 const blocks = Array.from(pages.join('').matchAll(/```js\n([^]*?)```/g), ([, block]) => block!)
-const isProgram = (block: string) => block.startsWith('import')
+const isProgram = (block: string) => block.startsWith('import') && !/\/(prometheus|opentelemetry)'/.test(block)
 
 function exampleWith(text: string): string {
   const found = blocks.filter((block) => block.includes(text))
@@ -87,6 +87,17 @@ const FRAGMENTS: [text: string, before: string, after: string, output: RegExp][]
     /billing/,
   ],
   ['setGauge', START, '', /^orders 0 10\norders 1 0\n$/],
+  ['consumer.health', '', '', /^true false .+\n$/],
+  ['registerMetrics', "import { register } from 'prom-client'", 'print(await register.metrics())', /_live\{.*\} 1\n/],
+  [
+    'instrument(',
+    `import { ConsoleMetricExporter, MeterProvider, PeriodicExportingMetricReader } from '@opentelemetry/sdk-metrics'
+    import { metrics } from '@opentelemetry/api'
+    const reader = new PeriodicExportingMetricReader({ exporter: new ConsoleMetricExporter() })
+    metrics.setGlobalMeterProvider(new MeterProvider({ readers: [reader] }))`,
+    'await reader.forceFlush()',
+    /messaging\.process\.duration\.count/,
+  ],
   ['Batch.from', '', 'print(batch.at(0).offset)', /^7\n$/],
 ]
 

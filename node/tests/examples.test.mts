@@ -78,6 +78,18 @@ void test('the service finishes its current record on SIGTERM and reprocesses no
   assert.equal(worked.size + rest.length, 2000)
 })
 
+void test('the web service serves metrics and probes, and commits on SIGTERM', async (t) => {
+  const cluster = await startCluster(t, { wireVersion: 2, records: 3 })
+  const service = start(t, 'web_service.mjs', cluster, 't', 'g', '0')
+  await cluster.waitFor(() => service.lines.includes('0@2'), { timeoutMs: TIMEOUT })
+  const get = async (path: string) => (await fetch(service.lines[0]!.replace('listening on ', '') + path)).text()
+  assert.deepEqual([await get('/livez'), await get('/readyz')], ['ok', 'ok'])
+  assert.match(await get('/metrics'), /^cursus_consumer_messages_received_total\{.*\} 3$/m)
+  service.process.kill('SIGTERM')
+  assert.equal(await end(service), 0)
+  assert.equal(await committed(cluster), 3)
+})
+
 void test('the streams example reads on demand', async (t) => {
   const cluster = await startCluster(t, { wireVersion: 2 })
   await cluster.produce('t', ['one', 'two', 'three', 'four'])

@@ -21,6 +21,7 @@ import pytest
 from conftest import MakeConsumer
 from cursus_consumer import AsyncConsumer, ClosedError, Consumer, Record, testing
 from cursus_consumer.testing import EmbeddedCluster
+from prometheus_client import generate_latest
 from support import TIMEOUT, Background, line_of, poll_records, start_python, until
 
 REPOSITORY = Path(__file__).parent.parent.parent
@@ -106,6 +107,7 @@ def run_example(example: str, **given: object) -> dict[str, Any]:
 
 TESTED_SEPARATELY = re.compile(
     "SIGTERM|consumer.run|tls|set_gauge|ConnectionError|cursus_fault|basicConfig|acknowledge|commit_revoked"
+    "|register_metrics|health"
 )
 
 
@@ -258,6 +260,13 @@ def test_lag_example_exports_every_partition(cluster: EmbeddedCluster, consumer:
     gauges: list[tuple[object, ...]] = []
     run_example(example_with("set_gauge"), consumer=consumer, set_gauge=lambda *gauge: gauges.append(gauge))
     assert sorted(gauges) == [("orders", partition, 10) for partition in range(4)]
+
+
+def test_monitoring_examples_report_readiness(consumer: Consumer, group: str) -> None:
+    consumer.start(timeout=TIMEOUT)
+    until(lambda: run_example(example_with("health()"), consumer=consumer)["health"].ready, "the consumer is ready")
+    run_example(example_with("register_metrics"), consumer=consumer)
+    assert re.search(rf"cursus_consumer_ready.*{group}.* 1.0", generate_latest().decode())
 
 
 def test_tls_examples_connect(cluster: EmbeddedCluster, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:

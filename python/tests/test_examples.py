@@ -88,6 +88,9 @@ def test_web_service_consumes_while_serving_requests(cluster: EmbeddedCluster, g
 
         until(lambda: get("/totals") == {"ann": 2, "ben": 1}, "all are counted")
         assert get("/health") == {"state": "running", "partitions": 4, "last_error": None}
+        assert get("/livez") == get("/readyz") == "ok"
+        with urlopen(address + "/metrics", timeout=TIMEOUT) as response:
+            assert re.search(rb"cursus_consumer_messages_received_total\{.*\} 3.0\n", response.read())
         server.terminate()
         messages = server.stderr.read()
     assert "Application shutdown complete" in messages and "Traceback" not in messages, messages

@@ -2,10 +2,12 @@
 
 from collections.abc import Awaitable, Callable, Generator, Mapping
 from concurrent.futures import Future
-from contextlib import contextmanager
+from contextlib import AbstractContextManager, contextmanager
+from functools import partial
 from inspect import isasyncgenfunction, isgeneratorfunction
 from types import AsyncGeneratorType, CoroutineType, GeneratorType
 from typing import Any
+from weakref import WeakKeyDictionary
 
 from cursus_consumer._native import BaseConsumer, Batch, Job, Runner
 from cursus_consumer._typing import Timeout
@@ -13,6 +15,10 @@ from cursus_consumer.errors import CursusError, HandlerFailedError
 
 CANCELLATION_TIMEOUT = 1.0
 """How long an interrupted run waits for the calls that it cancels, in seconds."""
+
+CallScope = Callable[[Any], AbstractContextManager[None]]
+call_scopes: "WeakKeyDictionary[BaseConsumer[Any, Any], CallScope]" = WeakKeyDictionary()
+"""For each instrumented consumer, a function of a record or batch whose result encloses the handler call."""
 
 _DEFERRED: dict[type, str] = {
     GeneratorType: "remove the yield",
@@ -58,6 +64,8 @@ class BaseRun:
         self.check_function("handler", handler)
         if on_failure is not None:
             self.check_function("on_failure", on_failure)
+        if scope := call_scopes.get(consumer):
+            handler = partial(self.call_in_scope, scope, handler)
         self.consumer, self.handler, self.on_failure = consumer, handler, on_failure
         self._failure: tuple[Any, int, Exception] | None = None
         self._interrupt: BaseException | None = None
@@ -69,6 +77,12 @@ class BaseRun:
             raise TypeError(f"{name} must be callable, not {type(function).__name__}")
         if isgeneratorfunction(function) or isasyncgenfunction(function):
             raise TypeError(f"{name} is a generator function, so calling it does not run it: remove the yield")
+
+    @staticmethod
+    def call_in_scope(scope: CallScope, handler: Callable[[Any], Any], item: Any) -> Any:
+        """Call the handler inside a scope, such as a span."""
+        with scope(item):
+            reject_deferred(handler(item))
 
     def fail(self, job: Job, cause: Exception) -> None:
         """Keep the details for the run's `HandlerFailedError`."""

@@ -5,9 +5,10 @@ from collections.abc import Awaitable, Callable
 from functools import partial
 from inspect import isawaitable
 from types import CoroutineType
+from typing import Any
 
 from cursus_consumer._handlers import current_job
-from cursus_consumer._handlers.base import CANCELLATION_TIMEOUT, BaseRun, cause_of, reject_deferred
+from cursus_consumer._handlers.base import CANCELLATION_TIMEOUT, BaseRun, CallScope, cause_of, reject_deferred
 from cursus_consumer._native import Job
 
 # Strong references, because the event loop keeps only weak ones and an abandoned task outlives its run.
@@ -41,6 +42,12 @@ class TaskRun(BaseRun):
             # The loop is closed if this coroutine is being garbage collected.
             if tasks := [task for task in uncancelled.values() if not task.get_loop().is_closed() and task.cancel()]:
                 await asyncio.wait(tasks, timeout=CANCELLATION_TIMEOUT)
+
+    @staticmethod
+    async def call_in_scope(scope: CallScope, handler: Callable[[Any], Any], item: Any) -> None:
+        """Keep the scope open until the handler's result has been awaited."""
+        with scope(item):
+            await _complete(handler(item))
 
     async def _work_or_interrupt(self, job: Job) -> None:
         try:

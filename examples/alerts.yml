@@ -1,0 +1,46 @@
+# Alert rules for cursus-consumer. List this file under `rule_files`, and adjust the thresholds to your traffic.
+# The rules aggregate over instances, so an alert continues when its partition moves to another member.
+groups:
+  - name: cursus-consumer
+    rules:
+      - alert: CursusConsumerLagGrowing
+        expr: |
+          max by (job, group, topic, partition) (cursus_consumer_lag)
+            > max by (job, group, topic, partition) (cursus_consumer_lag offset 10m)
+            > 1000
+        for: 15m
+        labels:
+          severity: warning
+        annotations:
+          summary: "Group {{ $labels.group }} is falling behind on {{ $labels.topic }}-{{ $labels.partition }}."
+
+      # `unless` also covers a partition that has no committed offset yet.
+      - alert: CursusConsumerCommitsStalled
+        expr: |
+          max by (job, group, topic, partition) (cursus_consumer_committed_lag{group!=""}) > 0
+          unless
+          max by (job, group, topic, partition) (cursus_consumer_committed_offset)
+            != max by (job, group, topic, partition) (cursus_consumer_committed_offset offset 5m)
+        for: 10m
+        labels:
+          severity: critical
+        annotations:
+          summary: "Group {{ $labels.group }} is not committing {{ $labels.topic }}-{{ $labels.partition }}."
+
+      # `for` exceeds the range, so the burst of one deployment does not fire.
+      - alert: CursusConsumerRebalancingRepeatedly
+        expr: max by (job, group) (increase(cursus_consumer_rebalance_total[10m])) > 3
+        for: 20m
+        labels:
+          severity: warning
+        annotations:
+          summary: "Group {{ $labels.group }} keeps rebalancing."
+
+      # Lag is not refreshed during an outage, so the rules above cannot detect one.
+      - alert: CursusConsumerNotReady
+        expr: min by (job, instance, group) (cursus_consumer_ready) == 0
+        for: 5m
+        labels:
+          severity: critical
+        annotations:
+          summary: "A consumer of group {{ $labels.group }} on {{ $labels.instance }} is not ready."

@@ -1,0 +1,85 @@
+/**
+ * Exports consumers' metrics through `prom-client`, which the application must install.
+ *
+ * @module
+ */
+
+import { type Aggregator, type Metric, register, type Registry, type RegistryContentType } from 'prom-client'
+
+import type { Consumer } from './consumer.js'
+import { ConsumerSet } from './exporting.js'
+import type { MetricFamily, Sample } from './monitoring.js'
+
+const registries = new WeakMap<Registry<RegistryContentType>, { consumers: ConsumerSet; metrics: SnapshotMetric[] }>()
+
+/** A metric that reads the engine's values. prom-client's own histogram cannot take existing bucket counts. */
+class SnapshotMetric {
+  /** An OpenMetrics registry removes `_total` from this name. */
+  name: string
+  readonly type: string
+  readonly help: string
+  readonly aggregator: Aggregator
+
+  constructor(
+    readonly family: MetricFamily,
+    private readonly consumers: ConsumerSet,
+  ) {
+    this.name = family.name
+    this.type = family.kind
+    this.help = family.help
+    this.aggregator = aggregatorOf(family)
+  }
+
+  get(): Promise<object> {
+    const { name, type, help, aggregator } = this
+    const values = this.consumers.samples(this.family.name).flatMap((sample) => seriesOf(name, sample))
+    return Promise.resolve({ name, type, help, aggregator, values })
+  }
+
+  /** Called by `Registry.resetMetrics`. The engine's counters cannot be reset. */
+  reset(): void {}
+}
+
+/** Chooses how an `AggregatorRegistry` combines the series of cluster workers. */
+function aggregatorOf({ name, kind, unit, labelNames }: MetricFamily): Aggregator {
+  if (/_(live|ready)$/.test(name)) return 'min'
+  return kind === 'gauge' && (unit === 's' || labelNames.includes('partition')) ? 'max' : 'sum'
+}
+
+function seriesOf(name: string, { labels, value }: Sample): object[] {
+  if (typeof value === 'number') return [{ labels, value }]
+  return [
+    ...[...value.buckets, ['+Inf', value.count]].map(([bound, count]) => ({
+      metricName: `${name}_bucket`,
+      labels: { ...labels, le: String(bound) },
+      value: count,
+    })),
+    { metricName: `${name}_sum`, labels, value: value.sum },
+    { metricName: `${name}_count`, labels, value: value.count },
+  ]
+}
+
+/** Exports a consumer's metrics until it is unregistered or garbage collected. Consumers can share a registry. */
+export function registerMetrics(
+  consumer: Consumer<unknown, unknown>,
+  registry: Registry<RegistryContentType> = register,
+): void {
+  const families = consumer.metrics()
+  let entry = registries.get(registry)
+  // The application may have cleared the registry since the last call.
+  if (!entry?.metrics.some(({ family }) => registry.getSingleMetric(family.name) !== undefined)) {
+    const consumers = new ConsumerSet()
+    entry = { consumers, metrics: families.map((family) => new SnapshotMetric(family, consumers)) }
+    for (const metric of entry.metrics) registry.registerMetric(metric as unknown as Metric)
+    registries.set(registry, entry)
+  }
+  entry.consumers.add(consumer)
+}
+
+/** Removes a consumer's series from a registry, if it has any. */
+export function unregisterMetrics(
+  consumer: Consumer<unknown, unknown>,
+  registry: Registry<RegistryContentType> = register,
+): void {
+  registries.get(registry)?.consumers.delete(consumer)
+}

@@ -1,0 +1,145 @@
+/** The Prometheus and OpenTelemetry exporters, read through those libraries. */
+
+import assert from 'node:assert/strict'
+import { once } from 'node:events'
+import { test } from 'node:test'
+import { setImmediate } from 'node:timers/promises'
+
+import { SpanKind, SpanStatusCode, trace } from '@opentelemetry/api'
+import { AggregationTemporality, MeterProvider, MetricReader } from '@opentelemetry/sdk-metrics'
+import { InMemorySpanExporter, NodeTracerProvider, SimpleSpanProcessor } from '@opentelemetry/sdk-trace-node'
+import { type Consumer, HandlerFailedError } from 'cursus-consumer'
+import { instrument, uninstrument } from 'cursus-consumer/opentelemetry'
+import { registerMetrics, unregisterMetrics } from 'cursus-consumer/prometheus'
+import { AggregatorRegistry, type OpenMetricsContentType, Registry } from 'prom-client'
+
+import { consume, runNode, startCluster, TIMEOUT } from './support.mjs'
+
+class Reader extends MetricReader {
+  protected override onShutdown = () => Promise.resolve()
+  protected override onForceFlush = () => Promise.resolve()
+}
+
+function prometheus() {
+  const registry = new Registry()
+  return {
+    add: (consumer: Consumer) => registerMetrics(consumer, registry),
+    remove: (consumer: Consumer) => unregisterMetrics(consumer, registry),
+    async lag() {
+      const { values } = await registry.getSingleMetric('cursus_consumer_lag')!.get()
+      return values.map(({ labels, value }) => [labels.group, labels.partition, value])
+    },
+  }
+}
+
+function openTelemetry() {
+  // With cumulative temporality, the SDK repeats the last value of a series that is no longer observed.
+  const reader = new Reader({ aggregationTemporalitySelector: () => AggregationTemporality.DELTA })
+  const meterProvider = new MeterProvider({ readers: [reader] })
+  return {
+    add: (consumer: Consumer) => instrument(consumer, { meterProvider }),
+    remove: uninstrument,
+    async lag() {
+      const { resourceMetrics, errors } = await reader.collect()
+      assert.deepEqual(errors, [])
+      const lag = resourceMetrics.scopeMetrics[0]?.metrics.find((it) => it.descriptor.name === 'cursus.consumer.lag')
+      const keys = ['messaging.consumer.group.name', 'messaging.destination.partition.id']
+      return (lag?.dataPoints ?? []).map(({ attributes, value }) => [...keys.map((key) => attributes[key]), value])
+    },
+  }
+}
+
+for (const createExporter of [prometheus, openTelemetry]) {
+  void test(`${createExporter.name}: series follow the assignment`, async (t) => {
+    const exporter = createExporter()
+    const cluster = await startCluster(t, { partitions: 2, records: 20 })
+    const settings = { groupId: '007', heartbeatIntervalMs: 50 }
+    const [first, second] = [consume(cluster, settings), consume(cluster, settings)]
+    const waitForSeries = (count: number) =>
+      cluster.waitFor(async () => (await exporter.lag()).length === count, { timeoutMs: TIMEOUT })
+    exporter.add(first)
+    await first.start()
+    await waitForSeries(2)
+    await second.start()
+    await waitForSeries(1)
+    exporter.add(second)
+    exporter.add(second)
+    const expected = '[["007","0",10],["007","1",10]]'
+    await cluster.waitFor(async () => JSON.stringify((await exporter.lag()).sort()) === expected, {
+      timeoutMs: TIMEOUT,
+    })
+    exporter.remove(first)
+    assert.equal((await exporter.lag()).length, 1)
+  })
+}
+
+void test('metrics work with OpenMetrics, default labels, a cleared registry and cluster aggregation', async (t) => {
+  const consumer = consume(await startCluster(t, { records: 1 }))
+  await consumer.commit(await consumer.poll())
+  await consumer.close()
+  const registry = new Registry<OpenMetricsContentType>()
+  registerMetrics(consumer, registry)
+  registry.clear()
+  registerMetrics(consumer, registry)
+  const worker = await registry.getMetricsAsJSON()
+  assert.match(await AggregatorRegistry.aggregate([worker, worker]).metrics(), /messages_received_total\{.*\} 2\n/)
+  registry.setContentType(Registry.OPENMETRICS_CONTENT_TYPE)
+  registry.setDefaultLabels({ zone: 'a' })
+  registry.resetMetrics()
+  const text = await registry.metrics()
+  assert.match(text, /^cursus_consumer_messages_received_total\{.*zone="a".*\} 1$/m)
+  assert.match(text, /^cursus_consumer_commit_latency_seconds_bucket\{.*le="\+Inf".*\} 1$/m)
+})
+
+const spans = new InMemorySpanExporter()
+new NodeTracerProvider({ spanProcessors: [new SimpleSpanProcessor(spans)] }).register()
+
+void test('each attempt has an active span, which covers the promises that it returns', async (t) => {
+  spans.reset()
+  const consumer = consume(await startCluster(t, { records: 1 }))
+  instrument(consumer)
+  async function work(attempt: number) {
+    await setImmediate()
+    if (attempt === 1) throw new RangeError()
+    trace.getActiveSpan()!.setAttribute('active', true)
+    consumer.stop()
+  }
+  await consumer.run((_, { attempt }) => [work(attempt)], { maxRetries: 1 })
+  const [failed, retried] = spans.getFinishedSpans()
+  assert.deepEqual([failed!.status.code, failed!.attributes['error.type']], [SpanStatusCode.ERROR, 'RangeError'])
+  assert.deepEqual([retried!.name, retried!.kind], ['process t', SpanKind.CONSUMER])
+  assert.deepEqual(retried!.attributes, {
+    active: true,
+    'messaging.system': 'cursus',
+    'messaging.operation.name': 'process',
+    'messaging.operation.type': 'process',
+    'messaging.consumer.group.name': 'g',
+    'messaging.client.id': consumer.metrics()[0]!.samples[0]!.labels.consumer,
+    'messaging.destination.name': 't',
+    'messaging.destination.partition.id': '0',
+    'messaging.cursus.offset': 0,
+    'messaging.cursus.attempt': 2,
+  })
+})
+
+for (const enabled of [true, false]) {
+  void test(`a batch times out with spans: ${enabled}`, async (t) => {
+    spans.reset()
+    const consumer = consume(await startCluster(t, { records: 1 }))
+    instrument(consumer, { spans: enabled })
+    const run = consumer.runBatches((_, { signal }) => once(signal, 'abort'), { handlerTimeoutMs: 200 })
+    await assert.rejects(run, HandlerFailedError)
+    assert.deepEqual(
+      spans.getFinishedSpans().map(({ attributes: it }) => [it['error.type'], it['messaging.batch.message_count']]),
+      enabled ? [['cancelled', 1]] : [],
+    )
+  })
+}
+
+void test('importing the package loads no exporter', async () => {
+  const program = `import 'cursus-consumer'
+    import { createRequire } from 'node:module'
+    const loaded = Object.keys(createRequire(import.meta.url).cache)
+    console.log(loaded.length > 0, loaded.filter((it) => /prom-client|opentelemetry|exporting/.test(it)))`
+  assert.deepEqual(await runNode(program), { code: 0, out: 'true []\n' })
+})

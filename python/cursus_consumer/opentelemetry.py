@@ -1,0 +1,127 @@
+"""Exports metrics and handler spans through the OpenTelemetry API. Install the package's `opentelemetry` extra."""
+
+from collections import defaultdict
+from collections.abc import Generator, Mapping
+from contextlib import contextmanager
+from functools import partial
+from threading import Lock
+from typing import Any
+from weakref import WeakKeyDictionary
+
+from cursus_consumer import BaseConsumer, Batch, MetricFamily, Record, Sample, __version__, handler_context
+from cursus_consumer._exporting import ConsumerSet
+from cursus_consumer._handlers.base import call_scopes
+
+try:
+    from opentelemetry.metrics import CallbackOptions, Meter, MeterProvider, Observation, get_meter_provider
+    from opentelemetry.trace import SpanKind, StatusCode, Tracer, TracerProvider, get_tracer
+except ModuleNotFoundError as _error:
+    raise ModuleNotFoundError(f"{_error}: run `pip install opentelemetry-api`", name=_error.name) from _error
+
+__all__ = ["instrument", "uninstrument"]
+
+_SCOPE = "cursus-consumer"
+_ATTRIBUTE_NAMES = {
+    "group": "messaging.consumer.group.name",
+    "topic": "messaging.destination.name",
+    "consumer": "messaging.client.id",
+    "partition": "messaging.destination.partition.id",
+}
+
+
+def _attributes(labels: Mapping[str, str]) -> dict[str, str | int]:
+    return {"messaging.system": "cursus", **{_ATTRIBUTE_NAMES[name]: value for name, value in labels.items() if value}}
+
+
+class _Instruments:
+    """Serves all consumers of a meter provider, which ignores a second instrument with the same name."""
+
+    def __init__(self, meter: Meter, families: list[MetricFamily], is_global: bool) -> None:
+        self.consumers = ConsumerSet()
+        self.is_global = is_global
+        self._samples: defaultdict[str, list[Sample]] | None = None
+        self._observed: set[tuple[str, str | None]] = set()
+        for family in families:
+            create: Any = meter.create_observable_gauge if family.kind == "gauge" else meter.create_observable_counter
+            # OpenTelemetry has no observable histogram.
+            for field in ("count", "sum") if family.kind == "histogram" else (None,):
+                name = f"{family.otel_name}.{field}" if field else family.otel_name
+                unit = "{operation}" if field == "count" else family.unit
+                create(name, [partial(self._observe, family.name, field)], unit, family.help)
+
+    def _observe(self, name: str, field: str | None, _options: CallbackOptions) -> list[Observation]:
+        # The callbacks of one collection share a snapshot. A repeated callback marks the next collection.
+        if self._samples is None or (name, field) in self._observed:
+            self._samples, self._observed = self.consumers.samples(), set()
+        self._observed.add((name, field))
+        observations = []
+        for sample in self._samples[name]:
+            value: Any = getattr(sample.value, field) if field else sample.value
+            observations.append(Observation(value, _attributes(sample.labels)))
+        return observations
+
+
+_instruments: WeakKeyDictionary[MeterProvider, _Instruments] = WeakKeyDictionary()
+_lock = Lock()
+
+
+def _instruments_of(provider: MeterProvider, families: list[MetricFamily]) -> _Instruments:
+    if provider not in _instruments:
+        is_global = provider is get_meter_provider()
+        # The global provider inherits the instruments that were created before the application set it.
+        inherited = next((it for it in _instruments.values() if is_global and it.is_global), None)
+        _instruments[provider] = inherited or _Instruments(provider.get_meter(_SCOPE, __version__), families, is_global)
+    return _instruments[provider]
+
+
+@contextmanager
+def _span(tracer: Tracer, labels: Mapping[str, str], item: Record[Any, Any] | Batch[Any, Any]) -> Generator[None]:
+    call = handler_context()
+    first = item[0] if isinstance(item, Batch) else item
+    attributes = _attributes({**labels, "topic": first.topic, "partition": str(first.partition)}) | {
+        "messaging.operation.name": "process",
+        "messaging.operation.type": "process",
+        "messaging.cursus.offset": first.offset,
+        "messaging.cursus.attempt": call.attempt,
+    }
+    if isinstance(item, Batch):
+        attributes["messaging.batch.message_count"] = len(item)
+    with tracer.start_as_current_span(f"process {first.topic}", kind=SpanKind.CONSUMER, attributes=attributes) as span:
+        failure = None
+        try:
+            yield
+        except BaseException as error:
+            failure = type(error).__qualname__
+            raise
+        finally:
+            if failure := "cancelled" if call.cancelled else failure:
+                span.set_attribute("error.type", failure)
+                span.set_status(StatusCode.ERROR)
+
+
+def instrument(
+    consumer: BaseConsumer[Any, Any],
+    *,
+    meter_provider: MeterProvider | None = None,
+    tracer_provider: TracerProvider | None = None,
+    spans: bool = True,
+) -> None:
+    """Export a consumer's metrics and, unless `spans` is false, create a span for each handler call of later runs.
+
+    The providers default to the global ones, and consumers can share them. A second call replaces the first.
+    """
+    families = consumer.metrics()
+    uninstrument(consumer)
+    with _lock:
+        _instruments_of(meter_provider or get_meter_provider(), families).consumers.add(consumer)
+    if spans:
+        labels = next(sample.labels for family in families for sample in family.samples)
+        call_scopes[consumer] = partial(_span, get_tracer(_SCOPE, __version__, tracer_provider), labels)
+
+
+def uninstrument(consumer: BaseConsumer[Any, Any]) -> None:
+    """Stop exporting a consumer's metrics. A run in progress keeps creating spans."""
+    call_scopes.pop(consumer, None)
+    with _lock:
+        for instruments in _instruments.values():
+            instruments.consumers.discard(consumer)

@@ -1,0 +1,181 @@
+"""The Prometheus and OpenTelemetry exporters, read through those libraries."""
+
+import asyncio
+import gc
+from types import SimpleNamespace
+
+import pytest
+from cursus_consumer import AsyncConsumer, Consumer, HandlerFailedError, handler_context
+from cursus_consumer.opentelemetry import instrument, uninstrument
+from cursus_consumer.prometheus import register_metrics, unregister_metrics
+from opentelemetry.sdk.metrics import MeterProvider
+from opentelemetry.sdk.metrics.export import InMemoryMetricReader
+from opentelemetry.sdk.trace import TracerProvider
+from opentelemetry.sdk.trace.export import SimpleSpanProcessor
+from opentelemetry.sdk.trace.export.in_memory_span_exporter import InMemorySpanExporter
+from opentelemetry.trace import SpanKind, StatusCode, get_current_span
+from prometheus_client import CollectorRegistry
+from prometheus_client.openmetrics.exposition import generate_latest
+from prometheus_client.openmetrics.parser import text_string_to_metric_families
+from support import TIMEOUT, poll_records, start_python, until
+
+
+def prometheus_exporter():
+    registry = CollectorRegistry()
+
+    def read(name):
+        name = "cursus_consumer_" + {"commits": "commit_latency_seconds_count"}.get(name, name)
+        # This parser also validates the histograms.
+        families = text_string_to_metric_families(generate_latest(registry).decode())
+        samples = [it for family in families for it in family.samples if it.name == name]
+        return sorted((it.labels["group"], it.labels.get("partition"), it.value) for it in samples)
+
+    return SimpleNamespace(
+        add=lambda it: register_metrics(it, registry), remove=lambda it: unregister_metrics(it, registry), read=read
+    )
+
+
+def opentelemetry_exporter():
+    reader = InMemoryMetricReader()
+    provider = MeterProvider([reader], shutdown_on_exit=False)
+
+    def read(name):
+        name = "cursus.consumer." + {"commits": "commit.duration.count"}.get(name, name)
+        data = reader.get_metrics_data()
+        metrics = [it for scope in data.resource_metrics[0].scope_metrics for it in scope.metrics] if data else []
+        points = [it for metric in metrics if metric.name == name for it in metric.data.data_points]
+        keys = "messaging.consumer.group.name", "messaging.destination.partition.id"
+        return sorted((*map(it.attributes.get, keys), it.value) for it in points)
+
+    return SimpleNamespace(add=lambda it: instrument(it, meter_provider=provider), remove=uninstrument, read=read)
+
+
+@pytest.fixture(params=[prometheus_exporter, opentelemetry_exporter])
+def exporter(request):
+    return request.param()
+
+
+def test_series_follow_the_assignment(cluster, make_consumer, exporter):
+    cluster.fill("orders", 40, 10)
+    first, second = make_consumer(group_id="007"), make_consumer(group_id="007")
+    exporter.add(first)
+    first.start(timeout=TIMEOUT)
+    everything = [("007", partition, 10) for partition in "0123"]
+    until(lambda: exporter.read("lag") == everything, "all partitions have lag")
+    second.start(timeout=TIMEOUT)
+    until(lambda: len(first.assignment()) == len(exporter.read("lag")) == 2, "the revoked series disappear")
+    exporter.add(second)
+    exporter.add(second)
+    until(lambda: exporter.read("lag") == everything, "both consumers are exported")
+    first.close()
+    assert exporter.read("live") == [("007", None, 0), ("007", None, 1)]
+    exporter.remove(first)
+    assert exporter.read("live") == [("007", None, 1)]
+
+
+def test_durations_are_counted(cluster, consumer, exporter, group):
+    cluster.fill("orders", 1, 10)
+    exporter.add(consumer)
+    consumer.commit(poll_records(consumer, 1))
+    until(lambda: exporter.read("commits") == [(group, None, 1)], "the commit is counted")
+
+
+def test_exporter_does_not_keep_a_consumer_alive(cluster, exporter):
+    with Consumer(brokers=cluster.brokers, topic="orders", group_id="g") as consumer:
+        exporter.add(consumer)
+        assert exporter.read("live") == [("g", None, 1)]
+    del consumer
+    gc.collect()
+    assert exporter.read("live") == []
+
+
+def trace(consumer, **options):
+    """Instrument a consumer, and return the function that lists its spans."""
+    spans, provider = InMemorySpanExporter(), TracerProvider(shutdown_on_exit=False)
+    provider.add_span_processor(SimpleSpanProcessor(spans))
+    instrument(consumer, tracer_provider=provider, **options)
+    return spans.get_finished_spans
+
+
+def test_each_attempt_has_a_span(cluster, consumer, group):
+    cluster.produce("orders", ["a"], partition=2)
+    spans = trace(consumer)
+
+    def handle(_):
+        if handler_context().attempt == 1:
+            raise ValueError
+        consumer.stop()
+
+    consumer.run(handle, max_retries=1)
+    failed, retried = spans()
+    assert (failed.status.status_code, failed.attributes["error.type"]) == (StatusCode.ERROR, "ValueError")
+    assert (retried.name, retried.kind, retried.status.is_ok) == ("process orders", SpanKind.CONSUMER, True)
+    assert dict(retried.attributes) == {
+        "messaging.system": "cursus",
+        "messaging.operation.name": "process",
+        "messaging.operation.type": "process",
+        "messaging.consumer.group.name": group,
+        "messaging.client.id": consumer.metrics()[0].samples[0].labels["consumer"],
+        "messaging.destination.name": "orders",
+        "messaging.destination.partition.id": "2",
+        "messaging.cursus.offset": 0,
+        "messaging.cursus.attempt": 2,
+    }
+
+
+def test_span_covers_an_awaited_batch_until_its_timeout(cluster, run):
+    cluster.produce("orders", ["a", "b"], partition=0)
+
+    async def handle(batch):
+        await asyncio.sleep(0)
+        get_current_span().set_attribute("size", len(batch))
+        await asyncio.Event().wait()
+
+    async def main():
+        async with AsyncConsumer(brokers=cluster.brokers, topic="orders", group_id="g") as consumer:
+            spans = trace(consumer)
+            with pytest.raises(HandlerFailedError):
+                await consumer.run_batches(lambda batch: handle(batch), handler_timeout=0.5)
+        [span] = spans()
+        assert span.attributes["messaging.batch.message_count"] == span.attributes["size"]
+        assert (span.status.status_code, span.attributes["error.type"]) == (StatusCode.ERROR, "cancelled")
+
+    run(main())
+
+
+@pytest.mark.parametrize("enabled", [True, False])
+def test_unfinished_work_is_rejected_with_and_without_spans(cluster, consumer, enabled):
+    cluster.fill("orders", 1, 10)
+    spans = trace(consumer, spans=enabled)
+    with pytest.raises(TypeError, match="unfinished coroutine"):
+        consumer.run(lambda _: asyncio.sleep(0))
+    assert len(spans()) == enabled
+
+
+def test_global_provider_can_be_set_between_consumers(cluster):
+    program = """
+from cursus_consumer.opentelemetry import instrument
+from opentelemetry.metrics import set_meter_provider
+from opentelemetry.sdk.metrics import MeterProvider, export
+settings = {"brokers": sys.argv[1], "topic": "orders"}
+with Consumer(**settings, group_id="early") as early, Consumer(**settings, group_id="late") as late:
+    instrument(early)
+    set_meter_provider(MeterProvider([reader := export.InMemoryMetricReader()]))
+    instrument(late)
+    print(reader.get_metrics_data().to_json())
+"""
+    output, errors = start_python(program, cluster.brokers[0]).communicate(timeout=TIMEOUT)
+    assert ('"early"' in output, '"late"' in output, errors) == (True, True, "")
+
+
+@pytest.mark.parametrize(("module", "library"), [("prometheus", "prometheus_client"), ("opentelemetry",) * 2])
+def test_libraries_are_optional(module, library):
+    program = f"""
+import cursus_consumer._handlers.tasks, cursus_consumer._handlers.threads
+print([name for name in sys.modules if "{module}" in name])
+sys.modules["{library}"] = None
+import cursus_consumer.{module}
+"""
+    output, errors = start_python(program).communicate(timeout=TIMEOUT)
+    assert output == "[]\n"
+    assert f"pip install {module}-" in errors.splitlines()[-1]

@@ -1,0 +1,100 @@
+# Run by `promtool test rules`. Series have one sample per minute, and each group is named after its situation.
+rule_files: [../../examples/alerts.yml]
+
+tests:
+  - name: only large and growing lag fires
+    interval: 1m
+    input_series:
+      - series: cursus_consumer_lag{group="growing",topic="orders",partition="0"}
+        values: 0+200x30
+      - series: cursus_consumer_lag{group="moved",topic="orders",partition="0",instance="a"}
+        values: 0+200x19 stale
+      - series: cursus_consumer_lag{group="moved",topic="orders",partition="0",instance="b"}
+        values: _x20 4000+200x10
+      - series: cursus_consumer_lag{group="small",topic="orders",partition="0"}
+        values: 0+10x30
+      - series: cursus_consumer_lag{group="steady",topic="orders",partition="0"}
+        values: 5000+0x30
+      - series: cursus_consumer_lag{group="catching-up",topic="orders",partition="0"}
+        values: 9000-100x30
+    alert_rule_test:
+      - eval_time: 20m
+        alertname: CursusConsumerLagGrowing
+        exp_alerts: []
+      - eval_time: 30m
+        alertname: CursusConsumerLagGrowing
+        exp_alerts:
+          - exp_labels: { severity: warning, group: growing, topic: "orders", partition: "0" }
+            exp_annotations: { summary: Group growing is falling behind on orders-0. }
+          - exp_labels: { severity: warning, group: moved, topic: "orders", partition: "0" }
+            exp_annotations: { summary: Group moved is falling behind on orders-0. }
+
+  - name: uncommitted records fire until a commit succeeds
+    interval: 1m
+    input_series:
+      - series: cursus_consumer_committed_lag{group="stuck",topic="orders",partition="0"}
+        values: 5+0x30
+      - series: cursus_consumer_committed_offset{group="stuck",topic="orders",partition="0"}
+        values: 7+0x20 8+1x9
+      - series: cursus_consumer_committed_lag{group="never-committed",topic="orders",partition="0"}
+        values: 5+0x30
+      - series: cursus_consumer_committed_lag{group="busy",topic="orders",partition="0"}
+        values: 5+0x30
+      - series: cursus_consumer_committed_offset{group="busy",topic="orders",partition="0"}
+        values: 0+9x30
+      - series: cursus_consumer_committed_lag{group="idle",topic="orders",partition="0"}
+        values: 0+0x30
+      - series: cursus_consumer_committed_offset{group="idle",topic="orders",partition="0"}
+        values: 7+0x30
+      - series: cursus_consumer_committed_lag{group="",topic="orders",partition="0"}
+        values: 5+0x30
+    alert_rule_test:
+      - eval_time: 9m
+        alertname: CursusConsumerCommitsStalled
+        exp_alerts: []
+      - eval_time: 15m
+        alertname: CursusConsumerCommitsStalled
+        exp_alerts:
+          - exp_labels: { severity: critical, group: stuck, topic: "orders", partition: "0" }
+            exp_annotations: { summary: Group stuck is not committing orders-0. }
+          - exp_labels: { severity: critical, group: never-committed, topic: "orders", partition: "0" }
+            exp_annotations: { summary: Group never-committed is not committing orders-0. }
+      - eval_time: 25m
+        alertname: CursusConsumerCommitsStalled
+        exp_alerts:
+          - exp_labels: { severity: critical, group: never-committed, topic: "orders", partition: "0" }
+            exp_annotations: { summary: Group never-committed is not committing orders-0. }
+
+  - name: continual rebalances fire, and a deployment does not
+    interval: 1m
+    input_series:
+      - series: cursus_consumer_rebalance_total{group="flapping"}
+        values: 0+1x30
+      - series: cursus_consumer_rebalance_total{group="deployed"}
+        values: 0+4x5 20+0x25
+    alert_rule_test:
+      - eval_time: 14m
+        alertname: CursusConsumerRebalancingRepeatedly
+        exp_alerts: []
+      - eval_time: 25m
+        alertname: CursusConsumerRebalancingRepeatedly
+        exp_alerts:
+          - exp_labels: { severity: warning, group: flapping }
+            exp_annotations: { summary: Group flapping keeps rebalancing. }
+
+  - name: only a lasting outage fires
+    interval: 1m
+    input_series:
+      - series: cursus_consumer_ready{group="down",instance="a"}
+        values: 1 0+0x10
+      - series: cursus_consumer_ready{group="recovered",instance="a"}
+        values: 1 0 0 1+0x8
+    alert_rule_test:
+      - eval_time: 2m
+        alertname: CursusConsumerNotReady
+        exp_alerts: []
+      - eval_time: 8m
+        alertname: CursusConsumerNotReady
+        exp_alerts:
+          - exp_labels: { severity: critical, group: down, instance: "a" }
+            exp_annotations: { summary: A consumer of group down on a is not ready. }
