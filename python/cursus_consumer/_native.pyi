@@ -18,6 +18,7 @@ from cursus_consumer.errors import CursusError
 
 __version__: str
 __all__ = [
+    "Admin",
     "AsyncCalls",
     "AsyncResult",
     "BaseConsumer",
@@ -979,6 +980,41 @@ class Transaction:
     ) -> None: ...
     def __enter__(self) -> Self: ...
     def __exit__(self, *exception: type[BaseException] | BaseException | TracebackType | None) -> None: ...
+
+@final
+class Admin:
+    """Administrative requests, for the command line. Only `create_group` changes the cluster."""
+
+    def __new__(cls, settings: dict[str, Any], timeout_ms: int) -> Self: ...
+    def configured_group(self) -> str:
+        """Return the configured group's name after applying `group_template`, or an empty string without a group."""
+
+    def topics(self) -> dict[str, int | None]:
+        """Return each topic's partition count."""
+
+    def partitions(self, topic: str) -> tuple[list[tuple[str | None, int | None, int | None]], str | None]:
+        """Return each partition's leader, first offset and end offset, and the reason if some are missing."""
+
+    def groups(self) -> tuple[list[tuple[str, list[str], int | None]], set[str]]:
+        """Return each group's name, topics and member count, and the failures that occurred."""
+
+    def group_topics(self, group: str) -> list[str] | None:
+        """Return a group's topics, or None if it does not exist."""
+
+    def describe_group(self, group: str, topic: str) -> GroupDescription:
+        """Return an existing group's members, and its lag in one topic."""
+
+    def committed(self, group: str, topic: str) -> list[int | None]:
+        """Return an existing group's committed offsets in partition order."""
+
+    def check_new_group(self, group: str) -> None:
+        """Raise an error if the group exists."""
+
+    def create_group(self, group: str, topic: str, offsets: dict[int, int]) -> None:
+        """Create a group with these committed offsets. Raise an error if it exists."""
+
+    def check(self, topic: str | None) -> list[tuple[bool, str, str, str]]:
+        """Run the connection check, and return each step's success, name, target and description."""
 
 def _shutdown() -> None:
     """Prepare for interpreter shutdown: wait for other threads' calls into Python, and delay new ones."""

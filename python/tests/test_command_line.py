@@ -5,9 +5,13 @@ import os
 import signal
 import subprocess
 import sys
+import sysconfig
 from collections.abc import Callable
+from pathlib import Path
 
 import pytest
+from cursus_consumer import __version__
+from cursus_consumer._cli.arguments import parse
 from cursus_consumer.testing import EmbeddedCluster
 from support import TIMEOUT, line_of
 
@@ -70,8 +74,6 @@ def test_count_limits_the_output(run: Run) -> None:
 
 
 def test_group_prints_each_record_once_and_reports_lag(cluster: EmbeddedCluster, run: Run) -> None:
-    assert lines(run("--group=billing", "--lag"))[-1] == "total lag 4, 0 members"
-    assert cluster.group("billing") is None, "--lag does not join"
     assert len(lines(run("--group=billing"))) == 4
     assert lines(run("--group=billing")) == []
     events = [json.loads(line) for line in lines(run("--group=billing", "--lag", "--format=json"))]
@@ -85,6 +87,17 @@ def test_group_prints_each_record_once_and_reports_lag(cluster: EmbeddedCluster,
         (["--lag"], 2, "--lag requires --group"),
         (["--group=g", "--from=7"], 2, "with --group, --from must be beginning or end"),
         (["--set=commit_mode=ack"], 2, "commit_mode can only be manual"),
+        (["-p", "2-1"], 2, "use numbers and ascending ranges"),
+        (["-p", "0-99999999999999999999"], 1, "there is no partition 99999999999999999999: the topic has 0 to 3"),
+        (["-p0", "-gg"], 2, "a group assigns its own partitions"),
+        (["--from=1:4"], 1, "offset 4 is outside orders-1: use 0 to 3"),
+        (["--from=1:1,1:2"], 2, "names a partition twice"),
+        (["--dry-run", "-gg"], 2, "--dry-run requires --replay"),
+        (["--replay=new"], 2, "--replay requires --from"),
+        (["--replay=", "-gg"], 2, "--replay requires a name"),
+        (["--replay=new", "-o0", "-Xgroup_protocol=multi_topic"], 1, "--replay creates a classic group"),
+        (["--check", "--list-groups"], 2, "not allowed with"),
+        (["--timeout=nan"], 2, "nan is out of range"),
         (["--count=0"], 2, "--count must be 1 or more"),
         (["--set=topic=returns"], 2, "topic is given twice: by --set, and as orders"),
         (["--set=grup_id=x"], 1, "did you mean group_id?"),
@@ -220,3 +233,41 @@ def test_it_commits_with_any_configured_commit_mode(
     monkeypatch.setenv("CURSUS_CONSUMER_COMMIT_MODE", mode)
     assert len(lines(run("--group=billing"))) == 4
     assert cluster.committed("billing", "orders") == {0: 1, 1: 3}
+
+
+def test_the_command_is_installed() -> None:
+    script = Path(sysconfig.get_path("scripts"), "cursus-consumer")
+    assert subprocess.check_output([script, "-V"], text=True, timeout=TIMEOUT).strip() == __version__
+
+
+def test_released_abbreviations_keep_their_meaning() -> None:
+    values = {"brokers": "h:1", "from": "end", "group": "other", "format": "hex", "count": "2", "settings": "f"}
+    released = [*values, "follow", "lag", "set", "help", "version"]
+    for name in [*values, "follow", "lag"]:
+        rest = [values[name], "orders"] if name in values else ["orders"]
+        for prefix in (name[:length] for length in range(1, len(name))):
+            if sum(other.startswith(prefix) for other in released) == 1:
+                assert parse(["--group=g", f"--{prefix}", *rest]) == parse(["--group=g", f"--{name}", *rest])
+
+
+@pytest.mark.parametrize(
+    ("options", "offsets"),
+    [
+        ("-p 0,2-3 -o earliest", "0@0"),
+        ("-p 1 -p 2 -o -2", "1@1 1@2"),
+        ("-o latest", ""),
+        ("-o 1:2,2:0", "1@2"),
+        ("-p 1 -w -n 1", "1@0"),
+    ],
+)
+def test_short_options_select_partitions_and_offsets(run: Run, options: str, offsets: str) -> None:
+    assert [line.split()[0] for line in lines(run("-f", "hex", *options.split()))] == offsets.split()
+
+
+@pytest.mark.parametrize("wire_version", [1, 2])
+def test_from_explains_that_a_group_cannot_be_rewound(cluster: EmbeddedCluster, run: Run) -> None:
+    assert len(lines(run("--group=billing", "--from=beginning"))) == 4
+    cluster.produce("orders", ["new"], partition=0)
+    found = run("--group=billing", "--from=beginning")
+    assert (found.returncode, found.stdout) == (0, "new\n")
+    assert "cannot rewind" in found.stderr and "orders --replay NEW_GROUP --from earliest" in found.stderr

@@ -5,6 +5,7 @@
 //! exceptions.
 #![forbid(unsafe_code)]
 
+mod admin;
 mod arguments;
 mod arrow;
 mod async_result;
@@ -52,6 +53,7 @@ mod _native {
     use crate::writer::{Transaction, TransactionalWriter};
     #[pymodule_export]
     use crate::{
+        admin::Admin,
         arrow::Columns,
         async_result::AsyncResult,
         asyncio::AsyncCalls,

@@ -21,6 +21,8 @@
 #![forbid(unsafe_code)]
 
 mod address;
+#[doc(hidden)]
+pub mod admin;
 mod backoff;
 mod batch;
 mod consumer;

@@ -66,7 +66,7 @@ impl PatternResolver {
 }
 
 /// In a cluster only the Raft leader lists topics, and it may have to be discovered first.
-async fn list_topics(pool: &ConnectionPool) -> Result<reply::Topics, RequestError> {
+pub(crate) async fn list_topics(pool: &ConnectionPool) -> Result<reply::Topics, RequestError> {
     match pool.call_any(&List {}).await {
         Err(RequestError::Broker(error)) if error.meaning() == Meaning::Unsupported => {}
         result => return result.map(|(topics, _)| topics),

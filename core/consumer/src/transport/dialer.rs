@@ -112,7 +112,10 @@ pub(super) async fn connect(address: &Address, context: &TransportContext) -> Re
     }
 }
 
-async fn try_addresses(address: &Address, context: &TransportContext) -> Result<FramedSocket, HandshakeError> {
+pub(super) async fn try_addresses(
+    address: &Address,
+    context: &TransportContext,
+) -> Result<FramedSocket, HandshakeError> {
     let deadline = Instant::now() + context.connect_timeout;
     let resolved = timeout_at(deadline, context.network.resolve(&address.host, address.port));
     let addresses = match resolved.await {

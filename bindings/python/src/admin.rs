@@ -1,0 +1,94 @@
+//! The command line's administrative requests.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use cursus_bindings_common::runtime::environment;
+use cursus_consumer::{Result, admin};
+use pyo3::prelude::*;
+use pyo3::types::PyDict;
+
+use crate::errors::OrRaise;
+use crate::runtime::{enter, wait_forever};
+
+type PartitionRow = (Option<String>, Option<u64>, Option<u64>);
+type GroupRow = (String, Vec<String>, Option<usize>);
+type CheckRow = (bool, &'static str, String, String);
+
+/// Administrative requests, for the command line. Only `create_group` changes the cluster.
+#[pyclass(frozen, module = "cursus_consumer._native")]
+pub(crate) struct Admin(admin::Admin);
+
+/// Blocks on an operation, which has its own timeout.
+fn wait<T: Send>(py: Python<'_>, operation: impl Future<Output = Result<T>> + Send) -> PyResult<T> {
+    wait_forever(py, operation)?.or_raise(py)
+}
+
+#[pymethods]
+impl Admin {
+    #[new]
+    fn new(py: Python<'_>, settings: &Bound<'_, PyDict>, timeout_ms: u64) -> PyResult<Self> {
+        let settings = crate::settings::settings(py, Some(settings))?;
+        enter(py, || Ok(Self(admin::Admin::new(settings, environment()?, Duration::from_millis(timeout_ms)))))
+    }
+
+    /// Return the configured group's name after applying `group_template`, or an empty string without a group.
+    fn configured_group(&self) -> String {
+        self.0.configured_group().map(|group| group.to_string()).unwrap_or_default()
+    }
+
+    /// Return each topic's partition count.
+    fn topics(&self, py: Python<'_>) -> PyResult<BTreeMap<String, Option<usize>>> {
+        wait(py, self.0.topics())
+    }
+
+    /// Return each partition's leader, first offset and end offset, and the reason if some are missing.
+    fn partitions(&self, py: Python<'_>, topic: &str) -> PyResult<(Vec<PartitionRow>, Option<String>)> {
+        let (partitions, problem) = wait(py, self.0.partitions(topic))?;
+        let rows = partitions.into_iter().map(|partition| {
+            let (begin, end) = partition.offsets.unzip();
+            (partition.leader, begin, end)
+        });
+        Ok((rows.collect(), problem))
+    }
+
+    /// Return each group's name, topics and member count, and the failures that occurred.
+    fn groups(&self, py: Python<'_>) -> PyResult<(Vec<GroupRow>, BTreeSet<String>)> {
+        let listing = wait(py, self.0.groups())?;
+        let rows = listing.groups.into_iter().map(|(name, group)| (name, group.topics, group.members));
+        Ok((rows.collect(), listing.problems))
+    }
+
+    /// Return a group's topics, or None if it does not exist.
+    fn group_topics(&self, py: Python<'_>, group: &str) -> PyResult<Option<Vec<String>>> {
+        Ok(wait(py, self.0.find_group(group))?.map(|group| group.topics))
+    }
+
+    /// Return an existing group's members, and its lag in one topic.
+    fn describe_group<'py>(&self, py: Python<'py>, group: &str, topic: &str) -> PyResult<Bound<'py, PyAny>> {
+        crate::group::description(py, &wait(py, self.0.describe_group(group, topic))?)
+    }
+
+    /// Return an existing group's committed offsets in partition order.
+    fn committed(&self, py: Python<'_>, group: &str, topic: &str) -> PyResult<Vec<Option<u64>>> {
+        wait(py, self.0.committed(group, topic))
+    }
+
+    /// Raise an error if the group exists.
+    fn check_new_group(&self, py: Python<'_>, group: &str) -> PyResult<()> {
+        wait(py, self.0.check_new_group(group))
+    }
+
+    /// Create a group with these committed offsets. Raise an error if it exists.
+    fn create_group(&self, py: Python<'_>, group: &str, topic: &str, offsets: &Bound<'_, PyDict>) -> PyResult<()> {
+        wait(py, self.0.create_group(group, topic, &offsets.extract()?))
+    }
+
+    /// Run the connection check, and return each step's success, name, target and description.
+    fn check(&self, py: Python<'_>, topic: Option<&str>) -> PyResult<Vec<CheckRow>> {
+        let rows = wait(py, self.0.check(topic))?.into_iter().map(|result| {
+            (result.outcome.is_ok(), result.step, result.target, result.outcome.unwrap_or_else(|reason| reason))
+        });
+        Ok(rows.collect())
+    }
+}

@@ -1,0 +1,152 @@
+//! The connection check: the bootstrap brokers, then the group's coordinator, then each partition leader.
+//!
+//! No step is retried, and none joins or creates a group.
+
+use std::collections::BTreeMap;
+
+use cursus_wire::command::{Consume, FindCoordinator, ListOffsets};
+use cursus_wire::{Group, Meaning, Topic};
+use futures_util::future::join_all;
+use tokio::{sync::mpsc::unbounded_channel, time::Duration};
+
+use super::client::{Admin, name, transport};
+use super::groups::summary;
+use crate::transport::{Diagnosis, RequestError};
+use crate::{address::Address, error::Result, metadata::LogClient, shared::Shared};
+
+/// The result of one step of the connection check.
+#[derive(Debug, Clone)]
+pub struct CheckResult {
+    /// The step, such as `TLS` or `leader`.
+    pub step: &'static str,
+    /// The address, group or topic that was checked.
+    pub target: String,
+    /// A description of the success or the failure.
+    pub outcome: Result<String, String>,
+}
+
+impl CheckResult {
+    fn new(step: &'static str, target: &impl ToString, outcome: Result<String, String>) -> Self {
+        Self { step, target: target.to_string(), outcome }
+    }
+}
+
+impl Admin {
+    /// Checks the bootstrap brokers. If one works, also checks the configured group and the given topic.
+    pub async fn check(&self, topic: Option<&str>) -> Result<Vec<CheckResult>> {
+        let topic: Option<Topic> = topic.map(name).transpose()?;
+        let bootstrap = self.cx.settings.bootstrap();
+        let diagnoses = join_all(bootstrap.iter().map(|address| self.diagnose(address))).await;
+        let is_usable = diagnoses.iter().any(|diagnosis| diagnosis.failed.is_none());
+        let mut results = Vec::new();
+        for (Diagnosis { passed, failed }, address) in diagnoses.into_iter().zip(&bootstrap) {
+            results.extend(passed.into_iter().map(|(layer, text)| CheckResult::new(layer.name(), address, Ok(text))));
+            results.extend(failed.map(|(layer, text)| CheckResult::new(layer.name(), address, Err(text))));
+        }
+        if is_usable && let Some(group) = self.configured_group() {
+            results.extend(self.check_group(&group, topic.as_ref()).await);
+        }
+        if is_usable && let Some(topic) = &topic {
+            results.extend(self.check_topic(topic).await);
+        }
+        Ok(results)
+    }
+
+    /// Uses new state for each broker, so that one broker's wire version is not attributed to another.
+    async fn diagnose(&self, address: &Address) -> Diagnosis {
+        let mut shared = Shared::new(self.cx.settings.clone(), self.cx.environment.clone());
+        let (authenticated, _) = transport(&shared, unbounded_channel().0);
+        shared.credentials = None;
+        let (anonymous, _) = transport(&shared, unbounded_channel().0);
+        Box::pin(Diagnosis::run(address, &self.cx.settings, &anonymous, &authenticated)).await
+    }
+
+    async fn check_advertised(&self, address: &Address) -> Result<(), String> {
+        let Some((layer, reason)) = self.diagnose(address).await.failed else { return Ok(()) };
+        Err(format!("{} failed at this advertised address: {reason}", layer.name()))
+    }
+
+    async fn check_group(&self, group: &Group, topic: Option<&Topic>) -> Vec<CheckResult> {
+        let address = match self.cx.pool.call_any(&FindCoordinator { group: group.clone() }).await {
+            Ok((found, source)) => Address::new(found.host, found.port).relative_to(&source),
+            Err(error) => return vec![CheckResult::new("coordinator", group, Err(explain(&error)))],
+        };
+        let lookup = async {
+            self.check_advertised(&address).await?;
+            summary(&self.coordinator(group)).await.map_err(|error| explain(&error))
+        };
+        let outcome = match (lookup.await, topic) {
+            (Err(reason), _) => return vec![CheckResult::new("coordinator", &address, Err(reason))],
+            (Ok(None), _) => Err("no such group: check its name, unless no consumer has joined it yet".to_owned()),
+            (Ok(Some(found)), Some(topic))
+                if !found.topics.is_empty() && !found.topics.contains(&topic.to_string()) =>
+            {
+                Err(format!("the group reads {}, not {topic}: use another group", found.topics.join(", ")))
+            }
+            (Ok(Some(_)), _) => Ok("exists".to_owned()),
+        };
+        let coordinator = CheckResult::new("coordinator", &address, Ok(format!("coordinates {group}")));
+        vec![coordinator, CheckResult::new("group", group, outcome)]
+    }
+
+    async fn check_topic(&self, topic: &Topic) -> Vec<CheckResult> {
+        let logs = self.queries(None, topic).logs;
+        let leaders = match logs.metadata().await {
+            Ok(metadata) => metadata.leaders,
+            Err(failure) => return vec![CheckResult::new("topic", topic, Err(explain(&failure.error)))],
+        };
+        let mut results = vec![CheckResult::new("topic", topic, Ok("exists".to_owned()))];
+        let mut by_leader: BTreeMap<Option<Address>, Vec<u32>> = BTreeMap::new();
+        for (leader, partition) in leaders.into_iter().zip(0..) {
+            by_leader.entry(leader).or_default().push(partition);
+        }
+        let checks = by_leader.iter().map(|(leader, partitions)| self.check_leader(&logs, leader.as_ref(), partitions));
+        results.extend(join_all(checks).await);
+        results
+    }
+
+    async fn check_leader(&self, logs: &LogClient, leader: Option<&Address>, partitions: &[u32]) -> CheckResult {
+        let Some(leader) = leader else {
+            let reason = format!("partitions {partitions:?} have no leader: check that their brokers are running");
+            return CheckResult::new("leader", &logs.topic, Err(reason));
+        };
+        let outcome = async {
+            self.check_advertised(leader).await?;
+            fetch_at_end(logs, leader, partitions).await.map_err(|error| explain(&error))?;
+            Ok(format!("serves partitions {partitions:?}"))
+        };
+        CheckResult::new("leader", leader, outcome.await)
+    }
+}
+
+/// Only a fetch proves both leadership and the permission to read. It names a scratch group, which brokers do not create.
+async fn fetch_at_end(logs: &LogClient, leader: &Address, partitions: &[u32]) -> Result<(), RequestError> {
+    let connection = logs.pool.fresh(leader);
+    let offsets = connection.call(&ListOffsets { topic: logs.topic.clone(), partition: None }, Duration::ZERO).await?;
+    for &partition in partitions {
+        let bounds = offsets.partitions.iter().find(|bounds| bounds.partition == partition);
+        let request = Consume {
+            topic: logs.topic.clone(),
+            partition,
+            offset: bounds.map_or(0, |bounds| bounds.latest),
+            member: logs.member.clone(),
+            group: Some(logs.scratch_group.clone()),
+            generation: None,
+            isolation: Some(logs.isolation),
+            batch: Some(1),
+            wait_ms: None,
+        };
+        connection.call(&request, Duration::ZERO).await?;
+    }
+    Ok(())
+}
+
+fn explain(error: &RequestError) -> String {
+    if error.means(&Meaning::TopicNotFound) {
+        "no such topic: check its name, or create it".to_owned()
+    } else if error.means(&Meaning::Unauthorized) {
+        format!("not authorized: grant the principal this permission ({error})")
+    } else {
+        error.to_string()
+    }
+}

@@ -1,0 +1,117 @@
+//! Lists and describes groups without joining them.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use cursus_wire::command::{ListCluster, ListGroups};
+use cursus_wire::{Group, Meaning};
+use futures_util::future::{join_all, try_join_all};
+use tokio::time::{Duration, Instant, sleep};
+
+use super::client::{Admin, name};
+use crate::transport::{Coordinator, RequestError};
+use crate::{GroupDescription, address::Address, error::Result, offsets::QueryClient};
+
+/// The delay between lookups of a group that appears to be missing.
+const CONFIRMATION_INTERVAL: Duration = Duration::from_millis(100);
+
+/// A group's topics and size. Both are empty if the coordinator does not describe the group.
+#[derive(Debug, Clone, Default)]
+pub struct GroupSummary {
+    /// The topics that the group reads.
+    pub topics: Vec<String>,
+    /// The number of members.
+    pub members: Option<usize>,
+}
+
+/// The groups of a cluster.
+#[derive(Debug, Clone, Default)]
+pub struct GroupListing {
+    /// The groups by name.
+    pub groups: BTreeMap<String, GroupSummary>,
+    /// The failures that may have left the listing incomplete.
+    pub problems: BTreeSet<String>,
+}
+
+impl Admin {
+    /// Lists the groups. Every known broker is asked, because their lists can differ.
+    pub async fn groups(&self) -> Result<GroupListing> {
+        let pool = &self.cx.pool;
+        let (first, source) = self.retry("list the groups", || pool.call_any(&ListGroups {})).await?;
+        let mut brokers = BTreeSet::from_iter(self.cx.settings.bootstrap());
+        // This fails on a standalone broker, and without the admin permission.
+        if let Ok(cluster) = pool.call(&source, &ListCluster {}, None).await {
+            let addresses = cluster.brokers.iter().filter_map(|broker| broker.client_addr.parse::<Address>().ok());
+            brokers.extend(addresses.map(|address| address.relative_to(&source)));
+        }
+        brokers.remove(&source);
+        let (mut names, mut listing) = (BTreeSet::from_iter(first.groups), GroupListing::default());
+        for reply in join_all(brokers.iter().map(|broker| pool.call(broker, &ListGroups {}, None))).await {
+            match reply {
+                Ok(reply) => names.extend(reply.groups),
+                Err(error) => drop(listing.problems.insert(error.to_string())),
+            }
+        }
+        let lookups = names.iter().map(|name| async move {
+            let Ok(group) = Group::new(name) else { return Ok(None) };
+            summary(&self.coordinator(&group)).await
+        });
+        for (result, name) in join_all(lookups).await.into_iter().zip(&names) {
+            listing.problems.extend(result.as_ref().err().map(ToString::to_string));
+            listing.groups.insert(name.clone(), result.ok().flatten().unwrap_or_default());
+        }
+        Ok(listing)
+    }
+
+    /// Returns `None` if the group does not exist. A restarted coordinator may deny an existing group, so that answer
+    /// must repeat: for `topic_missing_timeout_ms`, unless the brokers report their recovery.
+    pub async fn find_group(&self, group: &str) -> Result<Option<GroupSummary>> {
+        let (coordinator, action) = (self.coordinator(&name(group)?), format!("look up group {group}"));
+        let mut first_miss = None;
+        loop {
+            let requested = Instant::now();
+            if let Some(found) = self.retry(&action, || summary(&coordinator)).await? {
+                return Ok(Some(found));
+            }
+            let since = self.cx.health.since_last_disconnect(*first_miss.get_or_insert_with(Instant::now));
+            let is_reliable = self.cx.negotiator.protocol().reports_recovery();
+            let wait = if is_reliable { 0 } else { self.cx.settings.topic_missing_timeout_ms() };
+            if requested > since + Duration::from_millis(wait) {
+                return Ok(None);
+            }
+            sleep(CONFIRMATION_INTERVAL).await;
+        }
+    }
+
+    /// Returns an existing group's members, and its lag in one topic.
+    pub async fn describe_group(&self, group: &str, topic: &str) -> Result<GroupDescription> {
+        let client = self.queries(Some(name(group)?), &name(topic)?);
+        let query = client.retry("the group description", || client.describe());
+        self.within(&format!("describe group {group}"), Box::pin(query)).await
+    }
+
+    /// Returns an existing group's committed offsets in partition order. Fails at once if the group is not found.
+    pub async fn committed(&self, group: &str, topic: &str) -> Result<Vec<Option<u64>>> {
+        let client = self.queries(Some(name(group)?), &name(topic)?);
+        self.retry(&format!("get the offsets of group {group}"), || committed(&client)).await
+    }
+}
+
+pub(super) async fn committed(client: &QueryClient) -> Result<Vec<Option<u64>>, RequestError> {
+    let count = client.partitions().await?.len() as u32;
+    try_join_all((0..count).map(|partition| client.committed(partition))).await
+}
+
+/// Looks a group up once.
+pub(super) async fn summary(coordinator: &Coordinator) -> Result<Option<GroupSummary>, RequestError> {
+    match coordinator.status().await {
+        Ok(status) => {
+            let mut topics = if status.topics.is_empty() { vec![status.topic_name] } else { status.topics };
+            topics.retain(|topic| !topic.is_empty());
+            Ok(Some(GroupSummary { topics, members: Some(status.members.len()) }))
+        }
+        Err(error) if error.means(&Meaning::GroupNotFound) => Ok(None),
+        // A subscription group exists, but has no status.
+        Err(error) if error.means(&Meaning::OtherProtocol) => Ok(Some(GroupSummary::default())),
+        Err(error) => Err(error),
+    }
+}

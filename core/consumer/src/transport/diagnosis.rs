@@ -1,0 +1,159 @@
+//! Connects to one broker a layer at a time, to find the layer that fails.
+
+use std::{net::SocketAddr, sync::Arc};
+
+use cursus_wire::command::FindCoordinator;
+use cursus_wire::{Group, Meaning, ReplyError};
+use rustls::{ClientConfig, RootCertStore};
+use tokio::time::timeout;
+use tokio_rustls::TlsConnector;
+
+use super::dialer::{TransportContext, try_addresses};
+use super::error::describe;
+use super::handshake::HandshakeError;
+use crate::{ErrorKind, Settings, address::Address, settings::server_name};
+
+/// The layers of a connection, in order.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Layer {
+    Dns,
+    Tcp,
+    Tls,
+    WireVersion,
+    Authentication,
+}
+
+impl Layer {
+    pub(crate) fn name(self) -> &'static str {
+        match self {
+            Self::Dns => "DNS",
+            Self::Tcp => "TCP",
+            Self::Tls => "TLS",
+            Self::WireVersion => "wire version",
+            Self::Authentication => "authentication",
+        }
+    }
+}
+
+/// A layer and a description of its result.
+type Finding = (Layer, String);
+
+/// The layers that work, and the first one that does not.
+pub(crate) struct Diagnosis {
+    pub(crate) passed: Vec<Finding>,
+    pub(crate) failed: Option<Finding>,
+}
+
+impl Diagnosis {
+    /// `anonymous` has no credentials, which separates the wire version's handshake from authentication.
+    pub(crate) async fn run(
+        address: &Address,
+        settings: &Settings,
+        anonymous: &TransportContext,
+        authenticated: &TransportContext,
+    ) -> Self {
+        let mut passed = Vec::new();
+        let layers = async {
+            let candidates = resolve(address, anonymous).await.map_err(|reason| (Layer::Dns, reason))?;
+            let shown: Vec<_> = candidates.iter().map(|candidate| candidate.ip().to_string()).collect();
+            passed.push((Layer::Dns, shown.join(", ")));
+            let tls = if settings.tls() { "certificate verified" } else { "off" };
+            passed.extend([(Layer::Tcp, "connected".to_owned()), (Layer::Tls, tls.to_owned())]);
+            open_any(address, &candidates, anonymous).await?;
+            if let Err(error) = try_addresses(address, anonymous).await {
+                if !settings.tls() && offers_tls(&address.host, &candidates, anonymous).await {
+                    return Err((Layer::Tls, format!("the server uses TLS: set {}=true", settings.spelled("tls"))));
+                }
+                return Err(attribute(&error, Layer::WireVersion));
+            }
+            let version = anonymous.health.status().wire_version;
+            passed.extend(version.map(|version| (Layer::WireVersion, format!("v{version}"))));
+            authenticate(address, authenticated).await.map_err(|error| attribute(&error, Layer::Authentication))?;
+            let login =
+                settings.principal().map_or_else(|| "not required".to_owned(), |name| format!("accepted {name}"));
+            passed.push((Layer::Authentication, login));
+            Ok::<_, Finding>(())
+        };
+        let failed = layers.await.err();
+        passed.retain(|(layer, _)| failed.as_ref().is_none_or(|(failed, _)| layer < failed));
+        Self { passed, failed }
+    }
+}
+
+/// Some errors surface after their layer: TLS 1.3 rejects a client certificate only at the first read.
+fn attribute(error: &HandshakeError, current: Layer) -> Finding {
+    let layer = match error {
+        HandshakeError::Settings(error) if error.kind() == ErrorKind::Tls => Layer::Tls,
+        HandshakeError::Settings(error) if error.kind() == ErrorKind::Unsupported => Layer::WireVersion,
+        _ => current,
+    };
+    (layer, error.to_string())
+}
+
+async fn resolve(address: &Address, context: &TransportContext) -> Result<Vec<SocketAddr>, String> {
+    let cause = match timeout(context.connect_timeout, context.network.resolve(&address.host, address.port)).await {
+        Ok(Ok(candidates)) if !candidates.is_empty() => return Ok(candidates),
+        Ok(Ok(_)) => "no address".to_owned(),
+        Ok(Err(error)) => error.to_string(),
+        Err(_) => "timed out".to_owned(),
+    };
+    Err(format!("cannot resolve the host name: check its spelling ({cause})"))
+}
+
+/// Succeeds if TCP and TLS work at any address. Otherwise returns the failure of the highest layer.
+async fn open_any(address: &Address, candidates: &[SocketAddr], context: &TransportContext) -> Result<(), Finding> {
+    let mut highest = None;
+    for candidate in candidates {
+        let Err(failure) = open(&address.host, *candidate, context).await else { return Ok(()) };
+        highest = highest.max(Some(failure));
+    }
+    highest.map_or(Ok(()), Err)
+}
+
+async fn open(host: &str, candidate: SocketAddr, context: &TransportContext) -> Result<(), Finding> {
+    let limit = context.connect_timeout;
+    let socket = timeout(limit, context.network.connect(candidate))
+        .await
+        .map_err(|_| (Layer::Tcp, format!("no connection within {limit:?}: check the address and any firewall")))?
+        .map_err(|error| {
+            (Layer::Tcp, format!("{}: check the address, and that the broker is running", describe(&error)))
+        })?;
+    timeout(limit, context.handshake.secure(socket, host, candidate))
+        .await
+        .map_err(|_| {
+            (Layer::Tls, format!("no handshake within {limit:?}: check that the broker uses TLS on this port"))
+        })?
+        .map(drop)
+        .map_err(|error| attribute(&error, Layer::Tls))
+}
+
+/// Whether the server presents a certificate. None is trusted, so the handshake never completes.
+async fn offers_tls(host: &str, candidates: &[SocketAddr], context: &TransportContext) -> bool {
+    let builder = ClientConfig::builder_with_provider(Arc::new(rustls::crypto::aws_lc_rs::default_provider()));
+    let (Ok(builder), Ok(name)) = (builder.with_safe_default_protocol_versions(), server_name(host)) else {
+        return false;
+    };
+    let connector =
+        TlsConnector::from(Arc::new(builder.with_root_certificates(RootCertStore::empty()).with_no_client_auth()));
+    for candidate in candidates {
+        let handshake = async { connector.connect(name.clone(), context.network.connect(*candidate).await?).await };
+        if let Ok(Err(error)) = timeout(context.connect_timeout, handshake).await
+            && let Ok(rustls::Error::InvalidCertificate(_)) = error.downcast()
+        {
+            return true;
+        }
+    }
+    false
+}
+
+/// A handshake succeeds without credentials, so only a request shows whether the broker requires them.
+async fn authenticate(address: &Address, context: &TransportContext) -> Result<(), HandshakeError> {
+    let request = FindCoordinator { group: Group::new("connection-check").expect("a valid group name") };
+    match try_addresses(address, context).await?.request(request).await? {
+        Err(ReplyError::Broker(error)) if error.meaning() == Meaning::Unauthenticated => {
+            Err(HandshakeError::Settings(context.handshake.unauthenticated(error)))
+        }
+        Ok(_) | Err(ReplyError::Broker(_)) => Ok(()),
+        Err(error) => Err(context.handshake.describe_reply(error).into()),
+    }
+}

@@ -1,0 +1,210 @@
+"""Defines and validates the options. Actions are options rather than subcommands, so no topic name is reserved."""
+
+import re
+from argparse import SUPPRESS, ArgumentParser, ArgumentTypeError, Namespace, RawDescriptionHelpFormatter
+from collections.abc import Sequence
+
+from cursus_consumer import __version__
+
+EXAMPLES = """
+examples:
+  cursus-consumer -b localhost:9000 orders
+  cursus-consumer orders -p 0,2 --from -10 --follow    the last 10 records of two partitions, then new ones
+  cursus-consumer orders -J | jq .value
+  cursus-consumer orders -g billing --follow           join the group and commit the printed records
+  cursus-consumer -g billing --lag --watch             a live lag table, without joining
+  cursus-consumer orders -g billing --check            find the connection step that fails
+  cursus-consumer orders --replay billing-2 --from earliest --dry-run
+
+Settings are also read from environment variables such as CURSUS_CONSUMER_BROKERS, and from the --settings file.
+"""
+
+MAX_SECONDS = 86_400
+
+
+class Arguments(Namespace):
+    """The validated options. `topic`, `group` and `start` are empty if they were not given."""
+
+    topic: str
+    group: str
+    brokers: str | None
+    settings: str | None
+    overrides: dict[str, str]
+    timeout: float
+    partitions: list[range]
+    start: str
+    offsets: dict[int, int]
+    """The offsets of `--from PARTITION:OFFSET,…`."""
+    follow: bool
+    watch: bool
+    count: int | None
+    format: str
+    interval: float | None
+    lag: bool
+    list_topics: bool
+    list_groups: bool
+    check: bool
+    replay: str | None
+    dry_run: bool
+
+
+def partition_ranges(text: str) -> list[range]:
+    """Parse a list such as `0,2,4-7`."""
+    ranges = []
+    for entry in text.split(","):
+        match = re.fullmatch(r"(\d+)(?:-(\d+))?", entry.strip())
+        if not match or not (numbers := range(int(match[1]), int(match[2] or match[1]) + 1)):
+            raise ArgumentTypeError(f"{text!r} is invalid: use numbers and ascending ranges, such as 0,2,4-7")
+        ranges.append(numbers)
+    return ranges
+
+
+def seconds(text: str) -> float:
+    """Parse a positive duration."""
+    if not 0 < float(text) <= MAX_SECONDS:
+        raise ArgumentTypeError(f"{text} is out of range: use more than 0 and at most {MAX_SECONDS} seconds")
+    return float(text)
+
+
+def build_parser() -> ArgumentParser:
+    """Define the options. Short ones follow kcat and rpk."""
+    parser = ArgumentParser(
+        prog="cursus-consumer",
+        usage="%(prog)s [TOPIC] [OPTIONS]",
+        description="Print the records of a Cursus topic, inspect a cluster, or create a group for a replay.",
+        epilog=EXAMPLES,
+        formatter_class=RawDescriptionHelpFormatter,
+    )
+    add = parser.add_argument
+    add("topic", nargs="?", default="", metavar="TOPIC", help="required for printing records and for --replay")
+    add("-t", "--topic", dest="topic_option", metavar="TOPIC", help="the topic, as an option")
+    add("-g", "-G", "--group", default="", help="the group; printing records joins it and commits them")
+    add(
+        "-p",
+        "--partition",
+        dest="partitions",
+        type=partition_ranges,
+        action="extend",
+        default=[],
+        metavar="LIST",
+        help="only these partitions, such as 0,2,4-7; repeatable",
+    )
+    add(
+        "-o",
+        "--from",
+        "--offset",
+        dest="start",
+        metavar="POSITION",
+        help="earliest (or beginning), latest (or end), an offset, -N for the last N records of each partition, or "
+        "PARTITION:OFFSET,... (default: the auto_offset_reset setting, or earliest)",
+    )
+    add("--follow", action="store_true", help="keep printing new records until Ctrl-C")
+    add("-w", "--watch", action="store_true", help="with --lag, refresh the table until Ctrl-C; otherwise --follow")
+    add("-c", "-n", "--count", type=int, metavar="N", help="exit after N records, or N lag tables")
+    add(
+        "-f",
+        "--format",
+        choices=["text", "json", "hex"],
+        default="text",
+        help="text prints only values; json and hex add the partition, offset and key (default: text)",
+    )
+    add("-J", dest="format", action="store_const", const="json", help="the same as --format json")
+    add("--interval", type=seconds, metavar="SECONDS", help="the time between tables of --lag --watch (default: 2)")
+    add("--dry-run", action="store_true", help="with --replay, print the offsets and create nothing")
+    add("-V", "--version", action="version", version=__version__)
+
+    action = parser.add_argument_group("actions (default: print records)").add_mutually_exclusive_group().add_argument
+    action("-L", "--list-topics", action="store_true", help="list the topics, or TOPIC's partitions")
+    action("--list-groups", action="store_true", help="list the groups, or those that read TOPIC")
+    action("--lag", action="store_true", help="print the group's lag per partition, without joining")
+    action("--check", action="store_true", help="test each connection step, without joining")
+    action("--replay", metavar="NEW_GROUP", help="create a group that starts at --from, or at --group's offsets")
+
+    # These abbreviations were unambiguous before --check and --list-topics existed.
+    add("--c", dest="count", type=int, help=SUPPRESS)
+    action("--l", dest="lag", action="store_true", help=SUPPRESS)
+
+    add = parser.add_argument_group("connection").add_argument
+    add("-b", "--brokers", metavar="HOST:PORT,...", help="the bootstrap brokers")
+    add("-F", "--settings", metavar="FILE", help="read settings from this TOML file's [cursus_consumer] table")
+    add("-X", "--set", action="append", default=[], metavar="NAME=VALUE", help="set any setting; repeatable")
+    add("--timeout", type=seconds, default=10.0, metavar="SECONDS", help="how long to retry a lookup (default: 10)")
+    return parser
+
+
+def parse(argv: Sequence[str] | None = None) -> Arguments:
+    """Parse the command line, or exit with status 2."""
+    parser = build_parser()
+    args = parser.parse_args(argv, Arguments())
+    args.follow |= args.watch
+    try:
+        read_names(args)
+        read_start(args)
+        check_combination(args)
+    except ValueError as error:
+        parser.error(str(error))
+    return args
+
+
+def read_names(args: Arguments) -> None:
+    """Merge the different ways to name the topic and the group."""
+    if args.topic and args.topic_option:
+        raise ValueError(f"topic is given twice: as {args.topic} and as {args.topic_option}")
+    args.topic = args.topic_option or args.topic
+    args.overrides = {name: value for name, _, value in (each.partition("=") for each in args.set)}
+    for name, explicit in (("topic", args.topic), ("brokers", args.brokers), ("group_id", args.group)):
+        if explicit and name in args.overrides:
+            raise ValueError(f"{name} is given twice: by --set, and as {explicit}")
+    if args.overrides.get("commit_mode", "").strip().lower() not in ("", "manual"):
+        raise ValueError("commit_mode can only be manual here: the command commits each batch after printing it")
+    args.topic = args.overrides.pop("topic", args.topic)
+    args.group = args.overrides.pop("group_id", args.group)
+
+
+def read_start(args: Arguments) -> None:
+    """Normalize `--from`. A list of offsets also selects its partitions."""
+    if args.start is not None and not re.fullmatch(
+        r"earliest|beginning|latest|end|-?\d+|\d+:\d+(,\d+:\d+)*", args.start
+    ):
+        raise ValueError(f"--from {args.start} is invalid: use earliest, latest, a number or PARTITION:OFFSET,...")
+    args.start = {"beginning": "earliest", "end": "latest"}.get(args.start, args.start or "")
+    pairs = re.findall(r"(\d+):(\d+)", args.start)
+    args.offsets = {int(partition): int(offset) for partition, offset in pairs}
+    if len(args.offsets) < len(pairs):
+        raise ValueError(f"--from {args.start} names a partition twice")
+    if args.offsets and args.partitions:
+        raise ValueError(f"--from {args.start} already selects partitions: leave out --partition")
+    args.partitions = args.partitions or [range(partition, partition + 1) for partition in args.offsets]
+
+
+def check_combination(args: Arguments) -> None:
+    """Reject missing options, and options that the action would ignore."""
+    inspects = args.check or args.list_topics or args.list_groups
+    replays = args.replay is not None
+    consumes = not (inspects or replays or args.lag)
+    joins = consumes and args.group
+    rules: list[tuple[object, str]] = [
+        ((consumes or replays) and not args.topic, "a topic is required: --list-topics shows them"),
+        (args.lag and not args.group, "--lag requires --group"),
+        (args.count is not None and args.count < 1, "--count must be 1 or more"),
+        (
+            joins and args.start not in ("", "earliest", "latest"),
+            "with --group, --from must be beginning or end: it applies only if no offset is committed. "
+            "--replay creates a group at any offset",
+        ),
+        (joins and args.partitions, "a group assigns its own partitions: leave out --partition or --group"),
+        (args.replay == "", "--replay requires a name for the new group"),
+        (replays and not (args.start or args.group), "--replay requires --from, or a --group whose offsets to copy"),
+        (replays and args.partitions and not args.start, "with --replay, --partition requires --from"),
+        (args.dry_run and not replays, "--dry-run requires --replay"),
+        (args.interval and not (args.lag and args.watch), "--interval requires --lag --watch"),
+        (
+            (inspects or replays) and (args.follow or args.count),
+            "--follow, --watch and --count apply only to records and --lag",
+        ),
+        (inspects and (args.start or args.partitions), "--from and --partition do not apply to --check or listings"),
+        (inspects and args.group and not args.check, "--group does not apply to listings: use --lag"),
+    ]
+    for is_broken, message in rules:
+        if is_broken:
+            raise ValueError(message)

@@ -1,0 +1,55 @@
+"""Builds clients from the options, the environment and the settings file."""
+
+from contextlib import closing
+from math import ceil
+from typing import Any
+
+from cursus_consumer import Consumer, load_settings
+from cursus_consumer._cli.arguments import Arguments
+from cursus_consumer._cli.output import CommandError
+from cursus_consumer._native import Admin, _read_setting
+
+GROUP_SETTINGS = ("group_id", "group_template", "group_protocol", "require_existing_group", "topic_glob")
+
+
+def settings(args: Arguments, group: str) -> dict[str, Any]:
+    """Merge the settings. The command line overrides the environment, which overrides the file."""
+    found: dict[str, Any] = {"auto_offset_reset": "earliest", **load_settings(args.settings)}
+    # The command commits each batch after printing it.
+    found |= {"enable_auto_commit": False, "commit_mode": None}
+    if args.start in ("earliest", "latest"):
+        found["auto_offset_reset"] = args.start
+    found |= {name: _read_setting(name, value) for name, value in args.overrides.items()}
+    if not group:
+        # Joining an application's group by accident would take records from it. Only the command line can name a group.
+        found = {name: value for name, value in found.items() if name not in GROUP_SETTINGS}
+    explicit = {"topic": args.topic, "brokers": args.brokers, "group_id": group}
+    return found | {name: value for name, value in explicit.items() if value}
+
+
+def open_consumer(configured: Any) -> "closing[Consumer]":
+    """Create a consumer for a `with` block that, unlike the consumer's own, does not start it."""
+    return closing(Consumer(**configured))
+
+
+def open_admin(args: Arguments, group: str = "") -> Admin:
+    """Create a client for administrative requests."""
+    configured = settings(args, group)
+    configured.pop("topic_glob", None)
+    if not group and not configured.get("topic"):
+        # Valid settings name a topic or a group. This topic is never sent.
+        configured["topic"] = "unused"
+    return Admin(configured, ceil(args.timeout * 1000))
+
+
+def group_topics(admin: Admin, topic: str) -> list[str]:
+    """Check that the client's group exists and reads `topic`. Return that topic, or without one, all of the group's."""
+    group = admin.configured_group()
+    topics = admin.group_topics(group)
+    if topics is None:
+        raise CommandError(f"there is no group {group}: --list-groups shows the existing ones")
+    if topic and topics and topic not in topics:
+        raise CommandError(f"group {group} reads {', '.join(topics)}, not {topic}")
+    if not topic and not topics:
+        raise CommandError(f"the broker does not report the topics of group {group}: name a topic")
+    return [topic] if topic else sorted(topics)

@@ -1,0 +1,70 @@
+"""Resolves `--partition` and `--from` to offsets."""
+
+from collections import deque
+from collections.abc import Collection
+
+from cursus_consumer import Consumer, TopicPartition
+from cursus_consumer._cli.arguments import Arguments
+from cursus_consumer._cli.output import CommandError
+
+Offsets = dict[TopicPartition, int]
+
+
+def select(partitions: Collection[TopicPartition], ranges: list[range]) -> list[TopicPartition]:
+    """Return those of a topic's partitions that are in the ranges, or all without ranges."""
+    for numbers in ranges:
+        if numbers[-1] >= len(partitions):
+            raise CommandError(f"there is no partition {numbers[-1]}: the topic has 0 to {len(partitions) - 1}")
+    return sorted(each for each in partitions if not ranges or any(each.partition in numbers for numbers in ranges))
+
+
+def start_offsets(consumer: Consumer, args: Arguments, position: str) -> Offsets:
+    """Return the start offset of each selected partition."""
+    partitions = select(consumer.partitions_for(args.topic, args.timeout), args.partitions)
+    begins = consumer.begin_offsets(partitions, args.timeout)
+    if position == "earliest":
+        return begins
+    ends = consumer.end_offsets(begins, args.timeout)
+    if position == "latest":
+        return ends
+    if position.startswith("-"):
+        return tail_offsets(consumer, begins, ends, -int(position), args.timeout)
+    if not args.offsets:
+        return {partition: min(max(begins[partition], int(position)), end) for partition, end in ends.items()}
+    starts = {partition: args.offsets[partition.partition] for partition in ends}
+    for partition, offset in starts.items():
+        if not begins[partition] <= offset <= ends[partition]:
+            raise CommandError(f"offset {offset} is outside {partition}: use {begins[partition]} to {ends[partition]}")
+    return starts
+
+
+def tail_offsets(consumer: Consumer, begins: Offsets, ends: Offsets, count: int, timeout: float) -> Offsets:
+    """Return the offset at which the last `count` records of each partition start.
+
+    Transaction markers, aborted records and compaction leave gaps between offsets, so this reads a growing window.
+    """
+    starts = dict(ends)
+    searching = dict(ends) if count else {}
+    window = 2 * count
+    while searching:
+        lows = {partition: max(begins[partition], end - window) for partition, end in searching.items()}
+        seen = {partition: deque[int](maxlen=min(count, end)) for partition, end in searching.items()}
+        consumer.assign(lows)
+        consumer.start(timeout)
+        while remaining_offsets(consumer, searching):
+            batch = consumer.poll(0.1)
+            for partition, records in batch.by_partition().items():
+                seen[partition].extend(offset for offset in records.offsets if offset < ends[partition])
+            if not batch and not any(consumer.lag(timeout).values()):
+                break
+        for partition, offsets in seen.items():
+            if len(offsets) == count or lows[partition] == begins[partition]:
+                starts[partition] = offsets[0] if offsets else ends[partition]
+                del searching[partition]
+        window *= 8
+    return starts
+
+
+def remaining_offsets(consumer: Consumer, ends: Offsets) -> int:
+    """Return the total number of offsets between the current positions and `ends`."""
+    return sum(max(0, end - (consumer.position(partition) or 0)) for partition, end in ends.items())

@@ -1,0 +1,62 @@
+"""Reports progress and outages on stderr."""
+
+import sys
+import time
+
+from cursus_consumer import Consumer
+from cursus_consumer._cli.output import ERASE_LINE, report
+
+OUTAGE_SECONDS = 2.0
+"""Shorter failures, such as a reconnect, are not reported."""
+
+
+class Outage:
+    """Reports the start and the end of each outage once."""
+
+    def __init__(self) -> None:
+        self.is_ongoing = False
+
+    def begin(self, cause: object) -> None:
+        """Record a lasting failure."""
+        if not self.is_ongoing:
+            report(f"{time.strftime('%X')} outage, retrying: {cause}")
+        self.is_ongoing = True
+
+    def end(self) -> None:
+        """Record a success."""
+        if self.is_ongoing:
+            report(f"{time.strftime('%X')} recovered")
+        self.is_ongoing = False
+
+
+class Progress:
+    """Watches a consumer for outages, and shows a progress line on a terminal."""
+
+    def __init__(self, consumer: Consumer, topic: str) -> None:
+        self.consumer = consumer
+        self.topic = topic
+        self.outage = Outage()
+        self.shown = sys.stderr is not None and sys.stderr.isatty()
+        self.started = self.last = time.monotonic()
+
+    def update(self, read: int, left: int | None) -> None:
+        """Refresh the status, at most five times per second."""
+        now = time.monotonic()
+        if now - self.last < 0.2:
+            return
+        self.last = now
+        stats = self.consumer.stats()
+        if stats.failing_seconds is None:
+            self.outage.end()
+        elif stats.failing_seconds >= OUTAGE_SECONDS:
+            self.outage.begin(stats.last_error)
+        if self.shown:
+            line = f"{self.topic}: {read:,} records, {read / (now - self.started):,.0f}/s"
+            line += "" if left is None else f", {left:,} remaining"
+            line += f", failing for {stats.failing_seconds:.0f} s" if self.outage.is_ongoing else ""
+            print(ERASE_LINE + line, end="", file=sys.stderr, flush=True)
+
+    def clear(self) -> None:
+        """Erase the line before other output."""
+        if self.shown:
+            print(ERASE_LINE, end="", file=sys.stderr, flush=True)
