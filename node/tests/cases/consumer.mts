@@ -248,7 +248,10 @@ export const consumerSteps: Steps = {
   async health(context, step) {
     await eventually(() => {
       const { live, ready, reason } = context.reader(step.consumer).consumer.health()
-      return context.check('the reason', reason, step.reason) ?? equal('[live, ready]', [live, ready], [step.live, step.ready])
+      return (
+        context.check('the reason', reason, step.reason) ??
+        equal('[live, ready]', [live, ready], [step.live, step.ready])
+      )
     }, within(step))
   },
   async assignment(context, step) {
