@@ -265,7 +265,7 @@ async fn superseded_commit_succeeds_and_reading_skips_to_the_committed_offset() 
 async fn pending_commits_resolve_at_the_close_deadline() {
     const COUNT: u64 = 50_000;
     let cluster = cluster_with(1, 1, COUNT).await;
-    let consumer = consumer_with(&cluster, &slow());
+    let consumer = consumer_with(&cluster, &[&slow()[..], &[("request_timeout_ms", 600_000u64.into())]].concat());
     let hold = cluster.hold("BATCH_COMMIT");
     let mut records = consumer.records();
     let mut pending = Vec::new();
