@@ -152,6 +152,9 @@ def read_names(args: Arguments) -> None:
         raise ValueError(f"topic is given twice: as {args.topic} and as {args.topic_option}")
     args.topic = args.topic_option or args.topic
     args.overrides = {name: value for name, _, value in (each.partition("=") for each in args.set)}
+    # The entry is not echoed, because it may contain a token.
+    if not all(re.fullmatch(r"[\w.-]+", name.strip()) for name in args.overrides):
+        raise ValueError("an argument of --set is malformed: use NAME=VALUE")
     for name, explicit in (("topic", args.topic), ("brokers", args.brokers), ("group_id", args.group)):
         if explicit and name in args.overrides:
             raise ValueError(f"{name} is given twice: by --set, and as {explicit}")

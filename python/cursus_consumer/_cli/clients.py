@@ -47,7 +47,8 @@ def group_topics(admin: Admin, topic: str) -> list[str]:
     group = admin.configured_group()
     topics = admin.group_topics(group)
     if topics is None:
-        raise CommandError(f"there is no group {group}: --list-groups shows the existing ones")
+        hint = "" if topic else ". With group_template, also name the topic"
+        raise CommandError(f"there is no group {group}: --list-groups shows the existing ones{hint}")
     if topic and topics and topic not in topics:
         raise CommandError(f"group {group} reads {', '.join(topics)}, not {topic}")
     if not topic and not topics:

@@ -21,6 +21,9 @@ def run(args: Arguments, name: str) -> None:
         ends = consumer.end_offsets(begins, args.timeout)
     wanted = ends | copied | chosen
     starts = {each: min(max(begins[each], wanted[each]), ends[each]) for each in sorted(ends)}
+    for each, start in starts.items():
+        if start != wanted[each]:
+            report(f"offset {wanted[each]} is outside the log of {each}: it starts at {start}")
     if args.dry_run:
         admin.check_new_group(group)
     else:

@@ -46,10 +46,10 @@ class Progress:
             return
         self.last = now
         stats = self.consumer.stats()
-        if stats.failing_seconds is None:
+        if stats.failing_seconds is None or (health := self.consumer.health()).ready:
             self.outage.end()
         elif stats.failing_seconds >= OUTAGE_SECONDS:
-            self.outage.begin(stats.last_error)
+            self.outage.begin(health.reason)
         if self.shown:
             line = f"{self.topic}: {read:,} records, {read / (now - self.started):,.0f}/s"
             line += "" if left is None else f", {left:,} remaining"

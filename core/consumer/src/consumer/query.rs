@@ -203,6 +203,7 @@ impl Consumer {
         let unacknowledged = delivery.offsets.unacknowledged();
         let (mut partitions, activity) = (delivery.progress.partitions(), delivery.progress.activity());
         for (partition, statistics) in &mut partitions {
+            statistics.committed_lag = self.settings().group_id().and(statistics.committed_lag);
             statistics.leader = status.leaders.get(partition).cloned();
             statistics.unacknowledged_offset = unacknowledged.get(partition).map(|(offset, _)| *offset);
         }

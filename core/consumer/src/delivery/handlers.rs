@@ -101,6 +101,8 @@ impl HandlerView<'_> {
     pub(crate) fn skip_poll_errors(&mut self) {
         if self.inner.events.take_timeout().is_some() {
             self.requests.rejoin = true;
+            // A call that ignores its cancellation must not make the next assignment expire immediately.
+            self.inner.polls.restart_timer();
             self.inner.activity.have_handlers_stalled = true;
             let setting = self.config.spelling.spell("max_poll_interval_ms");
             tracing::warn!(

@@ -49,6 +49,8 @@ pub(crate) struct Committer {
     is_backing_off: bool,
     is_failing: bool,
     partial_responses: u32,
+    /// Consecutive rejections. From the second on, commits count as failing even while none is queued.
+    rejections: u32,
 }
 
 impl Committer {
@@ -64,6 +66,7 @@ impl Committer {
             is_backing_off,
             is_failing,
             partial_responses,
+            rejections: 0,
         }
     }
 
@@ -123,7 +126,7 @@ impl Committer {
             );
             pending.end_stale(Error::rebalancing(message, stale, Vec::new()));
         }
-        if self.queue.is_empty() {
+        if self.queue.is_empty() && self.rejections < 2 {
             return self.clear_failure();
         }
         let Some(client) = (self.queue.is_ready() && !self.is_backing_off).then(member).flatten() else { return };
@@ -179,6 +182,7 @@ impl Committer {
             Ok(reply) if reply.count < sent.offsets.len() => self.on_partial(&sent, reply.count),
             Ok(_) => {
                 self.cx.health.status().commits += 1;
+                self.rejections = 0;
                 self.clear_failure();
                 self.backoff.reset();
                 self.partial_responses = 0;
@@ -238,6 +242,7 @@ impl Committer {
     }
 
     fn reject(&mut self, sent: &Sent, kind: ErrorKind, error: &BrokerError) {
+        self.rejections = self.rejections.saturating_add(1);
         for pending in self.queue.take(sent) {
             let message = format!("the broker rejected the commit of {}: {error}", listed(pending.offsets().keys()));
             pending.end_rejected(Error::from_broker(kind, message, error.clone()));
@@ -321,6 +326,7 @@ impl Committer {
 
     /// Returns true if a request of the ended assignment is in flight. It no longer blocks new commits.
     pub(crate) fn end_assignment(&mut self) -> bool {
+        self.rejections = 0;
         self.fail_stale();
         self.queue.unblock()
     }

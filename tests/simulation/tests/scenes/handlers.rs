@@ -281,3 +281,30 @@ fn a_call_that_returns_after_the_last_revocation_callback_is_not_committed() {
         assert_eq!(committed(scene), [1]);
     });
 }
+
+#[test]
+fn a_stuck_call_causes_one_rebalance_per_poll_interval() {
+    play(Options::default(), async |scene| {
+        fill(scene, 1, 4, 4);
+        let consumer = scene.consumer(&[("max_poll_interval_ms", 4_000u64.into())]);
+        let run = consumer.driver().run(&by_key(), None, false).unwrap();
+        let stuck = next_job(&consumer, &run).await;
+        sleep(7 * SECOND).await;
+        assert_eq!((stuck.is_cancelled(), consumer.statistics().rebalances, consumer.health().live), (true, 1, false));
+    });
+}
+
+#[test]
+fn rejected_commits_end_readiness_until_one_succeeds() {
+    play(Options::default(), async |scene| {
+        fill(scene, 1, 4, 4);
+        scene.cluster.fail_next("BATCH_COMMIT", 1_000, "disk_full").unwrap();
+        let consumer = scene.consumer(&[]);
+        spawn(&consumer, by_key(), &Finished::default(), |_| 1);
+        sleep(18 * SECOND).await;
+        assert!(consumer.health().reason.unwrap().contains("disk_full"));
+        scene.cluster.clear_faults();
+        sleep(6 * SECOND).await;
+        assert_eq!((consumer.health().ready, committed(scene)), (true, vec![4]));
+    });
+}
