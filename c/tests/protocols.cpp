@@ -72,7 +72,7 @@ TEST(cooperative_close_lets_on_revoked_commit_and_survives_its_exception) {
     }
     EQUAL(calls, 1);
     for (const auto partition : {0u, 1u}) {
-      EQUAL(cluster.committed("t", partition), ending == "destructor" ? CURSUS_NO_OFFSET : 5u);
+      EQUAL(cluster.committed("t", partition), ending == "destructor" ? 0u : 5u);
     }
   }
 }

@@ -21,6 +21,10 @@ pub(crate) struct Pending {
 }
 
 impl Pending {
+    pub(super) fn is_automatic(&self) -> bool {
+        self.automatic
+    }
+
     pub(super) fn new(
         offsets: FencedOffsets,
         deadline: Option<Instant>,

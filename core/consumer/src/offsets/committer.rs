@@ -49,7 +49,8 @@ pub(crate) struct Committer {
     is_backing_off: bool,
     is_failing: bool,
     partial_responses: u32,
-    /// Consecutive rejections. From the second on, commits count as failing even while none is queued.
+    /// Consecutive rejections of automatic commits, which no caller sees. From the second on, commits count as failing even
+    /// while none is queued.
     rejections: u32,
 }
 
@@ -242,8 +243,8 @@ impl Committer {
     }
 
     fn reject(&mut self, sent: &Sent, kind: ErrorKind, error: &BrokerError) {
-        self.rejections = self.rejections.saturating_add(1);
         for pending in self.queue.take(sent) {
+            self.rejections = self.rejections.saturating_add(pending.is_automatic().into());
             let message = format!("the broker rejected the commit of {}: {error}", listed(pending.offsets().keys()));
             pending.end_rejected(Error::from_broker(kind, message, error.clone()));
         }
