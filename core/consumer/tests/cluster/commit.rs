@@ -678,3 +678,20 @@ async fn pending_commit_reports_the_consumers_fatal_error() {
     }
     panic!("no commit said that its topic is gone");
 }
+
+#[tokio::test]
+async fn an_applied_commit_succeeds_although_its_assignment_ended_before_the_response() {
+    let cluster = cluster_with(1, 1, 1).await;
+    let settings = [("max_poll_interval_ms", 1_500u64.into()), ("request_timeout_ms", 30_000u64.into())];
+    let consumer = consumer_with(&cluster, &settings);
+    let batch = within_timeout("a record", consumer.poll(None)).await.unwrap();
+    let (commit, leave) = (cluster.hold("BATCH_COMMIT"), cluster.hold("LEAVE_GROUP"));
+    let sent = consumer.commit_async((&batch).into(), None).unwrap();
+    within_timeout("the commit to arrive", commit.reached()).await;
+    wait_until("the poll timeout", &consumer, |c| c.assignment().is_empty()).await;
+    drop(commit);
+    within_timeout("the response", sent).await.unwrap();
+    assert_eq!(cluster.committed("g", "t")[&0], 1);
+    drop(leave);
+    closed(&consumer).await;
+}
