@@ -217,6 +217,18 @@ impl Session {
         }
     }
 
+    /// The final automatic commit of a revocation or a close omits offsets that an explicit commit covers, so it is repeated
+    /// if that commit times out.
+    pub(super) fn expire_commits(&mut self, now: Instant) {
+        if self.committer.next_deadline().is_some_and(|deadline| deadline <= now) {
+            self.committer.expire(now);
+            let is_revoking = self.cx.delivery.assignment.of_topic(&self.member.topic).values().any(|it| it.revoking);
+            if is_revoking || self.cx.delivery.lifecycle.state() == State::Closing {
+                self.auto_commit();
+            }
+        }
+    }
+
     fn refresh_committed(&self) {
         self.member.offsets().into_iter().for_each(|offsets| self.committer.refresh(offsets));
     }
