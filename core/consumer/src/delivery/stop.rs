@@ -10,7 +10,7 @@ use crate::types::Rebalance;
 pub(crate) struct Stop(pub(super) Arc<Monitor>);
 
 impl Stop {
-    /// Ends delivery for good. Returns false if the consumer is closing, or stopping with an earlier deadline.
+    /// Ends delivery permanently. Returns false if the consumer is closing, or stopping with an earlier deadline.
     pub(crate) fn begin(&self, deadline: Instant) -> bool {
         self.0.update(|inner| {
             if inner.is_closing() || inner.stop_deadline.is_some_and(|earlier| earlier <= deadline) {

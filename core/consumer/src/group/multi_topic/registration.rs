@@ -36,8 +36,14 @@ pub(super) async fn verify(cx: &Context, coordinator: &Coordinator) -> Result<Re
         return Err(mismatch(format!("has a fixed list of topics: subscribe to them by name, or set {glob_setting}")));
     }
     if status.is_none() && may_register {
-        register(cx, coordinator).await?;
-        status = Some(coordinator.status().await?);
+        status = Some(match register(cx, coordinator).await {
+            Ok(()) => coordinator.status().await?,
+            // Another member may have registered the same topics first, when they had fewer partitions.
+            Err(JoinError::Fatal(error)) if error.kind() == ErrorKind::GroupTopicMismatch => {
+                lookup(cx, coordinator, Purpose::MultiTopic).await?.ok_or(JoinError::Fatal(error))?
+            }
+            Err(error) => return Err(error),
+        });
     }
     let status = status.ok_or_else(|| RequestError::Unsent(format!("the coordinator does not know group {group}")))?;
     let topics: BTreeSet<_> = status.topics.iter().filter_map(|name| Topic::new(name).ok()).collect();
