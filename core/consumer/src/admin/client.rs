@@ -52,7 +52,7 @@ impl Admin {
         QueryClient { may_be_missing: false, ..Identity::new(&self.cx, group).queries(&self.cx, topic) }
     }
 
-    /// Runs an operation until it ends, times out or the brokers reject the settings. `action` follows "cannot".
+    /// Runs an operation until it ends, times out or the brokers reject the settings. Errors start with "cannot {action}".
     pub(super) async fn within<T>(&self, action: &str, operation: impl Future<Output = Result<T>>) -> Result<T> {
         let limit = self.timeout;
         self.cx.health.status().last_error = None;

@@ -62,7 +62,7 @@ impl Admin {
         Ok(listing)
     }
 
-    /// Returns `None` if the group does not exist. A restarted coordinator may deny an existing group, so that answer
+    /// Returns `None` if the group does not exist. A restarted coordinator may report an existing group as missing, so that answer
     /// must repeat: for `topic_missing_timeout_ms`, unless the brokers report their recovery.
     pub async fn find_group(&self, group: &str) -> Result<Option<GroupSummary>> {
         let (coordinator, action) = (self.coordinator(&name(group)?), format!("look up group {group}"));

@@ -19,7 +19,7 @@ const CANCEL_GRACE: Duration = Duration::from_secs(1);
 /// The most abandoned calls, in addition to the concurrency. Each may hold a thread.
 const MAX_ABANDONED: usize = 1_000;
 
-/// The longest time that a drain spends on starting the records in gaps.
+/// How long a stop or revocation may keep starting queued records that precede already started ones.
 const MAX_GAP_FILLING: Duration = Duration::from_secs(5);
 
 /// A job gets longer leases while it returns to the scheduler within this time. A slow job gets none, so partitions take turns.
@@ -386,7 +386,7 @@ impl Scheduler {
                 self.put_back(item, None);
             }
             (Outcome::Failed, _) => match self.on_failure(&mut item, false) {
-                // This job has the cause, so it continues with the item.
+                // Only this job has the handler's error, so it runs the failure callback or fails the run.
                 None if item.action == Action::Report || self.result.is_none() => {
                     return Some(self.start(job, cancellation, item, 0, view));
                 }
