@@ -31,7 +31,7 @@ inline std::map<std::string, void (*)()> &tests() {
   std::exit(1);
 }
 
-#define CHECK(condition) ((condition) ? (void)0 : fail(__FILE__, __LINE__, "not so: " #condition))
+#define CHECK(condition) ((condition) ? (void)0 : fail(__FILE__, __LINE__, "check failed: " #condition))
 
 template <class Value>
 std::string shown(const Value &value) {
@@ -46,6 +46,12 @@ void equal(const char *file, int line, const char *what, const Found &found, con
 }
 
 #define EQUAL(found, expected) equal(__FILE__, __LINE__, #found, found, expected)
+
+inline void contains(const char *file, int line, const std::string &text, const char *part) {
+  if (text.find(part) == std::string::npos) fail(file, line, '"' + text + "\" does not contain \"" + part + '"');
+}
+
+#define CONTAINS(text, part) contains(__FILE__, __LINE__, text, part)
 
 /** Checks that a call fails with the given code and message text. */
 template <class Call>

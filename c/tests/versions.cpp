@@ -96,7 +96,8 @@ static std::string stderr_during_outage(const bool &done) {
 TEST(an_outage_is_one_line_on_stderr_by_default) {
   const std::string output = stderr_during_outage(false);
   EQUAL(output.find('\n'), output.size() - 1);
-  CHECK(output.find("refused") != std::string::npos && output.find("group=unreachable") != std::string::npos);
+  CONTAINS(output, "connection refused");
+  CONTAINS(output, "group=unreachable");
 }
 
 TEST(an_outage_goes_to_the_log_callback_if_one_is_set) {

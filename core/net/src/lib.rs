@@ -8,6 +8,6 @@ mod network;
 mod randomness;
 mod tcp;
 
-pub use network::{BoxFuture, Listener, Network, Socket};
+pub use network::{BoxFuture, Listener, Network, PortReservation, Socket};
 pub use randomness::{Randomness, SplitMix, SystemRandomness};
 pub use tcp::Tcp;

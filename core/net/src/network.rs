@@ -2,6 +2,7 @@ use std::future::Future;
 use std::io;
 use std::net::SocketAddr;
 use std::pin::Pin;
+use std::sync::Arc;
 
 use tokio::io::{AsyncRead, AsyncWrite};
 
@@ -25,6 +26,9 @@ pub trait Network: Send + Sync + 'static {
     fn listen(&self, address: SocketAddr) -> BoxFuture<'_, io::Result<Box<dyn Listener>>>;
 }
 
+/// Keeps the operating system from assigning a port to another socket, until it is dropped.
+pub type PortReservation = Arc<dyn Send + Sync>;
+
 /// A listening socket. Dropping it stops listening.
 pub trait Listener: Send + Sync {
     /// Returns the bound address, including the port that was chosen.
@@ -36,4 +40,10 @@ pub trait Listener: Send + Sync {
 
     /// Accepts a connection and returns it with the peer's address.
     fn accept(&self) -> BoxFuture<'_, io::Result<(Box<dyn Socket>, SocketAddr)>>;
+
+    /// Returns a reservation of the port that outlives the listener, if the platform supports one. Once the listener is
+    /// dropped, connections are refused, and only an explicit [`Network::listen`] on that port can take it.
+    fn reserve_port(&self) -> Option<PortReservation> {
+        None
+    }
 }

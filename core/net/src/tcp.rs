@@ -2,12 +2,13 @@ use std::io::{self, IoSlice};
 use std::net::SocketAddr;
 use std::pin::Pin;
 use std::process;
+use std::sync::Arc;
 use std::task::{Context, Poll, ready};
 
 use tokio::io::{AsyncRead, AsyncWrite, Interest, ReadBuf};
-use tokio::net::{TcpListener, TcpStream};
+use tokio::net::{TcpListener, TcpSocket, TcpStream};
 
-use crate::network::{BoxFuture, Listener, Network, Socket};
+use crate::network::{BoxFuture, Listener, Network, PortReservation, Socket};
 
 /// The operating system's TCP. It sets `TCP_NODELAY`, because frames are written whole and should be sent immediately.
 #[derive(Debug, Default, Clone, Copy)]
@@ -32,9 +33,21 @@ impl Network for Tcp {
 
     fn listen(&self, address: SocketAddr) -> BoxFuture<'_, io::Result<Box<dyn Listener>>> {
         Box::pin(async move {
-            Ok(Box::new(TcpAcceptor(ShutdownOnDrop::new(TcpListener::bind(address).await?))) as Box<dyn Listener>)
+            // Only Linux lets a listener share its address with an idle socket.
+            let reservation = cfg!(target_os = "linux").then(|| bind_idle(address)).transpose()?;
+            let address = reservation.as_ref().map_or(Ok(address), TcpSocket::local_addr)?;
+            let listener = ShutdownOnDrop::new(TcpListener::bind(address).await?);
+            Ok(Box::new(TcpAcceptor { listener, reservation: reservation.map(Arc::new) }) as Box<dyn Listener>)
         })
     }
+}
+
+/// Binds a socket that never listens. The kernel skips its port when it chooses a free one.
+fn bind_idle(address: SocketAddr) -> io::Result<TcpSocket> {
+    let socket = if address.is_ipv4() { TcpSocket::new_v4() } else { TcpSocket::new_v6() }?;
+    socket.set_reuseaddr(true)?;
+    socket.bind(address)?;
+    Ok(socket)
 }
 
 /// Shuts a socket down on drop, so that it closes even if a forked child holds a copy of the descriptor. Dropping the
@@ -76,18 +89,25 @@ impl<T> AsSocket for T {
     fn shut_down(&self) {}
 }
 
-struct TcpAcceptor(ShutdownOnDrop<TcpListener>);
+struct TcpAcceptor {
+    listener: ShutdownOnDrop<TcpListener>,
+    reservation: Option<Arc<TcpSocket>>,
+}
 
 impl Listener for TcpAcceptor {
     fn local_address(&self) -> io::Result<SocketAddr> {
-        self.0.socket.local_addr()
+        self.listener.socket.local_addr()
     }
 
     fn accept(&self) -> BoxFuture<'_, io::Result<(Box<dyn Socket>, SocketAddr)>> {
         Box::pin(async move {
-            let (stream, peer) = self.0.socket.accept().await?;
+            let (stream, peer) = self.listener.socket.accept().await?;
             Ok((TcpConnection::new(stream)?, peer))
         })
+    }
+
+    fn reserve_port(&self) -> Option<PortReservation> {
+        Some(self.reservation.clone()?)
     }
 }
 
@@ -171,12 +191,12 @@ mod tests {
     async fn drop_closes_a_socket_despite_a_duplicate_descriptor() {
         use std::os::fd::AsFd as _;
 
-        let listener = TcpAcceptor(ShutdownOnDrop::new(TcpListener::bind("127.0.0.1:0").await.unwrap()));
-        let address = listener.local_address().unwrap();
+        let listener = ShutdownOnDrop::new(TcpListener::bind("127.0.0.1:0").await.unwrap());
+        let address = listener.socket.local_addr().unwrap();
         let mut client = Tcp.connect(address).await.unwrap();
-        let (accepted, _) = listener.0.socket.accept().await.unwrap();
+        let (accepted, _) = listener.socket.accept().await.unwrap();
         let accepted = ShutdownOnDrop::new(accepted);
-        let copies = [listener.0.socket.as_fd(), accepted.socket.as_fd()].map(|it| it.try_clone_to_owned().unwrap());
+        let copies = [listener.socket.as_fd(), accepted.socket.as_fd()].map(|it| it.try_clone_to_owned().unwrap());
         drop((listener, accepted));
         assert_eq!(client.read(&mut [0; 1]).await.unwrap(), 0, "the connection has ended");
         assert!(Tcp.connect(address).await.is_err(), "the listener must be closed");

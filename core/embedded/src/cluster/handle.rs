@@ -106,6 +106,13 @@ impl Cluster {
         let clock = Clock::new();
         let state = State::new(Arc::new(options.bounded()), addresses, advertised, clock.now());
         let shared = Arc::new(Shared::new(state, clock));
+        // Otherwise a stopped broker's port could go to another test's cluster, and clients would connect to that.
+        let reservations: Vec<_> = listeners.iter().filter_map(|listener| listener.reserve_port()).collect();
+        let stopped = shared.root.clone().cancelled_owned();
+        shared.tasks.spawn(async move {
+            stopped.await;
+            drop(reservations);
+        });
         for (index, listener) in listeners.into_iter().enumerate() {
             server::launch(&shared, index, listener);
         }

@@ -92,7 +92,7 @@ pub(crate) fn take_down(shared: &Shared, broker: usize) -> Option<Running> {
     })
 }
 
-/// Stops a broker's tasks, immediately or after their current requests. The port is free on return.
+/// Stops a broker's tasks, immediately or after their current requests. The listener is closed on return.
 pub(crate) async fn end(running: Running, gracefully: bool) {
     running.tasks.close();
     if gracefully {

@@ -46,6 +46,18 @@ async fn kill_and_restart_work_over_tcp() {
     cluster.stop().await;
 }
 
+#[cfg(target_os = "linux")]
+#[tokio::test]
+async fn a_killed_broker_keeps_its_port() {
+    let cluster = Cluster::start(Options::default()).await.unwrap();
+    let address = cluster.brokers()[0].parse().unwrap();
+    let bind = || tokio::net::TcpSocket::new_v4().unwrap().bind(address);
+    cluster.kill_broker(0).await.unwrap();
+    assert_eq!(bind().unwrap_err().kind(), io::ErrorKind::AddrInUse);
+    cluster.restart_broker(0).await.unwrap();
+    cluster.stop().await;
+}
+
 #[tokio::test(start_paused = true)]
 async fn graceful_stop_finishes_requests_in_progress() {
     let cluster = with_topic(1, 1).await;
