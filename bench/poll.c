@@ -32,7 +32,7 @@ static cursus_batch_t *poll(cursus_consumer_t *consumer) {
   cursus_batch_t *batch;
   check(cursus_consumer_poll(consumer, POLL_TIMEOUT, &batch));
   if (cursus_batch_count(batch) > 0) return batch;
-  fprintf(stderr, "nothing came for %d ms\n", POLL_TIMEOUT);
+  fprintf(stderr, "no records arrived within %d ms\n", POLL_TIMEOUT);
   exit(1);
 }
 

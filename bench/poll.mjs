@@ -13,7 +13,7 @@ const [CONCURRENCY, DELAY] = [256, 10]
 /** Take the next batch. */
 async function poll(consumer) {
   const batch = await consumer.poll({ timeoutMs: POLL_TIMEOUT })
-  if (batch.length === 0) throw new Error(`nothing came for ${POLL_TIMEOUT} ms`)
+  if (batch.length === 0) throw new Error(`no records arrived within ${POLL_TIMEOUT} ms`)
   return batch
 }
 

@@ -51,7 +51,7 @@ def members(count: int, rounds: int, wire_version: int) -> dict[str, float]:
 def draw(partitions: Curve, sizes: dict[int, Curve], idle: Curve, path: Path) -> None:
     """Draw the three curves."""
     if importlib.util.find_spec("matplotlib") is None:
-        print("matplotlib isn't installed: nothing is drawn (pip install -r bench/requirements.txt)")
+        print("matplotlib is not installed: skipping the chart (pip install -r bench/requirements.txt)")
         return
     import matplotlib.pyplot as plt
 

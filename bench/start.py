@@ -22,7 +22,7 @@ with Consumer(brokers=sys.argv[1].split(","), topic=sys.argv[2], group_id=sys.ar
 import { Consumer } from 'cursus-consumer'
 const [brokers, topic, groupId] = process.argv.slice(-3)
 const consumer = new Consumer({ brokers: brokers.split(','), topic, groupId })
-if ((await consumer.poll({ timeoutMs: 10000 })).length === 0) throw new Error('nothing came')
+if ((await consumer.poll({ timeoutMs: 10000 })).length === 0) throw new Error('no records arrived')
 await consumer.close()
 """,
 }
@@ -61,7 +61,7 @@ def main() -> None:
         loads["confluent_kafka"] = [*python, "import confluent_kafka"]
     if (HERE / "rdkafka/node_modules").exists():
         loads["node-rdkafka"] = ["node", "--eval", f"require({str(HERE / 'rdkafka/node_modules/node-rdkafka')!r})"]
-    print("loading, in ms beyond the bare interpreter")
+    print("import time in ms, excluding interpreter startup")
     for name, command in loads.items():
         language = "Node" if command[0] == "node" else "Python"
         print(f"  {name:<20}{took(command, rounds) - bare[language]:>8.0f}   ({language} itself: {bare[language]:.0f})")

@@ -60,7 +60,7 @@ async fn read(consumer: &Consumer, records: u64, touch: bool, idle: Duration) ->
 async fn poll(consumer: &Consumer) -> Result<Batch> {
     let batch = consumer.poll(Some(POLL_TIMEOUT)).await?;
     if batch.is_empty() {
-        return Err(format!("nothing came for {POLL_TIMEOUT:?}: {:?}", consumer.statistics()).into());
+        return Err(format!("no records within {POLL_TIMEOUT:?}: {:?}", consumer.statistics()).into());
     }
     Ok(batch)
 }

@@ -93,7 +93,7 @@ fn shrink() {
             fewer.names.remove(&*format!("a-topic-of-a-usual-name-{topic}"));
             costs.push(settled.round(&fewer).as_secs_f64() * 1e6 / members as f64);
         }
-        println!("a heartbeat that drops a topic, of a member that reads {topics}: {:.1} µs", median(costs));
+        println!("a heartbeat that drops one of {topics} topics: {:.1} µs", median(costs));
     }
 }
 

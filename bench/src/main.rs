@@ -77,7 +77,7 @@ enum Program {
         /// A setting of the consumer, as `mode=streaming`; may be repeated.
         #[arg(long = "set", value_name = "NAME=VALUE")]
         settings: Vec<String>,
-        /// For how many seconds to measure; without `--records` nothing is written meanwhile.
+        /// The measurement time in seconds. Without `--records`, the topic stays idle.
         #[arg(long, default_value_t = 10)]
         seconds: u64,
     },
@@ -103,7 +103,7 @@ enum Program {
         #[arg(long = "set", value_name = "NAME=VALUE")]
         settings: Vec<String>,
     },
-    /// Makes a topic and writes records to it.
+    /// Creates a topic and writes records to it.
     Publish {
         #[command(flatten)]
         source: Source,
