@@ -39,7 +39,7 @@ void test('each row of the table is a class with its code, number and traits, th
     }
   }
   const errors = Object.values(cursus).filter((it) => it.prototype instanceof cursus.CursusError)
-  assert.equal(errors.length, table.length, 'the package has errors that the table has not')
+  assert.equal(errors.length, table.length, 'the package has errors missing from the table')
 })
 
 void test('a panic is an error, thrown and rejected', async () => {

@@ -27,7 +27,7 @@ void test('a rebalance rejects one poll, and earlier records cannot be committed
   await consumer.poll()
 })
 
-void test('listeners are awaited in order, before a record of the new assignment comes', async (t) => {
+void test('listeners are awaited in order, before the first record of the new assignment', async (t) => {
   const cluster = await startCluster(t, { records: 10 })
   const consumer = consume(cluster)
   const events: string[] = []

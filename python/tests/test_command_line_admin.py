@@ -74,7 +74,7 @@ def test_an_outage_and_its_end_are_reported(cluster: EmbeddedCluster, options: s
     ("options", "starts"),
     [("-o earliest", [0, 0, 0, 0]), ("-o -2 -p1", [10, 8, 10, 10]), ("-gbilling -o 0:1,3:9", [1, 5, 5, 9])],
 )
-def test_replay_starts_where_its_dry_run_says(cluster: EmbeddedCluster, options: str, starts: list[int]) -> None:
+def test_replay_starts_at_the_offsets_of_its_dry_run(cluster: EmbeddedCluster, options: str, starts: list[int]) -> None:
     command = ["orders", "--replay=again", *options.split()]
     assert cli(cluster, *command, "--dry-run").column("start") == starts
     assert not group_changes(cluster)

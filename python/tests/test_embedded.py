@@ -290,7 +290,7 @@ def test_only_a_realistic_cluster_has_propagation_delays(make_cluster: MakeClust
     assert time.monotonic() - began >= 0.1
 
 
-def test_a_hold_holds_until_it_is_released(cluster: EmbeddedCluster, make_consumer: MakeConsumer) -> None:
+def test_a_hold_blocks_its_request_until_it_is_released(cluster: EmbeddedCluster, make_consumer: MakeConsumer) -> None:
     consumer = make_consumer()
     with cluster.hold("JOIN_GROUP") as hold:
         assert not hold.is_reached()

@@ -135,7 +135,7 @@ def test_killed_at_random_moments_it_writes_each_result_once(processing: Embedde
 
 
 @pytest.mark.parametrize("command", COMMANDS)
-@pytest.mark.parametrize("fate", ["done unheard", "late"])
+@pytest.mark.parametrize("fate", ["reply lost", "late"])
 def test_killed_with_a_command_in_flight_it_writes_each_result_once(
     processing: EmbeddedCluster, start: Start, command: str, fate: str
 ) -> None:
@@ -149,7 +149,7 @@ def test_killed_with_a_command_in_flight_it_writes_each_result_once(
     kill(program)
     expire_all(processing)
     processing.clear_requests()
-    if fate == "done unheard":
+    if fate == "reply lost":
         held.release()
         processing.wait_for(lambda: not any(map(processing.connections, range(3))), timeout=TIMEOUT)
         program = start("worker")

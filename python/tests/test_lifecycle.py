@@ -14,7 +14,7 @@ from cursus_consumer.testing import EmbeddedCluster
 from support import Background, duration, poll_records, until
 
 
-def test_making_a_consumer_sends_nothing(cluster: EmbeddedCluster, consumer: Consumer) -> None:
+def test_creating_a_consumer_sends_nothing(cluster: EmbeddedCluster, consumer: Consumer) -> None:
     assert consumer.state is State.NEW
     assert consumer.stats().member is None
     assert [cluster.connections(broker) for broker in range(3)] == [0, 0, 0]

@@ -65,7 +65,7 @@ def test_poll_returns_at_most_max_poll_records(cluster: EmbeddedCluster, make_co
     assert len(set(positions(records))) == 100
 
 
-def test_a_poll_that_waits_ends_with_the_first_record(cluster: EmbeddedCluster, consumer: Consumer) -> None:
+def test_a_waiting_poll_returns_on_the_first_record(cluster: EmbeddedCluster, consumer: Consumer) -> None:
     consumer.start(timeout=10.0)
     poll = Background(lambda: consumer.poll(timeout=None))
     cluster.produce("orders", ["at last"], partition=1)
@@ -238,7 +238,7 @@ def test_with_auto_commit_polls_may_not_overlap(cluster: EmbeddedCluster, make_c
             return True
         return False
 
-    until(refused, "the second poll is refused")
+    until(refused, "the second poll is rejected")
     cluster.produce("orders", ["x"])
     assert len(first.result()) == 1
     consumer.poll(timeout=0)

@@ -116,7 +116,7 @@ with EmbeddedCluster(brokers=1) as cluster, cluster.hold("LIST"), consumer:
 
 
 @forks
-def test_a_child_makes_consumers_of_its_own(cluster: EmbeddedCluster) -> None:
+def test_a_child_can_create_new_consumers(cluster: EmbeddedCluster) -> None:
     cluster.fill("orders", 40, 10)
     output = run_python(
         CHILD

@@ -17,7 +17,7 @@ moves = pytest.mark.parametrize("move", MOVES.values(), ids=MOVES)
 
 
 @pytest.mark.parametrize("partition", [1, TopicPartition("orders", 1)], ids=["number", "in full"])
-def test_a_seek_goes_back_and_forth(
+def test_a_seek_moves_backward_and_forward(
     cluster: EmbeddedCluster, consumer: Consumer, partition: TopicPartition | int
 ) -> None:
     cluster.produce("orders", [str(i) for i in range(10)], partition=1)

@@ -42,7 +42,7 @@ async fn a_consumer_that_is_dropped_leaves_its_group() {
     let left = within_timeout("the member to leave", fixture.wait_members(0));
     let before = std::time::Instant::now();
     left.await;
-    assert!(before.elapsed().as_secs() < 5, "it expired rather than left");
+    assert!(before.elapsed().as_secs() < 5, "the member expired instead of leaving");
 }
 
 crate::harness::tests! {

@@ -33,7 +33,7 @@ impl Cluster {
             })
             .await;
         }
-        within_timeout("every broker to lead, and to go on leading", async {
+        within_timeout("every broker to be a stable leader", async {
             loop {
                 let topic = unique("settled").parse().unwrap();
                 fixture.create_topic(&topic, 12).await;

@@ -84,7 +84,7 @@ async fn auto_commit_runs_periodically_and_at_close() {
     fixture.wait_committed(&BTreeMap::from([(0, 150), (1, 150)])).await;
 }
 
-async fn a_commit_from_before_a_rebalance_is_refused_and_changes_nothing() {
+async fn a_commit_from_before_a_rebalance_is_rejected_and_changes_nothing() {
     let fixture = Fixture::any().await;
     fixture.create(2).await;
     fixture.fill(2, 0..50, 50).await;
@@ -125,8 +125,9 @@ async fn a_commit_fenced_by_the_broker_is_a_rebalance() {
     read(&first, &mut seen, 100).await;
     let second = fixture.consumer(&slow);
     started(&second).await;
-    let error =
-        within_timeout("the commit", first.commit(Commit::All, Some(TIMEOUT))).await.expect_err("the group moved on");
+    let error = within_timeout("the commit", first.commit(Commit::All, Some(TIMEOUT)))
+        .await
+        .expect_err("the generation is stale");
     assert_eq!(error.kind(), ErrorKind::Rebalancing, "{error}");
     assert_eq!(fixture.all_committed(2).await, BTreeMap::from([(0, 0), (1, 0)]));
     until("the new assignment", &first, |c| c.statistics().rebalances == 1 && c.assignment().len() == 1).await;
@@ -160,7 +161,9 @@ async fn a_regression_is_rejected_and_a_superseded_commit_succeeds() {
         generation: statistics.generation,
     };
     ask(&fixture.coordinator(&fixture.group).await, &behind_our_back).await.unwrap();
-    within_timeout("the commit", consumer.commit(&batches[2], Some(TIMEOUT))).await.expect("the group is there");
+    within_timeout("the commit", consumer.commit(&batches[2], Some(TIMEOUT)))
+        .await
+        .expect("a superseded commit succeeds");
     assert_eq!(consumer.statistics().overtaken_commits, 1);
     fixture.wait_committed(&BTreeMap::from([(0, 90)])).await;
     // Fetching and committing continue from that offset.
@@ -171,7 +174,7 @@ async fn a_regression_is_rejected_and_a_superseded_commit_succeeds() {
     closed(&consumer).await;
 }
 
-async fn a_transaction_takes_a_batchs_offsets_with_it_and_a_rebalance_keeps_them_out() {
+async fn a_transaction_commits_batch_offsets_unless_a_rebalance_fences_it() {
     let fixture = Fixture::any().await;
     fixture.create(2).await;
     fixture.fill(2, 0..20, 50).await;
@@ -192,7 +195,7 @@ async fn a_transaction_takes_a_batchs_offsets_with_it_and_a_rebalance_keeps_them
     stage(&mut writer, out.as_str(), &batch).await;
     let second = fixture.consumer(&[]);
     started(&second).await;
-    let error = within_timeout("the commit", writer.commit()).await.expect_err("the group moved on");
+    let error = within_timeout("the commit", writer.commit()).await.expect_err("the generation is stale");
     assert!(matches!(error.meaning(), Some(Meaning::GenerationMismatch { .. })), "{error}");
     within_timeout("the abort", writer.abort()).await.unwrap();
     assert_eq!(fixture.all_committed(2).await, expected);
@@ -237,8 +240,8 @@ crate::harness::tests! {
         a_commit_is_seen_by_fetch_offset_and_the_member_by_group_status,
         a_new_consumer_resumes_at_the_committed_offset,
         auto_commit_runs_periodically_and_at_close,
-        a_commit_from_before_a_rebalance_is_refused_and_changes_nothing,
+        a_commit_from_before_a_rebalance_is_rejected_and_changes_nothing,
         a_commit_fenced_by_the_broker_is_a_rebalance,
         a_regression_is_rejected_and_a_superseded_commit_succeeds,
-        a_transaction_takes_a_batchs_offsets_with_it_and_a_rebalance_keeps_them_out;
+        a_transaction_commits_batch_offsets_unless_a_rebalance_fences_it;
 }

@@ -55,7 +55,7 @@ pub(crate) async fn told(consumer: &Consumer) -> usize {
         }
     });
     let stale = stale.await;
-    until("it to run again", consumer, |consumer| consumer.state() == State::Running).await;
+    until("the consumer to run again", consumer, |consumer| consumer.state() == State::Running).await;
     stale
 }
 
@@ -132,12 +132,12 @@ impl Seen {
         self.distinct.get(&partition).cloned().unwrap_or_default()
     }
 
-    /// Every partition's records came in their order, each once, from the start up to the given end.
+    /// Asserts that each partition's records arrived once and in order, from offset 0 up to the given end.
     pub(crate) fn assert_each_once_in_order(&self, ends: &BTreeMap<u32, u64>) {
         ends.iter().for_each(|(partition, end)| self.assert_exactly(*partition, 0..*end));
     }
 
-    /// A partition's records came in their order, each once: these and no others.
+    /// Asserts that exactly these offsets of a partition arrived, once and in order.
     pub(crate) fn assert_exactly(&self, partition: u32, expected: std::ops::Range<u64>) {
         let offsets = self.offsets.get(&partition).cloned().unwrap_or_default();
         assert!(

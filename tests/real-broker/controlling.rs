@@ -9,7 +9,7 @@ use cursus_embedded::TransactionalWriter;
 use crate::consumers::{Seen, TIMEOUT, closed, poll, read, started, until, within_timeout};
 use crate::fixture::{Fixture, unique};
 
-async fn a_seek_goes_below_and_above_what_is_committed() {
+async fn a_seek_moves_below_and_above_the_committed_offset() {
     let fixture = Fixture::any().await;
     fixture.create(2).await;
     fixture.fill(2, 0..100, 50).await;
@@ -75,9 +75,9 @@ async fn watermarks_and_lag_are_reported_and_a_trailing_marker_is_no_lag() {
         let consumer = fixture.consumer(&settings);
         started(&consumer).await;
         let both = [fixture.tp(0), fixture.tp(1), fixture.tp(9)];
-        let begins = within_timeout("the begins", consumer.begin_offsets(&both, Some(TIMEOUT))).await.unwrap();
+        let begins = within_timeout("the start offsets", consumer.begin_offsets(&both, Some(TIMEOUT))).await.unwrap();
         assert_eq!(begins, BTreeMap::from([(fixture.tp(0), 0), (fixture.tp(1), 0)]), "{isolation}");
-        let ends = within_timeout("the ends", consumer.end_offsets(&both, Some(TIMEOUT))).await.unwrap();
+        let ends = within_timeout("the end offsets", consumer.end_offsets(&both, Some(TIMEOUT))).await.unwrap();
         assert_eq!(ends, BTreeMap::from([(fixture.tp(0), 7), (fixture.tp(1), 5)]), "{isolation}");
         let lag = within_timeout("the lag", consumer.lag(Some(TIMEOUT))).await.unwrap();
         assert_eq!(lag, BTreeMap::from([(fixture.tp(0), 7), (fixture.tp(1), 5)]), "{isolation}");
@@ -97,7 +97,7 @@ async fn watermarks_and_lag_are_reported_and_a_trailing_marker_is_no_lag() {
     }
 }
 
-async fn acknowledged_records_are_committed_up_to_the_first_that_is_missing() {
+async fn acknowledged_records_are_committed_up_to_the_first_gap() {
     let fixture = Fixture::any().await;
     fixture.create(1).await;
     fixture.fill(1, 0..10, 10).await;
@@ -149,7 +149,7 @@ async fn a_poll_timeout_leaves_the_group_and_the_next_poll_rejoins() {
     let mut seen = Seen::default();
     read(&consumer, &mut seen, 20).await;
     fixture.wait_members(0).await;
-    let error = consumer.poll(Some(Duration::ZERO)).await.expect_err("told once");
+    let error = consumer.poll(Some(Duration::ZERO)).await.expect_err("the first poll reports the poll timeout");
     assert_eq!((error.kind(), error.stale()), (ErrorKind::MaxPollInterval, &[fixture.tp(0)][..]));
     let mut again = Seen::default();
     read(&consumer, &mut again, 20).await;
@@ -189,7 +189,7 @@ async fn without_a_group_latest_begins_at_the_end() {
     let consumer = fixture.alone(&[("auto_offset_reset", "latest".into())]);
     consumer.assign((0..2).map(|partition| (fixture.tp(partition), None))).unwrap();
     started(&consumer).await;
-    until("the ends", &consumer, |consumer| consumer.position(&fixture.tp(1)) == Some(100)).await;
+    until("the end offsets", &consumer, |consumer| consumer.position(&fixture.tp(1)) == Some(100)).await;
     fixture.fill(2, 100..110, 50).await;
     let mut seen = Seen::default();
     read(&consumer, &mut seen, 20).await;
@@ -199,10 +199,10 @@ async fn without_a_group_latest_begins_at_the_end() {
 
 crate::harness::tests! {
     one thread:
-        a_seek_goes_below_and_above_what_is_committed,
+        a_seek_moves_below_and_above_the_committed_offset,
         a_paused_partition_waits_and_the_others_are_read,
         watermarks_and_lag_are_reported_and_a_trailing_marker_is_no_lag,
-        acknowledged_records_are_committed_up_to_the_first_that_is_missing,
+        acknowledged_records_are_committed_up_to_the_first_gap,
         a_group_is_described_with_members_owners_and_lag,
         a_poll_timeout_leaves_the_group_and_the_next_poll_rejoins,
         manual_assignment_starts_at_the_given_offsets,

@@ -51,7 +51,7 @@ async fn work(consumer: &Consumer, seen: &mut Seen, pause: Duration, mut on: imp
 async fn finished(fixture: &Fixture, consumer: &Consumer, seen: &mut Seen) {
     read_and_commit_all(fixture, consumer, seen).await;
     Seen::assert_nothing_lost(&[seen], &fixture.ends().await);
-    until("all to be well", consumer, |c| c.statistics().failing_seconds.is_none()).await;
+    until("the failure to clear", consumer, |c| c.statistics().failing_seconds.is_none()).await;
     closed(consumer).await;
     fixture.wait_members(0).await;
 }
@@ -95,7 +95,7 @@ async fn failover(fixture: &Fixture, dead: &str) -> Duration {
     before.elapsed()
 }
 
-async fn a_leader_is_killed_and_reading_goes_on_without_it() {
+async fn fetching_continues_after_a_leader_is_killed() {
     let fixture = filled(1000).await;
     let leader = non_coordinator_leader(&fixture).await.unwrap();
     let consumer = slow_consumer(&fixture);
@@ -105,12 +105,12 @@ async fn a_leader_is_killed_and_reading_goes_on_without_it() {
     let all = |seen: &Seen| seen.distinct() < 6000;
     let (took, ()) = tokio::join!(failover(&fixture, &leader), work(&consumer, &mut seen, Duration::ZERO, all));
     finished(&fixture, &consumer, &mut seen).await;
-    report(&format!("leader killed, others named after {took:.1?}"), &consumer, &mut seen);
+    report(&format!("leader killed, new leaders after {took:.1?}"), &consumer, &mut seen);
     assert_eq!(consumer.statistics().rebalances, 0, "a leader's death is no rebalance");
     fixture.cluster().heal(&leader).await;
 }
 
-async fn a_coordinator_is_killed_for_a_minute_and_a_leader_for_good_while_a_slow_handler_reads() {
+async fn a_slow_consumer_survives_a_coordinator_outage_and_then_a_killed_leader() {
     let fixture = filled(10_000).await;
     let coordinator = fixture.coordinator(&fixture.group).await;
     let consumer = slow_consumer(&fixture);
@@ -121,7 +121,7 @@ async fn a_coordinator_is_killed_for_a_minute_and_a_leader_for_good_while_a_slow
     fixture.cluster().kill(&coordinator);
     let (killed, before) = (Instant::now(), seen.distinct());
     work(&consumer, &mut seen, pause, |_| killed.elapsed() < Duration::from_secs(60)).await;
-    assert!(seen.distinct() > before + 15_000, "reading stood still: {before} to {}", seen.distinct());
+    assert!(seen.distinct() > before + 15_000, "fetching stalled: {before} to {}", seen.distinct());
     // Only Wire v2 replaces a coordinator.
     let is_unreachable = consumer.statistics().coordinator_unreachable_seconds.is_some_and(|seconds| seconds > 50.0);
     assert_eq!(is_unreachable, !fixture.is_v2());
@@ -133,11 +133,11 @@ async fn a_coordinator_is_killed_for_a_minute_and_a_leader_for_good_while_a_slow
     within_timeout("the commit", commit).await.expect("a commit made while the coordinator was down");
     let landed = back.elapsed();
     report(
-        &format!("coordinator down for 60 s, the commit that waited {landed:.1?} after its return"),
+        &format!("coordinator down for 60 s, queued commit applied {landed:.1?} after its return"),
         &consumer,
         &mut seen,
     );
-    assert_eq!(consumer.statistics().member, member, "resumed, not joined afresh");
+    assert_eq!(consumer.statistics().member, member, "the member id is unchanged");
     work(&consumer, &mut seen, pause, |seen| seen.distinct() < 45_000).await;
     assert!(consumer.statistics().commits > committed + 10, "{:#?}", consumer.statistics());
     let leader = leader_after_failover(&fixture).await;
@@ -145,7 +145,7 @@ async fn a_coordinator_is_killed_for_a_minute_and_a_leader_for_good_while_a_slow
     let all = |seen: &Seen| seen.distinct() < 60_000;
     let (took, ()) = tokio::join!(failover(&fixture, &leader), work(&consumer, &mut seen, pause, all));
     finished(&fixture, &consumer, &mut seen).await;
-    report(&format!("then a leader killed, others named after {took:.1?}"), &consumer, &mut seen);
+    report(&format!("then a leader killed, new leaders after {took:.1?}"), &consumer, &mut seen);
     assert_eq!((seen.duplicates(), consumer.statistics().rebalances), (0, 0));
     fixture.cluster().heal(&leader).await;
 }
@@ -184,22 +184,22 @@ async fn handlers_outlive_a_coordinator_killed_for_a_minute_and_then_a_leader() 
     fixture.cluster().kill(&coordinator);
     let before = count();
     sleep(Duration::from_secs(60)).await;
-    assert!(count() > before + 15_000, "handling stood still: {before} to {}", count());
+    assert!(count() > before + 15_000, "handlers stalled: {before} to {}", count());
     fixture.cluster().heal(&coordinator).await;
     report("handlers, coordinator down for 60 s", &consumer, &mut seen.lock().unwrap());
     until_handled(45_000).await;
-    assert_eq!(consumer.statistics().member, member, "resumed, not joined afresh");
+    assert_eq!(consumer.statistics().member, member, "the member id is unchanged");
     let leader = leader_after_failover(&fixture).await;
     fixture.cluster().kill(&leader);
     let took = failover(&fixture, &leader).await;
     until_handled(60_000).await;
     let ends = fixture.ends().await;
     fixture.wait_committed(&ends).await;
-    until("all to be well", &consumer, |c| c.statistics().failing_seconds.is_none()).await;
+    until("the failure to clear", &consumer, |c| c.statistics().failing_seconds.is_none()).await;
     closed(&consumer).await;
     within_timeout("the run to end", running).await.unwrap().expect("closed");
     seen.lock().unwrap().assert_each_once_in_order(&ends);
-    let what = format!("handlers, then a leader killed, others named after {took:.1?}");
+    let what = format!("handlers, then a leader killed, new leaders after {took:.1?}");
     report(&what, &consumer, &mut seen.lock().unwrap());
     assert_eq!(consumer.statistics().rebalances, 0);
     fixture.cluster().heal(&leader).await;
@@ -218,7 +218,7 @@ async fn a_leader_is_paused_and_resumed() {
     let (took, ()) = tokio::join!(failover(&fixture, &leader), work(&consumer, &mut seen, pause, on));
     fixture.cluster().heal(&leader).await;
     finished(&fixture, &consumer, &mut seen).await;
-    report(&format!("leader paused for 15 s, others named after {took:.1?}"), &consumer, &mut seen);
+    report(&format!("leader paused for 15 s, new leaders after {took:.1?}"), &consumer, &mut seen);
 }
 
 async fn a_coordinator_is_paused_and_resumed() {
@@ -272,8 +272,8 @@ async fn a_new_member_joins_once_the_coordinator_is_back() {
 
 crate::harness::tests! {
     two threads:
-        a_leader_is_killed_and_reading_goes_on_without_it,
-        a_coordinator_is_killed_for_a_minute_and_a_leader_for_good_while_a_slow_handler_reads,
+        fetching_continues_after_a_leader_is_killed,
+        a_slow_consumer_survives_a_coordinator_outage_and_then_a_killed_leader,
         handlers_outlive_a_coordinator_killed_for_a_minute_and_then_a_leader,
         a_leader_is_paused_and_resumed,
         a_coordinator_is_paused_and_resumed,

@@ -112,7 +112,7 @@ impl Fixture {
     }
 
     async fn running(brokers: &str, alone: bool) -> Self {
-        let turn = tokio::task::spawn_blocking(move || lock_cluster(alone)).await.expect("a turn");
+        let turn = tokio::task::spawn_blocking(move || lock_cluster(alone)).await.expect("the cluster lock");
         Self::new(brokers.split(',').map(|address| address.trim().to_owned()).collect(), None, Some(turn)).await
     }
 
@@ -142,7 +142,7 @@ impl Fixture {
         self.cluster.as_ref().expect("this test may inject faults")
     }
 
-    /// Makes the topic, and waits until every broker knows it.
+    /// Creates the topic, and waits until every broker knows it.
     pub(crate) async fn create(&self, partitions: u32) {
         self.create_topic(&self.topic, partitions).await;
     }
@@ -150,7 +150,7 @@ impl Fixture {
     pub(crate) async fn create_topic(&self, topic: &Topic, partitions: u32) {
         self.made.lock().unwrap().push(topic.clone());
         let create = Create { topic: topic.clone(), partitions: Some(partitions) };
-        within_timeout("the topic to be made", async {
+        within_timeout("the topic to be created", async {
             while let Err(error) = ask(&self.brokers[0], &create).await {
                 again(error).await;
             }

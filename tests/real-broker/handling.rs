@@ -37,7 +37,7 @@ async fn handled(seen: &SharedSeen, count: u64) {
     .await;
 }
 
-async fn a_handler_gets_everything_in_order_and_what_it_finished_is_committed() {
+async fn a_handler_gets_all_records_in_order_and_finished_ones_are_committed() {
     let fixture = Fixture::any().await;
     fixture.create(6).await;
     fixture.fill(6, 0..500, 100).await;
@@ -109,6 +109,6 @@ crate::harness::tests! {
     one thread:
         a_record_is_redelivered_after_its_handler_fails;
     two threads:
-        a_handler_gets_everything_in_order_and_what_it_finished_is_committed,
+        a_handler_gets_all_records_in_order_and_finished_ones_are_committed,
         handlers_of_two_members_share_the_work_through_a_rebalance;
 }

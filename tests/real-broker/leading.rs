@@ -52,7 +52,7 @@ async fn a_leader_change_is_followed() {
     closed(&consumer).await;
 }
 
-async fn leaders_replaced_again_and_again_under_a_slow_reader_lose_nothing_and_repeat_nothing() {
+async fn repeated_leader_changes_cause_no_loss_or_duplicates_for_a_slow_consumer() {
     let fixture = Fixture::several().await;
     fixture.create(6).await;
     fixture.fill(6, 0..500, 200).await;
@@ -87,5 +87,5 @@ async fn leaders_replaced_again_and_again_under_a_slow_reader_lose_nothing_and_r
 crate::harness::tests! {
     two threads:
         a_leader_change_is_followed,
-        leaders_replaced_again_and_again_under_a_slow_reader_lose_nothing_and_repeat_nothing;
+        repeated_leader_changes_cause_no_loss_or_duplicates_for_a_slow_consumer;
 }

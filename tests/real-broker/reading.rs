@@ -99,7 +99,7 @@ async fn a_record_as_large_as_can_be_written_is_read() {
     closed(&consumer).await;
 }
 
-async fn a_transactions_marker_is_a_gap_for_some_and_a_marked_record_for_others() {
+async fn a_transaction_marker_is_a_gap_or_a_control_record_by_isolation_level() {
     let fixture = Fixture::any().await;
     fixture.create(1).await;
     let topic = &fixture.topic;
@@ -140,7 +140,7 @@ async fn a_transactions_marker_is_a_gap_for_some_and_a_marked_record_for_others(
     }
 }
 
-async fn more_partitions_than_connections_share_them() {
+async fn partitions_share_connections_if_they_outnumber_them() {
     let fixture = Fixture::any().await;
     fixture.create(24).await;
     fixture.fill(24, 0..100, 50).await;
@@ -160,11 +160,11 @@ async fn an_unknown_topic_is_fatal() {
     let error = within_timeout("the error", consumer.poll(None)).await.expect_err("there is no such topic");
     assert_eq!(error.kind(), ErrorKind::UnknownTopic, "{error}");
     assert!(error.message().contains(fixture.topic.as_str()) && error.is_fatal(), "{error}");
-    until("it to be closed", &consumer, |consumer| consumer.state() == State::Closed).await;
+    until("the consumer to close", &consumer, |consumer| consumer.state() == State::Closed).await;
     assert_eq!(consumer.poll(None).await.expect_err("still").kind(), ErrorKind::UnknownTopic);
 }
 
-async fn a_topic_made_a_little_later_is_found() {
+async fn a_topic_created_shortly_after_start_is_found() {
     let fixture = Fixture::any().await;
     let consumer = fixture.consumer(&[]);
     assert!(consumer.poll(Some(Duration::from_millis(300))).await.unwrap().is_empty());
@@ -175,7 +175,7 @@ async fn a_topic_made_a_little_later_is_found() {
     closed(&consumer).await;
 }
 
-async fn a_group_of_another_topic_is_fatal_and_the_error_names_all_three() {
+async fn group_topic_mismatch_is_fatal_and_names_the_group_and_both_topics() {
     let fixture = Fixture::any().await;
     fixture.create(1).await;
     let other = unique("other").parse().unwrap();
@@ -197,12 +197,12 @@ crate::harness::tests! {
         a_record_written_while_a_poll_waits_ends_the_poll,
         keys_and_values_are_bytes,
         a_record_as_large_as_can_be_written_is_read,
-        a_transactions_marker_is_a_gap_for_some_and_a_marked_record_for_others,
+        a_transaction_marker_is_a_gap_or_a_control_record_by_isolation_level,
         an_unknown_topic_is_fatal,
-        a_topic_made_a_little_later_is_found,
-        a_group_of_another_topic_is_fatal_and_the_error_names_all_three;
+        a_topic_created_shortly_after_start_is_found,
+        group_topic_mismatch_is_fatal_and_names_the_group_and_both_topics;
     two threads:
         six_partitions_are_read_once_and_in_order,
         replies_over_the_frame_limit_skip_no_record,
-        more_partitions_than_connections_share_them;
+        partitions_share_connections_if_they_outnumber_them;
 }

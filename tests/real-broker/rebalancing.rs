@@ -60,7 +60,7 @@ async fn a_second_member_joins_and_both_read_and_nothing_is_lost() {
     // The remaining member takes over all partitions.
     closed(&second).await;
     assert_eq!(told(&first).await, 3);
-    until("everything to be its own", &first, |first| first.assignment().len() == 6).await;
+    until("the first member to own all partitions", &first, |first| first.assignment().len() == 6).await;
     fixture.fill(6, 1100..1150, 50).await;
     work(&first, &mut one, |one| (0..6).any(|partition| !one.of(partition).contains(&1149))).await;
     Seen::assert_nothing_lost(&[&one, &two], &fixture.ends().await);
@@ -88,7 +88,7 @@ async fn more_members_than_partitions_leave_one_spare_that_takes_over() {
     closed(spare).await;
 }
 
-async fn a_member_that_died_expires_and_its_partitions_are_read_by_the_one_that_lives() {
+async fn a_dead_member_expires_and_the_other_takes_over_its_partitions() {
     let fixture = Fixture::any().await;
     fixture.create(4).await;
     fixture.fill(4, 0..100, 50).await;
@@ -114,7 +114,7 @@ async fn a_member_that_died_expires_and_its_partitions_are_read_by_the_one_that_
 crate::harness::tests! {
     one thread:
         more_members_than_partitions_leave_one_spare_that_takes_over,
-        a_member_that_died_expires_and_its_partitions_are_read_by_the_one_that_lives;
+        a_dead_member_expires_and_the_other_takes_over_its_partitions;
     two threads:
         a_second_member_joins_and_both_read_and_nothing_is_lost;
 }

@@ -23,14 +23,15 @@ async fn ended(killed: bool) {
         } else {
             fixture.broker().terminate().await;
         }
-        until("it to be noticed", &consumer, |c| c.statistics().coordinator_unreachable_seconds.is_some()).await;
+        until("the outage to be detected", &consumer, |c| c.statistics().coordinator_unreachable_seconds.is_some())
+            .await;
         fixture.broker().restart().await;
         read_and_commit_all(&fixture, &consumer, &mut seen).await;
         fixture.fill(6, 500 + 100 * (round - 1)..500 + 100 * round, 100).await;
     }
     read_and_commit_all(&fixture, &consumer, &mut seen).await;
     Seen::assert_nothing_lost(&[&seen], &fixture.ends().await);
-    until("all to be well", &consumer, |c| c.statistics().failing_seconds.is_none()).await;
+    until("the failure to clear", &consumer, |c| c.statistics().failing_seconds.is_none()).await;
     closed(&consumer).await;
     fixture.wait_members(0).await;
 }
@@ -49,7 +50,7 @@ async fn a_broker_that_comes_up_later_is_found() {
     fixture.fill(1, 0..10, 10).await;
     fixture.broker().kill();
     let consumer = fixture.consumer(&[]);
-    let error = within_timeout("start's own time", consumer.start(Some(Duration::from_millis(500)))).await;
+    let error = within_timeout("start to time out", consumer.start(Some(Duration::from_millis(500)))).await;
     assert_eq!(error.expect_err("the broker is down").kind(), ErrorKind::Unreachable);
     fixture.broker().restart().await;
     let mut seen = Seen::default();
@@ -57,7 +58,7 @@ async fn a_broker_that_comes_up_later_is_found() {
     closed(&consumer).await;
 }
 
-async fn close_ends_by_its_deadline_while_the_broker_is_away_or_paused() {
+async fn close_meets_its_deadline_while_the_broker_is_down_or_paused() {
     for paused in [false, true] {
         let mut fixture = Fixture::own(&[]).await;
         fixture.create(1).await;
@@ -100,7 +101,7 @@ async fn paused(pause: Duration) {
     fixture.fill(3, 1000..1100, 100).await;
     read_and_commit_all(&fixture, &consumer, &mut seen).await;
     Seen::assert_nothing_lost(&[&seen], &fixture.ends().await);
-    until("all to be well", &consumer, |c| c.statistics().failing_seconds.is_none()).await;
+    until("the failure to clear", &consumer, |c| c.statistics().failing_seconds.is_none()).await;
     closed(&consumer).await;
     fixture.wait_members(0).await;
 }
@@ -162,7 +163,7 @@ async fn an_idle_consumer_survives_the_default_idle_timeout() {
 crate::harness::tests! {
     one thread:
         a_broker_that_comes_up_later_is_found,
-        close_ends_by_its_deadline_while_the_broker_is_away_or_paused,
+        close_meets_its_deadline_while_the_broker_is_down_or_paused,
         a_broker_paused_for_less_than_a_session_loses_nothing,
         a_broker_paused_for_longer_than_a_session_loses_nothing,
         connections_closed_as_idle_are_reopened,

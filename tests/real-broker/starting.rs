@@ -11,14 +11,14 @@ use crate::fixture::Fixture;
 
 const RESET: &str = "auto_offset_reset";
 
-async fn latest_begins_at_the_end_and_commits_that_before_it_reads() {
+async fn latest_commits_the_end_offset_before_the_first_fetch() {
     let fixture = Fixture::any().await;
     fixture.create(3).await;
     fixture.fill(3, 0..40, 50).await;
     let consumer = fixture.consumer(&[(RESET, "latest".into())]);
     started(&consumer).await;
     fixture.wait_committed(&BTreeMap::from([(0, 40), (1, 40), (2, 40)])).await;
-    assert_eq!(consumer.statistics().records, 0, "nothing was read for that");
+    assert_eq!(consumer.statistics().records, 0, "no record was fetched");
     fixture.fill(3, 40..50, 50).await;
     let mut seen = Seen::default();
     read(&consumer, &mut seen, 30).await;
@@ -70,7 +70,7 @@ async fn reset_policy_error_fails_without_a_committed_offset() {
     let consumer = fixture.consumer(&[(RESET, "error".into())]);
     let error = within_timeout("the error", consumer.poll(None)).await.expect_err("nothing is committed");
     assert_eq!(error.kind(), ErrorKind::OffsetGap, "{error}");
-    until("it to be closed", &consumer, |consumer| consumer.state() == State::Closed).await;
+    until("the consumer to close", &consumer, |consumer| consumer.state() == State::Closed).await;
     fixture.wait_members(0).await;
 }
 
@@ -87,7 +87,7 @@ async fn truncated_topic() -> Fixture {
     closed(&first).await;
     let mut client = Client::connect(&fixture.leader(0).await).await.unwrap();
     client.tell(&format!("CREATE topic={} partitions=1 retention_bytes=40000", fixture.topic)).await;
-    within_timeout("the first records to go", async {
+    within_timeout("retention to delete the first records", async {
         while fixture.earliest(0).await <= 10 {
             tokio::time::sleep(Duration::from_millis(50)).await;
         }
@@ -100,8 +100,10 @@ async fn earliest_skips_expired_records() {
     let fixture = truncated_topic().await;
     let consumer = fixture.consumer(&[]);
     let mut seen = Seen::default();
-    until("it to go on", &consumer, |consumer| started_at(consumer, &fixture).is_some_and(|position| position > 10))
-        .await;
+    until("the offset reset", &consumer, |consumer| {
+        started_at(consumer, &fixture).is_some_and(|position| position > 10)
+    })
+    .await;
     let begin = fixture.earliest(0).await;
     read(&consumer, &mut seen, 100 - begin).await;
     seen.assert_exactly(0, begin..100);
@@ -124,9 +126,9 @@ async fn expired_records_fail_with_error_and_reset_with_latest() {
     let strict = fixture.consumer(&[(RESET, "error".into())]);
     let error = within_timeout("the error", strict.poll(None)).await.expect_err("there is a gap");
     assert_eq!(error.kind(), ErrorKind::OffsetGap, "{error}");
-    until("it to be closed", &strict, |consumer| consumer.state() == State::Closed).await;
+    until("the consumer to close", &strict, |consumer| consumer.state() == State::Closed).await;
     let latest = fixture.consumer(&[(RESET, "latest".into())]);
-    until("it to go on", &latest, |consumer| started_at(consumer, &fixture) == Some(100)).await;
+    until("the offset reset", &latest, |consumer| started_at(consumer, &fixture) == Some(100)).await;
     fixture.wait_committed(&BTreeMap::from([(0, 100)])).await;
     fixture.fill(1, 100..110, 50).await;
     let mut seen = Seen::default();
@@ -136,7 +138,7 @@ async fn expired_records_fail_with_error_and_reset_with_latest() {
     closed(&latest).await;
 }
 
-async fn beyond_the_end_of_the_raw_log_the_policy_decides() {
+async fn a_position_beyond_the_raw_log_end_triggers_the_reset_policy() {
     for (reset, begin) in [("earliest", 0), ("latest", 20)] {
         let fixture = Fixture::any().await;
         fixture.create(1).await;
@@ -146,9 +148,9 @@ async fn beyond_the_end_of_the_raw_log_the_policy_decides() {
         started(&consumer).await;
         consumer.seek(&fixture.tp(0), 500).unwrap();
         if reset == "latest" {
-            until("it to go to the end", &consumer, |consumer| started_at(consumer, &fixture) == Some(20)).await;
+            until("the reset to the end", &consumer, |consumer| started_at(consumer, &fixture) == Some(20)).await;
         } else {
-            until("it to be read again", &consumer, |consumer| {
+            until("the reset to the start", &consumer, |consumer| {
                 started_at(consumer, &fixture).is_some_and(|position| position <= 20)
             })
             .await;
@@ -163,11 +165,11 @@ async fn beyond_the_end_of_the_raw_log_the_policy_decides() {
 
 crate::harness::tests! {
     one thread:
-        latest_begins_at_the_end_and_commits_that_before_it_reads,
+        latest_commits_the_end_offset_before_the_first_fetch,
         latest_keeps_records_written_while_the_group_is_empty,
         a_committed_zero_differs_from_no_commit,
         reset_policy_error_fails_without_a_committed_offset,
         earliest_skips_expired_records,
         expired_records_fail_with_error_and_reset_with_latest,
-        beyond_the_end_of_the_raw_log_the_policy_decides;
+        a_position_beyond_the_raw_log_end_triggers_the_reset_policy;
 }

@@ -30,7 +30,7 @@ async fn keep_alives_hold_an_idle_stream_open() {
     closed(&consumer).await;
 }
 
-async fn another_reader_under_the_groups_name_gets_it_and_both_read_everything() {
+async fn another_reader_with_the_group_name_keeps_its_stream_and_both_read_everything() {
     let fixture = Fixture::any().await;
     fixture.create(1).await;
     let consumer = fixture.consumer(&[]);
@@ -55,12 +55,12 @@ async fn another_reader_under_the_groups_name_gets_it_and_both_read_everything()
         let all = 10 * (round + 1);
         fixture.fill(1, 10 * round..all, 50).await;
         read(&consumer, &mut seen, all).await;
-        within_timeout("the stranger's records", async {
+        within_timeout("the other reader's records", async {
             while theirs.len() < all as usize {
                 match StreamFrame::parse(&other_reader.receive(TIMEOUT).await.unwrap()).unwrap() {
                     StreamFrame::Records(batch) => theirs.extend((0..batch.len()).map(|i| batch.offset(i))),
                     StreamFrame::KeepAlive => {}
-                    StreamFrame::Close(close) => panic!("taken away from the stranger again: {close:?}"),
+                    StreamFrame::Close(close) => panic!("the other reader's stream was replaced again: {close:?}"),
                 }
             }
         })
@@ -77,5 +77,5 @@ async fn another_reader_under_the_groups_name_gets_it_and_both_read_everything()
 crate::harness::tests! {
     one thread:
         keep_alives_hold_an_idle_stream_open,
-        another_reader_under_the_groups_name_gets_it_and_both_read_everything;
+        another_reader_with_the_group_name_keeps_its_stream_and_both_read_everything;
 }

@@ -18,7 +18,7 @@ async fn read(consumer: &Consumer, seen: &mut BTreeSet<(TopicPartition, u64)>, c
         while seen.len() < count {
             let batch = consumer.poll(None).await.expect("these groups have no other members");
             for record in batch.iter() {
-                assert!(seen.insert((record.partition().clone(), record.offset())), "a record came twice");
+                assert!(seen.insert((record.partition().clone(), record.offset())), "a record was duplicated");
             }
         }
     })
@@ -58,7 +58,7 @@ async fn two_topics_are_read_and_committed_and_one_is_dropped() {
     closed(&consumer).await;
 }
 
-async fn a_pattern_picks_up_a_topic_that_is_made_later() {
+async fn a_pattern_picks_up_a_topic_that_is_created_later() {
     let mut fixture = Fixture::any().await;
     let mark = unique("orders");
     let first = another(&mut fixture, &mark).await;
@@ -77,5 +77,5 @@ async fn a_pattern_picks_up_a_topic_that_is_made_later() {
 crate::harness::tests! {
     one thread:
         two_topics_are_read_and_committed_and_one_is_dropped,
-        a_pattern_picks_up_a_topic_that_is_made_later;
+        a_pattern_picks_up_a_topic_that_is_created_later;
 }

@@ -110,11 +110,11 @@ async fn a_newer_writer_fences_the_older_one() {
     within_timeout("a record", old.publish(topic, "", "old", Some(0))).await.unwrap();
     within_timeout("a transaction", new.begin()).await.unwrap();
     let fenced = WriterError::Fenced { transactional_id: id };
-    assert_eq!(within_timeout("a refusal", old.publish(topic, "", "old", Some(0))).await, Err(fenced.clone()));
-    assert_eq!(within_timeout("a refusal", old.commit()).await, Err(fenced.clone()));
+    assert_eq!(within_timeout("the rejection", old.publish(topic, "", "old", Some(0))).await, Err(fenced.clone()));
+    assert_eq!(within_timeout("the rejection", old.commit()).await, Err(fenced.clone()));
     within_timeout("a record", new.publish(topic, "", "new", Some(0))).await.unwrap();
     within_timeout("the commit", new.commit()).await.unwrap();
-    assert_eq!(within_timeout("a refusal", old.begin()).await, Err(fenced));
+    assert_eq!(within_timeout("the rejection", old.begin()).await, Err(fenced));
     within_timeout("a transaction", new.begin()).await.unwrap();
     within_timeout("the abort", new.abort()).await.unwrap();
     // On Wire v2 the fenced record and its abort marker come first.
@@ -130,13 +130,13 @@ async fn between_transactions_an_older_writer_is_fenced_too() {
     within_timeout("a transaction", old.begin()).await.unwrap();
     within_timeout("the commit", old.commit()).await.unwrap();
     within_timeout("a transaction", new.begin()).await.unwrap();
-    assert_eq!(within_timeout("a refusal", old.begin()).await, Err(WriterError::Fenced { transactional_id: id }));
+    assert_eq!(within_timeout("the rejection", old.begin()).await, Err(WriterError::Fenced { transactional_id: id }));
     // The newer writer is unaffected.
     within_timeout("a record", new.publish(fixture.topic.as_str(), "", "new", None)).await.unwrap();
     within_timeout("the commit", new.commit()).await.unwrap();
 }
 
-async fn offsets_of_a_generation_that_is_over_keep_the_records_out_too() {
+async fn offsets_of_a_stale_generation_fail_the_whole_transaction() {
     let fixture = Fixture::any().await;
     fixture.create(1).await;
     let metadata = joined(&fixture).await;
@@ -146,9 +146,9 @@ async fn offsets_of_a_generation_that_is_over_keep_the_records_out_too() {
     within_timeout("offsets", writer.send_offsets(&metadata, [(0, 5)])).await.unwrap();
     let current = joined(&fixture).await.generation;
     let over = Some(Meaning::GenerationMismatch { current });
-    assert_eq!(within_timeout("a refusal", writer.commit()).await.unwrap_err().meaning(), over);
+    assert_eq!(within_timeout("the rejection", writer.commit()).await.unwrap_err().meaning(), over);
     assert_eq!(
-        within_timeout("a refusal", writer.send_offsets(&metadata, [(0, 5)])).await.unwrap_err().meaning(),
+        within_timeout("the rejection", writer.send_offsets(&metadata, [(0, 5)])).await.unwrap_err().meaning(),
         over
     );
     within_timeout("the abort", writer.abort()).await.unwrap();
@@ -214,7 +214,7 @@ crate::harness::tests! {
         records_and_offsets_are_written_together_or_not_at_all,
         a_newer_writer_fences_the_older_one,
         between_transactions_an_older_writer_is_fenced_too,
-        offsets_of_a_generation_that_is_over_keep_the_records_out_too,
+        offsets_of_a_stale_generation_fail_the_whole_transaction,
         a_transaction_outlives_its_broker;
     two threads:
         a_commit_waits_for_its_coordinator_to_come_back;

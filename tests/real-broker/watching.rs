@@ -9,7 +9,7 @@ const REFRESH: (&str, u64) = ("metadata_refresh_ms", 300);
 
 /// Waits until the consumer's last error contains all of `words`.
 async fn reports(consumer: &Consumer, words: &[&str]) {
-    until(&format!("it to say {words:?}"), consumer, |consumer| {
+    until(&format!("an error that contains {words:?}"), consumer, |consumer| {
         consumer.statistics().last_error.is_some_and(|error| words.iter().all(|word| error.contains(word)))
     })
     .await;
@@ -28,7 +28,7 @@ async fn a_commit_beyond_the_end_is_reported_and_a_seek_recovers() {
     consumer.seek(&fixture.tp(0), 0).unwrap();
     read(&consumer, &mut seen, 20).await;
     seen.assert_exactly(0, 0..20);
-    until("all to be well", &consumer, |c| c.statistics().failing_seconds.is_none()).await;
+    until("the failure to clear", &consumer, |c| c.statistics().failing_seconds.is_none()).await;
     closed(&consumer).await;
 }
 
@@ -55,7 +55,7 @@ async fn a_recreated_topic_is_reported_and_a_seek_recovers() {
     fixture.fill(1, 10..20, 50).await;
     read(&consumer, &mut again, 20).await;
     again.assert_exactly(0, 0..20);
-    until("all to be well", &consumer, |c| c.statistics().failing_seconds.is_none()).await;
+    until("the failure to clear", &consumer, |c| c.statistics().failing_seconds.is_none()).await;
     closed(&consumer).await;
 }
 

@@ -18,7 +18,7 @@ async fn keys_map_to_stable_partitions() {
         client.tell(&format!("PUBLISH topic={} producerId=p key={key} message=v", fixture.topic)).await;
         *expected.entry(partition_of(key.as_bytes(), 6)).or_default() += 1;
     }
-    assert!(expected.values().filter(|count| **count > 0).count() > 3, "{expected:?} proves little");
+    assert!(expected.values().filter(|count| **count > 0).count() > 3, "too few partitions are used: {expected:?}");
     assert_eq!(fixture.ends().await, expected);
 }
 

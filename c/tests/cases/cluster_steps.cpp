@@ -112,7 +112,7 @@ void group_committed(context &context, const json &step) {
     const json committed = context.control("committed", {{"group", group}, {"topic", step.value("topic", "t")}});
     json found;
     for (const auto &[partition, _] : step["offsets"].items()) found[partition] = committed.value(partition, json());
-    equal("what group " + group + " has committed", found, step["offsets"]);
+    equal("the committed offset map of " + group, found, step["offsets"]);
   });
 }
 

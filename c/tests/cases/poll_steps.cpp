@@ -127,7 +127,7 @@ void poll_until_error(context &context, const json &step) {
       return context.expect_outcome(step, outcome(error.get()));
     }
   }
-  throw mismatch(std::string(step["error"]["code"]) + " hasn't come");
+  throw mismatch(std::string(step["error"]["code"]) + " did not occur");
 }
 
 /** Polls until exactly the expected rebalance callbacks have run, in order. */

@@ -62,7 +62,7 @@ async fn read_moved_committed_and_closed(mode: &'static str, advertised_host: Op
     assert_eq!(cluster.group("g").map(|group| group.members.len()), Some(0), "the group is left");
 }
 
-async fn one_that_calls_itself_localhost(mode: &'static str) {
+async fn broker_that_advertises_localhost(mode: &'static str) {
     let cluster = cluster_on_ipv6(1, None).await;
     let consumer = consumer_in(mode, &cluster);
     read(&consumer, &mut Seen::default(), 60).await;
@@ -92,8 +92,8 @@ fn main() -> ExitCode {
             let name = format!("{mode}::a_group_is_read_moved_committed_and_closed_on_brokers{how}");
             tests.push(on_ipv6(name, move || read_moved_committed_and_closed(mode, host)));
         }
-        let name = format!("{mode}::a_broker_on_ipv6_that_calls_itself_localhost_is_read");
-        tests.push(on_ipv6(name, move || one_that_calls_itself_localhost(mode)));
+        let name = format!("{mode}::a_broker_on_ipv6_that_advertises_localhost_is_read");
+        tests.push(on_ipv6(name, move || broker_that_advertises_localhost(mode)));
     }
     libtest_mimic::run(&Arguments::from_args(), tests).exit_code()
 }

@@ -175,7 +175,7 @@ mod tests {
     }
 
     #[test]
-    fn a_small_request_that_grows_beyond_a_frame_is_refused() {
+    fn a_small_request_that_grows_beyond_a_frame_is_rejected() {
         let bomb = vec![0; MAX_BODY + 1];
         for compression in [Compression::Gzip, Compression::Snappy, Compression::Lz4] {
             let compressed = compression.compress(&bomb).unwrap();

@@ -534,7 +534,7 @@ mod tests {
     }
 
     #[test]
-    fn the_reason_beats_the_code_and_the_code_beats_retryable() {
+    fn classification_prefers_the_reason_then_the_code_then_retryable() {
         assert_eq!(parse("ERROR: raft_apply_failed reason=\"offset regression for group=g topic=t partition=0: current=5 attempted=1\"").meaning(), Meaning::OffsetRegression);
         assert_eq!(
             parse("ERROR: raft_apply_failed class=internal retryable=false reason=\"no leader\"").meaning(),

@@ -127,7 +127,7 @@ mod tests {
     }
 
     #[test]
-    fn frames_come_out_whole_however_they_arrive() {
+    fn frames_are_reassembled_from_any_chunks() {
         let mut wire = BytesMut::new();
         put(&mut wire, b"one").unwrap();
         put(&mut wire, b"").unwrap();

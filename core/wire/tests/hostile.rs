@@ -71,7 +71,7 @@ fn recorded() -> Vec<Bytes> {
 }
 
 #[test]
-fn every_truncation_of_a_batch_is_an_error_that_says_where() {
+fn every_truncation_of_a_batch_is_reported_with_its_position() {
     let mut batches = 0;
     for body in recorded().into_iter().filter(|body| RecordBatch::is_batch(body)) {
         batches += 1;
@@ -139,7 +139,7 @@ fn invalid_batch_field_is_reported_with_its_position() {
 }
 
 #[test]
-fn a_batch_over_the_frame_limit_is_refused_before_it_is_read() {
+fn a_batch_over_the_frame_limit_is_rejected_before_it_is_parsed() {
     let head = batch::encode("t", 0, "1", false, &[Record::default()]).len();
     let value = vec![0; frame::MAX_BODY - head + 1];
     let of = |value| batch::encode("t", 0, "1", false, &[Record { value, ..Record::default() }]);
@@ -152,7 +152,7 @@ fn a_batch_over_the_frame_limit_is_refused_before_it_is_read() {
 }
 
 #[test]
-fn long_texts_of_short_words_cost_a_small_multiple() {
+fn long_texts_of_short_words_use_bounded_memory() {
     const LENGTH: usize = 1 << 16;
     let long = |start: &str, again: &str, end: &str| {
         Bytes::from(format!("{start}{}{end}", again.repeat(LENGTH / again.len())))

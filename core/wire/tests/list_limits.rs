@@ -30,7 +30,7 @@ fn read_full<R: Reply>(start: &str, entry: &str, end: &str) -> Option<String> {
 }
 
 #[test]
-fn a_frame_full_of_entries_is_refused_for_their_number() {
+fn a_frame_full_of_entries_is_rejected_by_the_entry_limit() {
     let group = r#"{"status":"OK","group_name":"g","topic_name":"t","state":"","generation":1,"member_count":1,"partition_count":1,"members":["#;
     let member = format!(r#"{group}{{"member_id":"m","assignments":["#);
     let bounds = "P0:earliest=0:latest=0:leo=0:hwm=0,";
@@ -70,7 +70,7 @@ fn many_short_lists_have_the_same_memory_bound() {
 }
 
 #[test]
-fn a_frame_full_of_text_costs_a_few_times_its_length() {
+fn a_frame_full_of_text_allocates_a_few_times_its_length() {
     read_full::<Done>("ERROR: code ", "a=1 ", "");
     read_full::<Done>("ERROR: code reason=\"", "\\n", "\"");
     read_full::<Published>(r#"{"status":"OK","producer_id":""#, "\\n", r#""}"#);

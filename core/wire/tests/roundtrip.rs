@@ -194,7 +194,7 @@ fn every_command_has_a_strategy_here() {
 
 proptest! {
     #[test]
-    fn a_command_survives_the_wire(command in Union::new(commands())) {
+    fn a_command_round_trips_on_wire_v1(command in Union::new(commands())) {
         let frame = frame::encode_text(&command.text()).unwrap();
         let mut wire = BytesMut::from(&frame[..]);
         let body = frame::take(&mut wire).unwrap().expect("a whole frame");
@@ -205,7 +205,7 @@ proptest! {
     }
 
     #[test]
-    fn a_command_survives_wire_v2(command in Union::new(commands()), id in 1u64..) {
+    fn a_command_round_trips_on_wire_v2(command in Union::new(commands()), id in 1u64..) {
         let encoded = binary::request::encode(&cursus_wire::extended::AnyCommand::Base(command.clone()), id, Default::default());
         let is_v1_only = ["NEGOTIATE", "PROTOCOL_INFO", "SUBSCRIBE", "UNSUBSCRIBE"].contains(&command.name());
         prop_assert_eq!(encoded.is_err(), is_v1_only);
@@ -255,7 +255,7 @@ fn bounds() -> impl Strategy<Value = Bounds> {
 
 proptest! {
     #[test]
-    fn replies_about_the_session_survive(
+    fn session_replies_round_trip(
         principal in name::<Text>(), version: u32, max_version: u32, enabled in words(), unsupported in words(),
     ) {
         survives(&Authenticated { principal: principal.to_string() })?;
@@ -270,7 +270,7 @@ proptest! {
     }
 
     #[test]
-    fn replies_about_topics_survive(
+    fn topic_replies_round_trip(
         topic in name::<Topic>(),
         partitions: u32,
         topics in words(),
@@ -286,7 +286,7 @@ proptest! {
     }
 
     #[test]
-    fn replies_about_groups_survive(
+    fn group_replies_round_trip(
         (topic, group, member) in (name::<Topic>(), name::<Group>(), name::<Member>()),
         (generation, port, resumed) in any::<(u64, u16, bool)>(),
         assigned in btree_set(any::<u32>(), 0..6),
@@ -313,7 +313,7 @@ proptest! {
     }
 
     #[test]
-    fn replies_about_offsets_and_writes_survive(
+    fn offset_and_publish_replies_round_trip(
         (offset, count, epoch, sequences) in any::<(u64, usize, i64, (u64, u64))>(),
         (producer, leader, reason) in (".*", any::<Option<String>>(), name::<Text>()),
         offsets in any::<[Option<u64>; 4]>(),
@@ -329,7 +329,7 @@ proptest! {
     }
 
     #[test]
-    fn replies_about_transactions_survive(
+    fn transaction_replies_round_trip(
         (transactional_id, producer_id, topic) in (name::<Text>(), name::<Text>(), name::<Topic>()),
         (epoch, partition, messages, offsets, state) in any::<(i64, u32, usize, usize, u8)>(),
     ) {
@@ -389,7 +389,7 @@ fn borrowed(owned: &Owned) -> Record<'_> {
 
 proptest! {
     #[test]
-    fn a_batch_survives_and_its_records_borrow_from_the_frame(
+    fn a_batch_round_trips_and_its_records_borrow_from_the_frame(
         (topic, partition, idempotent) in (name::<Topic>(), 0..=i32::MAX as u32, any::<bool>()),
         mut owned in vec(owned(), 0..12),
     ) {
@@ -432,7 +432,7 @@ proptest! {
     }
 
     #[test]
-    fn a_published_batch_needs_no_rising_offsets_and_a_read_one_does(mut records in vec(owned(), 2..5)) {
+    fn only_a_fetched_batch_needs_increasing_offsets(mut records in vec(owned(), 2..5)) {
         records.iter_mut().for_each(|record| record.0 = 0);
         let frame = batch::encode("t", 0, "all", true, &records.iter().map(borrowed).collect::<Vec<_>>());
         prop_assert_eq!(RecordBatch::parse_published(frame.clone()).unwrap().len(), records.len());
@@ -442,7 +442,7 @@ proptest! {
 }
 
 #[test]
-fn a_record_fits_up_to_the_lengths_that_the_protocol_has() {
+fn a_record_fits_up_to_the_protocol_length_limits() {
     let (short, long) = (vec![0; 65_535], vec![0; 65_536]);
     let fits = |key, value| batch::fits(&Record { key, value, ..Record::default() });
     assert!(fits(&short, &long));

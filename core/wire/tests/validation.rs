@@ -89,7 +89,7 @@ fn json_replies_are_ok_and_complete() {
 }
 
 #[test]
-fn a_stream_s_frames_are_told_apart() {
+fn stream_frame_kinds_are_distinguished() {
     let parse = |body: &'static [u8]| StreamFrame::parse(&Bytes::from_static(body));
     assert!(matches!(parse(b""), Ok(StreamFrame::KeepAlive)));
     let close = parse(b"STREAM_CONTROL type=CLOSE reason=replaced offset=4");
@@ -101,7 +101,7 @@ fn a_stream_s_frames_are_told_apart() {
 }
 
 #[test]
-fn a_control_record_is_known_by_its_producer_and_its_value_together() {
+fn a_control_record_is_identified_by_both_its_producer_and_its_value() {
     let control = |producer_id: &[u8], value: &[u8]| Record { producer_id, value, ..Record::default() }.is_control();
     assert!(control(b"txn-marker:t:commit", b"__cursus_txn_control_marker__"));
     assert!(!control(b"txn-marker:t:commit", b"a value"));
@@ -153,7 +153,7 @@ fn commands_are_read_as_the_broker_reads_them() {
 }
 
 #[test]
-fn asking_for_structured_errors_is_one_command() {
+fn structured_errors_are_negotiated_with_one_command() {
     let features = Some(vec![Text::new(command::STRUCTURED_ERRORS).unwrap()]);
     let asked = command::Negotiate { version: 1, features, require_features: None };
     assert_eq!(asked.text(), "NEGOTIATE version=1 features=structured_errors_v1");

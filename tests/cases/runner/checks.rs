@@ -70,7 +70,7 @@ impl World {
         }
         let mut words = expected.says.iter().map(|word| self.filled_in(word));
         match words.find(|word| !error.message().contains(word)) {
-            Some(word) => Err(format!("the error doesn't say {word:?}: {error:?}")),
+            Some(word) => Err(format!("the error lacks {word:?}: {error:?}")),
             None => Ok(()),
         }
     }

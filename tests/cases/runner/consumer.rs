@@ -154,7 +154,7 @@ impl World {
         }
     }
 
-    /// Polls until exactly the ranges have come, in order, and nothing else.
+    /// Polls until exactly the ranges have arrived, in order, and nothing else.
     async fn read(&self, step: &Read) -> Result<(), String> {
         let (reader, deadline) = (self.reader(&step.consumer)?, Instant::now() + within(step.within_ms));
         locked(&reader.read).clear();
@@ -197,7 +197,7 @@ impl World {
     async fn read_together(&self, step: &ReadTogether) -> Result<(), String> {
         let deadline = Instant::now() + within(step.within_ms);
         let readers = step.consumers.iter().map(|name| self.reader(name)).collect::<Result<Vec<_>, _>>()?;
-        let group = readers.first().map(|reader| reader.group.clone()).ok_or("it names no consumer")?;
+        let group = readers.first().map(|reader| reader.group.clone()).ok_or("the step names no consumer")?;
         let mut missing: BTreeSet<(u32, u64)> = BTreeSet::new();
         for (partition, range) in &step.records {
             missing.extend(range.offsets().map(|offset| (*partition, offset)));
@@ -206,7 +206,7 @@ impl World {
         let mut next: Vec<BTreeMap<u32, u64>> = vec![BTreeMap::new(); readers.len()];
         while !missing.is_empty() {
             if Instant::now() >= deadline {
-                return Err(format!("{} records haven't come, the first is {:?}", missing.len(), missing.first()));
+                return Err(format!("{} records are missing, the first is {:?}", missing.len(), missing.first()));
             }
             for (reader, next) in readers.iter().zip(&mut next) {
                 let batch = match reader.poll(TURN).await {

@@ -96,7 +96,7 @@ fn expect_failure(path: &Path) -> Result<(), Failed> {
     let message = match (serde_json::from_value::<Case>(wrong.case), wrong.fails_at) {
         (Err(refusal), None) => refusal.to_string(),
         (Err(refusal), Some(_)) => return Err(format!("the case can't be read: {refusal}").into()),
-        (Ok(_), None) => return Err("the case was read, and should have been refused".into()),
+        (Ok(_), None) => return Err("the case was parsed, but should have been rejected".into()),
         (Ok(case), Some(step)) => {
             let name = case.name.clone();
             let failure =
@@ -109,7 +109,7 @@ fn expect_failure(path: &Path) -> Result<(), Failed> {
         }
     };
     match wrong.says.iter().find(|word| !message.contains(*word)) {
-        Some(word) => Err(format!("the message doesn't say {word:?}: {message}").into()),
+        Some(word) => Err(format!("the message lacks {word:?}: {message}").into()),
         None => Ok(()),
     }
 }

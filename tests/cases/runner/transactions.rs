@@ -25,7 +25,7 @@ impl World {
             Step::Transact(step) => self.transact(step).await,
             Step::Send(step) => match timeout(within(None), self.send(step)).await {
                 Ok(outcome) => outcome,
-                Err(_) => Err("no reply has come".to_owned()),
+                Err(_) => Err("timed out waiting for a reply".to_owned()),
             },
             _ => return None,
         })
@@ -61,12 +61,12 @@ impl World {
         }
         match (self.committed_with(writer, step).await?, &step.refused) {
             (Ok(()), None) => Ok(()),
-            (Ok(()), Some(_)) => Err("it was committed, and should have been refused".to_owned()),
+            (Ok(()), Some(_)) => Err("the transaction committed but should have failed".to_owned()),
             (Err(error), None) => Err(error.to_string()),
             (Err(error), Some(words)) => {
                 let message = error.to_string();
                 if let Some(word) = words.iter().find(|word| !message.contains(*word)) {
-                    return Err(format!("the refusal doesn't say {word:?}: {message}"));
+                    return Err(format!("the error lacks {word:?}: {message}"));
                 }
                 writer.abort().await.map_err(text)
             }

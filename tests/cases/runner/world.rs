@@ -176,7 +176,7 @@ impl World {
         let limit = within(None).max(own_deadline(step)) + GRACE;
         match timeout(limit, self.step(step)).await {
             Ok(outcome) => outcome,
-            Err(_) => Err(format!("it hangs: it hasn't ended after {limit:?}")),
+            Err(_) => Err(format!("the step hung for {limit:?}")),
         }
     }
 
@@ -191,10 +191,10 @@ impl World {
             }
             Step::End(end) => {
                 let task = locked(&self.begun).remove(&end.step);
-                let mut task = task.ok_or_else(|| format!("no step {:?} was begun", end.step))?;
+                let mut task = task.ok_or_else(|| format!("no step {:?} was started", end.step))?;
                 match timeout(within(end.within_ms), &mut task).await {
                     Ok(outcome) => outcome.unwrap_or_else(|error| Err(error.to_string())),
-                    Err(_) => Err(format!("{:?} hasn't ended in time", end.step)),
+                    Err(_) => Err(format!("{:?} did not finish in time", end.step)),
                 }
             }
             step => {
@@ -217,13 +217,13 @@ impl World {
     /// Checks for unfinished steps and closes the consumers.
     async fn end(self: &Arc<Self>) -> Result<(), String> {
         if let Some(name) = locked(&self.begun).keys().next() {
-            return Err(format!("the step {name:?} was begun and never ended"));
+            return Err(format!("the step {name:?} was started without an end step"));
         }
         locked(&self.holds).clear();
         let readers: Vec<_> = locked(&self.readers).values().cloned().collect();
         for reader in readers {
             let close = reader.consumer.close(None);
-            timeout(GRACE, close).await.map_err(|_| "a consumer doesn't close".to_owned())?;
+            timeout(GRACE, close).await.map_err(|_| "a consumer did not close in time".to_owned())?;
         }
         self.cluster.stop().await;
         Ok(())

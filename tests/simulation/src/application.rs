@@ -72,7 +72,7 @@ impl Application {
                 false
             }
             _ => {
-                self.oracle.fail(format_args!("host {} was told {error:?}", self.host));
+                self.oracle.fail(format_args!("host {} got the unexpected error {error:?}", self.host));
                 false
             }
         }
@@ -100,7 +100,7 @@ impl Application {
                     return Some(batch);
                 }
                 Err(error) => {
-                    self.oracle.note(format_args!("host {} is told {error}", self.host));
+                    self.oracle.note(format_args!("host {} got the error {error}", self.host));
                     if !self.can_continue(&error) {
                         return None;
                     }
@@ -117,12 +117,12 @@ impl Application {
         if last.is_empty() || !owned.is_empty() {
             // Only subscription and cooperative groups revoke individual partitions.
             if error.kind() == ErrorKind::Rebalancing && !owned.is_empty() && !self.oracle.is_incremental() {
-                self.oracle.fail(format_args!("host {} was told {error}, and owns {owned:?} still", self.host));
+                self.oracle.fail(format_args!("host {} got {error}, but still owns {owned:?}", self.host));
             }
             return;
         }
         if let Ok(_outcome) = self.consumer.begin_commit(Commit::Batch(last), None) {
-            self.oracle.fail(format_args!("host {} may commit {last:?}, which it owns nothing of", self.host));
+            self.oracle.fail(format_args!("host {} may commit {last:?} from an ended assignment", self.host));
         }
     }
 

@@ -212,7 +212,7 @@ fn many(arguments: &Arguments) -> ExitCode {
 fn report(totals: &Totals, arguments: &Arguments, took: Duration) -> ExitCode {
     println!("done:");
     totals.done.iter().for_each(|(kind, count)| println!("  {count:>9} {kind}"));
-    println!("looked at:");
+    println!("invariants checked:");
     totals.checks.iter().for_each(|(check, count)| println!("  {count:>9} {check}"));
     let (silence, seed) = totals.longest_stall;
     println!("longest stall: {:.1} s, seed {seed}", silence.as_secs_f64());

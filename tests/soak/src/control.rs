@@ -29,7 +29,7 @@ impl Control {
         let mut reply: Value = serde_json::from_str(&line)?;
         match reply.get_mut("ok") {
             Some(ok) => Ok(serde_json::from_value(ok.take())?),
-            None => Err(format!("{request} was refused: {}", reply["error"]["message"]).into()),
+            None => Err(format!("{request} was rejected: {}", reply["error"]["message"]).into()),
         }
     }
 

@@ -200,7 +200,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_same_seed_draws_the_same_faults_and_another_one_others() {
+    fn the_seed_determines_the_faults() {
         let draw = |seed| {
             let mut order = Schedule::new(seed, &[], 20.0);
             (0..50).map(|_| order.draw()).collect::<Vec<_>>()
@@ -219,7 +219,7 @@ mod tests {
     }
 
     #[test]
-    fn only_the_kinds_that_are_named_are_drawn_and_none_lasts_until_the_next() {
+    fn only_selected_kinds_are_drawn_and_faults_do_not_overlap() {
         let only = ["kill_broker".to_owned(), "delay".to_owned()];
         for (every, longest) in [(20.0, 15), (8.0, 6), (2.0, 1), (0.5, 1)] {
             let mut order = Schedule::new(5, &only, every);

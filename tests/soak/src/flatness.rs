@@ -99,7 +99,7 @@ mod tests {
         let late = |late| growth(|second| if second < 50 { 100 } else { late });
         assert!(late(112).is_within(BOUND));
         assert!(!late(113).is_within(BOUND));
-        assert!(!growth(|second| second / 50 * 3).is_within(BOUND), "from nothing, too");
+        assert!(!growth(|second| second / 50 * 3).is_within(BOUND), "growth from zero is detected too");
     }
 
     #[test]

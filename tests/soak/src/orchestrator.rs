@@ -306,14 +306,14 @@ impl Soak {
             Event::Message(number, Line::Failed { why }) => self.fail(format!("member {number} failed: {why}")),
             Event::Message(number, Line::Closed { given_up }) => {
                 if !given_up.is_empty() {
-                    self.tell(&format!("member {number} closed and gave up: {}", given_up.join("; ")));
+                    self.tell(&format!("member {number} abandoned work at close: {}", given_up.join("; ")));
                 }
             }
             Event::Ended(number, status) => {
                 if let Some(member) = self.members.remove(&number)
                     && !member.may_end
                 {
-                    self.fail(format!("member {number} ended by itself: {status}"));
+                    self.fail(format!("member {number} exited unexpectedly: {status}"));
                     self.start_member(member.slot)?;
                 }
             }
@@ -354,7 +354,7 @@ impl Soak {
         if silent.is_empty() {
             self.stall_reported = false;
         } else if !std::mem::replace(&mut self.stall_reported, true) {
-            self.tell(&format!("silent: partition {}", silent.join(", ")));
+            self.tell(&format!("stalled: partition {}", silent.join(", ")));
             for (number, member) in &self.members {
                 println!("         member {number}: {:?}", member.member_metrics);
             }
@@ -365,7 +365,7 @@ impl Soak {
     async fn drain(&mut self, producing: &JoinHandle<()>, incoming: &mut mpsc::Receiver<Event>) -> Result<()> {
         let last = self.undo.iter().map(|(due, _)| *due).max().unwrap_or_else(Instant::now);
         self.undo_until(last).await?;
-        self.tell("the faults are over");
+        self.tell("fault injection has ended");
         let deadline = Instant::now() + DRAIN;
         loop {
             // Check the producer first, so that the end offsets include its last records.
@@ -413,7 +413,7 @@ impl Soak {
         });
         if ended.await.is_err() {
             let numbers: Vec<_> = self.members.keys().collect();
-            self.fail(format!("members {numbers:?} haven't ended {CLOSE_TIMEOUT:?} after they were asked to"));
+            self.fail(format!("members {numbers:?} did not exit within {CLOSE_TIMEOUT:?} of the stop request"));
         }
         match self.control.members().await {
             Ok(left) if left.is_empty() => {}

@@ -83,7 +83,7 @@ impl Member {
     ) -> Result<Self> {
         let style = Style::ALL[slot];
         let mut child = start(&["member", "--brokers", brokers, "--style", style.name(), "--mode", mode])?;
-        let pid = Pid::from_raw(child.id().ok_or("a member ended at once")? as i32);
+        let pid = Pid::from_raw(child.id().ok_or("a member exited immediately")? as i32);
         let stdin = child.stdin.take();
         tokio::spawn(listen(child, number, events.clone()));
         Ok(Self { slot, style, mode, pid, stdin, may_end: false, member_metrics: None })
@@ -119,9 +119,10 @@ async fn listen(mut child: Child, number: u64, events: mpsc::Sender<Event>) {
         while out.read_until(b'\n', &mut line).await.is_ok() && line.ends_with(b"\n") {
             let event = match serde_json::from_slice(&line) {
                 Ok(said) => Event::Message(number, said),
-                Err(error) => {
-                    Event::Broken(format!("member {number} said {:?}: {error}", String::from_utf8_lossy(&line)))
-                }
+                Err(error) => Event::Broken(format!(
+                    "member {number} printed the invalid line {:?}: {error}",
+                    String::from_utf8_lossy(&line)
+                )),
             };
             if events.send(event).await.is_err() {
                 return;

@@ -40,7 +40,7 @@ pub(crate) fn print(ledger: &Ledger, faults: &BTreeMap<&str, u64>, places: &[Slo
     println!("faults        {}: {}", faults.values().sum::<u64>(), listed(faults));
     let never: Vec<_> = KINDS.into_iter().filter(|kind| !faults.contains_key(kind)).collect();
     if !never.is_empty() {
-        println!("              none of: {}", never.join(", "));
+        println!("              never injected: {}", never.join(", "));
     }
     for (partition, stall) in ledger.stalls(lasted).into_iter().enumerate() {
         let (seconds, until) = (stall.lasted.as_secs_f64(), stall.until.as_secs_f64());
@@ -57,8 +57,8 @@ pub(crate) fn print(ledger: &Ledger, faults: &BTreeMap<&str, u64>, places: &[Slo
         for ((measure, bound), series) in MEASURES.into_iter().zip(&place.series) {
             let Slot { name, processes, .. } = place;
             let Some(growth) = Growth::of(series, lasted.as_secs_f64()) else {
-                println!("{name:<18} {processes:>9}  {measure:<12} too few figures");
-                grown.push(format!("{measure} of {name} can't be judged: there are too few figures"));
+                println!("{name:<18} {processes:>9}  {measure:<12} too few samples");
+                grown.push(format!("{measure} of {name} can't be judged: there are too few samples"));
                 continue;
             };
             let Growth { early, late } = growth;

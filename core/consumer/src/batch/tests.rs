@@ -33,7 +33,7 @@ fn batch(held: &Arc<AtomicU64>) -> Batch {
 }
 
 #[test]
-fn indexing_goes_over_slices_and_a_commit_takes_the_last_of_each_partition() {
+fn indexing_spans_slices_and_a_commit_uses_the_last_record_of_each_partition() {
     let batch = batch(&Arc::default());
     let offsets: Vec<u64> = (0..batch.len()).map(|i| batch.get(i).unwrap().offset()).collect();
     assert_eq!(offsets, [10, 11, 12, 0, 1, 13]);
@@ -43,7 +43,7 @@ fn indexing_goes_over_slices_and_a_commit_takes_the_last_of_each_partition() {
 }
 
 #[test]
-fn a_selection_has_the_chosen_records_in_the_chosen_order_and_commits_the_furthest() {
+fn a_selection_keeps_the_requested_order_and_commits_the_highest_offsets() {
     let batch = batch(&Arc::default());
     let offsets = |batch: &Batch| batch.iter().map(|record| record.offset()).collect::<Vec<_>>();
     assert_eq!(offsets(&batch.select(1..5)), [11, 12, 0, 1]);
@@ -120,7 +120,7 @@ fn frame_part_finds_later_records_of_its_frame() {
     assert_eq!(found, [None, Some(0), Some(1), None, None, None]);
     let mut moved = batch.get(2).unwrap();
     moved.slice.seek_epoch += 1;
-    assert_eq!(part.find(&moved), None, "a seek has come between");
+    assert_eq!(part.find(&moved), None, "a seek invalidated the record");
 }
 
 #[test]
@@ -182,7 +182,7 @@ fn largest_record_can_be_detached_and_packed() {
     let head = Record::new(at.clone(), 7, b"", b"").unwrap().slice.frame.bytes() as usize;
     let value = vec![1; cursus_wire::MAX_BODY - head];
     let record = Record::new(at.clone(), 7, b"", &value).unwrap();
-    assert!(Record::new(at, 7, b"k", &value).is_err(), "a byte more is too much");
+    assert!(Record::new(at, 7, b"k", &value).is_err(), "one byte over the limit");
     for again in [record.detach(), Record::unpack(&record.pack()).unwrap()] {
         assert_eq!((again.offset(), again.value().len()), (7, value.len()));
     }

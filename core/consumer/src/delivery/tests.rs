@@ -111,7 +111,7 @@ fn an_ended_assignment_is_reported_once_and_rejects_pushes_polls_and_commits() {
     assert_eq!(delivery.offsets.submit(&batch.fenced_offsets()).unwrap_err().stale(), [tp(0)]);
     let error = delivery.polls.try_next(5).unwrap_err();
     assert_eq!((error.kind(), error.stale()), (ErrorKind::Rebalancing, &[tp(0), tp(1)][..]));
-    assert!(delivery.polls.try_next(5).unwrap().is_none(), "told once, and nothing of before is left");
+    assert!(delivery.polls.try_next(5).unwrap().is_none(), "the error is reported once, and no old record remains");
     assert_eq!(delivery.intake.counts().buffered_bytes, 0);
 }
 
@@ -155,7 +155,7 @@ fn an_iterator_stores_a_record_when_the_next_is_requested() {
 }
 
 #[test]
-fn offsets_are_committed_only_of_owned_partitions_and_up_to_the_position() {
+fn commits_are_limited_to_owned_partitions_and_the_position() {
     let delivery = delivery(1 << 20, false);
     install(&delivery, &[(0, 0)]);
     push(&delivery, 0, epoch(&delivery, 0), 0..10).unwrap();
@@ -166,7 +166,7 @@ fn offsets_are_committed_only_of_owned_partitions_and_up_to_the_position() {
     assert_eq!(claim(1, 0).unwrap_err().kind(), ErrorKind::Rebalancing);
     let other = TopicPartition::new(Topic::new("other").unwrap(), 0);
     let error = delivery.offsets.of_explicit(&BTreeMap::from([(other, 0)])).unwrap_err();
-    assert_eq!(error.kind(), ErrorKind::InvalidArgument, "trying again would never help");
+    assert_eq!(error.kind(), ErrorKind::InvalidArgument, "the error is not retryable");
 }
 
 #[test]
@@ -206,8 +206,8 @@ fn memory_is_granted_in_order_and_one_frame_may_exceed_the_limit() {
     install(&delivery, &[(0, 0)]);
     let (partition, epoch) = (tp(0), epoch(&delivery, 0));
     let reserve = |bytes| delivery.intake.reserve(&partition, epoch, 0, bytes);
-    let first = reserve(u64::MAX).now_or_never().expect("an empty buffer takes anything");
-    assert!(!delivery.intake.has_waiters(), "nobody waits");
+    let first = reserve(u64::MAX).now_or_never().expect("an empty buffer grants any reservation");
+    assert!(!delivery.intake.has_waiters(), "no reservation is waiting");
     let mut second = Box::pin(reserve(60));
     let mut third = Box::pin(reserve(30));
     let mut fourth = Box::pin(reserve(30));
@@ -245,7 +245,7 @@ fn concurrent_rebalances_deliver_no_stale_record_and_lose_no_current_one() {
                     match delivery.polls.try_next(3) {
                         Ok(Some(batch)) => {
                             for (_, offset) in offsets(&batch) {
-                                assert_eq!(offset, last.map_or(0, |last| last + 1), "in order, none twice");
+                                assert_eq!(offset, last.map_or(0, |last| last + 1), "in order, without duplicates");
                                 last = Some(offset);
                             }
                         }
@@ -355,7 +355,7 @@ fn a_new_manual_assignment_stops_delivery_of_the_old_one() {
     install(&delivery, &[(0, 0)]);
     push(&delivery, 0, epoch(&delivery, 0), 0..10).unwrap();
     delivery.assignment.clear(&topic());
-    assert!(delivery.polls.try_next(100).unwrap().is_none(), "nor is it an error");
+    assert!(delivery.polls.try_next(100).unwrap().is_none(), "the poll is empty and does not fail");
     install(&delivery, &[(1, 0)]);
     assert!(delivery.polls.try_next(100).unwrap().is_none());
 }

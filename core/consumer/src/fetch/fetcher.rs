@@ -127,7 +127,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn records_of_another_partition_or_topic_are_named() {
+    fn records_of_another_partition_or_topic_are_reported() {
         let batch = RecordBatch::parse(cursus_wire::batch::encode("t", 1, "1", false, &[])).unwrap();
         let requested =
             |topic, partition| wrong_partition(&TopicPartition::new(Topic::new(topic).unwrap(), partition), &batch);

@@ -9,7 +9,7 @@ fn with(more: &[(&str, Value)]) -> Result<Settings> {
 }
 
 fn refused(more: &[(&str, Value)]) -> String {
-    let error = with(more).expect_err("it should be refused");
+    let error = with(more).expect_err("the settings should be rejected");
     assert_eq!(error.kind(), ErrorKind::InvalidSetting);
     error.to_string()
 }
@@ -99,7 +99,7 @@ fn invalid_value_error_lists_the_accepted_values() {
 }
 
 #[test]
-fn a_password_in_front_of_a_host_is_refused_and_not_repeated() {
+fn a_password_in_a_broker_address_is_rejected_and_redacted() {
     for broker in ["bob:hunter2@broker:9000", "sasl://bob:hunter2@broker:9000", "hunter2@broker:9000"] {
         let error = Settings::builder().set("brokers", broker).unwrap_err().to_string();
         assert!(error.contains("leave out the user and the password") && !error.contains("hunter2"), "{error}");
@@ -132,7 +132,7 @@ fn an_empty_value_is_the_same_as_none() {
 }
 
 #[test]
-fn values_as_people_type_them_equal_their_clean_form() {
+fn values_are_normalized() {
     let brokers = [" a:1 , [::1]:2,", "a:1 [::1]:2\n", "tcp://a:1/;TCP://[::1]:2", r#"[ "a:1", "tcp://[::1]:2" ]"#];
     for (name, clean, typed) in [
         ("send_token_unencrypted", Value::from(true), vec![1u64.into(), "1".into(), "Yes".into(), " ON\r\n".into()]),

@@ -153,7 +153,7 @@ fn call(connection: &Connection, group: &str, conditions: Conditions) -> JoinHan
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_dead_address_among_several_takes_its_share_of_the_time() {
+async fn a_dead_address_uses_only_its_share_of_the_connect_timeout() {
     for (at, expected) in [
         (&[][..], ("the host name has no address", 0)),
         (&[Peer::Silent], ("timed out connecting", 12)),
@@ -188,7 +188,7 @@ async fn a_queued_request_times_out_while_connecting() {
         matches!(&result, Err(RequestError::Unsent(reason)) if reason.contains("timed out connecting")),
         "{result:?}"
     );
-    assert_eq!((after, fixture.reconnects()), (7, 1), "that was the end of the connection");
+    assert_eq!((after, fixture.reconnects()), (7, 1), "the timeout closed the connection");
 }
 
 #[tokio::test(start_paused = true)]
@@ -442,10 +442,10 @@ async fn fetchers_share_connections_and_none_serves_a_partition_twice() {
     assert!(first.is_exclusive());
 
     let again = lease(0);
-    assert!(same(&second, &again), "the other one hasn't served it");
+    assert!(same(&second, &again), "the second connection has not served this partition");
     drop(again);
     let once_more = lease(0);
-    assert!(!same(&first, &once_more) && !same(&second, &once_more), "both have");
+    assert!(!same(&first, &once_more) && !same(&second, &once_more), "both connections have served this partition");
     assert!([&first, &second].iter().filter(|lease| lease.is_evicted()).count() == 1, "one connection is evicted");
 
     let is_shared = |lease: Lease| same(&second, &lease) || same(&once_more, &lease);

@@ -35,7 +35,9 @@ async fn fails(consumer: &Consumer, why: &str) {
 
 /// Polls until a fatal error closes the consumer, and returns that error.
 async fn refused(consumer: &Consumer) -> Error {
-    let error = within_timeout("the poll to fail", consumer.poll(None)).await.expect_err("the brokers should refuse");
+    let error = within_timeout("the poll to fail", consumer.poll(None))
+        .await
+        .expect_err("the brokers should reject the consumer");
     wait_until("the consumer to close", consumer, |consumer| consumer.state() == State::Closed).await;
     assert_eq!(consumer.fatal_error().map(|error| error.kind()), Some(error.kind()));
     assert!(error.is_fatal(), "{error:?}");
@@ -145,7 +147,7 @@ async fn auth_is_the_first_command_on_every_connection() {
     let mut connections = std::collections::BTreeSet::new();
     for request in cluster.requests() {
         if connections.insert(request.connection) {
-            assert_eq!(request.command, "AUTH", "the first of connection {}", request.connection);
+            assert_eq!(request.command, "AUTH", "the first command on connection {}", request.connection);
         }
     }
     cluster.stop().await;

@@ -69,7 +69,7 @@ async fn close_meets_its_deadline_without_brokers_and_reports_abandoned_work() {
             .await;
         }
         let commit = consumer.commit_async((&batch).into(), None).unwrap();
-        within_timeout("close's own deadline", consumer.close(Some(Duration::from_millis(300)))).await;
+        within_timeout("close to reach its deadline", consumer.close(Some(Duration::from_millis(300)))).await;
         assert_eq!(consumer.state(), State::Closed);
         let error = within_timeout("the commit", commit).await.expect_err("it was never answered");
         let expected = if silent { ErrorKind::CommitOutcomeUnknown } else { ErrorKind::TimedOut };

@@ -77,16 +77,19 @@ async fn offsets_below_the_commit_or_past_the_position_are_rejected_locally() {
     assert!(error.message().contains("committed up to"), "{error}");
     assert_eq!(received(&cluster, "BATCH_COMMIT"), 0);
     let position = consumer.position(&partition).unwrap();
-    let error =
-        consumer.commit(&BTreeMap::from([(partition.clone(), position + 1)]), Some(TIMEOUT)).await.expect_err("a leap");
+    let error = consumer
+        .commit(&BTreeMap::from([(partition.clone(), position + 1)]), Some(TIMEOUT))
+        .await
+        .expect_err("the offset is past the position");
     assert_eq!(error.kind(), ErrorKind::InvalidArgument);
-    let error = consumer.commit(&BTreeMap::from([(tp(7), 1)]), Some(TIMEOUT)).await.expect_err("not ours");
+    let error =
+        consumer.commit(&BTreeMap::from([(tp(7), 1)]), Some(TIMEOUT)).await.expect_err("the partition is not assigned");
     assert_eq!((error.kind(), error.stale()), (ErrorKind::Rebalancing, &[tp(7)][..]));
     closed(&consumer).await;
 }
 
 #[tokio::test]
-async fn a_batch_of_another_consumer_is_refused() {
+async fn a_batch_of_another_consumer_is_rejected() {
     let cluster = cluster_with(1, 1, 10).await;
     let (one, other) = (consumer(&cluster), consumer_with(&cluster, &[("group_id", "other".into())]));
     let batch = within_timeout("records", one.poll(None)).await.unwrap();
@@ -167,7 +170,7 @@ async fn auto_commit_covers_only_records_followed_by_another_poll() {
 }
 
 #[tokio::test]
-async fn overlapping_polls_are_refused_under_automatic_commits_and_allowed_without() {
+async fn concurrent_polls_are_rejected_only_with_auto_commit() {
     let cluster = cluster_with(1, 1, 0).await;
     let auto = consumer_with(&cluster, &[("enable_auto_commit", true.into())]);
     started(&auto).await;
@@ -284,7 +287,7 @@ async fn pending_commits_resolve_at_the_close_deadline() {
     let given_up = consumer.statistics().given_up;
     assert!(
         given_up[0].starts_with("committing t-0 at 50000") && given_up.len() <= 2,
-        "one line for all: {given_up:?}"
+        "one entry covers all commits: {given_up:?}"
     );
     drop(hold);
 }
@@ -333,15 +336,15 @@ async fn once_a_commit_was_fenced_no_poll_returns_a_record_of_the_old_assignment
 }
 
 #[tokio::test]
-async fn a_commit_that_times_out_says_whether_it_was_sent() {
+async fn a_commit_that_times_out_reports_whether_it_was_sent() {
     let (cluster, consumer, first, second) = two_batches(20).await;
     let hold = cluster.hold("BATCH_COMMIT");
     let sent = consumer.commit_async((&first).into(), Some(Duration::from_millis(300))).unwrap();
     within_timeout("the commit to arrive", hold.reached()).await;
     let unsent = consumer.commit_async((&second).into(), Some(Duration::from_millis(50))).unwrap();
-    let error = within_timeout("the time of the second", unsent).await.expect_err("it can't be sent");
+    let error = within_timeout("the second commit to time out", unsent).await.expect_err("it can't be sent");
     assert_eq!(error.kind(), ErrorKind::TimedOut, "{error}");
-    let error = within_timeout("the time of the first", sent).await.expect_err("it is not answered");
+    let error = within_timeout("the first commit to time out", sent).await.expect_err("it is not answered");
     assert_eq!(error.kind(), ErrorKind::CommitOutcomeUnknown, "{error}");
     hold.release();
     consumer.commit(&second, Some(TIMEOUT)).await.unwrap();
@@ -388,8 +391,9 @@ async fn commit_partly_covered_by_an_earlier_one_is_not_reported_as_unapplied() 
     cluster.fail_next("BATCH_COMMIT", 1, &refusal).unwrap();
     hold.release();
     within_timeout("the in-flight commit", sent).await.unwrap();
-    within_timeout("the first commit covers it", same).await.expect("it counts");
-    let error = within_timeout("the higher commit", further).await.expect_err("its second half was refused");
+    within_timeout("the duplicate commit", same).await.expect("the first commit covers it");
+    let error =
+        within_timeout("the higher commit", further).await.expect_err("the broker rejected its remaining offsets");
     assert_eq!(error.kind(), ErrorKind::CommitOutcomeUnknown, "{error}");
     closed(&consumer).await;
 }
@@ -498,7 +502,8 @@ async fn failed_retry_of_an_unknown_commit_is_still_unknown() {
     cluster.clear_faults();
     let refusal = format!("GEN_MISMATCH current={} requested={generation} group=g member={member}", generation + 1);
     cluster.fail_next("BATCH_COMMIT", 1, &refusal).unwrap();
-    let error = within_timeout("the outcome", consumer.commit(&batch, None)).await.expect_err("it is refused");
+    let error =
+        within_timeout("the outcome", consumer.commit(&batch, None)).await.expect_err("the broker rejects the retry");
     assert_eq!(error.kind(), ErrorKind::CommitOutcomeUnknown, "{error}");
     closed(&consumer).await;
 }
@@ -676,7 +681,7 @@ async fn pending_commit_reports_the_consumers_fatal_error() {
         }
         assert_eq!(error.kind(), ErrorKind::CommitOutcomeUnknown, "{error}");
     }
-    panic!("no commit said that its topic is gone");
+    panic!("no commit reported the deleted topic");
 }
 
 #[tokio::test]

@@ -45,7 +45,7 @@ impl Network for MultiAddressNetwork {
 }
 
 #[tokio::test]
-async fn a_name_with_a_dead_address_is_reached_at_its_other_one() {
+async fn a_host_with_a_dead_address_is_reached_at_its_other_address() {
     for (refuses, dead_first) in [(true, true), (true, false), (false, true), (false, false)] {
         let cluster = cluster_with(1, 2, 20).await;
         let alive: SocketAddr = cluster.brokers()[0].parse().unwrap();
@@ -125,7 +125,7 @@ async fn broker_without_negotiate_is_supported() {
 }
 
 #[tokio::test]
-async fn structured_errors_are_asked_for_on_every_connection() {
+async fn structured_errors_are_negotiated_on_every_connection() {
     let cluster = cluster_with(3, 3, 30).await;
     // Neither failure may be mistaken for an old broker without NEGOTIATE.
     cluster.corrupt_next("NEGOTIATE", 2).unwrap();

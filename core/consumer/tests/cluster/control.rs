@@ -14,7 +14,7 @@ fn offsets(seen: &Seen, partition: u32) -> Vec<u64> {
 // Seek
 
 #[tokio::test]
-async fn a_seek_goes_back_and_forward_whatever_is_committed() {
+async fn a_seek_moves_backward_and_forward_regardless_of_the_committed_offset() {
     let cluster = cluster_with(1, 1, 100).await;
     let consumer = consumer(&cluster);
     let mut seen = Seen::default();
@@ -34,7 +34,7 @@ async fn a_seek_goes_back_and_forward_whatever_is_committed() {
 }
 
 #[tokio::test]
-async fn a_seek_drops_what_was_fetched_and_leaves_other_partitions_alone() {
+async fn a_seek_discards_only_the_buffered_records_of_its_partition() {
     let cluster = cluster_with(1, 2, 200).await;
     let consumer = consumer_with(&cluster, &[("max_poll_records", 10u64.into())]);
     fetched(&cluster, &consumer).await;
@@ -47,7 +47,7 @@ async fn a_seek_drops_what_was_fetched_and_leaves_other_partitions_alone() {
 }
 
 #[tokio::test]
-async fn below_the_committed_offset_nothing_is_committed_automatically_until_it_is_passed() {
+async fn auto_commit_pauses_while_the_position_is_below_the_committed_offset() {
     let cluster = cluster_with(1, 1, 100).await;
     let auto = [("enable_auto_commit", true.into()), ("auto_commit_interval_ms", 20u64.into())];
     let consumer = consumer_with(&cluster, &auto);
@@ -60,7 +60,7 @@ async fn below_the_committed_offset_nothing_is_committed_automatically_until_it_
     let mut again = Seen::default();
     read(&consumer, &mut again, 90).await;
     let _ = consumer.poll(Some(Duration::from_millis(60))).await.unwrap();
-    assert_eq!(received(&cluster, "BATCH_COMMIT"), 0, "the broker would refuse each of them");
+    assert_eq!(received(&cluster, "BATCH_COMMIT"), 0, "the broker would reject these commits");
     cluster.fill("t", 1, 10).unwrap();
     read(&consumer, &mut again, 91).await;
     let _ = consumer.poll(Some(Duration::ZERO)).await.unwrap();
@@ -84,7 +84,11 @@ async fn seek_needs_an_assignment_and_is_reset_by_a_rebalance() {
     started(&second).await;
     wait_until("the rebalance", &first, |c| c.state() == State::Running && c.assignment().len() == 1).await;
     let kept = first.assignment().pop().unwrap();
-    assert_eq!((first.position(&kept), first.paused()), (Some(0), vec![]), "the committed offset counts");
+    assert_eq!(
+        (first.position(&kept), first.paused()),
+        (Some(0), vec![]),
+        "the position is reset to the committed offset"
+    );
     let lost = tp(1 - kept.partition);
     assert_eq!(first.seek(&lost, 0).expect_err("another member owns it").kind(), ErrorKind::Rebalancing);
     assert_eq!(first.poll(None).await.expect_err("reported once").kind(), ErrorKind::Rebalancing);
@@ -131,7 +135,7 @@ async fn commit_all_uses_returned_records_not_the_seek_position() {
 // Pause
 
 #[tokio::test]
-async fn a_paused_partition_returns_nothing_and_the_membership_goes_on() {
+async fn a_paused_partition_returns_no_records_and_the_member_stays_in_the_group() {
     let cluster = cluster_with(1, 2, 200).await;
     let consumer = consumer(&cluster);
     started(&consumer).await;
@@ -163,7 +167,7 @@ async fn paused_partition_with_a_full_buffer_does_not_starve_others() {
     let (paused, other) = if buffered(&consumer, 0) { (0, 1) } else { (1, 0) };
     consumer.pause(&[tp(paused)]).unwrap();
     let mut seen = Seen::default();
-    within_timeout("all of the other", async {
+    within_timeout("all records of the other partition", async {
         while offsets(&seen, other).len() < 400 {
             seen.add(&consumer.poll(Some(TIMEOUT)).await.unwrap());
         }
@@ -179,7 +183,7 @@ async fn paused_partition_with_a_full_buffer_does_not_starve_others() {
 // Acknowledgements
 
 #[tokio::test]
-async fn acknowledged_records_are_committed_up_to_the_first_that_is_missing() {
+async fn acknowledged_records_are_committed_up_to_the_first_gap() {
     let cluster = cluster_with(1, 1, 10).await;
     let consumer = consumer_with(&cluster, &[("auto_commit_interval_ms", 20u64.into())]);
     let (mut records, mut next) = (Vec::new(), consumer.records());
@@ -215,7 +219,7 @@ async fn ack_is_rejected_with_auto_commit_and_after_a_rebalance() {
     let second = consumer(&cluster);
     started(&second).await;
     wait_until("the rebalance", &first, |c| c.statistics().rebalances == 1).await;
-    assert_eq!(first.ack(&own).expect_err("of an ended assignment").kind(), ErrorKind::Rebalancing);
+    assert_eq!(first.ack(&own).expect_err("the batch's assignment has ended").kind(), ErrorKind::Rebalancing);
     closed(&first).await;
     closed(&second).await;
 }
@@ -231,7 +235,7 @@ async fn offsets_lag_and_subscription_can_be_queried() {
     started(&consumer).await;
     let asked = [tp(0), tp(1), tp(7)];
     let begins = consumer.begin_offsets(&asked, Some(TIMEOUT)).await.unwrap();
-    assert_eq!(begins, BTreeMap::from([(tp(0), 0), (tp(1), 40)]), "a partition that doesn't exist is left out");
+    assert_eq!(begins, BTreeMap::from([(tp(0), 0), (tp(1), 40)]), "unknown partitions are omitted");
     let ends = consumer.end_offsets(&asked, Some(TIMEOUT)).await.unwrap();
     assert_eq!(ends, BTreeMap::from([(tp(0), 100), (tp(1), 100)]));
     let lag = consumer.lag(Some(TIMEOUT)).await.unwrap();
@@ -348,8 +352,10 @@ async fn a_spare_member_idles_without_an_error_and_takes_over() {
     let (first, second) = (consumer(&cluster), consumer(&cluster));
     started(&first).await;
     started(&second).await;
-    wait_until("one of them to be spare", &first, |first| first.assignment().len() + second.assignment().len() == 1)
-        .await;
+    wait_until("one member to have no partition", &first, |first| {
+        first.assignment().len() + second.assignment().len() == 1
+    })
+    .await;
     let (owner, spare) = if first.assignment().is_empty() { (second, first) } else { (first, second) };
     // It may have owned the partition until the other joined.
     match spare.poll(Some(Duration::from_millis(20))).await {
@@ -385,12 +391,12 @@ async fn poll_timeout_leaves_the_group_reports_once_and_rejoins() {
     assert!(error.to_string().contains("max_poll_interval_ms=200"), "{error}");
     let mut seen = Seen::default();
     read(&consumer, &mut seen, 20).await;
-    assert_eq!(offsets(&seen, 0), (0..20).collect::<Vec<_>>(), "nothing was committed, so everything comes again");
+    assert_eq!(offsets(&seen, 0), (0..20).collect::<Vec<_>>(), "uncommitted records are redelivered");
     closed(&consumer).await;
 }
 
 #[tokio::test]
-async fn a_poll_that_waits_and_a_slow_handler_that_polls_in_time_keep_the_membership() {
+async fn a_waiting_poll_and_slow_processing_within_the_poll_interval_keep_the_membership() {
     let cluster = cluster_with(1, 1, 0).await;
     let consumer = consumer_with(&cluster, &[("max_poll_interval_ms", 100u64.into())]);
     started(&consumer).await;
@@ -414,7 +420,7 @@ async fn start_after_a_poll_timeout_reports_it_and_rejoins() {
         cluster.wait_for("no member", |c| c.group("g").is_some_and(|g| g.members.is_empty())),
     )
     .await;
-    wait_until("the statistics to say so", &consumer, |c| {
+    wait_until("the statistics to be updated", &consumer, |c| {
         let statistics = c.statistics();
         statistics.failing_seconds.is_some()
             && statistics.last_error.is_some_and(|e| e.contains("max_poll_interval_ms"))
@@ -498,7 +504,10 @@ async fn manual_assignment_reads_without_a_coordinator() {
     other.assert_exactly_in_order();
     assert_eq!(offsets(&other, 1).len(), 100, "only the new assignment is delivered");
     consumer.seek(&tp(1), 99).unwrap();
-    assert_eq!(within_timeout("the last", consumer.poll(None)).await.unwrap().iter().next().unwrap().offset(), 99);
+    assert_eq!(
+        within_timeout("the last record", consumer.poll(None)).await.unwrap().iter().next().unwrap().offset(),
+        99
+    );
     assert_eq!(consumer.lag(Some(TIMEOUT)).await.unwrap(), BTreeMap::from([(tp(1), 0)]));
     for error in [
         consumer.commit(Commit::All, None).await.unwrap_err(),
@@ -518,7 +527,7 @@ async fn manual_assignment_reads_without_a_coordinator() {
 }
 
 #[tokio::test]
-async fn without_a_group_a_killed_leader_is_survived_and_latest_begins_at_the_end() {
+async fn manual_assignment_survives_a_killed_leader_and_latest_starts_at_the_end() {
     let cluster = cluster_with(3, 3, 300).await;
     let consumer = alone(&cluster, &[("auto_offset_reset", "latest".into())]);
     consumer.assign((0..3).map(|partition| (tp(partition), None))).unwrap();
@@ -553,7 +562,7 @@ async fn missing_assigned_partition_is_awaited_and_reported() {
 async fn assign_is_rejected_in_a_group() {
     let cluster = cluster_with(1, 1, 10).await;
     let consumer = consumer(&cluster);
-    let error = consumer.assign([(tp(0), None)]).expect_err("it has a group");
+    let error = consumer.assign([(tp(0), None)]).expect_err("assign is rejected in a group");
     assert_eq!(error.kind(), ErrorKind::InvalidState);
     assert!(error.to_string().contains("group_id"), "{error}");
 }
@@ -561,7 +570,7 @@ async fn assign_is_rejected_in_a_group() {
 // Inspecting a group without joining it
 
 #[tokio::test]
-async fn asking_about_a_group_does_not_join_it() {
+async fn querying_a_group_does_not_join_it() {
     let cluster = cluster_with(3, 2, 20).await;
     let member = consumer(&cluster);
     let mut seen = Seen::default();

@@ -92,8 +92,8 @@ async fn failed_coordinator_lookup_does_not_fail_a_commit() {
     read(&consumer, &mut seen, 10).await;
     cluster.lose_reply("BATCH_COMMIT", 1).unwrap();
     cluster.fail_next("FIND_COORDINATOR", 2, "unforeseen class=internal retryable=false").unwrap();
-    consumer.commit(Commit::All, Some(TIMEOUT)).await.expect("the third search finds it");
-    assert_eq!(received(&cluster, "FIND_COORDINATOR"), 4, "one at the start, and three now");
+    consumer.commit(Commit::All, Some(TIMEOUT)).await.expect("the third lookup finds the coordinator");
+    assert_eq!(received(&cluster, "FIND_COORDINATOR"), 4, "one lookup at the start, and three now");
     closed(&consumer).await;
 }
 
@@ -141,7 +141,7 @@ async fn fetch_from_a_stale_committed_offset_delivers_no_duplicates() {
     let mut seen = Seen::default();
     read(&consumer, &mut seen, 40).await;
     consumer.commit(Commit::All, Some(TIMEOUT)).await.unwrap();
-    within_timeout("40 to be seen", async {
+    within_timeout("the commit of offset 40 to be visible", async {
         while consumer.committed(&tp(0), Some(TIMEOUT)).await.unwrap() != Some(40) {}
     })
     .await;
@@ -174,7 +174,11 @@ async fn pending_commits_are_sent_when_the_coordinator_returns() {
         cluster.fill("t", 20, 10).unwrap();
         read(&consumer, &mut seen, 20 * round).await;
         // The consumer repeats the lookup while the coordinator is down.
-        within_timeout("another search", cluster.wait_for("a search", |c| received(c, "FIND_COORDINATOR") > 3)).await;
+        within_timeout(
+            "another coordinator lookup",
+            cluster.wait_for("a lookup", |c| received(c, "FIND_COORDINATOR") > 3),
+        )
+        .await;
     }
     assert_eq!(consumer.state(), State::Running);
     let waiting = consumer.commit_async(Commit::All, Some(TIMEOUT)).unwrap();
@@ -197,7 +201,7 @@ async fn pending_commits_are_sent_when_the_coordinator_returns() {
 }
 
 #[tokio::test]
-async fn a_commit_for_which_no_connection_could_be_made_was_not_sent() {
+async fn a_commit_that_cannot_connect_is_reported_as_not_sent() {
     let cluster = cluster_with(3, 1, 10).await;
     cluster.move_coordinator("g", 1).unwrap();
     // Use a long heartbeat interval, so that no heartbeat detects the outage first.
@@ -234,7 +238,7 @@ async fn a_moved_coordinator_is_followed_without_a_new_generation() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn while_the_coordinator_is_down_reading_goes_on_and_the_commit_waits_for_its_return() {
+async fn fetching_continues_and_commits_wait_during_a_coordinator_outage() {
     let cluster = cluster_with(3, 3, 30).await;
     let consumer = consumer(&cluster);
     let mut seen = Seen::default();
@@ -251,7 +255,7 @@ async fn while_the_coordinator_is_down_reading_goes_on_and_the_commit_waits_for_
     for (partition, end) in cluster.end_offsets("t") {
         assert_eq!(cluster.committed("g", "t").get(&partition), Some(&end));
     }
-    assert_eq!(consumer.statistics().member, member, "resumed, not joined afresh");
+    assert_eq!(consumer.statistics().member, member, "the member id is unchanged");
     wait_until("the failure to clear", &consumer, |c| c.statistics().coordinator_unreachable_seconds.is_none()).await;
     seen.assert_exactly_in_order();
     closed(&consumer).await;

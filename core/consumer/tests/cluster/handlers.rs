@@ -46,7 +46,7 @@ async fn every_record_is_handled_once_in_order_and_committed_at_close() {
         });
         wait_until("all to be handled", &consumer, |_| total(&handled) == 6_000).await;
         closed(&consumer).await;
-        within_timeout("run to end", running).await.unwrap().unwrap();
+        within_timeout("the run to end", running).await.unwrap().unwrap();
         for (partition, offsets) in &*handled.lock().unwrap() {
             assert_eq!(offsets, &(0..1000).collect::<Vec<_>>(), "partition {partition}");
             assert_eq!(cluster.committed("g", "t")[partition], 1000);
@@ -55,7 +55,7 @@ async fn every_record_is_handled_once_in_order_and_committed_at_close() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn partitions_do_not_wait_for_each_other_and_only_what_is_handled_is_committed() {
+async fn partitions_run_independently_and_only_handled_records_are_committed() {
     let cluster = cluster_with(1, 2, 200).await;
     let consumer = consumer_with(&cluster, &[("auto_commit_interval_ms", 20u64.into())]);
     let handled = Handled::default();
@@ -77,13 +77,13 @@ async fn partitions_do_not_wait_for_each_other_and_only_what_is_handled_is_commi
     .await;
     // Close cancels the running handler at its await, so its record is not committed.
     closed(&consumer).await;
-    within_timeout("run to end", running).await.unwrap().unwrap();
+    within_timeout("the run to end", running).await.unwrap().unwrap();
     assert_eq!(cluster.committed("g", "t")[&0], 3);
     assert_eq!(handled.lock().unwrap()[&0], [0, 1, 2, 3]);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn handlers_go_on_when_another_topic_is_rebalanced() {
+async fn handlers_continue_when_another_topic_is_rebalanced() {
     let cluster = cluster_with(1, 2, 100).await;
     cluster.create_topic("u", 2).unwrap();
     let template = [("group_template", "{group}.{topic}".into())];
@@ -110,7 +110,7 @@ async fn handlers_go_on_when_another_topic_is_rebalanced() {
     go.notify_waiters();
     wait_until("all of t to be handled", &consumer, |_| total(&handled) >= 100).await;
     closed(&consumer).await;
-    within_timeout("run to end", running).await.unwrap().unwrap();
+    within_timeout("the run to end", running).await.unwrap().unwrap();
     assert_eq!(begun.load(Ordering::SeqCst), 2, "no handler was restarted");
     for partition in 0..2 {
         assert_eq!(handled.lock().unwrap()[&partition], (0..50).collect::<Vec<_>>(), "partition {partition}");
@@ -145,9 +145,9 @@ async fn failed_handler_stops_the_run_and_the_next_run_retries_its_record() {
     });
     wait_until("the rest", &consumer, |_| total(&handled) >= 200).await;
     closed(&consumer).await;
-    within_timeout("run to end", running).await.unwrap().unwrap();
+    within_timeout("the run to end", running).await.unwrap().unwrap();
     for offsets in handled.lock().unwrap().values() {
-        assert_eq!(offsets, &(0..100).collect::<Vec<_>>(), "none was skipped, none came twice");
+        assert_eq!(offsets, &(0..100).collect::<Vec<_>>(), "no gaps and no duplicates");
     }
     assert_eq!(cluster.committed("g", "t"), BTreeMap::from([(0, 100), (1, 100)]));
 }
@@ -184,10 +184,10 @@ async fn a_rebalance_ends_the_old_handlers_before_a_record_of_the_new_assignment
         c.assignment().len() == 1 && at_work.load(Ordering::SeqCst) == 1
     })
     .await;
-    assert_eq!(most.load(Ordering::SeqCst), 2, "the old ones had ended before the new one began");
+    assert_eq!(most.load(Ordering::SeqCst), 2, "the old handlers end before the new one starts");
     assert!(cluster.committed("g", "t").is_empty());
     closed(&first).await;
-    within_timeout("run to end", running).await.unwrap().unwrap();
+    within_timeout("the run to end", running).await.unwrap().unwrap();
     assert_eq!(at_work.load(Ordering::SeqCst), 0, "no handler may outlive close");
     closed(&second).await;
 }
@@ -210,7 +210,7 @@ async fn slow_handler_exceeds_the_poll_interval_and_rejoins() {
     wait_until("the second try", &consumer, |c| tries.load(Ordering::SeqCst) == 2 && c.position(&tp(0)) == Some(3))
         .await;
     closed(&consumer).await;
-    within_timeout("run to end", running).await.unwrap().unwrap();
+    within_timeout("the run to end", running).await.unwrap().unwrap();
     assert_eq!(cluster.committed("g", "t")[&0], 3);
 }
 
@@ -250,21 +250,21 @@ async fn slow_handler_throttles_only_its_partition_and_bounds_memory() {
             Ok(())
         }
     });
-    wait_until("the other to be done", &consumer, |_| {
+    wait_until("the other partition to be handled", &consumer, |_| {
         handled.lock().unwrap().get(&1).is_some_and(|o| o.len() == 2_000)
     })
     .await;
-    assert_eq!(handled.lock().unwrap()[&0], [0], "in order, so nothing overtakes");
+    assert_eq!(handled.lock().unwrap()[&0], [0], "later records wait for the blocked one");
     let statistics = consumer.statistics();
     assert!(statistics.held_bytes < 1_000_000, "{} bytes are held for a throttled worker", statistics.held_bytes);
     go.notify_one();
     wait_until("everything", &consumer, |_| total(&handled) == 4_000).await;
     closed(&consumer).await;
-    within_timeout("run to end", running).await.unwrap().unwrap();
+    within_timeout("the run to end", running).await.unwrap().unwrap();
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_run_that_is_dropped_leaves_its_partitions_at_the_first_records_that_were_not_handled() {
+async fn a_dropped_run_rewinds_each_partition_to_its_first_unhandled_record() {
     let cluster = cluster_with(1, 2, 200).await;
     let small = [("enable_auto_commit", true.into()), ("max_poll_records", 20u64.into())];
     let consumer = consumer_with(&cluster, &small);
@@ -311,7 +311,7 @@ async fn polls_and_a_second_run_are_rejected_while_handlers_run() {
     let second = consumer.run(|_| async { Ok::<(), String>(()) }).await.expect_err("one at a time");
     assert!(matches!(second, RunError::Consumer(error) if error.kind() == ErrorKind::InvalidState));
     closed(&consumer).await;
-    within_timeout("run to end", running).await.unwrap().unwrap();
+    within_timeout("the run to end", running).await.unwrap().unwrap();
     assert!(cluster.committed("g", "t").is_empty());
 }
 
@@ -336,7 +336,7 @@ async fn handler_can_pause_its_own_partition() {
     consumer.resume(&[tp(0)]).unwrap();
     wait_until("the rest", &consumer, |_| total(&handled) == 400).await;
     closed(&consumer).await;
-    within_timeout("run to end", running).await.unwrap().unwrap();
+    within_timeout("the run to end", running).await.unwrap().unwrap();
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -363,7 +363,7 @@ async fn hung_handler_does_not_block_close_after_another_failed() {
     });
     wait_until("a handler to hang", &consumer, |_| stuck.load(Ordering::SeqCst) == 1).await;
     closed(&consumer).await;
-    let _ = within_timeout("run to end", running).await.unwrap();
+    let _ = within_timeout("the run to end", running).await.unwrap();
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -379,7 +379,7 @@ async fn seek_discards_records_already_queued_for_a_handler() {
         }
         async { Ok(()) }
     });
-    wait_until("all from there", &consumer, |_| total(&handled) == 111).await;
+    wait_until("all records from the seek position", &consumer, |_| total(&handled) == 111).await;
     assert_eq!(handled.lock().unwrap()[&0], (0..=10).chain(300..400).collect::<Vec<_>>());
     within_timeout(
         "the commit to pass the discarded records",
@@ -387,7 +387,7 @@ async fn seek_discards_records_already_queued_for_a_handler() {
     )
     .await;
     closed(&consumer).await;
-    within_timeout("run to end", running).await.unwrap().unwrap();
+    within_timeout("the run to end", running).await.unwrap().unwrap();
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -413,7 +413,7 @@ async fn queued_records_are_handled_after_retention_resets_the_position() {
     assert_eq!(handled.lock().unwrap()[&0], (0..10).chain(40..60).collect::<Vec<_>>());
     within_timeout("the commit", cluster.wait_for("60", |c| c.committed("g", "t").get(&0) == Some(&60))).await;
     closed(&consumer).await;
-    within_timeout("run to end", running).await.unwrap().unwrap();
+    within_timeout("the run to end", running).await.unwrap().unwrap();
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 3)]
@@ -442,7 +442,7 @@ async fn close_waits_for_a_running_handler() {
     assert!(futures_util::poll!(&mut ended).is_pending(), "the handler still works");
     drop(release);
     within_timeout("close", ended).await;
-    within_timeout("run to end", running).await.unwrap().unwrap();
+    within_timeout("the run to end", running).await.unwrap().unwrap();
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -468,7 +468,7 @@ async fn commit_all_covers_only_handled_records() {
             consumer.commit(Commit::All, Some(TIMEOUT)).await.unwrap();
         }
         gate.notify_one();
-        within_timeout("run to end", running).await.unwrap().expect_err("a handler failed");
+        within_timeout("the run to end", running).await.unwrap().expect_err("a handler failed");
         consumer.commit(Commit::All, Some(TIMEOUT)).await.unwrap();
         assert_eq!(cluster.committed("g", "t").get(&0), (last > 0).then_some(&last), "{last} records were handled");
     }
@@ -495,7 +495,7 @@ async fn seeks_during_a_run_do_not_block_commits() {
         within_timeout("a commit of the end", committed(end)).await;
     }
     closed(&consumer).await;
-    within_timeout("run to end", running).await.unwrap().unwrap();
+    within_timeout("the run to end", running).await.unwrap().unwrap();
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -522,10 +522,10 @@ async fn seek_survives_a_handler_failure_or_a_dropped_run() {
         }
         if fails {
             gate.notify_one();
-            within_timeout("run to end", running).await.unwrap().expect_err("a handler failed");
+            within_timeout("the run to end", running).await.unwrap().expect_err("a handler failed");
         } else {
             running.abort();
-            let _ = within_timeout("run to end", running).await;
+            let _ = within_timeout("the run to end", running).await;
         }
         let there = seeks.last().copied();
         assert_eq!(consumer.position(&tp(0)), there, "fails: {fails}, seeks: {seeks:?}");
@@ -569,7 +569,7 @@ fn blocking_handlers_on_another_runtime_do_not_delay_heartbeats() {
     let handled = |cluster: &Cluster| cluster.committed("g", "t") == BTreeMap::from([(0, 1), (1, 1)]);
     engine.block_on(within_timeout("both to be committed", cluster.wait_for("the commits", handled)));
     engine.block_on(closed(&consumer));
-    engine.block_on(within_timeout("run to end", running)).unwrap().unwrap();
+    engine.block_on(within_timeout("the run to end", running)).unwrap().unwrap();
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -597,7 +597,7 @@ async fn run_on_uses_the_given_executor() {
     });
     wait_until("all to be handled", &consumer, |_| total(&handled) == 30).await;
     closed(&consumer).await;
-    within_timeout("run to end", running).await.unwrap().unwrap();
+    within_timeout("the run to end", running).await.unwrap().unwrap();
     let names: std::collections::BTreeSet<_> = places.lock().unwrap().values().cloned().collect();
     assert_eq!(names, ["worker-0", "worker-1", "worker-2"].map(String::from).into());
 }
@@ -615,7 +615,7 @@ async fn a_worker_that_is_never_run_ends_the_run_with_an_error() {
     let handled = |cluster: &Cluster| cluster.committed("g", "t").get(&0) == Some(&3);
     within_timeout("the remaining records to be handled", cluster.wait_for("the commit", handled)).await;
     closed(&consumer).await;
-    within_timeout("run to end", running).await.unwrap().unwrap();
+    within_timeout("the run to end", running).await.unwrap().unwrap();
 }
 
 #[test]
@@ -656,6 +656,6 @@ async fn assignment_event_precedes_handler_calls() {
     event.done();
     wait_until("the rest to be handled", &consumer, |_| total(&handled) == 6).await;
     closed(&consumer).await;
-    within_timeout("run to end", running).await.unwrap().unwrap();
+    within_timeout("the run to end", running).await.unwrap().unwrap();
     assert_eq!(handled.lock().unwrap()[&0], [4, 5, 6, 7, 8, 9]);
 }

@@ -109,7 +109,7 @@ async fn a_moved_leader_is_followed() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_killed_leader_is_survived() {
+async fn consumer_survives_a_killed_leader() {
     let cluster = cluster_with(3, 6, 600).await;
     let consumer = consumer(&cluster);
     let mut seen = Seen::default();

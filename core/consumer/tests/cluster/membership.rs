@@ -101,7 +101,7 @@ async fn stale_member_from_a_lost_join_reply_expires() {
 }
 
 #[tokio::test]
-async fn a_standalone_broker_that_lost_its_members_is_joined_afresh() {
+async fn consumer_rejoins_a_standalone_broker_that_lost_its_members() {
     let cluster = cluster_with(1, 2, 100).await;
     let consumer = consumer(&cluster);
     let mut seen = Seen::default();
@@ -132,7 +132,7 @@ async fn recovering_coordinator_does_not_revoke_the_assignment() {
     consumer.commit(Commit::All, Some(TIMEOUT)).await.unwrap();
     cluster.fail_next("JOIN_GROUP", 4, denial).unwrap();
     cluster.fail_next("HEARTBEAT", 1, denial).unwrap();
-    wait_until("the denial to be seen", &consumer, |c| c.statistics().failing_seconds.is_some()).await;
+    wait_until("the error to be reported", &consumer, |c| c.statistics().failing_seconds.is_some()).await;
     cluster.fill("t", 20, 10).unwrap();
     read(&consumer, &mut seen, 40).await;
     wait_until("the failure to clear", &consumer, |c| c.statistics().failing_seconds.is_none()).await;
@@ -159,7 +159,11 @@ async fn denied_for_half_a_minute(cluster: &Cluster) {
     for _ in 0..5 {
         let tries = received(cluster, "JOIN_GROUP");
         // A second attempt shows that the consumer has handled the first reply.
-        within_timeout("a denial", cluster.wait_for("two joins", |c| received(c, "JOIN_GROUP") > tries + 1)).await;
+        within_timeout(
+            "the join to be retried",
+            cluster.wait_for("two joins", |c| received(c, "JOIN_GROUP") > tries + 1),
+        )
+        .await;
         tokio::time::pause();
         tokio::time::advance(Duration::from_secs(7)).await;
         tokio::time::resume();
@@ -212,7 +216,7 @@ async fn committed_offsets_are_reset_after_a_broker_loses_its_data() {
 }
 
 #[tokio::test]
-async fn a_heartbeat_or_a_commit_without_an_answer_does_not_cost_the_membership() {
+async fn an_unanswered_heartbeat_or_commit_does_not_end_the_membership() {
     let options = Options {
         brokers: 1,
         session_timeout: Duration::from_secs(3),
@@ -261,7 +265,7 @@ async fn unauthorized_join_or_fetch_is_reported() {
                 }
             }
         };
-        let error = within_timeout("a refusal", refused).await;
+        let error = within_timeout("the authorization error", refused).await;
         assert_eq!(error.kind(), ErrorKind::Authorization, "{command}: {error}");
     }
 }

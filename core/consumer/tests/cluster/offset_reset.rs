@@ -14,7 +14,7 @@ fn offsets(seen: &Seen, partition: u32) -> Vec<u64> {
 }
 
 #[tokio::test]
-async fn earliest_asks_the_leader_where_the_log_begins_before_it_reads() {
+async fn earliest_queries_the_log_start_offset_before_the_first_fetch() {
     let cluster = cluster_with(3, 3, 300).await;
     cluster.delete_records("t", 1, 60).unwrap();
     let consumer = consumer(&cluster);
@@ -29,7 +29,7 @@ async fn earliest_asks_the_leader_where_the_log_begins_before_it_reads() {
 }
 
 #[tokio::test]
-async fn latest_begins_at_the_end_and_commits_that_before_the_first_read() {
+async fn latest_commits_the_end_offset_before_the_first_fetch() {
     let cluster = cluster_with(3, 3, 300).await;
     let consumer = consumer_with(&cluster, &[(RESET, "latest".into())]);
     started(&consumer).await;
@@ -107,7 +107,7 @@ async fn latest_resumes_at_the_committed_offset() {
 }
 
 #[tokio::test]
-async fn error_closes_the_consumer_where_nothing_is_committed() {
+async fn reset_policy_error_closes_the_consumer_without_a_committed_offset() {
     let cluster = cluster_with(1, 2, 20).await;
     let consumer = consumer_with(&cluster, &[(RESET, "error".into())]);
     let error = within_timeout("the error", consumer.poll(None)).await.expect_err("nothing is committed");
@@ -157,7 +157,7 @@ async fn deleted_unread_records_trigger_the_reset_policy() {
 }
 
 #[tokio::test]
-async fn records_deleted_before_they_were_read_close_the_consumer_with_error() {
+async fn reset_policy_error_closes_the_consumer_if_unread_records_are_deleted() {
     let cluster = cluster_with(1, 1, 100).await;
     let first = consumer_with(&cluster, &[("max_poll_records", 10u64.into())]);
     let batch = within_timeout("records", first.poll(None)).await.unwrap();
@@ -179,7 +179,7 @@ async fn a_position_beyond_the_end_is_reset_by_the_policy_only_after_bounded_ret
     consumer.seek(&tp(0), 500).unwrap();
     wait_until("the offset reset", &consumer, |c| c.statistics().partitions[&tp(0)].fetched == 100).await;
     let refused = cluster.requests().iter().filter(|request| request.text.contains("offset=500")).count();
-    assert!((5..10).contains(&refused), "{refused} tries");
+    assert!((5..10).contains(&refused), "{refused} attempts");
     cluster.fill("t", 10, 10).unwrap();
     let mut seen = Seen::default();
     read(&consumer, &mut seen, 10).await;
@@ -207,7 +207,7 @@ async fn stale_committed_offsets_from_a_lagging_broker_are_ignored() {
     started(&second).await;
     wait_until("the rebalance", &first, |c| c.statistics().rebalances == 1 && c.assignment().len() == 1).await;
     let partition = first.assignment().pop().unwrap();
-    assert_eq!(first.position(&partition), Some(100), "an old answer would read everything again");
+    assert_eq!(first.position(&partition), Some(100), "a stale offset would redeliver every record");
     closed(&first).await;
     closed(&second).await;
 }
@@ -276,7 +276,7 @@ async fn next_member_starts_at_a_commit_that_is_not_yet_visible() {
         let consumer = consumer_with(&cluster, &[(RESET, reset.into())]);
         started(&consumer).await;
         assert_eq!(consumer.position(&tp(0)), Some(batch.len() as u64), "{reset}");
-        assert_eq!(consumer.statistics().last_error, None, "{reset}: nothing had to be tried twice");
+        assert_eq!(consumer.statistics().last_error, None, "{reset}: no request was retried");
         closed(&consumer).await;
     }
 }

@@ -8,7 +8,7 @@ use cursus_consumer::driver::Iterating;
 use cursus_consumer::{ErrorKind, Iteration, State};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_member_alone_reads_every_record_once_and_in_order() {
+async fn a_single_member_reads_every_record_once_and_in_order() {
     let cluster = cluster_with(3, 6, 20_000).await;
     let consumer = consumer(&cluster);
     assert_eq!(consumer.state(), State::New);
@@ -16,7 +16,7 @@ async fn a_member_alone_reads_every_record_once_and_in_order() {
     let mut seen = Seen::default();
     read(&consumer, &mut seen, 20_000).await;
     seen.assert_exactly_in_order();
-    assert_eq!(seen.total(), 20_000, "some came twice");
+    assert_eq!(seen.total(), 20_000, "some records were duplicated");
     assert_eq!(consumer.assignment().len(), 6);
     for (partition, end) in cluster.end_offsets("t") {
         assert_eq!(consumer.position(&tp(partition)), Some(end));
@@ -46,12 +46,12 @@ async fn poll_returns_empty_at_its_timeout_and_zero_does_not_wait() {
     started(&consumer).await;
     assert!(consumer.poll(Some(Duration::ZERO)).await.unwrap().is_empty());
     let waiting = consumer.poll(Some(Duration::from_millis(50)));
-    assert!(within_timeout("the poll's own time", waiting).await.unwrap().is_empty());
+    assert!(within_timeout("the poll to time out", waiting).await.unwrap().is_empty());
     closed(&consumer).await;
 }
 
 #[tokio::test]
-async fn records_written_later_end_a_poll_that_waits() {
+async fn new_records_wake_a_waiting_poll() {
     let cluster = cluster_with(1, 2, 0).await;
     let consumer = consumer(&cluster);
     started(&consumer).await;
@@ -81,7 +81,7 @@ async fn a_cancelled_poll_loses_no_record() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn one_byte_limit_holds_over_all_partitions_and_frees_as_it_is_read() {
+async fn the_buffer_limit_covers_all_partitions_and_polls_free_memory() {
     let cluster = cluster_with(1, 8, 0).await;
     for partition in 0..8 {
         cluster.produce("t", partition, (0..200).map(|i| (i.to_string(), vec![0; 10_000]))).unwrap();
@@ -143,7 +143,7 @@ async fn poll_continues_where_a_dropped_iterator_stopped() {
 }
 
 #[tokio::test]
-async fn more_partitions_than_connections_share_them() {
+async fn partitions_share_connections_if_they_outnumber_them() {
     let cluster = cluster_with(1, 40, 4_000).await;
     let consumer = consumer_with(&cluster, &[("max_connections_per_broker", 3u64.into())]);
     let mut seen = Seen::default();
@@ -195,7 +195,7 @@ async fn reading_starts_at_the_earliest_retained_offset() {
 }
 
 #[tokio::test]
-async fn every_call_after_close_says_closed() {
+async fn every_call_after_close_returns_the_closed_error() {
     let cluster = cluster_with(1, 1, 10).await;
     let consumer = consumer(&cluster);
     let batch = within_timeout("records", consumer.poll(None)).await.unwrap();
@@ -214,7 +214,7 @@ async fn every_call_after_close_says_closed() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn the_byte_limit_holds_when_many_partitions_of_large_records_begin_at_once() {
+async fn the_buffer_limit_holds_when_many_partitions_of_large_records_start_at_once() {
     let cluster = cluster_with(1, 16, 0).await;
     for partition in 0..16 {
         cluster.produce("t", partition, (0..200).map(|i| (i.to_string(), vec![0; 32_000]))).unwrap();
@@ -275,12 +275,12 @@ async fn empty_partition_is_not_fetched_in_a_busy_loop() {
 }
 
 #[tokio::test]
-async fn a_poll_may_ask_for_fewer_records_and_never_gets_more_than_the_setting() {
+async fn poll_at_most_is_capped_by_max_poll_records() {
     let cluster = cluster_with(1, 1, 20).await;
     let consumer = consumer_with(&cluster, &[("max_poll_records", 5u64.into())]);
     fetched(&cluster, &consumer).await;
     for (wanted, got) in [(2, 2), (1, 1), (usize::MAX, 5)] {
-        assert_eq!(consumer.poll_at_most(wanted, Some(TIMEOUT)).await.unwrap().len(), got, "of {wanted}");
+        assert_eq!(consumer.poll_at_most(wanted, Some(TIMEOUT)).await.unwrap().len(), got, "with a limit of {wanted}");
     }
     let rest = consumer.poll(Some(TIMEOUT)).await.unwrap();
     assert_eq!(rest.get(0).unwrap().offset(), 8, "the next poll continues after the smaller one");
@@ -321,7 +321,7 @@ async fn long_polls_are_used_only_on_unshared_connections() {
         let cluster = cluster_with(1, partitions, 0).await;
         let consumer = consumer_with(&cluster, &[("max_connections_per_broker", 1u64.into())]);
         started(&consumer).await;
-        within_timeout("reads", cluster.wait_for("ten of them", |c| received(c, "CONSUME") >= 10)).await;
+        within_timeout("reads", cluster.wait_for("ten fetches", |c| received(c, "CONSUME") >= 10)).await;
         let requests = cluster.requests().into_iter().filter(|request| request.command == "CONSUME").skip(2);
         let waiting: Vec<_> = requests.map(|request| request.text.contains(" wait_ms=100")).collect();
         assert!(waiting.iter().all(|waiting| *waiting == waits), "{partitions} partitions: {waiting:?}");

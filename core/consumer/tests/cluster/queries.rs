@@ -87,7 +87,7 @@ async fn broker_restart_resets_the_missing_topic_timer() {
     let asking_since = tokio::time::Instant::now();
     cluster.clear_requests();
     let is_denied = |c: &Cluster| !c.requests().is_empty() && asking_since.elapsed() > patience / 2;
-    within_timeout("denials", cluster.wait_for("denials for half of the time", is_denied)).await;
+    within_timeout("denials", cluster.wait_for("errors for half of the timeout", is_denied)).await;
     cluster.kill_broker(0).await.unwrap();
     cluster.restart_broker(0).await.unwrap();
     let restarted = tokio::time::Instant::now();
@@ -101,7 +101,7 @@ async fn topic_unknown_only_to_its_leader_times_out_with_the_cause() {
     let (cluster, consumer) = at_the_end(1, &[("topic_missing_timeout_ms", 1u64.into())]).await;
     cluster.fail_next("LIST_OFFSETS", 100_000, DENIED).unwrap();
     let asked: Result<_> = consumer.lag(Some(Duration::from_millis(500))).await;
-    let error = asked.expect_err("the leader doesn't say");
+    let error = asked.expect_err("the leader does not know the topic");
     assert_eq!(error.kind(), ErrorKind::TimedOut, "{error}");
     assert!(error.to_string().contains("topic_not_found"), "the cause must be included: {error}");
     closed(&consumer).await;

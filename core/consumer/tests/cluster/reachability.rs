@@ -9,12 +9,12 @@ async fn coordinator_that_returns_errors_is_not_unreachable() {
         cluster.fail_next("JOIN_GROUP", 100_000, refusal).unwrap();
         let consumer = consumer(&cluster);
         consumer.start_nowait().unwrap();
-        wait_until("the refusals to show", &consumer, |c| c.statistics().failing_seconds.is_some_and(|s| s > 0.2))
+        wait_until("the errors to be reported", &consumer, |c| c.statistics().failing_seconds.is_some_and(|s| s > 0.2))
             .await;
         let refused = received(&cluster, "JOIN_GROUP");
-        wait_until("more of them", &consumer, |c| {
+        wait_until("more rejected joins", &consumer, |c| {
             let unreachable = c.statistics().coordinator_unreachable_seconds;
-            assert_eq!(unreachable, None, "it answers: {refusal}");
+            assert_eq!(unreachable, None, "the coordinator responds: {refusal}");
             received(&cluster, "JOIN_GROUP") > refused + 2
         })
         .await;

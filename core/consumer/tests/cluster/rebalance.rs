@@ -8,7 +8,7 @@ use crate::common::*;
 use cursus_consumer::{Commit, Consumer, ErrorKind, State, TopicPartition};
 use cursus_embedded::{Cluster, Request};
 
-/// Polls until the rebalancing error comes, and gives the partitions it names.
+/// Polls until the rebalancing error occurs, and returns its stale partitions.
 async fn reported(consumer: &Consumer) -> Vec<TopicPartition> {
     within_timeout("the rebalancing error", async {
         loop {
@@ -51,12 +51,12 @@ async fn several_rebalances_between_two_polls_are_one_error() {
         let rebalances = first.statistics().rebalances;
         let other = consumer(&cluster);
         started(&other).await;
-        wait_until("the first to notice", &first, |c| {
+        wait_until("the first member to rebalance", &first, |c| {
             c.statistics().rebalances > rebalances && c.state() == State::Running
         })
         .await;
         closed(&other).await;
-        wait_until("the first to have all again", &first, |c| c.assignment().len() == 6).await;
+        wait_until("the first member to own all partitions again", &first, |c| c.assignment().len() == 6).await;
     }
     assert_eq!(reported(&first).await.len(), 6);
     let batch = within_timeout("records", first.poll(None)).await.expect("reported once");
@@ -65,7 +65,7 @@ async fn several_rebalances_between_two_polls_are_one_error() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_commit_from_before_a_rebalance_is_refused_before_a_byte_is_sent() {
+async fn a_commit_from_before_a_rebalance_is_rejected_locally() {
     let cluster = cluster_with(3, 4, 400).await;
     let first = consumer(&cluster);
     let mut batches = Vec::new();
@@ -77,7 +77,7 @@ async fn a_commit_from_before_a_rebalance_is_refused_before_a_byte_is_sent() {
     .await;
     let second = consumer(&cluster);
     started(&second).await;
-    wait_until("the first to notice", &first, |c| c.assignment().len() == 2).await;
+    wait_until("the first member to rebalance", &first, |c| c.assignment().len() == 2).await;
     cluster.clear_requests();
     let generation = cluster.group("g").unwrap().generation;
     for batch in &batches {
@@ -106,7 +106,7 @@ async fn a_commit_from_before_a_rebalance_is_refused_before_a_byte_is_sent() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn nothing_is_lost_while_members_come_and_go() {
+async fn no_record_is_lost_while_members_join_and_leave() {
     let cluster = cluster_with(3, 6, 6_000).await;
     let seen = Arc::new(std::sync::Mutex::new(BTreeMap::<_, BTreeSet<u64>>::new()));
     let member = |limit: usize| {
@@ -140,7 +140,7 @@ async fn nothing_is_lost_while_members_come_and_go() {
 }
 
 #[tokio::test]
-async fn a_spare_member_runs_with_nothing_and_takes_over() {
+async fn a_spare_member_runs_without_partitions_and_takes_over() {
     let cluster = cluster_with(1, 1, 10).await;
     let first = consumer(&cluster);
     started(&first).await;
@@ -164,7 +164,7 @@ async fn a_spare_member_runs_with_nothing_and_takes_over() {
 }
 
 #[tokio::test]
-async fn an_expired_member_joins_afresh_and_reads_on_from_what_is_committed() {
+async fn an_expired_member_rejoins_and_resumes_at_the_committed_offset() {
     let cluster = cluster_with(1, 1, 100).await;
     let consumer = consumer_with(&cluster, &[("max_poll_records", 30u64.into())]);
     let batch = within_timeout("records", consumer.poll(None)).await.unwrap();
@@ -219,13 +219,13 @@ async fn processed_records_are_not_redelivered_after_a_rebalance() {
 }
 
 #[tokio::test]
-async fn iterating_goes_through_a_rebalance_without_an_error() {
+async fn iteration_continues_across_a_rebalance_without_an_error() {
     let cluster = cluster_with(1, 2, 100).await;
     let first = consumer(&cluster);
     started(&first).await;
     let second = consumer(&cluster);
     started(&second).await;
-    wait_until("the first to notice", &first, |c| c.assignment().len() == 1).await;
+    wait_until("the first member to rebalance", &first, |c| c.assignment().len() == 1).await;
     assert!(within_timeout("a record", first.records().next()).await.unwrap().is_some());
     assert!(within_timeout("a batch", first.batches().next()).await.unwrap().is_some());
     assert_eq!(first.poll(Some(Duration::ZERO)).await.map(|_| ()).map_err(|e| e.kind()), Ok(()));
@@ -279,7 +279,7 @@ async fn processed_offsets_are_committed_in_the_latest_generation() {
         &[("heartbeat_interval_ms", 60_000u64.into()), ("expected_session_timeout_ms", 600_000u64.into())],
     );
     started(&second).await;
-    within_timeout("the commit of what was processed", commits.reached()).await;
+    within_timeout("the commit of the processed offsets", commits.reached()).await;
     // Start another generation with heartbeats held, so that the in-flight commit is what detects it.
     let heartbeats = cluster.hold("HEARTBEAT");
     within_timeout("a heartbeat", heartbeats.reached()).await;

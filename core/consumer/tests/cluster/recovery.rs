@@ -10,13 +10,13 @@ async fn unreachable_broker_fails_start_and_appears_in_statistics() {
     let cluster = cluster_with(1, 1, 10).await;
     cluster.kill_broker(0).await.unwrap();
     let consumer = consumer(&cluster);
-    let error = within_timeout("start's own time", consumer.start(Some(Duration::from_millis(200))))
+    let error = within_timeout("start to time out", consumer.start(Some(Duration::from_millis(200))))
         .await
         .expect_err("the broker is down");
     assert_eq!(error.kind(), ErrorKind::Unreachable);
     assert!(error.message().contains("connection refused"), "{error}");
     let poll = consumer.poll(Some(Duration::from_millis(100)));
-    assert!(within_timeout("poll's own time", poll).await.unwrap().is_empty());
+    assert!(within_timeout("the poll to time out", poll).await.unwrap().is_empty());
     let statistics = consumer.statistics();
     assert!(statistics.last_error.unwrap().contains("refused") && statistics.failing_seconds.unwrap() > 0.1);
     // It recovers by itself.
@@ -43,7 +43,7 @@ async fn unknown_topic_is_fatal_after_the_timeout() {
 }
 
 #[tokio::test]
-async fn a_topic_made_a_little_later_is_found() {
+async fn a_topic_created_shortly_after_start_is_found() {
     let cluster = cluster(3).await;
     let consumer = consumer(&cluster);
     assert!(consumer.poll(Some(Duration::from_millis(50))).await.unwrap().is_empty());
@@ -61,7 +61,7 @@ async fn group_topic_mismatch_is_fatal_and_names_the_group_and_both_topics() {
     let first = consumer(&cluster);
     started(&first).await;
     let second = consumer_with(&cluster, &[("topic", "other".into())]);
-    let error = within_timeout("the error", second.start(None)).await.expect_err("one group, one topic");
+    let error = within_timeout("the error", second.start(None)).await.expect_err("the group is bound to another topic");
     assert_eq!(error.kind(), ErrorKind::GroupTopicMismatch);
     for name in ["\"g\"", "\"t\"", "\"other\""] {
         assert!(error.message().contains(name), "{error}");

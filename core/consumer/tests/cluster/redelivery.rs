@@ -188,7 +188,7 @@ async fn in_ack_mode_a_new_loop_starts_with_the_failed_record() {
 }
 
 #[tokio::test]
-async fn in_ack_mode_a_new_loop_gets_every_record_that_the_last_one_left() {
+async fn in_ack_mode_a_new_loop_gets_every_record_that_the_last_one_left_unacknowledged() {
     let (cluster, consumer) = buffered("ack").await;
     let batch = consumer.batches().next().await.unwrap().unwrap();
     consumer.ack_batch(&batch.select((0..30).step_by(2))).unwrap();

@@ -136,8 +136,8 @@ async fn two_readers_of_one_group_do_not_fight_over_a_stream() {
     // Another client streams under the group's name, and the consumer must not displace it.
     let mut foreign = foreign_stream(&cluster, 0).await;
     within_timeout(
-        "ours to be opened again",
-        cluster.wait_for("a stream of our own", |cluster| {
+        "the consumer to reopen its stream",
+        cluster.wait_for("the consumer's stream", |cluster| {
             streams(cluster).last().is_some_and(|text| text.contains(" group=g~"))
         }),
     )
@@ -147,7 +147,8 @@ async fn two_readers_of_one_group_do_not_fight_over_a_stream() {
         cluster.fill("t", 10, 10).unwrap();
         read(&consumer, &mut seen, 10 + round * 10).await;
         let body = loop {
-            let body = within_timeout("the other's records", next_frame(&mut foreign)).await.expect("it is still open");
+            let body =
+                within_timeout("the other reader's records", next_frame(&mut foreign)).await.expect("it is still open");
             if !body.is_empty() {
                 break body;
             }
@@ -183,7 +184,7 @@ async fn lost_stream_rechecks_the_committed_offset_and_resumes_at_its_position()
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_leader_that_was_demoted_under_a_stream_is_noticed() {
+async fn leader_change_during_a_stream_is_detected() {
     let cluster = cluster_with(3, 1, 10).await;
     let consumer = streaming(&cluster, &[("metadata_refresh_ms", 100u64.into())]);
     let mut seen = Seen::default();
@@ -317,8 +318,11 @@ async fn stream_limit_falls_back_to_fetch_requests() {
         let mut seen = Seen::default();
         for round in 1..=3 {
             read(&consumer, &mut seen, 400 * round).await;
-            within_timeout("all to try", cluster.wait_for("four attempts", |cluster| streams(cluster).len() >= 4))
-                .await;
+            within_timeout(
+                "every partition to request a stream",
+                cluster.wait_for("four attempts", |cluster| streams(cluster).len() >= 4),
+            )
+            .await;
             cluster.fill("t", 400, 10).unwrap();
         }
         seen.assert_exactly_in_order();
@@ -368,7 +372,7 @@ async fn auto_mode_keeps_polling_if_no_connection_is_available_for_a_stream() {
     let consumer = Arc::new(Consumer::new(settings, environment));
     let mut seen = Seen::default();
     read(&consumer, &mut seen, 100).await;
-    within_timeout("a connection more", network.refused.notified()).await;
+    within_timeout("a connection attempt over the limit", network.refused.notified()).await;
     for round in 2..=4 {
         cluster.fill("t", 100, 10).unwrap();
         read(&consumer, &mut seen, 100 * round).await;

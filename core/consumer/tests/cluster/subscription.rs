@@ -147,7 +147,7 @@ async fn resubscribed_topic_is_revoked_first_and_resumes_at_its_commit() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_topic_that_is_missing_among_others_is_waited_for() {
+async fn one_missing_topic_among_several_is_awaited() {
     let cluster = with_topics(&["t"]).await;
     let consumer =
         subscriber(&cluster, &[("topic_missing_timeout_ms", 100u64.into()), ("metadata_refresh_ms", 100u64.into())]);
@@ -177,7 +177,7 @@ async fn only_topic_is_awaited_if_missing_with_a_group_template() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn several_topics_need_a_template_and_say_so() {
+async fn several_topics_require_a_group_template() {
     let cluster = with_topics(&["t", "u"]).await;
     let says_how = |error: &cursus_consumer::Error| {
         let message = error.to_string();
@@ -218,7 +218,7 @@ async fn close_leaves_every_group_and_an_empty_subscription_idles() {
     assert_eq!((consumer.state(), consumer.assignment().len()), (State::Running, 0));
     assert!(consumer.poll(Some(Duration::from_millis(50))).await.unwrap().is_empty());
     consumer.subscribe(["u"]).unwrap();
-    wait_until("u again", &consumer, |c| c.assignment().len() == 2).await;
+    wait_until("topic u to be reassigned", &consumer, |c| c.assignment().len() == 2).await;
     closed(&consumer).await;
     for group in ["g.t", "g.u"] {
         assert!(cluster.group(group).unwrap().members.is_empty(), "{group}");
@@ -227,7 +227,7 @@ async fn close_leaves_every_group_and_an_empty_subscription_idles() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_pattern_picks_up_topics_that_are_made_later_and_leaves_those_that_are_deleted() {
+async fn pattern_adds_created_topics_and_removes_deleted_ones() {
     let cluster = with_topics(&["t", "orders.eu", "other"]).await;
     let quick = [("metadata_refresh_ms", 100u64.into()), ("topic_missing_timeout_ms", 100u64.into())];
     let consumer = subscriber(&cluster, &quick);
@@ -302,7 +302,7 @@ async fn subscription_changes_deliver_only_subscribed_topics_without_loss() {
                 Ok(batch) => {
                     for record in batch.iter() {
                         let topic = record.partition().topic.as_str();
-                        assert!(wanted.contains(&topic), "round {round} wants {wanted:?} and gets {topic}");
+                        assert!(wanted.contains(&topic), "round {round} is subscribed to {wanted:?}, but got {topic}");
                     }
                     seen.add(&batch);
                 }

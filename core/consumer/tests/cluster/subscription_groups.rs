@@ -44,7 +44,7 @@ async fn one_group_reads_and_commits_several_topics() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_second_member_takes_only_its_part_and_the_first_goes_on_with_the_rest() {
+async fn a_second_member_takes_only_its_share_and_the_first_keeps_the_rest() {
     let cluster = with_topics(&["t", "u"], SubscriptionGroups::default()).await;
     let first = subscriber(&cluster, &["t", "u"], &[]).await;
     let mut seen = Seen::default();
@@ -52,15 +52,24 @@ async fn a_second_member_takes_only_its_part_and_the_first_goes_on_with_the_rest
     within_timeout("the commit", first.commit(Commit::All, None)).await.unwrap();
     let generation = first.statistics().local_generation;
     let second = subscriber(&cluster, &["t", "u"], &[]).await;
-    wait_until("the first to have two", &first, |c| c.state() == State::Running && c.assignment().len() == 2).await;
-    wait_until("the second to have two", &second, |c| c.state() == State::Running && c.assignment().len() == 2).await;
+    wait_until("the first member to own two partitions", &first, |c| {
+        c.state() == State::Running && c.assignment().len() == 2
+    })
+    .await;
+    wait_until("the second member to own two partitions", &second, |c| {
+        c.state() == State::Running && c.assignment().len() == 2
+    })
+    .await;
     assert_eq!(first.statistics().local_generation, generation, "retained partitions must not be reassigned");
     let mut all = first.assignment();
     all.extend(second.assignment());
     all.sort();
     assert_eq!(all, [named("t", 0), named("t", 1), named("u", 0), named("u", 1)]);
     closed(&first).await;
-    wait_until("the second to have all", &second, |c| c.state() == State::Running && c.assignment().len() == 4).await;
+    wait_until("the second member to own all partitions", &second, |c| {
+        c.state() == State::Running && c.assignment().len() == 4
+    })
+    .await;
     closed(&second).await;
 }
 
@@ -85,13 +94,14 @@ async fn unsubscribed_topic_stops_without_a_rebalancing_error() {
         let view = c.subscription_group("g").unwrap();
         view.members.values().all(|member| member.state == "Stable" && !member.assigned.contains_key("t"))
     };
-    within_timeout("the group to know", cluster.wait_for("t to be free", is_given_up)).await;
+    within_timeout("the release to reach the coordinator", cluster.wait_for("topic t to be released", is_given_up))
+        .await;
     assert_eq!(
         within_timeout("the error", consumer.commit(&first, None)).await.unwrap_err().kind(),
         ErrorKind::Rebalancing
     );
     consumer.subscribe(["t", "u"]).unwrap();
-    wait_until("t to come back", &consumer, has(4)).await;
+    wait_until("topic t to be reassigned", &consumer, has(4)).await;
     closed(&consumer).await;
 }
 
@@ -128,7 +138,7 @@ async fn expired_member_drops_its_partitions_and_rejoins() {
     cluster.expire_member("g", &member).unwrap();
     let error = within_timeout("the error", consumer.poll(None)).await.unwrap_err();
     assert_eq!((error.kind(), error.stale().len()), (ErrorKind::Rebalancing, 4), "{error}");
-    wait_until("all again", &consumer, has(4)).await;
+    wait_until("all partitions to be reassigned", &consumer, has(4)).await;
     cluster.fill("t", 10, 20).unwrap();
     let mut more = Seen::default();
     read(&consumer, &mut more, 10).await;
@@ -251,7 +261,7 @@ async fn revocation_waits_for_its_handler_while_other_handlers_continue() {
         c.subscription_group("g").unwrap().members.values().any(|member| !member.pending_revocation.is_empty())
     };
     within_timeout("a revocation", cluster.wait_for("a pending revocation", goes)).await;
-    wait_until("the first to have one", &first, |c| c.assignment().len() == 1).await;
+    wait_until("the first member to own one partition", &first, |c| c.assignment().len() == 1).await;
     let kept = first.assignment()[0].partition;
     let heartbeats = received(&cluster, "SUBSCRIBE");
     within_timeout(
@@ -259,7 +269,7 @@ async fn revocation_waits_for_its_handler_while_other_handlers_continue() {
         cluster.wait_for("ten heartbeats", |c| received(c, "SUBSCRIBE") > heartbeats + 10),
     )
     .await;
-    assert_eq!(second.assignment(), [], "its handler is still at work");
+    assert_eq!(second.assignment(), [], "the partition's handler is still running");
     go.notify_one();
     go.notify_one();
     // Both handlers are waiting, and each notification wakes only one.
@@ -268,7 +278,7 @@ async fn revocation_waits_for_its_handler_while_other_handlers_continue() {
         finished.lock().unwrap().len() > 50
     })
     .await;
-    wait_until("the second to have the other", &second, |c| c.assignment().len() == 1).await;
+    wait_until("the second member to own the other partition", &second, |c| c.assignment().len() == 1).await;
     let gone = second.assignment()[0].partition;
     assert_ne!(gone, kept);
     assert_eq!(cluster.committed("g", "t")[&gone], 1, "the record in progress must be committed");
@@ -283,7 +293,7 @@ async fn revocation_waits_for_its_handler_while_other_handlers_continue() {
     read(&second, &mut rest, 49).await;
     assert_eq!(rest.0, BTreeMap::from([(named("t", gone), (1..50).collect())]));
     closed(&first).await;
-    within_timeout("run to end", running).await.unwrap().unwrap();
+    within_timeout("the run to end", running).await.unwrap().unwrap();
     closed(&second).await;
 }
 

@@ -26,7 +26,7 @@ async fn transaction_gaps_lose_no_records_and_lag_reaches_zero() {
     let visible: Vec<u64> = (0..10).chain(14..19).collect();
     assert_eq!(seen.0[&tp(0)], visible);
     let ends = consumer.end_offsets(&[tp(0)], Some(TIMEOUT)).await.unwrap();
-    assert_eq!((ends[&tp(0)], consumer.position(&tp(0))), (20, Some(19)), "a marker stands at the end");
+    assert_eq!((ends[&tp(0)], consumer.position(&tp(0))), (20, Some(19)), "the last offset is a transaction marker");
     assert_eq!(consumer.lag(Some(TIMEOUT)).await.unwrap(), BTreeMap::from([(tp(0), 0)]));
     assert_eq!(consumer.statistics().skipped_offsets, 4);
     consumer.commit(Commit::All, Some(TIMEOUT)).await.unwrap();

@@ -209,7 +209,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_hold_holds_one_request_and_a_dropped_one_none() {
+    async fn a_hold_blocks_one_request_and_a_dropped_hold_blocks_none() {
         let mut faults = Faults::default();
         let (dropped, gate) = Hold::new();
         faults.hold("LIST", gate);

@@ -233,7 +233,7 @@ async fn holds_are_numbered_and_released_on_disconnect() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_session_in_the_process_answers_others_while_one_waits() {
+async fn an_in_process_session_answers_other_requests_while_one_waits() {
     let cluster = cluster(1).await;
     let session = Session::new(cluster.clone());
     let call =

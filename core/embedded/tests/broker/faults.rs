@@ -51,7 +51,7 @@ async fn a_damaged_reply_cannot_be_read() {
         client.send_request("CONSUME topic=t partition=0 offset=0 member=m").await;
         assert!(RecordBatch::parse(client.receive().await.unwrap()).is_err());
     }
-    assert!(client.offsets("partition=0 offset=0").await.is_empty(), "the cursor has moved all the same");
+    assert!(client.offsets("partition=0 offset=0").await.is_empty(), "the cursor has still advanced");
 }
 
 #[tokio::test(start_paused = true)]
@@ -64,7 +64,7 @@ async fn fail_reply_still_executes_the_command() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_repeated_reply_comes_twice() {
+async fn a_repeated_reply_is_sent_twice() {
     let cluster = with_topic(1, 1).await;
     let mut client = Client::connect(&cluster, 0).await;
     cluster.repeat_reply("LIST", 1).unwrap();
@@ -74,7 +74,7 @@ async fn a_repeated_reply_comes_twice() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_held_command_is_carried_out_after_its_release() {
+async fn a_held_command_executes_after_its_release() {
     let cluster = with_topic(1, 1).await;
     let hold = cluster.hold("JOIN_GROUP");
     let mut held = Client::connect(&cluster, 0).await;

@@ -15,7 +15,7 @@ async fn connection_cursor_overrides_requested_and_committed_offsets() {
     cluster.produce("t", 1, numbered(6)).unwrap();
     assert_eq!(client.offsets("partition=0 offset=1 group=a batch=2").await, [1, 2]);
     assert_eq!(client.offsets("partition=0 offset=0 group=b batch=2").await, [3, 4]);
-    assert_eq!(client.offsets("partition=1 offset=4 group=b").await, [4, 5], "each partition has its own");
+    assert_eq!(client.offsets("partition=1 offset=4 group=b").await, [4, 5], "each partition has its own cursor");
     let uncommitted = "partition=0 offset=0 group=c isolation=read_uncommitted";
     assert_eq!(client.offsets(uncommitted).await, [5], "both isolation levels share the cursor");
     assert_eq!(client.offsets(uncommitted).await, [0; 0]);
@@ -73,7 +73,7 @@ async fn arguments_are_checked_like_the_real_broker() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_batch_has_8192_records_at_most_unless_more_are_asked_for() {
+async fn the_batch_limit_defaults_to_8192_records() {
     let cluster = with_topic(1, 1).await;
     cluster.fill("t", 20_000, 30).unwrap();
     let mut client = Client::connect(&cluster, 0).await;
@@ -125,7 +125,7 @@ async fn oversized_reply_is_an_error_and_advances_the_cursor() {
         refused,
         format!("ERROR: command_failed reason=\"failed to stream batch: data size {size} exceeds maximum 16777216\"")
     );
-    assert_eq!(client.offsets("partition=0 offset=0").await, [0; 0], "the cursor has moved all the same");
+    assert_eq!(client.offsets("partition=0 offset=0").await, [0; 0], "the cursor has still advanced");
     let mut fresh = Client::connect(&cluster, 0).await;
     assert_eq!(fresh.offsets("partition=0 offset=0 batch=1").await, [0]);
     assert_eq!(fresh.offsets("partition=0 offset=0 batch=1").await, [1]);
@@ -163,5 +163,5 @@ async fn a_pattern_reads_all_matches_each_with_its_own_cursor() {
     assert_eq!(&body[2..6], b"\0\x02p?");
     assert_eq!(body[body.len() - 17 - 4..][..4], [0, 0, 0, 1], "the last value has one byte");
     let rest = client.read("CONSUME topic=p1 partition=0 offset=0 member=m").await;
-    assert!(rest.is_empty(), "the cursors are those of the topics' real names");
+    assert!(rest.is_empty(), "cursors are keyed by topic, not by pattern");
 }

@@ -95,7 +95,7 @@ async fn group_and_member_names_are_not_validated() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_silent_member_expires_and_the_others_learn_by_mismatch() {
+async fn a_silent_member_expires_and_the_others_get_a_generation_mismatch() {
     let cluster = with_topic(1, 2).await;
     let mut client = Client::connect(&cluster, 0).await;
     let first = client.join("g", "a").await;
@@ -212,7 +212,7 @@ async fn moved_coordinator_keeps_members_and_grants_a_grace_period() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_standalone_broker_calls_itself_localhost_unless_told_otherwise() {
+async fn a_standalone_broker_advertises_localhost_by_default() {
     let alone = cluster(1).await;
     let found = Client::connect(&alone, 0).await.call("FIND_COORDINATOR group=g").await;
     assert_eq!((field(&found, "coordinator_id"), field(&found, "host")), ("standalone", "localhost"));

@@ -72,7 +72,7 @@ async fn graceful_stop_finishes_requests_in_progress() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn survivors_name_a_dead_leader_until_another_is_elected() {
+async fn surviving_brokers_report_a_dead_leader_until_another_is_elected() {
     let cluster = with_topic(3, 3).await;
     cluster.produce("t", 1, numbered(2)).unwrap();
     let brokers = cluster.brokers();
@@ -114,7 +114,7 @@ async fn quickly_restarted_leader_stays_and_election_needs_a_majority() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_dead_coordinator_is_never_replaced_and_knows_its_members_when_it_returns() {
+async fn a_dead_coordinator_is_never_replaced_and_keeps_its_members_across_a_restart() {
     let cluster = with_topic(3, 3).await;
     cluster.move_coordinator("g", 2).unwrap();
     let mut client = Client::connect(&cluster, 2).await;
@@ -180,7 +180,7 @@ async fn nothing_listens_after_stop_or_after_the_last_handle_is_gone() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn bad_options_are_refused() {
+async fn invalid_options_are_rejected() {
     for options in [
         Options { brokers: 0, ..piped(1) },
         Options { advertised_host: Some("a b".into()), ..piped(1) },

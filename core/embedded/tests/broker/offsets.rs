@@ -76,7 +76,7 @@ async fn regression_is_rejected_and_wrapped_in_a_cluster_batch_commit() {
         let member = client.join("g", "m").await;
         let batch = format!("BATCH_COMMIT topic=t group=g member={member} generation=1");
         assert_eq!(client.call(&format!("{batch} P0:5,P1:5")).await, "OK batched=2");
-        assert_eq!(client.call(&format!("{batch} P0:5,P1:5")).await, "OK batched=2", "the same again is fine");
+        assert_eq!(client.call(&format!("{batch} P0:5,P1:5")).await, "OK batched=2", "a repeated commit is accepted");
         assert_eq!(
             client.call(&format!("{batch} P0:9,P1:4")).await,
             format!(

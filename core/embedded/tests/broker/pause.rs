@@ -114,7 +114,7 @@ async fn resumed_coordinator_expires_members_before_reading_heartbeats() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_short_pause_of_the_coordinator_costs_no_member() {
+async fn a_short_pause_of_the_coordinator_expires_no_member() {
     let cluster = with_topic(1, 1).await;
     let mut client = Client::connect(&cluster, 0).await;
     let member = client.join("g", "m").await;

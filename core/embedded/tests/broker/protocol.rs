@@ -147,7 +147,7 @@ async fn fetch_errors_never_have_a_class() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn credentials_are_refused_as_long_as_authentication_is_off() {
+async fn credentials_are_rejected_while_authentication_is_off() {
     let cluster = with_topic(1, 1).await;
     let mut client = Client::connect(&cluster, 0).await;
     assert_eq!(client.call("AUTH principal=a").await, "ERROR: invalid_auth command=AUTH");

@@ -48,7 +48,7 @@ async fn a_missing_topic_is_waited_for() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_partition_is_chosen_by_key_or_in_turn() {
+async fn a_partition_is_chosen_by_key_or_round_robin() {
     let cluster = with_topic(1, 3).await;
     let mut client = Client::connect(&cluster, 0).await;
     for _ in 0..3 {
@@ -156,7 +156,7 @@ async fn any_broker_of_a_cluster_takes_records_but_forwarding_loses_a_chosen_key
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_record_over_the_limit_is_refused_and_one_just_below_is_read() {
+async fn a_record_over_the_limit_is_rejected_and_one_just_below_is_read() {
     let cluster = with_topic(1, 1).await;
     let mut client = Client::connect(&cluster, 0).await;
     let publish = |size: usize| format!("PUBLISH topic=t producerId=p partition=0 message={}", "x".repeat(size));

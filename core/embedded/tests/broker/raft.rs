@@ -163,7 +163,7 @@ async fn only_the_raft_leader_serves_list() {
     assert!(answer.starts_with("ERROR: unknown_command command=\"LIST internal_token="), "{answer}");
     cluster.kill_broker(0).await.unwrap();
     cluster.advance(SECOND);
-    assert_eq!(other.call("LIST").await, topics, "it leads now");
+    assert_eq!(other.call("LIST").await, topics, "this broker is now the Raft leader");
 }
 
 #[tokio::test(start_paused = true)]

@@ -42,7 +42,7 @@ async fn old_owner_can_commit_until_a_join_takes_effect() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_new_topic_is_unknown_elsewhere_for_a_moment() {
+async fn a_new_topic_is_briefly_unknown_to_other_brokers() {
     let cluster = slow(|options, real| options.metadata_lag = real.metadata_lag).await;
     cluster.advance(Duration::from_secs(1));
     let (mut leader, mut other) = (Client::connect(&cluster, 0).await, Client::connect(&cluster, 1).await);
@@ -66,7 +66,10 @@ async fn followers_lag_behind_their_leader() {
     assert_eq!(end(other.call("LIST_OFFSETS topic=t partition=0").await), "0");
     cluster.delete_records("t", 0, 3).unwrap();
     let bounds = other.call("LIST_OFFSETS topic=t partition=0").await;
-    assert!(bounds.ends_with("earliest=3:latest=3:leo=3:hwm=3"), "a log doesn't end before it begins: {bounds}");
+    assert!(
+        bounds.ends_with("earliest=3:latest=3:leo=3:hwm=3"),
+        "the end offset is never below the start offset: {bounds}"
+    );
     cluster.advance(Duration::from_millis(100));
     assert_eq!(end(other.call("LIST_OFFSETS topic=t partition=0").await), "5");
 }

@@ -79,7 +79,7 @@ async fn a_second_stream_replaces_the_first() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_refused_stream_leaves_the_connection_as_it_was() {
+async fn a_rejected_stream_leaves_the_connection_usable() {
     let cluster = with_topic(3, 2).await;
     let mut client = Client::connect(&cluster, 0).await;
     assert_eq!(client.call("STREAM topic=t partition=0").await, "ERROR: invalid_stream_syntax");
@@ -135,7 +135,7 @@ async fn stopping_broker_ends_streams_without_a_close_frame() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_streams_client_that_leaves_is_noticed() {
+async fn the_broker_detects_that_a_stream_client_disconnected() {
     let cluster = with_topic(1, 1).await;
     let mut stream = Client::connect(&cluster, 0).await;
     stream.send_request(&format!("{STREAM} offset=0")).await;

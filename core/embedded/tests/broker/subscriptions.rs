@@ -284,7 +284,7 @@ async fn restart_keeps_members_in_a_cluster_but_only_offsets_if_standalone() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn without_a_majority_nobody_joins_leaves_or_expires() {
+async fn without_a_majority_no_member_joins_leaves_or_expires() {
     let options = Options { subscription_groups: Some(SubscriptionGroups::default()), ..piped(3) };
     let cluster = Cluster::start(options).await.unwrap();
     cluster.create_topic("orders", 1).unwrap();

@@ -30,9 +30,9 @@ async fn recreated_topic_restarts_but_cursors_and_groups_remain() {
     let mut fresh = Client::connect(&cluster, 0).await;
     assert_eq!(fresh.offsets("partition=0 offset=0 group=other").await, [0, 1, 2, 3, 4, 5]);
     let heartbeat = format!("HEARTBEAT topic=t group=g member={member} generation=1");
-    assert!(client.call(&heartbeat).await.starts_with("OK"), "the group didn't notice");
+    assert!(client.call(&heartbeat).await.starts_with("OK"), "the group is unaffected");
     let other = client.join("g", "n").await;
-    assert_eq!(cluster.group("g").unwrap().members[&other], [0; 0], "and has one partition as before");
+    assert_eq!(cluster.group("g").unwrap().members[&other], [0; 0], "the group still has one partition");
 }
 
 #[tokio::test(start_paused = true)]
@@ -58,7 +58,7 @@ async fn an_open_stream_outlives_its_topic_and_sees_nothing_of_the_new_one() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_waiting_consume_looks_for_its_topic_again() {
+async fn a_long_poll_looks_up_its_topic_again() {
     let cluster = with_topic(1, 2).await;
     let mut client = Client::connect(&cluster, 0).await;
     let waiting = "CONSUME topic=t partition=1 offset=0 member=m wait_ms=60000";
@@ -67,7 +67,7 @@ async fn a_waiting_consume_looks_for_its_topic_again() {
     cluster.delete_topic("t").unwrap();
     cluster.create_topic("t", 2).unwrap();
     cluster.produce("t", 1, numbered(1)).unwrap();
-    assert_eq!(batch(client.receive().await.unwrap()).len(), 1, "of the new topic");
+    assert_eq!(batch(client.receive().await.unwrap()).len(), 1, "the record is from the new topic");
     client.send_request(waiting).await;
     wait_until(&cluster, "the request", |cluster| cluster.requests().len() == 2).await;
     cluster.delete_topic("t").unwrap();

@@ -257,7 +257,7 @@ async fn idempotent_topic_checks_the_transactions_epoch() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_consume_that_waits_is_answered_by_the_commit() {
+async fn a_commit_completes_a_waiting_long_poll() {
     let cluster = with_topic(1, 1).await;
     let mut reader = Client::connect(&cluster, 0).await;
     reader.send_request("CONSUME topic=t partition=0 offset=0 member=m wait_ms=30000").await;

@@ -90,7 +90,7 @@ async fn keys_use_the_brokers_hash_and_other_records_go_round_robin() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn whichever_answer_is_lost_the_record_is_written_once() {
+async fn the_record_is_written_once_whichever_reply_is_lost() {
     for command in
         ["INIT_PRODUCER_ID", "BEGIN_TXN", "TXN_PUBLISH", "SEND_OFFSETS_TO_TXN", "END_TXN", "FIND_COORDINATOR"]
     {
@@ -159,7 +159,7 @@ async fn a_moved_coordinator_is_followed() {
     cluster.move_coordinator("txn:x", 2).unwrap();
     writer.commit().await.unwrap();
     assert_eq!(values(&cluster, 0).await, ["v"]);
-    assert_eq!(received(&cluster, "FIND_COORDINATOR"), 1, "the redirects say where it is");
+    assert_eq!(received(&cluster, "FIND_COORDINATOR"), 1, "redirects need no further lookup");
 }
 
 #[tokio::test(start_paused = true)]

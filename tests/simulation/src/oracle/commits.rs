@@ -18,7 +18,7 @@ pub(super) struct Sent {
     pub(super) taken: Option<bool>,
 }
 
-/// A commit that an application has begun.
+/// A commit that an application has started.
 pub(crate) struct PendingCommit {
     offsets: BTreeMap<u32, u64>,
     /// The number of commit requests that the member had sent earlier.
@@ -149,7 +149,7 @@ impl OracleState {
         for (partition, offset) in &begun.offsets {
             if committed.get(partition).copied().unwrap_or(0) < *offset {
                 let at = format!("{partition}:{offset}");
-                self.fail(format_args!("host {host} was told that {at} is committed, and {committed:?} is"));
+                self.fail(format_args!("host {host} committed {at}, but the cluster has {committed:?}"));
             }
         }
     }
@@ -190,7 +190,7 @@ impl OracleState {
                     None => "no such failure was injected",
                 },
             );
-            self.fail(format_args!("host {host} was told {kind:?} of its commit of {offsets:?}, and {what}"));
+            self.fail(format_args!("host {host} got {kind:?} for its commit of {offsets:?}, but {what}"));
         }
     }
 }

@@ -45,7 +45,7 @@ struct MemberState {
     state: State,
     /// The buffer limit in bytes.
     bound: u64,
-    /// The longest frame that came in: one may always exceed the bound.
+    /// The longest frame received. One frame may always exceed the bound.
     longest_frame: u64,
     /// When each partition was assigned or requested. Its start offset is fetched later.
     given: BTreeMap<u32, Instant>,
@@ -243,7 +243,7 @@ impl Oracle {
         self.look(|facts| {
             facts.check("only a deleted topic ends a consumer");
             if facts.members.get(&host).is_some_and(|watched| !watched.misses_topic) {
-                facts.fail(format_args!("host {host} ended by itself"));
+                facts.fail(format_args!("host {host} closed unexpectedly"));
             }
         });
     }
@@ -315,11 +315,11 @@ impl Oracle {
                 now.as_ref().ok().filter(is_current).filter(|_| consumer.owned(batch).len() == batch.len())
             else {
                 let own = batch.group_metadata();
-                return facts.fail(format_args!("host {host} delivered {batch:?} of {own:?}, and is {now:?}"));
+                return facts.fail(format_args!("host {host} delivered {batch:?} of {own:?}, but is now {now:?}"));
             };
             if facts.wires.has_heard(&metadata.member, metadata.generation) {
                 let at = format!("{} at {}", metadata.member, metadata.generation);
-                facts.fail(format_args!("host {host} delivered {batch:?} to {at}, which it had been told is over"));
+                facts.fail(format_args!("host {host} delivered {batch:?} as {at}, a generation it knew had ended"));
             }
             for record in batch.iter() {
                 facts.record(host, index_of(record.partition()), record.offset(), record.value());
@@ -343,11 +343,11 @@ impl Oracle {
             if let Some(metadata) = membership(consumer).ok().filter(|_| !handler) {
                 let held = consumer.assignment();
                 if !held.iter().any(|held| index_of(held) == partition) {
-                    facts.fail(format_args!("host {host} delivered {partition}:{offset}, and has {held:?}"));
+                    facts.fail(format_args!("host {host} delivered {partition}:{offset}, but is assigned {held:?}"));
                 }
                 if facts.wires.has_heard(&metadata.member, metadata.generation) {
                     facts.fail(format_args!(
-                        "host {host} delivered {partition}:{offset} of {metadata:?}, which is over"
+                        "host {host} delivered {partition}:{offset} of {metadata:?}, which has ended"
                     ));
                 }
             }
@@ -427,7 +427,7 @@ impl Oracle {
         // Allow for the millisecond granularity of timers.
         let ended = timeout(limit + Duration::from_millis(20), call).await;
         if ended.is_err() {
-            self.fail(format_args!("host {host}: {what}, and one didn't within {limit:?}"));
+            self.fail(format_args!("host {host}: a call took over {limit:?}, violating: {what}"));
         }
         ended.ok()
     }
@@ -554,7 +554,7 @@ impl OracleState {
             let Some(holds) = &holds else { continue };
             self.check("each partition has one live reader");
             if !holds.contains(&partition) {
-                return self.fail(format_args!("host {host} delivered {partition}:{offset}, and holds {holds:?}"));
+                return self.fail(format_args!("host {host} delivered {partition}:{offset}, but holds {holds:?}"));
             }
         }
     }
@@ -563,10 +563,10 @@ impl OracleState {
     fn record(&mut self, host: usize, partition: u32, offset: u64, value: &[u8]) {
         self.delivered += 1;
         if value.trim_ascii_end() != format!("{partition}:{offset}").as_bytes() {
-            self.fail(format_args!("host {host} delivered another record than {partition}:{offset}"));
+            self.fail(format_args!("host {host} delivered the wrong value for {partition}:{offset}"));
         }
         self.note(format_args!("host {host} delivers {partition}:{offset}"));
-        self.check("records of a partition come in order, none left out");
+        self.check("a partition's records are delivered in order, without gaps");
         let (Some(watched), Some(log)) = (self.members.get_mut(&host), self.logs.get_mut(partition as usize)) else {
             return;
         };

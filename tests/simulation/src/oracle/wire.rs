@@ -101,7 +101,7 @@ impl Tap for Oracle {
                 Err(error) => return facts.fail(format_args!("host {host} sent an invalid frame: {error}")),
             };
             for (id, text) in requests {
-                facts.note(format_args!("host {host} on {connection} asks {text}"));
+                facts.note(format_args!("host {host} on {connection} sends {text}"));
                 let asked = InFlight { id, ..facts.request(host, &text) };
                 let wire = facts.wires.wires.entry(connection).or_default();
                 wire.streams |= text.starts_with("STREAM ");
@@ -135,7 +135,7 @@ impl Tap for Oracle {
                 }
             }
             let text = String::from_utf8_lossy(&body[..body.len().min(200)]);
-            facts.note(format_args!("host {host} on {connection} hears {text:?}"));
+            facts.note(format_args!("host {host} on {connection} receives {text:?}"));
             if let member @ Some(_) = asked.subscribes {
                 facts.told_assignment(host, member.filter(|_| asked.joins.is_some()), &String::from_utf8_lossy(&body));
             }
@@ -268,14 +268,14 @@ impl OracleState {
         self.check("no commit is sent for unprocessed records");
         if self.wires.has_heard(member, generation) {
             self.fail(format_args!(
-                "host {host} commits {commits:?} as {member} at {generation}, which it knows is over"
+                "host {host} commits {commits:?} as {member} at {generation}, which it knows has ended"
             ));
         }
         // A subscription group advances the epoch without ending the assignment.
         let is_fixed = !self.subscription;
         let newer = self.members.get(&host).and_then(|watched| membership(&*watched.consumer.upgrade()?).ok());
         if let Some(newer) = newer.filter(|newer| is_fixed && newer.member == member && newer.generation > generation) {
-            self.fail(format_args!("host {host} commits {commits:?} as {member} at {generation}, and is {newer:?}"));
+            self.fail(format_args!("host {host} commits {commits:?} as {member} at {generation}, but is {newer:?}"));
         }
         // The engine commits before installing an assignment in two cases: offsets stored earlier, and a start at `latest`.
         // Otherwise the assignment must be installed.
@@ -285,7 +285,7 @@ impl OracleState {
         {
             let now = membership(&consumer);
             if !now.as_ref().is_ok_and(|now| now.member == member && (now.generation == generation || !is_fixed)) {
-                self.fail(format_args!("host {host} commits {commits:?} as {member} at {generation}, and is {now:?}"));
+                self.fail(format_args!("host {host} commits {commits:?} as {member} at {generation}, but is {now:?}"));
             }
         }
         self.check("withdrawn commits are not sent");
@@ -295,7 +295,7 @@ impl OracleState {
                 watched.style == Style::Commit && watched.withdrawn.get(partition) == Some(offset)
             };
             if self.members.get(&host).is_some_and(is_told) {
-                self.fail(format_args!("host {host} commits {partition}:{offset}, and was told that it is withdrawn"));
+                self.fail(format_args!("host {host} commits {partition}:{offset}, which was reported as withdrawn"));
             }
             let latest = self.latest;
             let Some(log) = self.logs.get_mut(*partition as usize) else { continue };
@@ -305,7 +305,7 @@ impl OracleState {
                 log.skip(position.offset, *offset);
             }
             if let Err(why) = log.may_commit(*offset, latest) {
-                self.fail(format_args!("host {host} commits {partition}:{offset}, and the partition {why}"));
+                self.fail(format_args!("host {host} commits {partition}:{offset}, but the partition {why}"));
             }
         }
     }

@@ -170,7 +170,7 @@ impl World<'_> {
                         else {
                             return;
                         };
-                        oracle.note(format_args!("host {host} commits all beside handlers: {result:?}"));
+                        oracle.note(format_args!("host {host} commits all while handlers run: {result:?}"));
                         oracle.ended_commit(host, &cluster, &begun, &result);
                     }
                 }));

@@ -43,9 +43,12 @@ fn half_open_connections_are_replaced_within_a_session() {
                 let failing = (statistics.reconnects, statistics.last_error);
                 // A stream that is still opening fails only when its handshake times out.
                 let most = if mode != "polling" && round == 0 { 11 } else { 9 };
-                assert!(took < Duration::from_secs(most), "{what} until all records came: {failing:?}");
+                assert!(took < Duration::from_secs(most), "{what} until all records arrived: {failing:?}");
                 let opened = scene.connections().saturating_sub(before);
-                assert!(opened <= before.max(3 * 6), "{what}: {opened} connections were opened beside {before}");
+                assert!(
+                    opened <= before.max(3 * 6),
+                    "{what}: {opened} connections were opened in addition to {before}"
+                );
             }
             let statistics = consumer.statistics();
             assert_eq!((statistics.rebalances, statistics.generation), (0, Some(1)), "{mode}: {statistics:#?}");

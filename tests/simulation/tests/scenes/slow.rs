@@ -91,7 +91,7 @@ fn members_that_close_at_once_all_leave_with_their_work_committed() {
             }));
             let took = closed.await.into_iter().max().unwrap();
             let given_up: Vec<_> = members.iter().flat_map(|member| member.statistics().given_up).collect();
-            assert_eq!((scene.members("g"), given_up), (0, vec![]), "of {count}, closed after {took:?}");
+            assert_eq!((scene.members("g"), given_up), (0, vec![]), "{count} members, closed after {took:?}");
             assert!(took < Duration::from_secs(2), "{count} took {took:?}");
             assert_eq!(scene.cluster.committed("g", "t").values().sum::<u64>(), 10 * count as u64);
         });
@@ -148,10 +148,10 @@ fn an_unanswered_commit_does_not_block_the_next_assignment() {
         // The first member learns of the second through its next heartbeat.
         assert!(took < Duration::from_secs(4), "{took:?}, with requests that may take ten seconds");
         let again = read(&first, 10).await;
-        first.commit(Commit::All, Some(Duration::from_secs(2))).await.expect("a commit of its own");
+        first.commit(Commit::All, Some(Duration::from_secs(2))).await.expect("the new assignment can commit");
         assert_eq!(scene.cluster.committed("g", "t").values().sum::<u64>(), again);
         hold.release();
-        assert!(commit.await.is_err(), "it was of an assignment that had ended");
+        assert!(commit.await.is_err(), "the commit's assignment has ended");
     });
 }
 

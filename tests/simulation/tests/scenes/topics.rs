@@ -9,12 +9,12 @@ use tokio::time::{Instant, sleep};
 
 const MODES: [&str; 3] = ["auto", "polling", "streaming"];
 
-/// Polls until this many records have come, and gives the offsets of one partition.
+/// Polls until this many records have arrived, and returns the offsets of one partition.
 async fn read(consumer: &Consumer, count: usize, partition: u32) -> Vec<u64> {
     let (mut seen, mut offsets) = (0, Vec::new());
     while seen < count {
         let batch = consumer.poll(Some(Duration::from_secs(120))).await.expect("records");
-        assert!(!batch.is_empty(), "{seen} of {count} records came, and no more: {:#?}", consumer.statistics());
+        assert!(!batch.is_empty(), "only {seen} of {count} records arrived: {:#?}", consumer.statistics());
         seen += batch.len();
         offsets.extend(batch.iter().filter(|r| r.partition().partition == partition).map(|r| r.offset()));
     }
@@ -48,7 +48,7 @@ fn a_deleted_topic_ends_its_readers_in_the_same_time_in_either_mode() {
                 let took = begun.elapsed().as_secs_f64();
                 assert!((5.0..6.5).contains(&took), "{mode}: the error took {took} s");
                 // Three brokers are asked each time.
-                assert!(asked(scene) <= 40, "{mode}: METADATA was asked {} times in {took} s", asked(scene));
+                assert!(asked(scene) <= 40, "{mode}: {} METADATA requests in {took} s", asked(scene));
             });
         }
     }
@@ -75,12 +75,12 @@ fn reading_resumes_if_a_topic_is_recreated_in_time() {
                 scene.cluster.fill("t", 30, 100).unwrap();
                 let begun = Instant::now();
                 let offsets = read(&consumer, 20, 0).await;
-                assert_eq!(offsets, (10..30).collect::<Vec<_>>(), "{mode}, {away} s away");
+                assert_eq!(offsets, (10..30).collect::<Vec<_>>(), "{mode}, deleted for {away} s");
                 let took = begun.elapsed().as_secs();
-                assert!(took <= within, "{mode}, {away} s away: read on after {took} s");
+                assert!(took <= within, "{mode}, deleted for {away} s: resumed after {took} s");
                 sleep(Duration::from_secs(30)).await;
                 let statistics = consumer.statistics();
-                assert_eq!(statistics.failing_seconds, None, "{mode}, {away} s away: {statistics:#?}");
+                assert_eq!(statistics.failing_seconds, None, "{mode}, deleted for {away} s: {statistics:#?}");
             });
         }
     }
@@ -114,7 +114,7 @@ fn a_missing_topic_is_retried_until_it_appears() {
             for was_there in [false, true] {
                 let options =
                     Options { subscription_groups: shared.then(SubscriptionGroups::default), ..Options::default() };
-                let what = format!("{mode}, one group for all: {shared}, it was there: {was_there}");
+                let what = format!("{mode}, subscription group: {shared}, topic existed: {was_there}");
                 play(options, async |scene: &Scene| {
                     scene.cluster.create_topic("t", 1).unwrap();
                     scene.cluster.fill("t", 10, 100).unwrap();
@@ -139,7 +139,7 @@ fn a_missing_topic_is_retried_until_it_appears() {
                     scene.cluster.clear_requests();
                     assert!(consumer.poll(Some(Duration::from_secs(60))).await.unwrap().is_empty(), "{what}");
                     // Three brokers are asked each time.
-                    assert!(asked(scene) <= 100, "{what}: METADATA was asked {} times in a minute", asked(scene));
+                    assert!(asked(scene) <= 100, "{what}: {} METADATA requests in a minute", asked(scene));
                     scene.cluster.create_topic("u", 1).unwrap();
                     scene.cluster.fill("u", 30, 100).unwrap();
                     let begun = Instant::now();

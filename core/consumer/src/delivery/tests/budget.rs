@@ -46,7 +46,7 @@ fn records_evicted_from_a_throttled_partition_are_fetched_again() {
     let ((), requests) = delivery.handlers.access(|view| view.set_throttled(&tp(0), false));
     assert_eq!(requests.refetch, [(tp(0), zero)], "the fetcher must be restarted");
     delivery.flow.pause(&[tp(0)]).unwrap();
-    assert!(delivery.flow.resume(&[tp(0)]).unwrap().is_empty(), "once is enough");
+    assert!(delivery.flow.resume(&[tp(0)]).unwrap().is_empty(), "the fetcher is restarted only once");
 }
 
 #[test]
@@ -57,7 +57,8 @@ fn paused_records_do_not_count_towards_the_prefetch_limit() {
     let (zero, one) = (epoch(&delivery, 0), epoch(&delivery, 1));
     let fill = |partition: u32, epoch: AssignmentEpoch, start: u64| {
         let reservation = delivery.intake.reserve(&tp(partition), epoch, 0, size).now_or_never();
-        let reservation = reservation.unwrap_or_else(|| panic!("no room for {start} of {partition}")).unwrap();
+        let reservation =
+            reservation.unwrap_or_else(|| panic!("no memory for offset {start} of partition {partition}")).unwrap();
         delivery.intake.push(&tp(partition), epoch, 0, frame("t", partition, start..start + 10), reservation).unwrap();
     };
     for start in 0..5 {
@@ -70,7 +71,7 @@ fn paused_records_do_not_count_towards_the_prefetch_limit() {
     assert_eq!(
         delivery.intake.counts().buffered_bytes,
         delivery.assignment.get(&tp(1)).unwrap().buffered,
-        "the other's was let go"
+        "the other partition's records were evicted"
     );
     assert_eq!(delivery.flow.resume(&[tp(0)]).unwrap().len(), 1, "it is fetched again");
 }
@@ -88,7 +89,7 @@ fn stalled_responses_do_not_block_their_hedged_copies() {
     let [first, second] = rooms.each_ref().map(Reservation::arrival);
     first.admit(500).now_or_never().expect("only one of the two will be kept");
     let mut waiting = Box::pin(second.admit(500));
-    assert!((&mut waiting).now_or_never().is_none(), "there are three now");
+    assert!((&mut waiting).now_or_never().is_none(), "a third response exceeds the limit");
     halves.iter().for_each(Arrival::lost);
     waiting.now_or_never().expect("a lost response releases its memory");
     drop((first, second, halves, rooms));
@@ -106,8 +107,8 @@ fn a_response_above_its_estimate_has_priority_over_new_reservations() {
     let mut arriving = Box::pin(large.admit(950));
     assert!((&mut arriving).now_or_never().is_none());
     let mut third = Box::pin(reserve(&delivery, 2, 100));
-    assert!((&mut third).now_or_never().is_none(), "it would take what the large one waits for");
+    assert!((&mut third).now_or_never().is_none(), "the large response has priority");
     drop(other);
-    arriving.now_or_never().expect("there is nothing else now");
+    arriving.now_or_never().expect("no other response holds memory");
     assert!((&mut third).now_or_never().is_none());
 }

@@ -64,7 +64,7 @@ fn paused_records_are_delivered_in_order_after_resume() {
     let mut fetcher = Box::pin(delivery.intake.reserve(&partition, zero, 0, 1));
     assert!((&mut fetcher).now_or_never().is_none(), "a paused partition is not fetched");
     assert_eq!(delivery.flow.pause(&[tp(1), tp(9)]).unwrap_err().kind(), ErrorKind::InvalidState);
-    assert_eq!(delivery.flow.paused(), [tp(0)], "all of them or none");
+    assert_eq!(delivery.flow.paused(), [tp(0)], "pause is atomic");
     delivery.flow.resume(&[tp(0)]).unwrap();
     assert!((&mut fetcher).now_or_never().is_some());
     assert_eq!(offsets(&delivery.polls.try_next(100).unwrap().unwrap()), [(0, 1), (0, 2), (0, 3), (0, 4)]);
@@ -93,7 +93,7 @@ fn paused_records_are_evicted_under_pressure_and_fetched_again() {
     delivery.flow.resume(&[tp(0)]).unwrap();
     push(&delivery, 0, zero, 0..10).unwrap();
     let all: Vec<_> = (0..10).map(|offset| (0, offset)).collect();
-    assert_eq!(offsets(&delivery.polls.try_next(100).unwrap().unwrap()), all, "none lost, none twice");
+    assert_eq!(offsets(&delivery.polls.try_next(100).unwrap().unwrap()), all, "no loss and no duplicates");
 }
 
 #[test]
@@ -111,7 +111,7 @@ fn a_handler_that_completes_after_a_seek_or_its_run_stores_nothing() {
     assert!(!complete(&delivery, &old.get(5).unwrap()), "the record is from before the seek");
     assert!(complete(&delivery, &new.get(0).unwrap()));
     assert_eq!(detach(&delivery).len(), 1);
-    assert_eq!(delivery.assignment.get(&tp(0)).unwrap().position, 3, "the new 5 isn't handled");
+    assert_eq!(delivery.assignment.get(&tp(0)).unwrap().position, 3, "the refetched record 5 is not handled");
     assert!(!complete(&delivery, &new.get(7).unwrap()), "the run has ended");
     push(&delivery, 0, epoch(&delivery, 0), 3..10).unwrap();
     delivery.polls.try_next(10).unwrap().unwrap();
@@ -224,7 +224,7 @@ fn a_commit_from_before_a_backwards_seek_does_not_cover_redelivered_records() {
     delivery.polls.try_next(10).unwrap();
     delivery.offsets.set_committed(&tp(0), epoch, 50);
     detach(&delivery);
-    assert_eq!(delivery.assignment.get(&tp(0)).unwrap().position, 3, "its handler failed at the first");
+    assert_eq!(delivery.assignment.get(&tp(0)).unwrap().position, 3, "the handler failed at the first record");
 }
 
 fn complete(delivery: &Delivery, record: &crate::Record) -> bool {

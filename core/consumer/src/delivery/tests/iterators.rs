@@ -6,7 +6,7 @@ use crate::batch::Record;
 fn offset(step: Result<Iteration<Record>>) -> u64 {
     match step {
         Ok(Iteration::Item(record)) => record.offset(),
-        other => panic!("no record, but {other:?}"),
+        other => panic!("expected a record, got {other:?}"),
     }
 }
 
@@ -22,7 +22,7 @@ fn the_unfinished_item_of_an_ended_loop_is_delivered_next() {
     let processed = || delivery.assignment.get(&tp(0)).unwrap().processed;
     let again = |seen: u64| {
         let iteration = IteratorState::default();
-        assert_eq!(next(&delivery, &iteration), seen, "the same record once more");
+        assert_eq!(next(&delivery, &iteration), seen, "the record is redelivered");
         assert_eq!(next(&delivery, &iteration), seen + 1);
     };
     again(0);
@@ -34,15 +34,19 @@ fn the_unfinished_item_of_an_ended_loop_is_delivered_next() {
     let iteration = IteratorState::default();
     let batch = |iteration: &IteratorState| match delivery.polls.next_batch(iteration, 2) {
         Ok(Iteration::Item(batch)) => offsets(&batch),
-        other => panic!("no batch, but {other:?}"),
+        other => panic!("expected a batch, got {other:?}"),
     };
-    assert_eq!(batch(&iteration), [(0, 5), (0, 6)], "a poll's records count as processed by whatever takes more");
+    assert_eq!(batch(&iteration), [(0, 5), (0, 6)], "the iterator continues after the polled records");
     let another = IteratorState::default();
     assert_eq!(batch(&another), [(0, 5), (0, 6)]);
     assert_eq!(batch(&another), [(0, 7), (0, 8)]);
     assert_eq!(processed(), Some(7));
     delivery.handlers.attach(false).unwrap();
-    assert_eq!(offsets(&delivery.polls.try_next(10).unwrap().unwrap()), [(0, 7), (0, 8), (0, 9)], "handlers too");
+    assert_eq!(
+        offsets(&delivery.polls.try_next(10).unwrap().unwrap()),
+        [(0, 7), (0, 8), (0, 9)],
+        "handlers continue after them too"
+    );
     delivery.handlers.access(|view| view.detach());
 }
 
@@ -75,7 +79,7 @@ fn a_commit_from_before_a_backwards_seek_does_not_finish_an_item() {
     delivery.flow.seek(&tp(0), 3).unwrap();
     push(&delivery, 0, epoch, 0..10).unwrap();
     assert_eq!(next(&delivery, &IteratorState::default()), 3);
-    assert_eq!(next(&delivery, &IteratorState::default()), 3, "the loop failed at it");
+    assert_eq!(next(&delivery, &IteratorState::default()), 3, "the record at which the loop failed is redelivered");
     delivery.offsets.set_committed(&tp(0), epoch, 8);
     assert_eq!(next(&delivery, &IteratorState::default()), 3, "that commit predates the seek");
     delivery.offsets.learn_committed(&tp(0), epoch, 20);
@@ -95,7 +99,7 @@ fn position_and_commit_stop_at_the_item_of_an_ended_loop() {
     let all = || delivery.offsets.of_all(&[]).unwrap().get(&tp(0)).map(|(_, offset)| *offset);
     let iteration = IteratorState::default();
     assert_eq!((next(&delivery, &iteration), next(&delivery, &iteration)), (0, 1));
-    assert_eq!((position(), all()), (2, Some(2)), "inside of the loop its record counts as returned");
+    assert_eq!((position(), all()), (2, Some(2)), "inside the loop, the current record counts as returned");
     delivery.polls.end_iteration(&IteratorState::default());
     assert_eq!(position(), 2, "ending an unstarted iterator has no effect");
     delivery.polls.end_iteration(&iteration);
@@ -104,7 +108,7 @@ fn position_and_commit_stop_at_the_item_of_an_ended_loop() {
     let batches = IteratorState::default();
     assert!(matches!(delivery.polls.next_batch(&batches, 5), Ok(Iteration::Item(batch)) if batch.len() == 5));
     delivery.polls.end_iteration(&batches);
-    assert_eq!((position(), all()), (1, Some(1)), "all of a batch");
+    assert_eq!((position(), all()), (1, Some(1)), "the whole batch is rewound");
     delivery.offsets.set_committed(&tp(0), epoch, 4);
     assert_eq!((position(), all()), (4, None), "except for its committed part");
     delivery.offsets.set_committed(&tp(0), epoch, 6);

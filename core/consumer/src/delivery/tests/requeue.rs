@@ -46,7 +46,7 @@ fn a_commit_of_all_excludes_undelivered_records() {
     assert!(offsets_of_all(&[]).is_empty(), "regardless of the order of requeueing");
     delivery.polls.try_next(10).unwrap().unwrap();
     delivery.flow.seek(&tp(0), 5).unwrap();
-    assert_eq!(offsets_of_all(&[]), vec![2], "a partition that was moved is left out");
+    assert_eq!(offsets_of_all(&[]), vec![2], "a partition is omitted after a seek");
 }
 
 #[test]

@@ -20,13 +20,13 @@ fn fires_once_per_arming_and_immediately_if_records_are_ready() {
     push(&delivery, 0, epoch, 0..1).unwrap();
     assert_eq!(calls(), 0, "it is not armed");
     wake_up.arm();
-    assert_eq!(calls(), 1, "there is something already");
+    assert_eq!(calls(), 1, "records are already buffered");
     assert!(!wake_up.is_armed());
     delivery.polls.try_next(10).unwrap().unwrap();
     wake_up.arm();
     wake_up.arm();
     delivery.lifecycle.enter(State::Running);
-    assert_eq!(calls(), 1, "nothing a poll would find");
+    assert_eq!(calls(), 1, "a poll would return nothing");
     push(&delivery, 0, epoch, 1..2).unwrap();
     push(&delivery, 0, epoch, 2..3).unwrap();
     assert_eq!(calls(), 2);
@@ -47,18 +47,18 @@ fn fires_on_state_changes_rebalances_and_close() {
     delivery.assignment.lose(Some(&topic()));
     assert_eq!(calls(), 2, "rebalancing");
     wake_up.arm();
-    assert_eq!(calls(), 3, "which no poll has raised yet");
+    assert_eq!(calls(), 3, "no poll has reported the rebalance yet");
     delivery.polls.try_next(1).unwrap_err();
     wake_up.arm();
     assert_eq!(calls(), 3);
     delivery.lifecycle.enter(State::Closing);
     assert_eq!(calls(), 4);
     wake_up.arm();
-    assert_eq!(calls(), 4, "there is nothing to do but to wait for the end");
+    assert_eq!(calls(), 4, "no wake-up until close has finished");
     delivery.lifecycle.enter(State::Closed);
     assert_eq!(calls(), 5);
     wake_up.arm();
-    assert_eq!(calls(), 6, "a poll would say that it is closed");
+    assert_eq!(calls(), 6, "a poll would return the closed error");
 }
 
 #[test]
@@ -87,7 +87,7 @@ fn the_function_may_poll_and_may_panic() {
         let batch = again.upgrade().unwrap().polls.try_next(10).unwrap();
         counter.fetch_add(batch.map_or(0, |batch| batch.len()), Ordering::Relaxed);
     });
-    let panics = delivery.notifications.wake_up(|| panic!("a wake-up that panics, as the test wants"));
+    let panics = delivery.notifications.wake_up(|| panic!("deliberate panic in a wake-up"));
     panics.arm();
     takes.arm();
     push(&delivery, 0, epoch(&delivery, 0), 0..3).unwrap();
@@ -131,9 +131,9 @@ fn concurrent_pushes_neither_lose_nor_repeat_a_wake_up() {
             wake_up.arm();
             armed += 1;
             calls.recv_timeout(Duration::from_secs(30)).expect("a wake-up was lost");
-            assert!(calls.try_recv().is_err(), "a wake-up came twice");
+            assert!(calls.try_recv().is_err(), "a wake-up fired twice");
             taken += delivery.polls.try_next(100).unwrap().map_or(0, |batch| batch.len() as u64);
         }
-        assert!(armed <= ROUNDS, "each call found something");
+        assert!(armed <= ROUNDS, "each wake-up found records");
     });
 }

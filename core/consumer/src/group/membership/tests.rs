@@ -32,7 +32,7 @@ fn a_fresh_member_locates_joins_syncs_prepares_and_installs() {
     assert_eq!(
         joined,
         [Action::Sync { member: member(), generation: 3 }],
-        "a join's assignment may be old: SYNC is believed"
+        "a join's assignment may be stale: SYNC_GROUP is authoritative"
     );
     let synced = machine.on(Event::Synced(assignment(3, &[0, 1], false)));
     assert_eq!(synced, [Action::Prepare { partitions: vec![0, 1] }]);
@@ -237,7 +237,7 @@ fn a_response_to_another_kind_of_request_is_ignored() {
     }
     phases.sort_unstable();
     phases.dedup();
-    assert_eq!(phases, (0..=Phase::Ended as u8).collect::<Vec<_>>(), "no phase was left out");
+    assert_eq!(phases, (0..=Phase::Ended as u8).collect::<Vec<_>>(), "every phase is covered");
 }
 
 #[test]
@@ -249,7 +249,7 @@ fn only_phases_before_the_next_assignment_count_as_rebalancing() {
 }
 
 #[test]
-fn an_answer_to_an_older_request_is_dropped() {
+fn a_response_to_an_older_request_is_dropped() {
     let mut machine = Membership::new();
     machine.on(Event::Start);
     let old = machine.ticket();
@@ -281,7 +281,7 @@ fn close_waits_for_a_join_in_flight_and_then_leaves() {
     assert_eq!(
         machine.on(Event::Failed(Failure::Retryable)),
         [Action::BackOff],
-        "a cluster in transition is asked again"
+        "the request is retried while the cluster is in transition"
     );
     assert_eq!(machine.on(Event::Retry), [Action::Leave { member: member(), generation: 1 }]);
     assert_eq!(machine.on(Event::Failed(Failure::UnknownMember)), [Action::Done { left: true }]);
@@ -295,7 +295,7 @@ fn leave_attempts(machine: &mut Membership, began: &[Action], mut failure: impl 
         match actions.last() {
             Some(Action::Leave { .. }) => {
                 tries += 1;
-                assert!(tries <= MAX_GENERATION_RETRIES, "it never gives up");
+                assert!(tries <= MAX_GENERATION_RETRIES, "the retries are unbounded");
                 actions = machine.on(Event::Failed(failure(tries)));
             }
             Some(Action::BackOff) => actions = machine.on(Event::Retry),
@@ -384,7 +384,7 @@ fn a_lower_generation_is_accepted_only_if_it_persists() {
         }
         machine.on(Event::Retry);
     }
-    panic!("never believed");
+    panic!("the lower generation was never accepted");
 }
 
 #[test]
@@ -411,7 +411,7 @@ fn an_unknown_member_without_an_assignment_backs_off_before_joining() {
 }
 
 #[test]
-fn a_fatal_answer_fails() {
+fn a_fatal_response_fails_the_membership() {
     let mut machine = Membership::new();
     machine.on(Event::Start);
     machine.on(Event::Located);
@@ -422,7 +422,7 @@ fn a_fatal_answer_fails() {
 }
 
 #[test]
-fn the_first_of_two_fatal_answers_is_the_error() {
+fn the_first_of_two_fatal_errors_is_reported() {
     let mut machine = stable(1);
     let fatal = |kind| Failure::Fatal(Error::new(kind, "not authorized"));
     machine.on(Event::HeartbeatDue);
@@ -444,7 +444,7 @@ fn close_waits_for_a_join_even_after_a_fatal_error() {
     machine.on(Event::Fenced { member: member(), generation: 1, failure: Failure::Fatal(error) });
     let forgotten = machine.on(Event::Fenced { member: member(), generation: 1, failure: Failure::UnknownMember });
     assert_eq!(forgotten, [Action::LoseAssignment, Action::Join { resume: None }]);
-    assert_eq!(machine.on(Event::Close), [], "the join makes a member, and that has to leave");
+    assert_eq!(machine.on(Event::Close), [], "close waits for the join, whose member must leave");
     let joined = machine.on(Event::Joined(assignment(2, &[0], false)));
     assert_eq!(joined, [Action::Leave { member: member(), generation: 2 }]);
 }
@@ -467,7 +467,7 @@ fn a_poll_timeout_leaves_and_the_next_poll_joins_again() {
 }
 
 #[test]
-fn a_poll_during_the_departure_joins_after_it() {
+fn a_poll_during_a_leave_rejoins_after_it() {
     let mut machine = stable(3);
     machine.on(Event::PollTimeout);
     assert_eq!(machine.on(Event::Rejoin), []);
@@ -518,7 +518,7 @@ fn an_evicted_member_clears_its_assignment_and_accepts_a_new_one() {
     let mut machine = incremental();
     assert_eq!(machine.on(Event::Evicted), [Action::ClearAssignment]);
     assert!(!machine.may_commit());
-    assert_eq!(machine.on(Event::Stopped), [Action::Install], "of nothing: it has ended");
+    assert_eq!(machine.on(Event::Stopped), [Action::Install], "the empty assignment is installed");
     assert_eq!(machine.on(Event::Assigned(vec![1])), [Action::Prepare { partitions: vec![1] }]);
 }
 

@@ -49,7 +49,7 @@ fn empty_group_is_dead_and_keeps_its_offsets() {
 }
 
 #[test]
-fn a_stale_generation_is_refused_and_a_negative_one_passes() {
+fn a_stale_generation_is_rejected_and_a_negative_one_is_accepted() {
     let (mut groups, now) = (groups(1), Instant::now());
     groups.join("g", "a", now).unwrap();
     let refusal = groups.heartbeat(caller("a", 9), now).unwrap_err();
@@ -67,13 +67,13 @@ fn overdue_members_expire_together_unless_a_heartbeat_succeeded() {
         groups.join("g", member, start).unwrap();
     }
     let later = start + TIMEOUT;
-    assert!(!groups.expire(later, TIMEOUT, |_| true), "the timeout itself is still in time");
+    assert!(!groups.expire(later, TIMEOUT, |_| true), "a member does not expire exactly at the timeout");
     groups.heartbeat(caller("a", 4), later).unwrap();
     groups.sync(caller("b", 4), later).unwrap();
     groups.heartbeat(caller("c", 3), later).unwrap_err();
     groups.commit("g", "t", &[(2, 1)], later, LAG).unwrap().unwrap();
     let later = later + Duration::from_millis(1);
-    assert!(!groups.expire(later, TIMEOUT, |_| false), "a coordinator that is down expires nobody");
+    assert!(!groups.expire(later, TIMEOUT, |_| false), "a coordinator that is down expires no member");
     assert!(groups.expire(later, TIMEOUT, |_| true));
     assert_eq!(groups.get("g").unwrap().generation, 5);
     assert_eq!(assignment(&groups), [("a".into(), vec![0, 1]), ("b".into(), vec![2])]);

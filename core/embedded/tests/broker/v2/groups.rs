@@ -50,7 +50,7 @@ async fn members_survive_a_standalone_restart() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_recovering_broker_refuses_group_commands_and_reports_zero_offsets() {
+async fn a_recovering_broker_rejects_group_commands_and_reports_zero_offsets() {
     let cluster = start_with(Options { recovery: Duration::from_secs(4), ..piped(3) }).await;
     let heartbeat = format!("HEARTBEAT {}", Client::connect(&cluster, 0).await.join("g", "m").await);
     cluster.kill_broker(0).await.unwrap();
