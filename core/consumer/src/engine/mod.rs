@@ -302,7 +302,7 @@ impl Engine {
         self.cx.health.outage.warn_if_due(is_failing);
         self.with_group(|group, members| group.protocol.heartbeat(due.heartbeat, members));
         self.each_session(|session| {
-            session.expire_commits(now);
+            session.committer.expire(now);
             if due.commit {
                 session.auto_commit();
             }

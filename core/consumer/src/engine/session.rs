@@ -217,18 +217,6 @@ impl Session {
         }
     }
 
-    /// The final automatic commit of a revocation or a close omits offsets that an explicit commit covers, so it is repeated
-    /// if that commit times out.
-    pub(super) fn expire_commits(&mut self, now: Instant) {
-        if self.committer.next_deadline().is_some_and(|deadline| deadline <= now) {
-            self.committer.expire(now);
-            let is_revoking = self.cx.delivery.assignment.of_topic(&self.member.topic).values().any(|it| it.revoking);
-            if is_revoking || self.cx.delivery.lifecycle.state() == State::Closing {
-                self.auto_commit();
-            }
-        }
-    }
-
     fn refresh_committed(&self) {
         self.member.offsets().into_iter().for_each(|offsets| self.committer.refresh(offsets));
     }
@@ -259,7 +247,7 @@ impl Session {
     pub(super) fn release_finished(&mut self, now: Instant) {
         while let Some(partitions) = self.revocations.pop_finished(now, |name| self.committer.is_pending(name)) {
             self.member.on_released(self.cx.delivery.assignment.release(&partitions));
-            self.committer.fail_stale();
+            self.committer.on_released();
         }
         let is_done = self.revocations.next_deadline().is_none() && self.is_flushed();
         if self.leave_deadline.take_if(|deadline| is_done || now >= *deadline).is_some() {

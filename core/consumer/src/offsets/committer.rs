@@ -85,14 +85,21 @@ impl Committer {
         }
     }
 
-    /// Queues the stored offsets, replacing an automatic commit that is still waiting.
+    /// Queues the stored offsets, replacing an automatic commit that is still waiting. It omits offsets that a pending commit
+    /// covers, except during a revocation or a close: that commit may time out, and no later one would repeat them.
     pub(crate) fn auto_commit(&mut self) {
         self.queue.withdraw_automatic();
         let mut offsets = self.cx.delivery.offsets.uncommitted(&self.topic);
-        offsets.retain(|partition, (epoch, offset)| self.queue.floor(partition, *epoch) < Some(*offset));
+        offsets.retain(|name, (epoch, offset)| self.queue.floor(name, *epoch) < Some(*offset) || self.is_ending(name));
         if !offsets.is_empty() {
             self.queue.add_automatic(offsets);
         }
+    }
+
+    /// Whether the partition is being revoked, or the consumer is closing.
+    fn is_ending(&self, partition: &TopicPartition) -> bool {
+        let delivery = &self.cx.delivery;
+        delivery.lifecycle.state() == State::Closing || delivery.assignment.get(partition).is_some_and(|it| it.revoking)
     }
 
     /// Rejects stale offsets and regressions, and drops offsets that are already committed. A commit without explicit offsets
@@ -217,13 +224,11 @@ impl Committer {
         error: BrokerError,
         is_incremental: bool,
     ) -> Option<Event> {
-        let (delivery, meaning) = (&self.cx.delivery, error.meaning());
+        let meaning = error.meaning();
         let is_not_owner = meaning == Meaning::NotOwner;
         // The next heartbeat shows which partition was lost, and the others are retried. During a revocation or a close, no
         // heartbeat will.
-        let is_revoking = |partition| delivery.assignment.get(partition).is_some_and(|state| state.revoking);
-        let is_final =
-            !is_incremental || delivery.lifecycle.state() == State::Closing || sent.offsets.keys().any(is_revoking);
+        let is_final = !is_incremental || sent.offsets.keys().any(|partition| self.is_ending(partition));
         if is_not_owner && is_final || matches!(meaning, Meaning::GenerationMismatch { .. } | Meaning::MemberNotFound) {
             self.fenced.extend(self.queue.take(sent));
             return Some(if is_not_owner {
@@ -316,13 +321,21 @@ impl Committer {
     }
 
     /// Fails the waiting commits whose assignment has ended.
-    pub(crate) fn fail_stale(&mut self) {
+    fn fail_stale(&mut self) {
         let offsets = &self.cx.delivery.offsets;
         for pending in self.queue.take_stale(|partition, epoch| offsets.is_current(partition, epoch)) {
             if let Err(error) = offsets.submit(&pending.offsets()) {
                 pending.end_stale(error);
             }
         }
+    }
+
+    /// Call it after partitions were released. Earlier rejections no longer matter if no offset is left to commit.
+    pub(crate) fn on_released(&mut self) {
+        if self.rejections > 0 && self.cx.delivery.offsets.uncommitted(&self.topic).is_empty() {
+            self.rejections = 0;
+        }
+        self.fail_stale();
     }
 
     /// Returns true if a request of the ended assignment is in flight. It no longer blocks new commits.

@@ -372,6 +372,27 @@ async fn duplicate_of_an_in_flight_commit_has_an_unknown_outcome() {
 }
 
 #[tokio::test]
+async fn close_commits_stored_offsets_after_an_explicit_commit_times_out_and_fails() {
+    let cluster = cluster_with(1, 1, 10).await;
+    let automatic = [("enable_auto_commit", true.into()), ("auto_commit_interval_ms", 600_000u64.into())];
+    let consumer = consumer_with(&cluster, &[&slow()[..], &automatic].concat());
+    fetched(&cluster, &consumer).await;
+    let batch = within_timeout("records", consumer.poll(None)).await.unwrap();
+    assert!(consumer.poll(Some(Duration::ZERO)).await.unwrap().is_empty());
+    cluster.fail_next("BATCH_COMMIT", 1, "coordinator_not_available").unwrap();
+    let hold = cluster.hold("BATCH_COMMIT");
+    let explicit = consumer.commit_async((&batch).into(), Some(Duration::from_millis(500))).unwrap();
+    within_timeout("the commit to arrive", hold.reached()).await;
+    assert_eq!(explicit.await.unwrap_err().kind(), ErrorKind::CommitOutcomeUnknown);
+    let release = async {
+        wait_until("the close to start", &consumer, |consumer| consumer.state() == State::Closing).await;
+        hold.release();
+    };
+    tokio::join!(closed(&consumer), release);
+    assert_eq!(cluster.committed("g", "t").get(&0), Some(&10));
+}
+
+#[tokio::test]
 async fn commit_partly_covered_by_an_earlier_one_is_not_reported_as_unapplied() {
     let cluster = cluster_with(1, 2, 20).await;
     let consumer = consumer_with(&cluster, &slow());

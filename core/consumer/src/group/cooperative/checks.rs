@@ -9,29 +9,19 @@ use crate::group::lookup::{JoinError, Purpose, check_not_closing, lookup, unsupp
 use crate::group::member::Kind;
 use crate::transport::{Coordinator, RequestError, is_retryable};
 
-/// `is_first` is false if an earlier join may have succeeded.
-pub(super) async fn may_join(
-    cx: &Context,
-    coordinator: &Coordinator,
-    is_first: bool,
-    may_convert: bool,
-) -> Result<(), JoinError> {
-    if is_first {
-        // Even if one of these requests was lost, the join was not sent.
-        is_enabled(cx, coordinator).await.map_err(|error| match error {
-            JoinError::Request(error) if !error.means(&Meaning::Unauthorized) => {
-                RequestError::Unsent(error.to_string()).into()
-            }
-            fatal => fatal,
-        })?;
-    }
+/// Checks a join that starts a session.
+pub(super) async fn may_join(cx: &Context, coordinator: &Coordinator, may_convert: bool) -> Result<(), JoinError> {
+    // Even if one of these requests was lost, the join was not sent.
+    is_enabled(cx, coordinator).await.map_err(|error| match error {
+        JoinError::Request(error) if !error.means(&Meaning::Unauthorized) => {
+            RequestError::Unsent(error.to_string()).into()
+        }
+        fatal => fatal,
+    })?;
     if !may_convert {
         group_exists(coordinator).await?;
     }
-    if is_first {
-        check_not_closing(cx)?;
-    }
-    Ok(())
+    Ok(check_not_closing(cx)?)
 }
 
 /// A broker without the feature would ignore `protocol=cooperative` and add a classic member.

@@ -127,10 +127,11 @@ impl GroupSession {
                 let (cx, is_first, may_convert) = (self.cx.clone(), !self.may_have_joined, self.may_convert);
                 let (request, is_leaving) = (CooperativeJoin { topic, group, member }, self.goal != Goal::Member);
                 Box::pin(async move {
-                    if is_leaving || !is_first && check_not_closing(&cx).is_err() {
+                    if is_first && !is_leaving {
+                        checks::may_join(&cx, &coordinator, may_convert).await?;
+                    } else if is_leaving || !may_convert || check_not_closing(&cx).is_err() {
+                        // The group may have been replaced since the join whose outcome is unknown.
                         checks::is_member(&coordinator, &request.member).await?;
-                    } else {
-                        checks::may_join(&cx, &coordinator, is_first, may_convert).await?;
                     }
                     Ok(coordinator.join(&request).await?)
                 })

@@ -90,12 +90,16 @@ async fn fetch_epoch(coordinator: &Coordinator, topics: &BTreeSet<Topic>) -> Res
 
 /// A new topic reaches the coordinator with a delay, so missing topics are fatal only after `topic_missing_timeout_ms`.
 async fn register(cx: &Context, coordinator: &Coordinator) -> Result<(), JoinError> {
-    let (group, pattern) = (coordinator.group(), cx.settings.wire_glob().cloned());
-    let topics = pattern.is_none().then(|| Vec::from_iter(cx.delivery.subscription.topics()));
-    let (request, mut backoff) = (RegisterGroup { group: group.clone(), topics, pattern }, cx.backoff());
+    let (group, pattern, mut backoff) = (coordinator.group(), cx.settings.wire_glob(), cx.backoff());
     let (started, timeout) = (Instant::now(), Duration::from_millis(cx.settings.topic_missing_timeout_ms()));
     loop {
         check_not_closing(cx)?;
+        // The registration is permanent, and the subscription may have changed since the last attempt.
+        let topics = pattern.is_none().then(|| Vec::from_iter(cx.delivery.subscription.topics()));
+        if topics.as_ref().is_some_and(Vec::is_empty) {
+            return Err(RequestError::Unsent("the subscription has no topics".to_owned()).into());
+        }
+        let request = RegisterGroup { group: group.clone(), topics, pattern: pattern.cloned() };
         let error = match coordinator.call(&request).await {
             Err(RequestError::Broker(error)) => error,
             result => return Ok(result.map(drop)?),

@@ -82,14 +82,15 @@ async fn the_return_to_a_classic_join_is_reported_and_backs_off() {
 
 #[tokio::test]
 async fn a_group_that_became_classic_before_the_cooperative_join_stays_classic() {
-    for has_member in [true, false] {
+    // The cooperative join fails because the group has a member, has no effect, or may have taken effect.
+    for join_error in [None, Some("consumer_metadata_recovering"), Some("coordinator_not_available")] {
         let cluster = with_group("classic").await;
-        if has_member {
+        if join_error.is_none() {
             send(&cluster, "JOIN_GROUP topic=t group=g member=other").await;
         }
         cluster.fail_next("JOIN_GROUP", 1, "cooperative_protocol_required").unwrap();
-        if !has_member {
-            cluster.fail_next("JOIN_GROUP", 1, "consumer_metadata_recovering").unwrap();
+        if let Some(error) = join_error {
+            cluster.fail_next("JOIN_GROUP", 1, error).unwrap();
         }
         let consumer = consumer(&cluster);
         started(&consumer).await;

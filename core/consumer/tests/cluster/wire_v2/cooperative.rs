@@ -234,6 +234,20 @@ async fn a_dropped_topic_is_neither_listed_nor_delivered_while_its_revocation_is
 }
 
 #[tokio::test]
+async fn rejected_commits_stop_counting_against_readiness_once_their_partition_has_moved() {
+    let cluster = start(cooperative_options(), 2, 0).await;
+    cluster.produce("t", 1, [("key", "value")]).unwrap();
+    cluster.fail_next("BATCH_COMMIT", 1_000_000, "NOT_AUTHORIZED_FOR_OPERATION").unwrap();
+    let first = member(&cluster, &[("enable_auto_commit", true.into()), ("auto_commit_interval_ms", 50u64.into())]);
+    assert_eq!(within_timeout("the record", first.poll(None)).await.unwrap().len(), 1);
+    assert!(first.poll(Some(Duration::ZERO)).await.unwrap().is_empty());
+    wait_until("the rejections", &first, |first| !first.health().ready).await;
+    let second = standby(&cluster, &[]).await;
+    wait_until("readiness", &first, |first| first.assignment() == [tp(0)] && first.health().ready).await;
+    finish(&cluster, &[first, second]).await;
+}
+
+#[tokio::test]
 async fn a_lost_join_reply_leaves_no_stale_member() {
     let cluster = start(cooperative_options(), 1, 1).await;
     cluster.lose_reply("JOIN_GROUP", 1).unwrap();

@@ -142,6 +142,17 @@ async fn the_registration_waits_for_a_new_topic() {
 }
 
 #[tokio::test]
+async fn a_retried_registration_uses_the_current_subscription() {
+    let cluster = two_topics().await;
+    let consumer = member(&cluster, "multi_topic", &["t", "typo"], &[("topic_missing_timeout_ms", 600_000u64.into())]);
+    consumer.start_nowait().unwrap();
+    within_timeout("a retry", wait_for_requests(&cluster, "REGISTER_GROUP", 2)).await;
+    consumer.subscribe(["t", "u"]).unwrap();
+    wait_until("both topics", &consumer, has(4)).await;
+    finish(&cluster, &[consumer]).await;
+}
+
+#[tokio::test]
 async fn the_registration_epoch_comes_from_a_partition_that_no_transaction_has_reserved() {
     let cluster = two_topics().await;
     cluster.fail_next("FETCH_OFFSET", 2, "unstable_offset_commit").unwrap();
