@@ -43,7 +43,7 @@ def poll(consumer: Consumer) -> Batch:
     """Take the next batch."""
     batch = consumer.poll(timeout=POLL_TIMEOUT)
     if not batch:
-        raise SystemExit(f"nothing came for {POLL_TIMEOUT} s: {consumer.stats()}")
+        raise SystemExit(f"no records arrived within {POLL_TIMEOUT} s: {consumer.stats()}")
     return batch
 
 

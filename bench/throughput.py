@@ -100,9 +100,9 @@ def programs(binaries: Path, wire_version: int) -> list[Program]:
     if in_c.exists():
         found += [Program(name, [str(in_c), what]) for name, what in C.items()]
     else:
-        print("the C program isn't built: it is left out (make target/c/bench-poll)\n")
+        print("skipping C: not built (make target/c/bench-poll)\n")
     if importlib.util.find_spec("cursus_consumer") is None:
-        print(f"cursus_consumer isn't installed for {sys.executable}: Python is left out (make python)\n")
+        print(f"skipping Python: cursus_consumer is not installed for {sys.executable} (make python)\n")
     else:
         python = [sys.executable, str(HERE / "poll.py")]
         found += [Program(name, [*python, *what]) for name, what in PYTHON.items()]
@@ -110,7 +110,7 @@ def programs(binaries: Path, wire_version: int) -> list[Program]:
         found += [Program(name, ["node", str(HERE / "poll.mjs"), what]) for name, what in NODE.items()]
         found.append(Program("plain JavaScript", ["node", str(HERE / "reader.mjs")], in_group=False))
     else:
-        print("the Node package isn't built: it is left out (make node)\n")
+        print("skipping Node: not built (make node)\n")
     return found + [Program(name, command) for name, command in peers().items()]
 
 
@@ -132,11 +132,11 @@ def rdkafka(size: int) -> Iterator[list[Program]]:
         NODE_RDKAFKA: ["node", str(RDKAFKA / "poll.cjs")],
     }
     if importlib.util.find_spec("confluent_kafka") is None:
-        print("confluent-kafka isn't installed: Kafka's clients are left out (pip install -r bench/requirements.txt)\n")
+        print("skipping the Kafka clients: confluent-kafka is not installed (pip install -r bench/requirements.txt)\n")
         yield []
         return
     if not (RDKAFKA / "node_modules").exists():
-        print("node-rdkafka isn't installed: it is left out (npm ci in bench/rdkafka, some minutes)\n")
+        print("skipping node-rdkafka: not installed (npm ci in bench/rdkafka, some minutes)\n")
         del clients[NODE_RDKAFKA]
     with process([sys.executable, str(RDKAFKA / "cluster.py"), TOPIC, str(RDKAFKA_RECORDS), str(size)]) as ready:
         brokers = ",".join(ready["brokers"])
@@ -169,7 +169,7 @@ def beside(tree: Path) -> list[Program]:
     found += [Program(name, [*python, *what]) for name, what in PYTHON.items() if "handler" not in name]
     missing = [program.command[0] for program in found if not Path(program.command[0]).exists()]
     if missing:
-        raise SystemExit(f"{missing[0]} isn't there: run `make bench` in {tree} first")
+        raise SystemExit(f"{missing[0]} is missing: run `make bench` in {tree} first")
     return found
 
 
@@ -184,7 +184,7 @@ def table(measured: list[Program], others: list[Program]) -> str:
     pairs = [(by_name[name], by_name[other]) for name, other in BESIDE if name in by_name and other in by_name]
     pairs += [(by_name[other.name], other) for other in others if other.name in by_name]
     if pairs:
-        lines.append(f"\n{'beside each other':<65}{'records/s':>9}{'':20}CPU/record")
+        lines.append(f"\n{'paired comparisons':<65}{'records/s':>9}{'':20}CPU/record")
         for program, other in pairs:
             name = "the other checkout" if other in others else other.name
             lines.append(f"{f'{program.name} / {name}':<65} {ratios(program, other)}")
@@ -197,7 +197,7 @@ def table(measured: list[Program], others: list[Program]) -> str:
 def draw(measured: list[Program], title: str, path: Path) -> None:
     """Chart each program's results relative to the bare loop."""
     if importlib.util.find_spec("matplotlib") is None:
-        print("\nmatplotlib isn't installed: nothing is drawn (pip install -r bench/requirements.txt)")
+        print("\nskipping the chart: matplotlib is not installed (pip install -r bench/requirements.txt)")
         return
     import matplotlib.pyplot as plt
 
@@ -210,7 +210,7 @@ def draw(measured: list[Program], title: str, path: Path) -> None:
         of_bare = [median(getattr(program, what)) / median(getattr(bare, what)) for program in measured]
         bars = axes.barh(names, of_bare, color="#4878a8")
         axes.bar_label(bars, [f"{ratio:.2g}" for ratio in of_bare], padding=2)
-        axes.set(xscale="log", title=f"{label}, of the bare loop's")
+        axes.set(xscale="log", title=f"{label}, relative to the bare loop")
         axes.margins(x=0.15)
         axes.spines[["top", "right"]].set_visible(False)
     both[0].invert_yaxis()

@@ -11,7 +11,7 @@ TEST(calls_after_close_fail_but_state_remains_readable) {
   cursus::consumer consumer(cluster.settings());
   const cursus::batch batch = polled(consumer);
   consumer.close();
-  FAILS(CURSUS_ERR_CLOSED, "make a new one", consumer.start(time_limit));
+  FAILS(CURSUS_ERR_CLOSED, "create a new one", consumer.start(time_limit));
   FAILS(CURSUS_ERR_CLOSED, "", consumer.poll(time_limit));
   FAILS(CURSUS_ERR_CLOSED, "", consumer.commit(batch));
   FAILS(CURSUS_ERR_CLOSED, "", consumer.commit_all());

@@ -460,6 +460,11 @@ class BaseConsumer(Generic[_K, _V]):
     def _enter(self) -> None:
         """Enter a `with` block, and start joining the group if there is a subscription."""
 
+    def _start_run(
+        self, options: dict[str, object], batching: tuple[int | None, Timeout] | None, has_failure_callback: bool
+    ) -> Runner:
+        """Start handlers. `batching` is `(max_records, max_wait)`, or None for single records."""
+
     @property
     def _async_calls(self) -> AsyncCalls[_K, _V]:
         """The native calls that `AsyncConsumer` awaits."""
@@ -713,15 +718,8 @@ class Poller(Generic[_T]):
 
 @final
 class Runner:
-    """Starts handlers on a consumer. `batching` is `(max_records, max_wait)`, or None for single records."""
+    """The source of the jobs of one `run` call."""
 
-    def __new__(
-        cls,
-        consumer: BaseConsumer[Any, Any],
-        options: dict[str, object],
-        batching: tuple[int | None, Timeout] | None,
-        has_failure_callback: bool,
-    ) -> Self: ...
     def next_job(self, consumer: BaseConsumer[Any, Any]) -> Job | None:
         """Block until there is a job to start, running rebalance callbacks meanwhile. Returns None at the end."""
 

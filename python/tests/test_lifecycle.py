@@ -93,7 +93,7 @@ def test_calls_after_close_raise_closed_error(
     if started:
         consumer.start(timeout=10.0)
     consumer.close()
-    with pytest.raises(ClosedError, match="the consumer is closed: make a new one"):
+    with pytest.raises(ClosedError, match="the consumer is closed: create a new one"):
         call(consumer)
     consumer.close()
     consumer.close(timeout=0)

@@ -161,7 +161,7 @@ def test_one_good_broker_of_several_is_enough(cluster: EmbeddedCluster, make_con
 
 def test_unknown_topic_is_fatal(cluster: EmbeddedCluster, make_consumer: MakeConsumer) -> None:
     consumer = make_consumer(topic="no-such-topic", topic_missing_timeout_ms=200)
-    with pytest.raises(UnknownTopicError, match='there is no topic "no-such-topic"') as caught:
+    with pytest.raises(UnknownTopicError, match='topic "no-such-topic" does not exist') as caught:
         consumer.poll(timeout=None)
     assert caught.value.fatal and caught.value.broker is not None
     assert caught.value.broker.code == "topic_not_found"

@@ -105,7 +105,7 @@ async fn each_wrong_setting_gets_a_specific_error() {
             ErrorKind::Authorization,
             "permission=group",
         ),
-        (with(&[("compression", "gzip".into())]), ErrorKind::Unsupported, "leave compression out"),
+        (with(&[("compression", "gzip".into())]), ErrorKind::Unsupported, "unset compression"),
         (with(&[("required_features", "time_travel_v1".into())]), ErrorKind::Unsupported, "time_travel_v1"),
     ] {
         // On Wire v2 the client chooses the compression.

@@ -22,7 +22,7 @@ async fn a_commit_beyond_the_end_is_reported_and_a_seek_recovers() {
     fixture.commit_externally(0, 500).await;
     let consumer = fixture.consumer(&[(REFRESH.0, REFRESH.1.into())]);
     started(&consumer).await;
-    reports(&consumer, &["is read from 500", "ends at 20", "seek"]).await;
+    reports(&consumer, &["position 500 of", "log end 20", "seek"]).await;
     let mut seen = Seen::default();
     assert!(poll(&consumer, &mut seen).await.is_empty());
     consumer.seek(&fixture.tp(0), 0).unwrap();
@@ -47,7 +47,7 @@ async fn a_recreated_topic_is_reported_and_a_seek_recovers() {
     started(&consumer).await;
     // Wire v2 deletes the offsets with the topic, so the consumer starts at 0 by itself.
     if !fixture.is_v2() {
-        reports(&consumer, &["is read from 50", "ends at 10", "recreated"]).await;
+        reports(&consumer, &["position 50 of", "log end 10", "recreated"]).await;
         consumer.seek(&fixture.tp(0), 0).unwrap();
     }
     let mut again = Seen::default();

@@ -149,7 +149,7 @@ impl Client {
         if !matches!(consumer.state(), State::Closing | State::Closed) {
             return Ok(consumer);
         }
-        let closed = || Error::new(ErrorKind::Closed, "the consumer is closed: make a new one");
+        let closed = || Error::new(ErrorKind::Closed, "the consumer is closed: create a new one");
         Err(consumer.fatal_error().unwrap_or_else(closed))
     }
 

@@ -13,6 +13,7 @@ pub(crate) fn consumer(root: &Path) -> String {
         "settings",
         "generated/setters",
         "consumer",
+        "record",
         "batch",
         "generated/details",
         "commit_callbacks",

@@ -11,7 +11,7 @@ use pyo3::gc::PyVisit;
 use pyo3::prelude::*;
 use pyo3::types::{PyDict, PyString};
 
-use crate::arguments::{CLOSE, Seconds, Unsigned};
+use crate::arguments::{CLOSE, MaxRecords, Seconds, Unsigned};
 use crate::asyncio::AsyncCalls;
 use crate::batch::Batch;
 use crate::callbacks::Callback;
@@ -22,6 +22,7 @@ use crate::group;
 use crate::interpreter::{call_python, type_name};
 use crate::logging;
 use crate::partition::{AssignmentArg, PartitionArg, PartitionsArg, TopicPartition, TopicsArg};
+use crate::runner::Runner;
 use crate::runtime::{enter, is_finalizing};
 use crate::settings::{secret, settings};
 use crate::shared::Shared;
@@ -341,6 +342,17 @@ impl BaseConsumer {
             let is_subscribed = self.client().group().is_some() && !consumer.subscription().is_empty();
             if is_subscribed { consumer.start_nowait() } else { Ok(()) }
         })
+    }
+
+    /// Start handlers. `batching` is `(max_records, max_wait)`, or None for single records.
+    #[pyo3(name = "_start_run")]
+    fn start_run(
+        &self,
+        options: &Bound<'_, PyDict>,
+        batching: Option<(Option<MaxRecords>, Seconds)>,
+        has_failure_callback: bool,
+    ) -> PyResult<Runner> {
+        Runner::new(Arc::clone(&self.shared), options, batching, has_failure_callback)
     }
 
     /// The native calls that `AsyncConsumer` awaits.

@@ -10,7 +10,6 @@ use pyo3::prelude::*;
 use pyo3::types::PyDict;
 
 use crate::arguments::{MaxRecords, Seconds, Unsigned};
-use crate::consumer::BaseConsumer;
 use crate::errors::{OrRaise, invalid_argument};
 use crate::job::{Job, LoopBudget};
 use crate::runtime::{enter, wait_forever};
@@ -50,7 +49,7 @@ fn run_options(arguments: &Bound<'_, PyDict>) -> PyResult<RunOptions> {
     })
 }
 
-/// Starts handlers on a consumer. `batching` is `(max_records, max_wait)`, or None for single records.
+/// The source of the jobs of one `run` call.
 #[pyclass(frozen, module = "cursus_consumer._native")]
 pub(crate) struct Runner {
     pub(crate) runner: CommonRunner,
@@ -60,6 +59,19 @@ pub(crate) struct Runner {
 }
 
 impl Runner {
+    pub(crate) fn new(
+        shared: Arc<Shared>,
+        options: &Bound<'_, PyDict>,
+        batching: Option<(Option<MaxRecords>, Seconds)>,
+        has_failure_callback: bool,
+    ) -> PyResult<Self> {
+        let (py, options) = (options.py(), run_options(options)?);
+        let batching =
+            batching.map(|(max_records, max_wait)| shared.batching(py, max_records, max_wait)).transpose()?;
+        let runner = enter(py, || shared.client.run(&options, batching, has_failure_callback))?;
+        Ok(Self { runner, shared, is_batched: batching.is_some(), budget: Arc::default() })
+    }
+
     /// Wraps a job that runs on an event loop.
     pub(crate) fn task_job(&self, job: driver::Job) -> Job {
         self.job(job, Some(Arc::clone(&self.budget)))
@@ -72,20 +84,6 @@ impl Runner {
 
 #[pymethods]
 impl Runner {
-    #[new]
-    fn new(
-        consumer: &Bound<'_, BaseConsumer>,
-        options: &Bound<'_, PyDict>,
-        batching: Option<(Option<MaxRecords>, Seconds)>,
-        has_failure_callback: bool,
-    ) -> PyResult<Self> {
-        let (py, shared, options) = (consumer.py(), Arc::clone(&consumer.get().shared), run_options(options)?);
-        let batching =
-            batching.map(|(max_records, max_wait)| shared.batching(py, max_records, max_wait)).transpose()?;
-        let runner = enter(py, || shared.client.run(&options, batching, has_failure_callback))?;
-        Ok(Self { runner, shared, is_batched: batching.is_some(), budget: Arc::default() })
-    }
-
     /// Block until there is a job to start, running rebalance callbacks meanwhile. Returns None at the end.
     fn next_job(&self, consumer: &Bound<'_, PyAny>) -> PyResult<Option<Job>> {
         let py = consumer.py();

@@ -172,7 +172,7 @@ impl Error {
     }
 
     pub(crate) fn closed() -> Self {
-        Self::new(ErrorKind::Closed, "the consumer is closed: make a new one")
+        Self::new(ErrorKind::Closed, "the consumer is closed: create a new one")
     }
 
     /// Returns the error's category.

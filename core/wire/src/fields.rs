@@ -43,7 +43,7 @@ pub enum FieldError {
         most: usize,
     },
     /// The JSON is invalid or has the wrong shape. The message includes the line and column.
-    #[error("its JSON is wrong: {0}")]
+    #[error("invalid JSON: {0}")]
     Json(String),
 }
 

@@ -223,7 +223,7 @@ fn malformed_reply_is_quoted_with_its_problem() {
         "the reply \"OK\" to CONSUME is malformed: it is neither a batch of records nor an error"
     );
     let status = says(GroupStatus::parse(&body(r#"{"status":"OK"}"#)).unwrap_err());
-    assert!(status.ends_with("its JSON is wrong: missing field `group_name` at line 1 column 15"), "{status}");
+    assert!(status.ends_with("invalid JSON: missing field `group_name` at line 1 column 15"), "{status}");
     let long = says(Done::parse(&Bytes::from("x".repeat(100_000))).unwrap_err());
     assert!(long.len() < 300, "{long}");
 }

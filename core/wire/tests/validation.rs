@@ -84,8 +84,8 @@ fn json_replies_are_ok_and_complete() {
     let published =
         r#"{"status":"BAD","last_offset":1,"producer_epoch":0,"producer_id":"p","seq_start":0,"seq_end":0}"#;
     assert_eq!(problem::<Published>(published), "status=\"BAD\" is not OK");
-    assert_eq!(problem::<Published>("{}"), "its JSON is wrong: missing field `status` at line 1 column 2");
-    assert_eq!(problem::<Published>("OK"), "its JSON is wrong: expected value at line 1 column 1");
+    assert_eq!(problem::<Published>("{}"), "invalid JSON: missing field `status` at line 1 column 2");
+    assert_eq!(problem::<Published>("OK"), "invalid JSON: expected value at line 1 column 1");
 }
 
 #[test]

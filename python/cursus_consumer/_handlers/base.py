@@ -9,7 +9,7 @@ from types import AsyncGeneratorType, CoroutineType, GeneratorType
 from typing import Any
 from weakref import WeakKeyDictionary
 
-from cursus_consumer._native import BaseConsumer, Batch, Job, Runner
+from cursus_consumer._native import BaseConsumer, Batch, Job
 from cursus_consumer._typing import Timeout
 from cursus_consumer.errors import CursusError, HandlerFailedError
 
@@ -69,7 +69,7 @@ class BaseRun:
         self.consumer, self.handler, self.on_failure = consumer, handler, on_failure
         self._failure: tuple[Any, int, Exception] | None = None
         self._interrupt: BaseException | None = None
-        self.runner = Runner(consumer, dict(options), batching, on_failure is not None)
+        self.runner = consumer._start_run(dict(options), batching, on_failure is not None)
 
     def check_function(self, name: str, function: Any) -> None:
         """Raise `TypeError` if calling the function would not run it."""

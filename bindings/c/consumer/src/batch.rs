@@ -1,88 +1,11 @@
-//! `cursus_batch_t`, whose records are zero-copy views into fetched frames.
+//! The functions that read, copy and free a `cursus_batch_t`.
 
-use std::sync::{Arc, OnceLock};
-
-use cursus_c_pointers::{Address, Array, Out, Required as _, Text, cursus_bytes_t};
-use cursus_consumer::driver;
-use cursus_consumer::{Batch, Error, ErrorKind, Record, RecordDetails, RecordView, Result};
+use cursus_c_pointers::{Address, Array, Out, Required as _};
+use cursus_consumer::{Batch, Error, ErrorKind, RecordDetails};
 
 use crate::errors::{cursus_error_t, ffi_result, or_on_panic};
-use crate::partitions::{array, cursus_partitions_t, intern_topic};
-
-/// A record. Its pointers are valid until its batch is freed, even after the consumer is freed.
-#[repr(C)]
-pub struct cursus_record_t {
-    /// The topic name. Valid for the lifetime of the process.
-    pub topic: Text<'static>,
-    /// The partition's number.
-    pub partition: u32,
-    /// True for a transaction control record. These are delivered only with "read_uncommitted".
-    pub is_control: bool,
-    /// The record's offset in its partition.
-    pub offset: u64,
-    /// The key. The protocol does not distinguish an empty key from a missing one.
-    pub key: cursus_bytes_t,
-    /// The value.
-    pub value: cursus_bytes_t,
-}
-
-/// An immutable list of records, ordered within each partition. It may be empty.
-///
-/// The caller must free it. It can be read and freed on any thread.
-#[derive(Clone)]
-pub struct cursus_batch_t {
-    batch: Batch,
-    /// The C view of the records, shared between copies of the batch.
-    records: OnceLock<Arc<Vec<cursus_record_t>>>,
-}
-
-impl From<Batch> for cursus_batch_t {
-    fn from(batch: Batch) -> Self {
-        Self { batch, records: OnceLock::new() }
-    }
-}
-
-impl cursus_batch_t {
-    pub(crate) fn batch(&self) -> &Batch {
-        &self.batch
-    }
-
-    pub(crate) fn record(&self, i: usize) -> Result<Record> {
-        self.batch().get(i).ok_or_else(|| {
-            Error::new(
-                ErrorKind::InvalidArgument,
-                format!("record index {i} is out of range for a batch of {}", self.batch().len()),
-            )
-        })
-    }
-
-    /// Returns the records as a C array, which is built on first use.
-    fn records(&self) -> &[cursus_record_t] {
-        self.records.get_or_init(|| {
-            let mut records = Vec::with_capacity(self.batch().len());
-            for part in driver::parts(self.batch()) {
-                let topic = intern_topic(&part.partition().topic);
-                records.extend(part.records().map(|record| cursus_record_t::new(topic, &record)));
-            }
-            Arc::new(records)
-        })
-    }
-}
-
-impl cursus_record_t {
-    /// Creates a view of a record. The record's frame must outlive it.
-    #[inline]
-    pub(crate) fn new(topic: Text<'static>, record: &RecordView<'_>) -> Self {
-        Self {
-            topic,
-            partition: record.partition().partition,
-            is_control: record.is_control(),
-            offset: record.offset(),
-            key: record.key().into(),
-            value: record.value().into(),
-        }
-    }
-}
+use crate::partitions::{array, cursus_partitions_t};
+use crate::record::{cursus_batch_t, cursus_record_t};
 
 /// Writes an optional field of record `i` to `value`, and returns whether the field is present.
 pub(crate) fn detail<'a, F, T: From<F>>(
@@ -91,7 +14,7 @@ pub(crate) fn detail<'a, F, T: From<F>>(
     value: Out<'_, T>,
     field: impl FnOnce(RecordDetails<'a>) -> Option<F>,
 ) -> bool {
-    or_on_panic(false, || value.put_some(batch.and_then(|batch| field(batch.batch.view(i)?.details())).map(T::from)))
+    or_on_panic(false, || value.put_some(batch.and_then(|batch| field(batch.batch().view(i)?.details())).map(T::from)))
 }
 
 /// Return the array of records and store its length in `count`. Returns NULL for an empty batch. The array is valid

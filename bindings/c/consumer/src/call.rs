@@ -8,9 +8,9 @@ use cursus_c_pointers::{Out, Required as _, Text, UserData};
 use cursus_consumer::driver::Job;
 use cursus_consumer::{Error, ErrorKind, Result};
 
-use crate::batch::cursus_batch_t;
 use crate::consumer::timeout;
 use crate::errors::{Payload, cursus_error_t, cursus_free_payload_t, ffi_result, or_on_panic};
+use crate::record::cursus_batch_t;
 
 /// One call of a handler or failure callback. It is valid until that call returns, and any thread may use it until then.
 pub struct cursus_call_t {

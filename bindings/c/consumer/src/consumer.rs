@@ -8,9 +8,9 @@ use cursus_bindings_common::{Caller, Client, PollState, Timeout};
 use cursus_c_pointers::{Out, Required as _, Text};
 use cursus_consumer::{Error, ErrorKind, Result, State};
 
-use crate::batch::cursus_batch_t;
 use crate::blocking::wait;
 use crate::errors::{cursus_error_t, ffi_result, or_on_panic};
+use crate::record::cursus_batch_t;
 use crate::settings::cursus_settings_t;
 use crate::shared::Shared;
 

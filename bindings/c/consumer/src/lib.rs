@@ -27,6 +27,7 @@ mod metrics;
 mod partitions;
 mod queries;
 mod rebalance_callbacks;
+mod record;
 mod run;
 mod run_options;
 mod settings;

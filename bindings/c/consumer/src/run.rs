@@ -9,12 +9,12 @@ use cursus_consumer::driver::{Action, Job, RunEvent};
 use cursus_consumer::{ErrorKind, Result};
 use futures_util::future::select;
 
-use crate::batch::{cursus_batch_t, cursus_record_t};
 use crate::blocking::wait;
 use crate::call::cursus_call_t;
 use crate::consumer::cursus_consumer_t;
 use crate::errors::{HandlerFailure, cursus_error_t, ffi_result, or_on_panic};
 use crate::partitions::intern_topic;
+use crate::record::{cursus_batch_t, cursus_record_t};
 use crate::run_options::cursus_run_options_t;
 use crate::shared::{Shared, returns_early};
 

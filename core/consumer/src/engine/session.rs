@@ -12,7 +12,7 @@ use crate::group::revocation::{Drained, Revocations};
 use crate::group::{Failure, Input, TopicMember, member};
 use crate::health::Operation;
 use crate::metadata::{self, MetadataError, MetadataSnapshot, TopicMetadata, monitor, monitor::LogMonitor};
-use crate::offsets::committer::{self, Committer};
+use crate::offsets::{committer, committer::Committer, observe_commits};
 use crate::protocol::Fencing;
 use crate::types::{OffsetMap, State};
 
@@ -206,7 +206,7 @@ impl Session {
             self.monitor.probe();
             if is_full_check {
                 let coordinator = self.member.state().is_classic().then(|| self.member.coordinator().clone());
-                self.monitor.check(coordinator, self.member.offsets());
+                self.monitor.check(coordinator, observe_commits(self.cx.clone(), self.member.offsets()));
             }
         }
     }

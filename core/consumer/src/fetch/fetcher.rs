@@ -117,7 +117,7 @@ impl Fetcher {
 /// Describes the mismatch if a response has records of another partition.
 pub(super) fn wrong_partition(requested: &TopicPartition, batch: &RecordBatch) -> Option<String> {
     let is_asked = batch.topic() == requested.topic.as_str() && batch.partition() == requested.partition;
-    (!is_asked).then(|| format!("asked for {requested}, got records of {:?}-{}", batch.topic(), batch.partition()))
+    (!is_asked).then(|| format!("requested {requested}, but got records of {:?}-{}", batch.topic(), batch.partition()))
 }
 
 #[cfg(test)]
@@ -132,7 +132,7 @@ mod tests {
         let requested =
             |topic, partition| wrong_partition(&TopicPartition::new(Topic::new(topic).unwrap(), partition), &batch);
         assert_eq!(requested("t", 1), None);
-        assert_eq!(requested("t", 2).unwrap(), "asked for t-2, got records of \"t\"-1");
-        assert_eq!(requested("u", 1).unwrap(), "asked for u-1, got records of \"t\"-1");
+        assert_eq!(requested("t", 2).unwrap(), "requested t-2, but got records of \"t\"-1");
+        assert_eq!(requested("u", 1).unwrap(), "requested u-1, but got records of \"t\"-1");
     }
 }

@@ -9,8 +9,7 @@ use tokio::time::{Duration, Instant, sleep};
 use super::client::{LogClient, MetadataError, MetadataSnapshot, Watermarks};
 use crate::context::{Context, Scheduler};
 use crate::types::{OffsetMap, TopicPartition};
-use crate::{batch::AssignmentEpoch, health::Operation, transport::Coordinator, transport::RequestError};
-use crate::{offsets::GroupOffsets, settings::CommitMode};
+use crate::{batch::AssignmentEpoch, health::Operation, transport::Coordinator};
 
 const PROBES_PER_REFRESH: u32 = 3;
 const MIN_PROBE_INTERVAL: Duration = Duration::from_millis(100);
@@ -58,18 +57,21 @@ impl LogMonitor {
         Self { cx, scheduler, client, group, is_checking: false, is_probing: false, off_end, resets }
     }
 
-    /// Requests the leaders, the watermarks and, given a coordinator, the group's partition count.
-    pub(crate) fn check(&mut self, coordinator: Option<Arc<Coordinator>>, offsets: Option<GroupOffsets>) {
+    /// Requests the leaders, the watermarks and, given a coordinator, the group's partition count. `before_watermarks` runs first,
+    /// so that the offsets it fetches cannot exceed the watermarks.
+    pub(crate) fn check(
+        &mut self,
+        coordinator: Option<Arc<Coordinator>>,
+        before_watermarks: impl Future + Send + 'static,
+    ) {
         if std::mem::replace(&mut self.is_checking, true) {
             return;
         }
-        let (cx, client, positions) = (self.cx.clone(), self.client.clone(), self.positions());
+        let (client, positions) = (self.client.clone(), self.positions());
         let report = async move {
             let metadata = client.metadata().await?;
             let partitions = positions.keys().map(|partition| partition.partition).collect();
-            if let Some(offsets) = offsets {
-                observe_commits(&cx, &offsets).await;
-            }
+            before_watermarks.await;
             let requested = Instant::now();
             let (watermarks, _) = client.unverified(&metadata, &partitions).await;
             let count = async { Some(coordinator?.status().await.ok()?.partition_count) };
@@ -133,7 +135,7 @@ impl LogMonitor {
             }
             if position > end {
                 let reason = format!(
-                    "{partition} is read from {position}, and its log ends at {end}: the topic was recreated, or an offset beyond \
+                    "position {position} of {partition} is past the log end {end}: the topic was recreated, or an offset beyond \
                      the end was committed. Nothing is delivered until the log reaches the position; seek, or use another group"
                 );
                 self.cx.health.failed(Operation::Position(partition.clone()), &reason);
@@ -177,24 +179,5 @@ impl LogMonitor {
              Use another group to consume the others"
         );
         self.cx.health.failed(operation, &reason);
-    }
-}
-
-/// Transactions commit offsets without the consumer, so its metrics would show stalled commits. This costs a request for each
-/// partition with uncommitted records, and therefore runs only with manual commits and exported metrics.
-async fn observe_commits(cx: &Context, offsets: &GroupOffsets) {
-    if !matches!(cx.settings.effective_commit_mode(), CommitMode::Manual | CommitMode::Mixed)
-        || !cx.series.is_exported()
-    {
-        return;
-    }
-    for (partition, statistics) in cx.delivery.progress.partitions() {
-        if partition.topic == offsets.topic && statistics.committed.unwrap_or(0) < statistics.position {
-            match offsets.fetch(partition.partition).await {
-                Ok(offset) => cx.delivery.progress.observe_commit(&partition, offset),
-                Err(RequestError::Broker(_)) => {}
-                Err(_) => return,
-            }
-        }
     }
 }

@@ -131,8 +131,10 @@ impl TopicMetadata {
             self.is_skipped = true;
             return Ok(());
         }
-        let message =
-            format!("there is no topic {:?}: every reachable broker has said so for {timeout:?}", topic.as_str());
+        let message = format!(
+            "topic {:?} does not exist: all reachable brokers reported it missing for {timeout:?}",
+            topic.as_str()
+        );
         Err(Error::from_broker(ErrorKind::UnknownTopic, message, cause.clone()))
     }
 

@@ -8,6 +8,7 @@ use tokio_util::sync::CancellationToken;
 
 use crate::protocol::{Fencing, Protocol};
 use crate::transport::{Coordinator, Precondition, RequestError};
+use crate::{context::Context, settings::CommitMode};
 
 /// Fetches and commits single offsets as one member at one generation.
 #[derive(Clone)]
@@ -51,4 +52,24 @@ impl GroupOffsets {
 pub(crate) fn is_fencing(error: &RequestError) -> bool {
     let RequestError::Broker(error) = error else { return false };
     matches!(error.meaning(), Meaning::GenerationMismatch { .. } | Meaning::MemberNotFound | Meaning::GroupNotFound)
+}
+
+/// Transactions commit offsets without the consumer, so its metrics would show stalled commits. This costs a request for each
+/// partition with uncommitted records, and therefore runs only with manual commits and exported metrics.
+pub(crate) async fn observe_commits(cx: Arc<Context>, offsets: Option<GroupOffsets>) {
+    let Some(offsets) = offsets else { return };
+    if !matches!(cx.settings.effective_commit_mode(), CommitMode::Manual | CommitMode::Mixed)
+        || !cx.series.is_exported()
+    {
+        return;
+    }
+    for (partition, statistics) in cx.delivery.progress.partitions() {
+        if partition.topic == offsets.topic && statistics.committed.unwrap_or(0) < statistics.position {
+            match offsets.fetch(partition.partition).await {
+                Ok(offset) => cx.delivery.progress.observe_commit(&partition, offset),
+                Err(RequestError::Broker(_)) => {}
+                Err(_) => return,
+            }
+        }
+    }
 }

@@ -49,7 +49,7 @@ impl Pending {
             return self.end(Err(error));
         }
         let message = format!(
-            "the commit of {} was sent, but a rebalance came before it was confirmed: it may or may not have been applied",
+            "the commit of {} was sent, but the group rebalanced before it was confirmed: it may or may not have been applied",
             self.partitions()
         );
         self.end(Err(Error::new(ErrorKind::CommitOutcomeUnknown, message)));

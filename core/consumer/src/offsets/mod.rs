@@ -8,7 +8,7 @@ mod query;
 mod reset;
 mod start;
 
-pub(crate) use client::{GroupOffsets, is_fencing};
+pub(crate) use client::{GroupOffsets, is_fencing, observe_commits};
 pub(crate) use handover::Handover;
 pub(crate) use query::{Position, QueryClient};
 pub(crate) use reset::{OffsetResolver, ResetError, Starts};

@@ -388,7 +388,7 @@ impl Settings {
         }
         if self.tls_cert_file.is_some() != self.tls_key_file.is_some() {
             let (cert, key) = (self.spelled("tls_cert_file"), self.spelled("tls_key_file"));
-            return contradiction(format!("{cert} and {key} belong together: give both or none"));
+            return contradiction(format!("set both {cert} and {key}, or neither"));
         }
         let tokens = usize::from(self.auth_token.is_some()) + usize::from(self.auth_token_file.is_some());
         if tokens != usize::from(self.principal.is_some()) {
@@ -505,7 +505,7 @@ impl Settings {
         let (kind, protocol) = (self.protocol(), format!("{name}={}", self.group_protocol));
         Err(match kind {
             GroupProtocol::Subscription | GroupProtocol::MultiTopic if self.group_template.is_some() => {
-                format!("{protocol} has one group for all topics, and {template} one for each: leave one out")
+                format!("{protocol} has one group for all topics, and {template} one for each: unset one of them")
             }
             _ if kind != GroupProtocol::Classic && self.group_id.is_none() => {
                 format!("{protocol} is given without {group}")
@@ -514,7 +514,7 @@ impl Settings {
                 format!("{require} is given without {group}")
             }
             GroupProtocol::Subscription if self.require_existing_group => {
-                format!("{require} cannot check a group with {protocol}: leave one out")
+                format!("{require} cannot check a group with {protocol}: unset one of them")
             }
             _ if self.topic_glob.is_some() && (kind != GroupProtocol::MultiTopic || self.topic.is_some()) => {
                 format!("{glob} needs {name}=multi_topic, and replaces {topic}")

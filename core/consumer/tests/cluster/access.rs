@@ -238,7 +238,7 @@ async fn requests_are_compressed_as_the_brokers_expect_it() {
     }
     let cluster = cluster_with(1, 1, 0).await;
     let error = refused(&consumer_with(&cluster, &[("compression", "snappy".into())])).await;
-    assert!(error.kind() == ErrorKind::Unsupported && error.message().contains("leave compression out"), "{error}");
+    assert!(error.kind() == ErrorKind::Unsupported && error.message().contains("unset compression"), "{error}");
     cluster.use_compression(Compression::Lz4).unwrap();
     let consumer = consumer_with(&cluster, &[]);
     fails(&consumer, "another compression").await;

@@ -65,7 +65,7 @@ async fn commit_past_the_log_end_is_reported_until_the_log_catches_up() {
     closed(&first).await;
     let consumer = consumer_with(&cluster, &[("metadata_refresh_ms", 100u64.into())]);
     started(&consumer).await;
-    wait_for_error(&consumer, &["t-0", "14", "ends at 10"]).await;
+    wait_for_error(&consumer, &["t-0", "14", "log end 10"]).await;
     cluster.fill("t", 10, 10).unwrap();
     let mut seen = Seen::default();
     read(&consumer, &mut seen, 6).await;

@@ -23,7 +23,7 @@ pub enum WriterError {
         transactional_id: String,
     },
     /// The broker returned an error that is not retryable.
-    #[error("{command} was refused: {error}")]
+    #[error("{command} was rejected: {error}")]
     Refused {
         /// The command.
         command: &'static str,

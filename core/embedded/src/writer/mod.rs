@@ -366,7 +366,9 @@ impl TransactionalWriter {
                 self.stage = Stage::Idle;
                 return Ok(());
             }
-            Ok(TransactionEnded::Aborted { .. }) => (None, "the broker answered that it is aborted".to_owned()),
+            Ok(TransactionEnded::Aborted { .. }) => {
+                (None, "the broker reports that the transaction is aborted".to_owned())
+            }
             Err(CallError::Refused { error, lost: reply_lost }) => {
                 lost |= reply_lost;
                 let last = error.to_string();
@@ -547,7 +549,7 @@ impl TransactionalWriter {
 }
 
 const NONE: &str = "there is no transaction: begin one first";
-const HALF_COMMITTED: &str = "a commit was asked for, and its outcome is not known yet: call commit again";
+const HALF_COMMITTED: &str = "the outcome of the previous commit is unknown: call commit again";
 
 /// Returns the token of each offset's partition.
 fn select_tokens(ownership: &str, topic: &Topic, offsets: &[(u32, u64)]) -> Result<Vec<Token>, WriterError> {

@@ -176,7 +176,7 @@ async fn only_transient_errors_are_retried() {
     writer.begin().await.unwrap();
     cluster.clear_requests();
     let error = writer.publish("t", "", "v", Some(9)).await.unwrap_err();
-    assert_eq!(error.to_string(), "TXN_PUBLISH was refused: ERROR: partition_not_found partition=9");
+    assert_eq!(error.to_string(), "TXN_PUBLISH was rejected: ERROR: partition_not_found partition=9");
     assert_eq!(received(&cluster, "TXN_PUBLISH"), 1);
     // The transaction excludes the rejected record and keeps the others.
     writer.publish("t", "", "w", Some(0)).await.unwrap();

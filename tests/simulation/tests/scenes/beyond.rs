@@ -84,7 +84,7 @@ fn a_committed_reader_waits_and_reports_nonzero_lag() {
             let consumer = recreated(scene, mode, "read_committed", "earliest").await;
             assert_eq!(poll(&consumer, 40).await, [0; 0], "{mode}");
             let told = trouble(&consumer).unwrap_or_default();
-            assert!(told.contains("t-0 is read from 100, and its log ends at 10"), "{mode}: {told:?}");
+            assert!(told.contains("position 100 of t-0 is past the log end 10"), "{mode}: {told:?}");
             assert_eq!(consumer.lag(None).await.unwrap(), BTreeMap::from([(partition(), 90)]), "{mode}");
             let group = consumer.describe_group(None).await.unwrap();
             assert_eq!(group.partitions[&partition()].lag, Some(90), "{mode}");

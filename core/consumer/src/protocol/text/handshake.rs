@@ -39,8 +39,7 @@ async fn authenticated(settings: &Settings, dialer: &Dialer<'_>) -> Result<Frame
 fn compression_mismatch(settings: &Settings, error: &BrokerError) -> Option<HandshakeError> {
     (error.code == "decode_failed" && settings.compressed_as() != Compression::None).then(|| {
         let (name, value) = (settings.spelled("compression"), settings.compression());
-        let message =
-            format!("the broker can't read requests with {name}={value}, which isn't its own: leave {name} out");
+        let message = format!("the broker does not accept {name}={value}: unset {name}");
         HandshakeError::Settings(Error::new(ErrorKind::Unsupported, message))
     })
 }
