@@ -1,5 +1,6 @@
 /* Runs the manual's C examples, which CMake extracts into manual.inc, against a cluster that requires TLS and a token. */
 
+#include <inttypes.h>
 #include <signal.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -24,15 +25,35 @@ static void succeeds(const cursus_error_t *error, int line) { expect(!error, cur
 /* The application that the examples call. */
 static struct {
   char offsets[32]; /* One digit per call of process. */
-  size_t calls, fail_at_call, stop_at_call, revoked;
-  uint64_t lag;
+  size_t calls, fail_at_call, more_failures, stop_at_call, revoked;
+  uint64_t lag, stored_offset;
 } app;
 
 static bool process(const cursus_record_t *record) {
   EXPECT(app.calls + 1 < sizeof app.offsets);
   app.offsets[app.calls++] = (char)('0' + record->offset);
   if (app.calls == app.stop_at_call) raise(SIGTERM);
-  return app.calls != app.fail_at_call;
+  return app.calls < app.fail_at_call || app.calls > app.fail_at_call + app.more_failures;
+}
+
+static bool process_batch(const cursus_batch_t *batch) {
+  size_t count;
+  const cursus_record_t *records = cursus_batch_records(batch, &count);
+  for (size_t i = 0; i < count; i++) {
+    if (!process(&records[i])) return false;
+  }
+  return true;
+}
+
+/* The writer is a string, which gets one digit per record. */
+static bool send_record(void *writer, const char *topic, const cursus_record_t *record) {
+  EXPECT(strcmp(topic, "orders.failed") == 0);
+  ((char *)writer)[strlen(writer)] = (char)('0' + record->offset);
+  return true;
+}
+
+static uint64_t offset_in_my_database(const cursus_partition_t *partition) {
+  return partition->partition == 0 ? app.stored_offset : 0;
 }
 
 static void forget(const cursus_partition_t *partitions, size_t count) {
@@ -48,19 +69,29 @@ static void set_gauge(const char *topic, uint32_t partition, uint64_t lag) {
 
 static cursus_embedded_t *cluster;
 
-static cursus_consumer_t *new_consumer(const char *group, const char *group_template, const char *commit_mode) {
+static cursus_settings_t *new_settings(const char *group, const char *commit_mode) {
   memset(&app, 0, sizeof app);
   cursus_settings_t *settings = cursus_settings_new();
   cursus_settings_set_brokers(settings, cursus_embedded_brokers(cluster));
   cursus_settings_set_topic(settings, "orders");
   if (group) cursus_settings_set_group_id(settings, group);
-  if (group_template) cursus_settings_set_group_template(settings, group_template);
   cursus_settings_set_commit_mode(settings, commit_mode);
   enable_tls(settings);
+  return settings;
+}
+
+/* Frees the settings. */
+static cursus_consumer_t *consumer_from(cursus_settings_t *settings) {
   cursus_consumer_t *consumer;
   SUCCEEDS(cursus_consumer_new(settings, &consumer));
   cursus_settings_free(settings);
   return consumer;
+}
+
+static cursus_consumer_t *new_consumer(const char *group, const char *group_template, const char *commit_mode) {
+  cursus_settings_t *settings = new_settings(group, commit_mode);
+  if (group_template) cursus_settings_set_group_template(settings, group_template);
+  return consumer_from(settings);
 }
 
 static void finish(cursus_consumer_t *consumer) {
@@ -86,22 +117,85 @@ static void retries_and_stops_on_sigterm(void) {
   finish(consumer);
 }
 
-static cursus_consumer_t *handling;
+static cursus_consumer_t *stoppable;
 
-static void stop_handlers(int number) {
+static void stop_consumer(int number) {
   (void)number;
-  cursus_consumer_stop(handling, TIMEOUT_MS);
+  cursus_consumer_stop(stoppable, TIMEOUT_MS);
+  signal(SIGTERM, SIG_DFL);
+}
+
+/* Stops the consumer during this call of process. */
+static void stop_at_call(cursus_consumer_t *consumer, size_t call) {
+  stoppable = consumer;
+  app.stop_at_call = call;
+  signal(SIGTERM, stop_consumer);
 }
 
 static void handlers_retry_and_commit(void) {
-  handling = new_consumer("handlers", NULL, "auto");
+  cursus_consumer_t *consumer = new_consumer("handlers", NULL, "auto");
   app.fail_at_call = 2;
-  app.stop_at_call = 11;
-  signal(SIGTERM, stop_handlers);
-  SUCCEEDS(run_handlers(handling));
-  signal(SIGTERM, SIG_DFL);
+  stop_at_call(consumer, 11);
+  SUCCEEDS(run_handlers(consumer));
   EXPECT(app.calls == 11 && committed("handlers") == 10);
-  finish(handling);
+  finish(consumer);
+}
+
+static void dead_letter_follows_the_last_retry(void) {
+  cursus_consumer_t *consumer = new_consumer("dead-letters", NULL, "auto");
+  app.fail_at_call = 2;
+  app.more_failures = 3;
+  stop_at_call(consumer, 13);
+  char sent[sizeof app.offsets] = "";
+  SUCCEEDS(run_with_dead_letters(consumer, sent));
+  EXPECT(strcmp(app.offsets, "0111123456789") == 0);
+  EXPECT(strcmp(sent, "1") == 0 && committed("dead-letters") == 10);
+  finish(consumer);
+}
+
+static void commits_batches(const char *group, cursus_error_t *(*example)(cursus_consumer_t *)) {
+  cursus_consumer_t *consumer = new_consumer(group, NULL, "auto");
+  stop_at_call(consumer, 10);
+  SUCCEEDS(example(consumer));
+  EXPECT(strcmp(app.offsets, "0123456789") == 0 && committed(group) == 10);
+  finish(consumer);
+}
+
+static void seeks_on_assignment(void) {
+  cursus_consumer_t *consumer = new_consumer("database", NULL, "manual");
+  app.stored_offset = 7;
+  SUCCEEDS(set_callbacks(consumer));
+  while (app.calls < 3) SUCCEEDS(poll_once(consumer));
+  EXPECT(strcmp(app.offsets, "789") == 0);
+  finish(consumer);
+}
+
+static void commits_in_on_revoked(void) {
+  cursus_settings_t *settings = new_settings("cooperative", "manual");
+  cursus_settings_set_group_protocol(settings, "cooperative");
+  cursus_consumer_t *consumer = consumer_from(settings);
+  stop_at_call(consumer, 7);
+  SUCCEEDS(run_member(consumer));
+  EXPECT(app.calls == 7 && committed("cooperative") == 7);
+  finish(consumer);
+}
+
+static void queries_offsets_and_the_group(void) {
+  cursus_consumer_t *consumer = new_consumer("queries", NULL, "manual");
+  SUCCEEDS(cursus_consumer_start(consumer, TIMEOUT_MS));
+  uint64_t position, offset;
+  SUCCEEDS(query_progress(consumer, &position, &offset));
+  EXPECT(position == 0 && offset == CURSUS_NO_OFFSET);
+  SUCCEEDS(export_group_lag(consumer));
+  EXPECT(app.lag == 10);
+  FILE *file = tmpfile();
+  EXPECT(file != NULL);
+  SUCCEEDS(print_end_offsets(consumer, file));
+  rewind(file);
+  char text[64] = "";
+  EXPECT(fread(text, 1, sizeof text - 1, file) && strcmp(text, "0 10\n1 0\n") == 0);
+  fclose(file);
+  finish(consumer);
 }
 
 static void exports_lag_seeks_and_commits(void) {
@@ -150,9 +244,21 @@ static void subscribes_to_two_topics(void) {
   finish(consumer);
 }
 
+static void subscribes_to_a_pattern(void) {
+  EXPECT(!cursus_embedded_create_topic(cluster, "orders.eu", 1));
+  EXPECT(!cursus_embedded_fill(cluster, "orders.eu", 1, 10));
+  cursus_consumer_t *consumer = new_consumer("pattern", "{group}.{topic}", "auto");
+  SUCCEEDS(subscribe_to_pattern(consumer));
+  while (app.calls < 1) SUCCEEDS(poll_once(consumer));
+  EXPECT(strcmp(cursus_consumer_subscription(consumer, 0), "orders.eu") == 0);
+  EXPECT(!cursus_consumer_subscription(consumer, 1));
+  finish(consumer);
+}
+
 int main(void) {
   /* Partition 0 has ten records, and partition 1 is empty. */
-  EXPECT(!cursus_embedded_new_with(NULL, &(cursus_embedded_option_t){"wire_version", 2}, 1, &cluster));
+  const cursus_embedded_option_t options[] = {{"wire_version", 2}, {"cooperative_groups", 1}};
+  EXPECT(!cursus_embedded_new_with(NULL, options, 2, &cluster));
   EXPECT(!cursus_embedded_create_topic(cluster, "orders", 1));
   EXPECT(!cursus_embedded_fill(cluster, "orders", 10, 10));
   EXPECT(!cursus_embedded_create_topic(cluster, "orders", 2));
@@ -164,10 +270,17 @@ int main(void) {
 
   retries_and_stops_on_sigterm();
   handlers_retry_and_commit();
+  dead_letter_follows_the_last_retry();
+  commits_batches("batch-handlers", run_batch_handlers);
+  commits_batches("timed-batches", read_batches);
+  seeks_on_assignment();
+  commits_in_on_revoked();
+  queries_offsets_and_the_group();
   exports_lag_seeks_and_commits();
   prints_health_and_metrics();
   polls_a_manual_assignment();
   subscribes_to_two_topics();
+  subscribes_to_a_pattern();
   cursus_embedded_free(cluster);
   return 0;
 }

@@ -29,7 +29,7 @@ function exampleWith(text: string): string {
 
 /** Starts a cluster with ten records in partition 0 of `orders`, and none in partition 1. */
 async function startOrders(t: TestContext): Promise<EmbeddedCluster> {
-  const cluster = await startCluster(t, { wireVersion: 2 })
+  const cluster = await startCluster(t, { wireVersion: 2, cooperativeGroups: true })
   await cluster.createTopic('orders', 2)
   await cluster.produce(
     'orders',
@@ -51,13 +51,14 @@ function runFragment(cluster: EmbeddedCluster, code: string): Promise<ExitResult
 
 const START = 'await consumer.start()'
 const STOP_AT_LOG = 'const { log } = console; console.log = (size) => { log(size); consumer.stop() }'
+const EXIT_AT_LOG = 'const { log } = console; console.log = (...values) => { log(...values); process.exit() }\n'
 const COUNT = 'let count = 0n; work = async () => count++'
 const ALL_COMMITTED = 'print(count === await consumer.committed(0))'
 
 /** Text that identifies a fragment, code to run before and after it, and the expected output. */
 const FRAGMENTS: [text: string, before: string, after: string, output: RegExp][] = [
   ['consumer.batches()', '', '', /^0\n$/],
-  ['consumer.run(', '', '', /^0\n$/],
+  ["ordering: 'key'", '', '', /^0\n$/],
   ['consumer.runBatches', STOP_AT_LOG, '', /^[1-9]0?\n$/],
   ['consumer.batches({', STOP_AT_LOG, '', /^[1-9]0?\n$/],
   ['while (true)', '', '', /^0\n$/],
@@ -79,7 +80,21 @@ const FRAGMENTS: [text: string, before: string, after: string, output: RegExp][]
   ],
   ['details()', '', '', /^(undefined\n)+$/],
   ["on('assigned'", '', 'await printNext(consumer)', /^7\n$/],
-  ['groupTemplate', '', 'print(several.subscription())', /^orders,refunds\n$/],
+  [
+    'lastProcessed',
+    'work = async ({ offset }) => offset === 6n && member.stop({ timeoutMs: 60_000 })',
+    'print(await consumer.committed(0))',
+    /^7\n$/,
+  ],
+  [
+    'AbortController',
+    `await consumer.start()
+    work = ({ offset }) => new Promise((done) => { print(offset); process.once('SIGTERM', done).kill(process.pid) })`,
+    'print(consumer.state)',
+    /^0\nclosed\n$/,
+  ],
+  ['beginOffsets', START, '', /^0n\nundefined\nMap\(2\) [^]*=> 0n,[^]*=> 0n\s\}\nMap\(2\) [^]*=> 10n,[^]*=> 0n\s\}\n$/],
+  ['describeGroup', START, '', /^0 \S+ undefined 10n\n1 \S+ undefined 0n\n$/],
   [
     'setLogger',
     'console.info = (line) => { print(line); process.exit() }',
@@ -109,8 +124,10 @@ for (const [text, before, after, output] of FRAGMENTS) {
   })
 }
 
+const TESTED_SEPARATELY = ['tlsCaFile', 'onFailure', 'groupTemplate', 'keyDeserializer']
+
 void test('every fragment has a test', () => {
-  const tested = [...FRAGMENTS.map(([text]) => text), 'tlsCaFile'].map(exampleWith)
+  const tested = [...FRAGMENTS.map(([text]) => text), ...TESTED_SEPARATELY].map(exampleWith)
   assert.deepEqual(new Set(blocks.filter((block) => !isProgram(block))), new Set(tested))
 })
 
@@ -120,6 +137,7 @@ void test('every example type-checks', async (t) => {
   t.after(() => rm(folder, { recursive: true }))
   const application = `import type { Record as Read, TopicPartition } from 'cursus-consumer'
     declare const brokers: string[]
+    declare const writer: import('cursus-consumer/testing').TransactionalWriter
     declare function work(record: Read): Promise<void>
     declare function forget(partitions: readonly TopicPartition[]): void
     declare function offsetInMyDatabase(partition: TopicPartition): Promise<bigint>
@@ -149,17 +167,53 @@ void test('the TLS example connects', async (t) => {
   assert.deepEqual(await runFragment(cluster, code), { code: 0, out: '0\n' })
 })
 
+void test('the dead-letter example writes and commits the failed record', async (t) => {
+  const cluster = await startOrders(t)
+  await cluster.createTopic('orders.failed', 1)
+  const setup = `import { TransactionalWriter } from 'cursus-consumer/testing'
+    const writer = new TransactionalWriter({ brokers: [brokers], transactionalId: 'failed' })
+    work = async (record, { attempt }) => {
+      if (attempt === 4) consumer.stop({ timeoutMs: 60_000 })
+      throw new Error('failed')
+    }\n`
+  const read = `const reader = new Consumer({ brokers, topic: 'orders.failed' })
+    reader.assign({ 0: 0n })
+    for (const { key, value } of await reader.poll()) print(key, value)`
+  const ended = await runFragment(cluster, setup + exampleWith('onFailure') + read)
+  assert.deepEqual(ended, { code: 0, out: 'customer-1 two apples\n' })
+  assert.deepEqual([...(await cluster.committed('billing', 'orders')).values()], [1n])
+})
+
+void test('the pattern example reads the matching topic', async (t) => {
+  const cluster = await startOrders(t)
+  await cluster.createTopic('orders.eu', 1)
+  await cluster.produce('orders.eu', [{ value: 'one pear' }], 0)
+  const read = 'for await (const { topic } of several) { print(topic, several.subscription()); break }'
+  const ended = await runFragment(cluster, exampleWith('groupTemplate') + read)
+  assert.deepEqual(ended, { code: 0, out: 'orders.eu orders.eu\n' })
+})
+
+void test('the deserializer example decodes the key and the value', async (t) => {
+  const cluster = await startCluster(t, { wireVersion: 2 })
+  await cluster.createTopic('orders', 1)
+  await cluster.produce('orders', [{ key: 'customer-1', value: '{"id":7}' }], 0)
+  const ended = await runFragment(cluster, EXIT_AT_LOG + exampleWith('keyDeserializer'))
+  assert.deepEqual(ended, { code: 0, out: 'customer-1 7\n' })
+})
+
 void test("the README's program prints a record", async (t) => {
   const cluster = await startOrders(t)
-  const once = 'const { log } = console; console.log = (...values) => { log(...values); process.exit() }\n'
-  const ended = await runNode(once + exampleWith('record.key.toString()'), cluster.brokers[0]!)
+  const ended = await runNode(EXIT_AT_LOG + exampleWith('record.key.toString()'), cluster.brokers[0]!)
   assert.deepEqual(ended, { code: 0, out: '0 0n customer-1 two apples\n' })
 })
 
 void test('the shutdown example commits only the record in progress', async (t) => {
   const cluster = await startOrders(t)
   const work = "const work = () => new Promise((done) => process.once('SIGTERM', done).kill(process.pid))\n"
-  assert.deepEqual(await runNode(work + exampleWith('SIGTERM'), cluster.brokers[0]!), { code: 0, out: '' })
+  assert.deepEqual(await runNode(work + exampleWith("'SIGTERM', () => consumer.stop()"), cluster.brokers[0]!), {
+    code: 0,
+    out: '',
+  })
   assert.deepEqual([...(await cluster.committed('billing', 'orders')).values()], [1n])
 })
 
