@@ -67,3 +67,23 @@ pub use cursus_wire::{BrokerError, ErrorClass, GroupMetadata, InvalidName, Recor
 #[cfg(doctest)]
 #[doc = include_str!("../../../README.md")]
 struct Readme;
+
+/// Compiles the manual's Rust examples as doctests.
+#[cfg(doctest)]
+mod manual {
+    #[doc = include_str!("../../../docs/consuming.md")]
+    struct Consuming;
+
+    #[doc = include_str!("../../../docs/handlers.md")]
+    struct Handlers;
+
+    #[doc = include_str!("../../../docs/languages.md")]
+    struct Languages;
+
+    #[cfg(all(feature = "opentelemetry", feature = "prometheus"))]
+    #[doc = include_str!("../../../docs/monitoring.md")]
+    struct Monitoring;
+
+    #[doc = include_str!("../../../docs/testing.md")]
+    struct Testing;
+}
