@@ -28,7 +28,10 @@ export interface HandlerContext {
   readonly signal: AbortSignal
 }
 
-/** Processes a record or a batch. Its result is awaited, and an exception or a rejection is a failure. */
+/**
+ * Processes a record or a batch. Its result is awaited, as is an array, set or map of promises. An exception or a
+ * rejection is a failure. Returning a generator ends the run with `TypeError`.
+ */
 export type Handler<T> = (item: T, context: HandlerContext) => unknown
 
 /** Records of one partition are handled one at a time and in order: all of them, those with equal keys, or none. */

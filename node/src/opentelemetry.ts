@@ -21,7 +21,8 @@ import { ConsumerSet } from './exporting.js'
 import type { MetricFamily, Sample } from './monitoring.js'
 import { checkNames } from './options.js'
 import { Batch } from './records.js'
-import { type HandlerWrapper, handlerWrappers, hasPromises, settleAll } from './runner.js'
+import { complete, mayHoldWork } from './results.js'
+import { type HandlerWrapper, handlerWrappers } from './runner.js'
 
 /** The options of {@link instrument}. */
 export interface InstrumentOptions {
@@ -83,7 +84,7 @@ function withSpans(tracer: Tracer, labels: Sample['labels']): HandlerWrapper {
       let failure: string | undefined
       try {
         const result = await handler(item, call)
-        if (hasPromises(result)) await settleAll(result)
+        if (mayHoldWork(result)) await complete(result)
       } catch (error) {
         failure = error instanceof Error ? error.name : '_OTHER'
         if (error instanceof Error || typeof error === 'string') span.recordException(error)

@@ -4,14 +4,13 @@
  * @module
  */
 
-import { types } from 'node:util'
-
 import { type ErrorDescription, type native, toError } from './engine.js'
 import { HandlerFailedError, type HandlerFailedErrorOptions } from './errors.js'
 import { shouldYield, yieldToEventLoop } from './eventloop.js'
 import type { Handler, HandlerContext, RunOptions } from './handlers.js'
 import type { PollDriver } from './poll.js'
 import { type Batch, type Chunk, Record } from './records.js'
+import { complete, DeferredWorkError, mayHoldWork } from './results.js'
 
 // The outcome of a job's last call. These constants match `bindings/node/src/runner.rs`.
 const NOT_CALLED = 0
@@ -40,17 +39,6 @@ export type HandlerWrapper = <T extends Item>(handler: Handler<T>) => Handler<T>
 /** The wrapper of each instrumented consumer. A run looks it up once. */
 export const handlerWrappers = new WeakMap<object, HandlerWrapper>()
 
-/** Detects a result such as that of `records.map(async …)`, which returns before its work is done. */
-export function hasPromises(result: unknown): result is unknown[] {
-  return Array.isArray(result) && result.some(types.isPromise)
-}
-
-/** Like `Promise.all`, but rejects only after all promises have settled, so that a retry cannot overlap with them. */
-export async function settleAll(promises: unknown[]): Promise<void> {
-  await Promise.allSettled(promises)
-  await Promise.all(promises)
-}
-
 /** Creates its signal on first use, because an `AbortController` costs more than the rest of a call. */
 class CallContext implements HandlerContext {
   #controller: AbortController | undefined
@@ -77,7 +65,7 @@ export class Runner<T extends Item> {
   /** The cached chunks, by chunk slot. */
   readonly #chunks: Chunk[] = []
   #failure: HandlerFailedErrorOptions | undefined
-  /** The error of a listener or of the addon that ended the run. */
+  /** The error of a listener, of the addon or of unfinished work that ended the run. */
   #interruption: { error: unknown } | undefined
   #ended = false
 
@@ -141,9 +129,10 @@ export class Runner<T extends Item> {
       try {
         // Awaiting a synchronous handler too makes the jobs take turns.
         const result = await (action === REPORT ? onFailure!(item, cause, context) : handler(item, context))
-        if (hasPromises(result)) await settleAll(result)
+        if (mayHoldWork(result)) await complete(result)
         outcome = SUCCEEDED
       } catch (error) {
+        if (error instanceof DeferredWorkError && !context.signal.aborted) this.#onError(error)
         cause = error
         outcome = FAILED
       }

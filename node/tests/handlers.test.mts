@@ -6,6 +6,7 @@ import { test } from 'node:test'
 import { setImmediate as nextTurn } from 'node:timers/promises'
 
 import { ClosedError, type HandlerContext, HandlerFailedError, InvalidStateError, TimedOutError } from 'cursus-consumer'
+import { instrument } from 'cursus-consumer/opentelemetry'
 
 import { committed, consume, deferred, range, runNode, startCluster } from './support.mjs'
 
@@ -273,3 +274,48 @@ void test('work that a handler returns without finishing it is not committed', a
   const failure = await failureOf(consumer.run(() => [Promise.reject(new Error('late'))]))
   assert.equal(failure.record?.offset, 0n)
 })
+
+function* generator() {}
+async function* asyncGenerator() {}
+
+for (const spans of [false, true]) {
+  void test(`a returned generator ends the run without a commit, with spans: ${spans}`, async (t) => {
+    const cluster = await startCluster(t, { records: 1 })
+    const consumer = consume(cluster, AUTO)
+    instrument(consumer, { spans })
+    const expected = { name: 'TypeError', message: /unfinished generator/ }
+    const onFailure = () => consumer.stop()
+    for (const lazy of [generator, asyncGenerator, () => [generator()], () => [Promise.resolve(generator())]]) {
+      const handler = () => lazy()
+      await assert.rejects(consumer.run(handler, { onFailure }), expected)
+      await assert.rejects(consumer.runBatches(handler, { onFailure }), expected)
+      await assert.rejects(
+        consumer.run(() => assert.fail(), { onFailure: handler }),
+        expected,
+      )
+    }
+    assert.equal((await consumer.poll()).at(0)?.offset, 0n)
+    assert.ok(!(await committed(cluster)))
+  })
+
+  void test(`promises in a returned collection are awaited, with spans: ${spans}`, async (t) => {
+    const cluster = await startCluster(t, { records: 1 })
+    const consumer = consume(cluster, AUTO)
+    instrument(consumer, { spans })
+    const cause = new Error('late')
+    const fail = () => nextTurn().then(() => Promise.reject(cause))
+    for (const handler of [
+      () => new Set([fail()]),
+      () => new Map([[1, fail()]]),
+      () => [1, [fail()]],
+      () => [Promise.resolve([fail()])],
+      () => [{ then: (_: unknown, reject: (error: Error) => void) => reject(cause) }],
+    ]) {
+      assert.equal((await failureOf(consumer.run(handler))).cause, cause)
+    }
+    const cyclic: unknown[] = [null, new Set([1])]
+    cyclic.push(cyclic, Promise.resolve(cyclic))
+    await consumer.run(() => (consumer.stop(), cyclic))
+    assert.equal(await committed(cluster), 1)
+  })
+}

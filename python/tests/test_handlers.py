@@ -1,12 +1,17 @@
 """`run` and `run_batches`, with `Consumer` and `AsyncConsumer`."""
 
 import pickle
+import sqlite3
+from collections import deque
 from collections.abc import AsyncIterator, Callable, Iterator
-from concurrent.futures import Future
+from concurrent.futures import Future, wait
+from contextlib import closing
 from contextvars import ContextVar
 from datetime import timedelta
+from itertools import starmap
 from threading import Barrier, Event
 from typing import Any
+from unittest.mock import Mock
 
 import pytest
 from blocking_adapter import BlockingAdapter
@@ -238,3 +243,66 @@ def test_a_backoff_of_none_selects_the_default(cluster, consumer):
     cluster.produce("orders", ["a"], partition=0)
     with pytest.raises(HandlerFailedError, match="attempt 2"):
         consumer.run(lambda _: 1 / 0, ordering="KEY", max_retries=1, retry_backoff=None)
+
+
+CONTAINERS = {
+    "list": lambda item: [None, item],
+    "tuple": lambda item: (item,),
+    "set": lambda item: {item},
+    "deque": lambda item: deque([item]),
+    "keys": lambda item: {item: 1},
+    "values": lambda item: {1: item},
+    "view": lambda item: {1: item}.values(),
+    "nested": lambda item: [(1, [item])],
+    "wait": lambda item: wait([item], timeout=0),
+}
+
+
+def finished(error: Exception | None = None) -> Future[None]:
+    future: Future[None] = Future()
+    if error:
+        future.set_exception(error)
+    else:
+        future.set_result(None)
+    return future
+
+
+@pytest.mark.parametrize("wrap", CONTAINERS.values(), ids=CONTAINERS)
+def test_futures_in_a_container_must_have_succeeded(consumer: Consumer, committed: Committed, wrap: Any) -> None:
+    error = ValueError("disk full")
+    with pytest.raises(TypeError, match="unfinished Future"):
+        consumer.run(lambda _: wrap(Future()), on_failure=lambda *_: None)
+    with pytest.raises(HandlerFailedError) as raised:
+        consumer.run(lambda _: wrap(finished(error)), max_retries=1, retry_backoff=0.001)
+    assert (raised.value.__cause__, raised.value.attempts, committed()) == (error, 2, 0)
+
+
+def test_a_cancelled_future_is_a_failure(consumer: Consumer, committed: Committed) -> None:
+    future: Future[None] = Future()
+    future.cancel()
+    with pytest.raises(HandlerFailedError) as raised:
+        consumer.run(lambda _: [future])
+    assert "cancelled future" in str(raised.value.__cause__) and committed() == 0
+
+
+@pytest.mark.parametrize(
+    "function",
+    [
+        lambda _: filter(print, [1]),
+        lambda _: starmap(print, [()]),
+        lambda _: [generator()],
+        lambda _: [finished(ValueError()), Future()],
+    ],
+)
+def test_lazy_and_pending_work_skips_on_failure(consumer: Consumer, committed: Committed, function: Any) -> None:
+    with pytest.raises(TypeError, match="unfinished"):
+        consumer.run(function, on_failure=lambda *_: None)
+    assert committed() == 0
+
+
+def test_finished_work_and_plain_values_are_a_success(consumer: Consumer, committed: Committed) -> None:
+    with closing(sqlite3.connect(":memory:")) as database:
+        result = [finished(), {"a": (1, "text")}, Mock(), database.execute("select 1")]
+        result.append(result)
+        consumer.run(lambda _: consumer.stop() or result)
+    assert committed() == 1

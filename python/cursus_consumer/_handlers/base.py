@@ -1,5 +1,7 @@
 """The checks and failure handling that runs on threads and on asyncio tasks share."""
 
+import itertools
+from collections import deque
 from collections.abc import Awaitable, Callable, Generator, Mapping
 from concurrent.futures import Future
 from contextlib import AbstractContextManager, contextmanager
@@ -20,34 +22,70 @@ CallScope = Callable[[Any], AbstractContextManager[None]]
 call_scopes: "WeakKeyDictionary[BaseConsumer[Any, Any], CallScope]" = WeakKeyDictionary()
 """For each instrumented consumer, a function of a record or batch whose result encloses the handler call."""
 
+# Not every iterator is lazy work: `lambda record: cursor.execute(…)` returns one.
+_LAZY_ITERATORS = (map, filter, zip, enumerate, *(it for it in vars(itertools).values() if hasattr(it, "__next__")))
+_LAZY: dict[type, str] = {
+    GeneratorType: "remove the yield, or use a for loop",
+    AsyncGeneratorType: "remove the yield, or use a for loop",
+    **dict.fromkeys(_LAZY_ITERATORS, "use a for loop"),
+}
 _DEFERRED: dict[type, str] = {
-    GeneratorType: "remove the yield",
-    AsyncGeneratorType: "remove the yield",
-    map: "use a for loop",
+    **_LAZY,
     Future: "wait for the future's result in the function",
     Awaitable: "use AsyncConsumer",
 }
 _DEFERRED_TYPES = tuple(_DEFERRED)
+_DEFERRED_ITEMS = (*_LAZY, CoroutineType)
+_COLLECTIONS: tuple[type[Any], ...] = (list, tuple, set, frozenset, deque, dict, type({}.values()), type({}.items()))
+_SCALARS = frozenset({type(None), bool, int, float, str, bytes})
 
 
 class DeferredWork(BaseException):
     """A function returned before doing its work. Not an `Exception`, so that `on_failure` cannot skip the record."""
 
 
-def _is_unfinished(item: Any) -> bool:
-    return not item.done() if hasattr(item, "add_done_callback") else isinstance(item, CoroutineType)
+def _find_work(result: Any) -> list[Any]:
+    """Return the futures, coroutines and lazy iterators in a result and in the built-in collections within it."""
+    found, items, seen = [], [result], set()
+    # This loop also visits the items that it appends.
+    for item in items:
+        if type(item) in _SCALARS or id(item) in seen:
+            continue
+        seen.add(id(item))
+        if isinstance(item, _COLLECTIONS):
+            items.extend(item)
+            if isinstance(item, dict):
+                items.extend(item.values())
+        elif isinstance(item, _DEFERRED_ITEMS) or hasattr(type(item), "add_done_callback"):
+            found.append(item)
+    return found
+
+
+def _check_work(work: list[Any]) -> None:
+    if unfinished := [item for item in work if isinstance(item, _DEFERRED_ITEMS) or not item.done()]:
+        for item in unfinished:
+            if isinstance(item, CoroutineType):
+                item.close()
+        name = type(unfinished[0]).__name__
+        raise DeferredWork(f"the handler or on_failure returned an unfinished {name}: complete it in the function")
+    for future in work:
+        # asyncio's CancelledError would look like a cancellation of the call itself.
+        if future.cancelled():
+            raise RuntimeError("the handler or on_failure returned a cancelled future: let its work finish")
+        future.result()
 
 
 def reject_deferred(result: Any) -> None:
-    """Raise `DeferredWork` if a function's result stands for work that may not have run."""
-    if result.__class__ is list and any(map(_is_unfinished, result)):
-        raise DeferredWork("the handler or on_failure returned a list of unfinished work: wait for it in the function")
+    """Raise `DeferredWork` if a function's result stands for work that may not have run, or a failed future's error."""
+    if type(result) in _SCALARS:
+        return
     if isinstance(result, _DEFERRED_TYPES):
         remedy = next(remedy for kind, remedy in _DEFERRED.items() if isinstance(result, kind))
         # This avoids a second report, that the coroutine was never awaited.
         if isinstance(result, CoroutineType):
             result.close()
         raise DeferredWork(f"the handler or on_failure returned an unfinished {type(result).__name__}: {remedy}")
+    _check_work(_find_work(result))
 
 
 class BaseRun:

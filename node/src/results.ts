@@ -1,0 +1,71 @@
+/**
+ * Finds unfinished work in the result of a handler, so that its record is not committed too early.
+ *
+ * @module
+ */
+
+import { types } from 'node:util'
+
+/** A function returned work that nothing will run. It ends the run, so that `onFailure` cannot skip the record. */
+export class DeferredWorkError extends TypeError {}
+
+function isThenable(value: unknown): value is PromiseLike<unknown> {
+  return typeof (value as Partial<PromiseLike<unknown>> | null | undefined)?.then === 'function'
+}
+
+/** Detects a generator, or the result of an iterator's `map` or `filter`. */
+function isLazy(value: object): boolean {
+  if (types.isGeneratorObject(value)) return true
+  return 'next' in value && Symbol.toStringTag in value && value[Symbol.toStringTag] === 'Iterator Helper'
+}
+
+function isWork(value: unknown): boolean {
+  return mayHoldWork(value) && (isThenable(value) || isLazy(value))
+}
+
+/** Returns the items of a collection that may contain work. */
+function itemsOf(value: object): Iterable<unknown> {
+  if (Array.isArray(value)) return value as unknown[]
+  if (!types.isSet(value) && !types.isMap(value)) return []
+  // `record => map.set(…)` returns an ever larger map, so searching all of it after each call would take quadratic time.
+  return isWork(value.values().next().value) ? value.values() : []
+}
+
+/** Returns false for a result that needs no {@link complete}. */
+export function mayHoldWork(result: unknown): result is object {
+  return typeof result === 'object' && result !== null
+}
+
+/**
+ * Waits for the promises in a result such as that of `records.map(async …)`, and rejects lazy iterators. It rejects only
+ * after all promises have settled, so that a retry cannot overlap with them.
+ */
+export async function complete(result: object): Promise<void> {
+  const seen = new Set<object>()
+  const errors: unknown[] = []
+  const values: unknown[] = [result]
+  let deferred = false
+  while (values.length > 0) {
+    const promises: PromiseLike<unknown>[] = []
+    // This loop also visits the values that it appends.
+    for (const value of values) {
+      if (!mayHoldWork(value) || seen.has(value)) continue
+      seen.add(value)
+      if (isThenable(value)) promises.push(value)
+      else if (isLazy(value)) deferred = true
+      else for (const item of itemsOf(value)) values.push(item)
+    }
+    values.length = 0
+    if (promises.length === 0) break
+    for (const outcome of await Promise.allSettled(promises)) {
+      if (outcome.status === 'fulfilled') values.push(outcome.value)
+      else errors.push(outcome.reason)
+    }
+  }
+  if (deferred) {
+    throw new DeferredWorkError(
+      'the handler or onFailure returned an unfinished generator or iterator: loop over it in the function',
+    )
+  }
+  if (errors.length > 0) throw errors[0]
+}
