@@ -272,3 +272,32 @@ def test_from_explains_that_a_group_cannot_be_rewound(cluster: EmbeddedCluster, 
     found = run("--group=billing", "--from=beginning")
     assert (found.returncode, found.stdout) == (0, "new\n")
     assert "cannot rewind" in found.stderr and "orders --replay NEW_GROUP --from earliest" in found.stderr
+
+
+@pytest.mark.parametrize(
+    ("options", "expected"),
+    [
+        ("-X auth_token SECRET", "use NAME=VALUE"),
+        ("orders -X auth_token SECRET", "use NAME=VALUE"),
+        ("orders --set auth_token = SECRET", "use NAME=VALUE"),
+        ("orders -X SECRET", "use NAME=VALUE"),
+        ("orders -X tls", "use NAME=VALUE"),
+        ("-X auth_token= SECRET", "remove the space"),
+        ("-X principal=me auth_token=SECRET", "its own --set"),
+        ("-t orders -X principal=me auth_token=SECRET", "its own --set"),
+        ("orders -X principal=me auth_token=SECRET", "1 unrecognized argument"),
+        ("orders --auth-token SECRET", "(--auth-token)"),
+        ("orders --auth-token=SECRET", "(--auth-token)"),
+    ],
+)
+def test_a_malformed_setting_is_rejected_without_its_value(
+    capsys: pytest.CaptureFixture[str], options: str, expected: str
+) -> None:
+    with pytest.raises(SystemExit, match="2"):
+        parse(options.split())
+    errors = capsys.readouterr().err
+    assert expected in errors and "SECRET" not in errors
+
+
+def test_an_empty_value_unsets_a_setting() -> None:
+    assert parse(["orders", "-Xauth_token=", "-X", "tls="]).overrides == {"auth_token": "", "tls": ""}

@@ -1,8 +1,10 @@
 """Defines and validates the options. Actions are options rather than subcommands, so no topic name is reserved."""
 
 import re
+import sys
 from argparse import SUPPRESS, ArgumentParser, ArgumentTypeError, Namespace, RawDescriptionHelpFormatter
 from collections.abc import Sequence
+from itertools import pairwise
 
 from cursus_consumer import __version__
 
@@ -66,6 +68,14 @@ def seconds(text: str) -> float:
     return float(text)
 
 
+def setting(text: str) -> tuple[str, str]:
+    """Parse `NAME=VALUE`. The error omits the text, which may be a token."""
+    name, separator, value = text.partition("=")
+    if not separator or not re.fullmatch(r"[\w.-]+", name.strip()):
+        raise ArgumentTypeError("an argument of --set is malformed: use NAME=VALUE without spaces, or NAME= to unset")
+    return name, value
+
+
 def build_parser() -> ArgumentParser:
     """Define the options. Short ones follow kcat and rpk."""
     parser = ArgumentParser(
@@ -127,7 +137,15 @@ def build_parser() -> ArgumentParser:
     add = parser.add_argument_group("connection").add_argument
     add("-b", "--brokers", metavar="HOST:PORT,...", help="the bootstrap brokers")
     add("-F", "--settings", metavar="FILE", help="read settings from this TOML file's [cursus_consumer] table")
-    add("-X", "--set", action="append", default=[], metavar="NAME=VALUE", help="set any setting; repeatable")
+    add(
+        "-X",
+        "--set",
+        type=setting,
+        action="append",
+        default=[],
+        metavar="NAME=VALUE",
+        help="set any setting; repeatable",
+    )
     add("--timeout", type=seconds, default=10.0, metavar="SECONDS", help="how long to retry a lookup (default: 10)")
     return parser
 
@@ -135,9 +153,11 @@ def build_parser() -> ArgumentParser:
 def parse(argv: Sequence[str] | None = None) -> Arguments:
     """Parse the command line, or exit with status 2."""
     parser = build_parser()
-    args = parser.parse_args(argv, Arguments())
+    words = sys.argv[1:] if argv is None else argv
+    args, unknown = parser.parse_known_args(words, Arguments())
     args.follow |= args.watch
     try:
+        check_stray_words(args, words, unknown)
         read_names(args)
         read_start(args)
         check_combination(args)
@@ -146,15 +166,25 @@ def parse(argv: Sequence[str] | None = None) -> Arguments:
     return args
 
 
+def check_stray_words(args: Arguments, words: Sequence[str], unknown: list[str]) -> None:
+    """Reject what a mistyped `--set` leaves over. It may be a token, so errors show only the names of long options."""
+    if any(word.endswith("auth_token=") and not after.startswith("-") for word, after in pairwise(words)):
+        raise ValueError("auth_token= is followed by a separate value: remove the space, or put the topic first")
+    if unknown:
+        options = [match[1] for word in unknown if (match := re.match(r"(--[a-z][a-z_-]*)(=|$)", word))]
+        count = f"{len(unknown)} unrecognized argument{'s' if len(unknown) > 1 else ''}"
+        names = f" ({', '.join(options)})" if options else ""
+        raise ValueError(f"{count}{names}: give one topic, and each setting as --set NAME=VALUE. See --help")
+    if "=" in args.topic:
+        raise ValueError("a topic cannot contain '=': give each setting its own --set")
+
+
 def read_names(args: Arguments) -> None:
     """Merge the different ways to name the topic and the group."""
     if args.topic and args.topic_option:
         raise ValueError(f"topic is given twice: as {args.topic} and as {args.topic_option}")
     args.topic = args.topic_option or args.topic
-    args.overrides = {name: value for name, _, value in (each.partition("=") for each in args.set)}
-    # The entry is not echoed, because it may contain a token.
-    if not all(re.fullmatch(r"[\w.-]+", name.strip()) for name in args.overrides):
-        raise ValueError("an argument of --set is malformed: use NAME=VALUE")
+    args.overrides = dict(args.set)
     for name, explicit in (("topic", args.topic), ("brokers", args.brokers), ("group_id", args.group)):
         if explicit and name in args.overrides:
             raise ValueError(f"{name} is given twice: by --set, and as {explicit}")
