@@ -301,3 +301,17 @@ def test_a_malformed_setting_is_rejected_without_its_value(
 
 def test_an_empty_value_unsets_a_setting() -> None:
     assert parse(["orders", "-Xauth_token=", "-X", "tls="]).overrides == {"auth_token": "", "tls": ""}
+
+
+@pytest.mark.parametrize("option", ["--from=beginning", "--from=end", "--count=2", "--follow", "--format=hex"])
+def test_lag_warns_about_an_option_that_it_ignores(run: Run, option: str) -> None:
+    lines(run("--group=billing"))
+    found = run("--group=billing", "--lag", option)
+    assert (found.returncode, found.stdout.splitlines()[-1]) == (0, "total lag 0, 0 members")
+    assert found.stderr.startswith(f"warning: {option.partition('=')[0]} ") and found.stderr.count("\n") == 1
+
+
+@pytest.mark.parametrize("start", ["7", "-1", "0:1"])
+def test_lag_rejects_a_start_offset(run: Run, start: str) -> None:
+    found = run("--group=billing", "--lag", f"--from={start}")
+    assert found.returncode == 2 and "does not apply to --lag" in found.stderr

@@ -7,6 +7,7 @@ from collections.abc import Sequence
 from itertools import pairwise
 
 from cursus_consumer import __version__
+from cursus_consumer._cli.output import report
 
 EXAMPLES = """
 examples:
@@ -163,6 +164,8 @@ def parse(argv: Sequence[str] | None = None) -> Arguments:
         check_combination(args)
     except ValueError as error:
         parser.error(str(error))
+    if args.lag:
+        warn_about_lag_options(args)
     return args
 
 
@@ -219,6 +222,10 @@ def check_combination(args: Arguments) -> None:
     rules: list[tuple[object, str]] = [
         ((consumes or replays) and not args.topic, "a topic is required: --list-topics shows them"),
         (args.lag and not args.group, "--lag requires --group"),
+        (
+            args.lag and args.start not in ("", "earliest", "latest"),
+            f"--from {args.start} does not apply to --lag: leave it out, or select partitions with --partition",
+        ),
         (args.count is not None and args.count < 1, "--count must be 1 or more"),
         (
             joins and args.start not in ("", "earliest", "latest"),
@@ -241,3 +248,16 @@ def check_combination(args: Arguments) -> None:
     for is_broken, message in rules:
         if is_broken:
             raise ValueError(message)
+
+
+def warn_about_lag_options(args: Arguments) -> None:
+    """Report options that `--lag` ignores. They are not errors, because the released command accepted them."""
+    rules: list[tuple[object, str]] = [
+        (args.start, f"--from {args.start} has no effect on --lag, which uses the committed offsets: leave it out"),
+        (args.count and not args.watch, f"--count {args.count} has no effect on a single lag table: add --watch"),
+        (args.follow and not args.watch, "--follow has no effect on --lag: use --watch"),
+        (args.format == "hex", "--format hex has no effect on --lag: use text or json"),
+    ]
+    for is_ignored, message in rules:
+        if is_ignored:
+            report(f"warning: {message}")
