@@ -5,11 +5,12 @@ import shlex
 import sys
 from contextlib import suppress
 
-from cursus_consumer import BrokerResponseError, Consumer, PendingCommit, RebalancingError, TopicPartition
+from cursus_consumer import BrokerResponseError, Consumer, PendingCommit, RebalancingError
 from cursus_consumer._cli.arguments import Arguments
 from cursus_consumer._cli.clients import open_admin, open_consumer, settings
+from cursus_consumer._cli.completion import Completion
 from cursus_consumer._cli.output import report, write
-from cursus_consumer._cli.positions import Offsets, remaining_offsets, start_offsets
+from cursus_consumer._cli.positions import start_offsets
 from cursus_consumer._cli.status import Progress
 
 
@@ -39,19 +40,7 @@ def explain_ignored_start(args: Arguments) -> None:
 def read(consumer: Consumer, args: Arguments, position: str) -> None:
     """Print records until the partitions end or `--count` is reached."""
     starts = None if args.group else start_offsets(consumer, args, position)
-    ends: Offsets | None = None
-
-    # Track end offsets per assignment, so that the command does not wait for other members' partitions.
-    @consumer.on_assigned
-    def begin(_: Consumer, assigned: list[TopicPartition]) -> None:
-        nonlocal ends
-        ends = None if args.follow else consumer.end_offsets(assigned, args.timeout)
-
-    @consumer.on_revoked
-    def end(*_: object) -> None:
-        nonlocal ends
-        ends = None
-
+    completion = None if args.follow else Completion(consumer, args)
     if starts is not None:
         consumer.assign(starts)
     consumer.start(args.timeout)
@@ -59,10 +48,7 @@ def read(consumer: Consumer, args: Arguments, position: str) -> None:
     pending: PendingCommit | None = None
     try:
         while args.count is None or printed < args.count:
-            left = None if ends is None else remaining_offsets(consumer, ends)
-            if left == 0:
-                break
-            progress.update(printed, left)
+            progress.update(printed, completion.remaining() if completion else None)
             # After a rebalance, the new owner reads and commits these records.
             with suppress(RebalancingError):
                 batch = consumer.poll(0.5, max_records=None if args.count is None else args.count - printed)
@@ -71,8 +57,10 @@ def read(consumer: Consumer, args: Arguments, position: str) -> None:
                         progress.clear()
                     write(batch, args.format, terminal)
                     printed += len(batch)
-                    pending = consumer.commit_async(batch) if args.group else None
-                elif ends is not None and not any(consumer.lag(args.timeout).values()):
+                    # A cooperative rebalance during the write may have revoked only some of the partitions.
+                    if args.group and (owned := batch.owned()):
+                        pending = consumer.commit_async(owned)
+                if completion and printed != args.count and completion.is_reached(is_idle=not batch):
                     break
         if pending:
             with suppress(RebalancingError):
