@@ -41,6 +41,11 @@ const ATTRIBUTE_NAMES = Object.entries({
   consumer: 'messaging.client.id',
   partition: 'messaging.destination.partition.id',
 })
+/** The semantic conventions require `messaging.operation.name` on these metrics. */
+const OPERATIONS = new Map([
+  ['messaging.client.consumed.messages', 'receive'],
+  ['messaging.process.duration', 'process'],
+])
 
 const setsByProvider = new WeakMap<MeterProvider, ConsumerSet>()
 const setsByConsumer = new WeakMap<Consumer<unknown, unknown>, ConsumerSet>()
@@ -56,12 +61,14 @@ function createInstruments(meter: Meter, families: readonly MetricFamily[]): Con
   const consumers = new ConsumerSet()
   for (const { name, otelName, kind, unit, help } of families) {
     const create = kind === 'gauge' ? 'createObservableGauge' : 'createObservableCounter'
+    const operation = OPERATIONS.get(otelName)
+    const extra = operation === undefined ? {} : { 'messaging.operation.name': operation }
     // OpenTelemetry has no observable histogram.
     for (const field of kind === 'histogram' ? (['count', 'sum'] as const) : [undefined]) {
       const options = { description: help, unit: field === 'count' ? '{operation}' : unit }
       meter[create](field ? `${otelName}.${field}` : otelName, options).addCallback((result) => {
         for (const { labels, value } of consumers.samples(name)) {
-          result.observe(typeof value === 'number' ? value : value[field!], attributesOf(labels))
+          result.observe(typeof value === 'number' ? value : value[field!], { ...attributesOf(labels), ...extra })
         }
       })
     }

@@ -91,6 +91,21 @@ void test('metrics work with OpenMetrics, default labels, a cleared registry and
   assert.match(text, /^cursus_consumer_commit_latency_seconds_bucket\{.*le="\+Inf".*\} 1$/m)
 })
 
+void test('the standard metrics name their operation', async (t) => {
+  const reader = new Reader()
+  instrument(consume(await startCluster(t)), { meterProvider: new MeterProvider({ readers: [reader] }) })
+  const { resourceMetrics } = await reader.collect()
+  const operations = resourceMetrics.scopeMetrics[0]!.metrics.map(({ descriptor, dataPoints }) => [
+    descriptor.name,
+    dataPoints[0]?.attributes['messaging.operation.name'],
+  ]).filter(([, operation]) => operation !== undefined)
+  assert.deepEqual(Object.fromEntries(operations), {
+    'messaging.client.consumed.messages': 'receive',
+    'messaging.process.duration.count': 'process',
+    'messaging.process.duration.sum': 'process',
+  })
+})
+
 const spans = new InMemorySpanExporter()
 new NodeTracerProvider({ spanProcessors: [new SimpleSpanProcessor(spans)] }).register()
 

@@ -27,6 +27,8 @@ _ATTRIBUTE_NAMES = {
     "consumer": "messaging.client.id",
     "partition": "messaging.destination.partition.id",
 }
+# The semantic conventions require `messaging.operation.name` on these metrics.
+_OPERATIONS = {"messaging.client.consumed.messages": "receive", "messaging.process.duration": "process"}
 
 
 def _attributes(labels: Mapping[str, str]) -> dict[str, str | int]:
@@ -43,21 +45,23 @@ class _Instruments:
         self._observed: set[tuple[str, str | None]] = set()
         for family in families:
             create: Any = meter.create_observable_gauge if family.kind == "gauge" else meter.create_observable_counter
+            operation = _OPERATIONS.get(family.otel_name)
             # OpenTelemetry has no observable histogram.
             for field in ("count", "sum") if family.kind == "histogram" else (None,):
                 name = f"{family.otel_name}.{field}" if field else family.otel_name
                 unit = "{operation}" if field == "count" else family.unit
-                create(name, [partial(self._observe, family.name, field)], unit, family.help)
+                create(name, [partial(self._observe, family.name, field, operation)], unit, family.help)
 
-    def _observe(self, name: str, field: str | None, _options: CallbackOptions) -> list[Observation]:
+    def _observe(self, name: str, field: str | None, operation: str | None, _: CallbackOptions) -> list[Observation]:
         # The callbacks of one collection share a snapshot. A repeated callback marks the next collection.
         if self._samples is None or (name, field) in self._observed:
             self._samples, self._observed = self.consumers.samples(), set()
         self._observed.add((name, field))
+        extra = {"messaging.operation.name": operation} if operation else {}
         observations = []
         for sample in self._samples[name]:
             value: Any = getattr(sample.value, field) if field else sample.value
-            observations.append(Observation(value, _attributes(sample.labels)))
+            observations.append(Observation(value, {**_attributes(sample.labels), **extra}))
         return observations
 
 

@@ -89,6 +89,22 @@ def test_exporter_does_not_keep_a_consumer_alive(cluster, exporter):
     assert exporter.read("live") == []
 
 
+def test_standard_metrics_name_their_operation(consumer):
+    reader = InMemoryMetricReader()
+    instrument(consumer, meter_provider=MeterProvider([reader], shutdown_on_exit=False))
+    operations = {
+        metric.name: point.attributes.get("messaging.operation.name")
+        for metric in reader.get_metrics_data().resource_metrics[0].scope_metrics[0].metrics
+        for point in metric.data.data_points
+        if metric.name.startswith("messaging.") or "messaging.operation.name" in point.attributes
+    }
+    assert operations == {
+        "messaging.client.consumed.messages": "receive",
+        "messaging.process.duration.count": "process",
+        "messaging.process.duration.sum": "process",
+    }
+
+
 def trace(consumer, **options):
     """Instrument a consumer, and return the function that lists its spans."""
     spans, provider = InMemorySpanExporter(), TracerProvider(shutdown_on_exit=False)
