@@ -76,7 +76,15 @@ async fn a_shared_meter_reports_each_consumer() {
     let attributes = Vec::from_iter(position.data_points().flat_map(|point| point.attributes().cloned()));
     assert!(attributes.contains(&KeyValue::new("messaging.destination.partition.id", "0")));
     assert!(attributes.contains(&KeyValue::new("messaging.consumer.group.name", "007")));
-    assert!(all().any(|metric| metric.name() == "messaging.process.duration.count"));
+    for (name, operation) in [
+        ("messaging.client.consumed.messages", "receive"),
+        ("messaging.process.duration.count", "process"),
+        ("messaging.process.duration.sum", "process"),
+    ] {
+        let AggregatedMetrics::F64(MetricData::Sum(sum)) = data(name) else { panic!("expected a counter") };
+        let attributes = Vec::from_iter(sum.data_points().flat_map(|point| point.attributes().cloned()));
+        assert!(attributes.contains(&KeyValue::new("messaging.operation.name", operation)), "{name}");
+    }
     consumers[0].close(None).await;
 }
 

@@ -62,8 +62,19 @@ fn callback(
                 SampleValue::Number(value) => value,
                 SampleValue::Histogram(histogram) => part(&histogram),
             };
-            instrument.observe(value, &attributes(labels));
+            let mut attributes = attributes(labels);
+            attributes.extend(operation(metric).map(|name| KeyValue::new("messaging.operation.name", name)));
+            instrument.observe(value, &attributes);
         }
+    }
+}
+
+/// The semantic conventions require `messaging.operation.name` on these metrics.
+fn operation(metric: &Metric) -> Option<&'static str> {
+    match metric.otel_name {
+        "messaging.client.consumed.messages" => Some("receive"),
+        "messaging.process.duration" => Some("process"),
+        _ => None,
     }
 }
 
