@@ -1,8 +1,10 @@
 import { defineConfig } from 'eslint/config'
 import tseslint from 'typescript-eslint'
 
+const readonly = (names) => Object.fromEntries(names.map((name) => [name, 'readonly']))
+
 export default defineConfig(
-  { ignores: ['dist/', 'build/', 'examples/', 'scripts/', 'tests/jest/', 'native.*', '*.mjs', '*.d.mts'] },
+  { ignores: ['dist/', 'build/', 'native.*'] },
   tseslint.configs.strictTypeChecked,
   tseslint.configs.stylisticTypeChecked,
   {
@@ -42,5 +44,33 @@ export default defineConfig(
       '@typescript-eslint/no-unsafe-return': 'off',
       '@typescript-eslint/restrict-plus-operands': 'off',
     },
+  },
+  {
+    // These files belong to no TypeScript project.
+    files: ['**/*.{js,mjs,cjs}', '*.d.mts'],
+    extends: [tseslint.configs.disableTypeChecked],
+  },
+  {
+    // The compiler finds these mistakes in TypeScript files.
+    files: ['**/*.{js,mjs,cjs}'],
+    // An empty `lib` keeps built-in type names, such as `Record`, from hiding variables.
+    languageOptions: { globals: readonly(Object.getOwnPropertyNames(globalThis)), parserOptions: { lib: [] } },
+    rules: {
+      'no-const-assign': 'error',
+      'no-dupe-keys': 'error',
+      'no-undef': 'error',
+      'no-unreachable': 'error',
+      'no-var': 'error',
+      'prefer-const': 'error',
+    },
+  },
+  {
+    // Jest loads its tests as CommonJS, and provides these globals.
+    files: ['tests/jest/**'],
+    languageOptions: {
+      sourceType: 'commonjs',
+      globals: readonly(['afterEach', 'beforeEach', 'expect', 'jest', 'test']),
+    },
+    rules: { '@typescript-eslint/no-require-imports': 'off' },
   },
 )
