@@ -261,7 +261,9 @@ export class Consumer<K = Buffer, V = Buffer>
    * Commit a batch, an array of records, a record and its predecessors, offsets, or all polled records.
    *
    * The commit starts immediately and resolves when the coordinator acknowledges it. Offsets are the next ones to read.
-   * With a single topic, a partition can be given by its number. Either all partitions of a call are committed or none.
+   * With a single topic, a partition can be given by its number.
+   *
+   * A commit is atomic for up to 1,024 partitions of one topic, or 64 in a cooperative group.
    *
    * Rejects with `RebalancingError`, without sending anything, if a partition was revoked after it was read;
    * `OffsetRegressionError` for an offset below the committed one; `InvalidArgumentError` for records of another

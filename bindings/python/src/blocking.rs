@@ -118,7 +118,9 @@ impl Consumer {
     /// Commit a batch, a list of records, a record and its predecessors, offsets, or all polled records.
     ///
     /// Blocks until the coordinator acknowledges the commit. Offsets are the next ones to read. With a single topic, a
-    /// partition can be given by its number. Either all partitions of a call are committed or none.
+    /// partition can be given by its number.
+    ///
+    /// A commit is atomic for up to 1,024 partitions of one topic, or 64 in a cooperative group.
     ///
     /// Raises `RebalancingError`, without sending anything, if a partition was revoked after it was read;
     /// `OffsetRegressionError` for an offset below the committed one; `InvalidArgumentError` for records of another

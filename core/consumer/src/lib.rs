@@ -41,6 +41,7 @@ pub mod metrics;
 mod offsets;
 mod outage;
 mod protocol;
+mod series;
 pub mod settings;
 mod shared;
 pub mod statistics;

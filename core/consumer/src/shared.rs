@@ -12,7 +12,7 @@ use crate::delivery::Delivery;
 use crate::environment::Environment;
 use crate::error::{Error, ErrorKind, Result};
 use crate::health::Health;
-use crate::metrics::SeriesState;
+use crate::series::SeriesState;
 use crate::settings::{GroupProtocol, Settings};
 use crate::transport::Credentials;
 

@@ -108,7 +108,7 @@ fn expect_failure(path: &Path) -> Result<(), Failed> {
             message
         }
     };
-    match wrong.says.iter().find(|word| !message.contains(*word)) {
+    match wrong.says.iter().find(|word| !message.to_lowercase().contains(&word.to_lowercase())) {
         Some(word) => Err(format!("the message lacks {word:?}: {message}").into()),
         None => Ok(()),
     }

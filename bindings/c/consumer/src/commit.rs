@@ -31,7 +31,9 @@ fn commit_async(
 
 /// Commit a batch: each partition up to its last record. Blocks until the coordinator acknowledges the commit.
 ///
-/// Either all partitions are committed or none. Fails with `CURSUS_ERR_REBALANCING`, without sending anything, if a
+/// A commit is atomic for up to 1,024 partitions of one topic, or 64 in a cooperative group.
+///
+/// Fails with `CURSUS_ERR_REBALANCING`, without sending anything, if a
 /// partition was revoked after it was read; `CURSUS_ERR_OFFSET_REGRESSION` for an offset below the committed one;
 /// `CURSUS_ERR_INVALID_ARGUMENT` for a batch of another consumer; `CURSUS_ERR_TIMED_OUT` if the commit timed out before
 /// it was sent; `CURSUS_ERR_COMMIT_OUTCOME_UNKNOWN` if it timed out after it was sent.

@@ -57,9 +57,9 @@ impl<'a> From<&'a BTreeMap<TopicPartition, u64>> for Commit<'a> {
 impl Consumer {
     /// Commits offsets and waits for the coordinator to confirm them. A timeout of `None` waits indefinitely.
     ///
-    /// The committed offset is the next offset to read. A commit is atomic for up to 1,024 partitions of one topic. It
-    /// stops before a record that was passed to [`nack`](Self::nack), and with `commit_mode=ack` before the first
-    /// unacknowledged one.
+    /// The committed offset is the next offset to read. A commit is atomic for up to 1,024 partitions of one topic, or
+    /// 64 in a cooperative group. It stops before a record that was passed to [`nack`](Self::nack), and with
+    /// `commit_mode=ack` before the first unacknowledged one.
     ///
     /// # Errors
     ///

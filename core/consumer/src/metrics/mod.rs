@@ -10,8 +10,6 @@ pub mod prometheus;
 mod table;
 mod text;
 
-use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
-
 pub use {table::METRICS, text::exposition};
 
 use crate::{Consumer, HealthReport, Histogram, PartitionStatistics, Statistics, TopicPartition};
@@ -155,25 +153,6 @@ impl Labels {
     }
 }
 
-/// The state that keeps a consumer's time series distinct and its counters monotonic.
-pub(crate) struct SeriesState {
-    /// The consumer's number in this process.
-    number: u64,
-    records: AtomicU64,
-}
-
-impl SeriesState {
-    pub(crate) fn new() -> Self {
-        static NEXT: AtomicU64 = AtomicU64::new(0);
-        Self { number: NEXT.fetch_add(1, Relaxed), records: AtomicU64::new(0) }
-    }
-
-    /// Whether the application has read metrics since the first record was delivered.
-    pub(crate) fn is_exported(&self) -> bool {
-        self.records.load(Relaxed) > 0
-    }
-}
-
 impl Consumer {
     /// Returns a snapshot of all [`METRICS`]. It sends no request, and also works after close.
     pub fn metrics(&self) -> Vec<MetricFamily> {
@@ -184,8 +163,7 @@ impl Consumer {
     /// `records` decreases when records are requeued, which Prometheus would take for a restart.
     fn monotonic_statistics(&self) -> Statistics {
         let mut statistics = self.statistics();
-        statistics.records =
-            self.shared().series.records.fetch_max(statistics.records, Relaxed).max(statistics.records);
+        statistics.records = self.shared().series.highest_records(statistics.records);
         statistics
     }
 }

@@ -1,0 +1,27 @@
+//! The state that a consumer keeps between exports of its metrics.
+
+use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
+
+/// Keeps a consumer's time series distinct and its counters monotonic.
+pub(crate) struct SeriesState {
+    /// The consumer's number in this process.
+    pub(crate) number: u64,
+    records: AtomicU64,
+}
+
+impl SeriesState {
+    pub(crate) fn new() -> Self {
+        static NEXT: AtomicU64 = AtomicU64::new(0);
+        Self { number: NEXT.fetch_add(1, Relaxed), records: AtomicU64::new(0) }
+    }
+
+    /// Notes an exported record count, and returns the highest one so far.
+    pub(crate) fn highest_records(&self, records: u64) -> u64 {
+        self.records.fetch_max(records, Relaxed).max(records)
+    }
+
+    /// Whether the application has read metrics since the first record was delivered.
+    pub(crate) fn is_exported(&self) -> bool {
+        self.records.load(Relaxed) > 0
+    }
+}
