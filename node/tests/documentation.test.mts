@@ -13,7 +13,7 @@ import { type ExitResult, PACKAGE, run, runNode, startCluster } from './support.
 const DOCS = join(PACKAGE, '../docs')
 const IMPORTS =
   "import { Readable } from 'node:stream'\nimport { pipeline } from 'node:stream/promises'\n" +
-  "import { Batch, Consumer, MaxPollIntervalError, RebalancingError, Record, setLogger } from 'cursus-consumer'\n"
+  "import { Batch, ClosedError, Consumer, MaxPollIntervalError, RebalancingError, Record, setLogger } from 'cursus-consumer'\n"
 
 const readme = await readFile(join(PACKAGE, 'README.md'), 'utf8')
 const names = (await readdir(DOCS)).filter((name) => name.endsWith('.md'))
@@ -216,6 +216,21 @@ void test('the shutdown example commits only the record in progress', async (t) 
   })
   assert.deepEqual([...(await cluster.committed('billing', 'orders')).values()], [1n])
 })
+
+// After stop, poll throws ClosedError. After close, as after stop's deadline, ack does.
+for (const [ending, committed] of [
+  ['stop', [10n]],
+  ['close', []],
+] as const) {
+  void test(`the poll loop with retries ends cleanly after ${ending}`, async (t) => {
+    const cluster = await startOrders(t)
+    const last = ending === 'stop' ? 9 : 0
+    const work = `work = async ({ offset }) => offset === ${last}n && consumer.${ending}({ timeoutMs: 60_000 })\n`
+    const loop = exampleWith('while (true)').replace(/for \(const record .*/, exampleWith('consumer.nack'))
+    assert.deepEqual(await runFragment(cluster, work + loop), { code: 0, out: '' })
+    assert.deepEqual([...(await cluster.committed('billing', 'orders')).values()], committed)
+  })
+}
 
 void test('the embedded cluster examples run', async () => {
   const tested = await runNode(exampleWith('node:test'))

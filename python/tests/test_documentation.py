@@ -164,6 +164,8 @@ def test_retry_example_redelivers_the_failed_record_in_order(
     consumer = make_consumer(commit_mode="ack")
     cluster.produce("orders", ["a", "b", "c"], partition=0)
     attempts: list[int] = []
+    delays: list[float] = []
+    time = SimpleNamespace(sleep=delays.append)
 
     def process(record: Record) -> None:
         attempts.append(record.offset)
@@ -171,12 +173,26 @@ def test_retry_example_redelivers_the_failed_record_in_order(
             raise ConnectionError
 
     def finished() -> bool:
-        run_example(example_with("ConnectionError"), consumer=consumer, process=process)
+        run_example(example_with("ConnectionError"), consumer=consumer, process=process, time=time)
         return 2 in attempts
 
     until(finished, "the last record is processed")
     consumer.commit()
-    assert (attempts, consumer.committed(0)) == ([0, 1, 1, 2], 3)
+    assert (attempts, delays, consumer.committed(0)) == ([0, 1, 1, 2], [0.5], 3)
+
+
+@pytest.mark.parametrize(("ending", "committed"), [("stop", {0: 1}), ("close", {})])
+def test_poll_loop_with_retries_ends_cleanly(
+    cluster: EmbeddedCluster, make_consumer: MakeConsumer, ending: str, committed: dict[int, int]
+) -> None:
+    consumer = make_consumer(group_id="billing", commit_mode="ack")
+    cluster.produce("orders", ["a"], partition=0)
+    retry = textwrap.indent(example_with("ConnectionError"), " " * 8)
+    loop, replaced = re.subn(r" +for record .*\n.*\n", retry, example_with("except ClosedError"))
+    assert replaced == 1
+    # After stop, poll raises ClosedError. After close, as after stop's deadline, ack does.
+    run_example(loop, consumer=consumer, process=lambda _: getattr(consumer, ending)(timeout=TIMEOUT))
+    assert cluster.committed("billing", "orders") == committed
 
 
 def test_readme_retries_and_commits_only_processed_records(cluster: EmbeddedCluster, begun: list[Consumer]) -> None:
