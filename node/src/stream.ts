@@ -16,7 +16,7 @@ export interface StreamSource<K, V> {
   /** Aborts when a graceful stop begins. */
   readonly stopping: AbortSignal
   ack(records: Record<unknown, unknown> | Iterable<Record<unknown, unknown>>): void
-  /** Keeps an error that occurs after the end of the stream, for `close` to throw. */
+  /** Keeps an error that occurs after a stop or the end of the stream, for `close` to throw. */
   deferError(error: unknown): void
 }
 
@@ -71,7 +71,8 @@ export class RecordStream<K = Buffer, V = Buffer> extends Readable {
         else this.push(result.value)
       })
       .catch((error: unknown) => {
-        if (this.#ended) this.#source.deferError(error)
+        // After a stop the stream must end normally, so that its later stages flush.
+        if (this.#ended || this.#source.stopping.aborted) this.#source.deferError(error)
         else this.destroy(error as Error)
       })
   }

@@ -59,6 +59,23 @@ void test('a stop lets a collecting stage flush, then runs the listeners and clo
   await assert.rejects(consumer.close(), /listener failed/)
 })
 
+void test('a listener that fails between a stop and the end of the stream does not destroy it', async (t) => {
+  const cluster = await startCluster(t, { records: 100 })
+  const consumer = consume(cluster, ACK)
+  consumer.on('revoked', () => Promise.reject(new Error('listener failed')))
+  const stream = consumer.stream()
+  for await (const record of stream) {
+    stream.ack(record)
+    consumer.stop({ timeoutMs: 2 * TIMEOUT })
+    // Block the event loop and request the next record, so that the listener usually runs before the stream ends.
+    stream.read(0)
+    Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, 50)
+  }
+  await cluster.waitFor(() => consumer.state === 'closed', { timeoutMs: TIMEOUT })
+  await assert.rejects(consumer.close(), /listener failed/)
+  assert.equal(await committed(cluster), 1)
+})
+
 void test('close ends a stream, and a fatal error destroys it', async (t) => {
   const cluster = await startCluster(t)
   const consumer = consume(cluster, ACK)
