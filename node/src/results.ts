@@ -9,6 +9,9 @@ import { types } from 'node:util'
 /** A function returned work that nothing will run. It ends the run, so that `onFailure` cannot skip the record. */
 export class DeferredWorkError extends TypeError {}
 
+/** A larger set or map is searched only if its first value is a promise or lazy iterator. */
+const SMALL_COLLECTION = 32
+
 function isThenable(value: unknown): value is PromiseLike<unknown> {
   return typeof (value as Partial<PromiseLike<unknown>> | null | undefined)?.then === 'function'
 }
@@ -28,7 +31,7 @@ function itemsOf(value: object): Iterable<unknown> {
   if (Array.isArray(value)) return value as unknown[]
   if (!types.isSet(value) && !types.isMap(value)) return []
   // `record => map.set(…)` returns an ever larger map, so searching all of it after each call would take quadratic time.
-  return isWork(value.values().next().value) ? value.values() : []
+  return value.size <= SMALL_COLLECTION || isWork(value.values().next().value) ? value.values() : []
 }
 
 /** Returns false for a result that needs no {@link complete}. */

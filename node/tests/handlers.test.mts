@@ -306,7 +306,9 @@ for (const spans of [false, true]) {
     const fail = () => nextTurn().then(() => Promise.reject(cause))
     for (const handler of [
       () => new Set([fail()]),
+      () => new Set([undefined, fail()]),
       () => new Map([[1, fail()]]),
+      () => new Map([[1, [fail()]]]),
       () => [1, [fail()]],
       () => [Promise.resolve([fail()])],
       () => [{ then: (_: unknown, reject: (error: Error) => void) => reject(cause) }],

@@ -258,12 +258,12 @@ CONTAINERS = {
 }
 
 
-def finished(error: Exception | None = None) -> Future[None]:
-    future: Future[None] = Future()
+def finished(error: Exception | None = None, result: Any = None) -> Future[Any]:
+    future: Future[Any] = Future()
     if error:
         future.set_exception(error)
     else:
-        future.set_result(None)
+        future.set_result(result)
     return future
 
 
@@ -291,6 +291,7 @@ def test_a_cancelled_future_is_a_failure(consumer: Consumer, committed: Committe
         lambda _: filter(print, [1]),
         lambda _: starmap(print, [()]),
         lambda _: [generator()],
+        lambda _: [finished(result=generator())],
         lambda _: [finished(ValueError()), Future()],
     ],
 )

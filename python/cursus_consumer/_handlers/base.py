@@ -58,6 +58,9 @@ def _find_work(result: Any) -> list[Any]:
                 items.extend(item.values())
         elif isinstance(item, _DEFERRED_ITEMS) or hasattr(type(item), "add_done_callback"):
             found.append(item)
+            # An executor's future succeeds with a coroutine if its function was `async def`.
+            if isinstance(item, Future) and item.done() and not item.cancelled() and item.exception() is None:
+                items.append(item.result())
     return found
 
 
