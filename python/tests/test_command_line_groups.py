@@ -86,7 +86,7 @@ def test_a_new_member_waits_for_its_share(cluster: EmbeddedCluster, make_consume
     with started(cluster, *MEMBER) as process:
         assert process.stderr is not None
         assert "waiting for other members" in process.stderr.readline(), finish(process)
-        release(other, kept=2)
+        until(lambda: poll(other) and process.poll() is not None, "it has exited")
         assert len(finish(process).splitlines()) == 4
     assert cluster.committed("g", "orders") == {2: 2, 3: 2}
 
