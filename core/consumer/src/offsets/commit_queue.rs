@@ -195,6 +195,12 @@ impl CommitQueue {
         (*newest == epoch).then_some(*offset)
     }
 
+    /// Like [`floor`](Self::floor), but only for automatic commits, which never time out.
+    pub(super) fn automatic_floor(&self, partition: &TopicPartition, epoch: AssignmentEpoch) -> Option<u64> {
+        let (newest, offset, _) = self.index.get(partition)?.iter().rfind(|(_, _, id)| self.all[id].automatic)?;
+        (*newest == epoch).then_some(*offset)
+    }
+
     pub(super) fn is_pending(&self, partition: &TopicPartition) -> bool {
         self.index.contains_key(partition)
     }

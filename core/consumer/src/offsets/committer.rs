@@ -86,11 +86,14 @@ impl Committer {
     }
 
     /// Queues the stored offsets, replacing an automatic commit that is still waiting. It omits offsets that a pending commit
-    /// covers, except during a revocation or a close: that commit may time out, and no later one would repeat them.
+    /// covers. A revocation or close does not rely on an explicit commit for that, because it may time out.
     pub(crate) fn auto_commit(&mut self) {
         self.queue.withdraw_automatic();
         let mut offsets = self.cx.delivery.offsets.uncommitted(&self.topic);
-        offsets.retain(|name, (epoch, offset)| self.queue.floor(name, *epoch) < Some(*offset) || self.is_ending(name));
+        offsets.retain(|name, (epoch, offset)| {
+            self.queue.floor(name, *epoch) < Some(*offset)
+                || self.is_ending(name) && self.queue.automatic_floor(name, *epoch) < Some(*offset)
+        });
         if !offsets.is_empty() {
             self.queue.add_automatic(offsets);
         }

@@ -393,6 +393,20 @@ async fn close_commits_stored_offsets_after_an_explicit_commit_times_out_and_fai
 }
 
 #[tokio::test]
+async fn close_does_not_repeat_a_final_commit_that_is_rejected_slowly() {
+    let cluster = cluster_with(1, 1, 10).await;
+    let automatic = [("enable_auto_commit", true.into()), ("auto_commit_interval_ms", 10u64.into())];
+    let consumer = consumer_with(&cluster, &[&slow()[..], &automatic].concat());
+    fetched(&cluster, &consumer).await;
+    cluster.fail_next("BATCH_COMMIT", 1_000_000, "NOT_AUTHORIZED_FOR_OPERATION").unwrap();
+    cluster.delay(None, Duration::from_millis(200)).unwrap();
+    within_timeout("records", consumer.poll(None)).await.unwrap();
+    assert!(consumer.poll(Some(Duration::ZERO)).await.unwrap().is_empty());
+    within_timeout("close", consumer.close(Some(Duration::from_secs(600)))).await;
+    assert!(received(&cluster, "BATCH_COMMIT") > 0 && cluster.committed("g", "t").is_empty());
+}
+
+#[tokio::test]
 async fn commit_partly_covered_by_an_earlier_one_is_not_reported_as_unapplied() {
     let cluster = cluster_with(1, 2, 20).await;
     let consumer = consumer_with(&cluster, &slow());
