@@ -7,7 +7,7 @@
 import { InvalidArgumentError } from './base-errors.js'
 import { isPlainObject, typeName } from './partition.js'
 
-/** The options that stop a loop, a stream or a handler run. */
+/** An abort signal that ends a loop, stream or handler run and closes the consumer, and the time limit for that. */
 export interface StopOptions {
   /** Aborting it calls {@link Consumer.stop}, so the operation ends without an error and the consumer closes. */
   readonly signal?: AbortSignal | undefined

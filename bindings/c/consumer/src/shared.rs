@@ -32,7 +32,7 @@ pub(crate) struct Shared {
 }
 
 thread_local! {
-    /// Set by [`cursus_return_early`].
+    /// True if a callback on this thread has called [`cursus_return_early`].
     static RETURN_EARLY: Cell<bool> = const { Cell::new(false) };
 }
 

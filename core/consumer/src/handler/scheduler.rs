@@ -19,7 +19,8 @@ const CANCEL_GRACE: Duration = Duration::from_secs(1);
 /// The most abandoned calls, in addition to the concurrency. Each may hold a thread.
 const MAX_ABANDONED: usize = 1_000;
 
-/// How long a stop or revocation may keep starting queued records that precede already started ones.
+/// How long a stop or revocation may keep starting queued records that precede already started ones. The commit can
+/// cover the started records only if those finish.
 const MAX_GAP_FILLING: Duration = Duration::from_secs(5);
 
 /// A job gets longer leases while it returns to the scheduler within this time. A slow job gets none, so partitions take turns.

@@ -85,7 +85,9 @@ async fn fetch_epoch(coordinator: &Coordinator, topics: &BTreeSet<Topic>) -> Res
             }
         }
     }
-    Err(RequestError::Unsent(format!("transactions have reserved the offsets of group {group}")))
+    Err(RequestError::Unsent(format!(
+        "cannot read the registration epoch of group {group} yet: transactions are committing its offsets"
+    )))
 }
 
 /// A new topic reaches the coordinator with a delay, so missing topics are fatal only after `topic_missing_timeout_ms`.
