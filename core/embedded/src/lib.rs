@@ -30,7 +30,7 @@
 //! - All brokers share one log, so any running broker can become leader. A real broker can drop out of the replica set
 //!   permanently.
 //! - A transaction commits atomically, except in the cases where a real broker also fails midway.
-//! - [`Options::with_wire_version`] selects Wire v1 or v2. Wire v2 has no cooperative or multi-topic groups here.
+//! - [`Options::with_wire_version`] selects Wire v1 or v2.
 //! - Event sourcing is not implemented; its commands return an error.
 #![forbid(unsafe_code)]
 

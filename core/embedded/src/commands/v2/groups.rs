@@ -1,7 +1,7 @@
 //! REGISTER_GROUP, JOIN_GROUP and LEAVE_GROUP. The coordinator stores a membership change before it replies.
 
 use crate::commands::arguments::Arguments;
-use crate::commands::context::{Context, TextResult, check_coordinator, check_group};
+use crate::commands::context::{Context, Refused, TextResult, check_coordinator, check_group};
 use crate::commands::forwarding::check_quorum;
 use crate::commands::groups::{self, MemberArguments, generation, membership};
 use crate::state::{At, State};
@@ -11,8 +11,10 @@ pub(super) const UNAVAILABLE: &str = "coordinator_not_available";
 
 pub(super) fn register(state: &mut State, at: At, arguments: &Arguments) -> TextResult {
     let topic = arguments.require("topic", "REGISTER_GROUP")?;
-    check_coordinator(state, at, arguments.require("group", "REGISTER_GROUP")?)?;
+    let group = arguments.require("group", "REGISTER_GROUP")?;
+    check_coordinator(state, at, group)?;
     partition_count(state, at, topic)?;
+    state.groups.check_token(group, None).map_err(|reason| Refused::from(reason).because("register_group_failed"))?;
     groups::register(state, at, arguments)
 }
 

@@ -305,3 +305,127 @@ async fn under_churn_only_the_owner_ends_a_grant_and_none_returns() {
     let share = 17 / members.len();
     assert!(cluster.group("g").unwrap().members.values().all(|owned| (share..=share + 1).contains(&owned.len())));
 }
+
+/// A BATCH_COMMIT by `a` of one offset for each token's partition.
+fn commit_all(tokens: &[Token], offset: u64) -> String {
+    let pairs = Vec::from_iter(tokens.iter().map(|token| format!("P{}:{offset}", token.grant.partition.partition)));
+    format!("BATCH_COMMIT topic=t group=g member=a offsets={} ownerships={}", pairs.join(","), encode(tokens))
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_batch_commit_may_include_revoked_partitions_until_their_release() {
+    let (cluster, mut client) = enabled(piped(1)).await;
+    let (a, _) = client.begin_handover().await;
+    let (all, stored) = (tokens(&a), || Vec::from_iter(cluster.committed("g", "t").into_values()));
+    for _ in 0..2 {
+        assert_eq!(client.ok(&commit_all(&all, 2)).await, "OK batched=6");
+    }
+    let kept = tokens(&client.acknowledge(&a).await);
+    assert_eq!(client.code(&commit_all(&all, 5)).await, FENCED);
+    assert_eq!(stored(), [2; 6]);
+    client.ok(&commit_all(&kept, 5)).await;
+    assert_eq!(stored(), [5, 5, 5, 2, 2, 2]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_batch_commit_rejects_a_repeated_partition_or_a_token_of_another_topic() {
+    let (cluster, mut client) = enabled(piped(1)).await;
+    let mut all = tokens(&client.enter("a").await);
+    assert_eq!(client.code(&commit_all(&[all[2].clone(), all[2].clone()], 1)).await, INVALID);
+    all[5].grant.partition.topic = "u".to_owned();
+    assert_eq!(client.code(&commit_all(&all, 1)).await, FENCED);
+    assert!(cluster.committed("g", "t").is_empty());
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_member_that_leaves_and_returns_cannot_use_its_old_session() {
+    let (_cluster, mut client) = enabled(piped(1)).await;
+    let old = client.enter("a").await;
+    client.ok(&line("LEAVE_GROUP", &old, &[])).await;
+    let new = client.enter("a").await;
+    assert!(new.session > old.session);
+    let other_registration = Grants { registration_epoch: new.registration_epoch + 1, ..new.clone() };
+    for stale in [old, other_registration] {
+        for command in ["HEARTBEAT", "LEAVE_GROUP"] {
+            assert_eq!(client.code(&line(command, &stale, &[])).await, FENCED);
+        }
+        client.assert_rejected(&tokens(&stale)[0], FENCED).await;
+    }
+    client.ok(&commit_all(&tokens(&new), 1)).await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_repeated_release_is_not_confirmed_before_the_first_is_stored() {
+    let (cluster, mut client) = enabled(Options { rebalance_lag: Duration::from_secs(1), ..piped(3) }).await;
+    let ((a, b), mut other) = (client.begin_handover().await, Client::connect(&cluster, 0).await);
+    let release = line("HEARTBEAT", &a, &revoked(&a));
+    cluster.clear_requests();
+    other.send(&release).await;
+    wait_until(&cluster, "the release", |cluster| !cluster.requests().is_empty()).await;
+    assert_eq!(client.code(&release).await, "coordinator_not_available");
+    assert_eq!(client.code(&line("HEARTBEAT", &Grants { session: 9, ..a }, &[])).await, FENCED);
+    assert!(cluster.group("g").unwrap().members["b"].is_empty());
+    other.frame().await.unwrap();
+    assert_eq!(epochs(&client.heartbeat(&b).await), [(3, 4), (4, 4), (5, 4)]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_fetch_with_a_token_reads_ahead_without_committing() {
+    let (cluster, mut client) = enabled(piped(1)).await;
+    let token = tokens(&client.enter("a").await).remove(0);
+    client.ok(&with_token("COMMIT_OFFSET", &token, 3)).await;
+    let fetch = |offset| format!("{} batch=2 isolation=read_committed", with_token("CONSUME", &token, offset));
+    assert!(client.send(&fetch(50)).await.offsets().await.is_empty());
+    for expected in [[5, 6], [7, 8]] {
+        assert_eq!(client.send(&fetch(5)).await.offsets().await, expected);
+    }
+    assert_eq!(cluster.committed("g", "t"), [(0, 3)].into());
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_prepared_transaction_blocks_fetches_and_whole_batches_with_its_partition() {
+    let (cluster, mut client) = enabled(piped(3)).await;
+    let all = tokens(&client.enter("a").await);
+    let mut writer = open(&cluster, 1).await.with_timeout(Duration::from_millis(100));
+    writer.send_offsets_with_ownership(&metadata("a"), [(0, 7)], Some(&encode(&all))).await.unwrap();
+    cluster.kill_broker(1).await.unwrap();
+    assert!(matches!(writer.commit().await, Err(WriterError::OutcomeUnknown { .. })));
+    for request in [with_token("CONSUME", &all[0], 8), commit_all(&all, 8)] {
+        assert_eq!(client.code(&request).await, "unstable_offset_commit");
+    }
+    assert!(cluster.committed("g", "t").is_empty());
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_fetch_with_a_token_is_retryable_while_the_coordinator_is_down() {
+    let (cluster, mut client) = enabled(piped(3)).await;
+    let a = client.enter("a").await;
+    cluster.move_coordinator("g", 1).unwrap();
+    cluster.kill_broker(1).await.unwrap();
+    let error = client.send(&with_token("CONSUME", &tokens(&a)[0], 0)).await.error().await;
+    assert_eq!((&*error.code, error.retryable), ("coordinator_not_available", Some(true)));
+}
+
+#[tokio::test(start_paused = true)]
+async fn without_a_quorum_commits_and_joins_are_retryable_and_change_nothing() {
+    let (cluster, mut client) = enabled(piped(3)).await;
+    let a = client.enter("a").await;
+    let before = cluster.group("g");
+    for broker in [1, 2] {
+        cluster.kill_broker(broker).await.unwrap();
+    }
+    for request in [commit_all(&tokens(&a), 1), format!("{JOIN} member=b")] {
+        let error = client.send(&request).await.error().await;
+        assert_eq!((&*error.code, error.retryable), ("coordinator_not_available", Some(true)));
+    }
+    assert_eq!(cluster.group("g"), before);
+    assert!(cluster.committed("g", "t").is_empty());
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_cooperative_group_cannot_be_registered_again() {
+    let (_cluster, mut client) = enabled(piped(1)).await;
+    client.enter("a").await;
+    let error = client.send("REGISTER_GROUP topic=t group=g").await.error().await;
+    assert!(error.code == REQUIRED || error.field("reason").is_some_and(|reason| reason.contains(REQUIRED)));
+}

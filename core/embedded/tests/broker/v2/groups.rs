@@ -110,3 +110,33 @@ async fn commits_fail_while_a_join_is_being_stored() {
     other.frame().await.unwrap();
     assert_eq!(client.code(&commit).await, "GEN_MISMATCH");
 }
+
+#[tokio::test(start_paused = true)]
+async fn remaining_members_lose_no_partition_to_a_leave_an_expiry_or_a_restart() {
+    for expires in [false, true] {
+        let (cluster, mut client) = start(1).await;
+        for name in ["a", "b", "c", "d"] {
+            client.join("g", name).await;
+        }
+        let before = cluster.group("g").unwrap().members;
+        let members = Vec::from_iter(before.keys().map(|id| format!("topic=t group=g member={id} generation=4")));
+        if expires {
+            cluster.advance(Duration::from_secs(8));
+            for member in &members[2..] {
+                client.ok(&format!("HEARTBEAT {member}")).await;
+            }
+            cluster.advance(Duration::from_secs(8));
+        } else {
+            client.ok(&format!("LEAVE_GROUP {}", members[0])).await;
+        }
+        let after = cluster.group("g").unwrap();
+        assert_eq!((after.generation, after.members.len()), (5, if expires { 2 } else { 3 }));
+        assert!(after.members.iter().all(|(id, owned)| before[id].iter().all(|number| owned.contains(number))));
+
+        cluster.kill_broker(0).await.unwrap();
+        cluster.restart_broker(0).await.unwrap();
+        assert_eq!(cluster.group("g").unwrap(), after);
+        let commit = format!("BATCH_COMMIT {} offsets=P0:1", members[3]);
+        assert_eq!(Client::connect(&cluster, 0).await.code(&commit).await, "GEN_MISMATCH");
+    }
+}
