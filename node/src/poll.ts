@@ -120,7 +120,7 @@ export class PollDriver {
       const found = runner.next()
       if (found === 'end') return
       if (found === 'wait') await this.#keepAlive.wait(runner.wait())
-      else if (found === 'rebalance') this.#dispatch(runner).catch(onError)
+      else if (found === 'rebalance') this.#dispatch(runner, onError).catch(onError)
       else onEvent(found)
     }
   }
@@ -180,8 +180,8 @@ export class PollDriver {
     }
   }
 
-  /** Calls the listeners for a rebalance, and waits for them. */
-  async #dispatch(poller: Operation): Promise<void> {
+  /** Calls the listeners for a rebalance, and waits for them. `onError` runs before the engine can deliver records again. */
+  async #dispatch(poller: Operation, onError?: (error: unknown) => void): Promise<void> {
     const [kind, entries] = poller.rebalance()
     const event = kind === 'lost' && this.#consumer.rawListeners(kind).length === 0 ? 'revoked' : kind
     const call: ListenerContext = { poller }
@@ -192,6 +192,9 @@ export class PollDriver {
         const listeners = this.#consumer.rawListeners(event) as ((partitions: TopicPartition[]) => unknown)[]
         for (const listener of listeners) await listener.call(this.#consumer, partitions(entries))
       })
+    } catch (error) {
+      if (onError === undefined) throw error
+      onError(error)
     } finally {
       // Background work that a listener started no longer counts as reentrant.
       call.poller = undefined

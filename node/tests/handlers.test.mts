@@ -275,6 +275,20 @@ void test('work that a handler returns without finishing it is not committed', a
   assert.equal(failure.record?.offset, 0n)
 })
 
+void test('no handler starts after an assigned listener has thrown', async (t) => {
+  const cluster = await startCluster(t, { records: 10 })
+  const consumer = consume(cluster, AUTO)
+  consumer.on('assigned', () => assert.fail('listener failed'))
+  await consumer.start()
+  await cluster.waitFor(() => consumer.stats().bufferedBytes > 0, { timeoutMs: TIMEOUT })
+  let calls = 0
+  await assert.rejects(
+    consumer.run(() => calls++),
+    /listener failed/,
+  )
+  assert.equal(calls, 0)
+})
+
 function* generator() {}
 async function* asyncGenerator() {}
 
