@@ -4,6 +4,7 @@ import assert from 'node:assert/strict'
 import { type ChildProcess, spawn } from 'node:child_process'
 import { once } from 'node:events'
 import { join } from 'node:path'
+import { finished } from 'node:stream/promises'
 import { test, type TestContext } from 'node:test'
 
 import { Consumer } from 'cursus-consumer'
@@ -41,6 +42,7 @@ function launch(t: TestContext, ...nodeArguments: string[]): Program {
 /** Waits for a program's end. */
 async function end({ process: program, errorOutput }: Program): Promise<number | string> {
   if (program.exitCode === null && program.signalCode === null) await once(program, 'exit')
+  await Promise.all([finished(program.stdout!), finished(program.stderr!)])
   return errorOutput.join('\n') || (program.exitCode ?? program.signalCode!)
 }
 

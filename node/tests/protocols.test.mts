@@ -107,6 +107,7 @@ void test('a revoked listener can commit when a cooperative close ends an idle l
   const consumer = consume(cluster, COOPERATIVE)
   consumer.on('revoked', () => consumer.commit())
   await pollUntil(consumer, (count) => count === 10)
+  await consumer.poll({ timeoutMs: 0 })
   const [next] = await Promise.all([consumer.records().next(), consumer.close()])
   assert.equal(next.done, true)
   assert.equal(await committed(cluster), 5)

@@ -381,7 +381,7 @@ async fn close_commits_stored_offsets_after_an_explicit_commit_times_out_and_fai
     assert!(consumer.poll(Some(Duration::ZERO)).await.unwrap().is_empty());
     cluster.fail_next("BATCH_COMMIT", 1, "coordinator_not_available").unwrap();
     let hold = cluster.hold("BATCH_COMMIT");
-    let explicit = consumer.commit_async((&batch).into(), Some(Duration::from_millis(500))).unwrap();
+    let explicit = consumer.commit_async((&batch).into(), Some(Duration::from_secs(2))).unwrap();
     within_timeout("the commit to arrive", hold.reached()).await;
     assert_eq!(explicit.await.unwrap_err().kind(), ErrorKind::CommitOutcomeUnknown);
     let release = async {
