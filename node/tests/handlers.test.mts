@@ -8,7 +8,7 @@ import { setImmediate as nextTurn } from 'node:timers/promises'
 import { ClosedError, type HandlerContext, HandlerFailedError, InvalidStateError, TimedOutError } from 'cursus-consumer'
 import { instrument } from 'cursus-consumer/opentelemetry'
 
-import { committed, consume, deferred, range, runNode, startCluster } from './support.mjs'
+import { committed, consume, deferred, range, runNode, startCluster, TIMEOUT } from './support.mjs'
 
 const AUTO = { enableAutoCommit: true }
 
@@ -278,7 +278,9 @@ void test('work that a handler returns without finishing it is not committed', a
 void test('no handler starts after an assigned listener has thrown', async (t) => {
   const cluster = await startCluster(t, { records: 10 })
   const consumer = consume(cluster, AUTO)
-  consumer.on('assigned', () => assert.fail('listener failed'))
+  consumer.on('assigned', () => {
+    throw new Error('listener failed')
+  })
   await consumer.start()
   await cluster.waitFor(() => consumer.stats().bufferedBytes > 0, { timeoutMs: TIMEOUT })
   let calls = 0
