@@ -269,7 +269,7 @@ mod tests {
         let Step::Wait(waiting) = client.step(&mut poll).unwrap() else { panic!("nothing is assigned yet") };
         assert_send(&poll);
         assert_send(&waiting);
-        // Await it on the runtime.
+        // Await the poll's wait future on the async runtime.
         let pending = SharedFuture::spawn(async move {
             waiting.await;
             Ok(())

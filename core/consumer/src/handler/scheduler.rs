@@ -64,7 +64,7 @@ pub(super) struct Work {
     pub(super) item: Item,
     pub(super) member: Option<Arc<MemberInfo>>,
     pub(super) lease: Option<Lease>,
-    /// The number of records claimed from the lease. The last one replaces the item.
+    /// How many further records the job has taken from `lease`. Its outcome applies to the last of them.
     pub(super) claimed: usize,
     /// When the job yielded during the lease. The wait that follows is not handler time.
     pub(super) suspended_at: OnceLock<Instant>,

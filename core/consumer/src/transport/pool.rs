@@ -113,7 +113,7 @@ impl Lease {
     pub(crate) async fn hedge(&self, partition: &TopicPartition, since: Instant, duration: Duration) -> Self {
         loop {
             self.connection.silence(since, duration).await;
-            // A connection that has been silent for almost as long is no better.
+            // Skip connections that have been silent for half of `duration`, because they may be stalled too.
             let silent = Instant::now() - duration / 2;
             let other = self
                 .pool

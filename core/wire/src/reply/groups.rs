@@ -265,7 +265,7 @@ pub struct MemberStatus {
     /// The time of the last heartbeat, in RFC 3339 format.
     #[serde(default)]
     pub last_heartbeat: String,
-    /// Its partitions.
+    /// The partitions assigned to this member.
     #[serde(default, deserialize_with = "in_json")]
     pub assignments: Vec<u32>,
 }
