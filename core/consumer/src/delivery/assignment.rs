@@ -17,7 +17,7 @@ type Removed = BTreeMap<TopicPartition, PartitionState>;
 pub(crate) struct Assignment(pub(super) Arc<Monitor>);
 
 impl Assignment {
-    /// Adds partitions under new epochs. An empty incremental assignment causes no callback.
+    /// Adds assigned partitions, each with a new assignment epoch. An empty incremental assignment causes no callback.
     pub(crate) fn install(
         &self,
         topic: &Topic,
@@ -93,7 +93,8 @@ impl Assignment {
         revoked.into_iter().collect()
     }
 
-    /// Waits until the revocation callback and the handlers have returned, and polled records are no longer in progress.
+    /// Waits until the revocation callback and the handlers have returned, and the application has finished the records
+    /// that it polled from these partitions.
     pub(crate) async fn drained(&self, partitions: &BTreeSet<TopicPartition>) {
         loop {
             let changed = self.0.changed();
@@ -104,7 +105,7 @@ impl Assignment {
         }
     }
 
-    /// Ends a graceful revocation. A partition that was assigned again in the meantime stays.
+    /// Ends a graceful revocation by removing the partitions, except those that were assigned again in the meantime.
     pub(crate) fn release(&self, partitions: &BTreeSet<TopicPartition>) -> OffsetMap {
         self.0.update(|inner| {
             let removed = inner.remove(|partition, state| state.revoking && partitions.contains(partition));
@@ -140,7 +141,7 @@ impl Assignment {
         self.0.lock().topics.any_member()
     }
 
-    /// Updates the group metadata of an assignment that continues.
+    /// Updates the member id, generation and ownership tokens of a topic's assignment, without changing its partitions.
     pub(crate) fn update_member(&self, topic: &Topic, member: MemberInfo) {
         if let Some(current) = self.0.lock().topics.member_of(topic) {
             *current = Arc::new(member);
@@ -150,7 +151,8 @@ impl Assignment {
 
 fn report_stale(inner: &mut Inner, removed: &Removed) {
     inner.events.mark_lost(|partition| removed.contains_key(partition));
-    // An unsubscribed topic needs no error.
+    // The application expects to lose the partitions of a topic that it unsubscribed from, so they cause no rebalancing
+    // error.
     let stale = removed.keys().filter(|partition| inner.topics.is_active(&partition.topic));
     stale.for_each(|partition| inner.events.add_stale(partition));
 }

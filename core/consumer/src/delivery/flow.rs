@@ -26,7 +26,7 @@ impl Flow {
         check_assigned(&mut self.0.lock(), partitions, "seek")
     }
 
-    /// Stops delivering and fetching. Pauses all the partitions or none.
+    /// Stops delivering and fetching these partitions. Pauses none of them if any is not assigned.
     pub(crate) fn pause(&self, partitions: &[TopicPartition]) -> Result<()> {
         let mut inner = self.0.lock();
         check_assigned(&mut inner, partitions, "pause")?;
@@ -35,7 +35,8 @@ impl Flow {
         Ok(())
     }
 
-    /// Resumes all the partitions or none.
+    /// Resumes these partitions, or none of them if any is not assigned. Returns those whose evicted records must be
+    /// fetched again.
     pub(crate) fn resume(&self, partitions: &[TopicPartition]) -> Result<Refetch> {
         self.0.update(|inner| {
             check_assigned(inner, partitions, "resume")?;
@@ -69,7 +70,8 @@ impl Flow {
                 state.acks.skip_to(offset);
             }
         } else {
-            // Handlers get their unfinished records again.
+            // Go back at least to the first unfinished record, because the seek discards the records queued for
+            // handlers.
             let offset = if inner.polls.has_handlers() { offset.min(state.acks.first_open()) } else { offset };
             inner.seek(partition, offset);
         }

@@ -1,4 +1,5 @@
-//! The handler scheduler's side of the buffer. Handlers replace polls while a run is active.
+//! The interface through which the handler scheduler takes records from the buffer. Polls fail while handlers are
+//! attached.
 
 use std::sync::Arc;
 
@@ -14,8 +15,9 @@ use crate::types::{State, TopicPartition};
 pub(crate) struct Handlers(pub(super) Arc<Monitor>);
 
 impl Handlers {
-    /// Reserves the records for handlers. From now on only completed handlers store offsets. With `is_unordered`, records
-    /// of a partition complete out of order, so even an explicit commit stops at the first unfinished one.
+    /// Switches delivery from polls to handlers, so that an offset is stored only when its handler completes. With
+    /// `is_unordered`, records of a partition complete out of order, so even an explicit commit stops at the first
+    /// unfinished one.
     pub(crate) fn attach(&self, is_unordered: bool) -> Result<Refetch> {
         self.0.update(|inner| {
             if inner.stop_deadline.is_none() || inner.polls.has_handlers() {
@@ -40,7 +42,8 @@ impl Handlers {
         self.0.lock().polls.has_handlers()
     }
 
-    /// Runs one critical section of the scheduler. The leases of other handlers stay valid.
+    /// Runs `action` for the scheduler under the delivery lock. Unlike most uses of that lock, this does not revoke
+    /// leases (records that handlers take without locking).
     pub(crate) fn access<T>(&self, action: impl FnOnce(&mut HandlerView<'_>) -> T) -> (T, EngineRequests) {
         let mut inner = self.0.lock_keeping_leases();
         let mut view =
@@ -88,7 +91,8 @@ impl HandlerView<'_> {
         self.inner.stop_deadline
     }
 
-    /// Changes whenever the result of [`hold_partitions`](Self::hold_partitions) or a stop may have changed.
+    /// A value that changes whenever a stop begins or the result of [`hold_partitions`](Self::hold_partitions) may
+    /// differ.
     pub(crate) fn version(&self) -> (u64, bool, bool) {
         (self.inner.buffer.version(), self.inner.events.has_callback(), self.inner.stop_deadline.is_some())
     }
@@ -101,20 +105,22 @@ impl HandlerView<'_> {
     pub(crate) fn skip_poll_errors(&mut self) {
         if self.inner.events.take_timeout().is_some() {
             self.requests.rejoin = true;
-            // A call that ignores its cancellation must not make the next assignment expire immediately.
+            // Without this, a handler that ignores its cancellation would exceed the poll interval again right after
+            // the rejoin.
             self.inner.polls.restart_timer();
             self.inner.activity.have_handlers_stalled = true;
             let setting = self.config.spelling.spell("max_poll_interval_ms");
             tracing::warn!(
                 target: "cursus_consumer::stalled",
-                "no handler returned within {setting}, so the calls were cancelled and the consumer rejoins its group: set a handler \
-                 timeout, or raise that setting"
+                "no handler returned within {setting}, so the running handlers were cancelled and the consumer \
+                 rejoins its group: set a handler timeout, or raise that setting"
             );
         }
         self.notifies |= !self.inner.events.take_stale().is_empty() || self.requests.rejoin;
     }
 
-    /// Takes new partitions once their assignment callback has returned, and lists all that the handlers hold.
+    /// Gives newly assigned partitions to the handlers once the assignment callback has returned. Returns all
+    /// partitions that the handlers hold.
     pub(crate) fn hold_partitions(&mut self) -> Vec<(TopicPartition, PartitionSnapshot)> {
         let may_take = !self.inner.events.has_callback() && self.inner.stop_deadline.is_none();
         let held = self.inner.buffer.iter_mut(None).filter_map(|(partition, state)| {
@@ -124,7 +130,7 @@ impl HandlerView<'_> {
         held.collect()
     }
 
-    /// Lets a revocation or a stop proceed.
+    /// Records that the handlers have finished with a partition, so that its revocation or a stop can proceed.
     pub(crate) fn release(&mut self, partition: &TopicPartition) {
         self.inner.buffer.get_mut(partition).into_iter().for_each(|state| state.is_held = false);
         self.notify();
@@ -153,26 +159,30 @@ impl HandlerView<'_> {
         Some(slice)
     }
 
-    /// Marks records as processed, unless a seek came in between. Returns the end of the processed prefix.
+    /// Marks records as processed, and returns the partition's first unfinished offset. Returns `None` if a seek or
+    /// rebalance has happened since they were fetched.
     pub(crate) fn complete(&mut self, slice: &Slice) -> Option<u64> {
         let state = self.inner.buffer.get_mut(&slice.partition).filter(|state| state.is_source_of(slice))?;
         state.complete(slice.first_offset()..slice.next_offset());
         Some(state.acks.first_open())
     }
 
-    /// Leases dequeued records to a handler. Claiming one marks all earlier records of the partition as processed.
+    /// Lets a handler take these dequeued records one by one without locking. Taking one marks all earlier records of
+    /// the partition as processed.
     pub(crate) fn lease(&mut self, slice: Slice) -> Lease {
         let (grant, lease) = Grant::new(self.config.consumer_id, slice);
         self.inner.leases.push(grant);
         lease
     }
 
-    /// Revokes the lease of one partition, or all leases.
+    /// Ends lock-free access to the records of the partition with this assignment epoch, or of all partitions if it is
+    /// `None`.
     pub(crate) fn revoke_leases(&mut self, epoch: Option<AssignmentEpoch>) {
         self.inner.revoke_leases(|slice| epoch.is_none_or(|epoch| slice.epoch == epoch));
     }
 
-    /// Reports the number of running jobs, and whether a call has returned, for `max_poll_interval_ms`.
+    /// Updates the `max_poll_interval_ms` timer with the number of busy handlers, and whether a handler call has just
+    /// returned.
     pub(crate) fn set_running(&mut self, count: usize, has_returned: bool, now: Instant) {
         self.inner.polls.set_running(count, has_returned, now);
     }
@@ -189,7 +199,7 @@ impl HandlerView<'_> {
         self.notify();
     }
 
-    /// Returns the records to polls, starting at the first unfinished record of each partition.
+    /// Switches delivery from handlers back to polls, which resume at the first unfinished record of each partition.
     pub(crate) fn detach(&mut self) {
         self.revoke_leases(None);
         self.requests.refetch.extend(rewind(self.inner));

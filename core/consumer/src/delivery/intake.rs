@@ -1,4 +1,4 @@
-//! The fetchers' side of the buffer: reserve memory, then push the response.
+//! The interface through which fetchers fill the prefetch buffer: they reserve memory, then push the fetched records.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
@@ -41,7 +41,7 @@ impl Intake {
         Ok(Reservation(Arc::new(Reserved { monitor: monitor.clone(), bytes: estimate.into(), arriving: 0.into() })))
     }
 
-    /// Replaces a reservation with the fetched records. Returns the next offset to fetch.
+    /// Adds fetched records to the buffer and releases the memory reserved for them. Returns the next offset to fetch.
     pub(crate) fn push(
         &self,
         partition: &TopicPartition,
@@ -72,15 +72,16 @@ impl Intake {
 /// Buffer memory for one fetch. Dropping it releases the memory.
 pub(crate) struct Reservation(Arc<Reserved>);
 
-/// The counters change only under the delivery lock.
+/// The memory reserved for one fetch. Its counters change only under the delivery lock.
 struct Reserved {
     monitor: Arc<Monitor>,
     bytes: AtomicU64,
-    /// The size of the responses being read. A hedged fetch can have two.
+    /// The total size of the responses being read. There can be two if the fetch was hedged (sent on a second
+    /// connection).
     arriving: AtomicU64,
 }
 
-/// The response to a fetch on one connection.
+/// Accounts for the memory of a fetch response while it is read from one connection.
 pub(crate) struct Arrival {
     reserved: Arc<Reserved>,
     length: AtomicU64,
@@ -93,7 +94,8 @@ impl Reservation {
 }
 
 impl Arrival {
-    /// Waits until the response's actual size fits. This bounds memory even if the estimates of all partitions are too low.
+    /// Waits until the response's actual size fits into the buffer. This bounds memory even if the estimates of all
+    /// partitions are too low.
     pub(crate) async fn admit(&self, length: u64) {
         while let Some(freed) = self.try_admit(length) {
             freed.await;
@@ -118,7 +120,8 @@ impl Arrival {
     /// Releases the memory of a response whose connection failed.
     pub(crate) fn lost(&self) {
         let buffer = &mut self.reserved.monitor.lock().buffer;
-        // If the hedged copy has been pushed, that released both.
+        // If the duplicate fetch on another connection has finished first, pushing its records released this memory
+        // too.
         let length = self.length.swap(0, Relaxed).min(self.reserved.arriving.load(Relaxed));
         self.reserved.arriving.fetch_sub(length, Relaxed);
         buffer.budget.release(0, length);
@@ -134,7 +137,8 @@ impl Drop for Reserved {
     }
 }
 
-/// Releases memory that was granted to a fetcher just before its cancellation.
+/// A fetcher's wait for memory. If the fetcher is cancelled just after the memory was granted, dropping this releases
+/// it.
 struct Queued<'a> {
     monitor: &'a Monitor,
     estimate: u64,

@@ -12,7 +12,8 @@ impl Lifecycle {
         self.0.lock().state
     }
 
-    /// Completes at the next change. Create it before checking the state, so that no change is missed.
+    /// Returns a future that completes at the next change of the delivery state. Create it before checking that state,
+    /// so that no change is missed.
     pub(crate) fn changed(&self) -> Changed {
         self.0.changed()
     }

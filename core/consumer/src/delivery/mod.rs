@@ -5,9 +5,11 @@
 //! is the interface for one kind of caller, and each of its methods is one critical section.
 //!
 //! Fetches, records and commits carry counters that identify stale work:
-//! - The *assignment epoch* is unique to one assignment of one partition. Nothing from an earlier one is delivered or committed.
-//! - The *fetch epoch* increases when buffered records are discarded. A response from an earlier one is dropped.
-//! - The *seek epoch* increases on a seek, a rewind or a backwards reset. Records from an earlier one cannot be requeued.
+//! - The *assignment epoch* is unique to one assignment of one partition. No record or offset from an earlier
+//!   assignment is delivered or committed.
+//! - The *fetch epoch* increases when buffered records are discarded. The response to an earlier fetch is then dropped.
+//! - The *seek epoch* increases on a seek, a rewind or a backwards reset. Records fetched before that cannot be put
+//!   back into the buffer.
 
 mod assignment;
 mod flow;

@@ -14,7 +14,7 @@ impl Notifications {
         self.0.lock().events.enable_callbacks();
     }
 
-    /// Returns the next event, unless one is being handled.
+    /// Returns the next rebalance event whose callback may start. Returns `None` while another event is being handled.
     pub(crate) fn next_rebalance(&self) -> Option<RebalanceEvent> {
         let mut inner = self.0.lock();
         if inner.events.is_in_callback() {
@@ -36,8 +36,8 @@ impl Notifications {
     }
 }
 
-/// A rebalance event that is being passed to a callback. No records are delivered and no
-/// [`WakeUp`](crate::driver::WakeUp) fires for them while it exists.
+/// A rebalance event that is being passed to a callback. While the event exists, no records are delivered, and buffered
+/// records do not trigger a [`WakeUp`](crate::driver::WakeUp).
 ///
 /// Call [`done`](Self::done) after the callback, even if it failed. Dropping the event instead puts it back at the
 /// front of the queue.
@@ -49,7 +49,7 @@ pub struct RebalanceEvent {
 }
 
 impl RebalanceEvent {
-    /// The change of the assignment.
+    /// Returns the partitions that were assigned or revoked.
     pub fn rebalance(&self) -> &Rebalance {
         self.rebalance.as_ref().expect("only done() takes the event")
     }
@@ -96,7 +96,7 @@ pub struct WakeUp {
 }
 
 impl WakeUp {
-    /// Requests one call. Does nothing if already armed, and does not start the consumer.
+    /// Requests one call of the wake-up function. Does nothing if already armed, and does not start the consumer.
     pub fn arm(&self) {
         let mut inner = self.monitor.lock();
         let (state, is_ready) = (inner.state, inner.is_ready());
@@ -110,7 +110,7 @@ impl WakeUp {
         self.monitor.notify_if(inner.polls.begin_wait(), inner);
     }
 
-    /// Cancels the request. A call that has already been triggered may still run.
+    /// Cancels the call that `arm` requested. A call that has already been triggered may still run.
     pub fn disarm(&self) {
         let mut inner = self.monitor.lock();
         if inner.wakers.get(self.key).is_some_and(|waker| std::mem::take(&mut waker.is_armed)) {

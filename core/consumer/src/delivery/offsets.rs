@@ -13,7 +13,8 @@ use crate::types::{OffsetMap, State, TopicPartition, listed};
 pub(crate) struct Offsets(pub(super) Arc<Monitor>);
 
 impl Offsets {
-    /// Records that these offsets are about to be committed. Fails with the rebalancing error if any is stale.
+    /// Records that these offsets are about to be committed. Fails with the rebalancing error if any is from an
+    /// assignment that has ended.
     pub(crate) fn submit(&self, offsets: &FencedOffsets) -> Result<()> {
         let mut inner = self.0.lock();
         check_epochs(&inner, offsets)?;
@@ -25,7 +26,8 @@ impl Offsets {
         Ok(())
     }
 
-    /// Validates explicit offsets and attaches the current epochs.
+    /// Validates the offsets that the application passed to a commit, and adds each partition's current assignment
+    /// epoch.
     pub(crate) fn of_explicit(&self, offsets: &OffsetMap) -> Result<FencedOffsets> {
         let inner = self.0.lock();
         inner.check_open()?;
@@ -75,14 +77,16 @@ impl Offsets {
         Ok(fenced)
     }
 
-    /// In `ack` mode and with unordered handlers, no commit passes the first unfinished record.
+    /// The highest offset that may be committed. In `ack` mode, and if handlers finish out of order, that is the offset
+    /// of the first unfinished record. Otherwise there is no limit.
     fn commit_limit(&self, inner: &Inner, state: &PartitionState) -> u64 {
         let is_capped = inner.offsets.is_unordered || self.0.config.commit_mode == CommitMode::Ack;
         if is_capped { state.acks.first_open() } else { u64::MAX }
     }
 
-    /// The offsets for a commit without arguments: all polled records, or with acks or handlers the processed prefix. Stops
-    /// before `undelivered` records, which a binding still holds, and before the unfinished item of an ended iterator.
+    /// The offsets for a commit without arguments. They cover all polled records or, with acks or handlers, those
+    /// before the first unfinished one. They stop before `undelivered` records, which a binding has not passed to the
+    /// application yet, and before a record that an ended iterator left unprocessed.
     pub(crate) fn of_all(&self, undelivered: &[FramePart]) -> Result<FencedOffsets> {
         let mut inner = self.0.lock();
         inner.check_open()?;
@@ -100,7 +104,8 @@ impl Offsets {
         }
         let offset_of = |(partition, state): (&TopicPartition, &PartitionState)| {
             let returned = state.returned.filter(|_| !inner.offsets.uses_acks && !inner.polls.has_handlers());
-            // A close may follow a failure in the middle of the last batch, and its revocation callback cannot know that.
+            // The application may be closing because it failed in the middle of its last batch. A commit from the
+            // revocation callback must therefore not cover that batch.
             let is_interrupted =
                 inner.stop_deadline.is_some() && state.is_reported && inner.polls.is_awaited_for(partition);
             let returned = returned.filter(|_| !is_interrupted);
@@ -113,7 +118,8 @@ impl Offsets {
         Ok(inner.buffer.iter().filter_map(offset_of).collect())
     }
 
-    /// Submits and returns a topic's stored but uncommitted offsets, for an automatic commit.
+    /// Returns a topic's processed but uncommitted offsets for an automatic commit, and records that they are about to
+    /// be committed.
     pub(crate) fn uncommitted(&self, topic: &Topic) -> FencedOffsets {
         let submit = |(partition, state): (&TopicPartition, &mut PartitionState)| {
             let offset = state.uncommitted()?;
@@ -210,7 +216,8 @@ impl Offsets {
     }
 }
 
-/// Lowers an offset to `limit`. Returns `None` if that leaves nothing to commit.
+/// Caps an offset at `limit`. Returns `None` if the cap lowers it to 0, or below an offset already submitted for a
+/// commit.
 fn capped(state: &PartitionState, offset: u64, limit: u64) -> Option<u64> {
     if offset <= limit { Some(offset) } else { (limit >= state.submitted && limit > 0).then_some(limit) }
 }

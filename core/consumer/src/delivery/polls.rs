@@ -10,7 +10,8 @@ use crate::error::{Error, ErrorKind, Result};
 use crate::settings::CommitMode;
 use crate::types::{Iteration, Rebalance, State, listed};
 
-/// The memory of leased records is released only when the lease ends, so leases are short.
+/// The most records in one lease (records that an iterator takes without locking). It is small because their buffer
+/// memory is released only when the lease ends.
 const MAX_LEASE: usize = 1_000;
 
 pub(crate) struct Polls(pub(super) Arc<Monitor>);
@@ -43,7 +44,8 @@ impl Polls {
         inner.polls.elapsed().filter(|_| inner.check_open().is_ok() && inner.topics.has_assignment())
     }
 
-    /// Takes the poll-timeout error that the next poll would return.
+    /// Removes and returns the error for an exceeded `max_poll_interval_ms`, which the next poll would otherwise
+    /// return.
     pub(crate) fn take_timeout(&self) -> Option<Error> {
         self.0.lock().events.take_timeout()
     }
@@ -79,7 +81,8 @@ impl Polls {
         Some(Batch::new(self.0.config.consumer_id, member, slices))
     }
 
-    /// Puts back a batch that never reached the application. Stale records are dropped.
+    /// Puts back a batch that never reached the application. Records from before a seek or rebalance are dropped
+    /// instead.
     pub(crate) fn requeue(&self, batch: &Batch) {
         if batch.consumer == self.0.config.consumer_id {
             let mut inner = self.0.lock();
@@ -97,7 +100,8 @@ impl Polls {
                 let slices = inner.buffer.deliverable().flat_map(|state| &state.queue);
                 let available = slices.map(|slice| slice.records.len()).sum();
                 let bytes: u64 = inner.buffer.deliverable().map(|state| state.buffered).sum();
-                // Prefetching may stop well below the buffer's limit, after which the batch could not grow.
+                // Treat a half-full buffer as full: prefetching may stop well below the limit, and then the batch could
+                // not grow.
                 let limit = (self.0.config.max_buffered / 2).min(self.0.config.max_poll_bytes as u64);
                 timer.is_due(available, bytes >= limit, now).then_some(())?;
             }
@@ -137,7 +141,8 @@ impl Polls {
         })
     }
 
-    /// Remembers the last item of an iterator, in case the application leaves the loop before it has processed the item.
+    /// Remembers the record or batch that an iterator has just returned, in case the application leaves the loop before
+    /// processing it.
     fn on_item(&self, inner: &mut Inner, iterator: &IteratorState, slices: &[Slice]) {
         match self.0.config.commit_mode {
             CommitMode::Auto => inner.offsets.on_item(slices),
@@ -153,7 +158,8 @@ impl Polls {
         self.0.notify_if(inner.ack_loops.end(iterator.id()) && inner.requeue_ended_loops(), inner);
     }
 
-    /// Marks an iterator's last item as processed without dequeuing. Errors are left to the next step.
+    /// With auto-commit, marks the record or batch that an iterator last returned as processed, without dequeuing
+    /// another. Errors are ignored, because the iterator's next call returns them.
     pub(crate) fn advance(&self, iterator: &IteratorState) {
         let _ = self.try_advance(&mut self.0.lock(), iterator);
     }
@@ -177,11 +183,13 @@ impl Polls {
         match self.try_advance(&mut inner, iterator) {
             Ok(()) => {}
             Err(error) if error.kind() != ErrorKind::Closed => return Err(error),
-            // The loop must outlast the final commit, because the program may exit right after it.
+            // Do not end the application's loop before the final commit is done, because the program may exit right
+            // after the loop.
             Err(_) => return Ok(if inner.state == State::Closed { Iteration::End } else { Iteration::Wait }),
         }
         let now = inner.polls.restart_timer();
-        // Iterators skip the rebalancing error, which may unblock an assignment callback.
+        // Iterators discard the rebalancing error. An assignment callback may be waiting for that, so waiters are woken
+        // below.
         let skipped_error = !inner.events.take_stale().is_empty();
         let may_deliver = may_deliver(&mut inner)?;
         let was_awaited = inner.polls.on_poll();
@@ -191,7 +199,8 @@ impl Polls {
     }
 }
 
-/// Enforces the order: revocation callback, rebalancing error, assignment callback, records.
+/// Whether records may be delivered. After a rebalance the application must see, in this order: the revocation
+/// callback, the rebalancing error (returned as `Err` here), the assignment callback, and only then records.
 fn may_deliver(inner: &mut Inner) -> Result<bool> {
     if inner.events.is_in_callback() || matches!(inner.events.peek(), Some(Rebalance::Revoked(_))) {
         return Ok(false);
@@ -208,10 +217,11 @@ fn take_poll_error(inner: &mut Inner) -> Error {
     inner.events.take_timeout().unwrap_or_else(|| {
         let stale = inner.events.take_stale();
         let message = format!(
-            "a rebalance ended the assignment of {}: records polled from there can no longer be committed. Poll to continue",
+            "a rebalance ended the assignment of {}: records already polled from these partitions can no longer be committed. Poll to continue",
             listed(&stale)
         );
-        // A partition that was assigned again counts as stale, because its earlier records are.
+        // A partition that was revoked and assigned again is not listed as owned, because its earlier records cannot be
+        // committed.
         let owned = inner.buffer.keys().filter(|partition| !stale.contains(partition)).cloned().collect();
         Error::rebalancing(message, stale.into_iter().collect(), owned)
     })

@@ -11,7 +11,8 @@ use crate::types::{State, TopicPartition};
 pub(crate) struct Progress(pub(super) Arc<Monitor>);
 
 impl Progress {
-    /// Stores a log's bounds, or forgets them. `fetched` is the fetch position from before the request.
+    /// Stores a partition's start and end offsets, or forgets them if `bounds` is `None`. `fetched` is the fetch
+    /// position at the time `requested`, when the leader was asked for them.
     pub(crate) fn set_bounds(
         &self,
         partition: &TopicPartition,
@@ -71,7 +72,8 @@ impl Progress {
     pub(crate) fn is_stuck(&self, limit: Duration) -> bool {
         let inner = self.0.lock();
         let busy = inner.polls.elapsed();
-        // A run rejoins by itself. Its handlers are no longer stuck if the new assignment leaves them idle.
+        // With handlers, the consumer rejoins automatically after a poll timeout. Stalled handlers stop counting as
+        // stuck once the new assignment is installed and none of them is running.
         inner.activity.have_handlers_stalled && (busy.is_some() || inner.state == State::Rebalancing)
             || inner.events.has_timeout()
             || inner.topics.has_assignment() && busy >= Some(limit)

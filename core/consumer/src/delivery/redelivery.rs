@@ -9,7 +9,7 @@ use crate::{batch::Slice, error::Result, settings::CommitMode, types::TopicParti
 pub(crate) struct Redelivery(pub(super) Arc<Monitor>);
 
 impl Redelivery {
-    /// Rewinds to each of these records and to every record after it in its batch.
+    /// Moves the positions back, so that these records and all that follow them in their batches are delivered again.
     pub(crate) fn nack(&self, slices: &[Slice]) -> Result<Refetch> {
         let mut inner = self.0.lock();
         inner.check_pollable()?;
@@ -19,8 +19,8 @@ impl Redelivery {
         Ok(rewound)
     }
 
-    /// In `ack` mode, requeues the records that ended loops left unacknowledged. Call it before each poll, with `None`, and
-    /// before each step of an iterator.
+    /// In `ack` mode, requeues the records that ended loops left unacknowledged. Call it before each poll, with `None`,
+    /// and before an iterator takes its next record or batch.
     #[inline]
     pub(crate) fn restart_after_loop(&self, iterator: Option<&IteratorState>) -> Refetch {
         if self.0.config.commit_mode != CommitMode::Ack {

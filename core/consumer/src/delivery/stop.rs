@@ -26,13 +26,15 @@ impl Stop {
         self.0.lock().stop_deadline
     }
 
-    /// Whether a revocation callback would run in a cooperative group, where it must be able to commit.
+    /// Whether the consumer is open, has rebalance callbacks and is in a cooperative group. Its revocation callback
+    /// must then run before the close, so that the callback can still commit.
     pub(crate) fn has_cooperative_callback(&self) -> bool {
         let inner = self.0.lock();
         inner.check_open().is_ok() && inner.events.are_enabled() && inner.topics.is_cooperative()
     }
 
-    /// Waits until the handlers have drained, or the application's loop has finished its current records.
+    /// Waits until the running handlers have finished, or the application's poll loop has processed its current
+    /// records.
     pub(crate) async fn idle(&self) {
         self.until(|inner| !inner.buffer.iter().any(|(partition, state)| inner.is_busy(partition, state))).await;
     }
@@ -50,7 +52,8 @@ impl Stop {
         });
     }
 
-    /// Waits for the callbacks and, with `awaits_acks`, for the acknowledgements of delivered records.
+    /// Waits until all rebalance callbacks have returned and, with `awaits_acks`, all delivered records are
+    /// acknowledged.
     pub(crate) async fn settled(&self, awaits_acks: bool) {
         let is_open = |state: &PartitionState| state.acks.oldest().is_some_and(|(offset, _)| offset < state.position);
         self.until(|inner| {

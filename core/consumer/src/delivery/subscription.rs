@@ -11,7 +11,8 @@ use crate::types::listed;
 pub(crate) struct Subscription(pub(super) Arc<Monitor>);
 
 impl Subscription {
-    /// Once this returns, no record of another topic is delivered. Its offsets can be committed until the revocation ends.
+    /// Replaces the subscribed topics. Once this returns, no record of a removed topic is delivered, but that topic's
+    /// offsets can be committed until its revocation ends.
     pub(crate) fn set(&self, topics: &BTreeSet<Topic>) {
         self.replace(|inner| {
             inner.polls.restart_timer();
@@ -20,7 +21,8 @@ impl Subscription {
         });
     }
 
-    /// Keeps the current topics that match. The engine finds the others and calls [`resolve`](Self::resolve).
+    /// Subscribes to a pattern, keeping the current topics that match it. The engine looks up the other matching topics
+    /// and calls [`resolve`](Self::resolve).
     pub(crate) fn set_pattern(&self, pattern: Pattern) {
         self.replace(|inner| {
             inner.polls.restart_timer();
@@ -54,7 +56,7 @@ impl Subscription {
         }
     }
 
-    /// The subscribed pattern, and whether it has been resolved.
+    /// The subscribed pattern, and whether it has been matched against the cluster's topics.
     pub(crate) fn pattern(&self) -> Option<(Pattern, bool)> {
         self.0.lock().topics.pattern.clone()
     }
@@ -72,7 +74,7 @@ impl Subscription {
         self.0.lock().topics.was_ever_subscribed(topic)
     }
 
-    /// Ends the revocation of a dropped topic.
+    /// Forgets an unsubscribed topic once its revocation has ended.
     pub(crate) fn remove_dropped(&self, topic: &Topic) {
         self.update_if(|inner| {
             inner.topics.remove(topic);
@@ -80,12 +82,14 @@ impl Subscription {
         });
     }
 
-    /// A missing topic does not keep the consumer in `Rebalancing`.
+    /// Records whether a topic is missing from the cluster. A missing topic does not keep the consumer in
+    /// `Rebalancing`.
     pub(crate) fn set_missing(&self, topic: &Topic, is_missing: bool) {
         self.update_if(|inner| inner.topics.set_missing(topic, is_missing));
     }
 
-    /// Keeps the consumer in `Rebalancing` although every topic has an assignment.
+    /// Records whether an incremental rebalance is in progress, which keeps the consumer in `Rebalancing` even if every
+    /// topic has an assignment.
     pub(crate) fn set_rebalancing(&self, is_rebalancing: bool) {
         self.update_if(|inner| std::mem::replace(&mut inner.topics.is_rebalancing, is_rebalancing) != is_rebalancing);
     }

@@ -5,26 +5,28 @@ use std::collections::{BTreeMap, BTreeSet};
 use super::{batch_history::Span, partition::PartitionState};
 use crate::batch::Slice;
 
-/// The loops over a consumer in `ack` mode, of which several may run at once.
+/// The application's iterator loops over a consumer in `ack` mode, of which several may run at once.
 #[derive(Default)]
 pub(crate) struct AckLoops {
     /// The current record or batch of each running loop, by iterator id. Empty while the loop waits for the next one.
     running: BTreeMap<u64, Vec<Slice>>,
-    /// The current items of loops that have ended, until they are requeued.
+    /// The last record or batch of each loop that has ended, kept until it is requeued.
     ended: Vec<Slice>,
-    /// A loop may have abandoned earlier records too, which are no longer in memory.
+    /// A loop may have left earlier records unacknowledged too. Those are no longer in memory, and must be fetched
+    /// again.
     pub(crate) needs_rewind: bool,
 }
 
 impl AckLoops {
     pub(crate) fn begin(&mut self, iterator: u64) {
-        // A failed stream pipeline cannot end its loop while that waits for a record.
+        // A loop that is waiting for a record may already be abandoned: a failed stream pipeline cannot end its
+        // iterator during that wait. So check for unacknowledged records as if that loop had ended.
         self.needs_rewind |= self.is_any_waiting();
         self.running.insert(iterator, Vec::new());
     }
 
-    /// Returns true if another loop waits for the ended loop's item. Otherwise the application can still acknowledge the
-    /// item before its next loop or poll.
+    /// Records the end of a loop. Returns true if another loop is waiting for records, and should get the ended loop's
+    /// last record or batch now. Otherwise the application can still acknowledge that before its next loop or poll.
     pub(crate) fn end(&mut self, iterator: u64) -> bool {
         let Some(current) = self.running.remove(&iterator) else { return false };
         self.ended.extend(current);
@@ -46,8 +48,9 @@ impl AckLoops {
         self.running.values().any(Vec::is_empty)
     }
 
-    /// If the partition has an unacknowledged record that is neither queued nor the item of a running loop, returns the span
-    /// from its first unacknowledged record, unless a seek has skipped that one.
+    /// Returns the offsets to deliver again, from the partition's first unacknowledged record on, if some
+    /// unacknowledged record is neither buffered nor being processed by a running loop. Returns `None` if a seek has
+    /// skipped that first record.
     pub(crate) fn abandoned(&self, state: &PartitionState) -> Option<Span> {
         let (oldest, _) = state.acks.oldest().filter(|(oldest, _)| *oldest >= state.start)?;
         let current = self.running.values().flatten().filter(|slice| state.is_source_of(slice));

@@ -10,18 +10,19 @@ use super::delivery_times::DeliveryTimes;
 /// transactions) count as acknowledged.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Acks {
-    /// Everything below is acknowledged.
+    /// All offsets below this one are acknowledged.
     done: u64,
-    /// Everything below was delivered.
+    /// All offsets below this one were delivered or skipped.
     delivered: u64,
     /// Acknowledged ranges above `done`, as start and end.
     ahead: BTreeMap<u64, u64>,
-    /// `ahead` outgrew its limit and was cleared, so the prefix is unknown.
+    /// `ahead` exceeded `MAX_RANGES` and was cleared, so it is unknown which offsets above `done` are acknowledged.
     overflowed: bool,
     times: DeliveryTimes,
 }
 
-/// Bounds `ahead` for applications that never acknowledge, since every control record adds a range.
+/// The most acknowledged ranges to track. Every control record adds one, so they would grow without limit if the
+/// application never acknowledged.
 const MAX_RANGES: usize = 65_536;
 
 impl Acks {
@@ -74,7 +75,8 @@ impl Acks {
         self.delivered = self.delivered.max(offset);
     }
 
-    /// Whether tracking has overflowed. It resumes once every delivered record is committed.
+    /// Whether there were too many separate acknowledged ranges to track. Tracking resumes once every delivered record
+    /// is committed.
     pub(crate) fn has_overflowed(&self) -> bool {
         self.overflowed
     }
@@ -99,7 +101,7 @@ impl Acks {
         self.done
     }
 
-    /// Returns the new end of the contiguous prefix if it has grown.
+    /// Acknowledges one offset. Returns the lowest unacknowledged offset if that has advanced.
     pub(crate) fn acknowledge(&mut self, offset: u64) -> Option<u64> {
         self.acknowledge_all(offset..offset + 1)
     }

@@ -6,7 +6,8 @@ use std::ops::Range;
 use super::{buffer::Buffer, partition::PartitionState};
 use crate::batch::{AssignmentEpoch, Slice};
 
-/// How many spans of earlier batches are remembered: about a million records with the default settings.
+/// How many spans (consecutive records of one partition) of earlier batches are remembered: about a million records
+/// with the default settings.
 const MAX_SPANS: usize = 4_096;
 
 /// Consecutive records of one partition within a batch.
@@ -50,7 +51,7 @@ impl BatchHistory {
         self.spans.extend(slices.iter().enumerate().map(|(i, slice)| Span { starts_batch: i == 0, ..Span::of(slice) }));
     }
 
-    /// Returns these records and all later ones of their batches.
+    /// Returns the offset ranges of these records and of all records that follow them in their batches.
     pub(crate) fn with_successors(&self, slices: &[Slice], buffer: &Buffer) -> Vec<Span> {
         let (mut spans, mut is_unknown) = (BTreeMap::new(), false);
         let key = |span: &Span| (span.epoch, span.seek_epoch, span.offsets.start);

@@ -9,7 +9,7 @@ pub(crate) struct BatchTimer {
     pub(crate) limits: Batching,
     /// When the batch that is filling must be delivered.
     due: Option<Instant>,
-    /// The last wake-up that was scheduled.
+    /// The time for which the iterator's latest wake-up timer was set.
     scheduled: Option<Instant>,
 }
 
@@ -26,7 +26,8 @@ impl BatchTimer {
         is_due
     }
 
-    /// Returns the time of a wake-up to schedule. At most one is outstanding, however many batches fill up early.
+    /// Returns the time at which to wake the iterator for its incomplete batch, if a new timer is needed. At most one
+    /// timer is pending, however many batches fill up before their deadline.
     pub(crate) fn next_wake_up(&mut self) -> Option<Instant> {
         let is_needed = |due: &Instant| self.scheduled.is_none_or(|at| at != *due && at <= Instant::now());
         self.due.filter(is_needed).inspect(|due| self.scheduled = Some(*due))

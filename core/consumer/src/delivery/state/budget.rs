@@ -19,12 +19,12 @@ pub(crate) struct Budget {
     reserved: u64,
     /// Bytes of the responses that are being read.
     arriving: u64,
-    /// Waiting fetchers whose partition has no buffered records.
+    /// The fetchers that wait for memory and whose partition has no buffered records.
     starved: VecDeque<Waiter>,
-    /// The other waiting fetchers.
+    /// The fetchers that wait for memory although their partition still has buffered records.
     prefetching: VecDeque<Waiter>,
     last_sequence: u64,
-    /// A response that exceeds its reservation waits for `freed`.
+    /// A fetch response does not fit into the buffer, and its reader waits for `freed` to be notified.
     has_blocked_response: bool,
     freed: Arc<Notify>,
 }
@@ -66,13 +66,15 @@ impl Budget {
         self.parked -= if partition.is_parked() { bytes } else { 0 };
     }
 
-    /// An empty buffer accepts any size, so that a record above the limit is still delivered.
+    /// Whether `estimate` more bytes fit. An empty buffer accepts any size, so that a record above the limit is still
+    /// delivered.
     pub(crate) fn fits(&self, estimate: u64) -> bool {
         let used = self.buffered + self.reserved;
         used == 0 || used.saturating_add(estimate) <= self.limit
     }
 
-    /// Backlogs fill at most three quarters of the buffer, which leaves memory for new records of other partitions.
+    /// Whether a partition that already has buffered records may fetch more. Such fetches fill at most three quarters
+    /// of the buffer, which leaves memory for new records of other partitions.
     fn may_prefetch(&self, estimate: u64) -> bool {
         let backlog = self.buffered - self.parked;
         backlog == 0 || backlog.saturating_add(estimate) <= self.limit - self.limit / 4
@@ -107,7 +109,8 @@ impl Budget {
         self.arriving -= arriving;
     }
 
-    /// Counts a response as arriving if it fits. Its `hedged` copy is ignored, because that may never finish. Other
+    /// Returns whether a response of `length` bytes may be read now, and if so counts it in `arriving`. The `hedged`
+    /// bytes, which belong to a duplicate of the same fetch, are ignored because that response may never finish. Other
     /// reservations are ignored too, because their responses may be queued after this one on the same connection.
     pub(crate) fn admit(&mut self, length: u64, hedged: u64) -> bool {
         let used = self.buffered + self.arriving - hedged;
@@ -126,7 +129,7 @@ impl Budget {
         self.starved.iter().chain(&self.prefetching).any(|waiter| !waiter.granted.is_closed())
     }
 
-    /// Grants reservations in order. Returns false if the next one does not fit.
+    /// Reserves memory for the waiting fetchers, oldest first. Returns false if the next one's estimate does not fit.
     pub(super) fn grant(&mut self) -> bool {
         if std::mem::take(&mut self.has_blocked_response) {
             self.freed.notify_waiters();

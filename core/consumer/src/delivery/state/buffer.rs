@@ -12,7 +12,7 @@ use super::{acks::Acks, budget::Budget, round_robin::RoundRobin};
 use crate::batch::{AssignmentEpoch, Frame, Slice};
 use crate::types::TopicPartition;
 
-/// The fetcher's assignment epoch or fetch epoch has ended, so it must stop.
+/// The fetcher must stop, because its partition was revoked or repositioned, or its buffered records were discarded.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Stale;
 
@@ -20,9 +20,9 @@ pub(crate) struct Stale;
 pub(crate) struct Counts {
     pub(crate) records: u64,
     pub(crate) bytes: u64,
-    /// Fetched records that were below the position.
+    /// The number of fetched records that were discarded because they were below the fetch position.
     pub(crate) dropped: u64,
-    /// Offsets without a record.
+    /// The number of offsets that fetches passed over because the broker returned no record for them.
     pub(crate) skipped: u64,
     pub(crate) buffered_bytes: u64,
     pub(crate) held_bytes: u64,
@@ -127,7 +127,7 @@ impl Buffer {
         self.version
     }
 
-    /// Takes all partitions from the handlers, whose running calls no longer count.
+    /// Marks all partitions as no longer held by handlers, so that running calls are cancelled instead of awaited.
     pub(crate) fn release_from_handlers(&mut self) {
         self.version += 1;
         self.partitions.values_mut().for_each(|state| state.is_held = false);
@@ -153,7 +153,8 @@ impl Buffer {
         (count > 0).then(|| Slice { records: front.records.start..front.records.start + count, ..front.clone() })
     }
 
-    /// Appends the records from the fetch position on. Returns the next offset to fetch, and whether to wake polls.
+    /// Buffers a fetched batch, except for records below the fetch position. Returns the next offset to fetch, and
+    /// whether to wake waiting polls.
     pub(crate) fn push(
         &mut self,
         partition: &TopicPartition,
@@ -183,7 +184,7 @@ impl Buffer {
         Ok((state.fetched, !state.is_parked()))
     }
 
-    /// How many of the next slice's records fit into `bytes`.
+    /// How many of the records that `pop` would return next fit into `bytes`. `None` if there is nothing to deliver.
     pub(crate) fn count_within(&mut self, bytes: usize) -> Option<usize> {
         let front = self.partitions.get(self.order.next()?.0)?.queue.front()?;
         Some(front.frame.batch.count_within(front.records.clone(), bytes))
@@ -258,7 +259,8 @@ impl Buffer {
         }
     }
 
-    /// Changes a partition's `paused` or `throttled` flag. Returns its epoch if evicted records must now be fetched again.
+    /// Changes a partition's `paused` or `throttled` flag. Returns its assignment epoch if evicted records must now be
+    /// fetched again.
     pub(crate) fn set_flag(
         &mut self,
         partition: &TopicPartition,
@@ -279,7 +281,8 @@ impl Buffer {
         (!state.is_parked() && std::mem::take(&mut state.evicted)).then_some(state.epoch)
     }
 
-    /// Moves a partition and discards its records. With `reset_acks`, records delivered earlier no longer block commits.
+    /// Sets a partition's position and discards its buffered records. With `reset_acks`, unacknowledged records that
+    /// were delivered earlier no longer block commits.
     pub(crate) fn reposition(
         &mut self,
         partition: &TopicPartition,
@@ -337,7 +340,7 @@ impl Buffer {
         while !self.budget.grant() && self.evict_parked() {}
     }
 
-    /// Returns true if memory was freed.
+    /// Discards the buffered records of paused and throttled partitions. Returns true if that freed memory.
     pub(crate) fn evict_parked(&mut self) -> bool {
         if !self.budget.has_parked() {
             return false;
@@ -364,7 +367,8 @@ fn discard_prefetched(state: &mut PartitionState, budget: &mut Budget) {
     state.fetch_epoch += 1;
 }
 
-/// A slice's share of its frame's size. The shares of all slices of a frame add up to exactly that size.
+/// The bytes that a slice counts against the memory budget: its share of the fetched frame, in proportion to its number
+/// of records. The shares of all slices of a frame add up to exactly the frame's size.
 pub(crate) fn share(slice: &Slice) -> u64 {
     let (bytes, all) = (slice.frame.bytes(), slice.frame.batch.len() as u64);
     let from = |index: usize| bytes * (all - index as u64) / all;

@@ -4,8 +4,8 @@ use std::collections::VecDeque;
 
 use tokio::time::{Duration, Instant};
 
-/// Deliveries share an entry if they are closer than this, or than 1/64 of the age of the oldest entry. The number of
-/// entries thus grows only with the logarithm of that age.
+/// Deliveries share one timestamp if they are closer in time than this, or than 1/64 of the oldest timestamp's age. The
+/// number of timestamps thus grows only with the logarithm of that age.
 const RESOLUTION: Duration = Duration::from_millis(10);
 
 /// The first offset and the time of each group of deliveries, oldest first.

@@ -7,7 +7,7 @@ use crate::types::{Rebalance, TopicPartition};
 
 #[derive(Default)]
 pub(crate) struct PendingEvents {
-    /// Removed partitions, for the next rebalancing error.
+    /// The partitions whose assignment has ended, to be named in the next rebalancing error.
     stale: BTreeSet<TopicPartition>,
     is_urgent: bool,
     /// The error for an exceeded `max_poll_interval_ms`.
@@ -34,7 +34,8 @@ impl PendingEvents {
         std::mem::take(&mut self.stale)
     }
 
-    /// A call failed with the advice to poll, so the next poll must report the stale partitions.
+    /// Makes the next poll return the pending rebalancing error without waiting for other revocations. Call it when a
+    /// commit or seek fails with an error that tells the application to poll.
     pub(crate) fn mark_urgent(&mut self) {
         self.is_urgent = !self.stale.is_empty();
     }
@@ -43,7 +44,8 @@ impl PendingEvents {
         self.is_urgent
     }
 
-    /// Replaces the pending errors with one that names all their partitions.
+    /// Replaces the pending rebalancing and poll-timeout errors with one poll-timeout error that names all their
+    /// partitions.
     pub(crate) fn set_timeout(&mut self, error: impl FnOnce(Vec<TopicPartition>) -> Error) {
         let mut stale = self.take_stale();
         stale.extend(self.timeout.iter().flat_map(Error::stale).cloned());
@@ -75,7 +77,8 @@ impl PendingEvents {
         self.rebalances.front()
     }
 
-    /// Marks the queued revocations of these partitions as losses.
+    /// Marks these partitions as lost (removed without a chance to commit) if their revocation callback is still
+    /// queued.
     pub(crate) fn mark_lost(&mut self, is_lost: impl Fn(&TopicPartition) -> bool) {
         for event in &self.rebalances {
             if let Rebalance::Revoked(partitions) = event {
@@ -84,7 +87,8 @@ impl PendingEvents {
         }
     }
 
-    /// Returns the next event, and whether it is a loss. A revocation that has both kinds of partition is split.
+    /// Dequeues the next event for a callback, and returns whether its partitions were lost. A revocation with both
+    /// lost and gracefully revoked partitions is split into two events, the lost ones first.
     pub(crate) fn begin_callback(&mut self) -> Option<(Rebalance, bool)> {
         let event = self.rebalances.pop_front().inspect(|_| self.is_in_callback = true)?;
         let Rebalance::Revoked(partitions) = event else { return Some((event, false)) };

@@ -1,14 +1,15 @@
 //! Lets a fast loop take consecutive records without the delivery lock.
 //!
-//! A lease has an atomic cursor. Locking the delivery state revokes every lease and applies its progress first, so other
-//! callers see the same state as if each record had been dequeued under the lock.
+//! A lease is a range of buffered records with an atomic cursor, which the loop advances to claim each record. Locking
+//! the delivery state revokes every lease and accounts for the claimed records first, so other callers see the same
+//! state as if each record had been dequeued under the lock.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
 use crate::batch::{FramePart, Record, Slice};
 
-/// Beyond every slice, with enough headroom for failed claims.
+/// The cursor value of a revoked lease. It exceeds every record index, and later failed claims cannot make it overflow.
 const REVOKED: usize = usize::MAX / 2;
 
 /// Buffered records that an iterator can take with one atomic operation each. See
@@ -20,8 +21,8 @@ pub struct Lease {
 }
 
 impl Lease {
-    /// Performs one step of the iterator, and returns the index of its record in [`part`](Self::part). Returns `None` if the
-    /// lease is used up or revoked; take a normal step then.
+    /// Advances the iterator by one record, and returns that record's index in [`part`](Self::part). Returns `None` if
+    /// the lease is used up or revoked; get the next record from `Driver::try_next_record` then.
     #[inline]
     pub fn claim(&self) -> Option<usize> {
         let index = self.cursor.fetch_add(1, Ordering::AcqRel);
@@ -41,7 +42,7 @@ impl Lease {
     }
 }
 
-/// The delivery state's side of a lease.
+/// The delivery state's handle to a `Lease`, used to revoke it and to learn how many records were taken from it.
 pub(crate) struct Grant {
     pub(crate) slice: Slice,
     cursor: Arc<AtomicUsize>,
@@ -54,7 +55,7 @@ impl Grant {
         (Self { slice, cursor }, lease)
     }
 
-    /// Returns the claimed records, if there are any.
+    /// Ends the lease. Returns the records that were taken from it, if there are any.
     pub(super) fn revoke(mut self) -> Option<Slice> {
         let claimed = self.cursor.swap(REVOKED, Ordering::AcqRel).min(self.slice.records.len());
         self.slice.records.end = self.slice.records.start + claimed;

@@ -7,7 +7,7 @@ use tokio::time::{Duration, Instant};
 #[derive(Debug, Default)]
 pub(crate) struct LogEnd {
     report: Option<Report>,
-    /// The offset after the last fetched record, which may be newer than the report.
+    /// The offset after the last fetched record, which may be beyond the end offset that the leader last reported.
     fetched: u64,
     /// Offsets at which a fetch found no record. They hold control records or aborted transactions.
     empty: Range<u64>,
@@ -22,7 +22,8 @@ struct Report {
 }
 
 impl LogEnd {
-    /// `may_be_outdated` means that records were fetched while the request was in flight.
+    /// Stores the start and end offsets that the leader reported. `may_be_outdated` means that records were fetched
+    /// while the request was in flight, so the log may already end later.
     pub(crate) fn on_report(&mut self, bounds: Range<u64>, requested: Instant, may_be_outdated: bool) {
         let unchanged = self.report.take().filter(|report| report.bounds.end == bounds.end);
         let known_since = unchanged.map_or_else(Instant::now, |report| report.known_since);

@@ -49,11 +49,12 @@ pub(super) struct Config {
     pub(super) spelling: Spelling,
 }
 
-/// The lock and its wake-up channels.
+/// The lock around the delivery state, and the notifiers that wake the tasks waiting for that state to change.
 pub(super) struct Monitor {
     inner: Mutex<Inner>,
     changed: Arc<Notify>,
-    /// The number of armed wake-ups. Most consumers have none, so [`notify`](Self::notify) can skip the lock.
+    /// The number of `WakeUp` callbacks waiting to be called. It is usually 0, and then [`notify`](Self::notify) skips
+    /// the lock.
     pub(super) armed: AtomicUsize,
     /// Wakes the fetchers of paused partitions.
     pub(super) resumed: Notify,
@@ -89,7 +90,8 @@ impl Monitor {
         inner
     }
 
-    /// The stored offsets may lag behind the leases.
+    /// Locks without revoking the leases, so positions and stored offsets may not include the records taken through a
+    /// lease.
     pub(super) fn lock_keeping_leases(&self) -> MutexGuard<'_, Inner> {
         // Nothing should panic under this lock. If it does, continuing is better than a panic in every later poll.
         self.inner.lock().unwrap_or_else(PoisonError::into_inner)
@@ -105,7 +107,8 @@ impl Monitor {
         result
     }
 
-    /// Create this future before checking the state, so that no change is missed.
+    /// Returns a future for the next change of the state. Create it before checking the state, so that no change is
+    /// missed.
     pub(super) fn changed(&self) -> Changed {
         Changed::new(&self.changed)
     }
@@ -122,7 +125,8 @@ impl Monitor {
     /// Wakes waiting polls. The lock must not be held.
     pub(super) fn notify(&self) {
         self.changed.notify_waiters();
-        // `WakeUp::arm` checks readiness under the lock, so either it has seen the change or it is counted here.
+        // `WakeUp::arm` checks readiness under the lock, so it has either seen this change or already incremented
+        // `armed`.
         if self.armed.load(Ordering::Acquire) == 0 {
             return;
         }
@@ -142,7 +146,7 @@ pub(super) struct Inner {
     pub(super) fatal: Option<Error>,
     /// Set by a graceful stop, which ends delivery.
     pub(super) stop_deadline: Option<Instant>,
-    /// The lease of one iterator, or those of the handlers.
+    /// The active leases: records that one iterator, or the handlers, may take without this lock.
     pub(super) leases: Vec<Grant>,
     pub(super) topics: topics::Topics,
     pub(super) buffer: buffer::Buffer,
@@ -156,7 +160,8 @@ pub(super) struct Inner {
 }
 
 impl Inner {
-    /// Ends leases and applies their progress. The last claimed record of each is still in progress.
+    /// Ends the selected leases, and accounts for the records that were taken through them without the lock. The last
+    /// record taken from each lease does not count as processed yet.
     pub(super) fn revoke_leases(&mut self, which: impl Fn(&Slice) -> bool) {
         for claimed in self.leases.extract_if(.., |grant| which(&grant.slice)).filter_map(Grant::revoke) {
             let now = self.polls.restart_timer();
@@ -177,8 +182,9 @@ impl Inner {
         state.is_held || self.polls.is_awaited_for(partition) && state.has_records_in_progress()
     }
 
-    /// Whether the next rebalance callback may start. A revocation's callback waits until the handlers have drained. An
-    /// assignment's waits for the rebalancing error, whose handler would otherwise clean up the state of the new assignment.
+    /// Whether the next rebalance callback may start. A revocation callback waits until the handlers have finished with
+    /// its partitions. An assignment callback waits until a poll has returned the rebalancing error, because the
+    /// application's cleanup after that error would otherwise discard the state of the new assignment.
     pub(super) fn has_runnable_callback(&self) -> bool {
         let is_draining = |name| self.buffer.get(name).is_some_and(|state| state.revoking && state.is_held);
         self.events.peek().filter(|_| !self.events.is_in_callback()).is_some_and(|event| match event {
@@ -200,7 +206,7 @@ impl Inner {
         }
     }
 
-    /// Also fails while handlers consume the records.
+    /// Like `check_open`, but also fails while handlers consume the records.
     pub(super) fn check_pollable(&self) -> Result<()> {
         self.check_open()?;
         if self.polls.has_handlers() {
@@ -222,13 +228,14 @@ impl Inner {
         }
     }
 
-    /// The position in the snapshot accounts for the unfinished records of an ended iterator.
+    /// Returns a partition's snapshot. If an ended iterator left records unprocessed, the position is that of the first
+    /// one.
     pub(super) fn snapshot(&self, partition: &TopicPartition, state: &PartitionState) -> PartitionSnapshot {
         let position = self.offsets.first_abandoned(partition, state).unwrap_or(state.position);
         PartitionSnapshot { position, ..state.snapshot }
     }
 
-    /// Moves a partition. Records from `offset` on no longer count as processed.
+    /// Sets a partition's position. Records from `offset` on no longer count as processed.
     pub(super) fn seek(&mut self, partition: &TopicPartition, offset: u64) {
         self.offsets.forget(|other| other == partition);
         // Unordered handlers may have left earlier records unfinished, which a seek backwards must not skip.
@@ -270,8 +277,9 @@ impl Inner {
         removed
     }
 
-    /// Whether the next poll returns a rebalancing error. Partitions that are revoked together are reported together, unless
-    /// one of them has been assigned again.
+    /// Whether the next poll returns a rebalancing or poll-timeout error. A rebalancing error is delayed while other
+    /// partitions are still being revoked, so that one error names them all. It is not delayed if a removed partition
+    /// has been assigned again, or if a failed call has told the application to poll.
     pub(super) fn has_poll_error(&self) -> bool {
         let stale = self.events.stale();
         if self.events.has_timeout() || stale.is_empty() {
@@ -294,7 +302,8 @@ impl Inner {
             || self.buffer.has_records() && self.stop_deadline.is_none()
     }
 
-    /// Requeues the unacknowledged items of ended loops. Returns false if polls can no longer receive records.
+    /// Puts the unacknowledged records that ended iterators last returned back into the buffer. Returns false, and
+    /// drops them instead, if the consumer has failed, is closing or runs handlers.
     pub(super) fn requeue_ended_loops(&mut self) -> bool {
         let (ended, is_open) = (self.ack_loops.take_ended(), self.check_pollable().is_ok());
         ended.iter().rev().filter(|_| is_open).for_each(|slice| self.buffer.requeue_unacknowledged(slice));

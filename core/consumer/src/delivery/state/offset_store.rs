@@ -1,4 +1,5 @@
-//! Auto-commit bookkeeping: remembers the records in progress, and stores their offsets at the next poll or iterator step.
+//! Auto-commit bookkeeping: remembers the records that the application is processing, and marks them as processed when
+//! it polls again or asks its iterator for more.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Mutex, MutexGuard, PoisonError};
@@ -8,8 +9,8 @@ use crate::batch::{AssignmentEpoch, Batching, FencedOffsets, Slice};
 use crate::settings::CommitMode;
 use crate::types::TopicPartition;
 
-/// The identity of one iterator. Only its own next step marks its last item as processed, because a loop that ended early
-/// may have failed on that item.
+/// The identity of one iterator. With auto-commit, the record or batch that it last returned counts as processed only
+/// when the same iterator is asked for the next one, because a loop that ended early may have failed on it.
 #[derive(Debug, Default)]
 pub struct IteratorState(AtomicU64, Option<Mutex<BatchTimer>>);
 
@@ -23,7 +24,7 @@ impl IteratorState {
         self.1.as_ref().map(|timer| timer.lock().unwrap_or_else(PoisonError::into_inner))
     }
 
-    /// 0 before the first step.
+    /// The iterator's id, or 0 if it has not been given one yet.
     pub(crate) fn id(&self) -> u64 {
         self.0.load(Ordering::Relaxed)
     }
@@ -31,7 +32,7 @@ impl IteratorState {
 
 #[derive(Default)]
 pub(crate) struct OffsetStore {
-    /// Polls store offsets: auto-commit is on, and no handlers run.
+    /// Each poll marks the previous poll's records as processed. True if auto-commit is on and no handlers run.
     pub(crate) is_auto: bool,
     /// The application acknowledges records, so only acknowledged ones count as processed.
     pub(crate) uses_acks: bool,
@@ -39,7 +40,7 @@ pub(crate) struct OffsetStore {
     pub(crate) is_unordered: bool,
     /// The offsets after the records of the last poll.
     polled: FencedOffsets,
-    /// The last item of an iterator. It is redelivered if another iterator or a poll takes over.
+    /// The record or batch that an iterator last returned. It is redelivered if another iterator or a poll takes over.
     item: Vec<Slice>,
     /// The id of the active iterator, or 0.
     iterator: u64,
@@ -72,12 +73,14 @@ impl OffsetStore {
         self.item.extend_from_slice(slices);
     }
 
-    /// Whether this iterator's steps need no more bookkeeping than [`on_claimed`](Self::on_claimed).
+    /// Whether this iterator may take records without the lock, which requires that [`on_claimed`](Self::on_claimed)
+    /// can do all their bookkeeping afterwards.
     pub(crate) fn allows_lease(&self, iterator: &IteratorState) -> bool {
         if self.is_auto { self.iterator != 0 && self.iterator == iterator.id() } else { !self.uses_acks }
     }
 
-    /// Has the effect of one iterator step per record.
+    /// Accounts for records that an iterator took without the lock. With auto-commit, all but the last count as
+    /// processed.
     pub(super) fn on_claimed(&mut self, mut claimed: Slice, buffer: &mut Buffer) {
         if self.is_auto {
             let last = Slice { records: claimed.records.end - 1..claimed.records.end, ..claimed.clone() };
@@ -102,7 +105,9 @@ impl OffsetStore {
         }
     }
 
-    /// Marks an iterator's last item as processed. A new iterator takes over. Returns false for one that was superseded.
+    /// Marks the record or batch that this iterator last returned as processed. A new iterator replaces the active one,
+    /// whose last record or batch is requeued. Returns false if this iterator has itself been replaced, or a poll has
+    /// taken over.
     pub(crate) fn advance(&mut self, iterator: &IteratorState, buffer: &mut Buffer) -> bool {
         if self.register(iterator) {
             self.requeue_item(buffer);
@@ -122,7 +127,8 @@ impl OffsetStore {
         }
     }
 
-    /// Supersedes the active iterator, and requeues the uncommitted part of its last item.
+    /// Deactivates the current iterator, and requeues the uncommitted part of the record or batch that it last
+    /// returned.
     pub(crate) fn requeue_item(&mut self, buffer: &mut Buffer) {
         self.iterator = 0;
         for mut slice in self.item.drain(..).rev() {
@@ -139,7 +145,7 @@ impl OffsetStore {
         abandoned.filter_map(|slice| state.unfinished(slice).next().map(|i| slice.frame.batch.offset(i))).min()
     }
 
-    /// Limits the records that the next poll or step marks as processed to those before `offset`.
+    /// Limits the records that the next poll or iterator call marks as processed to those before `offset`.
     pub(crate) fn truncate(&mut self, partition: &TopicPartition, offset: u64, seek_epoch: u64) {
         if let Some((_, next)) = self.polled.get_mut(partition) {
             *next = offset.min(*next);
@@ -151,7 +157,8 @@ impl OffsetStore {
         self.item.retain(|slice| !slice.records.is_empty());
     }
 
-    /// Keeps the records in progress of these partitions from being marked as processed.
+    /// Forgets the records that the application is processing in these partitions, so that they are not marked as
+    /// processed.
     pub(crate) fn forget(&mut self, which: impl Fn(&TopicPartition) -> bool) {
         self.polled.retain(|partition, _| !which(partition));
         self.item.retain(|slice| !which(&slice.partition));

@@ -42,7 +42,7 @@ pub(crate) struct PartitionState {
     /// Buffered records were evicted during a pause, and must be fetched again on resume.
     pub(crate) evicted: bool,
     pub(crate) acks: Acks,
-    /// The handlers have taken the partition and not drained it yet.
+    /// Handlers are consuming the partition, so a revocation or stop must wait until they have finished with it.
     pub(crate) is_held: bool,
     /// The revocation callback was queued, or is not needed.
     pub(crate) is_reported: bool,
@@ -55,10 +55,11 @@ pub(crate) struct PartitionState {
     pub(crate) submitted_at_seek: u64,
     /// The seek epoch after each recent `nack`, and the offset that it rewound to. Both increase.
     pub(crate) nacked: Vec<(u64, u64)>,
-    /// The unacknowledged offset that the last warning named.
+    /// The offset named in the last warning about a long-unacknowledged record, so that the warning is not repeated.
     pub(crate) reported_stall: Option<u64>,
     pub(crate) log_end: LogEnd,
-    /// The committed offset that the log monitor last saw. It is only reported, and never moves the position.
+    /// The group's committed offset at the last periodic check. It is used only for statistics, and never moves the
+    /// position.
     pub(crate) observed_commit: Option<u64>,
 }
 
@@ -85,12 +86,13 @@ impl PartitionState {
         self.returned > self.committed.max(self.processed)
     }
 
-    /// Returns true once, if the revocation callback must be queued.
+    /// Marks the revocation as reported. Returns true only the first time, when the caller must queue the revocation
+    /// callback.
     pub(crate) fn report(&mut self) -> bool {
         !std::mem::replace(&mut self.is_reported, true)
     }
 
-    /// Marks the records of a handler as processed.
+    /// Marks the offsets that a handler has finished as processed.
     pub(crate) fn complete(&mut self, offsets: Range<u64>) {
         self.snapshot.processed = self.snapshot.processed.max(self.acks.acknowledge_all(offsets));
     }
@@ -102,8 +104,8 @@ impl PartitionState {
         self.nacked.push((self.snapshot.seek_epoch, offset));
     }
 
-    /// The offset from which a later `nack` has made the records of this slice void. They are delivered again, and only the
-    /// new copies can be acknowledged or committed.
+    /// The lowest offset that a `nack` has rewound to since this slice was fetched, or `u64::MAX`. Records from there
+    /// on are delivered again, and only the new copies can be acknowledged or committed.
     pub(crate) fn void_from(&self, slice: &Slice) -> u64 {
         let later = self.nacked.partition_point(|(seek_epoch, _)| *seek_epoch <= slice.seek_epoch);
         self.nacked.get(later).map_or(u64::MAX, |(_, offset)| *offset)
@@ -150,7 +152,8 @@ impl PartitionSnapshot {
         self.paused || self.throttled
     }
 
-    /// A commit below this offset is a regression by the application. Commits of other members count only after a seek.
+    /// The lowest offset that the application may commit without an offset regression error. Commits of other members
+    /// raise it only after a seek.
     pub(crate) fn commit_floor(&self) -> Option<u64> {
         if self.has_seeked { self.committed } else { self.own_commit }
     }

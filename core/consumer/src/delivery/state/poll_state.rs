@@ -12,13 +12,14 @@ pub(crate) struct PollState {
     /// A poll with auto-commit is in progress.
     pub(crate) is_exclusive: bool,
     has_handlers: bool,
-    /// The polls, iterators and armed wake-ups that wait for records. They suspend the poll-interval timer.
+    /// The number of polls, iterators and armed wake-ups that wait for records. They suspend the poll-interval timer.
     waiting: u32,
-    /// Running handlers. They keep the timer running although their dispatcher waits for records.
+    /// The number of running handlers. While it is above 0, the poll-interval timer runs regardless of `waiting`.
     handling: usize,
     /// The last poll has returned no records yet.
     is_idle: bool,
-    /// Partitions under revocation whose records may be in progress until the next poll.
+    /// The partitions whose revocation waits for the next poll, because the application may still be processing their
+    /// records.
     awaited: BTreeSet<TopicPartition>,
     last_activity: Instant,
 }
@@ -86,7 +87,8 @@ impl PollState {
         }
     }
 
-    /// The timer restarts when the first handler starts, and whenever one returns.
+    /// Records the number of running handlers. The poll-interval timer restarts when the first starts, and whenever one
+    /// returns.
     pub(crate) fn set_running(&mut self, count: usize, has_returned: bool, now: Instant) {
         if std::mem::replace(&mut self.handling, count) == 0 || has_returned {
             self.last_activity = now;

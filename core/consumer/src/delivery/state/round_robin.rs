@@ -4,15 +4,15 @@ use std::collections::VecDeque;
 
 use crate::types::TopicPartition;
 
-/// The records that one partition delivers per round: half a default poll. A smaller value lowers the latency of other
-/// partitions but makes worse use of the CPU cache.
+/// How many records one partition delivers before the next has its turn: half of the default `max_poll_records`. A
+/// smaller value lowers the latency of other partitions but makes worse use of the CPU cache.
 pub(crate) const QUANTUM: usize = 250;
 
 /// The partitions with deliverable records, the current one first.
 #[derive(Default)]
 pub(super) struct RoundRobin {
     partitions: VecDeque<TopicPartition>,
-    /// The records that the current partition has delivered in this round.
+    /// How many records the current partition has delivered in this round.
     delivered: usize,
 }
 

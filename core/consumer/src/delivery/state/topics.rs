@@ -28,7 +28,7 @@ struct TopicState {
     is_installed: bool,
     /// The topic was unsubscribed, and its partitions are still being revoked.
     is_dropped: bool,
-    /// The dropped topic was subscribed to again. It restarts after the revocation.
+    /// The topic was subscribed to again during its revocation. Consuming it restarts once the revocation has ended.
     is_resubscribed: bool,
     /// The topic does not exist, and the other topics run without it.
     is_missing: bool,
@@ -58,7 +58,7 @@ impl Topics {
         topics.iter().for_each(|topic| _ = self.topics.entry(topic.clone()).or_default());
     }
 
-    /// Removes a dropped topic, or resets it if it was subscribed to again.
+    /// Removes an unsubscribed topic, or resets its state if it was subscribed to again.
     pub(crate) fn remove(&mut self, topic: &Topic) {
         self.former.insert(topic.clone());
         if self.topics.remove(topic).is_some_and(|state| state.is_subscribed()) {
@@ -82,12 +82,12 @@ impl Topics {
         self.topics.contains_key(topic) || self.former.contains(topic)
     }
 
-    /// Returns true if the flag changed.
+    /// Records whether a topic is missing from the cluster. Returns true if that changed.
     pub(crate) fn set_missing(&mut self, topic: &Topic, missing: bool) -> bool {
         self.topics.get_mut(topic).is_some_and(|state| std::mem::replace(&mut state.is_missing, missing) != missing)
     }
 
-    /// Records an assignment. Returns false if the topic has been dropped.
+    /// Records an assignment. Returns false if the topic has been unsubscribed.
     pub(crate) fn install(&mut self, topic: &Topic, member: Option<MemberInfo>) -> bool {
         let Some(state) = self.topics.get_mut(topic).filter(|state| !state.is_dropped) else { return false };
         (state.is_grouped, state.is_missing) = (member.is_some(), false);

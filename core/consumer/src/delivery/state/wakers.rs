@@ -40,12 +40,12 @@ pub(crate) struct Wakers {
 pub(crate) struct Waker {
     callback: Callback,
     pub(crate) is_armed: bool,
-    /// The consumer's state at the last call.
+    /// The consumer's lifecycle state when the callback was last called.
     reported: State,
 }
 
 impl Waker {
-    /// If there is something to report, disarms the waker and returns its callback.
+    /// Disarms the waker and returns its callback if a poll would return something or the lifecycle state has changed.
     pub(crate) fn fire(&mut self, state: State, is_ready: bool) -> Option<Callback> {
         (is_ready || self.reported != state).then(|| {
             (self.is_armed, self.reported) = (false, state);
@@ -75,7 +75,7 @@ impl Wakers {
     }
 }
 
-/// Catches a panic, because the calling thread may be the engine's.
+/// Calls a wake-up callback. A panic is caught and logged, because the calling thread may be the engine's.
 pub(crate) fn run(callback: &Callback) {
     if catch_unwind(AssertUnwindSafe(|| callback())).is_err() {
         tracing::error!(target: "cursus_consumer::reading", "a wake-up callback panicked");
