@@ -1,4 +1,5 @@
-//! Orders the dequeued records of one partition. A lane has at most one item running or waiting for a retry.
+//! Sorts the dequeued records of one partition into lanes: queues, by key or for the whole partition, that are handled
+//! in order. Unless ordering is off, a lane has at most one item (record or batch) running or waiting for a retry.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::hash::{DefaultHasher, Hasher};
@@ -16,7 +17,8 @@ pub enum Action {
     Handle,
     /// The last attempt failed. Call the failure callback.
     Report,
-    /// The record or batch ends the run. Keep it and its cause for the run's error.
+    /// The record or batch has failed permanently, which ends the run. Keep it and the cause, to report them in the
+    /// run's error.
     Fail,
     /// The job has ended.
     Exit,
@@ -43,7 +45,7 @@ struct Lane {
     /// Records and the time at which they were dequeued.
     queue: VecDeque<(Slice, Instant)>,
     len: usize,
-    /// The lane is ready, or has an item.
+    /// The lane is listed in `Lanes::ready`, or a record or batch taken from it has not completed.
     is_scheduled: bool,
 }
 
@@ -70,14 +72,16 @@ enum Ready {
 pub(super) struct Lanes {
     ordering: Ordering,
     batching: Batching,
-    /// Keys share this many lanes. Batches need few, because a single key would rarely fill one.
+    /// The number of lanes (ordered queues) that keys are hashed into. It is small with batching, because a single key
+    /// would rarely fill a batch.
     lane_count: u64,
     lanes: BTreeMap<u64, Lane>,
-    /// By first offset. The lowest goes first, which lets the committed offset advance.
+    /// The lanes and retries that can start, by first offset. The lowest goes first, which lets the committed offset
+    /// advance.
     ready: BTreeMap<u64, Ready>,
     /// The lanes that wait for a full batch, by deadline.
     filling: BTreeSet<(Instant, u64)>,
-    /// The items in backoff, by deadline and offset.
+    /// The failed records or batches that wait for a retry, by retry time and offset.
     retries: BTreeMap<(Instant, u64), Item>,
 }
 
@@ -99,7 +103,8 @@ impl Lanes {
             return self.push_to(0, slice, now);
         }
         for index in slice.records.clone() {
-            // The partitioner's hash would send all keys of a partition to the same few lanes.
+            // Use another hash than the producer's partitioner, which would send all keys of a partition to the same
+            // few lanes.
             let mut hasher = DefaultHasher::new();
             hasher.write(slice.frame.batch.marked_payload(index).payload.key);
             self.push_to(hasher.finish() % self.lane_count, Slice { records: index..index + 1, ..slice.clone() }, now);
@@ -115,7 +120,8 @@ impl Lanes {
         }
     }
 
-    /// Files a lane without an item as ready or filling, or removes it if it is empty.
+    /// Adds a lane that has no call in progress to `ready`, or to `filling` if its batch is incomplete. Removes an
+    /// empty lane.
     fn schedule(&mut self, id: u64, now: Instant) {
         let Some(lane) = self.lanes.get_mut(&id) else { return };
         let Some((front, since)) = lane.queue.front() else { return drop(self.lanes.remove(&id)) };
@@ -133,7 +139,8 @@ impl Lanes {
         self.ready.keys().next().copied()
     }
 
-    /// Takes the first ready item, which must start below `limit`. A new batch also ends below it.
+    /// Takes the ready record or batch with the lowest offset, which the caller has checked to be below `limit`. A
+    /// newly formed batch contains only offsets below `limit`.
     pub(super) fn take(&mut self, limit: u64, now: Instant) -> Option<Item> {
         let id = match self.ready.pop_first()?.1 {
             Ready::Lane(id) => id,
@@ -148,13 +155,13 @@ impl Lanes {
         Some(Item { lane: id, slices, action: Action::Handle, attempt: 1, timed_out: false })
     }
 
-    /// Up to `max` records that follow an item in its lane.
+    /// Up to `max` of the records that are queued after `item` in the same lane, without removing them.
     pub(super) fn peek(&self, item: &Item, max: usize) -> Option<Slice> {
         let (front, _) = self.lanes.get(&item.lane)?.queue.front().filter(|_| max > 0)?;
         Some(Slice { records: front.records.start..front.records.end.min(front.records.start + max), ..front.clone() })
     }
 
-    /// Removes the records that a job has claimed from the result of [`peek`](Self::peek).
+    /// Removes the records that a handler task has taken from the result of [`peek`](Self::peek).
     pub(super) fn skip(&mut self, item: &Item, count: usize) {
         self.lanes.get_mut(&item.lane).and_then(|lane| lane.pop(count, u64::MAX));
     }
@@ -165,7 +172,8 @@ impl Lanes {
         }
     }
 
-    /// Returns an item, to be taken again immediately or at the given time. Its lane stays blocked.
+    /// Requeues a record or batch, to be taken again immediately or at the given time. Records ordered after it keep
+    /// waiting.
     pub(super) fn put_back(&mut self, item: Item, at: Option<Instant>) {
         match at {
             Some(at) => drop(self.retries.insert((at, item.offset()), item)),
@@ -177,7 +185,8 @@ impl Lanes {
         self.retries.keys().map(|(_, offset)| *offset).min()
     }
 
-    /// Readies the retries and batches that are due. With `flushes`, all batches are.
+    /// Makes the retries and incomplete batches that are due ready to start. With `flushes`, every incomplete batch is
+    /// due.
     pub(super) fn expire(&mut self, now: Instant, flushes: bool) {
         while let Some(due) = self.retries.first_entry().filter(|retry| retry.key().0 <= now) {
             let item = due.remove();

@@ -1,8 +1,9 @@
 //! Owns the scheduling of handler calls for every language: ordering, concurrency, batching, retries, timeouts and draining.
 //!
-//! The scheduler moves a bounded window of each partition from the delivery buffer into *lanes*, whose records must be handled
-//! one after another. An *item* is the record or batch of one call. A [`Job`] is a thread or task of the application that takes
-//! items until none is ready.
+//! A *run* is one use of handlers, such as a call of `Consumer::run`. The scheduler moves a bounded number of each
+//! partition's records (its *window*) from the delivery buffer into *lanes*: queues whose records must be handled one
+//! after another. An *item* is the record or batch of one call. A [`Job`] is a thread or task of the application that
+//! takes items until none is ready.
 
 mod lanes;
 mod options;

@@ -1,4 +1,4 @@
-//! The options of a run, and their validation.
+//! The options for running handlers, and their validation.
 
 use std::{str::FromStr, time::Duration};
 
@@ -6,16 +6,17 @@ use crate::batch::{Batching, MAX_DURATION};
 use crate::error::{Error, ErrorKind, Result};
 use crate::settings::{Settings, Spelling};
 
-/// Below the number of gaps that a partition's acknowledgements can track.
+/// The upper limit of `max_pending`. It must stay below the number of separate acknowledged ranges that a partition can
+/// track (`MAX_RANGES` in `acks.rs`).
 const MAX_PENDING: usize = 50_000;
 
-/// The records that are handled one at a time and in offset order.
+/// Selects which records must be handled one at a time and in offset order.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub enum Ordering {
-    /// The records of a partition.
+    /// The records of each partition are handled in order.
     #[default]
     Partition,
-    /// The records of a partition that have the same key. Records without a key count as one key.
+    /// Records with the same partition and key are handled in order. Records without a key count as one key.
     Key,
     /// Any records may be handled concurrently.
     None,
@@ -75,7 +76,7 @@ impl RunOptions {
         Self { ordering, ..self }
     }
 
-    /// Sets how often a failed call is repeated. The default is 0.
+    /// Sets how many times a failed handler call is retried. The default is 0.
     pub fn max_retries(self, max_retries: u32) -> Self {
         Self { max_retries, ..self }
     }
@@ -95,8 +96,9 @@ impl RunOptions {
         Self { handler_timeout: Some(timeout.min(MAX_DURATION)), ..self }
     }
 
-    /// Limits the records per partition from the first unfinished one on, to at most 50,000. The default is 1,000 with
-    /// partition ordering and 10,000 otherwise, or more if the batches or the concurrency need it.
+    /// Limits how many records of a partition may be pending, counted from its first unfinished record and including
+    /// later ones that have finished. The maximum is 50,000. The default is 1,000 with partition ordering and 10,000
+    /// otherwise, or more if the batch size or the concurrency needs it.
     pub fn max_pending(self, records: usize) -> Self {
         Self { max_pending: Some(records), ..self }
     }
@@ -108,8 +110,9 @@ pub(crate) struct Policy {
     pub(super) batching: Option<Batching>,
     pub(super) has_failure_callback: bool,
     pub(super) max_pending: usize,
-    /// The contract of `Consumer::run_on`: a job stays on its partition, is never abandoned, and still handles the window's
-    /// records after a pause. A failure counts even after a seek, and a new assignment waits for all cancelled jobs.
+    /// Selects the behaviour of `Consumer::run` and `run_on`. Each task handles only one partition, is awaited
+    /// indefinitely after a cancellation, and still handles its queued records after a pause. A handler failure ends
+    /// the run even after a seek, and a new assignment waits for all cancelled tasks.
     pub(super) has_partition_workers: bool,
 }
 
@@ -159,7 +162,7 @@ impl Policy {
         }
     }
 
-    /// Whether a job can go from one record to the next without the scheduler.
+    /// Whether a handler task may take consecutive records without locking the scheduler for each one.
     pub(super) fn allows_leases(&self) -> bool {
         self.options.ordering == Ordering::Partition
             && self.batching.is_none()
@@ -167,7 +170,7 @@ impl Policy {
     }
 }
 
-/// JavaScript's durations have their unit in the name.
+/// The name of the handler timeout option, for messages. In JavaScript it includes the unit.
 pub(super) fn timeout_name(settings: &Settings) -> &'static str {
     if settings.spelling() == Spelling::Camel { "handlerTimeoutMs" } else { "handler_timeout" }
 }

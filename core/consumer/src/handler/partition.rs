@@ -1,4 +1,5 @@
-//! One partition in the scheduler, from its assignment or a seek until the next: refilling, backpressure and draining.
+//! The handler scheduler's state for one partition, from an assignment or seek until the next. It takes records from
+//! the buffer, applies backpressure, and finishes the started work before a revocation or stop (draining).
 
 use tokio::time::{Duration, Instant};
 
@@ -7,8 +8,8 @@ use super::{Policy, window::Window};
 use crate::delivery::{HandlerView, PartitionSnapshot};
 use crate::types::TopicPartition;
 
-/// How long a window may be full before the partition stops prefetching and leaves the buffer to the others. Throttling it
-/// immediately would stall the fetches of a fast handler.
+/// How long a partition may stay at its limit of pending records before it stops prefetching and leaves the buffer to
+/// other partitions. Stopping immediately would stall the fetches of a fast handler.
 const STALL: Duration = Duration::from_millis(500);
 
 pub(super) struct PartitionQueue {
@@ -18,15 +19,15 @@ pub(super) struct PartitionQueue {
     full_since: Option<Instant>,
     is_throttled: bool,
     is_paused: bool,
-    /// A call from before the last seek or assignment is still running.
+    /// No handler call may start, because one from before the last seek or assignment is still running.
     is_blocked: bool,
     running: usize,
     /// The offset after the highest record that was started.
     started: u64,
-    /// No record from this offset on may start.
+    /// No handler call may start for a record at this offset or a higher one.
     limit: u64,
-    /// While draining: until when records below `started` may still start. That closes the gaps, which would otherwise keep
-    /// finished records from being committed.
+    /// Set during a revocation or stop: the time until which queued records below `started` may still be handled. Later
+    /// records that have already finished can be committed only if those finish too.
     drain_until: Option<Instant>,
     /// The partition is in the scheduler's round-robin queue.
     pub(super) is_listed: bool,
@@ -91,7 +92,8 @@ impl PartitionQueue {
         self.started > 0
     }
 
-    /// Returns an item whose call never began. A drain needs it only if a later record was started.
+    /// Requeues a record or batch whose handler was never called. A revocation or stop waits for it only if a later
+    /// record was started.
     pub(super) fn put_back_unstarted(&mut self, item: Item) {
         if item.slices.last().is_some_and(|last| last.next_offset() == self.started) {
             self.started = item.offset();
@@ -100,7 +102,8 @@ impl PartitionQueue {
         self.put_back(item, None);
     }
 
-    /// Returns an unfinished item. A drain does not wait for its backoff, and nothing after it could be committed.
+    /// Requeues an unfinished record or batch, to be retried at `retry_at` if that is given. A revocation or stop does
+    /// not wait for the retry, and starts no later records, because they could not be committed.
     pub(super) fn put_back(&mut self, item: Item, retry_at: Option<Instant>) {
         self.running -= 1;
         if retry_at.is_some() && self.drain_until.is_some() {
@@ -109,7 +112,8 @@ impl PartitionQueue {
         self.lanes.put_back(item, retry_at);
     }
 
-    /// Refills the window and applies expired timers. Returns the time of the next timer.
+    /// Takes more records from the buffer, up to the pending limit, and applies expired timers. Returns the time of the
+    /// next timer.
     pub(super) fn advance(&mut self, view: &mut HandlerView<'_>, now: Instant) -> Option<Instant> {
         if let Some(until) = self.drain_until {
             self.limit = if now < until { self.limit } else { 0 };
@@ -117,7 +121,8 @@ impl PartitionQueue {
             return (now < until).then_some(until);
         }
         let throttle_at = self.refill(view, now);
-        // A batch cannot grow if the window is full and no call will free it.
+        // Deliver incomplete batches if the pending limit is reached and no call is running or ready, because they
+        // cannot grow.
         let flushes = self.full_since.is_some() && self.running == 0 && self.lanes.first_ready().is_none();
         self.lanes.expire(now, flushes);
         self.lanes.next_deadline().into_iter().chain(throttle_at).min()

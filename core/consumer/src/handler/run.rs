@@ -1,4 +1,5 @@
-//! The non-blocking interface of a run, on which each language executes handlers in its own way.
+//! The non-blocking interface for running handlers. Each language binding uses it to call handlers on its own threads
+//! or tasks.
 
 use std::fmt;
 use std::sync::{Arc, Mutex, PoisonError};
@@ -13,7 +14,7 @@ use crate::delivery::{EngineRequests, HandlerView, Lease};
 use crate::error::{Error, ErrorKind, Result};
 use crate::shared::Shared;
 
-/// The state that a run shares with its jobs and its timer task.
+/// The state shared by a `Run`, its `Job`s and its timer task.
 struct RunState {
     shared: Arc<Shared>,
     /// Locked only under the delivery lock.
@@ -55,7 +56,8 @@ pub enum RunEvent {
     End,
 }
 
-/// A run of handlers. See [`Driver::run`](crate::driver::Driver::run). Dropping it [aborts](Self::abort) it.
+/// One session of consuming with handlers, which yields the jobs to execute. See
+/// [`Driver::run`](crate::driver::Driver::run). Dropping it [aborts](Self::abort) it.
 pub struct Run(Arc<RunState>);
 
 impl Run {
@@ -117,8 +119,9 @@ impl fmt::Debug for Run {
     }
 }
 
-/// One unit of concurrency. Call [`begin`](Self::begin), then perform each action and [`finish`](Self::finish) it, until the
-/// action is [`Action::Exit`]. Dropping a job earlier ends the run with an error, unless the job was cancelled.
+/// A sequence of handler calls for one thread or task to execute. Call [`begin`](Self::begin), then perform each action
+/// and [`finish`](Self::finish) it, until the action is [`Action::Exit`]. Dropping a job earlier ends the run with an
+/// error, unless the job was cancelled.
 pub struct Job {
     run: Arc<RunState>,
     id: u64,
@@ -138,8 +141,9 @@ impl Job {
         self.work.item.action
     }
 
-    /// Returns the action to perform after the job has waited for a thread or yielded to its event loop. A seek, pause or
-    /// rebalance in the meantime may have replaced its item. This also starts the handler timeout.
+    /// Call this before the first action, and after the job has yielded to its event loop. Returns the action to
+    /// perform, and starts the handler timeout. A seek, pause or rebalance during the wait may have replaced the job's
+    /// record or batch.
     pub fn begin(&mut self) -> Action {
         if self.action() == Action::Handle || self.is_cancelled() {
             self.report(Outcome::NotStarted)

@@ -1,4 +1,5 @@
-//! Gives ready items to jobs, and decides what follows each call. It runs under the delivery lock and never waits.
+//! Distributes records and batches (items) to the threads or tasks that call handlers (jobs), and decides what follows
+//! each call. It runs under the delivery lock and never waits.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::{Arc, OnceLock};
@@ -13,17 +14,20 @@ use crate::delivery::{Activity, HandlerView, Lease};
 use crate::error::{Error, ErrorKind, Result};
 use crate::{backoff, shared::Shared};
 
-/// How long a call has to return after a timeout or close has cancelled it. Then it is abandoned.
+/// How long a call has to return after a timeout or close has cancelled it. After that it is abandoned: the scheduler
+/// continues without waiting for it.
 const CANCEL_GRACE: Duration = Duration::from_secs(1);
 
-/// The most abandoned calls, in addition to the concurrency. Each may hold a thread.
+/// The run fails if more than this many cancelled calls, plus `concurrency`, have never returned. Each may hold a
+/// thread.
 const MAX_ABANDONED: usize = 1_000;
 
 /// How long a stop or revocation may keep starting queued records that precede already started ones. The commit can
 /// cover the started records only if those finish.
 const MAX_GAP_FILLING: Duration = Duration::from_secs(5);
 
-/// A job gets longer leases while it returns to the scheduler within this time. A slow job gets none, so partitions take turns.
+/// A handler task that returns to the scheduler within this time gets a longer lease: more records to take without
+/// locking. A slower task gets no lease, so that partitions take turns.
 const FAST: Duration = Duration::from_millis(1);
 const MAX_LEASE: usize = 256;
 
@@ -36,11 +40,11 @@ fn queue_of(item: &Item) -> QueueId {
     (item.slices[0].epoch, item.slices[0].seek_epoch)
 }
 
-/// The scheduler's record of a job.
+/// The scheduler's state for one `Job`, a thread or task that calls handlers.
 struct Slot {
     item: Item,
     since: Instant,
-    /// The handler timeout or, once the job is cancelled, the time to abandon it.
+    /// When the handler timeout expires or, once the job is cancelled, when to stop waiting for it.
     deadline: Option<Instant>,
     lease_length: usize,
     cancellation: CancellationToken,
@@ -48,7 +52,7 @@ struct Slot {
 }
 
 impl Slot {
-    /// Records the handler calls from the start of the item until `end`.
+    /// Adds `calls` handler calls, which together ran from `self.since` until `end`, to the statistics.
     fn record_calls(&self, calls: usize, end: Instant, activity: &mut Activity) {
         if self.item.action == Action::Handle && calls > 0 {
             activity.handler_seconds.observe_many(calls as u64, end - self.since);
@@ -58,15 +62,17 @@ impl Slot {
     }
 }
 
-/// A job's current item.
+/// The record or batch that a `Job` is working on.
 #[derive(Debug)]
 pub(super) struct Work {
     pub(super) item: Item,
     pub(super) member: Option<Arc<MemberInfo>>,
     pub(super) lease: Option<Lease>,
-    /// How many further records the job has taken from `lease`. Its outcome applies to the last of them.
+    /// How many records the job has taken from `lease` after `item`. The outcome that it reports applies to the last of
+    /// them.
     pub(super) claimed: usize,
-    /// When the job yielded during the lease. The wait that follows is not handler time.
+    /// When the job yielded to its executor while taking records from `lease`. The wait that follows does not count as
+    /// handler time.
     pub(super) suspended_at: OnceLock<Instant>,
 }
 
@@ -89,20 +95,21 @@ pub(super) struct Scheduler {
     policy: Policy,
     /// The time of the current critical section.
     now: Instant,
-    /// The delivery state's version at the last reconciliation. `None` forces another.
+    /// The delivery state's version when `reconcile` last updated the queues. `None` forces another update.
     version: Option<(u64, bool, bool)>,
     queues: BTreeMap<QueueId, PartitionQueue>,
-    /// The queues that may have a ready item, in round-robin order.
+    /// The partition queues that may have a record or batch ready to start, in round-robin order.
     runnable: VecDeque<QueueId>,
     slots: BTreeMap<u64, Slot>,
     last_job: u64,
     cancellations: VecDeque<u64>,
     abandoned: BTreeSet<u64>,
-    /// The earliest timer.
+    /// When the earliest pending timer expires.
     wake_at: Option<Instant>,
-    /// The last request for an event found none.
+    /// A call of `next_event` found nothing, so its caller must be woken when there is an event.
     is_awaited: bool,
-    /// Once set, no item starts, and the run ends with the last job.
+    /// The result of the run. Once it is set, no further record is started, and the run ends when the last job has
+    /// exited.
     result: Option<Result<()>>,
     is_detached: bool,
 }
@@ -186,7 +193,8 @@ impl Scheduler {
         }
     }
 
-    /// Updates a queue after any change to it.
+    /// Refills a partition's queue and lists it as runnable, or releases the partition if it has drained. Call it after
+    /// any change to the queue.
     fn advance(&mut self, id: QueueId, view: &mut HandlerView<'_>) {
         let Some(queue) = self.queues.get_mut(&id) else { return };
         let deadline = queue.advance(view, self.now);
@@ -207,7 +215,8 @@ impl Scheduler {
         }
     }
 
-    /// Takes newly fetched records and applies expired timers. Returns the next timer, or `None` if the run has ended.
+    /// Takes newly fetched records and applies expired timers. Returns `None` if the run has ended, and otherwise the
+    /// time of the next timer, if there is one.
     pub(super) fn tick(&mut self, view: &mut HandlerView<'_>) -> Option<Option<Instant>> {
         if self.is_detached {
             return None;
@@ -252,7 +261,8 @@ impl Scheduler {
 
     fn cancel(&mut self, which: impl Fn(&Slot) -> bool, grace: Duration, view: &mut HandlerView<'_>) {
         let abandon_at = (!self.policy.has_partition_workers).then(|| self.now + grace);
-        // A job that holds the run's failure runs no application code, and must get to store that failure.
+        // Never cancel a job whose action is `Fail`: it runs no application code, and must get to store the error that
+        // ends the run.
         for (job, slot) in self.slots.iter_mut().filter(|(_, slot)| slot.item.action != Action::Fail && which(slot)) {
             if !std::mem::replace(&mut slot.is_cancelled, true) {
                 slot.deadline = slot.deadline.map(|timeout| timeout.max(self.now) + CANCEL_GRACE);
@@ -264,7 +274,8 @@ impl Scheduler {
         self.wake_by(self.slots.values().filter_map(|slot| slot.deadline).min(), view);
     }
 
-    /// Lets the running calls finish, and starts no others. The first result wins.
+    /// Lets the running calls finish, and starts no others. `result` becomes the result of the run, unless it already
+    /// has one.
     fn halt(&mut self, result: Result<()>, view: &mut HandlerView<'_>) {
         self.result.get_or_insert(result);
         self.version = None;
@@ -273,7 +284,7 @@ impl Scheduler {
 
     /// Ends the run without waiting for its jobs.
     pub(super) fn abort(&mut self) {
-        self.result.get_or_insert_with(|| Err(Error::new(ErrorKind::InvalidState, "the run was aborted")));
+        self.result.get_or_insert_with(|| Err(Error::new(ErrorKind::InvalidState, "the handler run was aborted")));
         std::mem::take(&mut self.slots).values().for_each(|slot| slot.cancellation.cancel());
     }
 
@@ -290,7 +301,7 @@ impl Scheduler {
             return Some(Event::Cancel(job));
         }
         if self.is_detached {
-            // A normal end waits for the final commit, because the program may exit right after it.
+            // Report a normal end only after the final commit, because the program may exit as soon as the run returns.
             return self.result.clone().filter(|result| result.is_err() || view.is_closed()).map(Event::End);
         }
         let item = self.take(None);
@@ -307,7 +318,7 @@ impl Scheduler {
         self.slots.get_mut(&job).filter(|slot| !slot.is_cancelled).into_iter().for_each(|slot| slot.deadline = None);
     }
 
-    /// Takes a ready item of the given queue, or of the next one in turn.
+    /// Takes a ready record or batch from the partition queue `only`, or else from the next queue in round-robin order.
     fn take(&mut self, only: Option<QueueId>) -> Option<Item> {
         if !self.has_free_slot() {
             return None;
@@ -346,7 +357,7 @@ impl Scheduler {
         Work { item, member, lease, claimed: 0, suspended_at: OnceLock::new() }
     }
 
-    /// Records the outcome of a job's call, and returns its next item. `None` ends the job.
+    /// Records the outcome of a job's call, and returns its next record or batch. `None` ends the job.
     pub(super) fn finish(
         &mut self,
         job: u64,
@@ -395,7 +406,8 @@ impl Scheduler {
             },
         }
         self.advance(id, view);
-        // The application may have no other thread to run a rebalance callback.
+        // End the job if a rebalance callback is due, because the application may have no other thread to run that
+        // callback.
         if is_cancelled || outcome != Outcome::NotStarted && view.has_runnable_callback() {
             return None;
         }
@@ -404,7 +416,8 @@ impl Scheduler {
         Some(self.start(job, cancellation, next, lease_length, view))
     }
 
-    /// If the item's queue still exists, the handler timeout caused the cancellation.
+    /// Requeues the record or batch of a cancelled call as timed out. If a rebalance or close caused the cancellation
+    /// instead, the partition's queue is gone and the records are dropped.
     fn end_cancelled(&mut self, mut item: Item, view: &mut HandlerView<'_>) {
         let (id, retry_at) = (queue_of(&item), self.on_failure(&mut item, true));
         view.set_running(self.slots.len(), true, self.now);
@@ -415,12 +428,14 @@ impl Scheduler {
     fn put_back(&mut self, item: Item, retry_at: Option<Instant>) {
         match self.queues.get_mut(&queue_of(&item)) {
             Some(queue) => queue.put_back(item, retry_at),
-            // The item is stale, and may have been blocking its partition's new queue.
+            // The item predates a seek or rebalance, and its call may have blocked the partition's new queue. Force a
+            // `reconcile`.
             None => self.version = None,
         }
     }
 
-    /// Sets the item's next action. Returns the time of the retry, if one remains.
+    /// Decides what follows a failed call: a retry, the failure callback or the end of the run. Returns the time of a
+    /// retry.
     fn on_failure(&self, item: &mut Item, timed_out: bool) -> Option<Instant> {
         let (options, was_handler) = (&self.policy.options, item.action == Action::Handle);
         if was_handler && item.attempt <= options.max_retries {

@@ -1,10 +1,11 @@
-//! Bounds a partition's records from the first unfinished one on. Finished records count until all earlier ones are finished.
+//! Limits how many records of a partition the handler scheduler holds, counted from the first unfinished one. Finished
+//! records count until all earlier ones are finished too.
 
 use std::collections::VecDeque;
 
 use crate::batch::Slice;
 
-/// The most records that enter the window in one step.
+/// The most records that are taken from the delivery buffer at a time.
 const MAX_STEP: usize = 250;
 
 #[derive(Default)]
@@ -18,8 +19,8 @@ pub(super) struct Window {
 }
 
 impl Window {
-    /// The record and byte limits of the next slice, or `None` if the window is full. They are constant, because filling
-    /// exactly the free space would split the slices further on every pass.
+    /// The most records and bytes to take from the buffer next, or `None` if the window is full. The amounts are
+    /// constant, because taking exactly the free space would produce ever smaller slices.
     pub(super) fn next_step(&self) -> Option<(usize, usize)> {
         let records = (self.max_records / 8).clamp(1, MAX_STEP);
         (self.records + records <= self.max_records && self.bytes <= self.max_bytes)
@@ -33,7 +34,7 @@ impl Window {
         self.bytes += bytes;
     }
 
-    /// Frees the slices below the first unfinished offset.
+    /// Stops counting the slices whose records all lie below `unfinished`, the partition's first unfinished offset.
     pub(super) fn advance(&mut self, unfinished: u64) {
         while let Some(&(_, records, bytes)) = self.steps.front().filter(|(next, ..)| *next <= unfinished) {
             self.steps.pop_front();
