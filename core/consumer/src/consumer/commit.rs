@@ -181,8 +181,8 @@ impl Consumer {
     /// # Errors
     ///
     /// [`ErrorKind::Rebalancing`] if the partition was revoked after the record was read; [`ErrorKind::InvalidState`]
-    /// with auto-commit or without a group; [`ErrorKind::InvalidArgument`] for another consumer's record;
-    /// [`ErrorKind::Closed`].
+    /// with auto-commit, with `commit_mode=manual` or without a group; [`ErrorKind::InvalidArgument`] for another
+    /// consumer's record; [`ErrorKind::Closed`].
     pub fn ack(&self, record: &Record) -> Result<()> {
         self.check_group("an acknowledgement")?;
         self.check_own(record.consumer)?;

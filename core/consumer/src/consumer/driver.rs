@@ -25,12 +25,14 @@ pub use WaitGuard as Attending;
 pub use cursus_wire::batch::SMALLEST_RECORD;
 pub use tokio_util::sync::CancellationToken;
 
-/// Splits a batch by frame, for bindings that read frame memory directly.
+/// Splits a batch into groups of consecutive records from the same fetch response (frame), for bindings that read the
+/// response's memory directly.
 pub fn parts(batch: &Batch) -> impl ExactSizeIterator<Item = FramePart> {
     batch.parts()
 }
 
-/// Serializes a record, including its assignment epoch, for transfer to another process.
+/// Serializes a record, including the identity of the assignment that it was read under, for transfer to another
+/// process.
 pub fn pack(record: &Record) -> Vec<u8> {
     record.pack()
 }
@@ -137,7 +139,7 @@ impl Driver {
     pub fn try_next_record(&self, iteration: &IteratorState) -> Result<Iteration<Record>> {
         self.restart_after_loop(Some(iteration));
         let found = self.0.rejoin_if_expired(self.0.0.shared.delivery.polls.next_record(iteration));
-        // A buffered record implies that the consumer has started, so the hot path skips this check.
+        // Start the consumer only if no record was found: a buffered record implies that it has already started.
         if !matches!(found, Ok(Iteration::Item(_))) {
             self.begin_iteration()?;
         }
@@ -160,15 +162,18 @@ impl Driver {
         self.0.rejoin_if_expired(found)
     }
 
-    /// Leases the records that the iterator's next steps would return. Call it after a step has returned a record. Returns
-    /// `None` if the next step needs more than a dequeue, or if the application acknowledges records.
+    /// Lets an iterator take its next buffered records without locking, through the returned lease. Call it after
+    /// `try_next_record` has returned a record. Returns `None` if too few records are buffered, if an event, error or
+    /// stop must be handled first, or if the application acknowledges records.
     ///
-    /// Any other use of the consumer revokes the lease, so seeks, pauses, commits and rebalances stay exact.
+    /// Any other use of the consumer revokes the lease, so seeks, pauses, commits and rebalances see exactly the
+    /// records taken so far.
     pub fn lease(&self, iteration: &IteratorState) -> Option<Lease> {
         self.0.0.shared.delivery.polls.lease(iteration)
     }
 
-    /// Starts a run of record handlers, or of batch handlers if `batching` is given. Polls fail until it has ended.
+    /// Starts consuming with record handlers, or with batch handlers if `batching` is given. Polls fail until the
+    /// returned `Run` has ended.
     ///
     /// # Errors
     ///
@@ -189,8 +194,8 @@ impl Driver {
         })
     }
 
-    /// Returns true after [`Consumer::stop`]. A signal can arrive before the application's loop begins, so a run or an
-    /// iteration that starts afterwards ends normally.
+    /// Returns true after [`Consumer::stop`]. Handlers or an iteration started after a stop end normally instead of
+    /// failing, because a shutdown signal can arrive before the application's loop begins.
     pub fn was_stopped(&self) -> bool {
         self.0.0.shared.delivery.stop.deadline().is_some()
     }
@@ -206,8 +211,8 @@ impl Driver {
         applies
     }
 
-    /// Marks an iterator's last item as processed without dequeuing another. Call it before running a rebalance
-    /// callback.
+    /// With auto-commit, marks the record or batch that an iterator last returned as processed, without dequeuing
+    /// another. Call it before running a rebalance callback.
     pub fn advance(&self, iteration: &IteratorState) {
         self.0.0.shared.delivery.polls.advance(iteration);
     }
@@ -231,8 +236,8 @@ impl Driver {
         }
     }
 
-    /// Returns a batch to the buffer because an interrupt kept it from the application. Ignores records that are
-    /// already requeued, belong to another consumer or were read before a seek.
+    /// Puts a batch back into the buffer, for when an interrupt kept it from reaching the application. Ignores records
+    /// that are already requeued, belong to another consumer or were read before a seek.
     pub fn requeue(&self, batch: &Batch) {
         self.0.0.shared.delivery.polls.requeue(batch);
     }

@@ -1,4 +1,4 @@
-//! Async Rust functions as handlers.
+//! Adapts async Rust functions for use as record or batch handlers.
 
 use std::fmt;
 
@@ -46,7 +46,8 @@ impl<T, H: Fn(T) -> F, F: Future<Output = Result<(), E>>, E> Handler<T, H, E> {
         Self { on_failure: Some(Box::new(move |item, cause| callback(item, cause).boxed())), ..self }
     }
 
-    /// Performs a job's actions until it exits or has the failure that ends the run.
+    /// Calls the handler and the failure callback as `job` directs, until the job ends. Returns an error if a record or
+    /// batch has failed permanently, which ends the run.
     pub(super) async fn perform(&self, job: &mut Job) -> Result<(), HandlerError<E>> {
         let (mut error, mut calls) = (None, 0);
         let cause = |job: &Job, error: Option<E>| {

@@ -5,7 +5,8 @@ use std::time::Duration;
 use super::Consumer;
 use crate::{health::Operation, types::State};
 
-/// A shorter failure, such as a leader change, does not affect readiness.
+/// How long an operation must have been failing before the consumer is not ready. This ignores brief failures, such as
+/// a leader change.
 const FAILURE_GRACE: Duration = Duration::from_secs(1);
 
 /// The result of [`Consumer::health`].

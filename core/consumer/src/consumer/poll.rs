@@ -75,8 +75,8 @@ impl Consumer {
     /// Returns an iterator over records. It continues across rebalances without an error.
     ///
     /// With auto-commit, requesting a record marks the previous one as processed. If the iterator is dropped, its last
-    /// record is delivered again unless it was committed. Only one iterator can be active in that mode, and one that
-    /// has been superseded fails with [`ErrorKind::InvalidState`].
+    /// record is delivered again unless it was committed. Only one iterator can be active in that mode: once a newer
+    /// iterator or a poll has started, the older iterator fails with [`ErrorKind::InvalidState`].
     ///
     /// With `commit_mode=ack`, the next poll or iteration begins with the records that a dropped iterator left
     /// unacknowledged. With manual commits nothing is redelivered unless you call [`nack`](Self::nack).
@@ -100,8 +100,8 @@ impl Consumer {
         Batches { consumer: self.clone(), iteration: IteratorState::default() }
     }
 
-    /// Like [`batches`](Self::batches), but waits for a batch to fill. Its size replaces `max_poll_records`, while
-    /// `max_poll_bytes` still applies.
+    /// Like [`batches`](Self::batches), but waits for a batch to fill. The record limit of `batching` replaces
+    /// `max_poll_records`, while `max_poll_bytes` still applies.
     pub fn batches_of(&self, batching: Batching) -> Batches {
         Batches { consumer: self.clone(), iteration: IteratorState::batching(batching) }
     }
@@ -182,7 +182,8 @@ impl Batches {
 
 async fn next<T>(consumer: &Consumer, step: impl Fn(&Driver) -> Result<Iteration<T>>) -> Result<Option<T>> {
     let driver = consumer.driver();
-    // This step comes before the wait begins, because a drain treats the wait as proof that the last item's offset is stored.
+    // Try once before `begin_wait`. A revocation or stop takes `begin_wait` to mean that the previous record or batch
+    // has been marked as processed, and `step` is what marks it.
     if let Iteration::Item(item) = step(&driver)? {
         return Ok(Some(item));
     }

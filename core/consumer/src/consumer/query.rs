@@ -39,7 +39,8 @@ impl Consumer {
         self.group_metadata_with_ownership().map(|(metadata, _)| metadata)
     }
 
-    /// Like [`group_metadata`](Self::group_metadata), with the [tokens](crate::Batch::ownership) of a cooperative group.
+    /// Like [`group_metadata`](Self::group_metadata), but also returns the [ownership tokens](crate::Batch::ownership)
+    /// that a transaction needs in a cooperative group.
     ///
     /// # Errors
     ///

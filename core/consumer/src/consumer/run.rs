@@ -180,7 +180,8 @@ impl Consumer {
     }
 }
 
-/// Runs each task on the worker of its partition and assignment. Returns when the channel is closed and all workers have exited.
+/// Runs each handler task on the `Worker` of its partition and assignment epoch, spawning that worker on first use.
+/// Returns when `tasks` is closed and all workers have exited.
 async fn run_on_workers(consumer: &Consumer, spawn: impl Fn(Worker), mut tasks: UnboundedReceiver<(Slice, Worker)>) {
     let (delivery, tracker) = (&consumer.shared().delivery, TaskTracker::new());
     let (mut workers, mut version) = (BTreeMap::new(), None);
@@ -204,7 +205,7 @@ async fn run_on_workers(consumer: &Consumer, spawn: impl Fn(Worker), mut tasks: 
             })));
             sender
         });
-        // If the worker is gone, dropping the task ends the run.
+        // If the executor has dropped the worker, the send fails and drops the task, which ends the run with an error.
         drop(worker.send(task));
     }
     drop(workers);
@@ -217,7 +218,8 @@ fn current_runtime() -> Result<Handle> {
     Handle::try_current().map_err(|_| Error::new(ErrorKind::InvalidState, message))
 }
 
-/// Spawns a task for each job until the run ends. `spawn` also receives the source of the job's first record.
+/// Spawns a task for each `Job` (a sequence of handler calls) until the run ends. `spawn` also receives the slice of
+/// the job's first record, which identifies its partition and assignment epoch.
 async fn dispatch<T, H, F, E>(
     consumer: &Consumer,
     run: Run,
@@ -245,7 +247,7 @@ where
                         () = cancellation.cancelled() => return,
                         result = AssertUnwindSafe(handler.perform(&mut job)).catch_unwind() => result,
                     };
-                    // The job is dropped last, so that the run cannot end before it has the failure or panic.
+                    // Send the failure or panic before `job` is dropped, because dropping it may end the run.
                     result.map(Result::err).transpose().into_iter().for_each(|failed| drop(report.send(failed)));
                 };
                 spawn(source, Box::pin(task));

@@ -9,12 +9,12 @@ use super::{Consumer, close_deadline};
 impl Consumer {
     /// Starts a graceful stop and returns immediately. It can be called from a handler or from the body of a loop.
     ///
-    /// The consumer delivers no more records, and waits for running handlers, for the next step of a loop and for outstanding
-    /// acknowledgements. Then it [closes](Self::close): `run` and iterators end normally, and a poll fails with
-    /// [`ErrorKind::Closed`](crate::ErrorKind::Closed).
+    /// The consumer delivers no more records, and waits for running handlers, for a poll loop to ask for its next
+    /// records and for outstanding acknowledgements. Then it [closes](Self::close): `run` and iterators end normally,
+    /// and a poll fails with [`ErrorKind::Closed`](crate::ErrorKind::Closed).
     ///
-    /// A timeout of `None` means 10 seconds. Work that is unfinished after three quarters of it is cancelled and not committed.
-    /// A later call can only shorten the timeout.
+    /// A timeout of `None` means 10 seconds. Work that is unfinished after three quarters of the timeout is cancelled
+    /// and not committed. A later call can only shorten the timeout.
     ///
     /// # Examples
     ///
@@ -29,7 +29,8 @@ impl Consumer {
     }
 }
 
-/// Closes after the revocation callback and, with `drains`, after the work in progress.
+/// Ends delivery, and closes the consumer in the background once the revocation callback has returned. With `drains`,
+/// it also waits for the records being processed and for their acknowledgements.
 pub(super) fn close_gracefully(consumer: &Consumer, timeout: Option<Duration>, drains: bool) {
     let (shared, deadline) = (consumer.shared(), close_deadline(timeout));
     let is_first = shared.delivery.stop.begin(deadline);
@@ -52,7 +53,7 @@ pub(super) fn close_gracefully(consumer: &Consumer, timeout: Option<Duration>, d
         if timeout_at(close_at, finished).await.is_err() {
             tracing::warn!(
                 target: "cursus_consumer::stalled",
-                "closing before the application has finished its records or callbacks, because the timeout is nearly over. \
+                "closing before the application has finished its records or callbacks, because the stop or close timeout is nearly over. \
                  Uncommitted records will be redelivered; pass a longer timeout to avoid that"
             );
         }

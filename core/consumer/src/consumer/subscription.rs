@@ -22,10 +22,10 @@ impl Consumer {
     /// If a topic does not exist, the consumer waits for it and reports that in its statistics. If it is the only topic
     /// that the group can read, the consumer closes with [`ErrorKind::UnknownTopic`].
     ///
-    /// A multi-topic group accepts only its registered topics. A classic or cooperative group reads
-    /// one topic: the one in the settings,
-    /// or else the first one subscribed to. Set `group_template` to read several topics with one group each. Otherwise
-    /// the first poll fails with [`ErrorKind::GroupTopicMismatch`].
+    /// A multi-topic group accepts only its registered topics. A classic or cooperative group reads one topic: the one
+    /// in the settings, or else the first one subscribed to. To read several topics with such groups, set
+    /// `group_template`, which gives each topic its own group. Without it, the first poll fails with
+    /// [`ErrorKind::GroupTopicMismatch`].
     ///
     /// # Errors
     ///

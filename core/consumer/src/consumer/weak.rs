@@ -1,4 +1,4 @@
-//! A handle for exporters, which must not keep a dropped consumer in its group.
+//! A weak consumer handle for metrics exporters, which must not keep a dropped consumer alive and in its group.
 
 use std::sync::{Arc, Weak};
 
