@@ -17,7 +17,7 @@ pub struct Batching {
 }
 
 impl Batching {
-    /// Creates the limits.
+    /// Creates limits of `max_records` records per batch and `max_wait` for a batch to fill.
     ///
     /// # Errors
     ///

@@ -1,4 +1,4 @@
-//! Fetched frames, and slices of consecutive records within them.
+//! Frames (the record batches of fetch responses), and slices of consecutive records within them.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -18,7 +18,8 @@ pub(crate) struct AssignmentEpoch(pub(crate) u64);
 /// Offsets to commit, each with the epoch under which its records were fetched.
 pub(crate) type FencedOffsets = BTreeMap<TopicPartition, (AssignmentEpoch, u64)>;
 
-/// An indexed frame. Once delivered, it counts towards the `held_bytes` statistic.
+/// The records of one fetch response, with an index of their positions. Once any of them is delivered, the whole frame
+/// counts towards the `held_bytes` statistic.
 pub(crate) struct Frame {
     pub(crate) batch: RecordBatch,
     held: Arc<AtomicU64>,
@@ -53,12 +54,12 @@ impl Drop for Frame {
     }
 }
 
-/// Consecutive records of one frame.
+/// Consecutive records of one fetch response, which share its memory.
 #[derive(Clone)]
 pub(crate) struct Slice {
     pub(crate) partition: TopicPartition,
     pub(crate) epoch: AssignmentEpoch,
-    /// The partition's seek epoch at fetch time. A slice cannot be requeued after a later seek.
+    /// The partition's seek counter at fetch time. A slice cannot be put back into the buffer after a later seek.
     pub(crate) seek_epoch: u64,
     pub(crate) frame: Arc<Frame>,
     pub(crate) records: Range<usize>,

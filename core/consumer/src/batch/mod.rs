@@ -1,4 +1,4 @@
-//! Batches and records, which refer to fetched frames without copying them.
+//! Batches and records, which refer to the memory of fetch responses (frames) without copying them.
 
 mod batching;
 mod frame;
@@ -96,8 +96,8 @@ impl Batch {
         Self::new(self.consumer, self.member.clone(), slices)
     }
 
-    /// Builds a batch from records, in the given order. If a partition's records span several assignments, a commit is
-    /// validated against the oldest one.
+    /// Builds a batch from records, in the given order. If a partition's records were read under several assignments,
+    /// committing the batch fails, because the oldest of those assignments has ended.
     ///
     /// # Errors
     ///
@@ -107,7 +107,7 @@ impl Batch {
         let Some(first) = records.first() else { return Ok(Self::default()) };
         if records.iter().any(|record| record.consumer != first.consumer) {
             return Err(invalid_argument(
-                "records of several consumers can't be one batch: only the one that read them can commit them",
+                "records of several consumers can't be combined into one batch: build a separate batch for each consumer",
             ));
         }
         let slices = merge_slices(records.iter().map(|record| (&record.slice, record.index)));
@@ -129,8 +129,8 @@ impl Batch {
         all.into_iter().map(|(partition, slices)| (partition, batch(slices))).collect()
     }
 
-    /// Returns the total size of the frames that this batch keeps alive. Other batches and records may share those
-    /// frames.
+    /// Returns the total size of the fetch responses that this batch keeps in memory. Other batches and records may
+    /// share them.
     pub fn bytes(&self) -> u64 {
         let frames: BTreeMap<_, _> =
             self.slices.iter().map(|slice| (Arc::as_ptr(&slice.frame), slice.frame.bytes())).collect();
@@ -151,7 +151,7 @@ impl Batch {
     /// Returns the group, member id and generation that these records were read under, for committing their offsets in
     /// a transaction. The broker rejects such a commit after a rebalance.
     ///
-    /// Returns `None` if the batch is empty, was read without a group or comes from
+    /// Returns `None` if the batch is empty, has records of several topics, was read without a group or comes from
     /// [`from_records`](Self::from_records).
     pub fn group_metadata(&self) -> Option<&GroupMetadata> {
         self.member.as_deref().map(|member| &member.metadata)
@@ -168,7 +168,7 @@ impl Batch {
         &self.slices
     }
 
-    /// Returns, per partition, the oldest assignment epoch and the offset to commit.
+    /// Returns, per partition, the oldest assignment epoch among the batch's records and the offset to commit.
     pub(crate) fn fenced_offsets(&self) -> FencedOffsets {
         Slice::fenced_offsets(&self.slices)
     }
@@ -182,7 +182,7 @@ impl Batch {
 /// Iterates over a batch. Unlike `flat_map` it inlines into the caller's loop, which then decodes only the fields it uses.
 struct Views<'a> {
     slices: &'a [Slice],
-    /// The next record of the first slice.
+    /// The index, within its frame, of the next record to return from `slices[0]`.
     index: usize,
 }
 

@@ -5,7 +5,7 @@ use super::frame::{AssignmentEpoch, Slice};
 use super::{BY_HAND, Batch, Record, RecordView};
 use crate::types::TopicPartition;
 
-/// Consecutive records of one frame, for bindings that read frame memory directly.
+/// Consecutive records of one frame (fetch response), for bindings that read the frame's memory directly.
 ///
 /// A part shares ownership of its frame. [`memory`](Self::memory) neither moves nor changes while the part exists, on
 /// any thread and even after the consumer is dropped. Parts of the same frame return the same memory.
@@ -18,8 +18,8 @@ pub struct FramePart {
 /// Identifies the consumer and the assignment that records were read under. A binding that copies records and releases
 /// their frame keeps this, and passes it to [`Record::of`] to commit them.
 ///
-/// It converts to and from three integers, which can be stored anywhere. A commit with an unknown origin is rejected
-/// like one of another consumer's records.
+/// It converts to and from three integers, which can be stored anywhere. A commit with an unknown origin is rejected,
+/// like a commit of another consumer's records.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Origin {
     pub(super) consumer: u64,
@@ -59,7 +59,7 @@ pub struct RecordLayout {
 }
 
 impl Batch {
-    /// Splits the batch by frame.
+    /// Splits the batch into groups of consecutive records from the same fetch response.
     pub(crate) fn parts(&self) -> impl ExactSizeIterator<Item = FramePart> {
         self.slices.iter().map(|slice| FramePart { consumer: self.consumer, slice: slice.clone() })
     }
@@ -80,7 +80,7 @@ impl FramePart {
 
     #[inline]
     pub(crate) fn record(&self, i: usize) -> Record {
-        assert!(i < self.len(), "record {i} of {}", self.len());
+        assert!(i < self.len(), "record index {i} is out of range for {} records", self.len());
         Record { consumer: self.consumer, slice: self.slice.clone(), index: self.slice.records.start + i }
     }
 
@@ -103,7 +103,8 @@ impl FramePart {
         Origin { consumer: self.consumer, epoch: self.slice.epoch, seek_epoch: self.slice.seek_epoch }
     }
 
-    /// Returns the first offset if the partition, assignment epoch and seek epoch all match.
+    /// Returns the offset of the first record, if these records are from `partition` and were fetched under the given
+    /// epochs.
     pub(crate) fn first_offset_in(
         &self,
         partition: &TopicPartition,
@@ -126,7 +127,8 @@ impl FramePart {
         self.slice.records.len()
     }
 
-    /// Returns the whole frame. It may contain undelivered records, so bindings must expose it as read-only.
+    /// Returns the bytes of the whole fetch response. It may contain undelivered records, so bindings must expose it as
+    /// read-only.
     #[inline]
     pub fn memory(&self) -> &[u8] {
         self.slice.frame.batch.frame()
@@ -140,7 +142,7 @@ impl FramePart {
     /// Returns the location of record `i`. Panics if `i` is out of range.
     #[inline]
     pub fn layout(&self, i: usize) -> RecordLayout {
-        assert!(i < self.len(), "record {i} of {}", self.len());
+        assert!(i < self.len(), "record index {i} is out of range for {} records", self.len());
         let record = RecordView::new(&self.slice, self.slice.records.start + i);
         RecordLayout {
             offset: record.offset(),
@@ -152,7 +154,7 @@ impl FramePart {
 
     /// The encoded bytes of record `i`, within [`memory`](Self::memory). Panics if `i` is out of range.
     pub fn encoded(&self, i: usize) -> &[u8] {
-        assert!(i < self.len(), "record {i} of {}", self.len());
+        assert!(i < self.len(), "record index {i} is out of range for {} records", self.len());
         self.slice.frame.batch.encoded(self.slice.records.start + i)
     }
 

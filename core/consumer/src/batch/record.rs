@@ -66,7 +66,8 @@ impl fmt::Debug for RecordView<'_> {
     }
 }
 
-/// An owned record. It keeps its whole frame alive; use [`Record::detach`] to keep only this record.
+/// An owned record. It keeps the whole fetch response that contained it in memory; use [`Record::detach`] to keep only
+/// this record.
 #[derive(Clone)]
 pub struct Record {
     pub(crate) consumer: u64,
@@ -98,8 +99,8 @@ impl Record {
         let frame = cursus_wire::batch::fits(&record).then(|| single(&partition, &record)).and_then(Result::ok);
         let Some(frame) = frame else {
             return Err(invalid_argument(format!(
-                "a record with a key of {} bytes and a value of {} doesn't fit the protocol: a key has up to 65,535 bytes, \
-                 and a whole frame up to {}",
+                "a record with a key of {} bytes and a value of {} bytes doesn't fit the protocol: the limit is \
+                 65,535 bytes for a key, and {} bytes for the whole encoded record",
                 key.len(),
                 value.len(),
                 cursus_wire::MAX_BODY
@@ -176,7 +177,8 @@ impl Record {
         self.slice.frame.batch.details(self.index)
     }
 
-    /// A copy that no longer keeps the frame alive. It can be committed as before.
+    /// Returns a copy that does not keep the rest of the fetch response in memory. It can be committed like the
+    /// original.
     #[must_use]
     pub fn detach(&self) -> Self {
         let single = self.to_slice();
