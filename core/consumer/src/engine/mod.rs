@@ -1,5 +1,5 @@
-//! The engine task. It owns the group protocol and one [`Session`] per topic, and routes the application's messages, the
-//! brokers' responses and the timers to them. No handler waits: each schedules a future and returns.
+//! The engine task. It owns the group protocol and one [`Session`] per topic, and routes the application's messages,
+//! the brokers' responses and the timers to them. Its event handlers never wait: each schedules a future and returns.
 
 mod requests;
 mod session;
@@ -35,7 +35,7 @@ enum Response {
     Session(usize, session::Response),
     Group(group::Response),
     Pattern(pattern::Response),
-    /// The future has answered the application itself.
+    /// A commit or query has sent its result directly to the application, so the engine has nothing to do.
     Done,
 }
 
@@ -136,7 +136,7 @@ impl Engine {
         self.with_group(|group, members| group.protocol.report_failed_leave(members));
         let abandoned = self.cx.health.status().given_up.first().cloned();
         if let (Some(first), Some(_)) = (abandoned, self.cx.delivery.stop.deadline()) {
-            tracing::warn!(target: "cursus_consumer::stalled", "the shutdown was incomplete, so expect duplicates. It abandoned {first}");
+            tracing::warn!(target: "cursus_consumer::stalled", "the shutdown was incomplete, so records may be redelivered. It abandoned {first}");
         }
         self.stop(None).await;
     }
@@ -146,7 +146,8 @@ impl Engine {
             let Some(Some(response)) = self.running.next().now_or_never() else { break };
             self.on_response(response);
         }
-        // Messages come last, so that a commit sent just before a revocation drained is queued before the release.
+        // Handle messages after responses. If the application commits just before it finishes with revoked partitions,
+        // that commit is then queued before `advance` releases them.
         for _ in 0..self.messages.len() {
             let Ok(message) = self.messages.try_recv() else { break };
             self.on_message(message);
@@ -255,7 +256,8 @@ impl Engine {
         }
     }
 
-    /// Ends the sessions of dropped topics and creates those of new ones. A resubscribed topic waits for its old session to end.
+    /// Ends the sessions of unsubscribed topics and creates those of new ones. A resubscribed topic waits for its old
+    /// session to end.
     fn sync_sessions(&mut self) {
         self.check(self.group.check_subscription());
         if self.shutdown.is_some() {
@@ -366,7 +368,8 @@ impl Engine {
         cx.tasks.wait().await;
         cx.delivery.lifecycle.clear();
         cx.health.status().members.clear();
-        // A `close` that finds this channel closed enters `Closed` itself, so it must stay open until now.
+        // `Consumer::close` enters `Closed` itself if it finds this channel closed, so keep it open until all tasks
+        // have ended.
         drop(self.messages);
         cx.delivery.lifecycle.enter(State::Closed);
     }

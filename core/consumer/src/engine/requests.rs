@@ -16,10 +16,12 @@ use crate::{context::Context, group::member::Identity, health::Operation};
 
 pub(crate) type Responder<T> = oneshot::Sender<Result<T>>;
 
-/// Sessions by id. A topic that is subscribed to again gets a new id, so that late responses are dropped.
+/// The per-topic sessions by id. A topic that is subscribed to again gets a new id, so that late responses for its old
+/// session are dropped.
 pub(super) type Sessions = BTreeMap<usize, Session>;
 
-/// The engine drops every message except `Close` while it closes. A dropped responder reports the closed error.
+/// A request from the application to the engine. While closing, the engine drops every message except `Close`, and a
+/// caller that waits for a response gets `ErrorKind::Closed`.
 pub(crate) enum Message {
     Start,
     Commit(CommitRequest),
@@ -37,7 +39,7 @@ pub(crate) enum Message {
 
 pub(crate) struct CommitRequest {
     pub(crate) offsets: FencedOffsets,
-    /// The application named no offsets or records.
+    /// The application called commit without offsets or records, to commit everything it has consumed.
     pub(crate) is_all: bool,
     pub(crate) deadline: Option<Instant>,
     pub(crate) responder: Responder<()>,
@@ -82,14 +84,15 @@ impl CommitRequest {
     }
 }
 
-/// Returns the first error of several topics' commits. A timeout promises that nothing was sent, so that must hold for them all.
+/// Combines the results of several topics' commits into the first error, if any. `TimedOut` promises that nothing was
+/// sent, so it is returned only if every topic timed out.
 fn combine(results: &[Result<()>]) -> Result<()> {
     let errors: Vec<_> = results.iter().filter_map(|result| result.as_ref().err()).collect();
     match errors.iter().min_by_key(|error| error.kind() == ErrorKind::TimedOut) {
         Some(error) if error.kind() == ErrorKind::TimedOut && errors.len() < results.len() => {
             let (late, all) = (errors.len(), results.len());
             let message = format!(
-                "the commit was applied in part: {late} of its {all} topics could not be sent in time. Commit again"
+                "the commit was applied in part: the offsets of {late} of its {all} topics could not be sent in time. Commit again"
             );
             Err(Error::new(ErrorKind::CommitOutcomeUnknown, message))
         }
@@ -98,7 +101,7 @@ fn combine(results: &[Result<()>]) -> Result<()> {
 }
 
 impl Query {
-    /// Returns the future that answers the query. It outlives the sessions.
+    /// Returns the future that answers the query. The future does not borrow `sessions`, and may outlive them.
     pub(super) fn run(self, cx: &Arc<Context>, sessions: &Sessions, describable: Result<()>) -> BoxFuture<'static, ()> {
         let members: BTreeMap<_, _> = sessions.values().map(|Session { member, .. }| (&member.topic, member)).collect();
         let client = |partition: &TopicPartition| -> Result<QueryClient> {
@@ -147,7 +150,7 @@ impl Query {
                     let groups: Vec<_> = clients.iter().map(|client| client.group.as_str()).collect();
                     let (count, groups) = (groups.len(), groups.join(", "));
                     let message =
-                        format!("this consumer is in {count} groups, {groups}: a description needs exactly one");
+                        format!("this consumer is in {count} groups, {groups}: a group description needs exactly one");
                     Err(Error::new(ErrorKind::InvalidState, message))
                 })
             }

@@ -25,7 +25,7 @@ pub(super) enum Response {
     Revocation(Drained),
 }
 
-/// After any call on a session or its components, [`route`](Self::route) must run.
+/// The engine's components for one topic. Call [`route`](Self::route) after any call on the session or its components.
 pub(super) struct Session {
     cx: Arc<Context>,
     pub(super) member: TopicMember,
@@ -63,7 +63,8 @@ impl Session {
         }
     }
 
-    /// Delivers the member's events, then sends the commits and starts the fetchers that are due.
+    /// Passes the group member's pending events to the other components, then sends the commits and starts the fetchers
+    /// that are due.
     pub(super) fn route(&mut self) {
         while let Some(event) = self.member.poll_event() {
             self.on_member_event(event);
@@ -169,7 +170,8 @@ impl Session {
         if changes.is_truncated { self.on_offsets_restarted("the topic was truncated") } else { Ok(()) }
     }
 
-    /// Only a manual assignment must restart. A group member is fenced instead.
+    /// Handles a log whose offsets have restarted at 0. Manually assigned partitions are read again from the start. A
+    /// group member needs no action here, because the coordinator rejects its old membership.
     pub(super) fn on_offsets_restarted(&mut self, cause: &str) -> Result<()> {
         if self.member.state().is_manual() { self.fetches.restart_from_zero(cause) } else { Ok(()) }
     }
@@ -180,7 +182,8 @@ impl Session {
         self.metadata.on_error(error, is_optional)
     }
 
-    /// Fetch requests fail on a former leader or a deleted topic. Streams do not, so they follow the monitor's metadata.
+    /// Handles the result of the periodic log check. Unlike a fetch request, a stream does not fail when the leader
+    /// changes or the topic is deleted, so the check's metadata decides which streams to reopen.
     fn on_monitor(&mut self, response: monitor::Response) -> Result<()> {
         match response.metadata() {
             Some(Ok(snapshot)) => {
@@ -243,7 +246,8 @@ impl Session {
         }
     }
 
-    /// Releases the revoked partitions and the unsubscribed topic once they are committed or overdue.
+    /// Completes revocations, and leaves the group of an unsubscribed topic, once their commits are done or their
+    /// deadline has passed.
     pub(super) fn release_finished(&mut self, now: Instant) {
         while let Some(partitions) = self.revocations.pop_finished(now, |name| self.committer.is_pending(name)) {
             self.member.on_released(self.cx.delivery.assignment.release(&partitions));
@@ -267,7 +271,8 @@ impl Session {
         self.member.handle(Input::Close);
     }
 
-    /// Uncommitted offsets are reported only at close. At other times their redelivery is a normal result of a rebalance.
+    /// Reports offsets that could not be committed, but only during a close. At other times, redelivering their records
+    /// is a normal result of a rebalance.
     fn report_abandoned(&self, offsets: OffsetMap, reason: &str) {
         if self.cx.delivery.lifecycle.state() == State::Closing {
             let offsets = offsets.into_iter().filter(|(partition, _)| !self.committer.is_pending(partition));
@@ -293,7 +298,7 @@ impl Session {
             .min()
     }
 
-    /// A failure of an unsubscribed topic does not close the consumer.
+    /// The error that must close the consumer, if any. A failure of an unsubscribed topic does not count.
     pub(super) fn fatal(&self) -> Option<Error> {
         self.fatal.clone().filter(|_| !self.member.is_unsubscribed)
     }
@@ -303,7 +308,8 @@ impl Session {
         std::mem::take(&mut self.has_rebalanced).then(|| self.group_size())
     }
 
-    /// Whether leaving would fence the commits of other members.
+    /// Whether the group rebalances eagerly and seems to have other members, whose commits would fail if this member
+    /// left.
     pub(super) fn has_eager_peers(&self) -> bool {
         self.member.state().identity().is_some()
             && !self.member.state().is_manual()

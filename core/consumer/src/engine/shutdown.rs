@@ -2,13 +2,14 @@
 
 use tokio::time::{Duration, Instant};
 
-/// How long a member with peers stays after its last commit. The members of a service close at about the same time, and the
-/// first one to leave causes a rebalance that fences the final commits of the others.
+/// How long a closing member waits between its last commit and leaving a group that has other members. The members of a
+/// service close at about the same time, and the first one to leave causes a rebalance that fences the final commits of
+/// the others.
 const LINGER: Duration = Duration::from_millis(100);
 
 pub(super) struct Shutdown {
     deadline: Instant,
-    /// The last quarter of the time is reserved for leaving.
+    /// When to stop waiting for commits. The last quarter of the close timeout is reserved for leaving the group.
     flush_until: Instant,
     linger: Duration,
     linger_until: Option<Instant>,
@@ -38,7 +39,8 @@ impl Shutdown {
         }
     }
 
-    /// Returns true once, when it is time to leave.
+    /// Returns true exactly once, when it is time to leave the group: after the commits and the linger time, or at
+    /// `flush_until`.
     pub(super) fn should_leave(&mut self, is_flushed: bool) -> bool {
         let now = Instant::now();
         self.is_lingering = is_flushed && now < *self.linger_until.get_or_insert(now + self.linger);

@@ -15,7 +15,8 @@ const HEARTBEAT_SPEEDUP: u32 = 6;
 /// Faster commits leave fewer records to be redelivered after the next rebalance.
 const COMMIT_SPEEDUP: u32 = 50;
 
-/// Lower bounds for a shortened period. The second limits a whole group to 100 requests per second and timer.
+/// Lower bounds for a timer period that is shortened after a rebalance. The per-member bound limits the whole group to
+/// 100 requests per second for each timer.
 const MIN_PERIOD: Duration = Duration::from_millis(50);
 const MIN_PERIOD_PER_MEMBER: Duration = Duration::from_millis(10);
 
@@ -31,7 +32,8 @@ impl Timer {
         Self { interval, speedup, due: Instant::now() + interval }
     }
 
-    /// `boost` is the group's estimated size during a boost.
+    /// The time between ticks. `boost` is the estimated number of group members while the timers run faster after a
+    /// rebalance, and `None` otherwise.
     fn period(&self, boost: Option<u32>) -> Duration {
         boost.map_or(self.interval, |members| {
             (self.interval / self.speedup).max(MIN_PERIOD).max(MIN_PERIOD_PER_MEMBER * members).min(self.interval)
@@ -52,7 +54,7 @@ pub(super) struct Timers {
     heartbeats: Timer,
     commits: Timer,
     refreshes: Timer,
-    /// The end of the boost, and the group's estimated size.
+    /// Until when the timers run faster after a rebalance, and the estimated number of group members.
     boost: Option<(Instant, u32)>,
     /// The earliest time at which `max_poll_interval_ms` can be exceeded.
     pub(super) poll_check: Instant,
@@ -77,7 +79,7 @@ impl Timers {
         }
     }
 
-    /// Shortens the periods after a rebalance.
+    /// Shortens the heartbeat and auto-commit intervals for `BOOST_DURATION` after a rebalance.
     pub(super) fn boost(&mut self, members: u32) {
         let now = Instant::now();
         self.boost = Some((now + BOOST_DURATION, members));
