@@ -14,11 +14,11 @@ use crate::{batch::AssignmentEpoch, health::Health, transport::Lease, types::Top
 /// Why a fetcher stopped.
 #[derive(Debug)]
 pub(crate) enum End {
-    /// Its assignment epoch or fetch epoch has ended.
+    /// The partition was revoked or repositioned, or its buffered records were discarded.
     Stale,
-    /// It needs a new connection or batch size. This is not a failure.
+    /// The fetcher needs a new connection or batch size. This is not a failure.
     Restart,
-    /// It reached the end of the log, so a stream can take over.
+    /// The fetcher reached the end of the log, so a stream can take over.
     CaughtUp(Fallback),
     /// No stream could be opened.
     NoStream {
@@ -42,8 +42,8 @@ pub(crate) enum End {
     },
 }
 
-/// A lease that is kept in case no stream can be opened. The connection's cursor is valid only within the same fetch
-/// epoch.
+/// The connection used for fetch requests, kept in case no stream can be opened. The broker's read offset on it matches
+/// the fetch position only while `fetch_epoch` is current.
 #[derive(Debug)]
 pub(crate) struct Fallback {
     pub(crate) lease: Lease,
@@ -60,9 +60,11 @@ pub(super) struct Fetcher {
     pub(crate) position: u64,
     /// The group to name in requests, chosen so that the broker starts at `position`.
     pub(crate) group: Group,
-    /// The partition's token in a cooperative group, unless `group` is the scratch group.
+    /// The partition's ownership token in a cooperative group. Empty in other groups, and if `group` is
+    /// `scratch_group`.
     pub(crate) tokens: Vec<Token>,
-    /// The group to name in a hedged request, which starts in the middle of the log.
+    /// A group name that never commits, so that the broker starts at the requested offset. A fetch that is duplicated
+    /// on a second connection always uses it.
     pub(crate) scratch_group: Group,
     pub(crate) max_long_polls: usize,
     pub(crate) member: Member,
@@ -76,7 +78,8 @@ pub(super) struct Fetcher {
     pub(crate) once: bool,
     /// From this time on, stop if the other fetch mode is better: with [`End::CaughtUp`] or [`End::Backlog`].
     pub(crate) switch_after: Option<Instant>,
-    /// Held until the stream's first frame.
+    /// The previous connection for fetch requests, kept until the stream's first frame in case the stream cannot be
+    /// opened.
     pub(crate) fallback: Option<Fallback>,
     /// Called on the first response.
     pub(crate) on_success: Option<Box<dyn FnOnce() + Send>>,

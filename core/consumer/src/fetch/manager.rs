@@ -16,13 +16,13 @@ use crate::offsets::{OffsetResolver, ResetError, is_fencing};
 use crate::{address::Address, batch::AssignmentEpoch, metadata::TopicMetadata};
 use crate::{settings::Reset, transport::RequestError, types::TopicPartition};
 
-/// How long a lost stream waits for the committed offset before it restarts without it.
+/// After a stream's connection is lost, how long to wait for the group's committed offset before restarting without it.
 const COMMITTED_TIMEOUT: Duration = Duration::from_secs(1);
 
 pub(crate) struct Response(TopicPartition, AssignmentEpoch, Step);
 
 enum Step {
-    /// `None` if the task was aborted.
+    /// The fetcher task has ended. `None` if it was aborted.
     Exited(Option<Exit>),
     RetryDue,
     Committed(Option<u64>),
@@ -37,9 +37,9 @@ enum Step {
     LookupFailed(Option<(Member, u64)>, ResetError),
 }
 
-/// A finding that concerns another component.
+/// An outcome of fetching that the session must pass to another component of the topic.
 pub(crate) enum Event {
-    /// An offset request of this member and generation was fenced.
+    /// The coordinator rejected an offset request because this member id and generation are no longer valid.
     Fenced((Member, u64), RequestError),
     OwnershipUnclear,
     Committed(TopicPartition, u64),
@@ -60,10 +60,10 @@ pub(crate) struct FetchManager {
     scheduler: Scheduler<Response>,
     topic: Topic,
     entries: BTreeMap<TopicPartition, Entry>,
-    /// The partitions for the next [`start_due`](Self::start_due).
+    /// The partitions whose fetchers the next [`start_due`](Self::start_due) starts.
     due: BTreeSet<TopicPartition>,
     awaiting_metadata: BTreeSet<TopicPartition>,
-    /// The observed record size, which outlives assignments.
+    /// The topic's recently observed record size in bytes. It is kept across assignments to size the first fetches.
     record_bytes: Arc<AtomicU64>,
 }
 
@@ -77,7 +77,8 @@ impl FetchManager {
         self.entries.get_mut(partition).filter(|entry| entry.epoch == epoch)
     }
 
-    /// Adds the partitions that have just been installed.
+    /// Schedules fetchers for newly assigned partitions. `unresolved` lists those whose start offset must still be
+    /// looked up.
     pub(crate) fn add_assigned(&mut self, unresolved: &BTreeSet<u32>) {
         let mut added = self.cx.delivery.assignment.of_topic(&self.topic);
         added.retain(|partition, state| self.entry(partition, state.epoch).is_none() && !state.revoking);
@@ -128,15 +129,15 @@ impl FetchManager {
         streams.collect::<Vec<_>>().iter().for_each(|(partition, epoch)| self.restart(partition, *epoch));
     }
 
-    /// Reads manually assigned partitions from the beginning after their offsets restarted at 0. Every record there is
-    /// newer than the assignment, so `latest` must not skip it either.
+    /// Reads manually assigned partitions from the beginning after their offsets restarted at 0. Every record in the
+    /// new log was written after the assignment, so even `auto_offset_reset=latest` must not skip it.
     pub(crate) fn restart_from_zero(&mut self, cause: &str) -> Result<()> {
         for (partition, state) in self.cx.delivery.assignment.of_topic(&self.topic) {
             let position = state.position;
             if state.fetched > 0 && self.cx.settings.reset() == Reset::Error {
                 let policy = self.cx.settings.spelled("auto_offset_reset");
                 let message = format!(
-                    "{cause}, so offset {position} of {partition} is gone, and {policy} is error: assign it from offset 0"
+                    "{cause}, so offset {position} of {partition} is gone, and {policy} is error: assign the partition again at offset 0"
                 );
                 return Err(Error::new(ErrorKind::OffsetGap, message));
             }
@@ -182,7 +183,7 @@ impl FetchManager {
                 self.await_metadata(partition, metadata);
                 continue;
             };
-            // A seek replaces a placeholder position.
+            // After a seek, the start offset need not be looked up, because the application has chosen the position.
             if !entry.is_unresolved || state.seek_epoch > 0 {
                 entry.is_restart_scheduled = false;
                 let exit = entry.fetch.start(&state, leader.clone(), sender);

@@ -1,7 +1,7 @@
 //! Owns the fetchers: one task per assigned partition, which moves records from the leader into the delivery buffer.
 //!
-//! A fetcher uses either fetch requests (`polling`) or a stream (`streaming`), and stops on any error. Its `partition` state
-//! then chooses the retry, and the `manager` carries that out.
+//! A fetcher uses either fetch requests (`polling`) or a stream (`streaming`), and stops on any error. The `partition`
+//! module then decides how to retry, and `manager` carries that out.
 
 mod fetcher;
 mod manager;

@@ -19,10 +19,12 @@ use crate::{health::Operation, types::TopicPartition};
 /// How many consecutive failures are retried without a backoff.
 const IMMEDIATE_RETRIES: u32 = 3;
 
-/// How often a position beyond the log end is retried before it is reset. A new leader may briefly be behind.
+/// How many times a fetch beyond the log end is retried before the position is reset. A new leader may briefly be
+/// behind.
 const BEYOND_END_RETRIES: u32 = 5;
 
-/// The first delay before a stream is tried again. Each attempt can stall the partition, so it is long and doubles.
+/// How long to use fetch requests after streaming has failed. Each new attempt to stream can stall the partition, so
+/// the delay is long and doubles.
 const STREAM_RETRY: Duration = Duration::from_secs(60);
 
 /// The minimum time between restarts caused by seeks, since each restart opens a connection.
@@ -34,15 +36,17 @@ pub(super) enum Retry {
     AfterBackoff,
     AfterMetadata,
     Redirect(Address),
-    /// Fetch the committed offset first, because it determines which group the next fetch names.
+    /// Look up the committed offset first. The broker may start a fetch there instead of at the position, so it
+    /// determines whether the next fetch can use the group's name.
     AfterCommittedOffset,
     /// Apply `auto_offset_reset` after this delay.
     Reset(Duration),
-    /// Another consumer has taken over the stream, or the token was rejected, which may indicate a rebalance.
+    /// Send a heartbeat, and retry after a backoff. Another consumer has taken over the stream, or the broker rejected
+    /// the partition's ownership token, which may indicate a rebalance.
     AfterHeartbeat,
 }
 
-/// The membership under which a fetcher runs.
+/// The group, member id and generation that a fetcher sends in its requests.
 #[derive(Clone, Copy)]
 pub(crate) struct Sender<'a> {
     pub(crate) group: &'a Group,
@@ -68,9 +72,11 @@ struct Mode {
     fallback: Option<Fallback>,
     no_stream_until: Option<Instant>,
     stream_attempts: u32,
-    /// The next record cannot be streamed. One fetch request either returns it or reveals the cause.
+    /// The broker failed to stream the next record. Send one fetch request, which either returns the record or reveals
+    /// the cause.
     needs_one_fetch: bool,
-    /// Another consumer streams under the group's name. Repeated silent disconnects suggest the same.
+    /// The broker closed the stream because another consumer opened one under the same group name. More than one lost
+    /// stream (`lost_streams`) is taken to mean the same.
     was_replaced: bool,
     lost_streams: u32,
     /// A fetch under the group's name failed because of its committed offset.
@@ -164,11 +170,13 @@ impl PartitionFetch {
             true => settings.is_streaming().then(|| no_stream_until.unwrap_or(now + STREAM_RETRY)),
             false => settings.is_catching_up().then_some(now),
         };
-        // After a seek the known committed offset may be stale: a transaction may have committed further.
+        // Fetching under the group's name is safe only if its committed offset equals the position. After a seek that
+        // is not assumed, because a transaction may have committed further than this consumer knows.
         let at_committed = state.seek_epoch == 0 && state.fetched == state.committed.unwrap_or(0);
         let is_contested = mode.is_stream && (mode.was_replaced || mode.lost_streams > 1);
         let scratch_group = scratch_group(group, member);
-        // Under a token, a fetch starts at the committed offset or later. Only the scratch group can replay earlier records.
+        // A fetch with a cooperative group's ownership token starts at the committed offset or later. To replay earlier
+        // records, use the scratch group, a group name that never commits.
         let is_ahead = state.seek_epoch == 0 && Some(state.fetched) >= state.committed;
         let tokens =
             fencing.tokens((is_ahead && !mode.avoids_group && !is_contested).then_some(self.partition.partition));
@@ -233,11 +241,13 @@ impl PartitionFetch {
         }
         match end {
             End::TooLarge { records: 1, reason } => {
-                let message =
-                    format!("cannot fetch {partition}: its next record is too large for a reply by itself ({reason})");
+                let message = format!(
+                    "cannot fetch {partition}: its next record is too large for a fetch response, even on its own ({reason})"
+                );
                 return Err(Error::new(ErrorKind::RecordTooLarge, message));
             }
-            // After an oversized response, the old connection's cursor is past its records. A new one requests fewer.
+            // After an oversized response, the broker's read offset on the old connection is past the undelivered
+            // records. The retry uses a new connection and requests fewer records.
             End::Stale | End::Restart | End::TooLarge { .. } => {}
             End::CaughtUp(fallback) => (mode.is_caught_up, mode.fallback) = (true, Some(fallback)),
             End::Backlog => mode.is_caught_up = false,
@@ -302,7 +312,7 @@ impl PartitionFetch {
             StreamEnd::Idle => return Retry::Now,
             StreamEnd::Replaced => {
                 self.mode.was_replaced = true;
-                tracing::info!(target: "cursus_consumer::reading", %partition, "another consumer took over the group's stream; continuing under a scratch group");
+                tracing::info!(target: "cursus_consumer::reading", %partition, "another consumer took over the group's stream; continuing to read under a private group name that never commits");
                 return Retry::AfterHeartbeat;
             }
             StreamEnd::OutOfRange => self.on_out_of_range(close.earliest, failures, backoff),

@@ -17,13 +17,14 @@ use crate::transport::{Conditions, Connection, Lease, RequestError, first_respon
 /// The first delay after an empty response to a fetch without a long poll.
 const FIRST_DELAY: Duration = Duration::from_millis(20);
 
-/// The longest pause in place of a long poll that had no permit or returned early.
+/// The longest pause between empty fetches when a long poll was wanted, but the broker returned early or too many long
+/// polls were already in flight.
 const SHORT_POLL_INTERVAL: Duration = Duration::from_millis(200);
 
 pub(super) async fn run(fetcher: &mut Fetcher, mut lease: Lease) -> End {
     let mut delay = FIRST_DELAY;
-    // The broker's cursor on this connection. It starts below the position if the broker has not seen the last
-    // commit.
+    // The broker keeps a read offset per connection, which this tracks. It starts below the fetch position if the
+    // broker has not seen the last commit.
     let mut cursor = 0;
     loop {
         fetcher.sizer.sync_with_topic();
@@ -31,13 +32,14 @@ pub(super) async fn run(fetcher: &mut Fetcher, mut lease: Lease) -> End {
         // A closed connection is a failure only if it never returned a response. The broker may close an idle one
         // while the buffer is full.
         if lease.connection.is_dead() && fetcher.on_success.is_some() {
-            return End::Lost(format!("{}: no connection", lease.connection.address()));
+            return End::Lost(format!("{}: no connection to fetch from", lease.connection.address()));
         }
         if !lease.is_usable() {
             return End::Restart;
         }
         let records = fetcher.sizer.records();
-        // A long poll would hold memory that another partition is waiting for.
+        // Do not long-poll while another partition waits for buffer memory, because the reservation is held during the
+        // wait.
         let may_wait = lease.is_exclusive() && !fetcher.may_switch() && !fetcher.delivery.intake.has_waiters();
         let permit = may_wait.then(|| lease.long_poll_permit(fetcher.max_long_polls)).flatten();
         let wait = if permit.is_some() { fetcher.wait } else { Duration::ZERO };
@@ -104,8 +106,8 @@ pub(super) async fn run(fetcher: &mut Fetcher, mut lease: Lease) -> End {
     }
 }
 
-/// Sends a fetch, and a hedged copy if the connection stays silent. The lease moves to the connection that responds
-/// first.
+/// Sends a fetch, and a duplicate on a second connection if the first stays silent. `lease`, the fetcher's share of a
+/// connection, moves to the connection that responds first.
 async fn hedged_fetch(
     fetcher: &mut Fetcher,
     lease: &mut Lease,
@@ -114,7 +116,7 @@ async fn hedged_fetch(
     reservation: &Reservation,
 ) -> Result<<Consume as Request>::Reply, RequestError> {
     let (sent, time) = (Instant::now(), fetcher.request_timeout + wait);
-    // The transfer time excludes backpressure and earlier responses.
+    // When the response began to be read. Measuring from then excludes the wait for memory and for earlier responses.
     let admitted = Arc::new(Mutex::new(sent));
     let (connection, request) = (lease.connection.clone(), Fenced(request, fetcher.tokens.clone()));
     let mut first = pin!(fetch_on(&connection, &request, time, reservation, &admitted));
@@ -127,7 +129,7 @@ async fn hedged_fetch(
             }
             return result;
         }
-        // An earlier request on this connection may be a long poll.
+        // Add the long-poll time to the delay, because an earlier request on this connection may be a long poll.
         hedge = lease.hedge(&fetcher.partition, sent, fetcher.hedge_delay + fetcher.wait) => hedge,
     };
     let group = fetcher.scratch_group.clone();
@@ -139,7 +141,7 @@ async fn hedged_fetch(
     if moved {
         (*lease, fetcher.group, fetcher.tokens) = (hedge, group, Vec::new());
     } else {
-        // The connection was only slow, so hedge less eagerly.
+        // The first connection was only slow, so wait longer before duplicating the next fetch.
         fetcher.hedge_delay *= 2;
     }
     Ok(reply)

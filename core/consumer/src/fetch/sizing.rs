@@ -10,7 +10,7 @@ use crate::protocol::Limits;
 
 #[derive(Debug, Clone)]
 pub(crate) struct FetchSizer {
-    /// The setting's limit, or the protocol's if that is lower.
+    /// The most records per fetch: `fetch_batch_size`, or the protocol's limit if that is lower.
     max_records: u32,
     /// The size of the largest response that the broker sends.
     max_response: u64,
@@ -26,20 +26,20 @@ pub(crate) struct FetchSizer {
     topic: Arc<AtomicU64>,
 }
 
-/// Large enough for a low cost per record, and far below the frame limit.
+/// The preferred size of a fetch response: large enough for a low cost per record, and far below the frame size limit.
 const TARGET_BYTES: u64 = 2 << 20;
 
-/// After a slower transfer, the target shrinks to about one second's worth, because other partitions share the
-/// connection.
+/// If a response takes longer than this to transfer, the target size shrinks to about one second's worth of data,
+/// because other partitions share the connection.
 const SLOW_TRANSFER: Duration = Duration::from_secs(2);
 
-/// The lower bound of the target after lost or slow responses.
+/// The lower bound of the target response size after lost or slow responses.
 const MIN_TARGET_BYTES: u64 = 64 << 10;
 
-/// The size of the first fetch while the record size is unknown.
+/// The number of records in the first fetch while the record size is unknown.
 const FIRST_RECORDS: u32 = 8;
 
-/// The limit for the first fetches of all partitions together.
+/// The number of records that the first fetches of all partitions share. Each still requests at least one.
 const FIRST_RECORDS_IN_TOTAL: usize = 128;
 
 /// The assumed size of a record until one has been seen.
@@ -70,7 +70,8 @@ impl FetchSizer {
         sizer
     }
 
-    /// Lowers the first guess if many partitions start together, since they all fetch before any of them has seen a record.
+    /// Requests fewer records in the first fetch if many partitions start together, since they all fetch before any of
+    /// them has learned the record size.
     pub(crate) fn among(mut self, partitions: usize) -> Self {
         if !self.known {
             self.next = self.next.min((FIRST_RECORDS_IN_TOTAL / partitions.max(1)).max(1) as u32);
@@ -132,7 +133,7 @@ impl FetchSizer {
         self.resize((self.next / 2).max(1));
     }
 
-    /// Records that this many records exceeded the frame limit.
+    /// Raises the estimated record size after a fetch of `records` records exceeded the response size limit.
     pub(crate) fn too_large(&mut self, records: u32) {
         (self.record_bytes, self.known) = (self.record_bytes.max(self.max_response / u64::from(records.max(1))), true);
         self.topic.store(self.record_bytes, Ordering::Relaxed);

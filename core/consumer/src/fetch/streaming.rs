@@ -13,7 +13,8 @@ use crate::transport::{RequestError, StreamPermit};
 const BACKLOG_FRAMES: u32 = 8;
 const MIN_BACKLOG_RECORDS: usize = 1_000;
 
-/// The batch size of a stream is fixed. After a frame of this size, the stream is reopened with a smaller one.
+/// A stream's records per frame are fixed when it opens. After a frame of more than this many bytes, the stream is
+/// reopened with fewer.
 const OVERSIZED_FRAME: usize = 16 << 20;
 
 pub(super) async fn run(fetcher: &mut Fetcher, permit: &StreamPermit) -> End {
