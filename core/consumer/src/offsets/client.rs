@@ -54,8 +54,9 @@ pub(crate) fn is_fencing(error: &RequestError) -> bool {
     matches!(error.meaning(), Meaning::GenerationMismatch { .. } | Meaning::MemberNotFound | Meaning::GroupNotFound)
 }
 
-/// Transactions commit offsets without the consumer, so its metrics would show stalled commits. This costs a request for each
-/// partition with uncommitted records, and therefore runs only with manual commits and exported metrics.
+/// Fetches the group's committed offsets for the metrics. Transactions commit without going through the consumer, so
+/// its metrics would otherwise show stalled commits. This costs a request for each partition with uncommitted records,
+/// and therefore runs only with manual commits and exported metrics.
 pub(crate) async fn observe_commits(cx: Arc<Context>, offsets: Option<GroupOffsets>) {
     let Some(offsets) = offsets else { return };
     if !matches!(cx.settings.effective_commit_mode(), CommitMode::Manual | CommitMode::Mixed)

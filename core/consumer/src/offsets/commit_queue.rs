@@ -16,7 +16,8 @@ pub(crate) struct Pending {
     /// `None` for automatic commits, and after a timeout has been reported.
     responder: Option<oneshot::Sender<Result<()>>>,
     automatic: bool,
-    /// Some of its offsets may be stored, so it must not be reported as having had no effect.
+    /// The broker may have stored some of this commit's offsets, so the commit must not be reported as having had no
+    /// effect.
     unknown: bool,
 }
 
@@ -93,7 +94,7 @@ impl Pending {
     }
 }
 
-/// One request, which merges any number of commits.
+/// One commit request to the coordinator, which merges any number of queued commits.
 #[derive(Default)]
 pub(crate) struct Sent {
     /// The highest offset per partition.
@@ -118,10 +119,10 @@ pub(super) struct CommitQueue {
     all: BTreeMap<CommitId, Pending>,
     last: CommitId,
     waiting: BTreeSet<CommitId>,
-    /// By request number.
+    /// The requests in flight, by request number.
     sent: BTreeMap<u64, Sent>,
     requests: u64,
-    /// The request that blocks the next one.
+    /// The number of the request in flight that must finish before the next is sent.
     blocking: Option<u64>,
     deadlines: BTreeSet<(Instant, CommitId)>,
     /// An index of the pending offsets by partition.
@@ -189,7 +190,7 @@ impl CommitQueue {
         Some(pending)
     }
 
-    /// The highest pending offset of a partition under this epoch.
+    /// The highest offset that a waiting or in-flight commit has for this partition and assignment epoch.
     pub(super) fn floor(&self, partition: &TopicPartition, epoch: AssignmentEpoch) -> Option<u64> {
         let (newest, offset, _) = self.index.get(partition)?.last()?;
         (*newest == epoch).then_some(*offset)
@@ -226,7 +227,7 @@ impl CommitQueue {
         Some((self.requests, offsets))
     }
 
-    /// Stops waiting for the request in flight. Returns false if there is none.
+    /// Lets the next request be sent although one is still in flight. Returns false if no request was blocking it.
     pub(super) fn unblock(&mut self) -> bool {
         self.blocking.take().is_some()
     }
@@ -266,8 +267,8 @@ impl CommitQueue {
             .collect()
     }
 
-    /// Completes every commit that these stored offsets cover, even a waiting one: sending it again could fail although
-    /// its offsets are stored.
+    /// Completes every commit covered by `offsets`, which the broker has confirmed. That includes commits that are
+    /// still waiting, because sending one could fail although its offsets are stored.
     pub(super) fn confirm(&mut self, offsets: &FencedOffsets) {
         self.uncertain.retain(|partition, uncertain| offsets.get(partition).is_none_or(|confirm| confirm < uncertain));
         for id in self.covered_by(offsets) {
@@ -286,8 +287,9 @@ impl CommitQueue {
         }
     }
 
-    /// Handles a regression: the group has already committed `offset`. Lower offsets of the partition count as done.
-    /// With `reject`, the application's commits that contain one are removed and returned instead.
+    /// Handles an offset regression error: the group has already committed `offset`. The request's lower offsets for
+    /// this partition count as committed. With `reject`, the application's commits that contain such an offset are
+    /// removed and returned instead.
     pub(super) fn supersede(
         &mut self,
         sent: &Sent,
@@ -342,7 +344,7 @@ impl CommitQueue {
         }
     }
 
-    /// Removes the waiting commits that contain a stale epoch.
+    /// Removes the waiting commits that contain an offset from an assignment that has ended.
     pub(super) fn take_stale(&mut self, is_current: impl Fn(&TopicPartition, AssignmentEpoch) -> bool) -> Vec<Pending> {
         let stale = |pending: &Pending| pending.offsets.iter().any(|(name, epoch, _)| !is_current(name, *epoch));
         let over: Vec<_> = self.waiting.iter().filter(|id| stale(&self.all[id])).copied().collect();

@@ -24,15 +24,16 @@ pub(crate) enum Response {
     RetryDue,
 }
 
-/// A finding that concerns another component. A member is given with the generation at which it committed.
+/// An outcome of a commit that the session must pass to another component. `(Member, u64)` is the member id and
+/// generation that sent the commit.
 pub(crate) enum Event {
     Accepted((Member, u64)),
     Failed((Member, u64), RequestError),
-    /// The coordinator disagrees about the assignment.
+    /// The coordinator rejected the commit because this member does not own one of its partitions.
     NotOwner((Member, u64)),
     /// Like `NotOwner`, but it may concern only one partition of an incremental assignment.
     OwnershipUnclear,
-    /// The committed offsets are outdated: call [`Committer::refresh`].
+    /// The committed offsets that this consumer knows are outdated: call [`Committer::refresh`].
     Outdated,
     /// These partitions have skipped ahead to the group's committed offset.
     Skipped(Refetch),
@@ -43,7 +44,9 @@ pub(crate) struct Committer {
     scheduler: Scheduler<Response>,
     topic: Topic,
     queue: CommitQueue,
-    /// Fenced commits. They fail after the assignment has ended, so that the caller cannot poll another record of it.
+    /// Commits that the coordinator rejected because the membership or assignment is outdated. They are failed only
+    /// after the assignment has been removed, so that the caller cannot poll another of its records after seeing the
+    /// error.
     fenced: Vec<Pending>,
     backoff: Backoff,
     is_backing_off: bool,
@@ -71,7 +74,7 @@ impl Committer {
         }
     }
 
-    /// Queues a commit of the application. `is_all` means that it named no offsets.
+    /// Queues a commit that the application requested. `is_all` means that the call named no offsets or records.
     pub(crate) fn commit(
         &mut self,
         offsets: FencedOffsets,
@@ -85,8 +88,9 @@ impl Committer {
         }
     }
 
-    /// Queues the stored offsets, replacing an automatic commit that is still waiting. It omits offsets that a pending commit
-    /// covers. A revocation or close does not rely on an explicit commit for that, because it may time out.
+    /// Queues a commit of the processed offsets, replacing an automatic commit that is still waiting. It omits offsets
+    /// that a pending commit already covers. During a revocation or close only automatic commits count for that,
+    /// because an explicit one may time out.
     pub(crate) fn auto_commit(&mut self) {
         self.queue.withdraw_automatic();
         let mut offsets = self.cx.delivery.offsets.uncommitted(&self.topic);
@@ -105,8 +109,8 @@ impl Committer {
         delivery.lifecycle.state() == State::Closing || delivery.assignment.get(partition).is_some_and(|it| it.revoking)
     }
 
-    /// Rejects stale offsets and regressions, and drops offsets that are already committed. A commit without explicit offsets
-    /// cannot regress: it waits for the higher pending offset instead.
+    /// Rejects stale offsets and regressions, and drops offsets that are already committed. A commit without explicit
+    /// offsets (`is_all`) never fails as a regression: its offset is raised to the committed or pending one instead.
     fn validate(&self, mut offsets: FencedOffsets, is_all: bool) -> Result<FencedOffsets> {
         let assignment = &self.cx.delivery.assignment;
         self.cx.delivery.offsets.submit(&offsets)?;
@@ -126,8 +130,8 @@ impl Committer {
         Ok(offsets)
     }
 
-    /// Fails the fenced commits and sends the next request. Call it after the membership has handled this component's events.
-    /// `member` returns `None` while the member cannot commit.
+    /// Fails the commits in `fenced` and sends the next request. Call it after the group member has handled the
+    /// `Event`s from `on_response`. `member` returns `None` while the member cannot commit.
     pub(crate) fn flush(&mut self, member: impl FnOnce() -> Option<GroupOffsets>) {
         for pending in self.fenced.drain(..) {
             let stale: Vec<_> = pending.offsets().into_keys().collect();
@@ -229,8 +233,9 @@ impl Committer {
     ) -> Option<Event> {
         let meaning = error.meaning();
         let is_not_owner = meaning == Meaning::NotOwner;
-        // The next heartbeat shows which partition was lost, and the others are retried. During a revocation or a close, no
-        // heartbeat will.
+        // With an incremental assignment, retry after `NotOwner`: the next heartbeat shows which partition was lost,
+        // and the others can still be committed. During a revocation or close no heartbeat will show that, so the
+        // rejection is final.
         let is_final = !is_incremental || sent.offsets.keys().any(|partition| self.is_ending(partition));
         if is_not_owner && is_final || matches!(meaning, Meaning::GenerationMismatch { .. } | Meaning::MemberNotFound) {
             self.fenced.extend(self.queue.take(sent));
@@ -258,8 +263,8 @@ impl Committer {
         }
     }
 
-    /// The request stored nothing, because one offset is below the group's. That offset counts as committed unless the
-    /// application has seeked, and the others are retried.
+    /// Handles a request that stored nothing because one of its offsets is below the group's committed offset. That
+    /// offset counts as committed unless the application has seeked, and the other offsets are retried.
     fn on_regression(&mut self, sent: &Sent, error: &BrokerError, handover: &mut Handover) -> Event {
         let cause = error.regression().and_then(|(number, current)| {
             let (partition, (epoch, offset)) = sent.offsets.iter().find(|(name, _)| name.partition == number)?;
@@ -294,7 +299,7 @@ impl Committer {
         Event::Skipped(skipped)
     }
 
-    /// The coordinator stored only some of the offsets, and does not say which.
+    /// Handles a response in which the coordinator stored only `count` of the offsets, without saying which.
     fn on_partial(&mut self, sent: &Sent, count: usize) {
         let reason = format!("the coordinator stored only {count} of {} offsets", sent.offsets.len());
         self.report_failure(&reason);
@@ -310,7 +315,8 @@ impl Committer {
         }
     }
 
-    /// Commits are idempotent, so a retry is safe even if the request was applied.
+    /// Sends a request's commits again after a backoff. Commits are idempotent, so this is safe even if the request was
+    /// applied.
     fn retry_later(&mut self, sent: &Sent) {
         self.requeue(sent);
         if !std::mem::replace(&mut self.is_backing_off, true) {
@@ -333,7 +339,8 @@ impl Committer {
         }
     }
 
-    /// Call it after partitions were released. Earlier rejections no longer matter if no offset is left to commit.
+    /// Call it after revoked partitions were removed, to fail their waiting commits. Earlier rejections no longer
+    /// matter if no offset is left to commit.
     pub(crate) fn on_released(&mut self) {
         if self.rejections > 0 && self.cx.delivery.offsets.uncommitted(&self.topic).is_empty() {
             self.rejections = 0;
@@ -341,7 +348,8 @@ impl Committer {
         self.fail_stale();
     }
 
-    /// Returns true if a request of the ended assignment is in flight. It no longer blocks new commits.
+    /// Fails the waiting commits of an assignment that has ended. Returns true if one of its requests is still in
+    /// flight; new commits do not wait for that request.
     pub(crate) fn end_assignment(&mut self) -> bool {
         self.rejections = 0;
         self.fail_stale();
@@ -391,7 +399,8 @@ impl Committer {
     }
 }
 
-/// An offset regression is counted separately, because it may be treated as a success.
+/// Whether a result counts towards the `commit_failures` statistic. An offset regression is left to `on_regression`,
+/// which may treat it as a success.
 fn has_failed(result: &Result<BatchCommitted, RequestError>, sent: &Sent) -> bool {
     match result {
         Ok(reply) => reply.count < sent.offsets.len(),

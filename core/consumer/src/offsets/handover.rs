@@ -1,4 +1,4 @@
-//! The offsets that pass from one assignment of a topic to the next.
+//! The processed and committed offsets that the consumer remembers from one assignment of a topic to the next.
 
 use std::collections::BTreeMap;
 
@@ -10,9 +10,10 @@ use crate::types::{OffsetMap, TopicPartition};
 pub(crate) struct Handover {
     /// Offsets that were processed under an ended assignment. They are committed if the partition is assigned again.
     carried: OffsetMap,
-    /// The group no longer exists, so the offsets of the assignment that is ending must not be carried either.
+    /// The group no longer exists, so the offsets of the assignment that is ending must not be kept for the next one
+    /// either.
     is_group_gone: bool,
-    /// The last committed offsets seen, which reveal a lagging coordinator.
+    /// The last committed offsets seen. If the coordinator later reports a lower one, its state may be out of date.
     known: OffsetMap,
     /// The offsets given with a manual assignment.
     chosen: BTreeMap<u32, u64>,
@@ -43,7 +44,8 @@ impl Handover {
         StartLookup { resolver, partitions, carried, known, chosen }
     }
 
-    /// Records the result of a lookup. Returns the carried offsets of the partitions that were not assigned again.
+    /// Records the committed offsets found for a new assignment. Returns the processed but uncommitted offsets of the
+    /// partitions that were not assigned again.
     pub(crate) fn complete(&mut self, starts: &Starts) -> OffsetMap {
         let mut carried = self.take_carried();
         carried.retain(|partition, _| !starts.contains_key(partition));
@@ -56,7 +58,8 @@ impl Handover {
         carried
     }
 
-    /// Takes the carried offsets that are not known to be committed.
+    /// Removes the processed offsets kept from earlier assignments, and returns those that are not known to be
+    /// committed.
     pub(crate) fn take_carried(&mut self) -> BTreeMap<TopicPartition, u64> {
         let known = &self.known;
         let mut carried = std::mem::take(&mut self.carried);
@@ -76,7 +79,8 @@ impl Handover {
         self.is_group_gone = true;
     }
 
-    /// The membership has ended. Discards its offsets if the next one may be in a new group, whose log they would skip.
+    /// Call it when the membership ends. Discards the remembered offsets if the group is gone or may be recreated: they
+    /// could then refer to a deleted log, and committing them would skip records of the new one.
     pub(crate) fn end_membership(&mut self, may_be_recreated: bool) {
         if self.is_group_gone || may_be_recreated {
             self.forget();

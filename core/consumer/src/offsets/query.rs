@@ -27,7 +27,8 @@ pub(crate) struct QueryClient {
     pub(crate) coordinator: Arc<Coordinator>,
     pub(crate) group: Group,
     pub(crate) logs: LogClient,
-    /// The consumer is not a member. For a member, "group not found" means that the coordinator is recovering.
+    /// True if the consumer is not a member, so the group may not exist. For a member, "group not found" instead means
+    /// that the coordinator is recovering.
     pub(crate) may_be_missing: bool,
 }
 
@@ -65,7 +66,7 @@ impl QueryClient {
         if meaning != Meaning::TopicNotFound {
             return (!is_retryable(&meaning) && meaning != Meaning::GroupNotFound).then_some(error);
         }
-        // The metadata request confirms it with every reachable broker.
+        // Confirm that the topic is missing with a metadata request, which asks every reachable broker.
         let confirmed = self.logs.metadata().await.err().filter(|failure| failure.error.means(&meaning))?;
         let since = *missing_since.insert(self.cx.health.since_last_disconnect(since.unwrap_or_else(Instant::now)));
         let timeout = Duration::from_millis(self.cx.settings.topic_missing_timeout_ms());
@@ -101,8 +102,8 @@ impl QueryClient {
         Ok(partitions.iter().filter_map(bounds).collect())
     }
 
-    /// Lag is 0 if only control records or aborted records remain, because `read_committed` never reaches those
-    /// offsets.
+    /// Returns each partition's lag from the given position. It is 0 if only control records or aborted records remain,
+    /// because a `read_committed` consumer never reaches those offsets.
     pub(crate) async fn lag(
         &self,
         positions: &BTreeMap<TopicPartition, Position>,

@@ -15,7 +15,7 @@ use crate::{delivery::Start, protocol::Prober, transport::RequestError, types::T
 
 pub(crate) type Starts = BTreeMap<TopicPartition, Start>;
 
-/// The number of offset requests in flight.
+/// The most offset requests that one lookup has in flight at a time.
 pub(super) const CONCURRENCY: usize = 256;
 
 /// How long a slow leader may delay the start of the other leaders' partitions.
@@ -38,7 +38,8 @@ impl From<RequestError> for ResetError {
     }
 }
 
-/// Runs steps concurrently. A fencing error cancels the others immediately, so that no further commit is sent.
+/// Runs the futures concurrently. An error that means that the membership has ended cancels the others immediately, so
+/// that no further commit is sent.
 pub(super) async fn all_of<T>(
     steps: impl Iterator<Item = impl Future<Output = Result<T, ResetError>>>,
 ) -> Result<Vec<T>, ResetError> {
@@ -114,7 +115,8 @@ impl OffsetResolver {
         partitions.iter().map(|partition| self.start(*partition, earliest(partition), committed)).collect()
     }
 
-    /// Returns the partitions that have a committed offset although the coordinator reported none. Each map has one leader.
+    /// Returns the partitions that have a committed offset although the coordinator reported none. Each map in `logs`
+    /// holds the partitions of one leader.
     async fn missed_commits(&self, logs: &[BTreeMap<u32, Watermarks>]) -> Result<BTreeSet<u32>, RequestError> {
         let Some(offsets) = &self.offsets else { return Ok(BTreeSet::new()) };
         offsets.protocol.commits_visible().await;
@@ -127,7 +129,7 @@ impl OffsetResolver {
         Ok(try_join_all(probes).await?.into_iter().flatten().collect())
     }
 
-    /// Resolves the start of a partition that had only a placeholder when it was assigned.
+    /// Looks up the start offset of a partition for which it could not be determined at the time of the assignment.
     pub(crate) async fn resolve(&self, partition: u32) -> Result<Start, ResetError> {
         if let Some(offsets) = &self.offsets
             && let Some(committed) = offsets.fetch(partition).await?
@@ -160,7 +162,7 @@ impl OffsetResolver {
             Reset::Error => Err(ResetError::Fatal(Error::new(
                 ErrorKind::OffsetGap,
                 format!(
-                    "nothing is committed for {}-{partition}, and {} is error: commit a start offset, or set it to earliest or latest",
+                    "nothing is committed for {}-{partition}, and {} is error: commit a start offset, or change that setting to earliest or latest",
                     self.logs.topic,
                     self.spelling.spell("auto_offset_reset")
                 ),
@@ -175,8 +177,8 @@ impl OffsetResolver {
         }
     }
 
-    /// Commits a `latest` start before fetching, so that the next owner cannot skip records written from now on.
-    /// Returns the group's committed offset.
+    /// Commits the start offset chosen by `auto_offset_reset=latest` before fetching, so that the partition's next
+    /// owner cannot skip records written from now on. Returns the group's committed offset.
     async fn pin(&self, offsets: &GroupOffsets, partition: u32, offset: u64) -> Result<u64, RequestError> {
         match offsets.commit(partition, offset).await {
             Ok(()) => Ok(offset),
@@ -201,7 +203,7 @@ impl OffsetResolver {
             (Reset::Error, _) => Err(ResetError::Fatal(Error::new(
                 ErrorKind::OffsetGap,
                 format!(
-                    "{name} can't be read from {position}: the broker keeps {earliest} to {end}, and {} is error",
+                    "{name} can't be read from {position}: the broker keeps {earliest} to {end}, and {} is error. Change that setting to earliest or latest to reset an out-of-range offset automatically",
                     self.spelling.spell("auto_offset_reset")
                 ),
             ))),

@@ -22,7 +22,8 @@ pub(crate) struct StartLookup {
 }
 
 impl StartLookup {
-    /// Returns every partition's start, and the partitions for which that is only a placeholder.
+    /// Returns every partition's start offset, and the partitions whose start is only a placeholder that must be
+    /// resolved later.
     pub(crate) async fn run(self) -> Result<(Starts, BTreeSet<u32>), ResetError> {
         let mut starts = Starts::new();
         let (mut uncommitted, mut reserved) = (BTreeSet::new(), BTreeSet::new());
@@ -59,14 +60,15 @@ impl StartLookup {
                 place(*partition, self.chosen.get(partition).copied(), None);
             }),
         }
-        // A committed 0 stands for the beginning of the log, even after retention has moved that.
+        // A committed 0 stands for the beginning of the log, even if retention has since deleted offset 0.
         let zero =
             starts.iter().filter(|(_, start)| start.committed == Some(0)).map(|(name, _)| name.partition).collect();
         starts.extend(self.resolver.earliest(&zero, Some(0)).await);
         let (resolved, mut unresolved) = self.resolver.initial(&uncommitted).await?;
         starts.extend(resolved);
         unresolved.append(&mut reserved);
-        // These wait for a leader or for a transaction, without delaying the other partitions.
+        // These partitions have no reachable leader, or a transaction is committing their offset. Give them a
+        // placeholder start, so that they do not delay the other partitions.
         starts.extend(unresolved.iter().map(|partition| self.resolver.start(*partition, 0, None)));
         Ok((starts, unresolved))
     }
@@ -89,8 +91,9 @@ impl StartLookup {
         offsets.fetch(partition).await
     }
 
-    /// Commits the carried offsets of partitions that were assigned again. Each has its own request: another member may
-    /// have committed further, which would fail a whole batch.
+    /// Commits the offsets that were processed under the previous assignment, for the partitions that were assigned
+    /// again. Each offset has its own request, because another member may have committed further, which would fail a
+    /// combined request.
     async fn commit_carried(&self, offsets: &GroupOffsets) -> Result<BTreeMap<TopicPartition, u64>, ResetError> {
         let ours = self.carried.iter().filter(|(partition, _)| self.partitions.contains(&partition.partition));
         let commits = ours.map(|(partition, offset)| async move {
