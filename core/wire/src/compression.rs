@@ -14,9 +14,9 @@ pub enum Compression {
     /// No compression.
     #[default]
     None,
-    /// A gzip member.
+    /// The gzip format.
     Gzip,
-    /// A raw snappy block. Brokers also accept xerial framing.
+    /// A raw snappy block. Brokers also accept the xerial framing of snappy-java.
     Snappy,
     /// An LZ4 frame.
     Lz4,
@@ -30,7 +30,7 @@ impl Compression {
     /// All supported formats.
     pub const ALL: [Self; 4] = [Self::None, Self::Gzip, Self::Snappy, Self::Lz4];
 
-    /// Its name, as brokers are configured with it.
+    /// Returns the format's name, as it appears in a broker's configuration.
     pub fn name(self) -> &'static str {
         match self {
             Self::None => "none",
@@ -108,8 +108,9 @@ fn read_all(mut from: impl Read, limit: usize, body: &mut Vec<u8>) -> io::Result
     if body.len() == limit && from.read(&mut [0])? > 0 { Err(too_long(limit)) } else { Ok(()) }
 }
 
-/// Brokers declare 4 MiB blocks for every frame, and the decoder allocates two buffers of the declared size. Returns the
-/// same header with the smallest block size that holds `length` bytes, unless it is invalid or has optional fields.
+/// Rewrites an LZ4 frame header to declare the smallest block size that holds `length` bytes. This saves memory:
+/// brokers declare 4 MiB blocks for every frame, and the decoder allocates two buffers of the declared size. Returns
+/// `None` if no smaller size fits, or if the header is invalid or has optional fields.
 fn smaller_lz4_header(frame: &[u8], length: usize) -> Option<[u8; 7]> {
     const OPTIONAL_FIELDS: u8 = 0b1001;
     let checksum = |descriptor: [u8; 2]| (twox_hash::XxHash32::oneshot(0, &descriptor) >> 8) as u8;
@@ -120,7 +121,8 @@ fn smaller_lz4_header(frame: &[u8], length: usize) -> Option<[u8; 7]> {
     (flags & OPTIONAL_FIELDS == 0 && sum == checksum([flags, declared])).then_some(header)
 }
 
-/// Decompresses a snappy block onto `body`. The declared length is untrusted, so it is checked before allocating.
+/// Decompresses a snappy block and appends it to `body`. The declared length is untrusted, so it is checked before
+/// allocating.
 fn read_block(block: &[u8], limit: usize, body: &mut Vec<u8>) -> io::Result<()> {
     let (before, length) = (body.len(), snap::raw::decompress_len(block)?);
     if length > limit - before {

@@ -12,35 +12,36 @@ pub const FEATURE: &str = "consumer_cooperative_v1";
 /// The maximum number of partitions in one cooperative BATCH_COMMIT.
 pub const MAX_COMMIT_PARTITIONS: usize = 64;
 
-/// A partition in one lifecycle of its topic.
+/// Identifies a partition. Truncating a topic restarts its offsets at 0, so its partitions then get new identities.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct PartitionId {
     /// The topic.
     pub topic: String,
     /// The partition's number.
     pub partition: u32,
-    /// Changes when the topic is truncated.
+    /// A counter that changes when the topic is truncated.
     pub lifecycle_epoch: u64,
 }
 
-/// One member's right to fetch and commit a partition.
+/// The assignment of one partition to one member of a cooperative group, which lets the member fetch and commit it.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct Grant {
     /// The partition.
     pub partition: PartitionId,
     /// The owner's member id.
     pub member: String,
-    /// The owner's session.
+    /// The id of the owner's session: the group revision at which the owner joined.
     pub session: u64,
-    /// The group revision at which the partition was granted.
+    /// The group revision (a counter of changes to the group) at which the partition was assigned.
     pub epoch: u64,
-    /// Set once the coordinator wants the partition back. The grant stays valid until the owner acknowledges that.
+    /// The group revision at which the coordinator asked for the partition back, if it has. The member keeps the
+    /// partition until it acknowledges the revocation.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub revoke_revision: Option<u64>,
 }
 
 impl Grant {
-    /// Returns the acknowledgement that releases this grant, if it is being revoked.
+    /// Returns the acknowledgement that the owner sends to release the partition, or `None` if it is not being revoked.
     pub fn acknowledgement(&self) -> Option<Acknowledgement> {
         let revoke_revision = self.revoke_revision.filter(|revision| *revision > 0)?;
         Some(Acknowledgement { partition: self.partition.clone(), grant_epoch: self.epoch, revoke_revision })
@@ -50,20 +51,20 @@ impl Grant {
 /// The fencing token that a fetch, commit or transaction carries for one partition.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct Token {
-    /// Changes when the group is recreated.
+    /// A counter that changes when the group is recreated.
     pub registration_epoch: u64,
-    /// The grant as it was first received.
+    /// The partition's assignment to the member, without any later `revoke_revision`.
     pub grant: Grant,
 }
 
-/// A member's confirmation that it has stopped using a revoked grant.
+/// A member's confirmation that it has stopped using a revoked partition.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Acknowledgement {
     /// The partition.
     pub partition: PartitionId,
-    /// The grant's epoch.
+    /// The `epoch` of the `Grant` (partition assignment) that is released.
     pub grant_epoch: u64,
-    /// The grant's revocation revision.
+    /// The `revoke_revision` of the `Grant` (partition assignment) that is released.
     pub revoke_revision: u64,
 }
 

@@ -6,13 +6,14 @@ use std::fmt;
 use crate::address;
 use crate::fields::{FieldError, Fields, number, quote, word};
 
-/// The category that a broker assigns to an error. Wire v1 requires `structured_errors_v1` for it.
+/// The category that a broker assigns to an error. A Wire v1 broker sends it only if the feature `structured_errors_v1`
+/// was negotiated.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 #[non_exhaustive]
 pub enum ErrorClass {
     /// No permission, or no valid credentials.
     Authorization,
-    /// Something is down or not ready yet.
+    /// A broker or one of its services is down or not ready yet.
     Availability,
     /// The request conflicts with stored state.
     Conflict,
@@ -69,7 +70,7 @@ pub struct BrokerError {
     pub class: Option<ErrorClass>,
     /// The broker's retryable flag. It is wrong for some codes, so prefer [`meaning`](Self::meaning).
     pub retryable: Option<bool>,
-    /// The other fields, in order.
+    /// The `key=value` fields other than `class` and `retryable`, in order.
     pub fields: Vec<(String, String)>,
     /// Words without a key, in order (`NOT_LEADER LEADER_IS host:port` has two).
     pub words: Vec<String>,
@@ -121,7 +122,7 @@ pub enum Meaning {
     Unauthorized,
     /// The broker doesn't have this command, version or feature.
     Unsupported,
-    /// The group is coordinated by the other group protocol.
+    /// The group uses a different group protocol than the request.
     OtherProtocol,
     /// A temporary failure; a retry may succeed.
     Transient,
@@ -161,7 +162,8 @@ const TRANSIENT: [&str; 27] = [
     "transaction_sync_failed",
 ];
 
-/// Codes for a commit that failed to replicate. The next Raft leader may still find it in its log and apply it.
+/// Codes for a commit whose replication failed, and whose outcome is unknown: the next Raft leader may still find the
+/// commit in its log and apply it.
 const UNDECIDED: [&str; 3] = ["raft_apply_failed", "raft_batch_apply_failed", "offset_sync_failed"];
 
 /// Codes for a request that the broker will never accept.
@@ -176,12 +178,13 @@ const APPEND_FAILED: &str = "consumer offset append failed";
 /// malicious reply can use.
 pub(crate) const MAX_WORDS: usize = 64;
 
-/// The maximum number of bytes kept per word. It exceeds the number displayed, so that a quoted credential stays whole
-/// and can be recognised for redaction.
+/// The maximum number of bytes kept per word of an error. It exceeds `MAX_DISPLAY_LENGTH`, so that a credential that
+/// the broker quotes is kept whole and can be recognised for redaction.
 pub(crate) const MAX_WORD_LENGTH: usize = 16 << 10;
 const MAX_DISPLAY_LENGTH: usize = 4 << 10;
 
-/// The fields to redact: the inter-broker token, and the ownership tokens and grants of a cooperative group.
+/// The fields to redact: the inter-broker token, and the ownership tokens and partition assignments of a cooperative
+/// group.
 const SECRETS: [&str; 4] = ["internal_token", "ownership", "ownerships", "cooperative"];
 pub(crate) const HIDDEN: &str = "<secret>";
 
@@ -205,7 +208,8 @@ pub(crate) fn printable(word: &str) -> Cow<'_, str> {
     word.chars().map(escaped).collect::<String>().into()
 }
 
-/// Redacts the values of secret fields in a quoted command or reply. A broker that fails to forward a command quotes it.
+/// Redacts the values of secret fields in a quoted command or reply. This is needed because a broker that fails to
+/// forward a command quotes the command in its error.
 pub(crate) fn redact_tokens(mut text: &str) -> String {
     let mut redacted = String::new();
     while let Some((before, rest)) = text.split_once('=') {
@@ -267,7 +271,7 @@ impl BrokerError {
         self.fields.push((sanitize(key), if SECRETS.contains(&key) { HIDDEN.to_owned() } else { sanitize(value) }));
     }
 
-    /// A field's value.
+    /// Returns the value of the first field with this key.
     pub fn field(&self, key: &str) -> Option<&str> {
         self.fields.iter().find(|(k, _)| k == key).map(|(_, v)| v.as_str())
     }
@@ -301,7 +305,8 @@ impl BrokerError {
             || self.code == "register_group_failed" && self.reason().contains("mismatch")
     }
 
-    /// Whether a committing transaction has reserved the partition's offset. Other partitions are not affected.
+    /// Whether the request failed because a transaction is in the middle of committing an offset for the partition.
+    /// Other partitions are not affected.
     pub fn is_unstable_offset(&self) -> bool {
         self.is_or_wraps("unstable_offset_commit")
     }
@@ -311,7 +316,8 @@ impl BrokerError {
         self.is_or_wraps("cooperative_protocol_required")
     }
 
-    /// A broker that forwards a request reports the other broker's code as a word of its own reason.
+    /// Whether the error has this code, or names it in its `reason` field. A broker that forwards a request reports the
+    /// other broker's code there.
     fn is_or_wraps(&self, code: &str) -> bool {
         self.code == code || self.reason().split([' ', ':']).any(|word| word == code)
     }
@@ -320,7 +326,8 @@ impl BrokerError {
         self.field("reason").unwrap_or_default()
     }
 
-    /// Classifies the error. The reason takes precedence over the code, and the code over `retryable=`.
+    /// Classifies the error. The text of the `reason` field takes precedence over the code, and the code over the
+    /// `retryable` flag.
     pub fn meaning(&self) -> Meaning {
         let reason = self.reason();
         if reason.contains("offset regression") {
@@ -329,8 +336,8 @@ impl BrokerError {
         if reason.starts_with("producer fenced") || reason.starts_with("producer epoch not initialized") {
             return Self::fenced(reason);
         }
-        // A transaction coordinator wraps errors from other brokers. Unwrap them unless the outcome is already decided,
-        // in which case a retry completes the transaction.
+        // A transaction coordinator puts errors from other brokers in its `reason`. Classify that inner error, unless
+        // the transaction is already committing or aborting, in which case a retry completes it.
         if self.code.starts_with("transaction_")
             && !matches!(self.field("state"), Some("committing" | "prepare_commit" | "prepare_abort"))
             && let Some(Ok(inner)) = Self::parse(reason)
@@ -376,8 +383,8 @@ impl BrokerError {
             }
             "NOT_OWNER" | "STALE_EPOCH" => Meaning::NotOwner,
             "producer_fenced" | "stale_producer_epoch" => Meaning::ProducerFenced,
-            // A commit that left the transaction open is retryable only if forwarding failed. Wrong sequence numbers
-            // block the transaction permanently.
+            // A failed commit that left the transaction open is retryable only if forwarding it failed. An
+            // "idempotency" reason means wrong sequence numbers, which block the transaction permanently.
             "transaction_commit_failed" if reason.starts_with("failed to forward request") => Meaning::Transient,
             "transaction_commit_failed" if self.field("state") == Some("open") || reason.contains("idempotency") => {
                 Meaning::Permanent
@@ -424,7 +431,7 @@ impl BrokerError {
     }
 }
 
-/// The text as it goes on the wire. A value that isn't one plain word is quoted.
+/// Formats the error as Wire v1 sends it. A value with whitespace or special characters is quoted.
 impl fmt::Display for BrokerError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{} {}", Self::PREFIX, printable(&self.code))?;

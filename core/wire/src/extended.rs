@@ -32,8 +32,9 @@ impl<R: Request> From<R> for AnyCommand {
     }
 }
 
-/// A CONSUME, STREAM, COMMIT_OFFSET, BATCH_COMMIT or SEND_OFFSETS_TO_TXN request, with one token per partition in the
-/// order of its offsets. Without tokens it is the plain request.
+/// A CONSUME, STREAM, COMMIT_OFFSET, BATCH_COMMIT or SEND_OFFSETS_TO_TXN request, with the fencing tokens by which a
+/// member of a cooperative group proves that it owns the partitions. There is one token per partition, in the order of
+/// the request's offsets. Without tokens, the request is sent unchanged.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Fenced<R>(pub R, pub Vec<Token>);
 
@@ -109,7 +110,7 @@ macro_rules! requests {
         pub enum AnyCommand {
             /// A command from the [`command`](crate::command) module.
             Base(Command),
-            /// Such a command with the tokens of a cooperative group. See [`Fenced`].
+            /// A `Base` command with the fencing tokens of a cooperative group. See [`Fenced`].
             Fenced(Command, Vec<Token>),
             $($(#[$doc])* $name($name),)*
         }
@@ -148,7 +149,8 @@ requests! {
         /// The topic.
         topic: Topic,
     }
-    /// Joins a cooperative group, or returns the session of a live member. It converts a new or empty group permanently.
+    /// Joins a cooperative group, or returns the current session if the member has already joined. A new or empty group
+    /// becomes a cooperative group permanently.
     CooperativeJoin = "JOIN_GROUP" + "protocol=cooperative" -> reply::Grants {
         /// The topic.
         topic: Topic,
@@ -165,14 +167,14 @@ requests! {
         group: Group,
         /// The member id.
         member: Member,
-        /// From the last reply.
+        /// The group's registration epoch, copied from the last join or heartbeat reply.
         registration_epoch: u64,
-        /// From the last reply.
+        /// The id of the member's session, copied from the last join or heartbeat reply.
         session: u64,
-        /// The grants to release.
+        /// The acknowledgements of the revoked partitions that the member has released.
         revoked: Option<Json<Vec<Acknowledgement>>>,
     }
-    /// Ends a cooperative session and releases its grants.
+    /// Ends a cooperative session and releases the member's partitions.
     CooperativeLeave = "LEAVE_GROUP" + "protocol=cooperative" -> reply::Grants {
         /// The topic.
         topic: Topic,
@@ -180,9 +182,9 @@ requests! {
         group: Group,
         /// The member id.
         member: Member,
-        /// From the last reply.
+        /// The group's registration epoch, copied from the last join or heartbeat reply.
         registration_epoch: u64,
-        /// From the last reply.
+        /// The id of the member's session, copied from the last join or heartbeat reply.
         session: u64,
     }
     /// Registers a multi-topic group permanently. Its topics can then no longer be deleted or truncated.
@@ -191,7 +193,8 @@ requests! {
         group: Group,
         /// The topics, unless `pattern` is given.
         topics: Option<Vec<Topic>>,
-        /// A glob, which the broker expands once.
+        /// A glob for topic names. The broker expands it once, at registration, so topics created later are not
+        /// included.
         pattern: Option<Text>,
     }
     /// Joins a multi-topic group, or resumes a membership.
@@ -200,7 +203,7 @@ requests! {
         group: Group,
         /// The member id.
         member: Member,
-        /// Set only when resuming.
+        /// The member's generation. Set only when resuming an existing membership.
         generation: Option<u64>,
     }
     /// Returns a member's assignment in a multi-topic group.
@@ -218,23 +221,24 @@ requests! {
         group: Group,
         /// The member id.
         member: Member,
-        /// The member's generation; mandatory.
+        /// The member's generation. The broker rejects the command without it.
         generation: Option<u64>,
-        /// From [`FetchRegistrationEpoch`].
+        /// The group's registration epoch, as returned by [`FetchRegistrationEpoch`].
         registration_epoch: Option<u64>,
         /// The offsets by topic.
         topic_offsets: Json<BTreeMap<String, Vec<PartitionOffset>>>,
     }
-    /// Returns a group's registration epoch.
+    /// Returns a group's registration epoch, a counter that changes when the group is recreated.
     FetchRegistrationEpoch = "FETCH_OFFSET" + "include_found=true include_epoch=true" -> reply::RegistrationEpoch {
         /// Any of the group's topics.
         topic: Topic,
-        /// Any partition whose offset is not reserved by a transaction.
+        /// Any partition for which no transaction is currently committing an offset.
         partition: u32,
         /// The group.
         group: Group,
     }
-    /// Reads committed records without a group or a cursor. Wire v2 only, and only if HELP lists it.
+    /// Reads committed records from a given offset, unaffected by a group's committed offset or the connection's read
+    /// position. Wire v2 only, and only if HELP lists it.
     BrowseMessages = "BROWSE_MESSAGES" -> reply::BrowsePage {
         /// The topic.
         topic: Topic,
@@ -244,9 +248,10 @@ requests! {
         from_offset: u64,
         /// The offset to stop before.
         to_offset: Option<u64>,
-        /// At most this many records: 1 to 1,000.
+        /// The maximum number of records to return, from 1 to 1,000.
         max_records: Option<u32>,
-        /// At most this many bytes, up to 4 MiB. A larger first record fails with `record_too_large`.
+        /// The maximum number of bytes to return, up to 4 MiB. If the first record is larger, the request fails with
+        /// `record_too_large`.
         max_bytes: Option<u32>,
     }
 }

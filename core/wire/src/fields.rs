@@ -1,4 +1,5 @@
-//! The `key=value` words of commands, replies and errors: one scanner, used by all three.
+//! Parses and formats the `key=value` fields of replies and errors. Commands share only the value parsers and the error
+//! type.
 
 use std::borrow::Cow;
 use std::str::FromStr;
@@ -75,7 +76,7 @@ impl<'a> Fields<'a> {
         Self { text, from }.words().take(count).collect()
     }
 
-    /// The words in order. It ends at the first error.
+    /// Iterates over the fields and bare words in order, and stops after the first error.
     pub(crate) fn words(&self) -> impl Iterator<Item = Result<Word<'a>, FieldError>> + use<'a> {
         let Self { text, from } = *self;
         let mut at = from;

@@ -1,14 +1,14 @@
-//! Frames: a 4-byte big-endian length, then that many bytes. Text commands travel in an envelope inside: a u16 topic
-//! length (0 here), then the text.
+//! Wire v1 frames: a 4-byte big-endian length, then a body of that many bytes. The body of a text command is an
+//! envelope: a u16 topic length, the topic (this client leaves it empty), then the command text.
 
 use bytes::{BufMut, Bytes, BytesMut};
 use thiserror::Error;
 
-/// The largest body that a broker sends or accepts: 16 MiB. It closes the connection without an error if a frame is
-/// larger.
+/// The largest body that a broker sends or accepts: 16 MiB. A broker closes the connection without an error if a frame
+/// is larger.
 pub const MAX_BODY: usize = 16 << 20;
 
-/// Bytes of the length prefix.
+/// The size of the length prefix in bytes.
 pub const HEADER: usize = 4;
 
 /// The error for an invalid Wire v1 frame.
@@ -17,7 +17,7 @@ pub enum FrameError {
     /// The length prefix names more than [`MAX_BODY`] bytes.
     #[error("a frame of {0} bytes is over the limit of {MAX_BODY}")]
     TooLong(usize),
-    /// A command's body is shorter than its envelope says.
+    /// A command's body is too short for the topic length that it declares.
     #[error("an envelope of {available} bytes can't hold a topic of {topic} bytes")]
     ShortEnvelope {
         /// The declared length of the topic.

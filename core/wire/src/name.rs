@@ -19,17 +19,19 @@ const MAX_SECRET: usize = 4096;
 /// The rule for names, as shown in error messages.
 const NAME_RULE: &str = "spaces, '=', quotes, commas, brackets and control characters are not allowed";
 
-/// The rule for credentials, which never appear in lists. `message=` would consume the rest of the command.
+/// The rule for credentials, as shown in error messages. Commas and brackets are allowed, because credentials never
+/// appear in lists. `message=` is not, because the broker would take the rest of the command as its value.
 const CREDENTIAL_RULE: &str = "spaces, control characters and \"message=\" are not allowed";
 
-/// The rule for principals, which brokers echo in replies.
+/// The rule for principals, as shown in error messages. It adds to the rule for credentials, because brokers echo the
+/// principal in replies, where a leading quote or bracket would be misparsed.
 const PRINCIPAL_RULE: &str =
     "spaces, control characters and \"message=\" are not allowed, nor '\"' and '[' at the beginning";
 
 /// The error for a name that is not valid in a command.
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
 pub enum InvalidName {
-    /// It has no characters.
+    /// The name is empty.
     #[error("{kind} is empty")]
     Empty {
         /// The kind of name, such as `topic`, `group` or `member`.
@@ -40,12 +42,12 @@ pub enum InvalidName {
     TooLong {
         /// The kind of name.
         kind: &'static str,
-        /// Its length in bytes.
+        /// The name's length in bytes.
         length: usize,
         /// The maximum length.
         most: usize,
     },
-    /// It holds a character that separates words or values.
+    /// The name contains a forbidden character, such as one that separates arguments or list entries.
     #[error("{kind} {value:?} has {character:?} at byte {at}: {rule}")]
     Character {
         /// The kind of name.
@@ -157,7 +159,7 @@ names! {
     Group = "group", NAME_RULE;
     /// A member id: the client's prefix, followed by a suffix that the broker adds.
     Member = "member", NAME_RULE;
-    /// Any other word of a command: a producer id, a transactional id, a feature.
+    /// Any other command argument without whitespace, such as a producer id, a transactional id or a feature name.
     Text = "value", NAME_RULE;
     /// A user name for authentication. It may be a distinguished name such as `CN=…,O=…`.
     Principal = "principal", PRINCIPAL_RULE;

@@ -47,7 +47,8 @@ pub struct RecordDetails<'a> {
     pub payload_digest: Option<&'a [u8]>,
 }
 
-/// Treats zero and empty fields as absent, as a Wire v2 broker does. The three producer fields are present together.
+/// Treats zero and empty fields as absent, as a Wire v2 broker does. The producer id, sequence and epoch are either all
+/// present or all absent.
 impl<'a> From<Record<'a>> for RecordDetails<'a> {
     fn from(record: Record<'a>) -> Self {
         fn present<T: Default + PartialEq>(value: T) -> Option<T> {

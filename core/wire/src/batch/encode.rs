@@ -1,4 +1,4 @@
-//! Writing batches.
+//! Encodes record batches in the Wire v1 layout.
 
 use bytes::{BufMut, Bytes, BytesMut};
 

@@ -37,7 +37,7 @@ pub const SMALLEST_RECORD: usize = 48;
 pub struct CorruptBatch {
     /// The byte position of the problem in the frame body.
     pub at: usize,
-    /// The body's length.
+    /// The length of the frame body in bytes.
     pub length: usize,
     /// A description of the problem.
     pub problem: String,
@@ -47,7 +47,8 @@ pub struct CorruptBatch {
 pub(crate) const UNKNOWN_VERSION: &str = "unknown record version ";
 
 impl CorruptBatch {
-    /// Returns the record version, if the problem is that this client does not know it. Fetching again cannot help.
+    /// Returns the record version if the batch failed to decode because this client does not know that version.
+    /// Fetching the batch again cannot help in that case.
     pub fn unknown_version(&self) -> Option<u16> {
         self.problem.strip_prefix(UNKNOWN_VERSION)?.parse().ok()
     }
@@ -56,7 +57,7 @@ impl CorruptBatch {
 /// One record, borrowed from its frame.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct Record<'a> {
-    /// Position in the partition.
+    /// The record's offset in its partition.
     pub offset: u64,
     /// The producer's sequence number.
     pub sequence: u64,
@@ -66,28 +67,28 @@ pub struct Record<'a> {
     pub key: &'a [u8],
     /// The producer's epoch.
     pub epoch: i64,
-    /// The payload.
+    /// The record's value.
     pub value: &'a [u8],
     /// Event sourcing: the event's type.
     pub event_type: &'a [u8],
-    /// Event sourcing: the version of its schema.
+    /// Event sourcing: the version of the event's schema.
     pub schema_version: u32,
-    /// Event sourcing: the version of its aggregate.
+    /// Event sourcing: the version of the event's aggregate.
     pub aggregate_version: u64,
-    /// Event sourcing: free metadata.
+    /// Event sourcing: free-form metadata.
     pub metadata: &'a [u8],
 }
 
 /// The commonly used fields of a record.
 #[derive(Debug, Clone, Copy)]
 pub struct Payload<'a> {
-    /// Position in the partition.
+    /// The record's offset in its partition.
     pub offset: u64,
     /// The producer's id.
     pub producer_id: &'a [u8],
     /// The key, or empty if there is none.
     pub key: &'a [u8],
-    /// The payload.
+    /// The record's value.
     pub value: &'a [u8],
 }
 
@@ -96,7 +97,8 @@ pub struct Payload<'a> {
 pub struct MarkedPayload<'a> {
     /// The record's common fields.
     pub payload: Payload<'a>,
-    /// Whether Wire v2's marker fields are set. Wire v1 marks control records by producer id and value.
+    /// Whether the record has a transaction marker or control type, which only Wire v2 can send. Wire v1 identifies
+    /// control records by a special producer id and value.
     pub(crate) has_control_fields: bool,
 }
 
@@ -140,7 +142,7 @@ pub struct RecordBatch {
     pub(crate) acks: Range<usize>,
     pub(crate) partition: u32,
     pub(crate) idempotent: bool,
-    /// The position of each record's offset field. A frame has at most 64 MiB, so 32 bits suffice.
+    /// The byte position in `frame` of each record's offset field. A frame has at most 64 MiB, so 32 bits suffice.
     pub(crate) index: Vec<u32>,
     pub(crate) largest: usize,
 }
@@ -169,7 +171,7 @@ impl RecordBatch {
         Self::scan(frame, false)
     }
 
-    /// Builds a batch from a head and records that are already [`encoded`](Self::encoded) in `layout`.
+    /// Builds a batch from a header and records that are already [`encoded`](Self::encoded) in `layout`.
     ///
     /// # Errors
     ///
@@ -338,12 +340,12 @@ impl RecordBatch {
         &self.frame[self.start_of(i)..self.start_of(i + 1)]
     }
 
-    /// The encoded size of these records.
+    /// Returns the encoded size in bytes of the records in this index range.
     pub fn encoded_length(&self, records: Range<usize>) -> usize {
         self.start_of(records.end) - self.start_of(records.start)
     }
 
-    /// How many of these records, counted from the first, fit into `bytes`.
+    /// Returns how many records from the start of this index range fit into `bytes` when encoded.
     pub fn count_within(&self, records: Range<usize>, bytes: usize) -> usize {
         if self.encoded_length(records.clone()) <= bytes {
             return records.len();
@@ -361,10 +363,11 @@ impl RecordBatch {
         if i == self.len() { self.frame.len() } else { self.index[i] as usize - before_offset }
     }
 
-    /// Encodes a batch with only these records, in the same layout and in its own memory. Panics if the range is empty or
-    /// out of bounds.
+    /// Copies the records in this index range into a new encoded batch of the same layout, which shares no memory with
+    /// this one. Panics if the range is empty or out of bounds.
     pub fn copy_range(&self, records: Range<usize>) -> Bytes {
-        // In both layouts the head ends with two sequence numbers and the count.
+        // In both layouts the header ends with two sequence numbers and the record count (20 bytes), which are
+        // rewritten below.
         let head = &self.frame[..self.start_of(0) - 20];
         let encoded = &self.frame[self.start_of(records.start)..self.start_of(records.end)];
         let mut out = BytesMut::with_capacity(head.len() + 20 + encoded.len());

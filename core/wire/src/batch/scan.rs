@@ -7,7 +7,8 @@ use bytes::Bytes;
 use super::{CorruptBatch, MAGIC, RecordBatch, SMALLEST_RECORD, be_u64};
 use crate::{MAX_BODY, WireVersion};
 
-/// The size of the fields after the value if a record has no event data: two zero lengths around the two versions.
+/// The size of the fields after the value if a record has no event data: the event type's length (2 bytes), the schema
+/// and aggregate versions (12) and the metadata's length (2).
 const NO_EVENT: usize = 2 + 12 + 2;
 
 /// A bounds-checked reader. Its methods are always inlined: each is only a few instructions, but with link-time

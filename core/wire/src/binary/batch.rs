@@ -17,7 +17,7 @@ use crate::batch::{CorruptBatch, Head, RecordBatch, RecordDetails, UNKNOWN_VERSI
 /// The first four bytes of a batch.
 pub const MAGIC: [u8; 4] = *b"CBV2";
 
-/// The most records in one batch.
+/// The maximum number of records in one batch.
 pub const MAX_RECORDS: usize = 100_000;
 
 const ACKS: [&[u8]; 6] = [b"", b"0", b"none", b"1", b"-1", b"all"];
@@ -72,7 +72,7 @@ fn index(frame: &Bytes, is_fetched: bool, location: &mut CorruptBatch) -> Result
     let topic = topic_start + 4..position(&reader);
     let partition = reader.i32()?;
     ensure!(partition >= 0, "the partition is {partition}");
-    // Every record repeats these bytes.
+    // Every record repeats the encoded topic and partition of its batch.
     let topic_and_partition = &frame[topic_start..position(&reader)];
     let acks_start = position(&reader) + 4;
     ensure!(ACKS.contains(&reader.str()?), "the acks field has an unknown value");
@@ -119,8 +119,8 @@ fn index(frame: &Bytes, is_fetched: bool, location: &mut CorruptBatch) -> Result
     Ok(RecordBatch { frame: frame.clone(), layout, topic, acks, partition, idempotent, index, largest })
 }
 
-/// Records with the same version, presence bits, topic and partition as one that has been validated. Usually that is the rest
-/// of the batch.
+/// A fast path for consecutive records that have the same version, presence bits (the flags for optional fields), topic
+/// and partition as a record that has been validated. Usually that is the rest of the batch.
 struct Run<'a> {
     prefix: &'a [u8],
     bits: u64,
@@ -128,7 +128,8 @@ struct Run<'a> {
 }
 
 impl Run<'_> {
-    /// Indexes records until one differs or is invalid, which the caller then diagnoses. Returns the updated arguments.
+    /// Indexes records until one has a different prefix or is invalid; the caller's slow path handles that record.
+    /// Returns the unread bytes, the lowest valid next offset and the size of the largest record.
     #[inline(never)]
     fn index<'a>(
         &self,
@@ -153,7 +154,8 @@ impl Run<'_> {
         let mut reader = Reader(bytes);
         let mut fields = Reader(reader.str().ok()?);
         let prefix = fields.bytes(self.prefix.len()).ok()?;
-        // Two overlapping comparisons cover a short topic name without a call to memcmp.
+        // Comparing the first and last 16 bytes covers a prefix of up to 32 bytes (a short topic name) without a call
+        // to memcmp.
         let ends_match = prefix.first_chunk::<16>()? == self.prefix.first_chunk::<16>()?
             && prefix.last_chunk::<16>()? == self.prefix.last_chunk::<16>()?;
         if !ends_match || prefix.len() > 32 && prefix != self.prefix {

@@ -2,7 +2,7 @@
 
 use std::fmt;
 
-/// Command names in id order, starting at 1. Brokers only append to this list.
+/// Command names in id order, starting at 1. New broker versions only append commands, so existing ids never change.
 const NAMES: [&str; 61] = [
     "AUTH",
     "CREATE",

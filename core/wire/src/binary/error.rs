@@ -26,8 +26,8 @@ const CLASSES: [ErrorClass; 8] = [
 
 const MAX_FIELDS: usize = 256;
 
-/// Encodes an error as a broker does: its words become the message, and its fields are sorted by name. The class defaults
-/// to internal, and only routing and availability errors default to retryable.
+/// Encodes an error as a broker does: its `words` (the parts without a key) become the message, and its fields are
+/// sorted by name. The class defaults to internal, and only routing and availability errors default to retryable.
 pub fn encode(error: &BrokerError) -> Vec<u8> {
     let class = error.class.unwrap_or(ErrorClass::Internal);
     let retryable = error.retryable.unwrap_or(matches!(class, ErrorClass::Routing | ErrorClass::Availability));
@@ -46,8 +46,8 @@ pub fn encode(error: &BrokerError) -> Vec<u8> {
     out
 }
 
-/// Decodes an error. As with a text error, its size is capped and the cluster's internal token is redacted. A class that
-/// a later broker may add is left unset.
+/// Decodes an error. As with a text error, its size is capped and the cluster's internal token is redacted. An unknown
+/// class id, which a newer broker may send, leaves `class` unset.
 ///
 /// # Errors
 /// The payload is malformed.

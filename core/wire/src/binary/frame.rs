@@ -92,7 +92,8 @@ impl Envelope {
         let sent = if self.compression == Compression::None {
             payload
         } else {
-            // A short payload survives compression verbatim, and it may contain a token.
+            // Zeroize the compressed copy too: a short payload appears verbatim in it, and may contain an
+            // authentication token.
             let result = self.compression.compress(payload);
             compressed = Zeroizing::new(result.map_err(|error| CodecError(format!("compression failed: {error}")))?);
             check_length(compressed.len())?;
@@ -145,7 +146,8 @@ pub struct Header {
 }
 
 impl Header {
-    /// Parses a header. The caller still has to compare kind and compression with the state of its connection.
+    /// Parses a header. The caller must still check that the frame's kind and compression are the ones expected on its
+    /// connection.
     ///
     /// # Errors
     /// A field is out of range or contradicts another.

@@ -8,7 +8,7 @@ use thiserror::Error;
 #[error("{0}")]
 pub struct CodecError(pub(super) String);
 
-/// The input ended inside a field. Has no size, so that it costs nothing on the per-record path.
+/// The input ended inside a field. The type is zero-sized, so that it costs nothing on the per-record path.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Truncated;
 
@@ -69,7 +69,7 @@ impl<'a> Reader<'a> {
 }
 
 pub(super) fn put_str(out: &mut impl BufMut, bytes: &[u8]) {
-    // A longer field exceeds the frame limit, so the payload is rejected before it is sent.
+    // A length that overflows `u32` also exceeds the frame limit, so such a payload is rejected before it is sent.
     out.put_u32(u32::try_from(bytes.len()).unwrap_or(u32::MAX));
     out.put_slice(bytes);
 }

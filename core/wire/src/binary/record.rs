@@ -27,7 +27,8 @@ impl RecordVersion {
         [Self::V2, Self::V3].into_iter().find(|version| *version as u16 == number)
     }
 
-    /// The presence bits that this version defines.
+    /// Returns the mask of the presence bits that this version defines. Each bit says that a record has one optional
+    /// field.
     #[inline]
     pub(super) fn known_bits(self) -> u64 {
         match self {
@@ -40,13 +41,13 @@ impl RecordVersion {
 const TIMESTAMP: u64 = 1 << 0;
 const PRODUCER: u64 = 1 << 1;
 const KEY: u64 = 1 << 2;
-/// The transaction marker and the control type. Either makes a control record.
+/// The presence bits of the transaction marker and the control type. A record with either field is a control record.
 const CONTROL: u64 = 1 << 9 | 1 << 10;
 
 /// A record to encode.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct Entry<'a> {
-    /// The position in the partition.
+    /// The record's offset in its partition.
     pub offset: u64,
     /// The key. An empty key is not written.
     pub key: &'a [u8],
@@ -56,7 +57,8 @@ pub struct Entry<'a> {
     pub details: RecordDetails<'a>,
 }
 
-/// Generates both directions for the fields that follow the key, from their bit, name, reader method and writer.
+/// Generates the decoder and the encoder for the optional fields that follow the key. Each row has a field's presence
+/// bit, its name, the `Reader` method and the function that writes it.
 macro_rules! fields_after_key {
     ($($bit:literal $name:ident $read:ident $put:path,)*) => {
         fn read_after_key<'a>(bits: u64, reader: &mut Reader<'a>) -> Result<RecordDetails<'a>, Truncated> {
@@ -127,7 +129,8 @@ pub fn put(out: &mut BytesMut, version: RecordVersion, topic: &str, partition: u
     prefix.put_u64(bits);
 }
 
-/// Reads from the offset through the key. Always inlined, so that callers pay only for the fields they use.
+/// Reads a record's fields from the offset up to and including the key. Always inlined, so that callers pay only for
+/// the fields they use.
 #[inline(always)]
 fn read_through_key<'a>(bits: u64, reader: &mut Reader<'a>) -> Result<Entry<'a>, Truncated> {
     let (offset, value) = (reader.u64()?, reader.str()?);
@@ -145,12 +148,13 @@ fn read_through_key<'a>(bits: u64, reader: &mut Reader<'a>) -> Result<Entry<'a>,
     Ok(Entry { offset, key, value, details })
 }
 
-/// Skips from the offset to the end of the record, and returns the offset.
+/// Advances `reader` from a record's offset field to the end of the record, and returns the record's offset.
 #[inline(always)]
 pub(super) fn skip(bits: u64, reader: &mut Reader<'_>) -> Result<u64, Truncated> {
     let offset = read_through_key(bits, reader)?.offset;
     if bits > TIMESTAMP | PRODUCER | KEY {
-        // A separate reader lets the common path keep its own in registers.
+        // Use a copy of the reader for these rare fields, so that the compiler can keep `reader` in registers on the
+        // common path.
         let mut rest = Reader(reader.0);
         read_after_key(bits, &mut rest)?;
         reader.0 = rest.0;

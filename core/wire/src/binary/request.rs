@@ -21,10 +21,10 @@ use crate::extended::AnyCommand;
 
 const MAGIC: [u8; 4] = *b"CRQ2";
 
-/// The limit for positionals and, separately, for fields.
+/// The maximum number of positional arguments in a request, and also the maximum number of named fields.
 const MAX_ARGUMENTS: usize = 1_024;
 
-/// The arguments of a request. Has no `Debug`, because a value may be a token.
+/// The arguments of a request. It does not implement `Debug`, because a value may be a token.
 #[derive(Clone, Default, PartialEq, Eq)]
 pub struct Arguments<'a> {
     /// Arguments without a name.

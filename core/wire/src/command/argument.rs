@@ -187,7 +187,8 @@ impl Argument for Partitions {
     }
 }
 
-/// The pairs of a batch commit: partition and next offset. On the wire one word without spaces: `P0:5,P1:2`.
+/// The offsets of a batch commit, as pairs of partition and next offset to read. They are encoded without spaces:
+/// `P0:5,P1:2`.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Commits(pub Vec<(u32, u64)>);
 
@@ -204,9 +205,10 @@ impl Argument for Commits {
             let (partition, offset) = entry.strip_prefix('P')?.split_once(':')?;
             Some((number("partition", partition).ok()?, number("offset", offset).ok()?))
         };
-        // Like the broker, read only the last word. A space inside the list loses the pairs before it.
+        // Like the broker, read only the last space-separated word. If the list contains a space, the pairs before it
+        // are ignored.
         let word = words.and_then(|words| words.split_whitespace().next_back()).unwrap_or_default();
-        // Wire v2 sends them as a named field.
+        // Wire v2 sends the pairs in the named field `offsets`.
         let named = words.and_then(|words| words.split_whitespace().find_map(|word| word.strip_prefix("offsets=")));
         let word = named.unwrap_or(word);
         word.split(',')

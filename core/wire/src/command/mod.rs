@@ -1,4 +1,4 @@
-//! Commands, both directions: a client encodes them, a broker parses them.
+//! The commands, which a client encodes and a broker parses.
 //!
 //! Each command is a type, and [`Request`] ties it to the type of its reply. New commands belong in
 //! [`extended`](crate::extended).
@@ -30,7 +30,7 @@ pub enum CommandError {
     Argument {
         /// The command's name.
         command: &'static str,
-        /// The cause.
+        /// Why the argument was rejected.
         #[source]
         problem: FieldError,
     },
@@ -39,19 +39,19 @@ pub enum CommandError {
     Name {
         /// The command's name.
         command: &'static str,
-        /// The cause.
+        /// Why the argument was rejected.
         #[source]
         problem: InvalidName,
     },
-    /// A pair of a batch commit isn't `P<partition>:<offset>`.
+    /// An entry in a batch commit's offset list is not of the form `P<partition>:<offset>`.
     #[error("{entry:?} is not P<partition>:<offset>")]
     Entry {
-        /// The pair as it was sent.
+        /// The invalid entry, truncated if it is long.
         entry: String,
     },
 }
 
-/// A command with its reply's type.
+/// A command that a client can send, linked to the type of its reply.
 pub trait Request: Into<Command> + Clone + Send + 'static {
     /// The type of a successful reply.
     type Reply: reply::Reply;
@@ -117,7 +117,7 @@ const PAIRS: &str = "";
 /// The arguments of a command. Each lookup rescans the text, so nothing is copied.
 #[derive(Clone, Copy)]
 struct Arguments<'a> {
-    /// Everything but the message.
+    /// The argument text before `message=`.
     words: &'a str,
     message: Option<&'a str>,
 }
@@ -145,7 +145,8 @@ impl<'a> Arguments<'a> {
 }
 
 impl Command {
-    /// Parses a command line without its envelope. The command name is case-insensitive.
+    /// Parses a command line without the Wire v1 topic prefix that precedes it in a frame. The command name is
+    /// case-insensitive.
     ///
     /// # Errors
     ///
@@ -158,7 +159,7 @@ impl Command {
     }
 }
 
-/// The optional feature that gives errors their class and retryability.
+/// The optional feature that makes a Wire v1 broker add `class=` and `retryable=` to its errors.
 pub const STRUCTURED_ERRORS: &str = "structured_errors_v1";
 
 /// The feature that a broker lists in PROTOCOL_INFO if it supports [`Subscribe`]. It needs no negotiation.

@@ -6,8 +6,8 @@ use crate::fields::excerpt;
 use crate::name::{Group, Member, Principal, Secret, Text, Topic};
 use crate::reply;
 
-/// Generates a type per command, and the [`Command`] enum. If two commands share a name, list the one with a
-/// distinguishing `with` argument first.
+/// Generates a type per command, and the [`Command`] enum. If two commands share a name, mark one `with` the argument
+/// that only it has, and list that one first: the parser takes the first match.
 macro_rules! commands {
     ($($(#[$doc:meta])* $name:ident = $word:literal $(with $with:literal)? -> $reply:ty { $($(#[$fdoc:meta])* $field:ident: $type:ty = $key:expr,)* })*) => {
         $(
@@ -79,25 +79,25 @@ commands! {
     }
     /// Agrees on the protocol's version and optional features, for this connection.
     Negotiate = "NEGOTIATE" -> reply::Negotiated {
-        /// The version: 1.
+        /// The protocol version, which is always 1.
         version: u32 = "version",
         /// Features to switch on; `*` means all.
         features: Option<Vec<Text>> = "features",
-        /// Whether a feature that the broker lacks is an error.
+        /// Whether the broker rejects the command if it lacks one of `features`.
         require_features: Option<bool> = "require_features",
     }
     /// Lists the protocol versions and features that a broker supports.
     ProtocolInfo = "PROTOCOL_INFO" -> reply::ProtocolInfo {}
     /// Creates a topic.
     Create = "CREATE" -> reply::Created {
-        /// Its name.
+        /// The topic's name.
         topic: Topic = "topic",
-        /// How many partitions.
+        /// The number of partitions.
         partitions: Option<u32> = "partitions",
     }
     /// Deletes a topic.
     Delete = "DELETE" -> reply::Deleted {
-        /// Its name.
+        /// The topic's name.
         topic: Topic = "topic",
     }
     /// Lists the topics. In a cluster only the Raft leader serves it; other brokers reply `unknown_command`.
@@ -109,11 +109,11 @@ commands! {
         /// The topic.
         topic: Topic = "topic",
     }
-    /// The first and last offsets of partitions. Ask the leader: followers lag.
+    /// Returns the start and end offsets of partitions. Send it to their leader, because followers lag.
     ListOffsets = "LIST_OFFSETS" -> reply::Offsets {
         /// The topic.
         topic: Topic = "topic",
-        /// One partition, or all.
+        /// The partition to report, or `None` for all partitions.
         partition: Option<u32> = "partition",
     }
     /// Looks up the coordinator of a transactional id.
@@ -143,9 +143,9 @@ commands! {
         topic: Topic = "topic",
         /// The group.
         group: Group = "group",
-        /// The member.
+        /// The member id.
         member: Member = "member",
-        /// The generation whose assignment is requested; mandatory.
+        /// The generation whose assignment is requested. The broker rejects the command without it.
         generation: Option<u64> = "generation",
     }
     /// Keeps a membership alive.
@@ -154,9 +154,9 @@ commands! {
         topic: Topic = "topic",
         /// The group.
         group: Group = "group",
-        /// The member.
+        /// The member id.
         member: Member = "member",
-        /// Its generation; mandatory.
+        /// The member's generation. The broker rejects the command without it.
         generation: Option<u64> = "generation",
     }
     /// Ends a membership.
@@ -165,9 +165,9 @@ commands! {
         topic: Topic = "topic",
         /// The group.
         group: Group = "group",
-        /// The member.
+        /// The member id.
         member: Member = "member",
-        /// Its generation; mandatory.
+        /// The member's generation. The broker rejects the command without it.
         generation: Option<u64> = "generation",
     }
     /// The heartbeat of a subscription group. It sends the member's subscription and owned partitions, and returns its
@@ -193,10 +193,10 @@ commands! {
     Unsubscribe = "UNSUBSCRIBE" -> reply::Left {
         /// The group.
         group: Group = "group",
-        /// The member.
+        /// The member id.
         member: Member = "member",
     }
-    /// The committed offset of one partition.
+    /// Returns a group's committed offset for one partition.
     FetchOffset = "FETCH_OFFSET" -> reply::Offset {
         /// The topic.
         topic: Topic = "topic",
@@ -204,12 +204,12 @@ commands! {
         partition: u32 = "partition",
         /// The group.
         group: Group = "group",
-        /// The member that is about to read it; mandatory in a subscription group.
+        /// The member that is about to read the partition. Required in a subscription group.
         member: Option<Member> = "member",
-        /// Its epoch; mandatory in a subscription group.
+        /// The member's epoch. Required in a subscription group.
         generation: Option<u64> = "generation",
     }
-    /// Commits one partition.
+    /// Commits the offset of one partition.
     CommitOffset = "COMMIT_OFFSET" -> reply::Done {
         /// The topic.
         topic: Topic = "topic",
@@ -221,10 +221,10 @@ commands! {
         offset: u64 = "offset",
         /// The member that owns the partition.
         member: Member = "member",
-        /// Its generation; mandatory.
+        /// The member's generation. The broker rejects the command without it.
         generation: Option<u64> = "generation",
     }
-    /// Commits several partitions of a topic at once, all or none.
+    /// Commits the offsets of several partitions of a topic atomically.
     BatchCommit = "BATCH_COMMIT" -> reply::BatchCommitted {
         /// The topic.
         topic: Topic = "topic",
@@ -234,10 +234,10 @@ commands! {
         member: Member = "member",
         /// The group's generation; the broker refuses a commit without one.
         generation: Option<u64> = "generation",
-        /// Partition and next offset to read, each partition once.
+        /// Pairs of partition and next offset to read. Each partition may appear only once.
         commits: Commits = PAIRS,
     }
-    /// A group's members and their partitions.
+    /// Returns a group's members and their partitions.
     GroupStatus = "GROUP_STATUS" -> reply::GroupStatus {
         /// The group.
         group: Group = "group",
@@ -250,9 +250,10 @@ commands! {
         topic: Topic = "topic",
         /// The partition.
         partition: u32 = "partition",
-        /// Where to start, unless the connection's own cursor or the group's committed offset says otherwise.
+        /// The offset to start at. The group's committed offset overrides it, and so does the read position (cursor)
+        /// that the broker keeps for this connection and partition after the first fetch.
         offset: u64 = "offset",
-        /// The member; the broker wants one and doesn't check it.
+        /// The member id. The broker requires one but does not check it.
         member: Member = "member",
         /// The group. Its committed offset takes precedence over `offset`.
         group: Option<Group> = "group",
@@ -260,9 +261,10 @@ commands! {
         generation: Option<u64> = "generation",
         /// The isolation level.
         isolation: Option<Isolation> = "isolation",
-        /// At most this many records.
+        /// The maximum number of records to return.
         batch: Option<u32> = "batch",
-        /// How long the broker may wait for the first record, in milliseconds. It checks every 100 ms.
+        /// How long the broker may wait for the first record, in milliseconds. While it waits, the broker checks for
+        /// records every 100 ms.
         wait_ms: Option<u64> = "wait_ms",
     }
     /// Starts a stream of records. The connection cannot be used for other commands afterwards.
@@ -271,7 +273,7 @@ commands! {
         topic: Topic = "topic",
         /// The partition.
         partition: u32 = "partition",
-        /// The member.
+        /// The member id.
         member: Member = "member",
         /// The group.
         group: Group = "group",
@@ -279,7 +281,7 @@ commands! {
         generation: Option<u64> = "generation",
         /// The isolation level.
         isolation: Option<Isolation> = "isolation",
-        /// At most this many records per frame.
+        /// The maximum number of records per frame.
         batch: Option<u32> = "batch",
         /// The start offset, used if the group has no committed offset.
         offset: Option<u64> = "offset",
@@ -292,15 +294,15 @@ commands! {
         acks: Option<Text> = "acks",
         /// The producer id.
         producer_id: Text = "producerId",
-        /// The partition, or the broker chooses.
+        /// The partition. If it is `None`, the broker chooses one.
         partition: Option<u32> = "partition",
-        /// The key, one word.
+        /// The record's key, which cannot contain whitespace.
         key: Option<Text> = "key",
         /// Producer sequence number.
         sequence: Option<u64> = "seqNum",
         /// Producer epoch.
         epoch: Option<i64> = "epoch",
-        /// The value.
+        /// The record's value.
         message: Message = "message",
     }
     /// Starts a new producer epoch, which fences the previous producer and aborts its open transaction. Required before
@@ -313,9 +315,9 @@ commands! {
     BeginTxn = "BEGIN_TXN" -> reply::TransactionBegun {
         /// The transactional id.
         transactional_id: Text = "transactional_id",
-        /// The producer id that INIT_PRODUCER_ID gave.
+        /// The producer id that INIT_PRODUCER_ID returned.
         producer_id: Text = "producerId",
-        /// Its epoch.
+        /// The producer's epoch.
         epoch: i64 = "epoch",
     }
     /// Adds a record to the open transaction. It becomes visible when the transaction commits.
@@ -324,17 +326,17 @@ commands! {
         transactional_id: Text = "transactional_id",
         /// The topic.
         topic: Topic = "topic",
-        /// The partition, or the broker chooses.
+        /// The partition. If it is `None`, the broker chooses one.
         partition: Option<u32> = "partition",
         /// The producer id.
         producer_id: Text = "producerId",
-        /// 1 for the epoch's first record in this partition, then 2, 3, ….
+        /// The sequence number: 1 for the producer epoch's first record in this partition, then 2, 3, ….
         sequence: u64 = "seqNum",
-        /// The epoch.
+        /// The producer's epoch.
         epoch: i64 = "epoch",
-        /// The key, one word.
+        /// The record's key, which cannot contain whitespace.
         key: Option<Text> = "key",
-        /// The value.
+        /// The record's value.
         message: Message = "message",
     }
     /// Adds a group's offsets to the open transaction. All offsets in a transaction must come from one member.
@@ -343,7 +345,7 @@ commands! {
         transactional_id: Text = "transactional_id",
         /// The producer id.
         producer_id: Text = "producerId",
-        /// The epoch.
+        /// The producer's epoch.
         epoch: i64 = "epoch",
         /// The topic that the group reads.
         topic: Topic = "topic",
@@ -351,9 +353,9 @@ commands! {
         group: Group = "group",
         /// The member that owns the partitions.
         member: Member = "member",
-        /// Its generation.
+        /// The member's generation.
         generation: u64 = "generation",
-        /// Partition and next offset to read.
+        /// Pairs of partition and next offset to read.
         offsets: Commits = PAIRS,
     }
     /// Commits or aborts the open transaction. The command is idempotent.
@@ -362,7 +364,7 @@ commands! {
         transactional_id: Text = "transactional_id",
         /// The producer id.
         producer_id: Text = "producerId",
-        /// The epoch.
+        /// The producer's epoch.
         epoch: i64 = "epoch",
         /// The outcome; commit by default.
         result: Option<Outcome> = "result",

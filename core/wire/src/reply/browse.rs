@@ -23,7 +23,8 @@ pub struct BrowsePage {
     pub has_more: bool,
 }
 
-/// A failed browse is a JSON object in a success frame.
+/// The status fields of a browse reply. A broker reports a failed browse as JSON in a success frame, not as an error
+/// frame.
 #[derive(Deserialize)]
 struct Outcome {
     status: String,

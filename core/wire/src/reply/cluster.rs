@@ -9,14 +9,14 @@ use crate::fields::FieldError;
 /// The brokers of a cluster, those that are down included.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Brokers {
-    /// Each of them.
+    /// One entry per broker.
     pub brokers: Vec<ListedBroker>,
 }
 
 /// A broker as its cluster lists it.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ListedBroker {
-    /// Its name in the cluster.
+    /// The broker's id in the cluster.
     pub id: String,
     /// The address for inter-broker traffic.
     pub addr: String,

@@ -11,9 +11,9 @@ use crate::name::{Group, Member, Topic};
 /// The role of a coordinator.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum CoordinatorKind {
-    /// A group.
+    /// The broker coordinates a consumer group.
     Group,
-    /// A transactional producer's transactions.
+    /// The broker coordinates the transactions of a transactional id.
     Transaction,
 }
 
@@ -34,9 +34,9 @@ pub struct Coordinator {
     pub kind: CoordinatorKind,
     /// The broker's id, or `standalone` for a single broker.
     pub id: String,
-    /// Its advertised host; an IPv6 address without brackets.
+    /// The coordinator's advertised host. An IPv6 address has no brackets.
     pub host: String,
-    /// Its port.
+    /// The coordinator's port.
     pub port: u16,
 }
 
@@ -68,9 +68,9 @@ impl TextReply for Coordinator {
 pub struct Assignment {
     /// The group's generation.
     pub generation: u64,
-    /// The member's actual id.
+    /// The full member id, including the suffix that the broker added.
     pub member: Member,
-    /// Its partitions.
+    /// The partitions assigned to the member.
     pub partitions: Vec<u32>,
     /// Whether an existing membership was resumed without a rebalance.
     pub resumed: bool,
@@ -80,13 +80,14 @@ impl TextReply for Assignment {
     const OF: &'static str = "JOIN_GROUP or SYNC_GROUP";
     fn from_text(text: &str) -> Result<Self, FieldError> {
         let fields = ok(text)?;
-        // A multi-topic group lists its partitions in another field. The caller recognises such a group by its status.
+        // A multi-topic group lists its partitions in `topic_assignments` instead. Treat that as an empty assignment;
+        // the caller detects such a group with GROUP_STATUS.
         let assignments = fields
             .require("assignments")
             .or_else(|missing| fields.get("topic_assignments").map(|_| "[]".into()).ok_or(missing))?;
         let bad = |expected| invalid("assignments", &assignments, expected);
         let inner = assignments.strip_prefix('[').and_then(|rest| rest.strip_suffix(']'));
-        // The broker writes spaces; its documentation says commas.
+        // Accept both separators: the broker writes spaces, but its documentation says commas.
         let words =
             inner.ok_or_else(|| bad("partitions in brackets"))?.split([' ', ',']).filter(|word| !word.is_empty());
         let partitions: Vec<u32> = parse_entries("assignments", words, |word| number("assignments", word))?;
@@ -173,14 +174,14 @@ pub struct Subscribed {
     pub assigned: Vec<AssignedTopic>,
 }
 
-/// Partitions of one topic.
+/// The partitions of one topic that are assigned to a member.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct AssignedTopic {
     /// The topic id. A recreated topic gets a new one.
     pub id: u64,
-    /// Its name.
+    /// The topic's name.
     pub topic: String,
-    /// The partitions.
+    /// The numbers of the assigned partitions.
     #[serde(default, deserialize_with = "in_json")]
     pub partitions: Vec<u32>,
 }
@@ -213,7 +214,7 @@ impl TextReply for Subscribed {
 /// The groups of a cluster.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Groups {
-    /// Their names.
+    /// The group names.
     pub groups: Vec<String>,
 }
 
@@ -227,13 +228,13 @@ impl TextReply for Groups {
     }
 }
 
-/// A group's state, a JSON object.
+/// The JSON reply to GROUP_STATUS.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct GroupStatus {
     status: String,
     /// The group.
     pub group_name: String,
-    /// The topic it is bound to.
+    /// The topic that the group reads.
     pub topic_name: String,
     /// The topics of a registered multi-topic or pattern group. Wire v2 only.
     #[serde(default, deserialize_with = "in_json", skip_serializing_if = "Vec::is_empty")]
@@ -241,18 +242,18 @@ pub struct GroupStatus {
     /// The glob that the group was registered with, or empty. Wire v2 only.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub topic_pattern: String,
-    /// `Stable`, `Empty`, ….
+    /// The name of the group's state, such as `Stable` or `Empty`.
     pub state: String,
-    /// Its generation.
+    /// The group's generation.
     pub generation: u64,
-    /// How many members.
+    /// The number of members.
     pub member_count: usize,
-    /// How many partitions the topic had when the group was made.
+    /// How many partitions the topic had when the group was created.
     pub partition_count: usize,
     /// The members.
     #[serde(default, deserialize_with = "in_json")]
     pub members: Vec<MemberStatus>,
-    /// When the group last changed, RFC 3339.
+    /// The time of the group's last rebalance, in RFC 3339 format.
     #[serde(default)]
     pub last_rebalance: String,
 }
@@ -260,7 +261,7 @@ pub struct GroupStatus {
 /// One member of a group.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct MemberStatus {
-    /// Its actual id.
+    /// The full member id, including the suffix that the broker added.
     pub member_id: String,
     /// The time of the last heartbeat, in RFC 3339 format.
     #[serde(default)]

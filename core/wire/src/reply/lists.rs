@@ -70,7 +70,8 @@ impl<'de, T: Deserialize<'de>> Visitor<'de> for Entries<T> {
             }
             list.push(entry);
         }
-        // A reply can have one list per member, and each would otherwise keep capacity for at least four entries.
+        // A reply can have one list per member, and without shrinking each would keep capacity for at least four
+        // entries.
         list.shrink_to_fit();
         Ok(list)
     }

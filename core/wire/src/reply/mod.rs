@@ -1,4 +1,4 @@
-//! Replies, both directions: a client parses them, a broker encodes them.
+//! The replies, which a broker encodes and a client parses.
 //!
 //! A reply is `OK`, `OK k=v …`, a JSON object with `"status":"OK"`, a batch of records, or `ERROR: …`.
 
@@ -53,7 +53,7 @@ pub enum ReplyError {
         expected: &'static str,
         /// A description of the problem.
         problem: String,
-        /// The reply's start, quoted.
+        /// The first bytes of the reply, in quotes.
         text: String,
     },
     /// A batch of records that can't be decoded.
@@ -81,7 +81,7 @@ pub trait Reply: Sized + Send + 'static {
 
 /// A text reply that can be both parsed and encoded.
 pub trait TextReply: Sized + Send + 'static {
-    /// The command that it answers, for messages.
+    /// The name of the command that this reply answers, for error messages.
     const OF: &'static str;
 
     /// Parses the text of a successful reply.

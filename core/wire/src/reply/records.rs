@@ -27,7 +27,7 @@ impl Reply for Records {
 /// A frame of a stream.
 #[derive(Debug, Clone)]
 pub enum StreamFrame {
-    /// Records.
+    /// A batch of records.
     Records(RecordBatch),
     /// An empty frame, sent every few seconds while there are no records.
     KeepAlive,
@@ -50,7 +50,7 @@ impl Reply for StreamFrame {
 /// The final frame of a stream: `STREAM_CONTROL type=CLOSE reason=… offset=…`.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct StreamClose {
-    /// `offset_out_of_range`, `replaced`, `error`, ….
+    /// Why the broker closed the stream, such as `offset_out_of_range`, `replaced` or `error`.
     pub reason: String,
     /// The stream's position when it closed.
     pub offset: Option<u64>,
@@ -105,11 +105,11 @@ impl TextReply for StreamClose {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Published {
     status: String,
-    /// The last record's offset in a cluster; one more than that from a standalone broker.
+    /// In a cluster, the offset of the last record written. A standalone broker reports that offset plus one.
     pub last_offset: u64,
     /// The producer's epoch.
     pub producer_epoch: i64,
-    /// The producer.
+    /// The producer id.
     pub producer_id: String,
     /// The first sequence number.
     pub seq_start: u64,
@@ -121,7 +121,7 @@ pub struct Published {
 }
 
 impl Published {
-    /// An acknowledgement.
+    /// Creates the reply to a successful publish.
     pub fn new(
         last_offset: u64,
         producer_id: &str,

@@ -13,21 +13,23 @@ use crate::name::{Member, Topic};
 /// The reply to a cooperative JOIN_GROUP, HEARTBEAT or LEAVE_GROUP.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Grants {
-    /// Changes when the group is recreated.
+    /// A counter that changes when the group is recreated.
     pub registration_epoch: u64,
-    /// Increases with every change of the group.
+    /// The group revision: a counter that increases with every change of the group.
     pub revision: u64,
     /// The member id.
     pub member: String,
-    /// The revision at which the member joined, or 0 after it has left.
+    /// The id of the member's session: the group revision at which it joined, or 0 after it has left.
     pub session: u64,
-    /// All grants of the member. Brokers send `null` for none.
+    /// All partitions that the member owns, including those being revoked. Brokers send `null` instead of an empty
+    /// list.
     #[serde(default, deserialize_with = "in_json")]
     pub grants: Vec<Grant>,
 }
 
 impl Grants {
-    /// Returns a grant's token. It omits the revocation, because brokers key their cursors by the token.
+    /// Returns the fencing token for an assigned partition. It omits `revoke_revision`, because brokers store the read
+    /// position under the token, so the token must not change when a revocation starts.
     pub fn token(&self, grant: &Grant) -> Token {
         Token { registration_epoch: self.registration_epoch, grant: Grant { revoke_revision: None, ..grant.clone() } }
     }
@@ -48,9 +50,9 @@ impl TextReply for Grants {
 pub struct TopicAssignment {
     /// The group's generation.
     pub generation: u64,
-    /// The member's actual id.
+    /// The full member id, including the suffix that the broker added.
     pub member: Member,
-    /// Its partitions.
+    /// The partitions assigned to the member, by topic.
     pub partitions: BTreeMap<Topic, Vec<u32>>,
     /// Whether an existing membership was resumed without a rebalance.
     pub resumed: bool,

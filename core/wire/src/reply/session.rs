@@ -3,7 +3,7 @@
 use super::{TextReply, list, ok};
 use crate::fields::FieldError;
 
-/// Credentials were accepted.
+/// The reply to AUTH if the broker accepted the credentials.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Authenticated {
     /// The authenticated principal.
@@ -23,7 +23,7 @@ impl TextReply for Authenticated {
 /// The reply to NEGOTIATE.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Negotiated {
-    /// The version.
+    /// The agreed protocol version.
     pub version: u32,
     /// The enabled features.
     pub enabled: Vec<String>,
@@ -50,15 +50,15 @@ impl TextReply for Negotiated {
 /// A broker's versions and features.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ProtocolInfo {
-    /// The oldest version it speaks.
+    /// The oldest protocol version that the broker supports.
     pub min_version: u32,
-    /// The newest version it speaks.
+    /// The newest protocol version that the broker supports.
     pub max_version: u32,
     /// The version used without NEGOTIATE.
     pub default_version: u32,
     /// Features that NEGOTIATE can switch on.
     pub features: Vec<String>,
-    /// The classes its errors can have.
+    /// The error classes that the broker can report.
     pub error_classes: Vec<String>,
 }
 

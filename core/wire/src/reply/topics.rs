@@ -14,9 +14,9 @@ const POLICY: &str = "cleanup_policy=delete partitioner=hash_key auth_policy=ope
 /// The reply to CREATE. The topic may have existed already.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Created {
-    /// Its name.
+    /// The topic's name.
     pub topic: Topic,
-    /// Its partitions.
+    /// The topic's partition count.
     pub partitions: u32,
 }
 
@@ -31,10 +31,10 @@ impl TextReply for Created {
     }
 }
 
-/// A topic was deleted.
+/// The reply to DELETE.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Deleted {
-    /// Its name.
+    /// The topic's name.
     pub topic: Topic,
 }
 
@@ -51,7 +51,7 @@ impl TextReply for Deleted {
 /// The topics of a cluster.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Topics {
-    /// Their names.
+    /// The topic names.
     pub topics: Vec<String>,
 }
 
@@ -72,7 +72,7 @@ pub struct Metadata {
     pub topic: Topic,
     /// Each partition's leader address, or an empty string if it has no leader.
     pub leaders: Vec<String>,
-    /// The leader's epoch by partition.
+    /// Each partition's leader epoch. Empty if the broker reports none.
     pub epochs: Vec<u64>,
 }
 
@@ -82,7 +82,7 @@ pub struct Metadata {
 pub struct DetailedMetadata {
     /// The fields that both wire versions have.
     pub metadata: Metadata,
-    /// Grows when the topic is truncated and its offsets restart at 0. Wire v2 only.
+    /// A counter that increases when the topic is truncated and its offsets restart at 0. Wire v2 only.
     pub lifecycle_epoch: Option<u64>,
 }
 
@@ -135,9 +135,10 @@ impl TextReply for Metadata {
 pub struct Bounds {
     /// The partition.
     pub partition: u32,
-    /// The first offset that is kept.
+    /// The earliest retained offset.
     pub earliest: u64,
-    /// One past the last record that a committed reader may see.
+    /// The end offset for `read_committed` readers: one past the last record that they may see. A Wire v2 broker may
+    /// report an offset inside an open transaction.
     pub latest: u64,
     /// One past the last record that was written.
     pub log_end: u64,

@@ -11,7 +11,7 @@ pub struct ProducerEpoch {
     pub transactional_id: Text,
     /// The producer id, the same in every epoch.
     pub producer_id: Text,
-    /// The epoch: 0, and one more at each INIT_PRODUCER_ID.
+    /// The producer's epoch. It starts at 0 and increases by one with each INIT_PRODUCER_ID.
     pub epoch: i64,
 }
 
@@ -31,14 +31,14 @@ impl TextReply for ProducerEpoch {
     }
 }
 
-/// A transaction is open.
+/// The reply to BEGIN_TXN: the transaction is open.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct TransactionBegun {
     /// The transactional id.
     pub transactional_id: Text,
     /// The producer id.
     pub producer_id: Text,
-    /// The epoch.
+    /// The producer's epoch.
     pub epoch: i64,
 }
 
@@ -59,7 +59,7 @@ impl TextReply for TransactionBegun {
     }
 }
 
-/// A record is part of the open transaction.
+/// The reply to TXN_PUBLISH: the record was added to the open transaction.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct RecordStaged {
     /// The transactional id.
@@ -86,12 +86,12 @@ impl TextReply for RecordStaged {
     }
 }
 
-/// Offsets are part of the open transaction.
+/// The reply to SEND_OFFSETS_TO_TXN: the offsets were added to the open transaction.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct OffsetsStaged {
     /// The transactional id.
     pub transactional_id: Text,
-    /// How many partitions this command named.
+    /// The number of partitions whose offsets the command added.
     pub count: usize,
 }
 
