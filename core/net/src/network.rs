@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use tokio::io::{AsyncRead, AsyncWrite};
 
-/// A boxed future, as the trait's methods return it.
+/// The boxed future that the methods of `Network` and `Listener` return.
 pub type BoxFuture<'a, T> = Pin<Box<dyn Future<Output = T> + Send + 'a>>;
 
 /// A connected byte stream.
@@ -41,8 +41,8 @@ pub trait Listener: Send + Sync {
     /// Accepts a connection and returns it with the peer's address.
     fn accept(&self) -> BoxFuture<'_, io::Result<(Box<dyn Socket>, SocketAddr)>>;
 
-    /// Returns a reservation of the port that outlives the listener, if the platform supports one. Once the listener is
-    /// dropped, connections are refused, and only an explicit [`Network::listen`] on that port can take it.
+    /// Returns a guard that keeps the listener's port reserved after the listener is dropped, if the platform supports
+    /// that. Connections to the port are then refused, and only a [`Network::listen`] that names the port can bind it.
     fn reserve_port(&self) -> Option<PortReservation> {
         None
     }

@@ -8,7 +8,8 @@ pub trait Randomness: Send + Sync + 'static {
 
     /// Returns a number in `0..bound`, or 0 if `bound` is 0.
     fn below(&self, bound: u64) -> u64 {
-        // Multiply-shift: the bias is below 2^-32 for every bound used here.
+        // Scale by multiplying and shifting instead of taking a remainder. The bias is below 2^-32 for every bound that
+        // this project uses.
         ((u128::from(self.next_u64()) * u128::from(bound)) >> 64) as u64
     }
 }
@@ -34,7 +35,7 @@ impl Randomness for SplitMix {
     }
 }
 
-/// Seeded by the operating system, through the standard library's hasher keys.
+/// A source of random numbers that the operating system seeds, through the standard library's hasher keys.
 #[derive(Debug, Default)]
 pub struct SystemRandomness;
 

@@ -33,7 +33,8 @@ impl Network for Tcp {
 
     fn listen(&self, address: SocketAddr) -> BoxFuture<'_, io::Result<Box<dyn Listener>>> {
         Box::pin(async move {
-            // Only Linux lets a listener share its address with an idle socket.
+            // Reserve the port with a second socket that is bound but never listens. Only Linux lets a listener share
+            // its address with such a socket.
             let reservation = cfg!(target_os = "linux").then(|| bind_idle(address)).transpose()?;
             let address = reservation.as_ref().map_or(Ok(address), TcpSocket::local_addr)?;
             let listener = ShutdownOnDrop::new(TcpListener::bind(address).await?);
@@ -111,8 +112,8 @@ impl Listener for TcpAcceptor {
     }
 }
 
-/// A TCP connection whose vectored writes never raise SIGPIPE. The standard library's can, which would terminate a host
-/// program that does not ignore the signal, such as a typical C program.
+/// A TCP connection whose vectored writes never raise SIGPIPE. The standard library's vectored writes can raise it,
+/// which would terminate a host program that does not ignore the signal, such as a typical C program.
 struct TcpConnection(ShutdownOnDrop<TcpStream>);
 
 impl TcpConnection {
