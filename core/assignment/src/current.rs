@@ -1,8 +1,8 @@
 //! Moves a member's current assignment towards its target, without two members ever owning the same partition.
 //!
 //! A member must first release its revoked partitions and acknowledge that. It then receives the new partitions that no
-//! other member owns. The assignment stays within the subscription at every step, even if the target predates a
-//! subscription change.
+//! other member owns. At every step, the member is assigned only topics that it subscribes to, even if the target
+//! predates a subscription change.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -12,7 +12,7 @@ use crate::topics::{Partition, TopicId};
 /// A version of a group. Each change of members, subscriptions or subscribed topics increments it.
 pub type Epoch = u64;
 
-/// Partitions that a member holds, each with the epoch that it was assigned under.
+/// The partitions that a member owns, each with the member epoch in which the member received it.
 pub type Held = BTreeMap<Partition, Epoch>;
 
 /// A member's progress towards the target assignment.
@@ -30,9 +30,9 @@ pub enum MemberState {
 /// A member's current assignment.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub struct CurrentAssignment {
-    /// The epoch of the target that the member has reached. It never decreases.
+    /// The member epoch: the epoch of the latest target assignment that the member has reached. It never decreases.
     pub epoch: Epoch,
-    /// The reconciliation state.
+    /// The member's progress towards the target assignment.
     pub state: MemberState,
     /// The partitions that the member may read.
     pub assigned: Held,
@@ -47,17 +47,17 @@ impl CurrentAssignment {
     }
 }
 
-/// The inputs of one reconciliation step.
+/// The inputs for computing one step from a member's current assignment towards its target.
 pub struct Reconciliation<'a> {
     /// The epoch of the target assignment.
     pub target_epoch: Epoch,
     /// The member's target partitions.
     pub target: &'a BTreeSet<Partition>,
-    /// The currently subscribed topics. The target may predate them.
+    /// The topics that the member subscribes to now. The target may have been computed for an older subscription.
     pub subscribed: Subscribed<'a>,
     /// The partitions that the member reports as owned. `None` means all that it was assigned.
     pub owned: Option<&'a BTreeSet<Partition>>,
-    /// Whether a partition is still unavailable to this member. Its own pending revocations do not count.
+    /// Whether a partition cannot be given to this member yet, usually because another member still owns it.
     pub is_taken: &'a dyn Fn(Partition) -> bool,
     /// Whether to check the assignment against the subscription even if the member has reached its target.
     pub force_subscription_consistency: bool,

@@ -19,7 +19,7 @@ const INTERNAL: &str = "__";
 pub struct InvalidPattern {
     /// The rejected pattern.
     pub pattern: String,
-    /// Why it is invalid.
+    /// Why the pattern is invalid.
     pub reason: String,
 }
 
@@ -38,7 +38,8 @@ impl Pattern {
     /// The syntax is invalid, or the compiled pattern exceeds the size limit.
     pub fn new(pattern: &str) -> Result<Self, InvalidPattern> {
         let refuse = |error: &regex::Error| InvalidPattern { pattern: pattern.to_owned(), reason: reason(error) };
-        // Validate it unwrapped first: an invalid pattern such as `a)(b` becomes valid inside parentheses.
+        // Compile the pattern on its own before anchoring it: an invalid pattern such as `a)(b` becomes valid inside
+        // parentheses.
         Regex::new(pattern).map_err(|error| refuse(&error))?;
         let whole = Regex::new(&format!(r"\A(?:{pattern})\z"))
             // With `(?x)`, a trailing comment would swallow the closing parenthesis, so end the line first.
@@ -58,7 +59,7 @@ impl Pattern {
     }
 }
 
-/// Extracts the description from a regex error. Its earlier lines only mark the position.
+/// Extracts the description from a regex error. It is the last line; the earlier lines only mark the position.
 fn reason(error: &regex::Error) -> String {
     let text = error.to_string();
     let last = text.lines().last().unwrap_or_default().trim();

@@ -16,7 +16,7 @@ use crate::topics::{Partition, TopicId};
 pub struct Answer {
     /// The member's epoch from now on.
     pub epoch: Epoch,
-    /// The assigned partitions. The member must release any others.
+    /// The assigned partitions. The member must release any other partitions that it owns.
     pub assigned: BTreeSet<Partition>,
     /// The names of the assigned topics.
     pub names: BTreeMap<TopicId, Arc<str>>,
@@ -58,7 +58,7 @@ impl Subscriber {
         self.epoch
     }
 
-    /// Returns the partitions that the member is reading or starting.
+    /// Returns the partitions that the member is reading or is about to start reading.
     pub fn reading(&self) -> &BTreeSet<Partition> {
         &self.reading
     }
@@ -94,7 +94,8 @@ impl Subscriber {
         self.epoch = answer.epoch;
         self.names.extend(answer.names);
         let revoke = self.stop(self.reading.difference(&answer.assigned).copied().collect());
-        // A partition that is reassigned during its revocation must be released first.
+        // If a partition is assigned again while the application is still releasing it, do not start reading it until
+        // the release is complete.
         let is_new = |partition: &Partition| !self.reading.contains(partition) && !self.revoking.contains(partition);
         let install = answer.assigned.into_iter().filter(|partition| is_new(partition) && self.wants(*partition));
         let install: BTreeSet<_> = install.collect();

@@ -32,13 +32,15 @@ impl Subscription {
     }
 }
 
-/// How an unresolved pattern is treated when an assignment is checked against the subscription.
+/// How a pattern that has not been matched against the topic names yet (is unresolved) is treated when a member's
+/// assignment is checked against its subscription.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
 pub enum UnresolvedPattern {
-    /// It matches every topic, so nothing is revoked prematurely.
+    /// Assume that the pattern matches every topic, so that no partition is revoked prematurely.
     #[default]
     KeepAll,
-    /// It matches no topic. Matching partitions are revoked, and reassigned after resolution.
+    /// Assume that the pattern matches no topic. Partitions of topics that it does match are revoked, and assigned
+    /// again once it is resolved.
     MatchNone,
 }
 
@@ -59,7 +61,8 @@ pub enum Subscribed<'a> {
 }
 
 impl<'a> Subscribed<'a> {
-    /// Evaluates a subscription. `matched` has its pattern's matches, or is `None` while the pattern is unresolved.
+    /// Determines the topics that a subscription covers. `matched` holds the topic names that its pattern matches, or
+    /// is `None` if the pattern has not been matched against the topics yet.
     pub fn new(
         topics: &'a Topics,
         subscription: &'a Subscription,
@@ -72,7 +75,8 @@ impl<'a> Subscribed<'a> {
         Self::Topics { topics, names: &subscription.names, matched }
     }
 
-    /// Whether a topic is covered. A deleted topic's id is not, even if a topic of that name was recreated.
+    /// Whether the subscription covers the topic with this id. The id of a deleted topic does not match, even if a
+    /// topic of the same name was created again.
     pub fn contains(&self, topic: TopicId) -> bool {
         match self {
             Self::Everything => true,

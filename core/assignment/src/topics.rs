@@ -19,9 +19,9 @@ pub struct Partition {
 /// A topic's metadata.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Topic {
-    /// Its name.
+    /// The topic's name.
     pub name: Arc<str>,
-    /// How many partitions it has.
+    /// The topic's partition count.
     pub partitions: u32,
 }
 
@@ -49,7 +49,7 @@ impl Topics {
         Some(id)
     }
 
-    /// The topic of an id, unless it was deleted.
+    /// Returns the topic with this id, or `None` if it was deleted.
     pub fn get(&self, id: TopicId) -> Option<&Topic> {
         self.by_id.get(&id)
     }

@@ -2,7 +2,8 @@
 //!
 //! Members first keep their previous partitions, and the rest go to the least loaded subscribers. Partitions are then
 //! transferred from a member to one with at least two fewer, directly or along a chain of members that each receive one
-//! and pass one on. When no such chain remains, the result is an *optimal semi-matching*.
+//! and pass one on. When no such chain remains, no assignment is more even (in graph theory, an *optimal
+//! semi-matching*).
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
@@ -61,9 +62,9 @@ impl<'a> Balancer<'a> {
         }
     }
 
-    /// Balances the load, starting with the most loaded members so that no transfer has to be undone. One pass
-    /// suffices: if a member has no chain, all members it can reach have at most one partition fewer, and that does not
-    /// change later.
+    /// Balances the partition counts, starting with the most loaded members so that no transfer has to be undone. One
+    /// pass suffices: if a member has no chain of transfers to a member with two fewer partitions, then every member it
+    /// can reach has at most one fewer, and later transfers do not change that.
     fn balance(&mut self) {
         let counts = self.shares.iter().map(BTreeSet::len);
         let (least, most) = (counts.clone().min().unwrap_or_default(), counts.max().unwrap_or_default());
@@ -76,8 +77,8 @@ impl<'a> Balancer<'a> {
         }
     }
 
-    /// Finds the shortest chain to a member with at least two fewer partitions, and transfers one partition along each
-    /// link.
+    /// Moves one partition's worth of load from `member` to a member with at least two fewer partitions, if possible.
+    /// It finds the shortest chain of members between them in which each can pass a partition to the next.
     fn transfer_from(&mut self, member: usize) {
         let enough = self.shares[member].len() - 2;
         let mut reached: BTreeMap<usize, Option<Transfer>> = BTreeMap::from([(member, None)]);

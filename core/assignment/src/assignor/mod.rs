@@ -19,7 +19,7 @@ pub type TargetAssignment = BTreeMap<MemberId, BTreeSet<Partition>>;
 pub struct Assignable {
     /// The partition count of each subscribed topic.
     pub partitions: BTreeMap<TopicId, u32>,
-    /// Which topics each member subscribes to. They all are in `partitions`.
+    /// The topics that each member subscribes to. Every one of these topics is a key of `partitions`.
     pub members: BTreeMap<MemberId, Arc<BTreeSet<TopicId>>>,
     /// The previous target assignment.
     pub previous: TargetAssignment,
@@ -29,7 +29,8 @@ pub struct Assignable {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
 pub enum Assignor {
     /// Splits each topic into one range per subscriber, in member id order. Topics with the same subscribers and
-    /// partition count are co-partitioned. Many small topics overload the first members.
+    /// partition count are co-partitioned. With many topics of few partitions, the members that sort first get most of
+    /// the load.
     Range,
     /// Balances across all topics, ignoring the previous assignment.
     Uniform,
@@ -51,7 +52,7 @@ impl Assignor {
 }
 
 impl Assignable {
-    /// Returns the member indices that subscribe to each topic.
+    /// Returns each topic's subscribers, as their positions in `members`.
     fn subscribers(&self) -> BTreeMap<TopicId, Vec<usize>> {
         let mut subscribers: BTreeMap<TopicId, Vec<usize>> = BTreeMap::new();
         for (at, topics) in self.members.values().enumerate() {

@@ -1,4 +1,4 @@
-//! One range of each topic for each of its subscribers.
+//! The range assignor: gives each subscriber of a topic one contiguous range of its partitions.
 
 use std::collections::BTreeSet;
 
@@ -10,7 +10,7 @@ pub(super) fn assign(assignable: &Assignable) -> TargetAssignment {
     for (topic, subscribers) in assignable.subscribers() {
         let partitions = assignable.partitions.get(&topic).copied().unwrap_or_default() as usize;
         for number in 0..partitions {
-            // The first subscribers each get one partition of the remainder.
+            // If the partitions do not divide evenly, the first subscribers each get one extra.
             let (each, more) = (partitions / subscribers.len(), partitions % subscribers.len());
             let at = if number < more * (each + 1) { number / (each + 1) } else { (number - more) / each };
             let number = u32::try_from(number).expect("partitions are counted in 32 bits");

@@ -10,12 +10,13 @@ use crate::current::{CurrentAssignment, Epoch, MemberState, Reconciliation};
 use crate::subscription::{Subscribed, Subscription};
 use crate::topics::Partition;
 
-/// A heartbeat request. Each carries the member's full state, so losing one is harmless.
+/// A heartbeat request. Every heartbeat carries the member's full state, so losing one is harmless.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Heartbeat {
     /// The last member epoch received, or 0 to join or rejoin.
     pub epoch: Epoch,
-    /// Increases with every heartbeat, even across rejoins, so that late ones can be detected.
+    /// Increases with every heartbeat, even across rejoins, so that the coordinator can detect a heartbeat that arrives
+    /// out of order.
     pub sequence: u64,
     /// The member's subscription.
     pub subscription: Subscription,
@@ -30,15 +31,16 @@ pub enum Refusal {
     #[error("the group doesn't know this member")]
     UnknownMember,
     /// The member's state contradicts the coordinator's. It must drop its partitions and rejoin.
-    #[error("the member's epoch is fenced")]
+    #[error("the member's epoch is fenced: its epoch or partitions differ from the coordinator's, so it must rejoin")]
     FencedEpoch,
     /// The heartbeat was superseded by a later one, or the partition was revoked.
-    #[error("the member's epoch is stale")]
+    #[error("the member's epoch is stale: a later heartbeat superseded the request, or the partition was revoked")]
     StaleEpoch,
 }
 
 impl Group {
-    /// Handles a heartbeat and advances the member's reconciliation. Returns the member with its full assignment.
+    /// Handles a heartbeat and moves the member one step towards its target assignment. Returns the member with its
+    /// full assignment.
     ///
     /// # Errors
     ///
@@ -66,8 +68,8 @@ impl Group {
         Ok(self.members.entry(id).or_insert(member))
     }
 
-    /// Updates a member's subscription. For a new unresolved pattern, the group epoch increases only once it is
-    /// resolved.
+    /// Updates a member's subscription. If it has a new pattern that has not been matched against the topics yet, the
+    /// group epoch increases only once that is done.
     fn subscribe(&mut self, member: &mut Member, subscription: Subscription, is_join: bool) {
         if member.subscription == subscription {
             return;
@@ -90,7 +92,8 @@ impl Group {
     fn reconcile(&mut self, id: &MemberId, member: &mut Member, owned: Option<&BTreeSet<Partition>>) {
         let is_consistent = self.settings.subscription_consistency;
         let subscribed = if is_consistent { self.subscribed(&member.subscription) } else { Subscribed::Everything };
-        // Check even if this heartbeat changed nothing: topics and pattern matches change independently.
+        // Check the assignment against the subscription even if this heartbeat changed nothing, because topics and
+        // pattern matches can change between heartbeats.
         let force_subscription_consistency = is_consistent
             && member.consistent_at != Some(self.facts)
             && member.current.assigned.keys().any(|partition| !subscribed.contains(partition.topic));
@@ -120,13 +123,15 @@ impl Group {
 }
 
 impl Member {
-    /// Validates a heartbeat against the member's current epoch, or the previous one in case the response was lost.
+    /// Checks a heartbeat's sequence number, epoch and owned partitions. The epoch of the member's previous heartbeat
+    /// is accepted too, because the response that announced a newer epoch may have been lost.
     fn check(&self, heartbeat: &Heartbeat) -> Result<(), Refusal> {
         if heartbeat.sequence <= self.sequence {
             return Err(Refusal::StaleEpoch);
         }
         let is_known = heartbeat.epoch == self.current.epoch || heartbeat.epoch == self.confirmed_epoch;
-        // A late join can recreate an expired member without its knowledge, so validate the owned partitions too.
+        // A delayed join request can recreate an expired member while the client still believes that it owns its old
+        // partitions, so check the reported partitions too.
         let mut owned = heartbeat.owned.iter().flatten();
         let is_known = is_known && owned.all(|partition| self.current.held_since(*partition).is_some());
         if is_known { Ok(()) } else { Err(Refusal::FencedEpoch) }

@@ -8,11 +8,11 @@ use crate::subscription::Subscription;
 pub struct Member {
     pub(super) subscription: Subscription,
     pub(super) current: CurrentAssignment,
-    /// The epoch that its last heartbeat came with.
+    /// The member epoch that the member sent in its last heartbeat.
     pub(super) confirmed_epoch: Epoch,
-    /// The sequence number of its last heartbeat.
+    /// The sequence number of the member's last heartbeat.
     pub(crate) sequence: u64,
-    /// The number of revocations started.
+    /// How many times the coordinator has started revoking partitions from this member.
     pub(super) revocations: u64,
     /// The group's metadata version (`facts`) when the assignment was last checked against the subscription.
     pub(super) consistent_at: Option<u64>,

@@ -28,10 +28,10 @@ use crate::topics::{Partition, Topics};
 pub struct GroupSettings {
     /// The assignment strategy.
     pub assignor: Assignor,
-    /// How a pattern is treated until it is resolved.
+    /// How a subscription pattern is treated until it has been resolved (matched against the topic names).
     pub unresolved_pattern: UnresolvedPattern,
-    /// Whether assignments stay within subscriptions at every step. Otherwise they do so only once the member reaches a
-    /// target computed after its subscription changed.
+    /// Whether a member loses the partitions of a topic as soon as it unsubscribes from it. If false, it keeps them
+    /// until it reaches a target assignment that was computed after the change.
     pub subscription_consistency: bool,
 }
 
@@ -58,10 +58,11 @@ pub struct Group {
     epoch: Epoch,
     target_epoch: Epoch,
     target: TargetAssignment,
-    /// Each partition's owner, including pending revocations.
+    /// Each partition's owner. A member remains the owner of a revoked partition until it has released it.
     holders: BTreeMap<Partition, MemberId>,
-    /// Partitions released at the current target epoch. Only the next target may reassign them; otherwise a late commit
-    /// from the previous ownership would have a valid epoch.
+    /// Partitions that a member released during the current target epoch. They are not assigned again before the next
+    /// target epoch: if the member got one back in the same epoch, a delayed commit from before the release would be
+    /// accepted.
     spent: BTreeSet<Partition>,
     /// The metadata version, incremented when topics or pattern matches change.
     facts: u64,
@@ -175,14 +176,14 @@ impl Group {
     ///
     /// # Errors
     ///
-    /// As for [`Self::check_commit`]. A partition that is pending revocation is stale too.
+    /// As for [`Self::check_commit`]. A partition that is pending revocation also fails with `StaleEpoch`.
     pub fn check_fetch(&self, member: &str, epoch: Epoch, partition: Partition) -> Result<(), Refusal> {
         self.check_commit(member, epoch, partition)?;
         let is_assigned = self.members[member].current.assigned.contains_key(&partition);
         if is_assigned { Ok(()) } else { Err(Refusal::StaleEpoch) }
     }
 
-    /// Sets a member's assignment and updates the ownership index.
+    /// Sets a member's assignment, and updates the record of which member owns each partition.
     fn replace_assignment(&mut self, id: &MemberId, member: &mut Member, next: CurrentAssignment) {
         let before = std::mem::replace(&mut member.current, next);
         for partition in before.assigned.keys().chain(before.pending_revocation.keys()) {

@@ -23,7 +23,7 @@ pub struct ResolutionTask {
 pub struct ComputedResolution(BTreeMap<Arc<str>, BTreeSet<Arc<str>>>);
 
 impl ResolutionTask {
-    /// Matches every pattern with every name.
+    /// Matches every pattern against every topic name.
     pub fn compute(self) -> ComputedResolution {
         let matched = |pattern: &Pattern| self.topics.names().filter(|name| pattern.matches(name)).cloned().collect();
         ComputedResolution(self.patterns.iter().map(|pattern| (pattern.as_str().into(), matched(pattern))).collect())
@@ -53,7 +53,8 @@ impl AssignmentTask {
 }
 
 impl Group {
-    /// Returns a task if a pattern is new or the topics have changed.
+    /// Returns a task that matches the members' patterns against the topic names, if a pattern is new or the topics
+    /// have changed.
     pub fn resolution_due(&mut self) -> Option<ResolutionTask> {
         if !std::mem::take(&mut self.resolution_due) {
             return None;
@@ -64,7 +65,7 @@ impl Group {
         Some(ResolutionTask { topics: self.topics.clone(), patterns: patterns.into_values().collect() })
     }
 
-    /// Applies a pattern resolution, and increments the group epoch if any matches changed.
+    /// Stores the topics that each pattern matches, and increments the group epoch if any matches changed.
     pub fn resolved(&mut self, resolution: ComputedResolution) {
         let patterns = self.members.values().filter_map(|member| member.subscription.pattern.as_ref());
         let used: BTreeSet<&str> = patterns.map(Pattern::as_str).collect();
@@ -79,7 +80,7 @@ impl Group {
         }
     }
 
-    /// Returns a task if the group has changed since the last target assignment.
+    /// Returns a task that computes a new target assignment, if the group has changed since the last one.
     pub fn assignment_due(&self) -> Option<AssignmentTask> {
         if self.target_epoch == self.epoch {
             return None;
@@ -102,7 +103,8 @@ impl Group {
         Some(AssignmentTask { epoch: self.epoch, assignor: self.settings.assignor, assignable })
     }
 
-    /// Applies a target assignment. If the group has changed in the meantime, another task becomes due.
+    /// Stores a computed target assignment. If the group changed while it was computed, `assignment_due` returns
+    /// another task.
     pub fn assigned(&mut self, assignment: ComputedAssignment) {
         let ComputedAssignment { epoch, mut target } = assignment;
         if epoch > self.target_epoch {
@@ -113,7 +115,8 @@ impl Group {
         }
     }
 
-    /// Returns the topics to assign for a subscription. An unresolved pattern adds none.
+    /// Returns the topics to assign for a subscription. A pattern that has not been matched against the topic names yet
+    /// adds no topics.
     fn topics_of(&self, Subscription { names, pattern }: &Subscription) -> BTreeSet<TopicId> {
         let matched = pattern.as_ref().and_then(|pattern| self.resolved.get(pattern.as_str()));
         names.iter().chain(matched.into_iter().flatten()).filter_map(|name| self.topics.id(name)).collect()
