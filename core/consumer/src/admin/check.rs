@@ -52,7 +52,8 @@ impl Admin {
         Ok(results)
     }
 
-    /// Uses new state for each broker, so that one broker's wire version is not attributed to another.
+    /// Checks one broker layer by layer. Each call starts with fresh client state, so that the wire version detected
+    /// for one broker is not attributed to another.
     async fn diagnose(&self, address: &Address) -> Diagnosis {
         let mut shared = Shared::new(self.cx.settings.clone(), self.cx.environment.clone());
         let (authenticated, _) = transport(&shared, unbounded_channel().0);
@@ -119,7 +120,8 @@ impl Admin {
     }
 }
 
-/// Only a fetch proves both leadership and the permission to read. It names a scratch group, which brokers do not create.
+/// Fetches at the end of each partition, because only a fetch proves both that the broker is the leader and that the
+/// client may read. The fetch names a throwaway group, which brokers do not create.
 async fn fetch_at_end(logs: &LogClient, leader: &Address, partitions: &[u32]) -> Result<(), RequestError> {
     let connection = logs.pool.fresh(leader);
     let offsets = connection.call(&ListOffsets { topic: logs.topic.clone(), partition: None }, Duration::ZERO).await?;

@@ -1,4 +1,5 @@
-//! A connection pool without an engine, and the retry and timeout policy of administrative requests.
+//! The admin client: a connection pool without a consumer's background task, and the retry and timeout policy of its
+//! requests.
 
 use std::sync::Arc;
 
@@ -61,7 +62,8 @@ impl Admin {
             Some(error) = async { self.handshake_errors.lock().await.recv().await } => return Err(error),
             result = timeout(limit, operation) => result,
         };
-        // A rejected request reports its error here too, and this one includes the remedy.
+        // If the brokers rejected the settings, the operation may have failed first. Prefer the handshake error,
+        // because it includes the remedy.
         if let Some(error) = self.handshake_errors.try_lock().ok().and_then(|mut errors| errors.try_recv().ok()) {
             return Err(error);
         }
@@ -93,7 +95,7 @@ impl Admin {
     }
 }
 
-/// Builds the services for dialing, and returns them with their negotiator.
+/// Builds the context for opening connections, and returns it with the negotiator that selects the wire version.
 pub(super) fn transport(shared: &Shared, fatal: mpsc::UnboundedSender<Error>) -> (TransportContext, Arc<Negotiator>) {
     let settings = &shared.settings;
     let negotiator = Arc::new(Negotiator::new(settings, Arc::clone(&shared.health)));

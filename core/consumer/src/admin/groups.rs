@@ -38,7 +38,7 @@ impl Admin {
         let pool = &self.cx.pool;
         let (first, source) = self.retry("list the groups", || pool.call_any(&ListGroups {})).await?;
         let mut brokers = BTreeSet::from_iter(self.cx.settings.bootstrap());
-        // This fails on a standalone broker, and without the admin permission.
+        // Ignore a failure to list the cluster: it fails on a standalone broker, and without the admin permission.
         if let Ok(cluster) = pool.call(&source, &ListCluster {}, None).await {
             let addresses = cluster.brokers.iter().filter_map(|broker| broker.client_addr.parse::<Address>().ok());
             brokers.extend(addresses.map(|address| address.relative_to(&source)));
@@ -62,8 +62,9 @@ impl Admin {
         Ok(listing)
     }
 
-    /// Returns `None` if the group does not exist. A restarted coordinator may report an existing group as missing, so that answer
-    /// must repeat: for `topic_missing_timeout_ms`, unless the brokers report their recovery.
+    /// Looks a group up, and returns `None` if it does not exist. A restarted coordinator may report an existing group
+    /// as missing, so the lookup is repeated for `topic_missing_timeout_ms`. That wait is skipped with Wire v2, whose
+    /// brokers report that they are recovering instead.
     pub async fn find_group(&self, group: &str) -> Result<Option<GroupSummary>> {
         let (coordinator, action) = (self.coordinator(&name(group)?), format!("look up group {group}"));
         let mut first_miss = None;
@@ -110,7 +111,7 @@ pub(super) async fn summary(coordinator: &Coordinator) -> Result<Option<GroupSum
             Ok(Some(GroupSummary { topics, members: Some(status.members.len()) }))
         }
         Err(error) if error.means(&Meaning::GroupNotFound) => Ok(None),
-        // A subscription group exists, but has no status.
+        // The group exists, but it is a subscription group, which GROUP_STATUS cannot describe.
         Err(error) if error.means(&Meaning::OtherProtocol) => Ok(Some(GroupSummary::default())),
         Err(error) => Err(error),
     }

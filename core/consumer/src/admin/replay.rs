@@ -22,7 +22,8 @@ impl Admin {
         Err(Error::new(ErrorKind::InvalidArgument, message))
     }
 
-    /// Creates a classic group with these committed offsets. Fails without joining if the group exists.
+    /// Creates a classic (single-topic, eagerly rebalanced) group with these committed offsets. Fails without joining
+    /// if the group exists.
     ///
     /// Not cancel safe: the group may be left without offsets, and with a member until its session expires.
     pub async fn create_group(&self, group: &str, topic: &str, offsets: &BTreeMap<u32, u64>) -> Result<()> {
@@ -36,15 +37,16 @@ impl Admin {
         let request = JoinGroup { topic, group: client.group.clone(), member, generation: None };
         // A join is not retried: if the first one took effect, its member would hold some of the partitions.
         let joined = client.coordinator.join(&request).await;
-        let joined =
-            joined.map_err(|error| incomplete(Error::new(ErrorKind::Broker, format!("cannot join: {error}"))))?;
+        let joined = joined
+            .map_err(|error| incomplete(Error::new(ErrorKind::Broker, format!("cannot join the group: {error}"))))?;
         let result = self.commit_as_only_member(&client, &joined.member, offsets).await;
         // If leaving fails, the member expires with its session, and the offsets are still valid.
         let _ = self.retry("leave the group", || leave(&client, &joined.member)).await;
         result.map_err(incomplete)
     }
 
-    /// Brokers have no atomic "create if missing", so this first checks that no other client has used the group.
+    /// Commits the offsets, after checking that no other client has joined the group or committed to it. The check is
+    /// needed because brokers cannot atomically create a group only if it is missing.
     async fn commit_as_only_member(
         &self,
         client: &QueryClient,
