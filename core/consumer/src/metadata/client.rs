@@ -14,15 +14,16 @@ use crate::address::Address;
 use crate::protocol::{Negotiator, Prober};
 use crate::transport::{ConnectionPool, RequestError};
 
-/// Holds no cache: each lookup requests the current leaders.
+/// Looks up one topic's partition leaders and watermarks. It has no cache: each lookup requests the current leaders.
 #[derive(Clone)]
 pub(crate) struct LogClient {
     pub(crate) pool: Arc<ConnectionPool>,
     pub(crate) topic: Topic,
     pub(crate) isolation: Isolation,
-    /// Probes must name a member, but the broker does not check it.
+    /// The member id for probes (single-record fetches). The broker requires one but does not check it.
     pub(crate) member: Member,
-    /// A group without commits, so that a probe starts at the requested offset.
+    /// A throwaway group that never commits. Probes (single-record fetches) name it so that no committed offset
+    /// overrides the offset they request.
     pub(crate) scratch_group: Group,
     pub(crate) negotiator: Arc<Negotiator>,
 }
@@ -54,7 +55,8 @@ impl MetadataSnapshot {
     }
 }
 
-/// A failed metadata request and its start time. A slow response may describe the state at that time.
+/// A failed metadata request and its start time. The start time matters because a slow response may describe the
+/// cluster as it was when the request was sent.
 #[derive(Debug)]
 pub(crate) struct MetadataError {
     pub(crate) requested: Instant,
@@ -77,7 +79,8 @@ impl LogClient {
         Ok(metadata)
     }
 
-    /// Returns verified watermarks. Partitions that do not exist are omitted.
+    /// Returns the partitions' watermarks, checked so that they are safe to start from or to commit. Partitions that do
+    /// not exist are omitted.
     pub(crate) async fn watermarks(
         &self,
         partitions: &BTreeSet<u32>,
@@ -87,7 +90,8 @@ impl LogClient {
         problem.map_or(Ok(logs), Err)
     }
 
-    /// Returns the watermarks that could be verified, and an error if any could not.
+    /// Returns the watermarks that were confirmed as safe to start from or to commit, and an error if those of any
+    /// partition were not.
     pub(crate) async fn verified(
         &self,
         metadata: &MetadataSnapshot,
@@ -112,7 +116,8 @@ impl LogClient {
         (logs, problem)
     }
 
-    /// Like [`verified`](Self::verified), but a recovering partition may appear empty.
+    /// Like [`verified`](Self::verified), but trusts the leaders' responses, in which a partition that is still
+    /// recovering after a restart may appear empty.
     pub(crate) async fn unverified(
         &self,
         metadata: &MetadataSnapshot,
@@ -158,7 +163,7 @@ impl LogClient {
         }
     }
 
-    /// Returns a prober for the partitions that this broker leads.
+    /// Returns a helper that sends single-record fetches to the partitions that this broker leads.
     pub(crate) fn prober<'a>(&'a self, leader: &'a Address) -> Prober<'a> {
         let Self { pool, topic, isolation, member, scratch_group, .. } = self;
         Prober { pool, leader, topic, isolation: *isolation, member, group: scratch_group }

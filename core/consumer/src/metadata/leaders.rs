@@ -34,12 +34,12 @@ impl Leaders {
         }
     }
 
-    /// Accepts the next metadata, whatever its epochs are.
+    /// Resets the known leader epochs, so that the next metadata response is accepted even if its epochs are lower.
     pub(crate) fn forget_epochs(&mut self) {
         self.by_partition.iter_mut().for_each(|leader| leader.epoch = 0);
     }
 
-    /// Takes the leaders of a response, unless their epochs are outdated.
+    /// Stores the leaders from a metadata response, except those whose epoch is lower than the known one.
     pub(super) fn update(&mut self, metadata: &MetadataSnapshot) {
         self.by_partition.resize_with(metadata.leaders.len(), Leader::default);
         for ((known, address), epoch) in self.by_partition.iter_mut().zip(&metadata.leaders).zip(&metadata.epochs) {

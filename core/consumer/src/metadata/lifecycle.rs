@@ -4,7 +4,8 @@
 /// recreated.
 const MAX_STALE_RESPONSES: u32 = 3;
 
-/// The last accepted lifecycle epoch of a topic.
+/// The last accepted lifecycle epoch of a topic: a counter that the broker increments when the topic is truncated and
+/// its offsets restart at 0.
 #[derive(Default)]
 pub(crate) struct Lifecycle {
     epoch: Option<u64>,
@@ -12,7 +13,8 @@ pub(crate) struct Lifecycle {
 }
 
 impl Lifecycle {
-    /// Records the epoch of a metadata response. Returns true if offsets from before it are no longer valid.
+    /// Records the epoch of a metadata response. Returns true if the epoch has changed, which invalidates all earlier
+    /// offsets of the topic.
     pub(super) fn update(&mut self, reported: Option<u64>) -> bool {
         let Some(reported) = reported else { return false };
         if Some(reported) < self.epoch && self.stale_responses < MAX_STALE_RESPONSES {

@@ -1,4 +1,5 @@
-//! Owns the knowledge about a topic: its leaders, whether it exists, and whether the positions are within its logs.
+//! Tracks a topic's partition leaders, whether the topic exists, and whether the consumer's positions are within its
+//! logs.
 
 mod client;
 mod leaders;

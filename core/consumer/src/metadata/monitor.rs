@@ -15,14 +15,15 @@ const PROBES_PER_REFRESH: u32 = 3;
 const MIN_PROBE_INTERVAL: Duration = Duration::from_millis(100);
 
 pub(crate) enum Response {
-    /// `None` if records arrived, which made the request unnecessary.
+    /// The result of the metadata request for idle streams, or `None` if records arrived and no request was sent.
     Probe(Option<Result<MetadataSnapshot, MetadataError>>),
     Check(Result<Report, MetadataError>),
 }
 
 pub(crate) struct Report {
     metadata: MetadataSnapshot,
-    /// The fetch positions from before the requests. Later ones could legitimately exceed the watermarks.
+    /// The fetch positions from before the requests were sent. Positions read later could legitimately exceed the
+    /// reported watermarks.
     positions: OffsetMap,
     requested: Instant,
     watermarks: BTreeMap<u32, Watermarks>,
@@ -45,7 +46,8 @@ pub(crate) struct LogMonitor {
     group: Group,
     is_checking: bool,
     is_probing: bool,
-    /// The positions that differed from the log end at the last check. Each has the log end at which its stream was reopened.
+    /// The partitions whose fetch position differed from the log end at the last check. Each entry has that position,
+    /// and the log end at which the partition's stream was last reopened, if it was.
     off_end: BTreeMap<TopicPartition, (u64, Option<u64>)>,
     /// Partitions that an offset reset has moved, possibly below the committed offset.
     resets: BTreeMap<TopicPartition, AssignmentEpoch>,
@@ -80,7 +82,8 @@ impl LogMonitor {
         self.scheduler.spawn(async { Response::Check(report.await) });
     }
 
-    /// Requests metadata after a delay unless a record arrives first. This detects a deleted topic, whose streams stay open.
+    /// Requests metadata after a delay unless a record arrives first. This detects a deleted topic, because brokers
+    /// leave the streams of a deleted topic open.
     pub(crate) fn probe(&mut self) {
         if !self.cx.settings.is_streaming() || std::mem::replace(&mut self.is_probing, true) {
             return;
@@ -100,7 +103,8 @@ impl LogMonitor {
         partitions.into_iter().map(|(partition, state)| (partition, state.fetched)).collect()
     }
 
-    /// `reopen` restarts a partition's stream if it is idle, and returns whether it did.
+    /// Handles the result of a check: updates the log bounds for the lag statistics, and reports positions past the log
+    /// end. `reopen` restarts a partition's stream if it is idle, and returns whether it did.
     pub(crate) fn on_response(
         &mut self,
         response: Response,
@@ -121,13 +125,15 @@ impl LogMonitor {
             if position == end {
                 continue;
             }
-            // One observation is not enough: a new leader may briefly be behind.
+            // Act only if two consecutive checks find the same position, because a new leader may briefly report an
+            // outdated log end.
             let Some(&(_, mut reopened_at)) = before.get(&partition).filter(|(last, _)| *last == position) else {
                 self.off_end.insert(partition, (position, None));
                 continue;
             };
-            // The stream may belong to a topic that was recreated unnoticed. A log can also end with records that are never
-            // sent, so reopen the stream a second time only if the log has grown.
+            // The position is stuck, so the stream may still be attached to a topic that was deleted and recreated:
+            // reopen it. But a log can also end with records that are never sent (aborted or control records), so
+            // reopen the stream again only if the log end has changed.
             let has_grown = reopened_at.is_none_or(|before| before != end && position < end);
             let state = self.cx.delivery.assignment.get(&partition).filter(|state| state.fetched == position);
             if has_grown && state.is_some_and(|state| state.buffered == 0 && reopen(&partition, state.epoch)) {
@@ -150,7 +156,8 @@ impl LogMonitor {
         self.report_uncommittable(partition);
     }
 
-    /// Reports a failure, and returns true, while a reset partition is below its committed offset and so cannot commit.
+    /// Reports a failure, and returns true, if an offset reset has moved the partition's position below its committed
+    /// offset. Brokers reject commits until the position reaches that offset again.
     fn report_uncommittable(&mut self, partition: &TopicPartition) -> bool {
         let state = self.cx.delivery.assignment.get(partition);
         let state = state.filter(|state| self.resets.get(partition) == Some(&state.epoch));

@@ -12,7 +12,8 @@ use crate::error::{Error, ErrorKind, Result};
 use crate::{backoff::Backoff, health::Operation, transport::RequestError};
 
 pub(crate) struct Response {
-    /// Set if the membership requested the metadata.
+    /// The id that matches this response to a request of the group membership state machine. `None` for a leader
+    /// refresh.
     pub(crate) ticket: Option<u64>,
     pub(crate) result: Result<MetadataSnapshot, MetadataError>,
 }
@@ -56,7 +57,8 @@ impl TopicMetadata {
         }
     }
 
-    /// Checks for the membership that the topic exists.
+    /// Requests the metadata on behalf of the group membership, which needs to know that the topic exists. The response
+    /// carries `ticket` to identify the request.
     pub(crate) fn locate(&self, ticket: u64) {
         let client = self.client.clone();
         self.scheduler.spawn(async move { Response { ticket: Some(ticket), result: client.metadata().await } });
@@ -69,12 +71,13 @@ impl TopicMetadata {
         }
         let (client, mut delay) = (self.client.clone(), self.backoff.next() + self.extra_delay());
         if let Some(since) = self.missing_since.filter(|_| !self.is_skipped) {
-            // Send the deciding request as soon as the timeout expires.
+            // Retry no later than when `topic_missing_timeout_ms` expires, because that request decides whether the
+            // topic counts as missing.
             delay = delay.min(self.missing_timeout().saturating_sub(since.elapsed()));
         }
         self.scheduler.spawn(async move {
             sleep(delay).await;
-            // The last broker may be the one with outdated metadata.
+            // Start with a different broker, because the one that answered last may have outdated metadata.
             client.pool.rotate_brokers();
             Response { ticket: None, result: client.metadata().await }
         });
@@ -103,8 +106,9 @@ impl TopicMetadata {
         (self.missing_since, self.is_skipped) = (None, false);
     }
 
-    /// Records a failed request. Fails if the topic has been missing for too long, unless the consumer has, or with
-    /// `is_optional` could have, other topics.
+    /// Records a failed metadata request. Once the topic has been missing for `topic_missing_timeout_ms`, this returns
+    /// a fatal error. If the consumer has a pattern or several topics, or `is_optional` is set, it continues without
+    /// the topic instead.
     pub(crate) fn on_error(
         &mut self,
         MetadataError { requested, error }: &MetadataError,
@@ -142,7 +146,8 @@ impl TopicMetadata {
         Duration::from_millis(self.cx.settings.topic_missing_timeout_ms())
     }
 
-    /// Slows the retries for a skipped topic, which may never be created.
+    /// Returns the delay to add to each retry. It is nonzero if the consumer runs without this topic because it is
+    /// missing, since the topic may never be created.
     pub(crate) fn extra_delay(&self) -> Duration {
         Duration::from_millis(if self.is_skipped { self.cx.settings.metadata_refresh_ms() } else { 0 })
     }
@@ -156,7 +161,8 @@ impl TopicMetadata {
         self.is_refreshing && self.missing_since.is_some()
     }
 
-    /// Accepts the next metadata, whatever its epochs are.
+    /// Resets the known leader and lifecycle epochs, so that the next metadata response is accepted even if its epochs
+    /// are lower.
     pub(crate) fn forget_epochs(&mut self) {
         self.lifecycle = Lifecycle::default();
         self.leaders.forget_epochs();
