@@ -101,7 +101,7 @@ impl Metric {
 #[derive(Debug, Clone)]
 #[non_exhaustive]
 pub struct MetricFamily {
-    /// The definition.
+    /// The metric's name, unit and description.
     pub metric: &'static Metric,
     /// One sample for the consumer, or one for each assigned partition whose value is known.
     pub samples: Vec<Sample>,
@@ -113,7 +113,7 @@ pub struct MetricFamily {
 pub struct Sample {
     /// The labels' names and values, sorted by name.
     pub labels: Vec<(&'static str, String)>,
-    /// The value.
+    /// The sample's current value.
     pub value: SampleValue,
 }
 
@@ -160,7 +160,8 @@ impl Consumer {
         METRICS.iter().map(|metric| MetricFamily { metric, samples: metric.samples(self, &statistics) }).collect()
     }
 
-    /// `records` decreases when records are requeued, which Prometheus would take for a restart.
+    /// Returns the statistics with `records` raised to its highest exported value. The statistic decreases when records
+    /// are returned to the buffer, which Prometheus would mistake for a process restart.
     fn monotonic_statistics(&self) -> Statistics {
         let mut statistics = self.statistics();
         statistics.records = self.shared().series.highest_records(statistics.records);

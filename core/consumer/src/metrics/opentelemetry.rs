@@ -48,7 +48,8 @@ pub fn register(consumer: &Consumer, meter: &Meter) {
     }
 }
 
-/// `part` selects the value to report if the metric is a histogram.
+/// Returns the callback that observes one metric. If the metric is a histogram, `part` selects the value to report (its
+/// sum or its count).
 fn callback(
     consumer: &Consumer,
     metric: &'static Metric,
@@ -69,7 +70,8 @@ fn callback(
     }
 }
 
-/// The semantic conventions require `messaging.operation.name` on these metrics.
+/// Returns the `messaging.operation.name` attribute, for the metrics on which OpenTelemetry's semantic conventions
+/// require it.
 fn operation(metric: &Metric) -> Option<&'static str> {
     match metric.otel_name {
         "messaging.client.consumed.messages" => Some("receive"),

@@ -1,4 +1,5 @@
-//! The metrics of every language. A metric has the name that upstream's Go client uses if the meaning is the same.
+//! The metrics that all language bindings export. If the Cursus project's Go client has a metric with the same meaning,
+//! its name is used.
 
 use super::{Metric, Source};
 
