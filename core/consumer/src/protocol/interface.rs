@@ -34,8 +34,9 @@ pub(crate) trait Protocol: Send + Sync {
     /// Whether brokers may have cooperative and multi-topic groups.
     fn has_group_kinds(&self) -> bool;
 
-    /// Chooses the group to name in a fetch, so that no committed offset overrides the requested one. `group` is given only
-    /// if its committed offset equals the position.
+    /// Chooses the group to name in a fetch, so that no committed offset overrides the requested offset. `scratch` is a
+    /// throwaway group that never commits. `group` is the consumer's real group, given only if its committed offset
+    /// equals the fetch position.
     fn fetch_group<'a>(&self, group: Option<&'a Group>, scratch: &'a Group) -> &'a Group;
 
     /// Classifies the frame that closed a stream.
@@ -50,8 +51,9 @@ pub(crate) trait Protocol: Send + Sync {
         precondition: &'a Arc<Precondition>,
     ) -> BoxFuture<'a, CommitOutcome>;
 
-    /// Returns the committed offset in a FETCH_OFFSET reply. Confirm `None` with [`missed_commits`](Self::missed_commits)
-    /// before skipping records because of it.
+    /// Returns the committed offset in a FETCH_OFFSET reply. `None` can be wrong, because some brokers report "never
+    /// committed" as offset 0. Confirm it with [`missed_commits`](Self::missed_commits) before skipping records because
+    /// of it.
     fn committed(&self, reply: Offset) -> Option<u64>;
 
     /// Waits until every broker reflects the commits that have been acknowledged so far.
@@ -76,7 +78,8 @@ pub(crate) trait Protocol: Send + Sync {
         ranges: &'a BTreeMap<u32, Range<u64>>,
     ) -> Call<'a, Vec<u32>>;
 
-    /// Checks that a member with an empty assignment really is a standby. The inner error is fatal.
+    /// Checks that a member with an empty assignment really owns no partitions. The outer error is a failed request;
+    /// the inner error is fatal to the consumer.
     fn check_empty_assignment<'a>(
         &'a self,
         coordinator: &'a Coordinator,
@@ -84,18 +87,19 @@ pub(crate) trait Protocol: Send + Sync {
     ) -> Call<'a, Result<(), Error>>;
 }
 
-/// The limits that settings are clamped to.
+/// The limits of a wire version. Settings that exceed them are lowered to fit.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Limits {
     pub(crate) fetch_records: u32,
     pub(crate) response_bytes: usize,
-    /// Long polls in flight from one consumer to one broker.
+    /// The maximum number of long polls in flight from one consumer to one broker.
     pub(crate) long_polls: usize,
 }
 
 pub(crate) struct CommitOutcome {
     pub(crate) result: Result<BatchCommitted, RequestError>,
-    /// Offsets may have been stored even if `result` is an error that usually means the opposite.
+    /// True if the broker may have stored some offsets although `result` is an error that normally means nothing was
+    /// stored.
     pub(crate) may_be_stored: bool,
 }
 
@@ -115,7 +119,8 @@ pub(crate) enum StreamEnd {
 }
 
 impl StreamEnd {
-    /// Both versions use the same reasons, but `error` has different likely causes.
+    /// Classifies the reason in a stream's close frame. Both wire versions use the same reasons, but the reason `error`
+    /// has different likely causes, so the caller gives its meaning in `on_error`.
     pub(super) fn parse(close: &StreamClose, on_error: Self) -> Self {
         match close.reason.as_str() {
             "replaced" => Self::Replaced,
@@ -131,7 +136,8 @@ impl StreamEnd {
 pub(crate) fn scratch_group(group: &Group, member: &Member) -> Group {
     let suffix = format!("~{member}");
     let end = group.as_str().floor_char_boundary(cursus_wire::name::MAX_NAME.saturating_sub(suffix.len()));
-    // Both parts are valid and `~` is allowed, so this fails only for a member id of the maximum length.
+    // The group name and member id are valid names and `~` is allowed, so this fails only for a member id of the
+    // maximum length.
     Group::new(format!("{}{suffix}", &group.as_str()[..end])).unwrap_or_else(|_| group.clone())
 }
 

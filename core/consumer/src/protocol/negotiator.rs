@@ -1,4 +1,4 @@
-//! Selects the wire version: the configured one, or the one that the brokers answer.
+//! Selects the wire version: the configured one, or the one that the brokers turn out to speak.
 //!
 //! A broker closes the connection without a response if the first frame has the other version. A restart or a TLS mismatch
 //! looks the same, so only a successful handshake proves a version.
@@ -27,9 +27,10 @@ pub(crate) struct Negotiator {
     pinned: Option<WireVersion>,
     /// The name of the `wire_version` setting in the application's language.
     setting: Cow<'static, str>,
-    /// Holds the detected version, which is also a statistic.
+    /// Stores the detected wire version, because the statistics report it too.
     health: Arc<Health>,
-    /// The last handshake timed out, as a v2 handshake with an early v1 broker does.
+    /// Whether the last handshake timed out, as a v2 handshake with an early v1 broker does. If so, detection starts
+    /// again with v1.
     has_timed_out: AtomicBool,
     changed: Notify,
 }

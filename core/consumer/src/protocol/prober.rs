@@ -25,7 +25,8 @@ pub(super) enum Probe {
 }
 
 impl Probe {
-    /// Whether the fetch met records, possibly deleted ones, before `end`.
+    /// Whether the fetch shows that the log has, or had, a record before offset `end`. An out-of-range or too-large
+    /// result counts as such a record.
     pub(super) fn is_before(self, end: u64) -> bool {
         match self {
             Self::At(offset) => offset < end,
@@ -43,12 +44,13 @@ pub(crate) struct Prober<'a> {
     pub(crate) topic: &'a Topic,
     pub(crate) isolation: Isolation,
     pub(crate) member: &'a Member,
-    /// The group to name. Its committed offset, if it has one, overrides the requested offset.
+    /// The group to name in each fetch. Its committed offset, if it has one, overrides the requested offset.
     pub(crate) group: &'a Group,
 }
 
 impl Prober<'_> {
-    /// Opens a connection without cursors. A second fetch from a partition on it continues after the first.
+    /// Opens a new connection, on which the broker has no read positions yet. A second fetch from a partition on that
+    /// connection continues after the first, whatever offset it requests.
     pub(super) fn connect(&self) -> Connection {
         self.pool.fresh(self.leader)
     }
@@ -81,7 +83,9 @@ impl Prober<'_> {
         }
     }
 
-    /// Returns the partitions in which a fetch at the end of the log starts earlier. Only a committed offset causes that.
+    /// Returns the partitions in which the group has a committed offset before the end of the log. A fetch that
+    /// requests the end offset reveals this: it returns an earlier record only if a committed offset overrode the
+    /// request.
     pub(super) async fn committed_before(self, ends: BTreeMap<u32, u64>) -> Result<Vec<u32>, RequestError> {
         let connection = &self.connect();
         filter_partitions(&ends, |partition, end| async move {

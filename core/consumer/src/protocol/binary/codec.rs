@@ -12,10 +12,12 @@ use cursus_wire::extended::AnyCommand;
 
 use crate::transport::{BufferPool, Codec, Correlation, Head, Response, UNSUPPORTED_COMMAND};
 
-/// The limit for responses without records, for which no memory is reserved.
+/// The size limit for responses other than fetches and stream frames. It is lower because they do not count towards
+/// `max_buffered_bytes`.
 const MAX_CONTROL_RESPONSE: usize = 16 << 20;
 
-/// How many finished requests are remembered for a possible second frame, which normally follows the first directly.
+/// How many answered requests are remembered, so that a second frame for one of them can be skipped. Such a frame
+/// normally follows the first directly.
 const MAX_FINISHED: usize = 16;
 
 pub(super) struct BinaryCodec {
@@ -50,7 +52,8 @@ impl BinaryCodec {
         if command != CommandId::STREAM {
             self.in_flight.remove(&request_id);
         }
-        // A fetch from a leaderless partition fails twice, and a browse page is followed by its batch.
+        // Expect a second frame in two cases: a fetch from a leaderless partition gets two error frames, and a
+        // successful BROWSE_MESSAGES response is followed by a frame with the records.
         if matches!((command.name(), status), ("CONSUME", Status::Error) | ("BROWSE_MESSAGES", Status::Ok)) {
             self.finished.truncate(MAX_FINISHED - 1);
             self.finished.push_front(request_id);
@@ -82,7 +85,7 @@ impl Codec for BinaryCodec {
     }
 
     fn decode_head(&mut self, received: &[u8]) -> Result<Option<Head>, String> {
-        // Another kind of server may never send a whole header.
+        // Check the magic bytes early, because a server that is not a Wire v2 broker may never send a whole header.
         if received.first_chunk().is_some_and(|start| *start != MAGIC) {
             return Err("the response is not a Wire v2 frame".to_owned());
         }

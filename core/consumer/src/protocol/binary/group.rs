@@ -54,8 +54,9 @@ async fn send(
     coordinator.call_if(&request, precondition).await
 }
 
-/// A commit is an append to a replicated log, and the broker reports a failed append under the retryable code of its cause.
-/// Only a few retryable errors are known to come before the append.
+/// Whether a commit that failed with this error may have been stored anyway. The broker appends a commit to a
+/// replicated log, and reports a failed append under the retryable code of its cause. So a retryable error counts as
+/// possibly stored, except for the few that are known to occur before the append.
 fn may_follow_append(error: &BrokerError, is_cooperative: bool) -> bool {
     match error.code.as_str() {
         "coordinator_error" | "request_timeout" => error.is_undecided(),
@@ -65,14 +66,16 @@ fn may_follow_append(error: &BrokerError, is_cooperative: bool) -> bool {
     }
 }
 
-/// A multi-topic group accepts a single-topic join and assigns partitions to the member, but reports an empty assignment.
-/// The member would hold those partitions without reading them.
+/// Fails if an empty assignment is due to having joined a multi-topic group as a single-topic member. Such a group
+/// accepts the join and assigns partitions to the member, but reports an empty assignment, so the member would hold
+/// those partitions without reading them.
 pub(super) async fn reject_multi_topic_group(
     coordinator: &Coordinator,
     group: &Group,
 ) -> Result<Result<(), Error>, RequestError> {
     let status = match coordinator.status().await {
-        // A standby must also work with credentials that may not describe the group.
+        // Skip the check if the broker refuses to describe the group: a member without partitions must also work with
+        // credentials that lack that permission.
         Err(RequestError::Broker(error)) if !is_retryable(&error.meaning()) => return Ok(Ok(())),
         result => result?,
     };

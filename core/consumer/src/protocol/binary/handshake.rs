@@ -23,7 +23,8 @@ pub(super) async fn connect(settings: &Settings, dialer: &Dialer<'_>) -> Result<
     if !settings.required().is_empty() {
         match connection.request(Help {}).await? {
             Ok(capabilities) => handshake.check_features(|feature| has_feature(&capabilities, feature))?,
-            // The first real request fails in the same way, and reports the missing credentials.
+            // Skip the feature check. The first request after the handshake fails in the same way, and reports the
+            // missing credentials.
             Err(ReplyError::Broker(error)) if error.meaning() == Meaning::Unauthenticated => {}
             Err(error) => return Err(handshake.describe_reply(error).into()),
         }
@@ -31,7 +32,8 @@ pub(super) async fn connect(settings: &Settings, dialer: &Dialer<'_>) -> Result<
     Ok(connection)
 }
 
-/// HELP names only opt-in features. The others follow from the commands that it lists.
+/// Whether the broker supports a feature. The HELP response names only opt-in features, so the others are inferred from
+/// the commands that it lists.
 fn has_feature(capabilities: &Capabilities, feature: &str) -> bool {
     let command = match feature {
         STRUCTURED_ERRORS => return true,

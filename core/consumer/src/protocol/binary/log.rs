@@ -1,4 +1,5 @@
-//! Questions about a partition's log that LIST_OFFSETS alone does not answer in Wire v2.
+//! Wire v2 lookups for which LIST_OFFSETS is not enough: reliable log bounds, and whether an offset range has records
+//! to deliver.
 
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -16,10 +17,12 @@ use crate::transport::{Connection, RequestError, is_retryable};
 /// How many requests are in flight at once if their responses normally hold no record.
 const PIPELINE_DEPTH: usize = 256;
 
-/// Without BROWSE_MESSAGES, how many empty pages are fetched before the rest of a range is reported as lag.
+/// On a broker without BROWSE_MESSAGES, how many empty fetches are made before the rest of an offset range is assumed
+/// to have records, and so counts as lag.
 const MAX_EMPTY_PAGES: u64 = 16;
 
-/// LIST_OFFSETS misleads in two ways: a recovering partition appears empty, and `latest` may be inside an open transaction.
+/// Corrects the bounds that LIST_OFFSETS reported, which can be wrong in two ways: a partition that is still recovering
+/// appears empty, and `latest` may be inside an open transaction.
 pub(super) async fn verify_bounds(prober: Prober<'_>, reported: &[Bounds]) -> Vec<Result<Bounds, RequestError>> {
     let needs_stable_end = prober.isolation == Isolation::ReadCommitted;
     if !needs_stable_end && reported.iter().all(|bounds| bounds.log_end > 0) {
@@ -52,16 +55,18 @@ async fn with_stable_end(prober: Prober<'_>, connection: &Connection, bounds: Bo
     }
 }
 
-/// Only a fetch tells an empty partition from a recovering one.
+/// Returns the real bounds of a partition that was reported as empty. It fetches first, because only a fetch
+/// distinguishes an empty partition from one that is still recovering.
 async fn verify_empty(prober: Prober<'_>, connection: &Connection, partition: u32) -> Result<Bounds, RequestError> {
     let not_ready = |cause: &str| {
         RequestError::Unsent(format!("the offsets of {}-{partition} are not available yet: {cause}", prober.topic))
     };
-    // In an empty log only a `read_committed` fetch is known to succeed.
+    // Use `read_committed`, the only isolation level at which a fetch from an empty log is known to succeed.
     let prober = Prober { isolation: Isolation::ReadCommitted, ..prober };
     let has_records = match prober.fetch(connection, partition, 0).await {
         Ok(probe) => probe != Probe::Empty,
-        // Credentials that cannot fetch cannot replay the log either.
+        // Accept the reported bounds. Even if they are wrong, credentials that cannot fetch cannot re-read the log from
+        // offset 0.
         Err(RequestError::Broker(error)) if error.meaning() == Meaning::Unauthorized => false,
         Err(error) => return Err(not_ready(&error.to_string())),
     };
@@ -72,7 +77,9 @@ async fn verify_empty(prober: Prober<'_>, connection: &Connection, partition: u3
     reply.partitions.into_iter().find(is_plausible).ok_or_else(|| not_ready("the partition is recovering"))
 }
 
-/// An empty fetch may be a page of aborted records with visible ones after it. BROWSE_MESSAGES scans the whole range.
+/// Returns the partitions whose offset range has no record that a fetch would deliver. One empty fetch does not prove
+/// that, because it may have covered only aborted records with visible ones after them. BROWSE_MESSAGES scans the whole
+/// range, so it is used if possible.
 pub(super) async fn without_visible_records(
     prober: Prober<'_>,
     ranges: &BTreeMap<u32, Range<u64>>,
@@ -85,7 +92,8 @@ pub(super) async fn without_visible_records(
     }
 }
 
-/// A broker closes the connection on a command id that it does not know.
+/// Whether the broker's HELP response lists BROWSE_MESSAGES. Just trying the command is unsafe, because a broker closes
+/// the connection on a command id that it does not know.
 async fn can_browse(connection: &Connection) -> Result<bool, RequestError> {
     match connection.call(&Help {}, Duration::ZERO).await {
         Ok(capabilities) => Ok(capabilities.commands.iter().any(|command| command == BrowseMessages::NAME)),
@@ -126,7 +134,8 @@ async fn is_empty_by_browse(
     }
 }
 
-/// Each filtered page advances the cursor by at least one offset.
+/// Checks by repeated fetches that a range has no visible record. Each empty fetch advances the connection's read
+/// position by at least one offset, so as many empty fetches as the range has offsets prove it.
 async fn is_empty_by_fetch(
     prober: Prober<'_>,
     connection: &Connection,

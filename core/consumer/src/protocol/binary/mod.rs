@@ -25,13 +25,15 @@ use crate::error::Error;
 use crate::settings::Settings;
 use crate::transport::{Coordinator, Dialer, FramedSocket, HandshakeError, Precondition, RequestError};
 
-/// A broker runs at most 256 requests at once for all its clients. Each long poll takes one of these slots, and heartbeats
-/// wait if none is free. Streams take none.
+/// The maximum number of long polls in flight from one consumer to one broker. A broker runs at most 256 requests at
+/// once for all its clients. Each long poll takes one of these slots, and heartbeats wait if none is free. Streams take
+/// no slot.
 const MAX_LONG_POLLS: usize = 2;
 
 pub(super) struct BinaryProtocol {
     settings: Settings,
-    /// Early v2 brokers omit `found` from FETCH_OFFSET replies, which leaves offset 0 ambiguous.
+    /// Set once a FETCH_OFFSET reply lacks `found`, as those of early v2 brokers do. Offset 0 can then mean either
+    /// "committed at 0" or "never committed".
     omits_found: AtomicBool,
 }
 
@@ -62,12 +64,14 @@ impl Protocol for BinaryProtocol {
         true
     }
 
-    /// Under the real group, every fetch would jump to a higher committed offset, and fail while a transaction commits.
+    /// Always uses the throwaway group. A fetch that names the consumer's real group would jump ahead if the committed
+    /// offset is higher, and would fail while a transaction commits offsets.
     fn fetch_group<'a>(&self, _: Option<&'a Group>, scratch: &'a Group) -> &'a Group {
         scratch
     }
 
-    /// The broker limits the size of frames itself. The usual cause of `error` is a failed coordinator lookup.
+    /// A v2 broker keeps its frames within the size limit, so the close reason `error` does not suggest an oversized
+    /// frame. Its usual cause is a failed coordinator lookup.
     fn stream_end(&self, close: &StreamClose) -> StreamEnd {
         StreamEnd::parse(close, StreamEnd::ReadFailed { is_oversized: false })
     }
@@ -87,7 +91,8 @@ impl Protocol for BinaryProtocol {
         reply.committed.unwrap_or(reply.offset > 0).then_some(reply.offset)
     }
 
-    /// The coordinator updates its state before it acknowledges a commit, and leaders ask the coordinator.
+    /// Needs no wait: the coordinator updates its state before it acknowledges a commit, and partition leaders get
+    /// committed offsets from the coordinator.
     fn commits_visible(&self) -> BoxFuture<'static, ()> {
         Box::pin(ready(()))
     }

@@ -11,7 +11,7 @@ use zeroize::Zeroizing;
 
 use crate::transport::{BufferPool, Codec, Correlation, Head, Response};
 
-/// Holds the compression of requests. Responses are never compressed.
+/// The Wire v1 codec. Its field is the compression for requests; responses are never compressed.
 pub(super) struct TextCodec(pub(super) Compression);
 
 impl TextCodec {
@@ -19,11 +19,12 @@ impl TextCodec {
         let text = Zeroizing::new(command.text());
         let mut padding = Vec::new();
         loop {
-            // The two zero bytes are the envelope's empty topic.
+            // A command's body starts with the u16 length of a topic name. The two zero bytes declare an empty one.
             let body = Zeroizing::new([&[0, 0], text.as_bytes(), &padding].concat());
             let body = Zeroizing::new(self.0.compress(&body)?);
-            // A v2 broker rejects a first frame only after it has read a whole v2 header. NEGOTIATE is always long enough,
-            // but AUTH with very short credentials needs trailing spaces, which v1 brokers ignore.
+            // Version detection needs a v2 broker to reject this frame, which it does only after reading as many bytes
+            // as a v2 header has. NEGOTIATE is always that long, but AUTH with very short credentials needs trailing
+            // spaces, which v1 brokers ignore.
             if !matches!(command, AnyCommand::Base(Command::Auth(_)))
                 || frame::HEADER + body.len() >= binary::frame::HEADER
             {
@@ -51,7 +52,8 @@ impl Codec for TextCodec {
     }
 
     fn decode_payload(&mut self, payload: Bytes, _buffers: &Arc<BufferPool>) -> Result<Response, String> {
-        // A malformed error passes through, so that the reply's parser reports it with the name of the command.
+        // Return a malformed `ERROR:` reply as a payload, so that the reply's parser reports it with the name of the
+        // command.
         match std::str::from_utf8(&payload).ok().and_then(BrokerError::parse) {
             Some(Ok(error)) => Ok(Err(error)),
             _ => Ok(Ok(payload)),

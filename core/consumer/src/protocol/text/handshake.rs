@@ -35,7 +35,9 @@ async fn authenticated(settings: &Settings, dialer: &Dialer<'_>) -> Result<Frame
     Ok(connection)
 }
 
-/// A broker without compression rejects a compressed request. One that expects compression closes without a response.
+/// Returns a settings error if the broker could not decode a request because it is not configured for the client's
+/// compression. The opposite mismatch is not detectable here: a broker that expects compression closes the connection
+/// without a response.
 fn compression_mismatch(settings: &Settings, error: &BrokerError) -> Option<HandshakeError> {
     (error.code == "decode_failed" && settings.compressed_as() != Compression::None).then(|| {
         let (name, value) = (settings.spelled("compression"), settings.compression());

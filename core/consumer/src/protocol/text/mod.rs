@@ -21,7 +21,8 @@ use crate::error::Error;
 use crate::settings::Settings;
 use crate::transport::{Coordinator, Dialer, FramedSocket, HandshakeError, Precondition, RequestError};
 
-/// Twice the time for which a broker was seen to return the previous offset after an acknowledged commit.
+/// How long to wait for a commit to become visible on all brokers. It is twice the time for which a broker was observed
+/// to return the previous offset after a commit was acknowledged.
 const FOLLOWER_LAG: Duration = Duration::from_millis(200);
 
 pub(super) struct TextProtocol {
@@ -55,8 +56,8 @@ impl Protocol for TextProtocol {
         false
     }
 
-    /// The committed offset matters only for the first fetch on a connection. Naming the real group lets the stream of a new
-    /// owner replace the stream of the previous one.
+    /// Prefers the consumer's real group, because a new owner's stream then replaces the previous owner's stream. That
+    /// is safe because the committed offset overrides only the first fetch on a connection.
     fn fetch_group<'a>(&self, group: Option<&'a Group>, scratch: &'a Group) -> &'a Group {
         group.unwrap_or(scratch)
     }
@@ -80,7 +81,7 @@ impl Protocol for TextProtocol {
         })
     }
 
-    /// Offset 0 also means that the group has never committed.
+    /// Treats offset 0 as no commit, because v1 brokers also reply with 0 if the group has never committed.
     fn committed(&self, reply: Offset) -> Option<u64> {
         (reply.offset > 0).then_some(reply.offset)
     }
@@ -101,7 +102,8 @@ impl Protocol for TextProtocol {
         Box::pin(ready(reported.iter().copied().map(Ok).collect()))
     }
 
-    /// A fetch skips any number of invisible records, so one probe is conclusive.
+    /// One single-record fetch per partition is conclusive, because a v1 fetch skips any number of aborted and control
+    /// records.
     fn without_visible_records<'a>(
         &'a self,
         prober: Prober<'a>,
@@ -116,7 +118,7 @@ impl Protocol for TextProtocol {
         })
     }
 
-    /// A v1 broker rejects the join if the group is of another kind.
+    /// Needs no check: a v1 broker rejects the join if the group uses another group protocol.
     fn check_empty_assignment<'a>(&'a self, _: &'a Coordinator, _: &'a Group) -> Call<'a, Result<(), Error>> {
         Box::pin(ready(Ok(Ok(()))))
     }
