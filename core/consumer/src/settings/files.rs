@@ -25,11 +25,12 @@ pub(crate) fn incomplete_credentials(settings: &Settings) -> Error {
 
 /// Reads a token file, ignoring surrounding whitespace.
 pub(crate) fn read_token(settings: &Settings, path: &str) -> Result<Secret> {
-    // The path may be a token given by mistake, so messages show only a directory that exists.
+    // The user may have given the token itself as the path by mistake, so error messages show only the nearest parent
+    // directory that exists.
     let folder = Path::new(path).ancestors().skip(1).find(|folder| folder.is_dir()).unwrap_or(Path::new("/"));
     let file_error = |reason: &str| file_error(settings, "auth_token_file", &format!(" in {folder:?}"), reason);
     let contents = read(path, MAX_TOKEN_FILE).map_err(|reason| file_error(&reason))?;
-    let text = std::str::from_utf8(&contents).map_err(|_| file_error("it isn't text"))?;
+    let text = std::str::from_utf8(&contents).map_err(|_| file_error("it isn't UTF-8 text"))?;
     Secret::new("the token in it", text.trim()).map_err(|problem| file_error(&problem.to_string()))
 }
 
@@ -38,7 +39,7 @@ pub(super) type Contents = Zeroizing<Vec<u8>>;
 
 /// Reads a regular file of at most `limit` bytes.
 pub(super) fn read(path: &str, limit: u64) -> Result<Contents, String> {
-    // Opening a named pipe would block indefinitely.
+    // Check the file type before opening, because opening a named pipe would block indefinitely.
     let metadata = std::fs::metadata(path).map_err(|error| error.to_string())?;
     if !metadata.is_file() {
         return Err("it is not a regular file".to_owned());
@@ -59,7 +60,7 @@ pub(super) fn read(path: &str, limit: u64) -> Result<Contents, String> {
 /// Removes byte order marks and the whitespace around each line, and separates PEM blocks that were concatenated without a
 /// line end. The PEM parser silently skips a block whose marker does not start its line.
 fn normalize_lines(mut text: &[u8]) -> Contents {
-    // The buffers never grow, which would leave copies of a secret in freed memory.
+    // Allocate enough up front, because a reallocation would leave a copy of the secret in freed memory.
     let mut separated = Contents::new(Vec::with_capacity(2 * text.len()));
     while let Some((byte, rest)) = text.split_first() {
         if let Some(rest) = text.strip_prefix("\u{feff}".as_bytes()) {

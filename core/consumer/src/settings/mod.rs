@@ -150,17 +150,19 @@ settings! {
     /// The consumer group, whose members share the partitions. A classic group reads one topic. Without a group,
     /// the consumer reads the partitions passed to `assign` and cannot commit.
     group_id: Option<Group> => Option<&str> = Kind::Text, Some("");
-    /// The name of each topic's group when reading several topics, such as `{group}.{topic}`. The placeholders
-    /// stand for `group_id` and the topic. Each group has its own offsets. The template also applies to a single
-    /// topic.
+    /// The name of each topic's group when reading several topics, such as `{group}.{topic}`. The placeholders stand
+    /// for `group_id` and the topic. Each group has its own offsets. If it is set, the template is applied even if the
+    /// consumer reads only one topic.
     group_template: Option<GroupTemplate> => Option<&str> = Kind::Text, Some("");
     /// The kind of group. `classic`: one topic, and every rebalance revokes all partitions. `cooperative`: one topic,
-    /// and only moved partitions are revoked; it converts the group permanently. `multi_topic`: a fixed set of topics;
-    /// it registers the group permanently, which blocks deleting them. `subscription`: changing topics; only the embedded
-    /// cluster has it. `auto` joins an existing group of any kind, and never converts or registers one. It creates a
-    /// classic group, or a subscription group if the brokers offer that and `subscribe` was called before starting.
+    /// and only moved partitions are revoked; joining makes the group cooperative permanently. `multi_topic`: a fixed
+    /// set of topics; joining registers the group permanently, after which its topics cannot be deleted.
+    /// `subscription`: topics that can change; only the embedded test cluster supports it. `auto` joins an existing
+    /// group of any kind, and never converts or registers one. If the group does not exist, `auto` creates a classic
+    /// group, or a subscription group if the brokers offer that and `subscribe` was called before starting.
     group_protocol: String => &str = Kind::Choice(&["auto", "classic", "subscription", "cooperative", "multi_topic"]), Some("auto");
-    /// The prefix of the member id. The consumer appends a random suffix, because the broker's suffix can collide.
+    /// The prefix of the member id. The consumer appends a random suffix, because the suffix that the broker adds can
+    /// be the same for two members.
     consumer_id: Member => &str = Kind::Text, Some("consumer");
     /// The fetch mode. `polling` sends fetch requests, which is fastest on a backlog. `streaming` has the broker
     /// push records on one connection per partition, for the lowest latency. `auto` polls until it has caught up,
@@ -247,10 +249,10 @@ settings! {
     /// The wire protocol version: `2` for current brokers, `1` for older ones. `auto` detects it with at most one
     /// extra connection, and detects it again if the cluster is replaced.
     wire_version: String => &str = Kind::Choice(&["auto", "1", "2"]), Some("auto");
-    /// How records become committed. `auto`: each poll or loop step marks the previous records as processed.
-    /// `manual`: only `commit` commits. `ack`: only records passed to `ack` are ever committed, periodically, at
-    /// close and by `commit`. If unset, `enable_auto_commit` decides, and without auto-commit the first `ack`
-    /// limits `commit()` to acknowledged records.
+    /// How offsets are committed. `auto`: each poll or loop iteration marks the previously returned records as
+    /// processed. `manual`: offsets are committed only when the application calls `commit`. `ack`: only records passed
+    /// to `ack` are ever committed, periodically, at close and by `commit`. If unset, `enable_auto_commit` decides. If
+    /// that is false, `commit()` commits only acknowledged records once `ack` has been called.
     commit_mode: Option<String> => Option<&str> = Kind::Choice(&["auto", "manual", "ack"]), Some("");
     /// The maximum number of bytes that one poll returns, as encoded by the broker. A larger record is returned
     /// alone.
@@ -282,7 +284,7 @@ pub(crate) enum CommitMode {
     Auto,
     Manual,
     Ack,
-    /// Auto-commit is off and no mode is set: both commits and acknowledgements count.
+    /// Auto-commit is off and no mode is set: the application may use both `commit` and `ack`.
     Mixed,
 }
 
@@ -365,7 +367,7 @@ impl Settings {
         }
         if self.retry_backoff_ms > self.retry_backoff_max_ms {
             return contradiction(format!(
-                "{} is more than {}",
+                "{} is more than {}: the first retry delay cannot exceed the maximum",
                 shown("retry_backoff_ms", self.retry_backoff_ms),
                 shown("retry_backoff_max_ms", self.retry_backoff_max_ms)
             ));
@@ -413,17 +415,17 @@ impl Settings {
         Error::new(kind, message)
     }
 
-    /// `principal` as a wire type.
+    /// Returns `principal` as the validated type that requests use.
     pub(crate) fn login(&self) -> Option<&Principal> {
         self.principal.as_ref()
     }
 
-    /// `required_features` as wire types.
+    /// Returns `required_features` as the validated type that requests use.
     pub(crate) fn required(&self) -> &[Text] {
         self.required_features.as_ref().map_or(&[], Features::names)
     }
 
-    /// `compression` as a wire type.
+    /// Returns `compression` as the enum that the codecs use.
     pub(crate) fn compressed_as(&self) -> Compression {
         Compression::from_name(&self.compression).unwrap_or_default()
     }
@@ -445,7 +447,7 @@ impl Settings {
         })
     }
 
-    /// `group_id` as a wire type.
+    /// Returns `group_id` as the validated type that requests use.
     pub(crate) fn group(&self) -> Option<&Group> {
         self.group_id.as_ref()
     }
@@ -466,7 +468,7 @@ impl Settings {
         self.spelling.spell(name)
     }
 
-    /// `read_isolation` as a wire type.
+    /// Returns `read_isolation` as the enum that requests use.
     pub(crate) fn isolation(&self) -> Isolation {
         if self.read_isolation == "read_uncommitted" { Isolation::ReadUncommitted } else { Isolation::ReadCommitted }
     }
@@ -508,16 +510,16 @@ impl Settings {
                 format!("{protocol} has one group for all topics, and {template} one for each: unset one of them")
             }
             _ if kind != GroupProtocol::Classic && self.group_id.is_none() => {
-                format!("{protocol} is given without {group}")
+                format!("{protocol} is given without {group}: set {group}")
             }
             _ if self.require_existing_group && self.group_id.is_none() => {
-                format!("{require} is given without {group}")
+                format!("{require} is given without {group}: set {group}")
             }
             GroupProtocol::Subscription if self.require_existing_group => {
                 format!("{require} cannot check a group with {protocol}: unset one of them")
             }
             _ if self.topic_glob.is_some() && (kind != GroupProtocol::MultiTopic || self.topic.is_some()) => {
-                format!("{glob} needs {name}=multi_topic, and replaces {topic}")
+                format!("{glob} needs {name}=multi_topic, and cannot be combined with {topic}")
             }
             _ => return Ok(()),
         })
@@ -539,8 +541,9 @@ impl Settings {
         self.brokers.addresses.clone()
     }
 
-    /// The heartbeat timeout: a third of the session timeout, which leaves time to retry. It is at least one second,
-    /// unless the request timeout is shorter.
+    /// How long to wait for a response, such as a heartbeat's, before repeating the request on a second connection. It
+    /// is a third of the session timeout, which leaves time for the repeat, and at least one second unless the request
+    /// timeout is shorter.
     pub(crate) fn hedge_delay(&self) -> Duration {
         let third = Duration::from_millis(self.expected_session_timeout_ms / 3);
         third.max(Duration::from_secs(1)).min(self.request_timeout())

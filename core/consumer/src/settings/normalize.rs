@@ -1,6 +1,6 @@
 //! Converts values as people type them into the canonical form of their setting.
 //!
-//! A value that has no canonical form passes through, and validation rejects it with its original text.
+//! A value that cannot be converted is returned as it is, and validation rejects it with its original text.
 
 use zeroize::Zeroizing;
 
@@ -51,7 +51,7 @@ fn parse(kind: Kind, text: &str) -> Option<Value> {
             let word = text.to_ascii_lowercase().replace('-', "_");
             choices.contains(&&*word).then(|| word.into())
         }
-        // An IPv6 address also starts with a bracket, but it ends with its port.
+        // Require the closing bracket too: an IPv6 address also starts with `[`, but it ends with its port.
         Kind::List if text.starts_with('[') && text.ends_with(']') => {
             serde_json::from_str::<Vec<String>>(text).ok().map(|entries| list(entries.iter().map(String::as_str)))
         }
@@ -61,7 +61,8 @@ fn parse(kind: Kind, text: &str) -> Option<Value> {
 
 fn list<'a>(entries: impl IntoIterator<Item = &'a str>) -> Value {
     let words = entries.into_iter().flat_map(|entry| {
-        // An entry with credentials stays whole, so that the error message can recognise and hide it.
+        // Do not split an entry that may contain credentials, so that the error message can recognise and hide all of
+        // it.
         let may_be_secret = entry.contains(['@', '?', '=']);
         entry.split(move |c: char| !may_be_secret && (c == ',' || c == ';' || c.is_whitespace()))
     });

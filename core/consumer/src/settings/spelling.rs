@@ -8,7 +8,7 @@ use super::SETTINGS;
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 #[non_exhaustive]
 pub enum Spelling {
-    /// `group_id`, as in the table.
+    /// `group_id`, as in Rust and Python.
     #[default]
     Snake,
     /// `groupId`.

@@ -14,7 +14,7 @@ use super::files::{self, Contents};
 use super::verifier::Verifier;
 use crate::error::{Error, ErrorKind, Result};
 
-/// Enough for more than a thousand CA certificates.
+/// The size limit of a PEM file, which is enough for more than a thousand CA certificates.
 const MAX_PEM_FILE: u64 = 8 << 20;
 
 /// The contents of the configured TLS files. Without a CA file, the system's trust store is used.

@@ -134,13 +134,14 @@ impl Context {
     fn list(self, value: Value) -> Result<Vec<String>> {
         match value {
             Value::List(list) => Ok(list),
-            // Text is left only if it is a malformed array. It is not shown, because it may contain credentials.
+            // Normalization has turned all other text into a list, so this is a malformed JSON array. It is not shown,
+            // because it may contain credentials.
             Value::Text(_) => self.reject(&Value::Other("[…]".to_owned()), "it is not a JSON array of strings: put each entry in double quotes, or separate the entries with commas"),
             other => self.reject(&other, "it must be a list of strings or a comma-separated string"),
         }
     }
 
-    /// Requires a string that `check` accepts as a protocol name.
+    /// Requires a string that `check` accepts as a name in a command, such as a topic or group name.
     fn name<T>(self, value: Value, check: impl FnOnce(&str) -> Result<T, InvalidName>) -> Result<T> {
         let text = self.text(value)?;
         check(&text).map_err(|problem| {
@@ -289,7 +290,10 @@ impl Field for Member {
         let member = context.name(value, |text| Member::new(text))?;
         if member.as_str().len() > 200 {
             let value = Value::Text(member.as_str().to_owned());
-            return context.reject(&value, "it is longer than 200 bytes, which leaves no room for its suffixes");
+            return context.reject(
+                &value,
+                "it is longer than 200 bytes, which leaves no room for the suffixes that make the member id unique",
+            );
         }
         Ok(member)
     }

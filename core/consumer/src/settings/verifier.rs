@@ -22,7 +22,8 @@ impl Verifier {
     }
 }
 
-/// Whether the only problem is a CA certificate used as a server certificate. webpki checks the validity period first.
+/// Whether the only problem is a CA certificate used as a server certificate. webpki checks the validity period first,
+/// so this error implies that the certificate has not expired.
 fn is_authority(error: &Error) -> bool {
     let Error::InvalidCertificate(CertificateError::Other(other)) = error else { return false };
     matches!(other.0.downcast_ref(), Some(webpki::Error::CaUsedAsEndEntity))
