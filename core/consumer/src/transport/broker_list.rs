@@ -7,7 +7,7 @@ use tokio::time::Instant;
 
 use crate::address::Address;
 
-/// How long an unresponsive broker is tried last.
+/// For how long a broker that did not respond is tried after all the others.
 const DEMOTION: Duration = Duration::from_secs(5);
 
 /// How many brokers are kept after they disappear from METADATA, which lists only leaders.
@@ -16,7 +16,7 @@ const MAX_SPARE: usize = 8;
 /// Bounds the memory that a faulty or hostile broker can make the list use.
 const MAX_BROKERS: usize = 1000;
 
-/// The broker that responded last comes first.
+/// The known brokers, with the one that responded most recently first.
 pub(super) struct BrokerList(Vec<Broker>);
 
 struct Broker {
@@ -67,7 +67,7 @@ impl BrokerList {
         }
     }
 
-    /// Moves the preferred broker to the end.
+    /// Moves the broker that would be tried first to the end of the list, so that the next request starts with another.
     pub(super) fn rotate(&mut self) {
         if let Some(at) = self.0.iter().position(|broker| !broker.is_demoted()) {
             let first = self.0.remove(at);

@@ -10,7 +10,8 @@ use tokio::time::{Duration, Instant};
 /// Smaller frames are left to the allocator, which reuses their memory itself.
 const MIN_POOLED: usize = 64 << 10;
 
-/// The limit on idle bytes. A consumer that keeps up needs only a few frames at a time.
+/// The maximum total size of the unused buffers that the pool keeps. A consumer that keeps up needs only a few frames
+/// at a time.
 const MAX_IDLE_BYTES: usize = 8 << 20;
 
 const IDLE_TIMEOUT: Duration = Duration::from_secs(10);
@@ -29,14 +30,15 @@ impl BufferPool {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Returns an empty buffer for `length` bytes. Also frees expired buffers: even an idle consumer receives a frame
-    /// every few seconds.
+    /// Returns an empty buffer for `length` bytes, and frees expired buffers. No timer is needed for that, because even
+    /// an idle consumer receives a frame every few seconds.
     pub(crate) fn take(&self, length: usize) -> Vec<u8> {
         let mut idle = self.idle();
         while idle.front().is_some_and(|oldest| oldest.since.elapsed() > IDLE_TIMEOUT) {
             idle.pop_front();
         }
-        // A much larger buffer would waste memory. The most recently used one may still be in the CPU cache.
+        // Skip much larger buffers, which would waste memory. Prefer the most recently used one, which may still be in
+        // the CPU cache.
         let fits = |idle: &Idle| (length..=length + length / 4).contains(&idle.memory.capacity());
         let found = idle.iter().rposition(fits).and_then(|at| idle.remove(at));
         found.map_or_else(|| Vec::with_capacity(length), |idle| idle.memory)

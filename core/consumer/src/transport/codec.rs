@@ -42,7 +42,8 @@ pub(crate) struct Head {
 }
 
 impl Head {
-    /// The bytes that reading the frame allocates. Both forms of a compressed payload exist at the same time.
+    /// The bytes that reading the frame allocates. For a compressed payload this is the sum of both sizes, because the
+    /// compressed and decompressed bytes are in memory together.
     pub(crate) fn memory(&self) -> usize {
         self.length + self.decompressed_length.unwrap_or(0)
     }

@@ -20,7 +20,8 @@ use super::liveness::Liveness;
 use super::request::{Conditions, QueuedRequest};
 use crate::address::Address;
 
-/// Requests that only locate brokers and topics. They succeed even if no advertised address is reachable.
+/// Requests that only locate brokers and topics. Their success does not end an outage, because they succeed even if no
+/// advertised broker address is reachable.
 const DISCOVERY: [&str; 6] = ["METADATA", "FIND_COORDINATOR", "LIST", "LIST_CLUSTER", "PROTOCOL_INFO", "HELP"];
 
 /// A handle to a connection; cheap to clone. The connection closes when the last handle is gone.
@@ -64,7 +65,7 @@ impl Connection {
     }
 
     /// Waits until nothing has arrived for `duration`, counted from `since` at the earliest, then marks the connection
-    /// as suspect.
+    /// as suspect, so that new requests use another one.
     pub(crate) async fn silence(&self, since: Instant, duration: Duration) {
         self.liveness.silence(since, duration).await;
         self.mark_suspect();
@@ -129,7 +130,8 @@ impl Connection {
             precondition.on_response();
         }
         let reply = parse::<R::Reply>(response);
-        // PROTOCOL_INFO needs no authentication, so its success does not show that the broker accepts us.
+        // PROTOCOL_INFO needs no authentication, so its success does not show that the broker accepts this client's
+        // credentials.
         if reply.is_ok() && TypeId::of::<R::Reply>() != TypeId::of::<ProtocolInfo>() {
             self.context.handshake.served();
         }

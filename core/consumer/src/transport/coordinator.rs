@@ -22,7 +22,8 @@ pub(crate) struct Coordinator {
     group: Group,
     pool: Arc<ConnectionPool>,
     health: Arc<Health>,
-    /// The hedge delay for membership requests. It adapts to the coordinator's latency.
+    /// How long to wait for the response to a membership request before repeating it on a new connection. It adapts to
+    /// the coordinator's latency.
     hedge_delay: Mutex<Duration>,
     address: Mutex<Option<Address>>,
     /// Held during discovery, so that concurrent requests share one lookup.
@@ -82,7 +83,7 @@ impl Coordinator {
         }
         let request = FindCoordinator { group: self.group.clone() };
         let (found, source) = self.pool.call_any(&request).await.map_err(|error| match error {
-            // The error is about the lookup. The caller's request was never sent.
+            // Report this as unsent: the broker rejected the coordinator lookup, not the caller's request.
             RequestError::Broker(error) if error.meaning() == Meaning::Permanent => {
                 RequestError::Unsent(error.to_string())
             }
@@ -98,7 +99,8 @@ impl Coordinator {
         self.call_for(Purpose::General, request, None).await
     }
 
-    /// Like [`call`](Self::call), but withdraws the request if the precondition fails when it is about to be written.
+    /// Like [`call`](Self::call), but checks `precondition` just before the request is written, and fails without
+    /// sending it if the check fails.
     pub(crate) async fn call_if<R: AnyRequest>(
         &self,
         request: &R,
@@ -107,15 +109,15 @@ impl Coordinator {
         self.call_for(Purpose::General, request, Some(precondition)).await
     }
 
-    /// Sends JOIN_GROUP on a new connection. It is never hedged: a second join would leave a stale member that holds
-    /// partitions.
+    /// Sends JOIN_GROUP on a new connection. It is never repeated on a second connection, because a second join would
+    /// leave a stale member that holds partitions.
     pub(crate) async fn join<R: AnyRequest>(&self, request: &R) -> Result<R::Reply, RequestError> {
         self.reconnect();
         self.call_for(Purpose::Membership, request, None).await
     }
 
-    /// Sends an idempotent membership request. A slow one is hedged on a new connection, because the session could
-    /// expire before a dead connection is detected.
+    /// Sends an idempotent membership request. If the response is slow, the request is repeated on a new connection,
+    /// because the session could expire before a dead connection is detected.
     pub(crate) async fn call_as_member<R: AnyRequest>(&self, request: &R) -> Result<R::Reply, RequestError> {
         let sent = Instant::now();
         let mut first = pin!(self.call_for(Purpose::Membership, request, None));

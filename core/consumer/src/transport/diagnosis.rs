@@ -45,7 +45,8 @@ pub(crate) struct Diagnosis {
 }
 
 impl Diagnosis {
-    /// `anonymous` has no credentials, which separates the wire version's handshake from authentication.
+    /// Checks each layer in order until one fails. `anonymous` has no credentials, so that a failure of the wire
+    /// version's handshake can be told apart from an authentication failure.
     pub(crate) async fn run(
         address: &Address,
         settings: &Settings,
@@ -80,7 +81,8 @@ impl Diagnosis {
     }
 }
 
-/// Some errors surface after their layer: TLS 1.3 rejects a client certificate only at the first read.
+/// Returns the layer to blame for an error, which may be an earlier one than `current`. For example, TLS 1.3 rejects a
+/// client certificate only at the first read.
 fn attribute(error: &HandshakeError, current: Layer) -> Finding {
     let layer = match error {
         HandshakeError::Settings(error) if error.kind() == ErrorKind::Tls => Layer::Tls,
@@ -127,7 +129,8 @@ async fn open(host: &str, candidate: SocketAddr, context: &TransportContext) -> 
         .map_err(|error| attribute(&error, Layer::Tls))
 }
 
-/// Whether the server presents a certificate. None is trusted, so the handshake never completes.
+/// Whether the server answers a TLS handshake with a certificate. This check trusts no certificate, so the handshake
+/// never completes.
 async fn offers_tls(host: &str, candidates: &[SocketAddr], context: &TransportContext) -> bool {
     let builder = ClientConfig::builder_with_provider(Arc::new(rustls::crypto::aws_lc_rs::default_provider()));
     let (Ok(builder), Ok(name)) = (builder.with_safe_default_protocol_versions(), server_name(host)) else {
@@ -146,7 +149,8 @@ async fn offers_tls(host: &str, candidates: &[SocketAddr], context: &TransportCo
     false
 }
 
-/// A handshake succeeds without credentials, so only a request shows whether the broker requires them.
+/// Checks authentication by sending one request. The handshake alone is not enough, because it succeeds without
+/// credentials even if the broker requires them.
 async fn authenticate(address: &Address, context: &TransportContext) -> Result<(), HandshakeError> {
     let request = FindCoordinator { group: Group::new("connection-check").expect("a valid group name") };
     match try_addresses(address, context).await?.request(request).await? {

@@ -28,7 +28,8 @@ pub(crate) struct TransportContext {
     pub(crate) buffers: Arc<BufferPool>,
     pub(crate) handshake: Arc<Handshake>,
     pub(crate) connector: Arc<dyn Connector>,
-    /// Receives error responses to requests that were cancelled, for example because a hedged copy was answered first.
+    /// Receives error responses to requests that were cancelled, for example because a duplicate on a second connection
+    /// was answered first. Such an error can still matter to the group membership.
     pub(crate) late_errors: mpsc::UnboundedSender<BrokerError>,
 }
 

@@ -9,8 +9,9 @@ use cursus_wire::{BrokerError, Meaning};
 pub(crate) enum RequestError {
     /// The request was never written, so it had no effect.
     Unsent(String),
-    /// The request had no effect, and nothing is wrong: it became stale before it was written, or it is a read whose
-    /// connection the broker closed because of our backpressure.
+    /// The request had no effect, and this does not count as a failure. Either it became obsolete before it was
+    /// written, or it is a fetch whose connection the broker closed while the consumer's full buffer kept it from
+    /// reading.
     Withdrawn(String),
     /// The connection was lost after the request was written. The outcome is unknown.
     Lost(String),

@@ -24,7 +24,8 @@ fn is_closed_by_peer(error: &io::Error) -> bool {
     matches!(error.kind(), UnexpectedEof | ConnectionReset | ConnectionAborted | BrokenPipe)
 }
 
-/// A connection to a broker. Its read methods are cancel safe: partial frames stay here.
+/// A connection to a broker. Its read methods are cancel safe: a partly read frame is kept in this struct for the next
+/// call.
 pub(crate) struct FramedSocket {
     pub(super) socket: Box<dyn Socket>,
     codec: Box<dyn Codec>,
@@ -34,10 +35,12 @@ pub(crate) struct FramedSocket {
     stage: usize,
     /// The frame being read.
     head: Option<Head>,
-    /// Its payload so far. Allocated only when the caller asks for the payload, after it has reserved the memory.
+    /// The part of the current frame's payload that has been read. Allocated only when the caller asks for the payload,
+    /// after it has reserved the memory.
     payload: Option<Vec<u8>>,
     has_received: bool,
-    /// When backpressure stopped the reading, and for how long it has done so in total.
+    /// When reading stopped because the consumer's buffer is full (backpressure). `paused_for` is the total time of
+    /// earlier pauses.
     paused_since: Option<Instant>,
     paused_for: Duration,
     /// When bytes last arrived, or reading last resumed.
@@ -52,11 +55,12 @@ pub(crate) struct FramedSocket {
 /// The size of the read-ahead buffer. The rest of a larger payload is read directly into its own buffer.
 const READ_AHEAD: usize = 16 << 10;
 
-/// The read-ahead size for streams, of which there may be a thousand.
+/// The read-ahead size for streams. It is small because a consumer may have a thousand streams.
 const STREAM_READ_AHEAD: usize = 2 << 10;
 
-/// The least backpressure that can explain a disconnect. The broker's write timeout is configurable and unknown to clients.
-/// A wrong guess only delays the report of a real failure until the reconnect fails.
+/// If reading was paused for at least this long, a disconnect is attributed to the broker's write timeout instead of
+/// counting as a failure. The value is a guess, because that timeout is configurable and unknown to clients. A wrong
+/// guess only delays the report of a real failure until the reconnect fails.
 const SIGNIFICANT_PAUSE: Duration = Duration::from_millis(100);
 
 impl FramedSocket {
@@ -117,7 +121,8 @@ impl FramedSocket {
         self.liveness.record_activity(self.last_activity);
     }
 
-    /// Sends AUTH if credentials are configured. `diagnose` may blame a rejection on something other than the credentials.
+    /// Sends AUTH if credentials are configured. If the broker rejects it, `diagnose` can return another cause than
+    /// wrong credentials, such as a compression mismatch.
     pub(crate) async fn authenticate(
         &mut self,
         diagnose: impl Fn(&BrokerError) -> Option<HandshakeError>,
@@ -144,7 +149,7 @@ impl FramedSocket {
     /// Sends one frame of the handshake and waits for the response.
     pub(crate) async fn exchange(&mut self, frame: Bytes) -> Result<Response, HandshakeError> {
         let written = timeout(self.request_timeout, self.write(&frame)).await;
-        // The frame may contain a token.
+        // Zeroize the frame, because it may contain an authentication token.
         if let Ok(mut frame) = frame.try_into_mut() {
             frame.zeroize();
         }
@@ -173,7 +178,7 @@ impl FramedSocket {
         self.liveness.pause();
     }
 
-    /// Restarts the timeouts.
+    /// Records that reading has resumed after backpressure, and restarts the response timeouts.
     pub(super) fn resume(&mut self) {
         self.paused_for += self.paused_since.take().map_or(Duration::ZERO, |since| since.elapsed());
         self.record_activity();

@@ -1,4 +1,4 @@
-//! Hedged requests: the same request on two connections.
+//! Hedged requests: a slow request is sent again on a second connection, and the first conclusive response is used.
 
 use cursus_wire::Meaning;
 use futures_util::future::{Either, select};
@@ -18,7 +18,8 @@ pub(crate) async fn first_response<T>(
         Either::Left((result, other)) => (result, Either::Left(other)),
         Either::Right((result, one)) => (result, Either::Right(one)),
     };
-    // If one copy was lost, an inconclusive result of the other must not suggest that the request had no effect.
+    // If one copy's connection was lost, that copy may have taken effect. So unless the other copy's result is
+    // conclusive, report the request as lost rather than as having had no effect.
     let or_lost = |result, reason| match result {
         Err(RequestError::Unsent(_) | RequestError::Withdrawn(_)) => Err(RequestError::Lost(reason)),
         Err(RequestError::Broker(error)) if error.meaning() == Meaning::Transient => Err(RequestError::Lost(reason)),
@@ -27,7 +28,8 @@ pub(crate) async fn first_response<T>(
     match result {
         Err(RequestError::Lost(reason) | RequestError::Corrupt(reason)) => or_lost(other.await, reason),
         Err(RequestError::Unsent(_) | RequestError::Withdrawn(_)) => other.await,
-        // The other response may be conclusive, such as "member not found".
+        // After a retryable error, wait briefly for the other copy, whose response may be conclusive, such as "member
+        // not found".
         Err(RequestError::Broker(error)) if is_retryable(&error.meaning()) => match timeout(GRACE, other).await {
             Ok(Err(RequestError::Unsent(_) | RequestError::Withdrawn(_))) => Err(RequestError::Broker(error)),
             Ok(Err(RequestError::Lost(reason))) => or_lost(Err(RequestError::Broker(error)), reason),

@@ -22,11 +22,11 @@ use super::liveness::Liveness;
 use super::request::{Admit, QueuedRequest, Responder};
 use crate::address::Address;
 
-/// A larger response to a cancelled request is discarded unread, because no memory is reserved for it. A smaller one may be
-/// an error that the membership needs to see.
+/// The size up to which the response to a cancelled request is still read, because it may be an error that the group
+/// membership needs to see. A larger one is discarded unread, because no buffer memory is reserved for it.
 const LARGEST_ERROR: usize = 16 << 10;
 
-/// How many cancelled requests in a row may be in flight on a connection.
+/// How many cancelled requests in a row may be in flight on a connection before further requests are held back.
 const MAX_CANCELLED: usize = 3;
 
 pub(super) async fn drive(
@@ -81,9 +81,9 @@ struct RequestQueue {
     calls: mpsc::UnboundedReceiver<QueuedRequest>,
     /// A handle to the connection still exists.
     open: bool,
-    /// Not written yet.
+    /// The requests that have not been written yet.
     waiting: VecDeque<QueuedRequest>,
-    /// Written and not answered.
+    /// The requests that have been written and await their response.
     pending: VecDeque<InFlight>,
 }
 
@@ -95,9 +95,9 @@ struct InFlight {
     responder: Option<Responder>,
 }
 
-/// Whether a response may be read from the socket.
+/// Whether buffer memory has been reserved for a response, so that it may be read from the socket.
 enum Admission {
-    /// Its length isn't known yet.
+    /// The response's header has not arrived, so the amount of memory to reserve is not known yet.
     NotRequested(Admit),
     Waiting(BoxFuture<'static, ()>),
     Granted,
@@ -118,7 +118,8 @@ impl End {
 }
 
 enum Received {
-    /// A response was admitted or discarded, so the timeouts have changed.
+    /// No response is complete, but memory was reserved for one or one was discarded, so the timeouts must be
+    /// recomputed.
     Nothing,
     /// The response to the request at this index of those in flight.
     Response(usize, Response),
@@ -180,8 +181,9 @@ impl RequestQueue {
             if !self.open
                 && !self.pending.iter().any(|pending| pending.responder.as_ref().is_none_or(|a| !a.is_closed()))
             {
-                // The last handle is gone, and every caller was cancelled. A dropped consumer's LEAVE_GROUP has been
-                // answered by now: closing earlier could make the broker cancel it.
+                // The last handle is gone and no caller awaits a response, so close the connection. Fire-and-forget
+                // requests, such as a dropped consumer's LEAVE_GROUP, have been answered by now; closing earlier could
+                // make the broker cancel them.
                 let _ = connection.socket.shutdown().await;
                 return End::Unused;
             }
@@ -190,7 +192,8 @@ impl RequestQueue {
                             biased;
                             received = receive(connection, &mut self.pending) => match received {
                                 Ok(Received::Nothing) => {}
-                                // An earlier response has turned out to be corrupt.
+                                // Drop this response: an earlier one turned out to be corrupt, so the connection is
+                                // about to close.
                                 Ok(_) if dead.load(Ordering::Acquire) => {}
                                 Ok(Received::Response(index, response)) => {
                                     let responder = self.pending.remove(index).and_then(|pending| pending.responder);
@@ -265,7 +268,7 @@ impl RequestQueue {
     }
 }
 
-/// Advances the next response by one step. Cancel safe.
+/// Performs the next step of receiving a response: reserves memory for it, discards it or reads it. Cancel safe.
 async fn receive(connection: &mut FramedSocket, in_flight: &mut VecDeque<InFlight>) -> io::Result<Received> {
     let head = connection.next_head().await?;
     let is_answered = |pending: &InFlight| {

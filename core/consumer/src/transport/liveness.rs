@@ -1,5 +1,6 @@
 //! Tracks when a connection last received data. A connection that a NAT or firewall dropped looks like a slow broker,
-//! so a silent connection is not closed but marked as suspect: its requests are hedged, and new requests avoid it.
+//! so a silent connection is not closed but marked as suspect: its requests are repeated on a second connection, and
+//! new requests avoid it.
 
 use std::sync::{Mutex, MutexGuard, PoisonError};
 

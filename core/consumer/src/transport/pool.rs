@@ -41,8 +41,8 @@ pub(crate) struct ConnectionPool {
     state: Mutex<PoolState>,
 }
 
-/// The use of a control connection. Responses arrive in order, so slow requests must not share a connection with
-/// heartbeats.
+/// What a control connection (one that carries no fetches) is used for. Responses arrive in order, so slow requests
+/// must not share a connection with heartbeats.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Purpose {
     /// Join, sync, heartbeat and leave.
@@ -57,11 +57,11 @@ struct PoolState {
     fetching: BTreeMap<Address, Vec<Slot>>,
     /// Per broker, a token whose reference count is the number of streams.
     streaming: BTreeMap<Address, Arc<()>>,
-    /// Likewise for long polls.
+    /// Per broker, a token whose reference count tracks the number of long polls in flight.
     long_polls: BTreeMap<Address, Arc<()>>,
 }
 
-/// A fetch connection, its number of leases, and every partition that it has served.
+/// A pooled fetch connection, the number of partitions that use it now, and every partition that it has ever served.
 struct Slot {
     connection: Connection,
     leases: Arc<AtomicUsize>,
@@ -78,7 +78,8 @@ impl Slot {
     }
 }
 
-/// A fetcher's share of a connection. Dropping it releases the share.
+/// The handle through which one partition's fetcher uses a pooled connection, possibly shared with other partitions.
+/// Dropping it ends that use.
 pub(crate) struct Lease {
     pub(crate) connection: Connection,
     pool: Arc<ConnectionPool>,
@@ -91,7 +92,7 @@ impl Lease {
         !self.is_evicted() && !self.connection.is_dead() && !self.connection.is_suspect()
     }
 
-    /// Whether this is the only lease on the connection, so that a long poll delays no other partition.
+    /// Whether no other partition uses this connection, so that a long poll on it delays no other partition.
     pub(crate) fn is_exclusive(&self) -> bool {
         self.leases.load(Ordering::Relaxed) == 1
     }
@@ -103,13 +104,14 @@ impl Lease {
         (Arc::strong_count(permit) <= limit).then(|| Arc::clone(permit))
     }
 
-    /// Whether the pool has evicted the connection. The fetcher must then take a new lease.
+    /// Whether the pool has removed the connection to make room for a new one. The fetcher must then request another
+    /// connection.
     pub(crate) fn is_evicted(&self) -> bool {
         self.evicted.load(Ordering::Relaxed)
     }
 
-    /// Waits until this connection has been silent for `duration` while the broker responds on another, and returns a
-    /// lease on that one.
+    /// Waits until this connection has been silent for `duration` while another connection to the broker works. Returns
+    /// a handle to that other connection, on which the caller can repeat its fetch.
     pub(crate) async fn hedge(&self, partition: &TopicPartition, since: Instant, duration: Duration) -> Self {
         loop {
             self.connection.silence(since, duration).await;
@@ -119,7 +121,7 @@ impl Lease {
                 .pool
                 .lease_on(self.connection.address(), partition, |connection| connection.is_active_since(silent));
             if !other.connection.is_ready().await {
-                // The broker itself is unreachable.
+                // The other connection failed too, so the broker itself is unreachable. Wait before trying again.
                 tokio::time::sleep(duration).await;
             } else if self.connection.is_suspect() {
                 self.pool.suspect_all(silent);
@@ -201,7 +203,8 @@ impl ConnectionPool {
             .then(|| StreamPermit::new(address.clone(), Arc::clone(&self.context), Arc::clone(&self.slow_start), token))
     }
 
-    /// Opens an unshared connection, for a request whose result depends on the connection's cursors.
+    /// Opens an unshared connection, for a request whose result depends on the read positions that the broker keeps per
+    /// connection.
     pub(crate) fn fresh(&self, address: &Address) -> Connection {
         self.open(address.clone())
     }
@@ -230,16 +233,17 @@ impl ConnectionPool {
         self.state().control.remove(&(address.clone(), purpose));
     }
 
-    /// Leases a connection for fetching a partition.
+    /// Returns a handle to a pooled connection for fetching a partition.
     ///
-    /// The broker keeps a cursor per connection and partition, which overrides the requested offset, so a connection
-    /// never serves a partition twice. This holds for both wire versions: later v2 brokers also key cursors by
-    /// generation, but a client cannot tell them from earlier ones.
+    /// The broker keeps a read position (cursor) per connection and partition, which overrides the requested offset, so
+    /// the pool never hands out a connection twice for the same partition. This holds for both wire versions: later v2
+    /// brokers also key cursors by generation, but a client cannot tell them from earlier ones.
     pub(crate) fn lease(self: &Arc<Self>, address: &Address, partition: &TopicPartition) -> Lease {
         self.lease_on(address, partition, |connection| !connection.is_suspect())
     }
 
-    /// Leases a trusted connection. Untrusted ones do not count towards the limit, up to twice the limit in total.
+    /// Returns a handle to a fetch connection that passes `is_trusted`, or to a new one. Connections that fail the
+    /// check do not count towards `max_connections_per_broker`, but the total stays within twice that limit.
     fn lease_on(
         self: &Arc<Self>,
         address: &Address,
@@ -257,7 +261,8 @@ impl ConnectionPool {
             return slot.lease(self, partition);
         }
         if full {
-            // Every connection has served the partition. Evict a silent one, or else the one with the fewest leases.
+            // The pool is full, and each connection is silent or has already served this partition. Evict a silent one,
+            // or else the one that the fewest partitions use.
             let worst = |i: &usize| (is_trusted(&slots[*i].connection), leases(&slots[*i]));
             let worst = (0..slots.len()).min_by_key(worst).unwrap_or(0);
             slots.swap_remove(worst).evicted.store(true, Ordering::Relaxed);
@@ -273,8 +278,8 @@ impl ConnectionPool {
         lease
     }
 
-    /// Marks every connection without traffic since `silent` as suspect. A NAT or firewall that dropped one may have
-    /// dropped more.
+    /// Marks every connection without traffic since `silent` as suspect, so that new requests avoid it. A NAT or
+    /// firewall that dropped one may have dropped more.
     fn suspect_all(&self, silent: Instant) {
         let state = self.state();
         let fetching = state.fetching.values().flatten().map(|slot| &slot.connection);
@@ -284,7 +289,8 @@ impl ConnectionPool {
             .for_each(Connection::mark_suspect);
     }
 
-    /// Drops the connections that served only this topic, so that its next assignment starts without cursors.
+    /// Drops the connections that served only this topic, so that its next assignment is not affected by the read
+    /// positions that the broker keeps for those connections.
     pub(crate) fn release_topic(&self, topic: &Topic) {
         for slots in self.state().fetching.values_mut() {
             slots.retain(|slot| slot.served.iter().any(|partition| partition.topic != *topic));
@@ -312,7 +318,7 @@ impl ConnectionPool {
         self.state().brokers.rotate();
     }
 
-    /// Sends an idempotent request. If the connection stays silent, sends a hedged copy on a new connection and returns
+    /// Sends an idempotent request. If the connection stays silent, sends a duplicate on a new connection and returns
     /// the first response.
     pub(crate) async fn call<R: AnyRequest>(
         &self,
@@ -361,7 +367,8 @@ impl ConnectionPool {
                         self.state().brokers.on_response(&address);
                         return Ok((reply, address));
                     }
-                    // All brokers of a cluster speak the same wire version.
+                    // The wire version lacks this command. Trying other brokers is pointless, because all brokers of a
+                    // cluster speak the same version.
                     Err(RequestError::Broker(error)) if error.code == UNSUPPORTED_COMMAND => {
                         return Err(RequestError::Broker(error));
                     }

@@ -15,7 +15,7 @@ pub(super) type Responder = oneshot::Sender<Result<Response, RequestError>>;
 
 pub(super) struct QueuedRequest {
     pub(super) command: AnyCommand,
-    /// Applies twice: to the wait before the request is written, and to the broker's silence afterwards.
+    /// The time limit for waiting in the queue, and separately for the broker's silence after the request is written.
     pub(super) timeout: Duration,
     pub(super) since: Instant,
     pub(super) conditions: Conditions,
@@ -43,7 +43,8 @@ pub(crate) struct Conditions {
     pub(crate) admit: Option<Admit>,
 }
 
-/// A check that runs just before a request is written, which can be long after it was queued. Hedged copies share one.
+/// A check that runs just before a request is written, which can be long after it was queued. If the request is
+/// repeated on a second connection, both copies share the check.
 pub(crate) struct Precondition {
     holds: Box<dyn Fn() -> bool + Send + Sync>,
     /// The number of copies that were written and have no response.
@@ -65,12 +66,13 @@ impl Precondition {
         self.in_flight.fetch_sub(1, Ordering::Relaxed);
     }
 
-    /// Whether a copy is unanswered, and so may take effect regardless of the responses to other copies.
+    /// Whether any written copy of the request is unanswered. Such a copy may still take effect, whatever the responses
+    /// to the other copies were.
     pub(crate) fn is_in_flight(&self) -> bool {
         self.in_flight.load(Ordering::Relaxed) > 0
     }
 }
 
-/// Waits until a response of the given size fits in the buffer. Until then it stays in the socket, which applies
-/// backpressure.
+/// A function that waits until a response of the given size fits in the consumer's buffer. Until then the response
+/// stays in the socket, which applies backpressure.
 pub(crate) type Admit = Box<dyn Fn(usize) -> BoxFuture<'static, ()> + Send + Sync>;

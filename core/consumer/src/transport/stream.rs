@@ -28,12 +28,13 @@ pub(crate) struct StreamPermit {
     context: Arc<TransportContext>,
     /// The connection went silent although the broker is reachable.
     blackholed: Arc<AtomicBool>,
-    /// Set if the last stream was abandoned before its first frame. Streams may just be slow to start, so the next ones
-    /// get the full timeout until one delivers a frame.
+    /// Set if the last stream was considered dead before its first frame arrived. Streams may just be slow to start, so
+    /// the next ones wait for the full `IDLE_TIMEOUT`, without the check after `PROBE_AFTER`, until one receives a
+    /// frame.
     slow_start: Arc<AtomicBool>,
     /// The number of keep-alives since the last record.
     pub(crate) idle: Arc<AtomicU32>,
-    /// Counts towards the broker's stream limit.
+    /// While this reference exists, the stream counts towards `max_streams_per_broker`.
     _token: Arc<()>,
 }
 

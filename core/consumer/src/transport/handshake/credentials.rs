@@ -40,8 +40,9 @@ impl Credentials {
         let name = self.settings.spelled("auth_token");
         if self.settings.auth_token_file().is_some() {
             let file = self.settings.spelled("auth_token_file");
-            let message =
-                format!("the token comes from {file}, which is read again for each connection: write it there");
+            let message = format!(
+                "the token comes from {file}, which is read again for each connection: write the new token there"
+            );
             return Err(Error::new(ErrorKind::InvalidState, message));
         }
         let token = Secret::new("the token", token.trim())
@@ -69,7 +70,8 @@ impl Credentials {
             let settings = self.settings.clone();
             match self.reloader.run(move || read_token(&settings, &path)).await {
                 Ok(token) => self.remember(token),
-                // The file was valid when the settings were built, so retry.
+                // There is no earlier token to fall back to. The file was valid when the settings were built, so treat
+                // the failure as temporary.
                 Err(reason) if self.tokens().is_empty() => return Err(HandshakeError::Retryable(reason)),
                 Err(reason) => self.reloader.warn_once(&format!("using the previous token: {reason}")),
             }

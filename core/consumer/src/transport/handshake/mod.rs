@@ -28,11 +28,12 @@ pub(crate) use credentials::Credentials;
 pub(crate) use error::HandshakeError;
 use tls::Tls;
 
-/// How long brokers may reject credentials that worked before. A rotation does not reach clients and brokers at the
-/// same time.
+/// How long brokers may reject credentials that worked before. After that the rejection is fatal. The grace period
+/// exists because a rotated token does not reach clients and brokers at the same time.
 const ROTATION_GRACE: Duration = Duration::from_secs(30);
 
-/// The error fields that the client acts on.
+/// The fields of a broker error that the client acts on, such as a redirect address. They are exempt from redaction if
+/// that would change the error's meaning.
 const ROUTING_FIELDS: [&str; 7] = ["host", "port", "leader", "current", "earliest", "latest", "expected"];
 
 pub(crate) struct Handshake {
@@ -40,7 +41,7 @@ pub(crate) struct Handshake {
     tls: Option<Arc<Tls>>,
     credentials: Option<Arc<Credentials>>,
     state: Mutex<HandshakeState>,
-    /// Set after a failure, so that successful requests normally need no lock.
+    /// Set at the start and after a failed handshake. While it is clear, a successful request need not lock `state`.
     has_failed: AtomicBool,
     /// Reports the fatal error to the engine.
     fatal: mpsc::UnboundedSender<Error>,
@@ -116,8 +117,8 @@ impl Handshake {
         self.credentials.as_ref().map_or_else(|| text.to_owned(), |credentials| credentials.redact(text))
     }
 
-    /// Describes a failed reply. With credentials, a malformed reply is not quoted: it is truncated, so a token in it
-    /// could escape redaction.
+    /// Describes a failed reply. With credentials, a malformed reply is not quoted, because the quote is truncated and
+    /// a partial token would escape redaction.
     pub(crate) fn describe_reply(&self, error: ReplyError) -> String {
         match error {
             ReplyError::Broker(error) => self.without_token(error).to_string(),
@@ -168,7 +169,8 @@ impl Handshake {
         }
     }
 
-    /// Records a successful request. Without credentials, only this shows that the broker requires no authentication.
+    /// Records a successful request. A handshake without credentials succeeds even if the broker requires
+    /// authentication, so only a successful request shows that the broker accepts such a consumer.
     pub(super) fn served(&self) {
         if self.credentials.is_none() && self.has_failed.swap(false, Ordering::Relaxed) {
             *self.state() = HandshakeState { was_accepted: true, ..HandshakeState::default() };
@@ -205,7 +207,8 @@ impl Handshake {
     /// Suggests a cause for an I/O error during the handshake. Brokers do not report which TLS or compression they
     /// expect.
     pub(super) fn diagnose(&self, error: &io::Error) -> HandshakeError {
-        // With TLS 1.3, the rejection of a client certificate arrives at this point.
+        // With TLS 1.3, the rejection of a client certificate arrives only at the first read after the TLS handshake,
+        // so check for TLS errors here too.
         if let Some(failure) = tls_errors::classify(error, &self.settings) {
             return failure;
         }

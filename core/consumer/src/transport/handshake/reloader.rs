@@ -6,7 +6,7 @@ use tokio::time::{Duration, timeout};
 
 use crate::error::Error;
 
-/// Files may be on a slow network file system.
+/// The time limit for reading the files, which may be on a slow network file system.
 const READ_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// Runs one blocking read at a time, so that a hung file system blocks at most one thread.

@@ -13,7 +13,8 @@ use super::tls_errors::{classify, is_about_certificates};
 use crate::error::{Error, ErrorKind, Result};
 use crate::settings::{Settings, TlsFiles, TlsLoader, server_name};
 
-/// The files are read again for each connection, so certificates can be renewed while the consumer runs.
+/// Starts TLS on new connections. The certificate and key files are read again for each connection, so certificates can
+/// be renewed while the consumer runs.
 pub(crate) struct Tls {
     settings: Settings,
     loaded: Mutex<Option<Loaded>>,
@@ -25,7 +26,8 @@ pub(crate) struct Tls {
 struct Loaded {
     files: TlsFiles,
     config: Arc<ClientConfig>,
-    /// A handshake failed with it. It is rebuilt, because the system's trust store may have changed.
+    /// Set when a handshake with this configuration failed on a certificate. The configuration is then rebuilt, because
+    /// the system's trust store may have changed.
     is_stale: bool,
 }
 

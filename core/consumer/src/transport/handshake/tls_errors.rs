@@ -61,8 +61,8 @@ fn days(from: UnixTime, to: UnixTime) -> String {
     }
 }
 
-/// Lists a certificate's first names, which rustls formats as `DnsName("localhost")`. They are untrusted, so they are
-/// escaped.
+/// Lists the first few host names of a certificate, without the `DnsName("…")` wrapper that rustls adds. The names are
+/// untrusted, so they are escaped.
 fn list_names(names: &[String]) -> String {
     const MAX_NAMES: usize = 8;
     let bare = |name: &String| {
