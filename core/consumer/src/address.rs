@@ -20,8 +20,9 @@ impl Address {
             || self.host.parse::<std::net::IpAddr>().is_ok_and(|address| address.is_loopback())
     }
 
-    /// Resolves an address that the broker at `source` advertised. A broker without an advertised host reports
-    /// `localhost`, which is replaced by the host of `source` if that is remote or IPv6.
+    /// Turns an address that the broker at `source` advertised into one that this client can reach. A broker without an
+    /// advertised host reports `localhost`. That host is replaced by the host of `source` if `source` is remote or uses
+    /// IPv6.
     pub(crate) fn relative_to(self, source: &Self) -> Self {
         let over_ipv6 = self.host.eq_ignore_ascii_case("localhost") && source.host.contains(':');
         if self.is_loopback_name() && (over_ipv6 || !source.is_loopback_name()) {

@@ -26,7 +26,7 @@ impl Backoff {
     }
 }
 
-/// The delay after `attempt` earlier delays.
+/// Returns the jittered delay before a retry. `attempt` is the number of retries so far, starting at 0.
 pub(crate) fn delay(first: Duration, longest: Duration, attempt: u32, random: &dyn Randomness) -> Duration {
     let half = first.saturating_mul(1 << attempt.min(20)).min(longest) / 2;
     half + Duration::from_micros(random.below(half.as_micros() as u64 + 1))

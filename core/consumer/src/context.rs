@@ -31,7 +31,8 @@ impl<T: Send + 'static> Scheduler<T> {
         Self(Arc::new(submit))
     }
 
-    /// Returns the scheduler for a child component, whose outputs `wrap` addresses.
+    /// Returns a scheduler for a child component. `wrap` converts each of the child's outputs to this scheduler's
+    /// output type, so that the engine can route it back to the child.
     pub(crate) fn child<C: Send + 'static>(
         &self,
         wrap: impl Fn(C) -> T + Copy + Send + Sync + 'static,

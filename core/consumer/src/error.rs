@@ -24,9 +24,9 @@ pub struct ErrorRow {
     pub kind: ErrorKind,
     /// The stable numeric code. Codes are never reused.
     pub number: u32,
-    /// Its stable name: `ERR_REBALANCING`.
+    /// The stable name of the error kind, such as `ERR_REBALANCING`.
     pub name: &'static str,
-    /// The name of its class in languages with exceptions: `RebalancingError`.
+    /// The name of the exception class in languages that have exceptions, such as `RebalancingError`.
     pub class: &'static str,
     /// Whether the same call may work later.
     pub retryable: bool,
@@ -68,10 +68,11 @@ errors! {
     4 Closed "ERR_CLOSED" "ClosedError" retryable=false fatal=false;
     /// The partitions were revoked, or a rebalance is in progress. Poll again.
     5 Rebalancing "ERR_REBALANCING" "RebalancingError" retryable=true fatal=false;
-    /// The call timed out. A timed-out commit was not sent; a timed-out start continues in the background.
+    /// The call timed out. If it was a commit, the commit was not sent. If it was `start`, the consumer keeps starting
+    /// in the background.
     6 TimedOut "ERR_TIMED_OUT" "TimedOutError" retryable=true fatal=false;
-    /// This commit, or an earlier one of the same offsets, was sent but not confirmed. Any part may have been
-    /// applied.
+    /// This commit, or an earlier one of the same offsets, was sent but not confirmed. The broker may have stored all,
+    /// some or none of the offsets.
     7 CommitOutcomeUnknown "ERR_COMMIT_OUTCOME_UNKNOWN" "CommitOutcomeUnknownError" retryable=true fatal=false;
     /// An offset is below the committed offset. The commit was rejected.
     8 OffsetRegression "ERR_OFFSET_REGRESSION" "OffsetRegressionError" retryable=false fatal=false;
@@ -79,7 +80,8 @@ errors! {
     9 Unreachable "ERR_UNREACHABLE" "UnreachableError" retryable=true fatal=false;
     /// Every reachable broker reports that the topic does not exist.
     10 UnknownTopic "ERR_UNKNOWN_TOPIC" "UnknownTopicError" retryable=false fatal=true;
-    /// The group has other topics or another protocol, or is required to exist and does not.
+    /// The group reads other topics or uses another group protocol than this consumer, or `require_existing_group` is
+    /// set and the group does not exist.
     11 GroupTopicMismatch "ERR_GROUP_TOPIC_MISMATCH" "GroupTopicMismatchError" retryable=false fatal=true;
     /// The broker requires credentials, or rejected the configured ones.
     12 Authentication "ERR_AUTHENTICATION" "AuthenticationError" retryable=false fatal=true;

@@ -1,4 +1,5 @@
-//! Counters and ongoing failures. The engine writes them and `stats()` reads them. Each change is logged once.
+//! A consumer's counters and ongoing failures. The engine writes them and `stats()` reads them. A failure is logged
+//! when it starts, changes its reason or ends, not on every retry.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -56,7 +57,8 @@ pub(crate) struct OngoingFailure {
     pub(crate) reason: String,
     pub(crate) since: Instant,
     pub(crate) unreachable: bool,
-    /// Since when there has been no response. This is later than `since` if the failure began with error responses.
+    /// The time since which the broker has not responded. This is later than `since` if the failure began with error
+    /// responses.
     pub(crate) unreachable_since: Option<Instant>,
 }
 
@@ -72,7 +74,7 @@ pub(crate) struct Status {
     pub(crate) members: BTreeMap<Group, (String, u64)>,
     pub(crate) coordinators: BTreeMap<Group, String>,
     pub(crate) leaders: BTreeMap<TopicPartition, String>,
-    /// The version of the last successful handshake.
+    /// The wire version of the last successful handshake.
     pub(crate) wire_version: Option<WireVersion>,
     pub(crate) rebalances: u64,
     pub(crate) reconnects: u64,
@@ -96,8 +98,8 @@ impl Health {
         self.status.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Records work that `close` abandoned. It is logged too, because applications rarely read statistics after
-    /// closing.
+    /// Records the commits and group leave requests that `close` could not complete. It is logged too, because
+    /// applications rarely read statistics after closing.
     pub(crate) fn abandon(&self, notes: impl IntoIterator<Item = String>) {
         for note in notes {
             tracing::warn!(target: "cursus_consumer::group", "close abandoned {note}");

@@ -38,7 +38,7 @@ impl Histogram {
         self.observe_many(1, duration);
     }
 
-    /// Records operations that were timed together. Each counts with their mean duration.
+    /// Records operations that were timed together. Each is recorded as having taken the mean, `total / count`.
     pub(crate) fn observe_many(&mut self, count: u64, total: Duration) {
         if count > 0 {
             let total = total.as_secs_f64();

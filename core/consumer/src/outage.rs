@@ -14,10 +14,10 @@ pub(crate) struct Outage(Mutex<State>);
 #[derive(Default)]
 struct State {
     last_progress: Option<Instant>,
-    /// When the first request started that failed after the last progress.
+    /// The start of the outage: when the first request that failed since `last_progress` was sent.
     since: Option<Instant>,
     cause: String,
-    /// Whether any broker has responded since then.
+    /// Whether any broker has responded since the outage started.
     has_response: bool,
     is_reported: bool,
     /// The error of a request that failed on every broker, until any broker responds.
@@ -35,7 +35,7 @@ impl Outage {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// A leader or coordinator served a request, which ends the outage.
+    /// Records that a leader or coordinator served a request, which ends the outage.
     pub(crate) fn record_progress(&self) {
         let ended =
             std::mem::replace(&mut *self.state(), State { last_progress: Some(Instant::now()), ..State::default() });
@@ -44,13 +44,13 @@ impl Outage {
         }
     }
 
-    /// A broker responded, but only with metadata or an error.
+    /// Records that a broker responded, but only with metadata or an error.
     pub(crate) fn record_response(&self) {
         let mut state = self.state();
         (state.has_response, state.unreachable) = (true, None);
     }
 
-    /// A request that any broker could have served got no response.
+    /// Records that a request that any broker could have served got no response.
     pub(crate) fn record_unreachable(&self, cause: &str) {
         self.state().unreachable = Some(cause.to_owned());
     }
@@ -60,7 +60,7 @@ impl Outage {
         self.state().unreachable.clone()
     }
 
-    /// A request that began at `started` got no response, or a retryable error.
+    /// Records that a request that began at `started` got no response, or a retryable error.
     pub(crate) fn record_failure(&self, started: Instant, cause: String) {
         let mut state = self.state();
         if state.since.is_none() {
@@ -69,7 +69,7 @@ impl Outage {
         state.cause = cause;
     }
 
-    /// When to call [`warn_if_due`](Self::warn_if_due).
+    /// Returns the time at which to call [`warn_if_due`](Self::warn_if_due).
     pub(crate) fn deadline(&self) -> Option<Instant> {
         self.state().deadline()
     }

@@ -4,7 +4,7 @@ use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 
 /// Keeps a consumer's time series distinct and its counters monotonic.
 pub(crate) struct SeriesState {
-    /// The consumer's number in this process.
+    /// A number that is unique to this consumer within the process. It is the value of the `consumer` label.
     pub(crate) number: u64,
     records: AtomicU64,
 }

@@ -19,7 +19,7 @@ use crate::transport::Credentials;
 /// Why the consumer's group is limited to one topic.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum SingleTopic {
-    /// `group_protocol` selects such a group.
+    /// The settings select a classic or cooperative group, which reads one topic.
     Configured,
     /// The consumer started with the configured topic, before any call to `subscribe`.
     Started,
@@ -49,8 +49,9 @@ pub(crate) struct Shared {
 
 impl Shared {
     pub(crate) fn new(settings: Settings, environment: Environment) -> Self {
-        // The id must be unique across processes, because records can be pickled. 0 marks records that the application
-        // constructed. Drawing it from the injected randomness would change the meaning of simulation seeds.
+        // This id tags records with the consumer that fetched them. It must be unique across processes, because Python
+        // can pickle records; 0 is reserved for records that the application constructed. It does not come from the
+        // injected randomness, because that would shift the random sequence of every seeded simulation.
         let consumer_id = SystemRandomness.next_u64().max(1);
         let delivery = Arc::new(Delivery::new(
             consumer_id,
@@ -81,7 +82,8 @@ impl Shared {
         self.is_subscribed.store(true, Ordering::Relaxed);
     }
 
-    /// Called when the consumer starts. With only a configured topic, it skips the negotiation of the group protocol.
+    /// Called when the consumer starts. With `group_protocol=auto` and no call to `subscribe` so far, this limits the
+    /// group to one topic, so that the consumer need not ask the brokers for subscription groups.
     pub(crate) fn on_start(&self) {
         if self.settings.protocol() == GroupProtocol::Auto && !self.is_subscribed.load(Ordering::Relaxed) {
             self.set_single_topic(SingleTopic::Started);
@@ -96,9 +98,9 @@ impl Shared {
         let _ = self.single_topic.set(reason);
     }
 
-    /// Checks a subscription against a single-topic group, whose topic is the configured one or else the first
-    /// subscribed one. `only` is `None` for several topics or a pattern. Accepts everything while the group protocol is
-    /// undecided.
+    /// Fails if the group is limited to one topic and the subscription is not exactly that topic. The group's topic is
+    /// the configured one, or else the first one subscribed to. `only` is the subscription's topic, or `None` for
+    /// several topics or a pattern. Any subscription passes while the group protocol is undecided.
     pub(crate) fn check_topics(&self, only: Option<&Topic>) -> Result<()> {
         let Some(reason) = self.single_topic.get().filter(|_| self.settings.group_template().is_none()) else {
             return Ok(());

@@ -35,7 +35,7 @@ pub struct Statistic {
     pub name: &'static str,
     /// The type of the value.
     pub kind: Kind,
-    /// Whether it may be absent.
+    /// Whether the statistic can have no value.
     pub optional: bool,
     /// The description.
     pub doc: &'static str,
@@ -130,7 +130,8 @@ statistics! {
     member: Option<String> = Text;
     /// The group's generation, once joined; absent if the consumer is in several groups.
     generation: Option<u64> = Integer;
-    /// A local counter that increases with every assignment.
+    /// A counter that increases whenever this consumer receives an assignment. Unlike `generation`, it is kept by the
+    /// client.
     local_generation: u64 = Integer;
     /// The coordinator's address, once discovered; absent if the consumer is in several groups.
     coordinator: Option<String> = Text;
@@ -157,13 +158,14 @@ statistics! {
     overtaken_commits: u64 = Integer;
     /// Bytes fetched and not yet returned by poll.
     buffered_bytes: u64 = Integer;
-    /// Bytes of frames that the application still holds through batches and records.
+    /// Bytes of fetch responses that stay in memory because the application still holds batches or records from them.
     held_bytes: u64 = Integer;
     /// The current or most recent error.
     last_error: Option<String> = Text;
     /// How long the current failure has lasted, in seconds; absent after recovery.
     failing_seconds: Option<f64> = Number;
-    /// The work that close abandoned because of its timeout or a rebalance.
+    /// The commits and group leave requests that close could not complete, for example because of its timeout or a
+    /// rebalance.
     given_up: Vec<String> = Texts;
     /// The wire protocol version that the brokers speak, 1 or 2; absent until a handshake has succeeded.
     wire_version: Option<u64> = Integer;
@@ -185,8 +187,8 @@ statistics! {
     fetch_seconds: Histogram = Histogram;
     /// The duration of commit requests, including failed ones.
     commit_seconds: Histogram = Histogram;
-    /// The duration of handler calls. While calls take less than a millisecond, up to 257 are timed together, and each counts
-    /// with their mean.
+    /// The duration of handler calls. While calls take less than a millisecond, up to 257 are timed together, and each
+    /// is recorded as their mean duration.
     handler_seconds: Histogram = Histogram;
     /// The duration of each period in the state `rebalancing`, excluding the first assignment.
     rebalance_seconds: Histogram = Histogram;
@@ -204,17 +206,18 @@ statistics! {
     buffered_bytes: u64 = Integer;
     /// The address of the partition's leader; absent while it is unknown.
     leader: Option<String> = Text;
-    /// The oldest offset that is delivered but not acknowledged, at which commits stop; absent if there is none or
+    /// The oldest offset that is delivered but not acknowledged, which commits cannot pass; absent if there is none or
     /// `ack` is not used.
     unacknowledged_offset: Option<u64> = Offset;
-    /// The last known end of the log. It is requested every `metadata_refresh_ms`, and fetched records raise it. It and the
-    /// lag are absent until the first response, and while the position is past the end.
+    /// The last known end of the log. It is requested every `metadata_refresh_ms`, and fetched records raise it. This
+    /// offset and the lag are absent until the first response, and while the position is past the end.
     end_offset: Option<u64> = Offset;
     /// The number of retained offsets between the position and `end_offset`. Control records and aborted records at the end
     /// of the log stop counting once a fetch has found no record there.
     lag: Option<u64> = Offset;
-    /// Like `lag`, from the committed offset. Without one, it counts from the start offset or the last seek.
-    /// It follows the commits of transactions only if commits are manual and the application reads or exports `metrics`.
+    /// Like `lag`, but counted from the committed offset, or from the start offset or the last seek if nothing is
+    /// committed. Offsets committed by a producer's transaction are reflected only if commits are manual and the
+    /// application reads or exports `metrics`.
     committed_lag: Option<u64> = Offset;
     /// The time since the last successful request for `end_offset`, in seconds.
     lag_age_seconds: Option<f64> = Number;

@@ -42,9 +42,9 @@ impl fmt::Display for TopicPartition {
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Rebalance {
-    /// These partitions were revoked. After an unsubscribe, or in a cooperative or subscription group,
-    /// their records can be committed
-    /// until this event has been handled. Otherwise they can no longer be committed.
+    /// These partitions were revoked. After an unsubscribe, or in a cooperative or subscription group, their records
+    /// can still be committed until the application has handled this event. In all other cases they can no longer be
+    /// committed.
     Revoked(Vec<TopicPartition>),
     /// These partitions were assigned. The list may be empty.
     Assigned(Vec<TopicPartition>),
@@ -115,15 +115,15 @@ pub(crate) struct LogBounds {
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct GroupDescription {
-    /// The group.
+    /// The group's name.
     pub group: String,
-    /// The topic that it reads.
+    /// The topic that the group reads.
     pub topic: String,
-    /// `Stable` with members, `Dead` without.
+    /// The group's state: `Stable` if it has members, `Dead` if it has none.
     pub state: String,
-    /// Its generation.
+    /// The group's generation.
     pub generation: u64,
-    /// Its members.
+    /// The group's members.
     pub members: Vec<GroupMember>,
     /// Every partition of the topic, including unassigned ones.
     pub partitions: BTreeMap<TopicPartition, PartitionDescription>,
