@@ -13,8 +13,8 @@ use crate::partitions::{
 /// NULL if the consumer has one topic.
 ///
 /// Prefetched records are discarded. After a seek below the committed offset, automatic commits resume once the
-/// position passes it. A rebalance resets the position. Fails with `CURSUS_ERR_INVALID_STATE` if the partition is not
-/// assigned, and with `CURSUS_ERR_REBALANCING` if it was just revoked.
+/// position passes the committed offset. A rebalance resets the position. Fails with `CURSUS_ERR_INVALID_STATE` if the
+/// partition is not assigned, and with `CURSUS_ERR_REBALANCING` if it was just revoked.
 #[unsafe(no_mangle)]
 pub extern "C" fn cursus_consumer_seek(
     consumer: Option<&cursus_consumer_t>,
@@ -62,8 +62,8 @@ pub extern "C" fn cursus_consumer_seek_to_end(
 
 /// Stop fetching and delivering records from the partitions until they are resumed.
 ///
-/// Keep polling to stay in the group. A rebalance resumes all partitions. Fails like `cursus_consumer_seek`, and then
-/// pauses nothing.
+/// Keep polling to stay in the group. A rebalance resumes all partitions. Fails for the same reasons as
+/// `cursus_consumer_seek`, in which case no partition is paused.
 #[unsafe(no_mangle)]
 pub extern "C" fn cursus_consumer_pause(
     consumer: Option<&cursus_consumer_t>,
@@ -73,8 +73,8 @@ pub extern "C" fn cursus_consumer_pause(
     ffi_result(|| consumer.required("consumer")?.client().pause(partition_refs(partitions, count)?))
 }
 
-/// Resume paused partitions, ignoring those that are not paused. Fails like `cursus_consumer_seek`, and then resumes
-/// nothing.
+/// Resume paused partitions, ignoring those that are not paused. Fails for the same reasons as `cursus_consumer_seek`,
+/// in which case no partition is resumed.
 #[unsafe(no_mangle)]
 pub extern "C" fn cursus_consumer_resume(
     consumer: Option<&cursus_consumer_t>,
@@ -123,15 +123,15 @@ pub extern "C" fn cursus_consumer_assign(
 
 /// Replace the subscription with the given topics. Requires a group. Does not block.
 ///
-/// After this returns, no records of removed topics are delivered. Retained topics are not interrupted. Records of a
-/// removed topic can be committed until the revocation callback returns, for at most "revocation_timeout_ms". If a
-/// topic does not exist, the consumer waits for it and reports this in the statistics. In a single-topic group, a
-/// missing topic is a fatal `CURSUS_ERR_UNKNOWN_TOPIC` instead.
+/// After this returns, no records of removed topics are delivered. Topics that stay subscribed are not interrupted.
+/// Records of a removed topic can be committed until the revocation callback returns, for at most
+/// "revocation_timeout_ms". If a topic does not exist, the consumer waits for it and reports this in the statistics. In
+/// a single-topic group, a missing topic is a fatal `CURSUS_ERR_UNKNOWN_TOPIC` instead.
 ///
-/// A multi-topic group accepts only its registered topics. A classic or cooperative group is limited to one topic. For
-/// several topics, set "group_template" to name one group per topic. Without it, the first poll fails with
-/// `CURSUS_ERR_GROUP_TOPIC_MISMATCH`, or this function fails with `CURSUS_ERR_INVALID_STATE` if the limit is already
-/// known.
+/// A group that uses the "multi_topic" protocol accepts only the topics that it was registered with. A "classic" or
+/// "cooperative" group reads one topic, so to subscribe to several, set "group_template", which names one group per
+/// topic. Without a template, the first poll fails with `CURSUS_ERR_GROUP_TOPIC_MISMATCH`. If the consumer already
+/// knows that its group reads only one topic, this function fails with `CURSUS_ERR_INVALID_STATE` instead.
 #[unsafe(no_mangle)]
 pub extern "C" fn cursus_consumer_subscribe(
     consumer: Option<&cursus_consumer_t>,
@@ -147,8 +147,9 @@ pub extern "C" fn cursus_consumer_subscribe(
 /// Replace the authentication token for new connections.
 ///
 /// Existing connections are not affected. If brokers reject a previously valid token, the consumer retries for 30
-/// seconds before it fails with `CURSUS_ERR_AUTHENTICATION`, which leaves time to rotate the token on both sides. Fails
-/// with `CURSUS_ERR_INVALID_STATE` without "principal", or with "auth_token_file", which is reloaded automatically.
+/// seconds before it fails with `CURSUS_ERR_AUTHENTICATION`, which leaves time to rotate the token on the brokers and
+/// in the application. Fails with `CURSUS_ERR_INVALID_STATE` if "principal" is not set, or if "auth_token_file" is set,
+/// because that file is reloaded automatically.
 #[unsafe(no_mangle)]
 pub extern "C" fn cursus_consumer_set_auth_token(
     consumer: Option<&cursus_consumer_t>,
@@ -157,8 +158,8 @@ pub extern "C" fn cursus_consumer_set_auth_token(
     ffi_result(|| consumer.required("consumer")?.client().consumer()?.set_auth_token(token.required("token")?))
 }
 
-/// Subscribe to all topics whose full name matches a pattern, including topics created later. Otherwise like
-/// `cursus_consumer_subscribe`; each replaces the other's subscription.
+/// Subscribe to all topics whose full name matches a pattern, including topics created later. In other respects this
+/// behaves like `cursus_consumer_subscribe`. A call of either function replaces the current subscription.
 ///
 /// The pattern is a regular expression without lookaround or backreferences. It never matches names that start with
 /// "__". Fails with `CURSUS_ERR_INVALID_ARGUMENT` for an invalid pattern.
@@ -190,8 +191,8 @@ pub extern "C" fn cursus_consumer_assignment(
     })
 }
 
-/// Get the next offset to be polled from a partition, or `CURSUS_NO_OFFSET` if it is not assigned. `topic` may be NULL
-/// if the consumer has one topic.
+/// Get the next offset to be polled from a partition, or `CURSUS_NO_OFFSET` if the partition is not assigned. `topic`
+/// may be NULL if the consumer has one topic.
 #[unsafe(no_mangle)]
 pub extern "C" fn cursus_consumer_position(
     consumer: Option<&cursus_consumer_t>,

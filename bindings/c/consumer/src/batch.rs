@@ -61,7 +61,7 @@ pub extern "C" fn cursus_batch_slice(
     ffi_result(|| {
         let (slice, batch) = (slice.cleared("slice")?, batch.required("batch")?.batch());
         if begin > end || end > batch.len() {
-            let message = format!("slice {begin} to {end} is out of range for a batch of {}", batch.len());
+            let message = format!("slice {begin} to {end} is out of range for a batch of {} records", batch.len());
             return Err(Error::new(ErrorKind::InvalidArgument, message));
         }
         slice.put(Some(Box::new(batch.select(begin..end).into())));
@@ -69,8 +69,9 @@ pub extern "C" fn cursus_batch_slice(
     })
 }
 
-/// Create a batch of the records at the given indices, in that order. Committing it commits each partition up to its
-/// highest offset. The caller must free it. Fails with `CURSUS_ERR_INVALID_ARGUMENT` if an index is out of range.
+/// Create a batch of the records at the given indices, in that order. Committing the new batch commits each partition
+/// up to the highest selected offset, including any records that were left out before it. The caller must free the new
+/// batch. Fails with `CURSUS_ERR_INVALID_ARGUMENT` if an index is out of range.
 #[unsafe(no_mangle)]
 pub extern "C" fn cursus_batch_select(
     batch: Option<&cursus_batch_t>,
@@ -107,7 +108,8 @@ pub extern "C" fn cursus_batch_join(
     })
 }
 
-/// Copy the records into their own memory. The copy can be committed like the original. The caller must free it.
+/// Copy a batch's records into newly allocated memory. The copy can be committed like the original. The caller must
+/// free the copy.
 ///
 /// Use this to retain a few records for a long time, because a batch keeps whole fetch responses in memory.
 #[unsafe(no_mangle)]
@@ -130,7 +132,7 @@ pub extern "C" fn cursus_batch_copy(batch: Option<&cursus_batch_t>) -> Option<Bo
     batch.map(|batch| Box::new(batch.clone()))
 }
 
-/// Free a batch. The record data is released with its last handle. NULL is allowed.
+/// Free a batch. The record data is released when the last batch that shares it is freed. NULL is allowed.
 #[unsafe(no_mangle)]
 pub extern "C" fn cursus_batch_free(batch: Option<Box<cursus_batch_t>>) {
     or_on_panic((), || drop(batch));

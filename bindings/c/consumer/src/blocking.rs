@@ -8,8 +8,8 @@ use futures_util::future::{Either, select};
 
 use crate::logging;
 
-/// Blocks on a future until the deadline. Log messages are delivered meanwhile, because they may explain why the call
-/// is stalled.
+/// Blocks on a future until the deadline. Queued log messages are passed to the log callback during the wait, because
+/// they may explain why the call is stalled.
 pub(crate) fn wait<F: Future<Output: Send> + Send>(future: F, deadline: Deadline) -> Option<F::Output> {
     let Some(log) = logging::current() else { return block_until(future, deadline) };
     let mut future = pin!(future);

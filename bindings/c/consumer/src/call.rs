@@ -12,10 +12,10 @@ use crate::consumer::timeout;
 use crate::errors::{Payload, cursus_error_t, cursus_free_payload_t, ffi_result, or_on_panic};
 use crate::record::cursus_batch_t;
 
-/// One call of a handler or failure callback. It is valid until that call returns, and any thread may use it until then.
+/// The context of one invocation of a handler or failure callback. Any thread may use it until that invocation returns.
 pub struct cursus_call_t {
     pub(crate) job: ForkGuard<Job>,
-    /// Set by the application during the call.
+    /// The reason for the failure, if the application has given one with `cursus_call_fail`.
     cause: Mutex<Option<Box<cursus_error_t>>>,
 }
 
@@ -32,7 +32,7 @@ impl cursus_call_t {
         self.cause.get_mut().unwrap_or_else(PoisonError::into_inner).take()
     }
 
-    /// Takes the reason why the previous call failed.
+    /// Removes and returns the reason why the last handler or failure callback failed. A timeout takes precedence.
     pub(crate) fn take_cause(&mut self) -> Result<cursus_error_t> {
         let given = self.clear_cause().map(|cause| *cause);
         let cause = self.job.get()?.timeout_error().map(Into::into).or(given);
@@ -44,14 +44,15 @@ fn job(call: Option<&cursus_call_t>) -> Option<&Job> {
     call?.job.get().ok()
 }
 
-/// Return the number of this attempt, starting at 1. In a failure callback, this is the number of attempts that were made.
+/// Return the number of this attempt to handle the record or batch, starting at 1. In a failure callback, this is the
+/// number of attempts that were made.
 #[unsafe(no_mangle)]
 pub extern "C" fn cursus_call_attempt(call: Option<&cursus_call_t>) -> u32 {
     job(call).map_or(0, Job::attempt)
 }
 
-/// Return true if the call should return as soon as possible: it has timed out, its partition was lost, or the consumer is
-/// closing. A cancelled call never counts as a success.
+/// Return true if the handler should return as soon as possible: the call has timed out, its partition was lost, or the
+/// consumer is closing. A cancelled call never counts as a success.
 #[unsafe(no_mangle)]
 pub extern "C" fn cursus_call_is_cancelled(call: Option<&cursus_call_t>) -> bool {
     job(call).is_none_or(Job::is_cancelled)
@@ -67,8 +68,9 @@ pub extern "C" fn cursus_call_wait_for_cancellation(call: Option<&cursus_call_t>
     cursus_call_is_cancelled(call)
 }
 
-/// Get the call's records as a batch, to keep them or to read their details. The caller must free it. It has group
-/// metadata only in a run of batch handlers.
+/// Get the records that are being handled as a batch, to keep them after the handler returns or to read their optional
+/// fields. The caller must free the batch. It has group metadata only if the run was created with
+/// `cursus_run_new_batches`.
 #[unsafe(no_mangle)]
 pub extern "C" fn cursus_call_batch(
     call: Option<&cursus_call_t>,
@@ -88,7 +90,8 @@ pub extern "C" fn cursus_call_fail(call: Option<&cursus_call_t>, message: Text<'
     cursus_call_fail_with(call, message, UserData::null(), None)
 }
 
-/// Like `cursus_call_fail`, and attach your own error object, which `cursus_error_payload` returns from the cause.
+/// Like `cursus_call_fail`, but also attach your own error object as `payload`. To get it back, call
+/// `cursus_error_payload` on the cause that the failure callback receives or that `cursus_error_cause` returns.
 ///
 /// Unless `free_payload` is NULL, it is called once, on one of your threads, when the last copy of the cause is freed.
 #[unsafe(no_mangle)]
@@ -101,7 +104,7 @@ pub extern "C" fn cursus_call_fail_with(
     let mut cause = handler_error(message.lossy().as_deref().unwrap_or("the callback gave no reason"));
     cause.payload = Some(Arc::new(Payload { data: payload, free: free_payload }));
     let replaced = call.map(|call| call.cause.lock().unwrap_or_else(PoisonError::into_inner).replace(Box::new(cause)));
-    // This runs application code, so the lock must have been released.
+    // Dropping the previous cause may call the application's `free_payload`, so do it without holding the lock.
     drop(replaced);
     false
 }

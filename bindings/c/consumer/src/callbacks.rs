@@ -31,8 +31,8 @@ fn listen(
 /// Register a callback for new assignments, which may be empty. It runs inside poll, dispatch or close, on the calling
 /// thread, after the revocation callback and before any record of the new assignment is returned.
 ///
-/// Use it to seek or pause. Its run time counts against "max_poll_interval_ms". It replaces the previous callback and
-/// receives only later events. NULL removes the callback.
+/// Use the callback to seek or pause. The time that it takes counts against "max_poll_interval_ms". It replaces the
+/// previous callback and receives only assignments that occur after this call. NULL removes the callback.
 #[unsafe(no_mangle)]
 pub extern "C" fn cursus_consumer_on_assigned(
     consumer: Option<&cursus_consumer_t>,
@@ -42,12 +42,13 @@ pub extern "C" fn cursus_consumer_on_assigned(
     listen(consumer, |callbacks| &callbacks.assigned, callback, user_data)
 }
 
-/// Register a callback for partitions revoked by a rebalance, by close or by a fatal error. It runs like that of
-/// `cursus_consumer_on_assigned`.
+/// Register a callback for partitions revoked by a rebalance, by close or by a fatal error. It runs inside poll,
+/// dispatch or close, on the calling thread.
 ///
-/// The callback can still commit the partitions if `cursus_consumer_subscribe` removed their topic, during
-/// `cursus_consumer_stop`, if a cooperative or subscription group moves them, and during close in a cooperative group.
-/// Otherwise another member may already own them, and a commit fails.
+/// The callback can still commit offsets of these partitions in four cases: `cursus_consumer_subscribe` removed their
+/// topic; `cursus_consumer_stop` is in progress; a rebalance under the "cooperative" or "subscription" group protocol
+/// moves them; or the consumer is closing in a "cooperative" group. Otherwise another member may already own them, and
+/// a commit fails.
 #[unsafe(no_mangle)]
 pub extern "C" fn cursus_consumer_on_revoked(
     consumer: Option<&cursus_consumer_t>,
@@ -57,7 +58,7 @@ pub extern "C" fn cursus_consumer_on_revoked(
     listen(consumer, |callbacks| &callbacks.revoked, callback, user_data)
 }
 
-/// Register a callback for lost partitions. Without one, the revocation callback receives them.
+/// Register a callback for lost partitions. If there is none, the revocation callback receives the lost partitions.
 ///
 /// Partitions are lost if they are taken away without a chance to commit: in every rebalance of a classic or
 /// multi-topic group, and otherwise after an expired session or a timeout.
@@ -70,7 +71,8 @@ pub extern "C" fn cursus_consumer_on_lost(
     listen(consumer, |callbacks| &callbacks.lost, callback, user_data)
 }
 
-/// Run pending callbacks on this thread, without blocking or dequeuing records. Poll and close also run them.
+/// Run pending log, commit and rebalance callbacks on this thread, without blocking or dequeuing records. Poll and
+/// close also run them.
 #[unsafe(no_mangle)]
 pub extern "C" fn cursus_consumer_dispatch(consumer: Option<&cursus_consumer_t>) -> Option<Box<cursus_error_t>> {
     ffi_result(|| {
@@ -87,10 +89,10 @@ pub extern "C" fn cursus_consumer_dispatch(consumer: Option<&cursus_consumer_t>)
 /// Get a file descriptor for poll, select, epoll or kqueue. It is readable when `cursus_consumer_poll` has records, an
 /// error or a callback to deliver, or the consumer is closed. Starts the consumer.
 ///
-/// You can wait on it indefinitely, because "max_poll_interval_ms" counts only from when it becomes readable. It stays
-/// readable until a poll returns no records. Poll with a timeout of 0 whenever it is readable or, if edge-triggered,
-/// until the batch is empty. Do not read, write or close it: the consumer closes it when freed. Every call returns the
-/// same descriptor.
+/// You can wait on the descriptor indefinitely, because "max_poll_interval_ms" counts only from when it becomes
+/// readable. It stays readable until a poll returns no records. Poll with a timeout of 0 whenever it is readable or, if
+/// edge-triggered, until the batch is empty. Do not read, write or close it: the consumer closes it when freed. Every
+/// call returns the same descriptor.
 #[unsafe(no_mangle)]
 pub extern "C" fn cursus_consumer_event_fd(
     consumer: Option<&cursus_consumer_t>,

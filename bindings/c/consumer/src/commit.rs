@@ -29,14 +29,15 @@ fn commit_async(
     consumer.shared().commit_callbacks.on_completion(commit, callback, user_data)
 }
 
-/// Commit a batch: each partition up to its last record. Blocks until the coordinator acknowledges the commit.
+/// Commit a batch: for each partition, the offset after its last record in the batch. Blocks until the coordinator
+/// acknowledges the commit.
 ///
 /// A commit is atomic for up to 1,024 partitions of one topic, or 64 in a cooperative group.
 ///
-/// Fails with `CURSUS_ERR_REBALANCING`, without sending anything, if a
-/// partition was revoked after it was read; `CURSUS_ERR_OFFSET_REGRESSION` for an offset below the committed one;
-/// `CURSUS_ERR_INVALID_ARGUMENT` for a batch of another consumer; `CURSUS_ERR_TIMED_OUT` if the commit timed out before
-/// it was sent; `CURSUS_ERR_COMMIT_OUTCOME_UNKNOWN` if it timed out after it was sent.
+/// Fails with `CURSUS_ERR_REBALANCING`, without sending anything, if a partition was revoked after its records were
+/// read; `CURSUS_ERR_OFFSET_REGRESSION` for an offset below the committed one; `CURSUS_ERR_INVALID_ARGUMENT` for a
+/// batch of another consumer; `CURSUS_ERR_TIMED_OUT` if the commit timed out before it was sent;
+/// `CURSUS_ERR_COMMIT_OUTCOME_UNKNOWN` if it timed out after it was sent.
 #[unsafe(no_mangle)]
 pub extern "C" fn cursus_consumer_commit(
     consumer: Option<&cursus_consumer_t>,
@@ -56,8 +57,8 @@ pub extern "C" fn cursus_consumer_commit_all(
     ffi_result(|| commit(consumer, Ok(CommitTarget::All), timeout_ms))
 }
 
-/// Commit the next offset to read for each partition. May block. Fails like `cursus_consumer_commit`, and also for an
-/// offset that was not read.
+/// Commit the given offsets. Each is the next offset to read from its partition. May block. Fails like
+/// `cursus_consumer_commit`, and also for an offset beyond the records that this consumer has read.
 #[unsafe(no_mangle)]
 pub extern "C" fn cursus_consumer_commit_offsets(
     consumer: Option<&cursus_consumer_t>,
@@ -71,9 +72,9 @@ pub extern "C" fn cursus_consumer_commit_offsets(
 /// Start committing a batch without blocking. The batch may be freed immediately. A commit that cannot be sent within
 /// `timeout_ms` is cancelled, and close waits for commits in flight.
 ///
-/// Poll, dispatch or close calls `callback` once with the result. It may be NULL. Errors that are detected locally,
-/// such as a revoked partition or a batch of another consumer, are returned immediately, and `callback` is then not
-/// called.
+/// Poll, dispatch or close calls `callback` once with the result. `callback` may be NULL. Errors that are detected
+/// locally, such as a revoked partition or a batch of another consumer, are returned immediately, and `callback` is
+/// then not called.
 #[unsafe(no_mangle)]
 pub extern "C" fn cursus_consumer_commit_async(
     consumer: Option<&cursus_consumer_t>,
@@ -104,7 +105,7 @@ pub extern "C" fn cursus_consumer_commit_all_async(
     ffi_result(|| commit_async(consumer, Ok(CommitTarget::All), timeout_ms, callback, user_data))
 }
 
-/// Start committing offsets. Otherwise like `cursus_consumer_commit_async`.
+/// Start committing the given offsets without blocking. Otherwise like `cursus_consumer_commit_async`.
 #[unsafe(no_mangle)]
 pub extern "C" fn cursus_consumer_commit_offsets_async(
     consumer: Option<&cursus_consumer_t>,
@@ -119,8 +120,8 @@ pub extern "C" fn cursus_consumer_commit_offsets_async(
     })
 }
 
-/// Create a batch of the records that can still be committed, because their partitions have not been revoked. The
-/// caller must free it.
+/// Create a batch of those records of `batch` that can still be committed, because their partitions have not been
+/// revoked. The caller must free it.
 #[unsafe(no_mangle)]
 pub extern "C" fn cursus_consumer_owned(
     consumer: Option<&cursus_consumer_t>,
@@ -152,7 +153,8 @@ pub extern "C" fn cursus_consumer_ack(
     ffi_result(|| consumer.required("consumer")?.client().ack(&batch.required("batch")?.record(i)?))
 }
 
-/// Acknowledge every record of a batch, as `cursus_consumer_ack` does for one. After an error, none is acknowledged.
+/// Acknowledge every record of a batch, as `cursus_consumer_ack` does for one. If this fails, no record is
+/// acknowledged.
 #[unsafe(no_mangle)]
 pub extern "C" fn cursus_consumer_ack_batch(
     consumer: Option<&cursus_consumer_t>,
@@ -163,7 +165,8 @@ pub extern "C" fn cursus_consumer_ack_batch(
 
 /// Redeliver the failed record `i` and all later records of the batch that it was polled in, in every partition.
 ///
-/// Stop processing the batch afterwards. This works in every commit mode. It has no effect on a revoked partition, and cannot undo a commit.
+/// Stop processing the batch afterwards. This function works in every commit mode. It has no effect on a revoked
+/// partition, and cannot undo a commit.
 #[unsafe(no_mangle)]
 pub extern "C" fn cursus_consumer_nack(
     consumer: Option<&cursus_consumer_t>,
@@ -173,7 +176,8 @@ pub extern "C" fn cursus_consumer_nack(
     ffi_result(|| consumer.required("consumer")?.client().nack(&batch.required("batch")?.record(i)?))
 }
 
-/// Redeliver a whole batch: each partition restarts at its first record in it. Otherwise like `cursus_consumer_nack`.
+/// Redeliver a whole batch: each partition is rewound to its first record in the batch. Otherwise like
+/// `cursus_consumer_nack`.
 #[unsafe(no_mangle)]
 pub extern "C" fn cursus_consumer_nack_batch(
     consumer: Option<&cursus_consumer_t>,

@@ -17,9 +17,9 @@ use crate::blocking::wait;
 use crate::errors::cursus_error_t;
 use crate::event_fd::EventFd;
 
-/// The completion callback of an asynchronous commit. `error` is NULL on success, or the error that
-/// `cursus_consumer_commit` would have returned, and is valid during the call. `user_data` must stay valid until the
-/// callback has run.
+/// The completion callback of an asynchronous commit. `error` is NULL on success. Otherwise it is the error that
+/// `cursus_consumer_commit` would have returned, and is valid until the callback returns. `user_data` must stay valid
+/// until the callback has run.
 ///
 /// The callback must not poll, iterate or free the consumer. It may call any other function.
 pub type cursus_commit_callback_t = Option<extern "C" fn(error: Option<&cursus_error_t>, user_data: UserData)>;
@@ -27,7 +27,7 @@ pub type cursus_commit_callback_t = Option<extern "C" fn(error: Option<&cursus_e
 /// The pending commit callbacks of one consumer.
 pub(crate) struct CommitCallbacks {
     queue: Mutex<VecDeque<CompletedCommit>>,
-    /// The number of commits with a callback that have not completed.
+    /// The number of incomplete commits that have a callback.
     in_flight: AtomicUsize,
     completed: Notify,
     event: Arc<OnceLock<EventFd>>,
@@ -45,7 +45,8 @@ thread_local! {
 }
 
 impl CommitCallbacks {
-    /// Creates an empty queue. Each completed commit signals `event`, if it has been created.
+    /// Creates an empty queue. Each completed commit signals the descriptor in `event`, if the application has
+    /// requested one.
     pub(crate) fn new(event: Arc<OnceLock<EventFd>>) -> Self {
         Self { queue: Mutex::default(), in_flight: AtomicUsize::new(0), completed: Notify::new(), event }
     }
@@ -58,7 +59,8 @@ impl CommitCallbacks {
         self.queue().is_empty()
     }
 
-    /// Resolves when a commit completes. Create it before checking the queue, so that no wakeup is lost.
+    /// Returns a future that resolves when a commit completes. Create the future before checking the queue, so that no
+    /// wakeup is lost.
     pub(crate) fn completed(&self) -> impl Future<Output = ()> + '_ {
         self.completed.notified()
     }
@@ -109,7 +111,8 @@ impl CommitCallbacks {
         true
     }
 
-    /// Fails if this thread is inside one of this consumer's commit callbacks, because the outer poll has not finished.
+    /// Fails if this thread is inside one of this consumer's commit callbacks. A poll must not start there, because the
+    /// call that is running the callback has not finished.
     pub(crate) fn reject_reentrant(&self, operation: &str) -> Result<()> {
         if !ptr::eq(RUNNING.get(), self) {
             return Ok(());

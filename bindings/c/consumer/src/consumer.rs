@@ -20,8 +20,8 @@ pub const CURSUS_WAIT_FOREVER: i64 = -1;
 /// A consumer, either a member of a consumer group or with manually assigned partitions.
 ///
 /// All functions except `cursus_consumer_free` are thread-safe. With "enable_auto_commit", poll from one thread only,
-/// because each poll marks the previous batch as processed. The consumer connects on the first start, poll, assign or
-/// broker query.
+/// because each poll marks the previous batch as processed. The consumer connects on the first call that starts it,
+/// polls, assigns partitions or queries a broker.
 ///
 /// Timeouts are in milliseconds: 0 returns immediately and `CURSUS_WAIT_FOREVER` blocks indefinitely. Functions that
 /// may block are documented as such.
@@ -123,8 +123,8 @@ pub extern "C" fn cursus_consumer_fatal_error(consumer: Option<&cursus_consumer_
     ffi_result(|| consumer.required("consumer")?.client().consumer()?.fatal_error().map_or(Ok(()), Err))
 }
 
-/// Join the group and wait for the first assignment, which may be empty. May block. Optional, because the first poll
-/// also joins.
+/// Join the group and wait for the first assignment, which may be empty. May block. Calling this is optional, because
+/// the first poll also joins the group.
 ///
 /// Fails with `CURSUS_ERR_UNREACHABLE` if no broker or coordinator is reached before the timeout. The consumer keeps
 /// retrying in the background, and you can call this function again.
@@ -136,7 +136,8 @@ pub extern "C" fn cursus_consumer_start(
     ffi_result(|| block_on(consumer.required("consumer")?.client().start(timeout(timeout_ms)?)?))
 }
 
-/// Blocks until an engine call completes. The engine enforces the timeout, so that its error can name the cause.
+/// Blocks until an engine call completes. This wait has no deadline, because the engine enforces the timeout itself and
+/// can then say in its error what it was waiting for.
 pub(crate) fn block_on<T: Send>(query: impl Future<Output = Result<T>> + Send) -> Result<T> {
     let never = || Err(Error::new(ErrorKind::Internal, "a wait without a timeout returned no result"));
     wait(query, Timeout::NEVER.deadline()).unwrap_or_else(never)
@@ -147,8 +148,8 @@ pub(crate) fn block_on<T: Send>(query: impl Future<Output = Result<T>> + Send) -
 /// The batch has at most "max_poll_records" records and is empty on timeout. The caller must free it, even if it is
 /// empty. On failure, `*batch` is NULL.
 ///
-/// With "enable_auto_commit", this call marks the previous batch as processed, even if your code failed on it. In that
-/// case, seek back first.
+/// With "enable_auto_commit", this call marks the previous batch as processed, even if your code failed to process it.
+/// To receive those records again, seek back before you poll.
 ///
 /// Fails with `CURSUS_ERR_REBALANCING` once after each rebalance, and with `CURSUS_ERR_MAX_POLL_INTERVAL` once if polls
 /// were more than "max_poll_interval_ms" apart. Poll again to continue. Unreachable brokers are not an error: the batch
@@ -186,7 +187,7 @@ fn poll(
     match &polled {
         Ok(polled) if polled.is_empty() => shared.rearm(),
         Ok(_) => {}
-        // Records may follow the error, so an edge-triggered event loop needs another event.
+        // Records may be buffered after the error. Signal again, so that an edge-triggered event loop polls for them.
         Err(_) => shared.signal(),
     }
     batch.put(Some(Box::new(polled?.into())));
@@ -195,15 +196,16 @@ fn poll(
 
 /// Start a graceful stop and return immediately. This is the only async-signal-safe function.
 ///
-/// The consumer delivers no more records, and waits for running handlers, for the next poll or iteration step, and for
-/// outstanding acknowledgements. Then it commits, leaves the group and closes: runs and iterations end normally, and a poll
-/// fails with `CURSUS_ERR_CLOSED`. Call `cursus_consumer_close` after that to wait for the end.
+/// The consumer delivers no more records. It waits until running handlers return, until the application polls or
+/// iterates again, which shows that it has finished the previous records, and until outstanding acknowledgements
+/// arrive. Then it commits, leaves the group and closes: `cursus_run_work` and iterations end normally, and a poll
+/// fails with `CURSUS_ERR_CLOSED`. After that, call `cursus_consumer_close` to wait until the consumer is closed.
 ///
 /// Work that is unfinished after three quarters of `timeout_ms` is cancelled and not committed. A later call can only shorten
 /// the timeout. Returns false, and does nothing, for NULL, for an invalid timeout and in a forked child.
 #[unsafe(no_mangle)]
 pub extern "C" fn cursus_consumer_stop(consumer: Option<&cursus_consumer_t>, timeout_ms: i64) -> bool {
-    // `CURSUS_WAIT_FOREVER` converts to the longest timeout.
+    // `CURSUS_WAIT_FOREVER` is -1, which the cast turns into `u64::MAX`, the longest timeout.
     timeout_ms >= CURSUS_WAIT_FOREVER
         && consumer.is_some_and(|consumer| consumer.0.stop.request(timeout_ms.cast_unsigned()))
 }

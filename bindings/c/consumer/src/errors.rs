@@ -25,17 +25,17 @@ pub struct cursus_error_t {
     pub(crate) payload: Option<Arc<Payload>>,
 }
 
-/// The failure that ended a run.
+/// The handler failure that ended a run: the failed records, the number of attempts and the last error.
 pub(crate) struct HandlerFailure {
     pub(crate) records: cursus_batch_t,
     pub(crate) attempts: u32,
     pub(crate) cause: cursus_error_t,
 }
 
-/// Frees the payload of `cursus_call_fail_with`.
+/// A function that frees the `payload` that was passed to `cursus_call_fail_with`.
 pub type cursus_free_payload_t = Option<extern "C" fn(payload: UserData)>;
 
-/// The application's own error object.
+/// The error object that the application passed to `cursus_call_fail_with`, and the function that frees it.
 pub(crate) struct Payload {
     pub(crate) data: UserData,
     pub(crate) free: cursus_free_payload_t,
@@ -127,8 +127,8 @@ pub extern "C" fn cursus_error_is_fatal(error: Option<&cursus_error_t>) -> bool 
     error.is_some_and(|error| error.error.is_fatal())
 }
 
-/// Return the revoked partitions and store their number in `count`. Discard any unprocessed records from them. Set only
-/// for `CURSUS_ERR_REBALANCING` and `CURSUS_ERR_MAX_POLL_INTERVAL`.
+/// Return the revoked partitions and store their number in `count`. Discard any unprocessed records from them. The list
+/// is empty for errors other than `CURSUS_ERR_REBALANCING` and `CURSUS_ERR_MAX_POLL_INTERVAL`.
 #[unsafe(no_mangle)]
 pub extern "C" fn cursus_error_stale(
     error: Option<&cursus_error_t>,
@@ -153,7 +153,7 @@ pub extern "C" fn cursus_error_broker_code(error: Option<&cursus_error_t>) -> Te
     broker(error).map_or(Text::NULL, |broker| Text::new(&broker.code))
 }
 
-/// Return the broker's error class, such as "fencing", or NULL if it sent none.
+/// Return the category that the broker gave its error, such as "fencing", or NULL if the broker sent none.
 #[unsafe(no_mangle)]
 pub extern "C" fn cursus_error_broker_class(error: Option<&cursus_error_t>) -> Text<'_> {
     broker(error).and_then(|broker| broker.class.as_deref()).map_or(Text::NULL, Text::new)
@@ -181,26 +181,30 @@ fn broker(error: Option<&cursus_error_t>) -> Option<&Broker> {
     error?.broker.as_ref()
 }
 
-/// For `CURSUS_ERR_HANDLER_FAILED` from a run, return the failed batch, or the failed record as a batch. Otherwise return NULL.
+/// For `CURSUS_ERR_HANDLER_FAILED` from `cursus_run_work`, return the failed batch, or the failed record as a batch.
+/// Otherwise return NULL.
 #[unsafe(no_mangle)]
 pub extern "C" fn cursus_error_records(error: Option<&cursus_error_t>) -> Option<&cursus_batch_t> {
     Some(&error?.failure.as_ref()?.records)
 }
 
-/// For `CURSUS_ERR_HANDLER_FAILED` from a run, return the number of attempts. Otherwise return 0.
+/// For `CURSUS_ERR_HANDLER_FAILED` from `cursus_run_work`, return how often the handler was called with the failed
+/// record or batch. Otherwise return 0.
 #[unsafe(no_mangle)]
 pub extern "C" fn cursus_error_attempts(error: Option<&cursus_error_t>) -> u32 {
     error.and_then(|error| error.failure.as_ref()).map_or(0, |failure| failure.attempts)
 }
 
-/// For `CURSUS_ERR_HANDLER_FAILED` from a run, return why the last attempt or the failure callback failed; see
-/// `cursus_failure_callback_t`. Otherwise return NULL. Do not free it.
+/// For `CURSUS_ERR_HANDLER_FAILED` from `cursus_run_work`, return the error of the last handler attempt or of the
+/// failure callback; see `cursus_failure_callback_t`. Otherwise return NULL. Do not free the result, which belongs to
+/// `error`.
 #[unsafe(no_mangle)]
 pub extern "C" fn cursus_error_cause(error: Option<&cursus_error_t>) -> Option<&cursus_error_t> {
     Some(&error?.failure.as_ref()?.cause)
 }
 
-/// Return the payload that `cursus_call_fail_with` attached to a cause, or NULL.
+/// Return the application's error object that `cursus_call_fail_with` attached, or NULL. `cause` is the result of
+/// `cursus_error_cause`, or the error that a failure callback receives.
 #[unsafe(no_mangle)]
 pub extern "C" fn cursus_error_payload(cause: Option<&cursus_error_t>) -> UserData {
     cause.and_then(|cause| cause.payload.as_ref()).map_or(UserData::null(), |payload| payload.data)

@@ -6,8 +6,8 @@ use cursus_bindings_common::fork;
 use cursus_consumer::{Error, ErrorKind, Result};
 use rustix::io::{read, write};
 
-/// A descriptor that is readable from `signal` until `clear`. Both do nothing in a forked child, which shares the
-/// descriptor with its parent.
+/// A descriptor that is readable from `signal` until `clear`. Both methods do nothing in a forked child, which shares
+/// the descriptor with its parent.
 pub(crate) struct EventFd {
     process: u32,
     pub(crate) read: OwnedFd,
@@ -22,7 +22,7 @@ impl EventFd {
         })
     }
 
-    /// This is async-signal-safe.
+    /// Makes the descriptor readable. This is async-signal-safe.
     pub(crate) fn signal(&self) {
         if self.process != fork::process_id() {
             return;

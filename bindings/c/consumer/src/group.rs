@@ -10,8 +10,8 @@ use crate::errors::{cursus_error_t, ffi_result};
 use crate::partitions::{CURSUS_NO_OFFSET, array, cursus_partition_t};
 use crate::record::cursus_batch_t;
 
-/// A group membership, which a transactional offset commit needs. The caller must free it. Strings returned by the
-/// accessors are valid until then.
+/// A consumer's group id, member id and generation, which a transactional offset commit needs. The caller must free it.
+/// Strings returned by the accessors are valid until then.
 pub struct cursus_group_metadata_t {
     group: CString,
     topic: CString,
@@ -45,7 +45,8 @@ pub extern "C" fn cursus_consumer_group_metadata(
     })
 }
 
-/// Return the group membership under which a batch was read. The broker rejects it after a rebalance.
+/// Return the group membership under which a batch was read. After a rebalance, the broker rejects a transactional
+/// offset commit that uses this membership.
 ///
 /// Returns NULL if the batch is empty or was read without a group.
 #[unsafe(no_mangle)]
@@ -78,7 +79,8 @@ pub extern "C" fn cursus_group_metadata_generation(metadata: Option<&cursus_grou
     metadata.map_or(0, |metadata| metadata.generation)
 }
 
-/// Return the partition ownership tokens of a cooperative group, which a transaction needs. NULL in other groups.
+/// Return the tokens that prove that this member of a cooperative group owns its partitions. A transactional offset
+/// commit must include them. Returns NULL in other kinds of group.
 #[unsafe(no_mangle)]
 pub extern "C" fn cursus_group_metadata_ownership(metadata: Option<&cursus_group_metadata_t>) -> Text<'_> {
     metadata.and_then(|metadata| metadata.ownership.as_deref()).map_or(Text::NULL, Text::new)
@@ -104,8 +106,8 @@ pub struct cursus_group_member_t {
 /// A group's progress in one partition. Valid until its `cursus_group_t` is freed.
 #[repr(C)]
 pub struct cursus_group_partition_t {
-    /// The partition and its committed offset, or `CURSUS_NO_OFFSET` if there is none. The broker does not distinguish
-    /// that from a committed offset of 0.
+    /// The partition, with its committed offset in `offset`. That is `CURSUS_NO_OFFSET` if nothing was committed, which
+    /// the broker does not distinguish from a committed offset of 0.
     pub partition: cursus_partition_t<'static>,
     /// The member that owns the partition, or NULL if it is unassigned.
     pub member: Address<c_char>,

@@ -29,7 +29,8 @@ pub extern "C" fn cursus_consumer_health(
     })
 }
 
-/// Return false after a fatal error or close, and while the application exceeds `max_poll_interval_ms`.
+/// Return whether the consumer is live. It is not after a fatal error or close, or while the application has not polled
+/// for longer than `max_poll_interval_ms`.
 #[unsafe(no_mangle)]
 pub extern "C" fn cursus_health_live(health: Option<&cursus_health_t>) -> bool {
     health.is_some_and(|health| health.live)
@@ -41,7 +42,7 @@ pub extern "C" fn cursus_health_ready(health: Option<&cursus_health_t>) -> bool 
     health.is_some_and(|health| health.ready)
 }
 
-/// Return why the consumer is not ready, or NULL if it is. Valid until the snapshot is freed.
+/// Return why the consumer is not ready, or NULL if it is ready. The string is valid until the snapshot is freed.
 #[unsafe(no_mangle)]
 pub extern "C" fn cursus_health_reason(health: Option<&cursus_health_t>) -> Text<'_> {
     health.and_then(|health| health.reason.as_deref()).map_or(Text::NULL, Text::new)

@@ -18,14 +18,14 @@ use crate::shared::Shared;
 /// An iterator over a consumer's records. It continues across rebalances and ends when the consumer is closed.
 ///
 /// With "enable_auto_commit", requesting the next record marks the previous one as processed. If the iteration is freed
-/// early, the next iteration or poll redelivers its current record. Only one iteration can be active in this mode, and
-/// a superseded one fails with `CURSUS_ERR_INVALID_STATE`.
+/// early, the next iteration or poll redelivers its current record. Only one iteration can be active in this mode: once
+/// a newer one is in use, the older one fails with `CURSUS_ERR_INVALID_STATE`.
 ///
 /// An iteration keeps its consumer alive, even after `cursus_consumer_free`.
 pub struct cursus_iteration_t {
     shared: Arc<Shared>,
     state: IteratorState,
-    /// The current record and its C view.
+    /// The record that was returned last, and the C struct that points into it.
     last: Mutex<Option<(Record, cursus_record_t)>>,
 }
 
@@ -35,7 +35,7 @@ impl Drop for cursus_iteration_t {
     }
 }
 
-/// Create an iteration, without dequeuing any records. The caller must free it.
+/// Create an iterator over the consumer's records, without dequeuing any yet. The caller must free it.
 #[unsafe(no_mangle)]
 pub extern "C" fn cursus_iteration_new(
     consumer: Option<&cursus_consumer_t>,
@@ -48,8 +48,9 @@ pub extern "C" fn cursus_iteration_new(
     })
 }
 
-/// Like `cursus_iteration_new`, for batches by size or time. `cursus_iteration_next_batch` returns a batch when it has
-/// `max_records` records, or `max_wait_ms` after it began to fill, or earlier if the buffer is full.
+/// Like `cursus_iteration_new`, but for batches that are limited by size and time. `cursus_iteration_next_batch`
+/// returns a batch when it has `max_records` records, or `max_wait_ms` after its first record arrived, or earlier if
+/// the consumer's prefetch buffer is full.
 #[unsafe(no_mangle)]
 pub extern "C" fn cursus_iteration_new_batches(
     consumer: Option<&cursus_consumer_t>,

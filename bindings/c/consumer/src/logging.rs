@@ -19,7 +19,8 @@ use crate::event_fd::EventFd;
 /// may call only non-blocking functions.
 pub type cursus_log_callback_t = Option<extern "C" fn(level: Text<'_>, message: Text<'_>, user_data: UserData)>;
 
-/// The number of messages queued between calls into the library. Further messages are dropped.
+/// The maximum number of messages that are queued until the application next calls into the library. Further messages
+/// are dropped.
 const MAX_QUEUED: usize = 1000;
 
 /// A registered log callback and its message queue.
@@ -39,7 +40,8 @@ pub(crate) struct Log {
     arrived: Notify,
 }
 
-/// Lock-free, because a lock held by another thread during a fork would stay locked in the child.
+/// The registered log callback. It is stored without a lock, because a lock held by another thread during a fork would
+/// stay locked in the child.
 static LOG: ArcSwapOption<Log> = ArcSwapOption::const_empty();
 /// False until a callback is first registered, which lets polls skip loading `LOG`.
 static IS_ENABLED: AtomicBool = AtomicBool::new(false);
@@ -57,7 +59,7 @@ pub(crate) fn install_default() {
     }
     let listening = listen("warn", |line| {
         if line.is_shown_by_default() && !IS_CONFIGURED.load(Ordering::Relaxed) {
-            // A full pipe must not block the engine.
+            // Write on a new thread, because stderr may be a full pipe, which would block the engine.
             let _ = thread::Builder::new()
                 .spawn(move || io::stderr().write_all(format!("cursus: {}\n", line.text).as_bytes()));
         }
@@ -75,7 +77,7 @@ pub(crate) fn current() -> Option<Arc<Log>> {
     if found.process == fork::process_id() {
         return Some(Arc::clone(found));
     }
-    // This is a forked child. Start with a new queue, because the parent may have held its lock.
+    // This is a forked child. Use a new queue, because a parent thread may have held the old one's lock at the fork.
     let own = Log::new(found.id, Arc::clone(&found.listening), found.callback, found.user_data);
     LOG.compare_and_swap(&log, Some(Arc::new(own)));
     LOG.load_full()
@@ -105,7 +107,8 @@ impl Log {
         self.lines.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Resolves when a message is queued. Create it before calling [`flush`](Self::flush), so that no wakeup is lost.
+    /// Returns a future that resolves when a message is queued. Create the future before calling
+    /// [`flush`](Self::flush), so that no wakeup is lost.
     pub(crate) fn arrived(&self) -> impl Future<Output = ()> + '_ {
         self.arrived.notified()
     }
@@ -143,7 +146,7 @@ impl Log {
     }
 }
 
-/// Signals this descriptor whenever a message is queued.
+/// Adds a consumer's event descriptor to those that are signalled whenever a log message is queued.
 pub(crate) fn register_event(event: &Arc<OnceLock<EventFd>>) {
     EVENTS.rcu(|events| {
         let live = events.iter().flat_map(|events| events.iter()).filter(|event| event.strong_count() > 0);
@@ -157,8 +160,8 @@ pub(crate) fn register_event(event: &Arc<OnceLock<EventFd>>) {
 /// commits.
 ///
 /// The callback runs only on application threads, inside poll, dispatch or any blocking function. Up to 1,000 messages
-/// are queued until then. The previous callback may still be running on another thread when this returns, so keep its
-/// `user_data` valid.
+/// are queued between such calls, and further ones are dropped. The previous callback may still be running on another
+/// thread when this returns, so keep its `user_data` valid.
 #[unsafe(no_mangle)]
 pub extern "C" fn cursus_log(
     level: Text<'_>,

@@ -30,7 +30,8 @@ pub extern "C" fn cursus_metrics_collect(
     })
 }
 
-/// Return the metrics in the Prometheus text format, to serve as `text/plain; version=0.0.4`. Valid until they are freed.
+/// Return the metrics in the Prometheus text format, to serve as `text/plain; version=0.0.4`. The string is valid until
+/// `metrics` is freed.
 #[unsafe(no_mangle)]
 pub extern "C" fn cursus_metrics_text(metrics: Option<&cursus_metrics_t>) -> Text<'_> {
     metrics.map_or(Text::NULL, |metrics| Text::new(&metrics.text))

@@ -9,8 +9,8 @@ use cursus_bindings_common::PartitionRef;
 use cursus_c_pointers::{Address, Array, Out, Text, text};
 use cursus_consumer::{Error, ErrorKind, Result, Topic, TopicPartition};
 
-/// The absence of an offset. In a result, it means that there is no committed offset or position. In an assignment, it
-/// selects "auto_offset_reset".
+/// The absence of an offset. In a result, it means that there is no committed offset or position. In
+/// `cursus_consumer_assign`, it makes the partition start according to "auto_offset_reset".
 pub const CURSUS_NO_OFFSET: u64 = u64::MAX;
 
 /// A partition with an optional offset.
@@ -22,7 +22,7 @@ pub struct cursus_partition_t<'a> {
     pub topic: Text<'a>,
     /// The partition's number, from 0.
     pub partition: u32,
-    /// The offset, or the lag for `cursus_consumer_lag`. Functions that need no offset ignore it.
+    /// The offset or, in the result of `cursus_consumer_lag`, the lag. Functions that need no offset ignore this field.
     pub offset: u64,
 }
 
@@ -81,8 +81,8 @@ pub(crate) fn checked_offset(offset: u64) -> Result<u64> {
     Err(Error::new(ErrorKind::InvalidArgument, message))
 }
 
-/// Interns a topic name as a C string. It is leaked, so that callers need not track its lifetime; applications use few
-/// topics.
+/// Interns a topic name as a C string. The string is leaked, so that callers need not track its lifetime. That costs
+/// little, because applications use few topics.
 pub(crate) fn intern_topic(topic: &Topic) -> Text<'static> {
     static NAMES: ArcSwapOption<Vec<&'static CStr>> = ArcSwapOption::const_empty();
     let known = || {

@@ -60,8 +60,9 @@ pub extern "C" fn cursus_consumer_begin_offsets(
 /// Fetch the end offset (the last offset plus one) of each partition. NULL with `count` 0 means all assigned
 /// partitions. May block.
 ///
-/// With "read_committed", this is the last stable offset. If the log ends in a control record, the position never
-/// reaches it. Partitions that do not exist are omitted. The caller must free the list.
+/// With "read_committed", this is the last stable offset. If the log ends in a transaction control record, the
+/// consumer's position never reaches the end offset. Partitions that do not exist are omitted. The caller must free the
+/// list.
 #[unsafe(no_mangle)]
 pub extern "C" fn cursus_consumer_end_offsets(
     consumer: Option<&cursus_consumer_t>,
@@ -79,7 +80,7 @@ pub extern "C" fn cursus_consumer_end_offsets(
 /// Fetch the lag of each assigned partition: the number of offsets between its position and the log end. The lag is in
 /// each entry's `offset` field. May block. The caller must free the list.
 ///
-/// If the position is past the log end, for example after a topic was recreated, the value is never 0. It is then the
+/// If the position is past the log end, for example after a topic was recreated, the lag is never 0. It is then the
 /// number of offsets by which the log must grow before a record is delivered.
 #[unsafe(no_mangle)]
 pub extern "C" fn cursus_consumer_lag(

@@ -1,4 +1,4 @@
-//! `cursus_record_t` and `cursus_batch_t`, whose records are zero-copy views into fetched frames.
+//! `cursus_record_t` and `cursus_batch_t`, whose records are zero-copy views into fetch responses.
 
 use std::sync::{Arc, OnceLock};
 
@@ -20,7 +20,7 @@ pub struct cursus_record_t {
     pub offset: u64,
     /// The key. The protocol does not distinguish an empty key from a missing one.
     pub key: cursus_bytes_t,
-    /// The value.
+    /// The record's value (its payload).
     pub value: cursus_bytes_t,
 }
 
@@ -49,7 +49,7 @@ impl cursus_batch_t {
         self.batch().get(i).ok_or_else(|| {
             Error::new(
                 ErrorKind::InvalidArgument,
-                format!("record index {i} is out of range for a batch of {}", self.batch().len()),
+                format!("record index {i} is out of range for a batch of {} records", self.batch().len()),
             )
         })
     }
@@ -68,7 +68,7 @@ impl cursus_batch_t {
 }
 
 impl cursus_record_t {
-    /// Creates a view of a record. The record's frame must outlive it.
+    /// Creates a view of a record. The view points into the record's fetch response, which must outlive the view.
     #[inline]
     pub(crate) fn new(topic: Text<'static>, record: &RecordView<'_>) -> Self {
         Self {

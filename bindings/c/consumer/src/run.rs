@@ -1,4 +1,5 @@
-//! `cursus_run_t`, which executes the scheduler's jobs on the application's threads.
+//! `cursus_run_t`, which calls the application's handlers on the application's threads. The engine schedules the work
+//! as jobs, each of which is a sequence of handler calls on one thread.
 
 use std::pin::pin;
 use std::sync::{Arc, Mutex, OnceLock, PoisonError};
@@ -18,8 +19,8 @@ use crate::record::{cursus_batch_t, cursus_record_t};
 use crate::run_options::cursus_run_options_t;
 use crate::shared::{Shared, returns_early};
 
-/// A handler for one record, which is valid during the call. Return true if it was processed, or else false or
-/// `cursus_call_fail`.
+/// A handler for one record, which is valid until the handler returns. Return true if the record was processed. To
+/// report a failure, return false or the result of `cursus_call_fail`.
 ///
 /// The handler must not poll, iterate, call `cursus_run_work`, or free the run or the consumer.
 pub type cursus_record_handler_t =
@@ -29,15 +30,17 @@ pub type cursus_record_handler_t =
 pub type cursus_batch_handler_t =
     Option<extern "C" fn(batch: &cursus_batch_t, call: &cursus_call_t, user_data: UserData) -> bool>;
 
-/// A callback for a record or batch whose last attempt has failed. Return true to commit it and continue, or false to end the
-/// run. The arguments are valid during the call, and the restrictions of a handler apply.
+/// A callback for a record or batch on which the handler's last attempt has failed. Return true to commit the records
+/// and continue, or false to end the run. The arguments are valid until the callback returns. Like a handler, it must
+/// not poll, iterate, call `cursus_run_work`, or free the run or the consumer.
 ///
 /// `cause` is `CURSUS_ERR_TIMED_OUT` after a handler timeout, and otherwise has the message from `cursus_call_fail`.
 pub type cursus_failure_callback_t = Option<
     extern "C" fn(records: &cursus_batch_t, cause: &cursus_error_t, call: &cursus_call_t, user_data: UserData) -> bool,
 >;
 
-/// A run of handlers. It starts no threads: each thread that calls `cursus_run_work` executes one handler at a time.
+/// A run: a processing loop that passes a consumer's records to a handler, retries failures and commits. It starts no
+/// threads: each thread that calls `cursus_run_work` executes one handler at a time.
 ///
 /// A partition is committed up to its first unfinished record. Polls fail until the run has ended. A run keeps its consumer
 /// alive, even after `cursus_consumer_free`.
@@ -47,7 +50,8 @@ pub struct cursus_run_t {
     handler: Handler,
     on_failure: cursus_failure_callback_t,
     user_data: UserData,
-    /// Held by the one idle thread that waits for the engine, so that a change does not wake them all.
+    /// Held by the one idle thread that waits for the engine. The other idle threads block on this lock, so that new
+    /// work does not wake them all.
     waiter: Mutex<()>,
     failure: OnceLock<Arc<HandlerFailure>>,
 }
@@ -107,7 +111,7 @@ impl cursus_run_t {
         }
     }
 
-    /// Aborts the run if the callback calls `cursus_return_early`.
+    /// Runs `callback`, and aborts the run if it calls `cursus_return_early`.
     fn run_callback<T>(&self, callback: impl FnOnce() -> T) -> T {
         let (result, must_abort) = returns_early(callback);
         if must_abort {
@@ -134,7 +138,8 @@ impl cursus_run_t {
                 Action::Exit => return Ok(()),
             };
             call.job.get()?.suspend();
-            // A job lasts as long as there is a backlog, and there may be no idle thread.
+            // Run log and commit callbacks between handler calls too. A job keeps its thread for as long as records are
+            // waiting, so there may be no idle thread to run them.
             self.run_callback(|| self.shared.run_queued_callbacks());
             self.shared.apply_stop()?;
             action = call.job.get_mut()?.finish(succeeded);
@@ -157,7 +162,8 @@ impl cursus_run_t {
     }
 }
 
-/// Create a run of record handlers, and start the consumer. The caller must free the run.
+/// Create a run that passes each record to `handler`, and start the consumer. Call `cursus_run_work` to execute it. The
+/// caller must free the run.
 ///
 /// `options` and `on_failure` may be NULL. Both callbacks receive `user_data`, on several threads at once. Fails with
 /// `CURSUS_ERR_INVALID_ARGUMENT` if an option is invalid.
@@ -177,7 +183,8 @@ pub extern "C" fn cursus_run_new(
     })
 }
 
-/// Like `cursus_run_new`, with a handler for batches. The options "max_records" and "max_wait_ms" limit them.
+/// Like `cursus_run_new`, with a handler for batches. The options "max_records" and "max_wait_ms" limit a batch's size
+/// and how long it waits to fill.
 #[unsafe(no_mangle)]
 pub extern "C" fn cursus_run_new_batches(
     consumer: Option<&cursus_consumer_t>,
@@ -197,11 +204,12 @@ pub extern "C" fn cursus_run_new_batches(
 /// Execute handlers and the consumer's callbacks on this thread until the run ends. Blocks. Any number of threads may call it,
 /// and all get the same result. Do not call it from a callback.
 ///
-/// Returns NULL once the consumer has been stopped or closed. Fails with `CURSUS_ERR_HANDLER_FAILED` if a record's last attempt
-/// failed and no failure callback accepted it; see `cursus_error_records`. The consumer then stays open, and the next run or
-/// poll delivers that record again.
+/// Returns NULL once the consumer has been stopped or closed. Fails with `CURSUS_ERR_HANDLER_FAILED` if a record's last
+/// attempt failed and `on_failure` is NULL or returned false; see `cursus_error_records`. The consumer then stays open,
+/// and the next run or poll delivers that record again.
 ///
-/// A handler that ignores its cancellation keeps its thread, but the other threads continue and return without it.
+/// A handler that ignores its cancellation blocks only its own thread. The other threads keep working, and return from
+/// this function without waiting for that handler.
 #[unsafe(no_mangle)]
 pub extern "C" fn cursus_run_work(run: Option<&cursus_run_t>) -> Option<Box<cursus_error_t>> {
     let error = guard(|| run.required("run")?.work()).err()?;
@@ -211,8 +219,9 @@ pub extern "C" fn cursus_run_work(run: Option<&cursus_run_t>) -> Option<Box<curs
     }))
 }
 
-/// End a run immediately and cancel its calls. `cursus_run_work` then fails with `CURSUS_ERR_INVALID_STATE`. The consumer stays
-/// open, and the next run or poll starts at the first unfinished records. To finish them instead, use `cursus_consumer_stop`.
+/// End a run immediately and cancel the handler calls in progress. `cursus_run_work` then fails with
+/// `CURSUS_ERR_INVALID_STATE`. The consumer stays open, and the next run or poll starts at the first unfinished
+/// records. To let the handlers finish instead, use `cursus_consumer_stop`.
 #[unsafe(no_mangle)]
 pub extern "C" fn cursus_run_abort(run: Option<&cursus_run_t>) {
     or_on_panic((), || run.into_iter().for_each(|run| run.runner.abort()));

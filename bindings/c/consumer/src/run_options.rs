@@ -8,11 +8,12 @@ use cursus_consumer::{Batching, Result, RunOptions, Settings};
 
 use crate::consumer::{CURSUS_WAIT_FOREVER, named_timeout};
 
-/// The options of a run. `cursus_run_new` copies them and reports invalid values.
+/// The options for running handlers: concurrency, ordering, retries and timeouts. `cursus_run_new` copies them and
+/// reports invalid values.
 #[derive(Default)]
 pub struct cursus_run_options_t(Mutex<OptionValues>);
 
-/// `None` selects the default.
+/// The option values as the application set them. `None` selects an option's default.
 #[derive(Clone, Default)]
 pub(crate) struct OptionValues {
     concurrency: Option<usize>,
@@ -69,20 +70,21 @@ pub extern "C" fn cursus_run_options_new() -> Box<cursus_run_options_t> {
     Box::default()
 }
 
-/// Limit the number of concurrent calls; the default is 16. The number of threads in `cursus_run_work` also limits it.
+/// Limit the number of concurrent handler calls; the default is 16. The number of threads in `cursus_run_work` also
+/// limits it.
 #[unsafe(no_mangle)]
 pub extern "C" fn cursus_run_options_set_concurrency(options: Option<&cursus_run_options_t>, value: usize) {
     update(options, |values| values.concurrency = Some(value));
 }
 
-/// Choose the records that are handled one at a time and in order: those of a "partition" (the default), those of a
-/// partition with the same "key", or "none".
+/// Choose which records are handled one at a time and in offset order: "partition" (the default) for all records of a
+/// partition, "key" for the records of a partition that have the same key, or "none" for no ordering.
 #[unsafe(no_mangle)]
 pub extern "C" fn cursus_run_options_set_ordering(options: Option<&cursus_run_options_t>, value: Text<'_>) {
     update(options, |values| values.ordering = value.lossy().map(Into::into));
 }
 
-/// Set how often a failed call is repeated; the default is 0.
+/// Set the maximum number of retries after a handler fails; the default is 0.
 #[unsafe(no_mangle)]
 pub extern "C" fn cursus_run_options_set_max_retries(options: Option<&cursus_run_options_t>, value: u32) {
     update(options, |values| values.max_retries = Some(value));
@@ -100,13 +102,14 @@ pub extern "C" fn cursus_run_options_set_max_retry_backoff_ms(options: Option<&c
     update(options, |values| values.max_retry_backoff_ms = Some(value));
 }
 
-/// Cancel a call after this time and count it as failed; the default is `CURSUS_WAIT_FOREVER`.
+/// Cancel a handler call after this time and count it as failed; the default is `CURSUS_WAIT_FOREVER`.
 #[unsafe(no_mangle)]
 pub extern "C" fn cursus_run_options_set_handler_timeout_ms(options: Option<&cursus_run_options_t>, value: i64) {
     update(options, |values| values.handler_timeout_ms = Some(value));
 }
 
-/// Limit the records per partition from the first unfinished one on. A stuck record then causes backpressure.
+/// Limit how many records of a partition may be in progress or finished, counting from its first unfinished record. If
+/// that record is stuck, the partition's delivery stops at this limit.
 #[unsafe(no_mangle)]
 pub extern "C" fn cursus_run_options_set_max_pending(options: Option<&cursus_run_options_t>, value: usize) {
     update(options, |values| values.max_pending = Some(value));

@@ -17,7 +17,7 @@ pub struct cursus_settings_t(Mutex<Builder>);
 #[derive(Default)]
 struct Builder {
     settings: SettingsBuilder,
-    /// Deferred errors, by setting name.
+    /// The errors of the typed setters, by setting name. They are reported when a consumer is created.
     errors: Vec<(String, Error)>,
 }
 

@@ -1,4 +1,5 @@
-//! The state that a consumer shares with its iterations and runs, and the blocking poll loop that runs callbacks.
+//! The state that a consumer shares with its iterators and handler runs, and the blocking poll loop that runs
+//! callbacks.
 
 use std::cell::Cell;
 use std::pin::pin;
@@ -25,7 +26,7 @@ pub(crate) struct Shared {
     pub(crate) stop: StopSignal,
     pub(crate) callbacks: RebalanceCallbacks,
     pub(crate) commit_callbacks: Arc<CommitCallbacks>,
-    /// The event descriptor, created on first request.
+    /// The descriptor that `cursus_consumer_event_fd` returns, created on the first call of that function.
     event: Arc<OnceLock<EventFd>>,
     /// Signals `event` when a poll would make progress.
     wake_up: OnceLock<ForkGuard<WakeUp>>,
@@ -36,8 +37,8 @@ thread_local! {
     static RETURN_EARLY: Cell<bool> = const { Cell::new(false) };
 }
 
-/// From inside a callback, make the enclosing poll or iteration step return without records as soon as the callback
-/// returns. Inside `cursus_run_work`, a rebalance or commit callback aborts the run with it.
+/// From inside a callback, make the enclosing poll or `cursus_iteration_next_*` call return without records as soon as
+/// the callback returns. If a rebalance or commit callback calls this inside `cursus_run_work`, the run is aborted.
 ///
 /// This is for wrappers in languages with exceptions, which must not propagate through C. The wrapper catches the
 /// exception, calls this function, and rethrows after the poll, so no records are lost.
@@ -107,8 +108,8 @@ impl Shared {
         Ok(())
     }
 
-    /// Runs all pending commit and rebalance callbacks, waiting until the deadline for one that another thread is
-    /// running. It dequeues no records, so it ignores [`cursus_return_early`].
+    /// Runs all pending commit and rebalance callbacks. If another thread is running a rebalance callback, this waits
+    /// for it until the deadline. No records are dequeued here, so this ignores [`cursus_return_early`].
     pub(crate) fn run_callbacks(&self, deadline: Deadline) -> Result<()> {
         self.client.driver()?;
         loop {
@@ -142,14 +143,15 @@ impl Shared {
         self.event.get().into_iter().for_each(EventFd::signal);
     }
 
-    /// Clears the event descriptor after an empty poll, and arms it for the next change.
+    /// Clears the event descriptor after an empty poll, and has the engine signal it again when a poll would make
+    /// progress.
     pub(crate) fn rearm(&self) {
         let (Some(event), Some(Ok(wake_up))) = (self.event.get(), self.wake_up.get().map(ForkGuard::get)) else {
             return;
         };
         event.clear();
         wake_up.arm();
-        // Do not lose callbacks that were queued just before the descriptor was cleared.
+        // Clearing may have erased the signal of a callback that was queued just before, so signal again.
         if !self.commit_callbacks.is_empty() || logging::current().is_some_and(|log| log.has_pending()) {
             event.signal();
         }

@@ -128,7 +128,8 @@ impl cursus_stats_t {
     }
 }
 
-/// Return the partition, with its position in `offset`. Valid until the statistics are freed.
+/// Return the partition that these statistics describe, with the consumer's position in its `offset` field. Valid until
+/// the statistics are freed.
 #[unsafe(no_mangle)]
 pub extern "C" fn cursus_partition_stats_partition(
     stats: Option<&cursus_partition_stats_t>,
@@ -136,9 +137,9 @@ pub extern "C" fn cursus_partition_stats_partition(
     stats.map(|stats| &stats.partition)
 }
 
-/// Get the name and formatted value of statistic `i`, to enumerate all except the per-partition ones. Returns false if
-/// `i` is out of range. An absent value is NULL, and a histogram is a JSON object with its count and sum.
-/// The strings are valid until the statistics are freed.
+/// Get the name and formatted value of statistic `i`, to enumerate all statistics except the per-partition ones.
+/// Returns false if `i` is out of range. An absent value is NULL, and a histogram is a JSON object with its count and
+/// sum. The strings are valid until the statistics are freed.
 #[unsafe(no_mangle)]
 pub extern "C" fn cursus_stats_item<'a>(
     stats: Option<&'a cursus_stats_t>,
@@ -166,7 +167,7 @@ pub extern "C" fn cursus_stats_free(stats: Option<Box<cursus_stats_t>>) {
     drop(stats);
 }
 
-/// Take a snapshot of the consumer's statistics. Also works after close. The caller must free it.
+/// Take a snapshot of the consumer's statistics. Also works after close. The caller must free the snapshot.
 #[unsafe(no_mangle)]
 pub extern "C" fn cursus_consumer_stats(
     consumer: Option<&cursus_consumer_t>,

@@ -1,4 +1,5 @@
-//! Passes stop requests from signal handlers to the engine, whose own `stop` takes locks and allocates.
+//! Passes stop requests from signal handlers to the engine. A signal handler cannot call the engine's `stop` directly,
+//! because that takes locks and allocates.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering::SeqCst};
@@ -12,10 +13,11 @@ use tokio::task::JoinHandle;
 
 use crate::event_fd::EventFd;
 
-/// The timeout value that stands for no request.
+/// The timeout value that means that no stop has been requested.
 const NOT_REQUESTED: u64 = u64::MAX;
 
-/// The shortest timeouts so far, in milliseconds. A later request with a longer one would have no effect.
+/// The shortest stop timeout that has been requested, and the shortest that has been passed to the engine, in
+/// milliseconds. Only the shortest matters, because a later stop request cannot extend the timeout.
 struct Timeouts {
     requested: AtomicU64,
     applied: AtomicU64,
@@ -32,12 +34,13 @@ impl Timeouts {
     }
 }
 
-/// A self-pipe, and the task that stops the consumer when it is written to.
+/// A self-pipe, and the task that stops the consumer when `request` writes to the pipe.
 pub(crate) struct StopSignal {
     process: u32,
     timeouts: Arc<Timeouts>,
     event: EventFd,
-    /// The running calls of `request`. The stop can make another thread free the consumer before they have returned.
+    /// The number of `request` calls in progress. `drop` waits for them, because the stop can make another thread free
+    /// the consumer before they have returned.
     callers: AtomicUsize,
     /// `None` only during the drop.
     task: Option<JoinHandle<()>>,
@@ -65,8 +68,8 @@ impl StopSignal {
         Ok(Self { process: fork::process_id(), timeouts, event, callers: AtomicUsize::new(0), task: Some(task) })
     }
 
-    /// Returns false in a forked child. This must stay async-signal-safe: only atomics and one `write`. That write cannot find
-    /// the descriptor full, so it leaves `errno` unchanged.
+    /// Records a stop request and wakes the task. Returns false in a forked child. This must stay async-signal-safe:
+    /// only atomics and one `write`. The descriptor is never full, so the write cannot fail and change `errno`.
     pub(crate) fn request(&self, timeout_ms: u64) -> bool {
         if self.process != fork::process_id() {
             return false;
@@ -80,7 +83,8 @@ impl StopSignal {
         true
     }
 
-    /// Applies a request without waiting for the task. Call it before dequeuing, so that no record follows a stop.
+    /// Passes a pending stop request to the engine without waiting for the background task. Call this before dequeuing,
+    /// so that no record is delivered after `cursus_consumer_stop` has returned.
     pub(crate) fn apply(&self, client: &Client) -> Result<()> {
         self.timeouts.apply(client)
     }

@@ -20,7 +20,8 @@ macro_rules! arguments {
 }
 pub(crate) use arguments;
 
-/// Selects all brokers, or automatic partitioning, in the functions that accept it.
+/// As a broker argument, selects all brokers. As a partition argument, lets the key or round-robin choose the
+/// partition. Only functions that mention this value accept it.
 pub const CURSUS_EMBEDDED_ALL: u32 = u32::MAX;
 
 /// An in-process, in-memory cluster. Its brokers listen on loopback sockets and speak the real protocol, with topics,
@@ -43,7 +44,8 @@ pub struct cursus_embedded_options_t<'a> {
     pub session_timeout_ms: u64,
     /// The interval at which coordinators check for expired members. Default: 5,000.
     pub expiry_check_ms: u64,
-    /// Use the delays of real brokers as the defaults of the next six fields. Default: false.
+    /// Use the delays of real brokers as the defaults of the fields from `leader_election_ms` to `recovery_ms`.
+    /// Default: false.
     pub realistic: bool,
     /// The time until a failed leader is replaced. Default: 500 (realistic: 5,000).
     pub leader_election_ms: u64,
@@ -59,9 +61,11 @@ pub struct cursus_embedded_options_t<'a> {
     pub recovery_ms: u64,
     /// The idle time after which a connection is closed. Default: 60,000.
     pub idle_timeout_ms: u64,
-    /// Enable subscription groups, which no released broker supports. Default: false.
+    /// Enable the "subscription" group protocol, in which members can change their topics. No released broker supports
+    /// it. Default: false.
     pub subscription_groups: bool,
-    /// The host that brokers advertise to clients. Default: the same as real brokers.
+    /// The host that brokers advertise to clients. Default: the listening address, or "localhost" if there is only one
+    /// broker.
     pub advertised_host: Text<'a>,
 }
 
@@ -120,11 +124,12 @@ pub extern "C" fn cursus_embedded_new(
 /// A numeric option of a cluster, by name.
 #[repr(C)]
 pub struct cursus_embedded_option_t<'a> {
-    /// "wire_version" (1 by default; 2 for current brokers), "record_version" (3 by default, or 2), "request_timeout_ms",
-    /// "transaction_timeout_ms", or a duration of `cursus_embedded_options_t`.
-    /// "cooperative_groups" set to 1 enables cooperative groups on Wire v2.
+    /// The option's name: "wire_version" (the protocol version: 1 by default, 2 for current brokers), "record_version"
+    /// (3 by default, or 2), "request_timeout_ms", "transaction_timeout_ms", or the name of any `_ms` field of
+    /// `cursus_embedded_options_t`. Setting "cooperative_groups" to 1 enables cooperative groups if "wire_version" is
+    /// 2.
     pub name: Text<'a>,
-    /// The value.
+    /// The option's value.
     pub value: u64,
 }
 
@@ -215,7 +220,7 @@ pub extern "C" fn cursus_embedded_committed(
 }
 
 /// Run any control command listed in docs/embedded.md. `arguments` is a JSON object or NULL. The JSON result is stored
-/// in `answer`, which may be NULL. Free it with `cursus_embedded_text_free`.
+/// in `answer`, which may be NULL. Free the result with `cursus_embedded_text_free`.
 #[unsafe(no_mangle)]
 pub extern "C" fn cursus_embedded_call(
     cluster: Option<&cursus_embedded_t>,

@@ -21,8 +21,8 @@ async fn lock(writer: Option<&cursus_embedded_writer_t>) -> Result<MutexGuard<'_
     Ok(writer.required("writer")?.0.get()?.lock().await)
 }
 
-/// Create a writer for a comma-separated list of brokers. Each call retries for up to `timeout_ms`. The caller must
-/// free the writer.
+/// Create a writer for a comma-separated list of brokers. Each later call on the writer retries transient errors for up
+/// to `timeout_ms`. The caller must free the writer.
 #[unsafe(no_mangle)]
 pub extern "C" fn cursus_embedded_writer_new(
     brokers: Text<'_>,
@@ -117,8 +117,8 @@ pub extern "C" fn cursus_embedded_writer_send_offsets(
     )
 }
 
-/// Like `cursus_embedded_writer_send_offsets`, also for a cooperative group. `ownership` is the result of
-/// `cursus_group_metadata_ownership`, and may be NULL.
+/// Like `cursus_embedded_writer_send_offsets`, but also works for a cooperative group, which requires proof of
+/// partition ownership. `ownership` is the result of `cursus_group_metadata_ownership`, and may be NULL.
 #[unsafe(no_mangle)]
 #[allow(clippy::too_many_arguments)]
 pub extern "C" fn cursus_embedded_writer_send_offsets_with_ownership(
@@ -148,8 +148,8 @@ pub extern "C" fn cursus_embedded_writer_send_offsets_with_ownership(
     })
 }
 
-/// Commit the transaction. "ERR_COMMIT_OUTCOME_UNKNOWN" means that no response arrived: call it again to find out the
-/// result.
+/// Commit the transaction. "ERR_COMMIT_OUTCOME_UNKNOWN" means that no response arrived: call this function again to
+/// find out the result.
 #[unsafe(no_mangle)]
 pub extern "C" fn cursus_embedded_writer_commit(
     writer: Option<&cursus_embedded_writer_t>,

@@ -29,7 +29,7 @@ fn null<T>(name: &str) -> Result<T> {
 pub struct Text<'a>(*const c_char, PhantomData<&'a c_char>);
 
 impl<'a> Text<'a> {
-    /// Borrows a string for C. It must live as long as the header promises.
+    /// Borrows a string to return to C. The string must live as long as the C header documents for that function.
     pub fn new(text: &'a CStr) -> Self {
         Self(text.as_ptr(), PhantomData)
     }
@@ -76,7 +76,7 @@ pub struct cursus_bytes_t {
 }
 
 impl From<&[u8]> for cursus_bytes_t {
-    /// Borrows bytes for C. They must live as long as the header promises.
+    /// Borrows bytes to return to C. They must live as long as the C header documents for that field or function.
     #[inline]
     fn from(bytes: &[u8]) -> Self {
         Self { data: bytes.as_ptr(), length: bytes.len() }
@@ -126,7 +126,8 @@ impl<'a, T> Array<'a, T> {
     }
 }
 
-/// A read-only pointer returned to C. Its target must live as long as the header promises.
+/// A read-only pointer returned to C. Its target must live as long as the C header documents for that field or
+/// function.
 #[repr(transparent)]
 pub struct Address<T>(*const T);
 
@@ -167,7 +168,8 @@ pub struct Out<'a, T>(*mut T, PhantomData<&'a mut T>);
 unsafe impl<T: Send> Send for Out<'_, T> {}
 
 impl<'a, T> Out<'a, T> {
-    /// Checks that the pointer is non-null and aligned. Call this before any work whose result would otherwise be lost.
+    /// Checks that the pointer is non-null and aligned. Call this before doing the work, so that a result such as a
+    /// polled batch is not lost because it cannot be written.
     pub fn required(self, name: &str) -> Result<CheckedOut<'a, T>> {
         if self.0.is_null() {
             return null(name);
