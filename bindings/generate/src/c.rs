@@ -11,7 +11,7 @@ use crate::{NOTICE, lines};
 /// The `max_width` of rustfmt.toml.
 const WIDTH: usize = 120;
 
-/// Appends an exported function and its documentation.
+/// Appends the Rust source of an `extern "C"` function and its doc comment to `module`.
 pub(crate) fn function(module: &mut String, docs: &[&str], name: &str, arguments: &[&str], returns: &str, body: &str) {
     module.push('\n');
     for doc in docs {

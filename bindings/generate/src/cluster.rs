@@ -7,16 +7,19 @@ use cursus_embedded::control_port::{Answer, Argument, Command, Kind, TABLE};
 
 use crate::NOTICE;
 
-/// Commands whose arguments or results need bytes or custom types, so that no language has a generated wrapper.
+/// The commands that get no generated wrapper in any language, because their arguments or results need bytes or custom
+/// types.
 const SKIPPED: &[&str] =
     &["commands", "options", "brokers", "produce", "append_aborted", "group", "subscription_group", "requests", "send"];
 
-/// Returns the commands to generate wrappers for, leaving out those that one language implements by hand.
+/// Returns the commands to generate wrappers for, leaving out the `hand_written` ones, which the target language
+/// implements itself.
 fn commands(hand_written: &[&str]) -> impl Iterator<Item = &'static Command> {
     TABLE.iter().filter(|command| !SKIPPED.contains(&command.name) && !hand_written.contains(&command.name))
 }
 
-/// Generates the Python class. Commands that wait are left out, because `wait_for` replaces them.
+/// Generates the Python class. Commands that wait for a condition are left out, because Python's `wait_for` method
+/// replaces them.
 pub(crate) fn python() -> String {
     let mut module = format!("\"\"\"The embedded cluster's commands. {NOTICE}\"\"\"\n\n");
     module.push_str("from os import PathLike\n\nfrom cursus_consumer._native import EmbeddedCluster\n\n\n");
@@ -129,7 +132,8 @@ fn method_in_node(module: &mut String, Command { name, arguments, about, answer,
     let _ = write!(module, "    {body}\n  }}\n");
 }
 
-/// Generates the Rust source of the C functions. The other commands are available through `cursus_embedded_call`.
+/// Generates the Rust source of the C functions. Commands without a function of their own are available through
+/// `cursus_embedded_call`.
 pub(crate) fn c() -> String {
     let mut module =
         format!("//! The embedded cluster's commands. {NOTICE}\n\nuse cursus_c_pointers::{{Out, Text}};\n\n");

@@ -1,4 +1,4 @@
-//! A record's optional fields as a Python dataclass, a TypeScript interface, C accessors and a C++ struct.
+//! Generates a record's optional fields as a Python dataclass, a TypeScript interface, C accessors and a C++ struct.
 
 use std::fmt::Write as _;
 

@@ -1,4 +1,4 @@
-//! The C headers, from the signatures and documentation of the C libraries' functions.
+//! Generates the C headers from the signatures and documentation of the C libraries' functions.
 
 use std::fmt::Write as _;
 use std::path::Path;
@@ -96,7 +96,7 @@ fn to_idiomatic_c(mut header: String) -> String {
         header.replace_range(begin..end, "");
         header = inline_typedef(&header, &name, &pointer);
     }
-    // Fix the declarations of constant arrays of pointers.
+    // For an array of pointers, inlining the typedefs yields `const const T **`. Move the `const` to the pointer.
     let header = header.replace("const const char **", "const char *const *");
     let header = header.replace("const const cursus_consumer_t **", "cursus_consumer_t *const *");
     // Parenthesize the negative macro, so that it cannot parse as a subtraction.
@@ -162,7 +162,8 @@ fn inline_typedef(text: &str, name: &str, pointer: &str) -> String {
     all + rest
 }
 
-/// Finds the next typedef of one of [`POINTERS`]. Returns its start, its end, its name and the pointer type.
+/// Finds the next typedef of one of [`POINTERS`]. Returns its start and end in `header`, including its comment, then
+/// its name and the pointer type.
 fn typedef(header: &str) -> Option<(usize, usize, String, String)> {
     header.match_indices("typedef ").find_map(|(at, word)| {
         let (definition, _) = header[at + word.len()..].split_once(";\n")?;

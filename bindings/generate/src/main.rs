@@ -1,7 +1,7 @@
 //! Generates reference pages, package sources and C headers from the core's tables of settings, errors, statistics and
 //! control commands.
 //!
-//! `generate generate` writes the files. This crate's test fails if one is out of date.
+//! `make generate` writes the files. This crate's test fails if one is out of date.
 #![forbid(unsafe_code)]
 // The program prints the names of the files that it changed.
 #![allow(clippy::print_stdout)]
@@ -72,7 +72,7 @@ fn is_current(path: &Path, text: &str) -> io::Result<bool> {
     }
 }
 
-/// The literals that a choice accepts: each as a string, and also as a number if it is one.
+/// Returns the source literals for a setting's choices: each as a quoted string, and numeric ones also as numbers.
 fn literals(choices: &[&str], quote: char) -> Vec<String> {
     let numbers = choices.iter().filter(|choice| choice.parse::<u64>().is_ok()).map(ToString::to_string);
     choices.iter().map(|choice| format!("{quote}{choice}{quote}")).chain(numbers).collect()

@@ -1,4 +1,4 @@
-//! The reference pages.
+//! Generates the Markdown reference pages for settings, errors and statistics.
 
 use std::fmt::Write as _;
 

@@ -77,7 +77,7 @@ fn class(module: &mut String, name: &str, about: &str, rows: &[Statistic]) {
             StatisticKind::Partitions => "dict[TopicPartition, PartitionStatistics]",
             other => unreachable!("no Python type for {}: {other:?}", row.name),
         };
-        // The defaults keep constructor calls valid when a statistic is added.
+        // The defaults keep existing calls of the dataclass constructor valid when a statistic is added.
         let default = match row.kind {
             _ if row.optional => " | None = None",
             StatisticKind::Integer => " = 0",

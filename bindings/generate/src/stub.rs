@@ -38,7 +38,7 @@ pub(crate) fn rewrite_comments(root: &Path) -> String {
             lines.by_ref().find(|line| line.ends_with(QUOTES));
         }
         let doc = documentation.get(&name).filter(|doc| !doc.is_empty());
-        let doc = doc.unwrap_or_else(|| panic!("{FILE} documents {name}, and bindings/python doesn't"));
+        let doc = doc.unwrap_or_else(|| panic!("{name} has a docstring in {FILE} but no doc comment in Rust"));
         let end = if doc.len() > 1 { format!("\n{indent}") } else { String::new() };
         let doc = doc.join(&format!("\n{indent}")).replace(&format!("\n{indent}\n"), "\n\n");
         let _ = writeln!(all, "{indent}{QUOTES}{doc}{end}{QUOTES}");
