@@ -89,7 +89,7 @@ impl BatchingArg {
     }
 }
 
-/// The options of a handler run. A count of `Infinity` becomes the largest integer.
+/// The options of `Consumer.run` and `Consumer.runBatches`. A count of `Infinity` becomes the largest integer.
 #[napi(object, object_to_js = false)]
 pub struct RunArg {
     pub concurrency: Option<f64>,

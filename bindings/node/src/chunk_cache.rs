@@ -1,8 +1,9 @@
-//! Tracks the chunks that the package holds for record handlers, so that each record is copied once, in any order of
-//! delivery.
+//! Tracks the chunks (groups of records copied to JavaScript buffers) that the TypeScript layer holds for record
+//! handlers, so that each record is copied only once, in whatever order the records are handled.
 //!
-//! A frame is divided into windows of equal length, and a window becomes a chunk when its first record is delivered.
-//! The package keeps chunks in an array. Their slots are reused, so it needs no notice of evictions.
+//! The records of a frame (one fetch response) are divided into windows with equal record counts. A window is copied to
+//! a chunk when one of its records is first needed. The TypeScript layer keeps the chunks in an array, whose indexes
+//! are called slots. A new chunk overwrites the slot of an evicted one, so evictions need not be reported.
 
 use std::collections::BTreeMap;
 
@@ -14,15 +15,16 @@ use slab::Slab;
 
 use crate::records::{self, MAX_CHUNK_BYTES, READ_AHEAD};
 
-/// A frame is evicted if it is unused while this many bytes are delivered. Its partition may be paused or revoked.
+/// A cached fetch response is evicted if none of its records is delivered while this many bytes of other records are,
+/// because its partition may have been paused or revoked.
 const SWEEP_BYTES: usize = 16 << 20;
 
-/// A chunk's slot times [`READ_AHEAD`], plus a record's index in that chunk.
+/// Identifies a cached record: its chunk's array index times [`READ_AHEAD`], plus the record's index in that chunk.
 pub(crate) type Location = u32;
 
 #[derive(Default)]
 pub(crate) struct ChunkCache {
-    /// Keyed by the address of the first record's value.
+    /// The cached fetch responses, keyed by the memory address of the value of their first record.
     frames: BTreeMap<usize, CachedFrame>,
     chunks: Slab<CachedChunk>,
     bytes_since_sweep: usize,
@@ -35,13 +37,13 @@ struct CachedFrame {
     undelivered: usize,
     mean_record_bytes: usize,
     window_len: usize,
-    /// The slot of each window's chunk.
+    /// For each window of `window_len` records, the array index of its chunk, or `None` if it has no chunk.
     slots: Vec<Option<usize>>,
     used_since_sweep: bool,
 }
 
 struct CachedChunk {
-    /// Less than the window's length if the chunk reached its size limit.
+    /// The number of records in the chunk. It is less than `window_len` if the chunk reached its size limit in bytes.
     len: usize,
     undelivered: usize,
 }
@@ -50,7 +52,8 @@ fn address(record: &Record) -> usize {
     record.value().as_ptr().addr()
 }
 
-/// Returns the key and the entry of a record's frame, and the record's index in that entry.
+/// Finds the cached fetch response that contains a record. Returns its map key, its entry, and the record's index in
+/// that entry.
 fn find<'a>(
     frames: &'a mut BTreeMap<usize, CachedFrame>,
     record: &Record,
@@ -82,8 +85,8 @@ impl ChunkCache {
         Some((slot * READ_AHEAD + index) as Location)
     }
 
-    /// Copies the window of a record to a chunk, and returns its slot and buffers. Returns `None` if the window already
-    /// has a chunk.
+    /// Copies the window (the group of consecutive records) that contains `record` to a new chunk, and returns the
+    /// chunk's array index and buffers. Returns `None` if the window already has a chunk.
     pub(crate) fn load<'env>(
         &mut self,
         env: &'env Env,
@@ -113,7 +116,7 @@ impl ChunkCache {
         let len = part.len() - covered;
         let bytes = part.encoded(len - 1).as_ptr_range().end.addr() - part.encoded(0).as_ptr().addr();
         let mean_record_bytes = bytes / len;
-        // Aim for half the limit, because record sizes vary.
+        // Aim for chunks of half of `MAX_CHUNK_BYTES`, because record sizes vary.
         let window_len = (MAX_CHUNK_BYTES / 2 / mean_record_bytes).clamp(1, READ_AHEAD);
         let slots = vec![None; len.div_ceil(window_len)];
         let frame =
@@ -121,7 +124,8 @@ impl ChunkCache {
         self.frames.insert(address(record), frame);
     }
 
-    /// Evicts unused frames, and those that a seek or a rebalance separates from `current`.
+    /// Evicts the fetch responses that have been unused for `SWEEP_BYTES`, and those of the partition of `current` that
+    /// were fetched under another assignment or seek.
     fn evict(&mut self, current: &FramePart) {
         let sweep = self.bytes_since_sweep >= SWEEP_BYTES;
         self.bytes_since_sweep %= SWEEP_BYTES;

@@ -24,12 +24,13 @@ use crate::value::OwnedValue;
 #[napi]
 pub struct Consumer {
     client: Arc<Client>,
-    /// Dropping this ends the state watcher, which would otherwise keep a garbage-collected consumer running.
+    /// Dropping this ends the task that `watch` spawned, which would otherwise keep a garbage-collected consumer
+    /// running.
     alive: Option<oneshot::Sender<()>>,
 }
 
 impl Consumer {
-    /// Starts an asynchronous call and returns its promise id.
+    /// Starts an asynchronous call and returns the id of the JavaScript promise that receives its result.
     fn spawn<F, T>(&self, env: &Env, call: impl FnOnce(&Client) -> Result<F>) -> napi::Result<f64>
     where
         F: Future<Output = Result<T>> + Send + 'static,
@@ -101,7 +102,7 @@ impl Consumer {
         enter(env, || self.client.check_iterable())
     }
 
-    /// Enables rebalance events.
+    /// Makes the engine queue rebalance events for the application's listeners.
     #[napi]
     pub fn listen(&self, env: &Env) -> napi::Result<()> {
         enter(env, || self.client.listen())
@@ -117,13 +118,14 @@ impl Consumer {
         enter(env, || self.client.stop(Timeout::from_milliseconds(timeout_ms)?))
     }
 
-    /// Returns true if a poller from `closing` must deliver a revocation before `close` is called.
+    /// Returns true if the `revoked` listeners must run before `close` is called, so that they can still commit. Run
+    /// them with the poller that `closing` returns.
     #[napi]
     pub fn revoke_before_close(&self, env: &Env, timeout_ms: f64) -> napi::Result<bool> {
         enter(env, || self.client.revoke_before_close(Timeout::from_milliseconds(timeout_ms)?))
     }
 
-    /// Closes the consumer. The poller from `closing` then delivers the remaining rebalance events.
+    /// Closes the consumer. The poller that `closing` returns then delivers the remaining rebalance events.
     #[napi]
     pub fn close(&self, env: &Env, timeout_ms: Option<f64>) -> napi::Result<f64> {
         self.spawn(env, |client| Ok(client.close(timeout(timeout_ms)?)?.map(Ok)))

@@ -102,7 +102,7 @@ fn new_records(records: &[RecordArg]) -> Vec<NewRecord> {
 }
 
 impl Cluster {
-    /// Runs a cluster operation on the engine's runtime and returns its promise id.
+    /// Runs a cluster operation on the engine's runtime and returns the id of the promise for its result.
     fn spawn<T: Into<OwnedValue> + Send + 'static>(
         &self,
         env: &Env,

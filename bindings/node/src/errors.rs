@@ -1,4 +1,4 @@
-//! Converts engine errors to the descriptions from which the package builds its error classes.
+//! Converts engine errors to plain objects, from which the TypeScript layer constructs instances of its error classes.
 
 #[cfg(feature = "testing")]
 use cursus_bindings_common::testing::ClusterError;
@@ -20,7 +20,7 @@ impl From<ClusterError> for OwnedValue {
         match failed {
             ClusterError::Consumer(error) => error.into(),
             ClusterError::Broker(error, broker) => describe(&error, Some(&broker)),
-            // Without a class name, the package throws a plain `CursusError`.
+            // Without a class name, the TypeScript layer throws a plain `CursusError`.
             ClusterError::System(error) => Self::object([("message", (&error.to_string()).into())]),
             ClusterError::Fenced(message) => {
                 Self::object([("class", "FencedError".into()), ("message", (&message).into())])
@@ -51,7 +51,7 @@ fn describe(error: &Error, broker: Option<&BrokerError>) -> OwnedValue {
     ])
 }
 
-/// The table of errors: number, code, class, retryable, fatal. For the package's tests.
+/// Returns each error's number, code, class name, and whether it is retryable and fatal. For the npm package's tests.
 #[napi]
 pub fn error_table() -> Vec<(u32, String, String, bool, bool)> {
     ERRORS.iter().map(|row| (row.number, row.name.into(), row.class.into(), row.retryable, row.fatal)).collect()

@@ -1,6 +1,7 @@
-//! The bridge from engine threads to JavaScript: settling promises and constructing errors.
+//! The bridge from engine threads to JavaScript: resolving or rejecting promises, and constructing errors.
 //!
-//! Each worker thread loads the addon separately and registers its own hooks.
+//! Each worker thread loads the addon separately and registers its own JavaScript callbacks (hooks) for these two
+//! tasks.
 
 use std::collections::BTreeMap;
 use std::pin::pin;
@@ -22,7 +23,8 @@ use crate::value::OwnedValue;
 /// A promise id, and the value to fulfill or reject it with.
 type Settled = (f64, std::result::Result<OwnedValue, OwnedValue>);
 
-/// Calls the package from any thread. It is weak, because the package decides when to keep the process alive.
+/// The JavaScript callback that resolves or rejects a promise, callable from any thread. It is weak, so it does not
+/// keep the process alive: the TypeScript layer decides that.
 type Settle = ThreadsafeFunction<Settled, (), FnArgs<(f64, bool, OwnedValue)>, Status, false, true>;
 
 struct Hooks {
@@ -30,8 +32,8 @@ struct Hooks {
     settle: Arc<Settle>,
 }
 
-/// Registers the package's hooks, and must be called first. `error` builds an error from its description, and `settle`
-/// receives the result for a promise id.
+/// Registers the TypeScript layer's callbacks. Call it before any other function of the addon. `error` builds an error
+/// from its description, and `settle` receives the result for a promise id.
 #[napi(ts_args_type = "error: (description: any) => Error, settle: (promise: number, ok: boolean, value: any) => void")]
 pub fn connect(
     env: &Env,
@@ -67,7 +69,7 @@ pub(crate) fn enter<T>(env: &Env, run: impl FnOnce() -> Result<T>) -> napi::Resu
     guard(run).map_err(|error| js_error(env, error))
 }
 
-/// Spawns a future on the engine's runtime and returns the id of the promise that it settles.
+/// Spawns a future on the engine's runtime and returns the id of the promise that receives its result.
 pub(crate) fn promise<T, E>(
     env: &Env,
     future: impl Future<Output = std::result::Result<T, E>> + Send + 'static,
@@ -95,7 +97,7 @@ where
     Ok(promise as f64)
 }
 
-/// The unsettled promises. Dropping a sender cancels its future.
+/// The cancellation sender of each pending promise, by promise id. Dropping a sender cancels the promise's future.
 fn running() -> MutexGuard<'static, BTreeMap<u64, oneshot::Sender<()>>> {
     static RUNNING: Mutex<BTreeMap<u64, oneshot::Sender<()>>> = Mutex::new(BTreeMap::new());
     RUNNING.lock().unwrap_or_else(PoisonError::into_inner)
@@ -107,7 +109,7 @@ pub fn cancel(promise: f64) {
     running().remove(&(promise as u64));
 }
 
-/// Throws the error with the given number, or panics if there is none. For the package's tests.
+/// Throws the error with the given number, or panics if no error has that number. For the package's tests.
 #[napi]
 pub fn throw_error(env: &Env, number: u32, message: String) -> napi::Result<()> {
     enter(env, || Err(error_by_number(number, message)))

@@ -1,8 +1,8 @@
 //! The native addon of the npm package `cursus-consumer`. The TypeScript layer provides the public classes, checks
 //! argument types and runs listeners.
 //!
-//! No call blocks. Each returns either its result or a promise id; see [`hooks`]. Asynchronous work runs on the
-//! engine's runtime, not on libuv's thread pool.
+//! No call blocks. Each returns either its result, or a numeric id for which the TypeScript layer creates a promise;
+//! see [`hooks`]. Asynchronous work runs on the engine's runtime, not on libuv's thread pool.
 
 // `pub` items are exported only to the TypeScript layer, through `native.d.cts`.
 #![allow(missing_docs, unreachable_pub)]

@@ -1,4 +1,4 @@
-//! Forwards log messages to the package's logger.
+//! Forwards log messages to the JavaScript callback that `setLogger` registers.
 
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
@@ -40,7 +40,8 @@ impl Drop for Registration {
 
 #[napi]
 impl LogListener {
-    /// Calls `callback` for messages at `level` or above. Without a level, only the default warnings are passed on.
+    /// Calls `callback` for messages at `level` or above. Without a level, it receives only the warnings that are shown
+    /// by default: broker outages and stalled commits.
     #[napi(constructor)]
     pub fn new(
         env: &Env,
@@ -58,7 +59,8 @@ impl LogListener {
         let registration = Registration::new(level.is_none());
         let entry @ (is_default, _) = registration.0;
         let callback = move |line: LogMessage| {
-            // Only one thread emits default warnings, and only if no thread has a logger.
+            // Every worker thread receives each line. To avoid duplicates, only the oldest default listener emits a
+            // default warning, and only if no thread has set a logger.
             if is_default && (!line.is_shown_by_default() || listeners().iter().min() != Some(&entry)) {
                 return;
             }

@@ -1,5 +1,5 @@
-//! Exposes the polling state machine to the package, which waits and runs listeners between steps. Records are dequeued
-//! synchronously on the JavaScript thread, so a cancelled wait loses none.
+//! Exposes the polling state machine to the TypeScript layer, which calls `next` in a loop and waits or runs rebalance
+//! listeners in between. Records are dequeued synchronously on the JavaScript thread, so a cancelled wait loses none.
 
 use std::cell::RefCell;
 use std::ops::Range;
@@ -22,15 +22,18 @@ use crate::value::OwnedValue;
 pub struct Poller {
     poller: CommonPoller,
     step: StepState,
-    /// The source and length of the last chunk, when iterating record by record.
+    /// When iterating record by record: the records from which the last chunk was copied to JavaScript, and how many of
+    /// them it contains.
     last_chunk: Option<(FramePart, usize)>,
     lease: Rc<RefCell<Option<ChunkLease>>>,
 }
 
-/// A lease on records that are already in the last chunk.
+/// Permission to dequeue buffered records without a full poll step, for records that were already copied to JavaScript
+/// in the last chunk. Any other use of the consumer revokes it.
 struct ChunkLease {
     lease: Lease,
-    /// The chunk indexes of the next claims. The lease may extend past the chunk, but is not used there.
+    /// The indexes in the chunk of the records that `claim` returns next. The lease may cover further records, but
+    /// those are not in the chunk and are never claimed through it.
     indexes: Range<usize>,
 }
 
@@ -48,7 +51,7 @@ impl From<CommonPoller> for Poller {
 }
 
 impl Poller {
-    /// Returns the indexes in the last chunk from `record` to the end, if the chunk contains the record.
+    /// If the last chunk contains `record`, returns the index range from that record to the end of the chunk.
     fn indexes_from(&self, record: &Record) -> Option<Range<usize>> {
         let (part, count) = self.last_chunk.as_ref()?;
         Some(part.find(record)?..*count).filter(|indexes| !indexes.is_empty())
@@ -62,11 +65,12 @@ impl Poller {
 
 #[napi]
 impl Poller {
-    /// Advances the operation. Returns the next record's index in the last chunk, or the next action: `records` to call
-    /// `take`, `rebalance` to run listeners, `wait` to wait, or `end`.
+    /// Advances the poll or iteration. If the next record was already copied to JavaScript, returns its index in the
+    /// last chunk. Otherwise returns what the caller must do: `records` to call `take`, `rebalance` to run listeners,
+    /// `wait` to call `wait`, or `end` to finish.
     #[napi(catch_unwind, ts_return_type = "number | 'records' | 'rebalance' | 'wait' | 'end'")]
     pub fn next(&mut self, env: &Env) -> napi::Result<Either<u32, &'static str>> {
-        // Drop any unconsumed result first, so that its rebalance event is delivered again.
+        // Drop any unconsumed result first, so that a rebalance event in it is requeued for this step.
         self.step.result = None;
         self.lease.take();
         let result = enter(env, || self.poller.step())?;
@@ -87,11 +91,11 @@ impl Poller {
         fast_function(env, move |_| lease.borrow_mut().as_mut().and_then(ChunkLease::claim).map_or(-1, |i| i as i32))
     }
 
-    /// Returns the dequeued records as chunks. When iterating record by record, the chunk starts with the dequeued
-    /// record and includes those likely to follow.
+    /// Copies the dequeued records to JavaScript, as chunks of an index buffer and a data buffer each. When iterating
+    /// record by record, the chunk starts with the dequeued record and includes those likely to follow.
     #[napi(catch_unwind)]
     pub fn take<'env>(&mut self, env: &'env Env) -> napi::Result<Vec<BufferSlice<'env>>> {
-        // The driver requeues the records if the conversion fails.
+        // Get the driver first, to requeue the records if copying them fails.
         let driver = enter(env, || self.poller.client().driver())?;
         match self.step.result.take() {
             Some(PollEvent::Batch(batch)) => records::buffers(env, &batch).inspect_err(|_| driver.requeue(&batch)),
@@ -139,8 +143,8 @@ impl Poller {
         enter(env, || self.poller.reject_reentrant())
     }
 
-    /// Cancels the operation. Buffered records stay buffered, and an iteration's current item is not marked as
-    /// processed.
+    /// Cancels the poll or iteration. Buffered records stay buffered, and the record or batch that an iteration
+    /// returned last is not marked as processed.
     #[napi]
     pub fn cancel(&mut self) {
         self.step.cancel();

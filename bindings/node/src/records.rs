@@ -1,8 +1,9 @@
 //! Transfers records between the engine and JavaScript.
 //!
 //! Records are transferred in chunks of one topic. A chunk is two buffers: a private index, and the keys and values
-//! that the application sees. The data is copied once instead of lending the engine's frame, because JavaScript buffers
-//! are writable and the engine still needs the frame for redelivery and commits. Copying also releases the frame early.
+//! that the application sees. The data is copied once instead of lending the engine's frame (the fetch response in
+//! memory), because JavaScript buffers are writable and the engine still needs the frame for redelivery and commits.
+//! Copying also lets the frame be freed while the application keeps the records.
 //!
 //! The index is in native byte order, and `node/src/records.ts` reads it:
 //!
@@ -16,8 +17,8 @@
 //!   member: the id and, in a cooperative group, a newline and the ownership tokens
 //! ```
 //!
-//! A part is a run of records from one frame. An envelope is an encoded record without its value, from which optional
-//! fields are decoded on demand.
+//! A part is a sequence of consecutive records from one frame. An envelope is an encoded record without its value, from
+//! which optional fields are decoded on demand.
 
 use std::cell::Cell;
 use std::ops::Range;
@@ -33,7 +34,8 @@ use napi_derive::napi;
 use crate::arguments::{self, PartitionArg};
 use crate::hooks::enter;
 
-/// The size limit of a chunk, which one record may exceed. Retaining any record retains its whole chunk.
+/// The size limit of a chunk. Its last record may exceed the limit. A JavaScript record keeps its whole chunk in
+/// memory.
 pub(crate) const MAX_CHUNK_BYTES: usize = 1 << 20;
 
 /// The number of records transferred at a time when they are delivered one by one. It is about as many as the engine
@@ -75,7 +77,8 @@ impl Chunk {
         // Everything before this position in the frame has been copied.
         let mut copied = end_of(from) - part.encoded(from).len();
         self.bytes.reserve((end_of(end - 1) - copied).min(MAX_CHUNK_BYTES));
-        // The end of one envelope and the start of the next are adjacent, and are copied together.
+        // `tail` is the number of encoded bytes after the previous record's value. They are adjacent to the bytes
+        // before the next record's value, so both are copied together.
         let mut tail = 0;
         while i < end && self.bytes.len() + self.envelopes.len() + tail < MAX_CHUNK_BYTES {
             let RecordLayout { offset, key, value, is_control, .. } = part.layout(i);
@@ -87,7 +90,7 @@ impl Chunk {
             let mut entry = [0; RECORD];
             entry[..8].copy_from_slice(&offset.to_ne_bytes());
             for (slot, word) in entry[8..].chunks_exact_mut(4).zip(words) {
-                // A frame has at most 64 MiB, so positions fit.
+                // A frame has at most 64 MiB, so positions fit in a `u32`.
                 slot.copy_from_slice(&(word as u32).to_ne_bytes());
             }
             self.records.extend_from_slice(&entry);
@@ -138,7 +141,8 @@ impl Chunk {
     }
 }
 
-/// The size from which memory is transferred to JavaScript. Smaller buffers are cheaper to copy and reuse.
+/// The size from which a vector's allocation is handed to JavaScript as an external buffer. For smaller ones, it is
+/// cheaper to copy the bytes and reuse the vector.
 const MIN_EXTERNAL_BYTES: usize = 128 << 10;
 
 /// Moves or copies the bytes into a JavaScript buffer, leaving the vector empty.
@@ -197,13 +201,13 @@ pub struct RecordRef {
 }
 
 impl RecordRef {
-    /// Rebuilds the record without its content, which suffices to commit it.
+    /// Rebuilds the record with an empty key and value, which suffices to commit it.
     pub(crate) fn record(&self) -> Result<Record> {
         position(&self.index, self.record)
     }
 }
 
-/// Consecutive records of an index.
+/// The records `from..to` of the chunk whose index buffer is `index`.
 #[napi(object, object_to_js = false)]
 pub struct Span {
     pub index: Buffer,
@@ -211,13 +215,13 @@ pub struct Span {
     pub to: u32,
 }
 
-/// Rebuilds the records without their content, as a batch to acknowledge or redeliver.
+/// Rebuilds the records with empty keys and values, as a batch to acknowledge or redeliver.
 pub(crate) fn positions(spans: &[Span]) -> Result<Batch> {
     let records = spans.iter().flat_map(|span| (span.from..span.to).map(|i| position(&span.index, i)));
     Batch::from_records(&records.collect::<Result<Vec<_>>>()?)
 }
 
-/// One record of an index.
+/// One record's metadata, decoded from a chunk's index buffer.
 struct Entry<'a> {
     origin: Origin,
     partition: TopicPartition,
@@ -251,7 +255,7 @@ impl<'a> Entry<'a> {
     }
 }
 
-/// Record `i` without its content, which suffices to commit or acknowledge it.
+/// Rebuilds record `i` of a chunk with an empty key and value, which suffices to commit or acknowledge it.
 pub(crate) fn position(index: &[u8], i: u32) -> Result<Record> {
     let Entry { origin, partition, offset, .. } = Entry::read(index, i)?;
     Record::of(origin, partition, offset, &[], &[])
@@ -267,7 +271,7 @@ fn record(index: &[u8], i: u32, key: &[u8], value: &[u8]) -> Result<Record> {
     if record.key() == key {
         return Ok(record);
     }
-    // The application has written to the key.
+    // The application has modified the key buffer, so replace the key in the encoded record.
     let start = record.key().as_ptr().addr() - FramePart::from(&record).encoded(0).as_ptr().addr();
     encoded.splice(start..start + record.key().len(), key.iter().copied());
     decode(&encoded)

@@ -1,4 +1,5 @@
-//! Exposes a handler run to the package. The engine schedules jobs, and `node/src/runner.ts` calls the handler for each.
+//! The native side of `Consumer.run` and `Consumer.runBatches`. The engine schedules jobs, each of which is a sequence
+//! of handler calls made one at a time, and `node/src/runner.ts` makes those calls.
 
 use std::cell::RefCell;
 use std::rc::Rc;
@@ -19,13 +20,14 @@ use crate::records;
 use crate::step::{Caller, StepState};
 use crate::value::OwnedValue;
 
-// The outcome of a job's last call, in the two low bits of the argument of `advance`. The fourth value repeats
-// the current action.
+// The outcome of a job's last handler call, in the two low bits of the argument of `advance`. The value 3 reports no
+// outcome, and makes `advance` return the job's current action again.
 const NOT_CALLED: u32 = 0;
 const SUCCEEDED: u32 = 1;
 const FAILED: u32 = 2;
 
-// The results of `advance` other than a location. `node/src/runner.ts` describes them.
+// The negative results of `advance`, which are actions rather than the location of a cached record.
+// `node/src/runner.ts` describes them.
 const EXIT: i32 = -1;
 const LOAD: i32 = -2;
 const HANDLE: i32 = -3;
@@ -37,13 +39,15 @@ pub struct Runner {
     /// `None` once the run is cancelled.
     runner: Option<CommonRunner>,
     caller: callbacks::Caller,
-    /// The identity under which the last listeners ran. The run continues meanwhile, under a new one.
+    /// The identity of the rebalance listeners that were started last, used to detect calls from inside them. The run
+    /// continues while they execute, so it takes a new identity in `caller`.
     listener: callbacks::Caller,
     step: StepState,
     jobs: Rc<RefCell<Jobs>>,
 }
 
-/// The jobs that have not exited, which the package identifies by their slots.
+/// The active jobs (sequences of handler calls). The TypeScript layer identifies each by its slot: its key in
+/// `running`.
 #[derive(Default)]
 struct Jobs {
     running: Slab<Job>,
@@ -92,8 +96,8 @@ impl Runner {
 
 #[napi]
 impl Runner {
-    /// Advances the run. Returns the slot of a job to start, the bitwise complement of the slot of a job to cancel, or
-    /// an action as `Poller.next` does.
+    /// Advances the run. Returns the slot (the numeric id) of a job to start, the bitwise complement of the slot of a
+    /// job to cancel, or `rebalance`, `wait` or `end`, which mean the same as for `Poller.next`.
     #[napi(ts_return_type = "number | 'rebalance' | 'wait' | 'end'")]
     pub fn next(&mut self, env: &Env) -> napi::Result<Either<i32, &'static str>> {
         self.step.result = None;
@@ -119,15 +123,15 @@ impl Runner {
         Ok(Either::B(self.step.store(result)))
     }
 
-    /// Creates the function `advance(slot << 2 | outcome)`, which reports the outcome of a job's last call. It returns
-    /// the cache location of the next record to handle, or a negative action.
+    /// Creates the function `advance(slot << 2 | outcome)`, which reports the outcome of a job's last handler call. It
+    /// returns the cache location of the next record to handle, or a negative action.
     #[napi(ts_return_type = "(slotAndOutcome: number) => number")]
     pub fn advance_function<'env>(&self, env: &'env Env) -> napi::Result<FastFunction<'env>> {
         let jobs = Rc::clone(&self.jobs);
         fast_function(env, move |argument| jobs.borrow_mut().advance(argument as usize >> 2, argument & 3))
     }
 
-    /// Reports the outcome of a call before the job yields to the event loop.
+    /// Reports the outcome of a handler call, and suspends the handler timeout while the job yields to the event loop.
     #[napi(catch_unwind)]
     pub fn finish(&self, slot: u32, succeeded: bool) {
         if let Some(job) = self.jobs.borrow_mut().running.get_mut(slot as usize) {
@@ -136,15 +140,15 @@ impl Runner {
         }
     }
 
-    /// Copies a job's record and its neighbours. Returns the chunk's cache slot and buffers, or `null` if the record
-    /// does not fit in its chunk.
+    /// Copies the record that a job handles next, and its neighbours, to a cached chunk. Returns the chunk's index in
+    /// the cache and its buffers, or `null` if their chunk already exists but was too full for this record.
     #[napi(catch_unwind)]
     pub fn load<'env>(&self, env: &'env Env, slot: u32) -> napi::Result<Option<(u32, Vec<BufferSlice<'env>>)>> {
         let Jobs { running, cache, .. } = &mut *self.jobs.borrow_mut();
         cache.load(env, &running[slot as usize].record())
     }
 
-    /// Copies a job's record or batch to chunks of its own.
+    /// Copies a job's record or batch to new JavaScript buffers, bypassing the chunk cache.
     #[napi(catch_unwind)]
     pub fn copy<'env>(&self, env: &'env Env, slot: u32) -> napi::Result<Vec<BufferSlice<'env>>> {
         let jobs = self.jobs.borrow();
@@ -160,7 +164,7 @@ impl Runner {
         self.jobs.borrow().running[slot as usize].attempt()
     }
 
-    /// Describes the error of a job whose last attempt timed out.
+    /// Describes the timeout error if the job's last handler call timed out. Otherwise returns `undefined`.
     #[napi(catch_unwind, ts_return_type = "any")]
     pub fn timeout_error(&self, slot: u32) -> OwnedValue {
         self.jobs.borrow().running[slot as usize].timeout_error().into()
@@ -192,7 +196,7 @@ impl Runner {
         self.caller = outer.0.clone().nested();
     }
 
-    /// Ends the run and releases its frames. Unfinished records are delivered again.
+    /// Ends the run and releases the fetch responses that it has cached. Unfinished records are delivered again.
     #[napi(catch_unwind)]
     pub fn cancel(&mut self) {
         self.step.cancel();

@@ -13,14 +13,15 @@ use tokio::sync::oneshot;
 use crate::hooks::{enter, promise};
 use crate::value::OwnedValue;
 
-/// The identity of an operation, used to detect calls from inside its listeners.
+/// The identity of a poll, iteration or handler run, used to detect calls from inside its rebalance listeners.
 #[napi]
 pub struct Caller(pub(crate) callbacks::Caller);
 
-/// The state that an operation keeps between two steps.
+/// The state that a `Poller` or `Runner` keeps between two calls of its `next` method.
 #[derive(Default)]
 pub(crate) struct StepState {
-    /// The result of the last step, until the package consumes it. Dropping a rebalance event delivers it again.
+    /// The result of the last step, until the TypeScript layer consumes it. If it is a rebalance event and is dropped,
+    /// the event is delivered again.
     pub(crate) result: Option<PollEvent>,
     /// The rebalance event whose listeners are running.
     event: Option<RebalanceEvent>,
@@ -29,7 +30,7 @@ pub(crate) struct StepState {
 }
 
 impl StepState {
-    /// Keeps a step's result, and returns the name of the action that consumes it.
+    /// Stores the result of a step, and returns the string that tells the TypeScript layer what to do with it.
     pub(crate) fn store(&mut self, result: PollEvent) -> &'static str {
         match self.result.insert(result) {
             PollEvent::Batch(batch) if batch.is_empty() => "end",
@@ -76,7 +77,8 @@ impl StepState {
         })
     }
 
-    /// Ends the current wait and discards the last result. Running listeners keep their event.
+    /// Ends the current wait and discards the last result. A rebalance event whose listeners are running is kept until
+    /// `rebalance_done`.
     pub(crate) fn cancel(&mut self) {
         self.waiting = None;
         self.result = None;

@@ -87,7 +87,8 @@ impl<K: Into<OwnedValue>, V: Into<OwnedValue>> FromIterator<(K, V)> for OwnedVal
     }
 }
 
-/// Converts a membership and its ownership tokens. The property `ownership` exists only if there are tokens.
+/// Converts group metadata and a cooperative group's partition ownership tokens. The property `ownership` exists only
+/// if there are tokens.
 impl From<&(GroupMetadata, Option<String>)> for OwnedValue {
     fn from((source, ownership): &(GroupMetadata, Option<String>)) -> Self {
         let texts = [("group", &source.group), ("topic", &source.topic), ("member", &source.member)];
