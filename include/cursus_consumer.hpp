@@ -33,7 +33,7 @@ public:
   /** A setting's value: a string, an integer or a boolean. */
   class value {
   public:
-    /** Null, as `std::getenv` returns it, means not set. */
+    /** A null pointer, as `std::getenv` returns for a missing variable, selects the setting's default. */
     value(const char *text) : text_(text ? text : "") {}
     value(std::string_view text) : text_(text) {}
     value(const std::string &text) : text_(text) {}
@@ -113,7 +113,7 @@ public:
   /** Iterates over batches until the consumer is closed. */
   iteration<batch> batches() &;
   iteration<batch> batches() && = delete;
-  /** Iterates over batches of `max_records` records, or of those that have arrived `max_wait` after the first. */
+  /** Iterates over batches. Each is returned at `max_records` records, or `max_wait` after its first record arrived. */
   iteration<batch> batches(std::size_t max_records, timeout max_wait = std::chrono::seconds(0)) &;
 
   /**
@@ -165,7 +165,7 @@ public:
   void nack(const batch &source, std::size_t i) { check(cursus_consumer_nack(get(), source.get(), i)); }
   /** Redelivers a whole batch. */
   void nack_batch(const batch &all) { check(cursus_consumer_nack_batch(get(), all.get())); }
-  /** The records that may still be committed. */
+  /** The records of `source` that can still be committed, because their partitions have not been revoked. */
   batch owned(const batch &source) const {
     return batch::from_output([&](auto out) { return cursus_consumer_owned(get(), source.get(), out); });
   }
@@ -319,7 +319,10 @@ private:
 
   using handle = unique<cursus_consumer_t, cursus_consumer_free>;
 
-  /** Runs while the handle is still set, because the revocation callback may commit through this object. */
+  /**
+   * Closes the consumer and ignores errors. Call it before resetting `consumer_`, because the revocation callback may
+   * commit through this object.
+   */
   void close_quietly() noexcept {
     if (!consumer_) return;
     cursus_error_free(cursus_consumer_close(get(), 10'000));
@@ -384,7 +387,7 @@ private:
 
 /**
  * A single-pass range over records or batches that ends when the consumer is closed. Leaving the loop does not mark the
- * current item as processed.
+ * current record or batch as processed.
  */
 template <class Item>
 class iteration {
@@ -419,7 +422,7 @@ public:
     return batch::from_output([&](auto out) { return cursus_iteration_last(iteration_.get(), out); });
   }
 
-  /** Decodes the optional fields of the current record. Views are valid until the next step. */
+  /** Decodes the optional fields of the current record. The views are valid until the iterator advances. */
   record_details details() const { return last().details(0); }
 
   iterator begin() { return next(), iterator(this); }

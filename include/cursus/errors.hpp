@@ -164,10 +164,10 @@ inline std::optional<std::uint64_t> optional_offset(std::uint64_t offset) {
 }
 
 /**
- * The exception that a callback threw on this thread, kept until control is back from C.
+ * The exception that a callback threw on this thread. It is kept here and rethrown after the C function returns.
  *
- * It is never destroyed: thread-local objects are destroyed before globals, whose destructors may still run callbacks. The function that ran
- * the callback always empties it, so nothing leaks.
+ * The `exception_ptr` is never destroyed, because thread-local objects are destroyed before globals, whose destructors
+ * may still run callbacks. The function that ran the callback always resets it, so nothing leaks.
  */
 inline std::exception_ptr &pending_exception() noexcept {
   alignas(std::exception_ptr) thread_local unsigned char storage[sizeof(std::exception_ptr)];
@@ -177,7 +177,7 @@ inline std::exception_ptr &pending_exception() noexcept {
 
 template <class Call>
 void catch_exception(Call call) noexcept {
-  // An earlier callback's exception belongs to the outer call, not to calls made by this callback.
+  // Set aside an earlier callback's exception, so that the outer call rethrows it, not a call made by this callback.
   const std::exception_ptr before = std::exchange(pending_exception(), nullptr);
   try {
     call();

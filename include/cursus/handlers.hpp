@@ -19,19 +19,25 @@
 
 namespace [[gnu::visibility("default")]] cursus {
 
-/** The records that are handled one at a time and in offset order. */
+/**
+ * Which records are handled one at a time and in offset order: all records of a partition, those of a partition that
+ * have the same key, or none.
+ */
 enum class ordering { partition, key, none };
 
-/** The options of a run. Each has a `cursus_run_options_set_` function, which documents it and its default. */
+/**
+ * The options of `consumer::run` and `runner`. Each has a `cursus_run_options_set_` function, which documents it and
+ * its default.
+ */
 struct run_options {
   std::size_t concurrency = 16;
   cursus::ordering ordering = cursus::ordering::partition;
   std::uint32_t max_retries = 0;
   std::optional<timeout> retry_backoff{}, max_retry_backoff{}, handler_timeout{};
   std::optional<std::size_t> max_pending{};
-  /** Only for batch handlers. */
+  /** The maximum number of records in a batch. Only for batch handlers. */
   std::optional<std::size_t> max_records{};
-  /** Only for batch handlers. */
+  /** How long a batch waits to fill after its first record. Only for batch handlers. */
   std::optional<timeout> max_wait{};
 };
 
@@ -42,13 +48,13 @@ public:
 
   /** The number of this attempt, starting at 1. */
   std::uint32_t attempt() const { return cursus_call_attempt(call_); }
-  /** True after the handler timeout, the loss of the partition, or close. The call should then return. */
+  /** True if the handler has timed out, its partition was lost or the consumer is closing. It should then return. */
   bool is_cancelled() const { return cursus_call_is_cancelled(call_); }
   /** Sleeps until the call is cancelled or the time has passed. Returns `is_cancelled()`. */
   bool wait_for_cancellation(timeout limit = forever) const {
     return cursus_call_wait_for_cancellation(call_, limit.milliseconds());
   }
-  /** The call's records, as a batch that can be kept and has their details. */
+  /** The records being handled, as a batch that may outlive the call and gives access to their optional fields. */
   cursus::batch batch() const {
     return cursus::batch::from_output([&](auto out) { return cursus_call_batch(call_, out); });
   }
@@ -61,7 +67,7 @@ private:
 
 namespace detail {
 
-/** A `std::function` whose target may omit the last parameter, the call. */
+/** A `std::function` that also accepts a target without the trailing `const call &` parameter. */
 template <class... Arguments>
 struct with_optional_call : std::function<void(Arguments..., const call &)> {
   using base = std::function<void(Arguments..., const call &)>;
@@ -71,10 +77,11 @@ struct with_optional_call : std::function<void(Arguments..., const call &)> {
   with_optional_call(Target target) {
     if constexpr (std::is_invocable_v<Target &, Arguments..., const call &>) {
       static_assert(std::is_void_v<std::invoke_result_t<Target &, Arguments..., const call &>>,
-                    "return void, and throw to fail");
+                    "a handler or failure callback must return void: throw an exception to report a failure");
       base::operator=(std::move(target));
     } else {
-      static_assert(std::is_void_v<std::invoke_result_t<Target &, Arguments...>>, "return void, and throw to fail");
+      static_assert(std::is_void_v<std::invoke_result_t<Target &, Arguments...>>,
+                    "a handler or failure callback must return void: throw an exception to report a failure");
       if (std::function<void(Arguments...)> inner = std::move(target)) {
         base::operator=([inner = std::move(inner)](Arguments... arguments, const call &) { inner(arguments...); });
       }
@@ -101,7 +108,7 @@ inline auto to_c(const run_options &source) {
   return owner;
 }
 
-/** Runs a handler, and stores its exception as the payload of the failure. */
+/** Runs a handler. If it throws, fails the call and attaches the exception with `cursus_call_fail_with`. */
 template <class Body>
 bool fail_on_exception(cursus_call_t *context, Body body) noexcept {
   const auto fail = [&](const char *message) {
@@ -113,11 +120,11 @@ bool fail_on_exception(cursus_call_t *context, Body body) noexcept {
   } catch (const std::exception &exception) {
     return fail(exception.what());
   } catch (...) {
-    return fail("an exception that is not a std::exception");
+    return fail("the handler or failure callback threw an exception that is not a std::exception");
   }
 }
 
-/** Converts the cause of a failure in a run whose handlers use `fail_on_exception`. */
+/** Returns the exception that `fail_on_exception` attached to `cause`, or else `cause` itself as an exception. */
 inline std::exception_ptr exception_of(const cursus_error_t *cause) {
   const auto *thrown = static_cast<const std::exception_ptr *>(cursus_error_payload(cause));
   return thrown ? *thrown : to_exception(cause);
@@ -125,20 +132,24 @@ inline std::exception_ptr exception_of(const cursus_error_t *cause) {
 
 }  // namespace detail
 
-/** `void(const Item &)` or `void(const Item &, const call &)`. It fails by throwing, and runs on several threads at once. */
+/**
+ * A function that processes a record or a batch: `void(const Item &)` or `void(const Item &, const call &)`. It reports
+ * a failure by throwing, and runs on several threads at once.
+ */
 template <class Item>
 using handler = detail::with_optional_call<const Item &>;
 
 /**
- * `void(const Item &, std::exception_ptr cause)`, optionally with a `const call &`. It runs after the last failed attempt.
- * If it returns, the item is committed. If it throws, the run ends.
+ * A callback for a record or batch on which the handler's last attempt has failed:
+ * `void(const Item &, std::exception_ptr cause)`, optionally with a trailing `const call &`. If it returns, the record
+ * or batch is committed. If it throws, processing ends with `handler_failed_error`.
  */
 template <class Item>
 using failure_callback = detail::with_optional_call<const Item &, std::exception_ptr>;
 
 class consumer;
 
-/** A run of `record` or `batch` handlers on your own threads. `consumer::run` also starts the threads. */
+/** Runs a `record` or `batch` handler on threads that you provide. `consumer::run` starts the threads for you. */
 template <class Item>
 class runner {
 public:
@@ -149,17 +160,18 @@ public:
   runner &operator=(const runner &) = delete;
 
   /**
-   * Executes handlers until the consumer is stopped or closed. Any number of threads may call it, and must return before the
-   * runner is destroyed.
+   * Executes handlers until the consumer is stopped or closed. Any number of threads may call it. All of these calls
+   * must return before the runner is destroyed.
    *
-   * Throws `handler_failed_error`. An exception from a rebalance or commit callback aborts the run, and propagates on its thread.
+   * Throws `handler_failed_error` if a handler's last attempt fails and the failure callback is missing or throws. An
+   * exception from a rebalance or commit callback aborts the run, and is rethrown on the thread that ran the callback.
    */
   void work() {
     cursus_error_t *error = cursus_run_work(get());
     if (detail::pending_exception()) {
       cursus_error_free(error);
       const std::lock_guard lock(mutex_);
-      // It takes precedence over the errors that the other threads get for the abort.
+      // Store the callback's exception, overriding any error that other threads got because it aborted the run.
       exception_ = detail::pending_exception();
       detail::rethrow();
     }
@@ -187,7 +199,10 @@ private:
     });
   }
 
-  /** Works on `count` new threads and on this one, so that one thread is always free for callbacks. */
+  /**
+   * Calls `work` on `count` new threads and on this one. That is one more than the concurrency, so that one thread is
+   * always free for callbacks.
+   */
   void work_on_threads(std::size_t count) {
     std::vector<std::thread> threads;
     keep_exception([&] {
@@ -205,7 +220,7 @@ private:
     } catch (...) {
       const std::lock_guard lock(mutex_);
       if (!exception_) exception_ = std::current_exception();
-      // The run is still going if a thread could not be started.
+      // If the exception came from starting a thread, the run has not ended yet, and the join would block.
       abort();
     }
   }

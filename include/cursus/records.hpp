@@ -14,7 +14,9 @@
 
 namespace [[gnu::visibility("default")]] cursus {
 
-/** A view of a record. It is valid while any copy of its batch exists or, in an iteration, until the next step. */
+/**
+ * A view of a record. It is valid while any copy of its batch exists or, in an iteration, until the iterator advances.
+ */
 class record {
 public:
   explicit record(const cursus_record_t *source) : record_(source) {}

@@ -42,7 +42,7 @@ using group_metadata = unique<cursus_group_metadata_t, cursus_group_metadata_fre
 struct health_report {
   bool live;
   bool ready;
-  /** Why the consumer is not ready; empty if it is. */
+  /** Why the consumer is not ready, or empty if it is ready. */
   std::string reason;
 };
 
@@ -60,7 +60,7 @@ private:
 
   template <class Duration>
   static std::int64_t count(Duration time) {
-    // Map negative values and NaN to -2, which the library rejects. -1 would mean no limit.
+    // Map negative values and NaN to -2, which the library rejects. A result of -1 would mean no limit.
     if (!(time.count() >= 0)) return -2;
     if (time >= std::chrono::hours(24 * 365 * 50)) return CURSUS_WAIT_FOREVER;
     return std::chrono::ceil<std::chrono::milliseconds>(time).count();
@@ -115,7 +115,9 @@ public:
     add(all);
   }
 
-  /** Never returns null, which the C API interprets as all assigned partitions. */
+  /**
+   * Returns the C array. It is not null even if empty, because the C API takes null to mean all assigned partitions.
+   */
   const cursus_partition_t *data() const {
     static const cursus_partition_t none{};
     return all_.empty() ? &none : all_.data();
@@ -134,7 +136,7 @@ private:
 
 namespace detail {
 
-/** Calls an accessor such as `cursus_record_sequence`. */
+/** Reads an optional field of record `i` with a C accessor such as `cursus_record_sequence`. */
 template <class T>
 auto optional_field(bool (*read)(const cursus_batch_t *, std::size_t, T *), const cursus_batch_t *batch,
                     std::size_t i) {
