@@ -31,7 +31,7 @@ export function spansOf(records: unknown): native.Span[] {
   return batch._parts().map(({ chunk, from, to }) => ({ index: chunk.index, from, to }))
 }
 
-/** Converts every form of the argument of `assign`. */
+/** Converts the argument of `assign` (a partition, an iterable of them, or offsets by partition) for the addon. */
 export function startPositions(input: unknown): PartitionArg[] {
   const start = (partition: PartitionStart): PartitionArg => {
     warnOfUnknownFields('assign', partition, 'topic', 'partition', 'offset')

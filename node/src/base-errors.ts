@@ -10,7 +10,7 @@ export interface BrokerFailure {
   readonly code: string
   /** The error's category, if the broker sent one, such as `authorization`, `fencing` or `not_found`. */
   readonly class: string | undefined
-  /** The broker's retry hint, if it sent one. Prefer `CursusError.retryable`. */
+  /** Whether the broker marked the error as retryable, if it said so. Prefer `CursusError.retryable`. */
   readonly retryable: boolean | undefined
   /** The other fields of the response, by name. */
   readonly fields: Readonly<Record<string, string>> | undefined
@@ -24,7 +24,7 @@ export interface CursusErrorOptions {
   readonly cause?: unknown
 }
 
-/** The constants of an error class. @internal */
+/** An error class's stable number, and whether its errors are retryable or fatal. @internal */
 export interface Traits {
   readonly number: number
   readonly retryable?: true
@@ -45,7 +45,7 @@ export class CursusError extends Error {
     super(message, cause === undefined ? undefined : { cause })
     // Not enumerable, because the same value is already printed as `cause`.
     Object.defineProperty(this, 'broker', { value: options.broker, enumerable: false })
-    // Test runners and loggers copy an error's own properties, and some assign its name.
+    // Make `name` a writable own property, because test runners and loggers copy own properties, and some assign it.
     Object.defineProperty(this, 'name', { value: this.name, writable: true, configurable: true })
   }
 

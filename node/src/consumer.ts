@@ -53,7 +53,7 @@ import { RecordStream } from './stream.js'
 
 /** The time limit of a call. */
 export interface TimeoutOptions {
-  /** In milliseconds. 0 returns immediately. By default the call waits indefinitely. */
+  /** The timeout in milliseconds. 0 returns immediately. By default the call waits indefinitely. */
   readonly timeoutMs?: number | undefined
 }
 
@@ -76,9 +76,9 @@ export interface ConsumerEvents {
   /** Partitions were revoked. Listeners are awaited: see {@link Consumer}. */
   revoked: [partitions: TopicPartition[]]
   /**
-   * Partitions are lost if they are taken away without a chance to commit: in every rebalance of a classic or
-   * multi-topic group, and otherwise after an expired session or a timeout.
-   * Without a listener for this event, `revoked` is emitted instead. Listeners are awaited.
+   * Partitions were lost, that is, taken away without a chance to commit: in every rebalance of a classic or
+   * multi-topic group, and otherwise after an expired session or a timeout. Without a listener for this event,
+   * `revoked` is emitted instead. Listeners are awaited.
    */
   lost: [partitions: TopicPartition[]]
   /** The lifecycle state changed. A short-lived state may be skipped. */
@@ -115,9 +115,9 @@ export interface PendingCommit {
  * Listeners for `assigned` and `revoked` run inside `poll` or iteration, one at a time, before any record of the new
  * assignment is returned. Their results are awaited, and their errors reject the poll. Use `assigned` to seek or pause.
  * A listener may call any method, including `close`, except that polling and iterating reject with `InvalidStateError`.
- * A `revoked` listener can still commit the partitions if {@link Consumer.subscribe} removed their topic, or in a
- * cooperative or subscription group. Otherwise another member may already own them, and a commit fails. A listener
- * receives only events that occur after it was added.
+ * A `revoked` listener can still commit the partitions if {@link Consumer.subscribe} removed their topic, or if the
+ * group uses the `cooperative` or `subscription` protocol. Otherwise another member may already own them, and a commit
+ * fails. A listener receives only events that occur after it was added.
  *
  * After `close`, methods fail with `ClosedError`; after a fatal error they fail with that error.
  */
@@ -203,7 +203,7 @@ export class Consumer<K = Buffer, V = Buffer>
     this.#watched = watch(new WeakRef(this), this.#keepAlive)
   }
 
-  /** Returns the promise id for the next state after `known`. @internal */
+  /** Returns the id of an addon promise that resolves to the next state that differs from `known`. @internal */
   _watch(known: State): number {
     return this.#native.watch(known)
   }
@@ -231,19 +231,19 @@ export class Consumer<K = Buffer, V = Buffer>
    * Wait for records from the assigned partitions and return them as a batch.
    *
    * The batch has at most `maxRecords` records and is empty on timeout. With `enableAutoCommit`, this call marks the
-   * previous batch as processed, even if your code failed on it. In that case `seek` back first, or use `for await`,
-   * which redelivers after an error.
+   * previous batch as processed, even if your code failed to process it. To receive those records again, `seek` back
+   * before you poll, or use `for await`, which redelivers after an error.
    *
    * Rejects with `RebalancingError` once after each rebalance, and with `MaxPollIntervalError` once if polls were more
    * than `maxPollIntervalMs` apart. Poll again to continue. Unreachable brokers are not an error: the batch is empty,
    * and {@link Consumer.stats} reports the cause and duration. Rejects with `InvalidStateError` for concurrent polls
    * with `enableAutoCommit`, and if there is neither a group nor a manual assignment.
    *
-   * A listener that is still running at the timeout continues in the background. Later polls return no record until it
-   * has finished, and the next one rejects with its error if it fails.
+   * A rebalance listener that is still running at the timeout continues in the background. Later polls return no
+   * records until it has finished. If it fails, the next poll rejects with its error.
    *
-   * Aborting with `signal` loses no records. Abandoning the promise in `Promise.race` does, because the poll keeps
-   * running.
+   * Aborting with `signal` loses no records. Abandoning the promise in `Promise.race` can lose records, because the
+   * poll keeps running and nothing receives its batch.
    */
   async poll(options: PollOptions = {}): Promise<Batch<K, V>> {
     checkWait(options, 'signal', 'maxRecords')
@@ -258,14 +258,15 @@ export class Consumer<K = Buffer, V = Buffer>
   }
 
   /**
-   * Commit a batch, an array of records, a record and its predecessors, offsets, or all polled records.
+   * Commit a batch, an array of records, a record or explicit offsets. Without an argument, commit all polled records.
+   * Committing a record also commits the earlier records of its partition.
    *
-   * The commit starts immediately and resolves when the coordinator acknowledges it. Offsets are the next ones to read.
-   * With a single topic, a partition can be given by its number.
+   * The commit starts immediately and resolves when the coordinator acknowledges it. An explicit offset is the next one
+   * to read from its partition. With a single topic, a partition can be given by its number.
    *
    * A commit is atomic for up to 1,024 partitions of one topic, or 64 in a cooperative group.
    *
-   * Rejects with `RebalancingError`, without sending anything, if a partition was revoked after it was read;
+   * Rejects with `RebalancingError`, without sending anything, if a partition was revoked after its records were read;
    * `OffsetRegressionError` for an offset below the committed one; `InvalidArgumentError` for records of another
    * consumer or an offset that was not read; `TimedOutError` if the commit timed out before it was sent;
    * `CommitOutcomeUnknownError` if it timed out after it was sent.
@@ -323,8 +324,8 @@ export class Consumer<K = Buffer, V = Buffer>
   /**
    * Redeliver a failed record and all later records of its batch, in every partition. Never waits.
    *
-   * Stop processing the batch afterwards. Given a batch or an array, this does the same for each of its records. It works in every
-   * commit mode. It has no effect on a revoked partition, and cannot undo a commit.
+   * Stop processing the batch afterwards. Given a batch or an array, this does the same for each of its records. `nack`
+   * works in every commit mode. It has no effect on a revoked partition, and cannot undo a commit.
    */
   nack(records: Records): void {
     if (records instanceof Record) this.#native.nack(records._chunk.index, records._i)
@@ -335,10 +336,10 @@ export class Consumer<K = Buffer, V = Buffer>
    * Set a partition's position. The next record delivered is the first with this offset or a higher one.
    *
    * Prefetched records are discarded. After a seek below the committed offset, automatic commits resume once the
-   * position passes it. A rebalance resets the position.
+   * position passes the committed offset. A rebalance resets the position.
    *
    * @throws {InvalidStateError} if the partition is not assigned.
-   * @throws {RebalancingError} if it was just revoked.
+   * @throws {RebalancingError} if the partition was just revoked.
    */
   seek(partition: Partition, offset: Offset): void {
     this.#native.seek(partitionArg(partition), checkedOffset(offset))
@@ -374,15 +375,18 @@ export class Consumer<K = Buffer, V = Buffer>
   /**
    * Stop fetching and delivering records from the partitions until they are resumed.
    *
-   * Keep polling to stay in the group. A rebalance resumes all partitions. Throws the same errors as `seek`, and then
-   * pauses nothing.
+   * Keep polling to stay in the group. A rebalance resumes all partitions. Throws the same errors as `seek`, in which
+   * case no partition is paused.
    */
   pause(partitions: Partition | Iterable<Partition>, ...extra: []): void {
     warnOfExtraArguments('pause', extra, 'pass several partitions as an array')
     this.#native.pause(partitionArgs(partitions))
   }
 
-  /** Resume paused partitions, ignoring the others. Throws the same errors as `seek`, and then resumes nothing. */
+  /**
+   * Resume paused partitions, ignoring those that are not paused. Throws the same errors as `seek`, in which case no
+   * partition is resumed.
+   */
   resume(partitions: Partition | Iterable<Partition>, ...extra: []): void {
     warnOfExtraArguments('resume', extra, 'pass several partitions as an array')
     this.#native.resume(partitionArgs(partitions))
@@ -396,8 +400,8 @@ export class Consumer<K = Buffer, V = Buffer>
   /**
    * Assign partitions manually, without a group. Offsets are not committed. Does not wait.
    *
-   * Pass start offsets as `[{ topic, partition, offset }]`, or as a `Map` or an object by partition. A partition
-   * without one starts according to `autoOffsetReset`. Each call replaces the previous assignment, without a
+   * Pass start offsets as `[{ topic, partition, offset }]`, or as a `Map` or an object keyed by partition. A partition
+   * without an offset starts according to `autoOffsetReset`. Each call replaces the previous assignment, without a
    * `RebalancingError`, and an empty assignment stops reading. `start` waits until the assignment takes effect. If a
    * partition does not exist, the consumer waits for it and reports this in `stats`.
    *
@@ -425,8 +429,8 @@ export class Consumer<K = Buffer, V = Buffer>
   /**
    * Fetch the end offset (the last offset plus one) of the given partitions, or of all assigned ones.
    *
-   * With `readIsolation: 'read_committed'`, this is the last stable offset. If the log ends in a control record, the
-   * position never reaches it. Partitions that do not exist are omitted.
+   * With `readIsolation: 'read_committed'`, this is the last stable offset. If the log ends in a transaction control
+   * record, the consumer's position never reaches the end offset. Partitions that do not exist are omitted.
    */
   async endOffsets(
     partitions?: Partition | Iterable<Partition>,
@@ -439,7 +443,7 @@ export class Consumer<K = Buffer, V = Buffer>
   /**
    * Fetch the lag of each assigned partition: the number of offsets between its position and the log end.
    *
-   * If the position is past the log end, for example after a topic was recreated, the value is never 0. It is then the
+   * If the position is past the log end, for example after a topic was recreated, the lag is never 0. It is then the
    * number of offsets by which the log must grow before a record is delivered.
    */
   async lag(options: WaitOptions = {}): Promise<Map<TopicPartition, bigint>> {
@@ -450,9 +454,11 @@ export class Consumer<K = Buffer, V = Buffer>
    * Replace the authentication token for new connections.
    *
    * Existing connections are not affected. If brokers reject a previously valid token, the consumer retries for 30
-   * seconds before it fails with `AuthenticationError`, which leaves time to rotate the token on both sides.
+   * seconds before it fails with `AuthenticationError`, which leaves time to rotate the token on the brokers and in the
+   * application.
    *
-   * @throws {InvalidStateError} without `principal`, or with `authTokenFile`, which is reloaded automatically.
+   * @throws {InvalidStateError} if `principal` is not set, or if `authTokenFile` is set, because that file is reloaded
+   * automatically.
    */
   setAuthToken(token: string): void {
     if (typeof token !== 'string') throw new TypeError(`a token must be a string, not ${typeName(token)}`)
@@ -462,16 +468,17 @@ export class Consumer<K = Buffer, V = Buffer>
   /**
    * Replace the subscription with the given topics. Does not wait.
    *
-   * After this returns, no records of removed topics are delivered. Retained topics are not interrupted. Records of a
-   * removed topic can be committed until the `revoked` listeners return, for at most `revocationTimeoutMs`. If a topic
-   * does not exist, the consumer waits for it and reports this in `stats`. In a single-topic group, a missing topic is
-   * a fatal `UnknownTopicError` instead.
+   * After this returns, no records of removed topics are delivered. Topics that stay subscribed are not interrupted.
+   * Records of a removed topic can be committed until the `revoked` listeners return, for at most
+   * `revocationTimeoutMs`. If a topic does not exist, the consumer waits for it and reports this in `stats`. In a
+   * single-topic group, a missing topic is a fatal `UnknownTopicError` instead.
    *
-   * A multi-topic group accepts only its registered topics. A classic or cooperative group is limited to one topic. For
-   * several topics, set `groupTemplate` to name one group per topic. Without it, the first poll rejects with
-   * `GroupTopicMismatchError`.
+   * A group that uses the `multi_topic` protocol accepts only the topics that it was registered with. A `classic` or
+   * `cooperative` group reads one topic, so to subscribe to several, set `groupTemplate`, which names one group per
+   * topic. Without a template, the first poll rejects with `GroupTopicMismatchError`.
    *
-   * @throws {InvalidStateError} without a group, or if `groupTemplate` is missing and already known to be required.
+   * @throws {InvalidStateError} without a group, or if the topics need a `groupTemplate` and the consumer already knows
+   * that its group reads only one topic.
    */
   subscribe(topics: string | Iterable<string>, ...extra: []): void {
     warnOfExtraArguments('subscribe', extra, SUBSCRIBE_REMEDY)
@@ -486,7 +493,8 @@ export class Consumer<K = Buffer, V = Buffer>
    * Subscribe to all topics whose full name matches a pattern, including topics created later.
    *
    * The pattern is a string with a regular expression, without lookaround or backreferences. It never matches names
-   * that start with `__`. Otherwise this behaves like {@link subscribe}, and each replaces the other's subscription.
+   * that start with `__`. Otherwise this behaves like {@link subscribe}, and a call of either method replaces the
+   * current subscription.
    *
    * @throws {InvalidArgumentError} for an invalid pattern.
    */
@@ -583,9 +591,10 @@ export class Consumer<K = Buffer, V = Buffer>
   /**
    * Begin a graceful stop: deliver no more records, finish those in progress, commit, leave the group and close.
    *
-   * This returns immediately, so you can call it from a handler, a loop body or a signal listener. Await the run or the
-   * loop, which ends normally once the consumer is closed. `timeoutMs` defaults to 10 seconds. Records that are
-   * unfinished after three quarters of it are not committed, and their handlers are aborted.
+   * This returns immediately, so you can call it from a handler, a loop body or a signal listener. To wait for the
+   * stop, await the promise of `run` or the `for await` loop, which ends normally once the consumer is closed.
+   * `timeoutMs` defaults to 10 seconds. Records that are unfinished after three quarters of the timeout are not
+   * committed, and their handlers are aborted.
    */
   stop(options: TimeoutOptions = {}): void {
     checkWait(options)
@@ -609,8 +618,8 @@ export class Consumer<K = Buffer, V = Buffer>
    * abandoned at the timeout is listed in `stats().givenUp`. A poll in progress rejects with `ClosedError`, and an
    * iteration ends. Handlers are aborted; {@link Consumer.stop} lets them finish.
    *
-   * In a cooperative group the `revoked` listeners run first, and can commit. Otherwise they run last. One that is
-   * still running at the deadline continues in the background.
+   * In a cooperative group the `revoked` listeners run first, and can commit. In other groups they run after the
+   * consumer has closed. A listener that is still running at the deadline continues in the background.
    */
   async close(options: TimeoutOptions = {}): Promise<void> {
     checkWait(options)
@@ -643,9 +652,10 @@ export class Consumer<K = Buffer, V = Buffer>
    * Iterate over batches until the consumer is closed, continuing across rebalances.
    *
    * With `enableAutoCommit`, requesting the next batch marks the previous one as processed. After an error or `break`,
-   * the next loop or poll redelivers the current batch. Only one loop can be active in this mode, and a superseded loop
-   * rejects with `InvalidStateError`. With `commitMode: 'ack'`, the next loop starts with the unacknowledged records.
-   * Otherwise it continues after the last record returned, unless you call `nack`.
+   * the next loop or poll redelivers the current batch. Only one loop can be active in this mode: once a newer loop has
+   * started, the older one rejects with `InvalidStateError`. With `commitMode: 'ack'`, the next loop starts with the
+   * unacknowledged records. In the other commit modes, the next loop continues after the last record returned, unless
+   * you call `nack`.
    *
    * If the loop body exceeds `maxPollIntervalMs`, the iterator rejects with `MaxPollIntervalError` once. A new loop
    * rejoins the group.
@@ -670,7 +680,7 @@ export class Consumer<K = Buffer, V = Buffer>
    * Iterate over records until the consumer is closed. Otherwise like {@link Consumer.batches}.
    *
    * For a pipeline, use {@link Consumer.stream}. `Readable.from` reads ahead, so auto-commit would commit records that
-   * are still buffered.
+   * are still in the stream's buffer, unprocessed.
    */
   records(options: StopOptions = {}): AsyncIterableIterator<Record<K, V>> {
     checkNames(options, 'signal', 'stopTimeoutMs')
@@ -687,8 +697,8 @@ export class Consumer<K = Buffer, V = Buffer>
   /**
    * Read records as a stream that commits only those passed to {@link RecordStream.ack}.
    *
-   * A graceful stop ends the stream at once, so that later stages can flush. The consumer closes when their records are
-   * acknowledged. Await `close` after the pipeline to wait for the final commit.
+   * A graceful stop ends the stream at once, so that later pipeline stages can flush. The consumer closes when the
+   * records in those stages are acknowledged. Await `close` after the pipeline to wait for the final commit.
    *
    * @throws {InvalidStateError} in a group, unless `commitMode` is `ack`.
    */
@@ -712,8 +722,8 @@ export class Consumer<K = Buffer, V = Buffer>
    * Call a handler for each record, concurrently, until the consumer is stopped or closed.
    *
    * Each partition is committed up to its first unfinished record. The run continues across rebalances. If a record
-   * fails after its last retry and `onFailure` does not accept it, the other calls finish and the run rejects with
-   * `HandlerFailedError`. The consumer then stays open.
+   * fails after its last retry and `onFailure` is missing or fails too, the other handler calls finish and the run
+   * rejects with `HandlerFailedError`. The consumer then stays open.
    */
   async run(handler: Handler<Record<K, V>>, options: RunOptions<Record<K, V>> = {}): Promise<void> {
     checkRun(handler, options)
@@ -755,8 +765,8 @@ export class Consumer<K = Buffer, V = Buffer>
 const SUBSCRIBE_REMEDY = 'pass several topics as an array, and settings such as autoOffsetReset to the constructor'
 
 /**
- * Emits `state` events and releases the keep-alive on close. The reference is weak, so that an unreferenced consumer is
- * garbage collected and leaves its group.
+ * Emits `state` events until the consumer is closed, and then lets the process exit. It holds the consumer weakly, so
+ * that an unreferenced consumer is garbage collected and leaves its group.
  */
 async function watch(consumer: WeakRef<Consumer<unknown, unknown>>, keepAlive: KeepAlive): Promise<void> {
   let state: State = 'new'
@@ -767,7 +777,7 @@ async function watch(consumer: WeakRef<Consumer<unknown, unknown>>, keepAlive: K
     try {
       consumer.deref()?.emit('state', state)
     } catch (error) {
-      // Report it as an uncaught exception, like any other emitter, and keep watching.
+      // Report the listener's error as an uncaught exception, as other emitters do, and keep watching.
       process.nextTick(() => {
         throw error
       })

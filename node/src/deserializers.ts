@@ -9,11 +9,11 @@ import { checkFunction } from './options.js'
 /**
  * Functions that convert keys and values, and determine the types of `record.key` and `record.value`.
  *
- * A deserializer runs on first access, so its exception affects only that record. `keyBytes` and `valueBytes` remain
- * available.
+ * A deserializer runs when `record.key` or `record.value` is first read, so its exception affects only that record.
+ * `keyBytes` and `valueBytes` remain available.
  */
 export interface Deserializers<K = Buffer, V = Buffer> {
-  /** Converts a key. A record without a key passes an empty buffer. */
+  /** Converts a key. For a record without a key, it receives an empty buffer. */
   readonly keyDeserializer?: ((key: Buffer) => K) | undefined
   /** Converts a value. */
   readonly valueDeserializer?: ((value: Buffer) => V) | undefined

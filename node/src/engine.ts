@@ -23,7 +23,7 @@ type ErrorClass = new (message: string, options: errors.StaleErrorOptions) => er
 
 const classes = new Map<string, ErrorClass>()
 
-/** The name of an error class, on its prototype. Every copy of this package uses the same symbol. */
+/** The property that holds an error class's name on its prototype. Every copy of this package uses the same symbol. */
 const BRAND = Symbol.for('cursus-consumer.error')
 
 /**
@@ -38,7 +38,7 @@ export function registerError(name: string, error: ErrorClass): void {
     value(this: ErrorClass, value: unknown): boolean {
       if (Function.prototype[Symbol.hasInstance].call(this, value)) return true
       const brand = (Object.getPrototypeOf(Object(value)) as { [BRAND]?: string } | null)?.[BRAND]
-      // An application's subclass inherits this method, but has no brand of its own.
+      // An application's subclass inherits this method, but must not match errors of its parent class by name.
       return this === error && brand !== undefined && (brand === name || error === errors.CursusError)
     },
   })
@@ -64,8 +64,8 @@ interface Settled {
 }
 
 /**
- * The pending promises by id. The map is stored on the addon, which is loaded only once, so that it survives when a
- * test runner reloads these modules.
+ * The resolve functions of pending promises, by promise id. The map is stored on the addon, which is loaded only once,
+ * so that it survives when a test runner reloads these modules.
  */
 const SETTLERS = Symbol.for('cursus-consumer.settlers')
 const shared = native as { [SETTLERS]?: Map<number, (settled: Settled) => void> }
@@ -78,7 +78,7 @@ native.connect(toError as (description: unknown) => Error, (promise, ok, value: 
 })
 
 /**
- * Waits for the addon to settle the promise with this id.
+ * Waits for the result of the asynchronous addon call that returned this promise id.
  *
  * Aborting the signal cancels the engine's work and rejects with the signal's reason.
  */

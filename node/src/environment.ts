@@ -10,7 +10,7 @@ import { checkObject } from './options.js'
 import type { ConsumerSettings } from './settings.js'
 
 const PREFIX = 'CURSUS_CONSUMER_'
-/** Kubernetes sets these for every service whose name starts with cursus-consumer. */
+/** Matches the variables to ignore: Kubernetes sets them for every service whose name starts with cursus-consumer. */
 const SERVICE = /^(.+_)?(SERVICE_HOST|PORT(_.*)?)$/
 
 /** The options of {@link loadSettings}. Any setting given here overrides its environment variable. */

@@ -35,14 +35,17 @@ export interface StaleErrorOptions extends CursusErrorOptions {
 /**
  * The partitions were revoked, or a rebalance is in progress. Poll again to continue.
  *
- * `poll` fails with it once after each rebalance. `commit` fails with it for records read before a rebalance, and then
- * commits nothing.
+ * `poll` fails with this error once after each rebalance. `commit` fails with it for records read before a rebalance,
+ * and then commits nothing.
  */
 export class RebalancingError extends CursusError {
   /** @internal */
   static override readonly traits: Traits = { number: 5, retryable: true }
   override readonly code = 'ERR_REBALANCING'
-  /** The revoked partitions, even if reassigned to this consumer. Their earlier records cannot be committed. */
+  /**
+   * The revoked partitions, including any that were assigned to this consumer again. Records that were read from them
+   * before the rebalance cannot be committed.
+   */
   readonly stale: readonly TopicPartition[]
   /** The partitions of the failed call that can still be committed: see {@link Consumer.owned}. */
   readonly owned: readonly TopicPartition[]
@@ -54,14 +57,17 @@ export class RebalancingError extends CursusError {
   }
 }
 
-/** The call timed out. A `commit` was not sent, and a `start` keeps retrying in the background. */
+/** The call timed out. For `commit`, nothing was sent. For `start`, the consumer keeps retrying in the background. */
 export class TimedOutError extends CursusError {
   /** @internal */
   static override readonly traits: Traits = { number: 6, retryable: true }
   override readonly code = 'ERR_TIMED_OUT'
 }
 
-/** A commit, or an earlier one of the same offsets, got no response. It may be fully or partly applied. */
+/**
+ * The broker did not respond to this commit, or to an earlier commit of the same offsets. The offsets may have been
+ * committed fully, partly or not at all.
+ */
 export class CommitOutcomeUnknownError extends CursusError {
   /** @internal */
   static override readonly traits: Traits = { number: 7, retryable: true }

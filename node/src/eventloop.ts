@@ -58,11 +58,15 @@ export class KeepAlive {
   }
 }
 
-/** Defined at the top level, because a closure passed to a timer could keep the consumer from being collected. */
+/**
+ * Does nothing. It is defined at the top level, because a closure passed to a timer could keep the consumer from being
+ * collected.
+ */
 export function noop(): void {}
 
 /**
- * Waits for a promise with a timeout and a signal, without cancelling it. `timeoutMessage` is for the `TimedOutError`.
+ * Waits for a promise until the timeout passes or the signal aborts. Neither cancels the promise's work. On timeout,
+ * this rejects with a `TimedOutError` whose message is `timeoutMessage`.
  */
 export async function withTimeout<T>(
   promise: Promise<T>,
@@ -100,7 +104,7 @@ export function deadlineAfter(timeoutMs: number | undefined): number {
   return timeoutMs === undefined ? Infinity : now() + timeoutMs
 }
 
-/** Whether a promise settles before the deadline and before the signal aborts. Never rejects. */
+/** Whether a promise resolves or rejects before the deadline and before the signal aborts. Never rejects. */
 export async function settlesBy(promise: Promise<unknown>, deadline: number, signal?: AbortSignal): Promise<boolean> {
   try {
     await withTimeout(promise.catch(noop), { timeoutMs: Math.max(deadline - now(), 0), signal }, '')
@@ -115,15 +119,18 @@ const TIME_SLICE_MS = 2
 /** The time of the first poll in the current event loop iteration. */
 let sliceStart: number | undefined
 
-/** While clock reads are closer together than this, in milliseconds, more and more calls skip theirs. */
+/**
+ * Reading the clock is costly in a fast loop. While reads are less than this many milliseconds apart, `shouldYield`
+ * skips one more read each time.
+ */
 const FAST_LOOP_MS = 0.05
-/** This bounds the delay if a fast loop suddenly becomes slow. */
+/** The most clock reads skipped in a row. It bounds how late a fast loop yields if it suddenly becomes slow. */
 const MAX_SKIPPED_READS = 8
 const clock = { lastRead: 0, stride: 0, skips: 0 }
 
 /**
- * Returns true if polling must yield. Buffered records resolve as microtasks, so a loop that awaits nothing else would
- * starve timers and sockets.
+ * Returns true if polling has used up its time slice and must yield to the event loop. Buffered records resolve as
+ * microtasks, so a loop that awaits nothing else would starve timers and sockets.
  */
 export function shouldYield(): boolean {
   if (clock.skips === 0) return isSliceOver()

@@ -22,7 +22,7 @@ export class ConsumerSet {
     this.#snapshot = undefined
   }
 
-  /** Returns all consumers' samples of one family. The synchronous calls of one scrape share a snapshot. */
+  /** Returns all consumers' samples of one metric family. The synchronous calls of one scrape share a snapshot. */
   samples(family: string): readonly Sample[] {
     if (this.#snapshot === undefined) {
       this.#snapshot = new Map()

@@ -19,8 +19,9 @@ export interface GroupMetadata {
   /** The group's generation. */
   readonly generation: number
   /**
-   * The partition ownership tokens of a cooperative group, which a transaction needs. Absent in other groups.
-   * `util.inspect` redacts them; `JSON.stringify` and `structuredClone` keep them.
+   * The tokens that prove that this member of a cooperative group owns its partitions. A transactional offset commit
+   * must include them. Absent in other kinds of group. `util.inspect` redacts them; `JSON.stringify` and
+   * `structuredClone` keep them.
    */
   readonly ownership?: string
 }
@@ -43,7 +44,7 @@ export interface PartitionDescription {
    * The log end minus the committed offset. Absent if the leader does not know the partition.
    *
    * If the committed offset is past the log end, for example after a topic was recreated, this is the number of offsets
-   * by which the log must grow to reach it.
+   * by which the log must grow to reach the committed offset.
    */
   readonly lag: bigint | undefined
 }
@@ -64,7 +65,7 @@ export interface GroupDescription {
   readonly partitions: ReadonlyMap<TopicPartition, PartitionDescription>
 }
 
-/** Enumerable, so that a copy made by spreading is redacted too. */
+/** An `inspect` method that hides the ownership tokens. It is enumerable, so that a spread copy is redacted too. */
 const REDACTION = {
   [inspect.custom](this: GroupMetadata): GroupMetadata {
     const { group, topic, member, generation } = this

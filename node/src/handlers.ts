@@ -23,7 +23,7 @@ export interface HandlerContext {
   readonly attempt: number
   /**
    * Aborts if the call times out, its partition is lost or the consumer closes. The call then no longer counts as a
-   * success. A graceful stop aborts it only near its deadline. Pass it on to `fetch` and similar functions.
+   * success. A graceful stop aborts it only near its deadline. Pass the signal on to `fetch` and similar functions.
    */
   readonly signal: AbortSignal
 }
@@ -34,14 +34,17 @@ export interface HandlerContext {
  */
 export type Handler<T> = (item: T, context: HandlerContext) => unknown
 
-/** Records of one partition are handled one at a time and in order: all of them, those with equal keys, or none. */
+/**
+ * Which records are handled one at a time and in offset order: all records of a partition (`partition`), those of a
+ * partition that have the same key (`key`), or none (`none`).
+ */
 export type Ordering = 'partition' | 'key' | 'none'
 
 /** The options of {@link Consumer.run}. `T` is the type that the handler receives. */
 export interface RunOptions<T> extends StopOptions {
   /** The maximum number of handler calls in progress. 16 by default. */
   readonly concurrency?: number | undefined
-  /** `partition` by default. */
+  /** Which records are handled one at a time and in offset order. `partition` by default. */
   readonly ordering?: Ordering | undefined
   /** The number of retries after a failure, or `Infinity`. A retry delays only its key or partition. 0 by default. */
   readonly maxRetries?: number | undefined
@@ -50,15 +53,19 @@ export interface RunOptions<T> extends StopOptions {
   /** The longest delay before a retry. 10,000 by default. */
   readonly maxRetryBackoffMs?: number | undefined
   /**
-   * The time after which a call is aborted and fails with `TimedOutError`. It includes time in which other code blocks
-   * the event loop. Unlimited by default.
+   * The time after which a handler call is aborted and fails with `TimedOutError`. It includes time in which other code
+   * blocks the event loop. Unlimited by default.
    */
   readonly handlerTimeoutMs?: number | undefined
-  /** The number of records by which a partition may run ahead of its first unfinished record, up to 50,000. */
+  /**
+   * How many records of a partition may be in progress or finished, counting from its first unfinished record. At most
+   * 50,000.
+   */
   readonly maxPending?: number | undefined
   /**
-   * Called after the last attempt has failed, for example to write to a dead-letter topic. The item is committed once
-   * the result resolves. If this callback fails or is omitted, the run rejects with `HandlerFailedError`.
+   * Called after the last attempt has failed, for example to write to a dead-letter topic. The record or batch is
+   * committed once this callback's result resolves. If this callback fails or is omitted, the run rejects with
+   * `HandlerFailedError`.
    */
   readonly onFailure?: ((item: T, cause: unknown, context: HandlerContext) => unknown) | undefined
 }
@@ -69,7 +76,7 @@ export interface RunBatchesOptions<T> extends RunOptions<T>, BatchOptions {}
 const COUNTS = ['concurrency', 'maxRetries', 'maxPending'] as const
 const DURATIONS = ['retryBackoffMs', 'maxRetryBackoffMs', 'handlerTimeoutMs'] as const
 
-/** Checks the arguments of a run. `more` names further options, which the caller checks. @internal */
+/** Checks the arguments of `run` or `runBatches`. `more` names further options, which the caller checks. @internal */
 export function checkRun<T>(handler: Handler<T>, options: RunOptions<T>, ...more: string[]): void {
   checkHandler('the handler', handler)
   checkNames(options, ...COUNTS, 'ordering', ...DURATIONS, 'onFailure', 'signal', 'stopTimeoutMs', ...more)

@@ -24,7 +24,7 @@ abstract class PollIterator<T> implements AsyncIterableIterator<T> {
 
   protected abstract readonly build: (found: number | 'records') => T
 
-  /** Whether `next` may dequeue an item now: no other call is pending, and the event loop does not need a turn. */
+  /** Whether `next` may dequeue synchronously: no other call is pending, and it need not yield to the event loop. */
   protected isReady(): boolean {
     return this.#last === undefined && !this.#done && !shouldYield()
   }
@@ -56,7 +56,7 @@ abstract class PollIterator<T> implements AsyncIterableIterator<T> {
       this.#cancel()
       throw error
     } finally {
-      // Clear it before this call resolves, so that the caller's next call can take the fast path.
+      // Clear `#last` before this call resolves, so that the caller's next call can take the fast path.
       if (--this.#pending === 0) this.#last = undefined
     }
   }
@@ -84,7 +84,7 @@ export class RecordIterator<K, V> extends PollIterator<Record<K, V>> {
 
   override next(): Promise<IteratorResult<Record<K, V>, undefined>> {
     const index = this.isReady() ? this.#claim() : -1
-    // With an object literal as the argument, V8 can omit the lookup of `then`.
+    // Pass an object literal to `Promise.resolve`, because V8 can then skip checking it for a `then` method.
     return index < 0 ? super.next() : Promise.resolve({ done: false, value: new Record(this.#chunk!, index) })
   }
 

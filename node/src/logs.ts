@@ -34,7 +34,7 @@ export function setLogger(logger: Logger | undefined, level: LogLevel = 'info'):
     if (typeof logger?.[needed] !== 'function') throw new TypeError(`the logger must have a method ${needed}`)
   }
   const listener = new native.LogListener(logger && level, (level: string, text: string, target: string) => {
-    // A line may still be in flight when the logger is replaced.
+    // Drop a message that was queued for this listener before another logger replaced it.
     if (shared[LISTENER] !== listener) return
     const code = target.replace('_consumer::', '_').toUpperCase()
     if (logger === undefined) process.emitWarning(text, { type: 'CursusWarning', code })

@@ -6,11 +6,11 @@
 
 /** A consumer's liveness and readiness. */
 export interface Health {
-  /** False after a fatal error or close, and while the application exceeds `maxPollIntervalMs`. */
+  /** False after a fatal error or close, and while the application has not polled for over `maxPollIntervalMs`. */
   readonly live: boolean
   /** True if the consumer is live, has had its first assignment, is not stopping, and can use its brokers. */
   readonly ready: boolean
-  /** Why the consumer is not ready; undefined if it is. */
+  /** Why the consumer is not ready, or `undefined` if it is ready. */
   readonly reason: string | undefined
 }
 
@@ -28,19 +28,19 @@ export interface Histogram {
 export interface Sample {
   /** The label values by name. */
   readonly labels: Readonly<Record<string, string>>
-  /** The value. */
+  /** A number for a counter or a gauge, or the distribution for a histogram. */
   readonly value: number | Histogram
 }
 
 /** A metric and its current samples. */
 export interface MetricFamily {
-  /** The name in Prometheus. */
+  /** The metric's name in Prometheus. */
   readonly name: string
   /** The metric's type. */
   readonly kind: 'counter' | 'gauge' | 'histogram'
-  /** The description. */
+  /** The metric's help text. */
   readonly help: string
-  /** The name in OpenTelemetry. */
+  /** The metric's name in OpenTelemetry. */
   readonly otelName: string
   /** The unit, in OpenTelemetry's notation. */
   readonly unit: string

@@ -26,9 +26,9 @@ import { type HandlerWrapper, handlerWrappers } from './runner.js'
 
 /** The options of {@link instrument}. */
 export interface InstrumentOptions {
-  /** The global provider by default, which must already be set. */
+  /** The provider for metrics. By default the global one, which must be set before `instrument` is called. */
   readonly meterProvider?: MeterProvider | undefined
-  /** The global provider by default. */
+  /** The provider for spans. By default the global one. */
   readonly tracerProvider?: TracerProvider | undefined
   /** Whether to create a span for each handler call. True by default. */
   readonly spans?: boolean | undefined
@@ -63,7 +63,7 @@ function createInstruments(meter: Meter, families: readonly MetricFamily[]): Con
     const create = kind === 'gauge' ? 'createObservableGauge' : 'createObservableCounter'
     const operation = OPERATIONS.get(otelName)
     const extra = operation === undefined ? {} : { 'messaging.operation.name': operation }
-    // OpenTelemetry has no observable histogram.
+    // OpenTelemetry has no observable histogram, so export a histogram's count and sum as two counters.
     for (const field of kind === 'histogram' ? (['count', 'sum'] as const) : [undefined]) {
       const options = { description: help, unit: field === 'count' ? '{operation}' : unit }
       meter[create](field ? `${otelName}.${field}` : otelName, options).addCallback((result) => {
@@ -106,8 +106,8 @@ function withSpans(tracer: Tracer, labels: Sample['labels']): HandlerWrapper {
 }
 
 /**
- * Exports a consumer's metrics, and creates a span for each handler call of later runs. Consumers can share providers.
- * A second call replaces the first.
+ * Exports a consumer's metrics, and creates a span for each handler call of any `run` or `runBatches` that starts
+ * afterwards. Consumers can share providers. A second call for the same consumer replaces the first.
  */
 export function instrument(consumer: Consumer<unknown, unknown>, options: InstrumentOptions = {}): void {
   checkNames(options, 'meterProvider', 'tracerProvider', 'spans')
@@ -124,7 +124,7 @@ export function instrument(consumer: Consumer<unknown, unknown>, options: Instru
   }
 }
 
-/** Stops exporting a consumer's metrics. A run in progress keeps creating spans. */
+/** Stops exporting a consumer's metrics. A `run` or `runBatches` in progress keeps creating spans. */
 export function uninstrument(consumer: Consumer<unknown, unknown>): void {
   setsByConsumer.get(consumer)?.delete(consumer)
   handlerWrappers.delete(consumer)

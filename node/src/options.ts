@@ -11,7 +11,7 @@ import { isPlainObject, typeName } from './partition.js'
 export interface StopOptions {
   /** Aborting it calls {@link Consumer.stop}, so the operation ends without an error and the consumer closes. */
   readonly signal?: AbortSignal | undefined
-  /** The time limit of that stop. 10,000 by default. */
+  /** The time limit of the graceful stop that `signal` triggers, in milliseconds. 10,000 by default. */
   readonly stopTimeoutMs?: number | undefined
 }
 
@@ -68,7 +68,7 @@ export function checkNames(input: object, ...names: string[]): void {
   }
 }
 
-/** Checks the names and types of wait options. The addon checks the timeout's range. */
+/** Checks the option names, and the types of `timeoutMs` and `signal`. The addon checks the timeout's range. */
 export function checkWait(input: { timeoutMs?: unknown; signal?: unknown }, ...more: string[]): void {
   checkNames(input, 'timeoutMs', ...more)
   const { timeoutMs, signal } = input
@@ -102,7 +102,9 @@ export function warnOfUnknownFields(call: string, input: unknown, ...names: stri
   }
 }
 
-/** Warns about an argument after the last one that a call takes, such as another client's options. */
+/**
+ * Warns about an argument after the last one that a call takes, such as options in the style of another client library.
+ */
 export function warnOfExtraArguments(call: string, extra: readonly unknown[], remedy: string): void {
   if (extra[0] !== undefined) warnOnce(`${call} ignores its extra argument, ${typeName(extra[0])}; ${remedy}`)
 }

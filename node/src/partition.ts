@@ -46,7 +46,7 @@ export class TopicPartition {
  */
 export type Partition = number | { readonly topic: string; readonly partition: number }
 
-/** A whole number from 0 to 2^64 - 1. A string has decimal digits only, as `JSON.stringify` writes offsets. */
+/** A whole number from 0 to 2^64 - 1. A string must have only decimal digits, like this package's offsets in JSON. */
 export type Offset = bigint | number | string
 
 /** Offsets by partition. An object's keys are partition numbers or, as in JSON, names such as `orders-3`. */
@@ -126,7 +126,7 @@ export function offset(input: unknown): bigint {
   if (typeof input === 'number') {
     if (!Number.isSafeInteger(input)) {
       throw new InvalidArgumentError(
-        `${input} is not accepted: an offset must be a whole number, and a bigint from 2**53 on`,
+        `${input} is not accepted: an offset must be a whole number; pass a bigint for 2**53 or more`,
       )
     }
   } else if (typeof input !== 'bigint') {

@@ -1,5 +1,6 @@
 /**
- * The loop behind polls, iteration, handlers and `close`: it steps the addon, waits, and runs rebalance listeners.
+ * The loop behind polls, iteration, handlers and `close`: it calls the addon's `next` repeatedly, and waits or runs
+ * rebalance listeners as the result directs.
  *
  * @module
  */
@@ -13,13 +14,13 @@ import { partitions, type TopicPartition } from './partition.js'
 import { Batch, type BatchOwner, Chunk } from './records.js'
 import type { State } from './state.js'
 
-/** The consumer, as far as the poll loop needs it. */
+/** The members of the consumer that the poll loop uses. */
 interface Consumer extends BatchOwner {
   readonly state: State
   rawListeners(event: 'assigned' | 'revoked' | 'lost'): unknown[]
 }
 
-/** An operation that the addon advances step by step. */
+/** A poll, iteration or handler run in the addon, which advances by one step with each call of its `next` method. */
 type Operation = native.Poller | native.Runner
 
 /** The async context of running listeners. It identifies their poller, so that reentrant polls can be rejected. */
@@ -30,7 +31,10 @@ interface ListenerContext {
 const listenerContext = new AsyncLocalStorage<ListenerContext>()
 let activeListeners = 0
 
-/** Builds a step's result, from a record index in the last chunk or from newly dequeued records. */
+/**
+ * Builds the record or batch to return. `found` is a record's index in the chunk that the addon copied last, or
+ * `'records'` if new records must be taken from the addon.
+ */
 type Build<T> = (found: number | 'records') => T
 
 export class PollDriver {
@@ -38,11 +42,11 @@ export class PollDriver {
   readonly #keepAlive: KeepAlive
   readonly #deserializers: Deserializers<unknown, unknown> | undefined
   readonly #begin: () => void
-  /** Errors of listeners that outlasted the timeout of their call. The next call throws them. */
+  /** Errors of rebalance listeners that failed after their poll had timed out. Later polls or `close` throw them. */
   readonly #lateErrors: unknown[] = []
-  /** Set once `close` has returned: starts the delivery of the events that remain. */
+  /** Creates a poller for the rebalance events that are still undelivered. Set once `close` has returned. */
   #remainingEvents: (() => native.Poller) | undefined
-  /** Given to batches, which must not keep their consumer alive. */
+  /** A weak reference to the consumer for its batches, which must not keep it from being garbage collected. */
   readonly weak: WeakRef<Consumer>
 
   constructor(
@@ -68,7 +72,7 @@ export class PollDriver {
     return new Chunk(buffers[0]!, buffers[1]!, this.#deserializers)
   }
 
-  /** Returns the next item if it is available without waiting or running listeners. */
+  /** Returns the next record or batch if it is available without waiting or running listeners. */
   tryNext<T>(poller: native.Poller, build: Build<T>): IteratorYieldResult<T> | undefined {
     if (this.#lateErrors.length > 0) return undefined
     const found = poller.next()
@@ -77,8 +81,8 @@ export class PollDriver {
   }
 
   /**
-   * Steps until an item is available or the operation ends. Records are dequeued and returned synchronously, so an
-   * error or abort loses none. Listeners that are running at an abort continue in the background.
+   * Advances the poller until a record or batch is available or the operation ends. Records are dequeued and returned
+   * synchronously, so an error or abort loses none. Listeners that are running at an abort continue in the background.
    */
   async next<T>(
     poller: native.Poller,
@@ -107,14 +111,17 @@ export class PollDriver {
     }
   }
 
-  /** Steps a handler run until it ends. Listeners are not awaited, so that jobs start and time out while they run. */
+  /**
+   * Advances a handler run until it ends. Rebalance listeners are not awaited, so that handler calls can still start
+   * and time out while a listener runs.
+   */
   async run(runner: native.Runner, onEvent: (event: number) => void, onError: (error: unknown) => void): Promise<void> {
     const outer = listenerContext.getStore()?.poller
     if (outer !== undefined) runner.nestIn(outer.caller())
     this.#begin()
     this.#throwLateError()
     for (;;) {
-      // Let calls that have returned report their outcome before the next one can block the thread.
+      // Let finished handlers report their outcome first, because the next handler may block the thread.
       await Promise.resolve()
       while (shouldYield()) await yieldToEventLoop()
       const found = runner.next()
@@ -130,7 +137,10 @@ export class PollDriver {
     if (listenerContext.getStore()?.poller === poller) poller.rejectReentrant()
   }
 
-  /** Delivers the events that precede a cooperative close. Errors are deferred, so that the close continues. */
+  /**
+   * Runs the rebalance listeners before a consumer in a cooperative group closes, while they can still commit. Their
+   * errors are thrown later, so that the close continues.
+   */
   async revokeBeforeClose(poller: native.Poller, deadline: number): Promise<void> {
     const errors = this.#lateErrors.splice(0)
     await this.next(poller, noop, undefined, deadline).catch((error: unknown) => errors.push(error))
@@ -142,7 +152,10 @@ export class PollDriver {
     this.#lateErrors.push(error)
   }
 
-  /** Delivers the last events of a closed consumer. Events that remain at the deadline follow when the running listener ends. */
+  /**
+   * Delivers the last rebalance events of a closed consumer. If a listener is still running at the deadline, the
+   * remaining events are delivered in the background after it ends.
+   */
   async close(poller: native.Poller, deadline: number, remainingEvents: () => native.Poller): Promise<void> {
     await this.next(poller, noop, undefined, deadline)
     this.#remainingEvents = remainingEvents

@@ -40,7 +40,7 @@ class SnapshotMetric {
   reset(): void {}
 }
 
-/** Chooses how an `AggregatorRegistry` combines the series of cluster workers. */
+/** Chooses how an `AggregatorRegistry` combines the series of the worker processes of `node:cluster`. */
 function aggregatorOf({ name, kind, unit, labelNames }: MetricFamily): Aggregator {
   if (/_(live|ready)$/.test(name)) return 'min'
   return kind === 'gauge' && (unit === 's' || labelNames.includes('partition')) ? 'max' : 'sum'

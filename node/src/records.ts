@@ -58,8 +58,9 @@ export class Chunk {
     if (index.byteOffset % 8 !== 0) this.index = index = Buffer.from(new Uint8Array(index).buffer)
     this.words = new Uint32Array(index.buffer, index.byteOffset, index.length >> 2)
     this.longs = new BigUint64Array(index.buffer, index.byteOffset, index.length >> 3)
-    // Transferring one value to another thread would detach all its neighbours. Node itself protects external buffers from
-    // that. Marking one again gives it a detach key, and Node 24 and later abort when they detach it at exit.
+    // Transferring one value's `ArrayBuffer` to another thread would detach the other records that share it, so forbid
+    // that. External buffers are already untransferable. Marking one again gives it a detach key, which makes Node 24
+    // and later abort when they detach the buffer at exit.
     const isExternal = (this.words[5]! & 1) === 1
     if (!isExternal) markAsUntransferable(bytes.buffer)
     this.#memory = bytes.buffer
@@ -76,7 +77,7 @@ export class Chunk {
     return all
   }
 
-  /** A view of some of the bytes. Faster than `subarray`, which looks the underlying buffer up each time. */
+  /** A view of a range of the data buffer. Faster than `subarray`, which looks the underlying buffer up each time. */
   view(from: number, to: number): Buffer {
     return new BufferView(this.#memory, this.#start + from, to - from)
   }
@@ -87,8 +88,8 @@ export class Chunk {
   }
 
   /**
-   * Decodes a range as one string if each byte is one character. Slicing it is five times as fast as decoding each
-   * value.
+   * Decodes a range of the data buffer as one string, or returns `undefined` unless each byte is one character. Slicing
+   * that string is five times as fast as decoding each value.
    */
   text(from: number, to: number, encoding: BufferEncoding): string | undefined {
     const plain =
@@ -96,7 +97,7 @@ export class Chunk {
     return plain ? this.bytes.toString('latin1', from, to) : undefined
   }
 
-  /** The position in `words` of the part that contains record `i`. */
+  /** The position in `words` of the entry for record `i`'s part: the consecutive records from one fetch response. */
   part(i: number): number {
     return HEAD + PART * (this.words[this.first + RECORD * i + 5]! % CONTROL)
   }
@@ -150,8 +151,8 @@ function chunkOf(fields: RecordFields<unknown, unknown>): Chunk {
  * records. You may modify them, and the change is visible through every reference to this record.
  *
  * Compare records with {@link Record.equals} or with a test framework's deep equality. The fields are getters, so a
- * spread or a structured clone is empty: use {@link Record.detach} for a copy, {@link Record.toJSON} for plain data,
- * and {@link Record.pack} for another thread.
+ * spread or a structured clone of a record is empty: use {@link Record.detach} for a copy, {@link Record.toJSON} for
+ * plain data, and {@link Record.pack} for another thread.
  *
  * For tests, construct one with `new Record({ topic: 'orders', partition: 0, offset: 7n, value: '…' })`. Such a record
  * cannot be committed.
@@ -313,8 +314,9 @@ export class Record<K = Buffer, V = Buffer> {
 }
 
 /**
- * A type tag that is equal exactly for equal records. Deep equality in Jest, Vitest, Chai and `node:assert` compares type tags and own
- * properties. Own properties would have to be filled in for every record; a tag costs nothing until it is compared.
+ * Returns a `Symbol.toStringTag` value with a hash of the records, so that deep equality compares their contents. Jest,
+ * Vitest, Chai and `node:assert` compare that tag and own properties. Own properties would have to be filled in for
+ * every record, whereas the tag costs nothing until it is read.
  */
 function contentTag(type: string, records: Iterable<Record<unknown, unknown>>): string {
   const hash = createHash('sha256')
@@ -322,7 +324,7 @@ function contentTag(type: string, records: Iterable<Record<unknown, unknown>>): 
   return `${type} ${hash.digest('base64url')}`
 }
 
-/** The consumer, as far as its batches need it. @internal */
+/** The consumer method that a batch calls. @internal */
 export interface BatchOwner {
   owned(batch: Batch<unknown, unknown>): Batch<unknown, unknown>
 }
@@ -372,7 +374,7 @@ export class Batch<K = Buffer, V = Buffer> implements Iterable<Record<K, V>> {
   /**
    * Build a batch from the records of one consumer, or from records constructed for a test.
    *
-   * Committing it commits each partition up to its highest offset.
+   * Committing the batch commits each partition up to its highest offset in the batch.
    */
   static from<K = Buffer, V = Buffer>(records: Iterable<Record<K, V>>): Batch<K, V> {
     const spans: Span[] = []
@@ -429,12 +431,15 @@ export class Batch<K = Buffer, V = Buffer> implements Iterable<Record<K, V>> {
     return new Batch(spans, this.#consumer)
   }
 
-  /** Splits the batch into runs of records that come from the same fetch of the same partition. @internal */
+  /**
+   * Splits the batch into parts: ranges of consecutive records that come from the same fetch of the same partition.
+   * @internal
+   */
   _parts(): Span[] {
     return this.#spans.flatMap(({ chunk, from, to }) => {
       const parts: Span[] = []
       for (let i = from; i < to;) {
-        // Word 7 of a part is its end record index.
+        // Word 7 of a part's index entry is the index after its last record.
         const end = Math.min(chunk.words[chunk.part(i) + 7]!, to)
         parts.push({ chunk, from: i, to: end })
         i = end
@@ -447,8 +452,8 @@ export class Batch<K = Buffer, V = Buffer> implements Iterable<Record<K, V>> {
    * Every record's value, in order, as buffers or decoded strings: `batch.values('utf8').map((text) =>
    * JSON.parse(text))`. A deserializer applies unless you pass an encoding.
    *
-   * For ASCII data, strings are much faster than buffers. They are then slices of one large string and keep all of it
-   * in memory, so use `record.value.toString()` for values that you retain.
+   * For ASCII data, strings are much faster than buffers. The strings are then slices of one large string and keep all
+   * of it in memory, so use `record.value.toString()` for values that you retain.
    */
   values(): V[]
   values(encoding: BufferEncoding): string[]
@@ -517,7 +522,7 @@ export class Batch<K = Buffer, V = Buffer> implements Iterable<Record<K, V>> {
     return withJson(new Map([...all].map(([partition, spans]) => [partition, new Batch(spans, this.#consumer)])))
   }
 
-  /** The last record of each part: all that a commit needs. @internal */
+  /** The last record of each range from {@link Batch._parts}, which is all that a commit needs. @internal */
   _last(): RecordRef[] {
     return this._parts().map(({ chunk, to }) => ({ index: chunk.index, record: to - 1 }))
   }
@@ -535,8 +540,8 @@ export class Batch<K = Buffer, V = Buffer> implements Iterable<Record<K, V>> {
   /**
    * The group membership under which these records were read, for a transactional offset commit.
    *
-   * The broker rejects it after a rebalance. It is `undefined` if the batch is empty, was read without a group, or was
-   * built with {@link Batch.from}.
+   * After a rebalance, the broker rejects a commit that uses this membership. The result is `undefined` if the batch is
+   * empty, was read without a group, or was built with {@link Batch.from}.
    */
   groupMetadata(): GroupMetadata | undefined {
     return this.#consumer && this.#spans[0]?.chunk.member()

@@ -1,15 +1,18 @@
 /**
- * Finds unfinished work in the result of a handler, so that its record is not committed too early.
+ * Finds promises and lazy iterators in the return value of a handler, so that its record is not committed too early.
  *
  * @module
  */
 
 import { types } from 'node:util'
 
-/** A function returned work that nothing will run. It ends the run, so that `onFailure` cannot skip the record. */
+/**
+ * A handler or `onFailure` returned a generator or lazy iterator, whose code nothing will run. This error ends the run
+ * instead of going to `onFailure`, which could commit the unprocessed record.
+ */
 export class DeferredWorkError extends TypeError {}
 
-/** A larger set or map is searched only if its first value is a promise or lazy iterator. */
+/** A set or map with more entries than this is searched only if its first value is a promise or lazy iterator. */
 const SMALL_COLLECTION = 32
 
 function isThenable(value: unknown): value is PromiseLike<unknown> {
@@ -26,7 +29,7 @@ function isWork(value: unknown): boolean {
   return mayHoldWork(value) && (isThenable(value) || isLazy(value))
 }
 
-/** Returns the items of a collection that may contain work. */
+/** Returns the values of an array, set or map that must be searched for promises and lazy iterators. */
 function itemsOf(value: object): Iterable<unknown> {
   if (Array.isArray(value)) return value as unknown[]
   if (!types.isSet(value) && !types.isMap(value)) return []
@@ -34,7 +37,7 @@ function itemsOf(value: object): Iterable<unknown> {
   return value.size <= SMALL_COLLECTION || isWork(value.values().next().value) ? value.values() : []
 }
 
-/** Returns false for a result that needs no {@link complete}. */
+/** Returns true if a handler's result is an object, which {@link complete} must search for promises. */
 export function mayHoldWork(result: unknown): result is object {
   return typeof result === 'object' && result !== null
 }

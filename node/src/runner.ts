@@ -1,5 +1,6 @@
 /**
- * Calls a handler for the jobs that the engine schedules. The engine also owns ordering, retries, timeouts and offsets.
+ * Calls the application's handler for `run` and `runBatches`. The engine schedules jobs, each of which is a sequence of
+ * handler calls made one at a time. It also controls ordering, retries, timeouts and offsets.
  *
  * @module
  */
@@ -12,23 +13,27 @@ import type { PollDriver } from './poll.js'
 import { type Batch, type Chunk, Record } from './records.js'
 import { complete, DeferredWorkError, mayHoldWork } from './results.js'
 
-// The outcome of a job's last call. These constants match `bindings/node/src/runner.rs`.
+// The outcome of a job's last handler call, as reported to the addon. These constants match
+// `bindings/node/src/runner.rs`.
 const NOT_CALLED = 0
 const SUCCEEDED = 1
 const FAILED = 2
 const UNCHANGED = 3
 
-/** The job has ended. */
+/** The job has no more handler calls to make. */
 const EXIT = -1
-/** The job's record is not in a cached chunk yet. */
+/** The next record has not been copied from the addon yet: call `load`. */
 const LOAD = -2
-/** Call the handler with a copy of the job's item. */
+/** Call the handler with a new copy of the record or batch, instead of a cached record. */
 const HANDLE = -3
 /** Call the failure callback. */
 const REPORT = -4
-/** The job's item ends the run. */
+/** The record or batch has failed for the last time, which ends the run with `HandlerFailedError`. */
 const FAIL = -5
-/** Any other action is the location of a record to handle: its chunk's slot, followed by this many bits of index. */
+/**
+ * An action of 0 or more locates a cached record to handle. This many low bits are the record's index in its chunk, and
+ * the higher bits are the chunk's index in `#chunks`.
+ */
 const INDEX_BITS = 8
 
 type Item = Record<unknown, unknown> | Batch<unknown, unknown>
@@ -36,10 +41,13 @@ type Item = Record<unknown, unknown> | Batch<unknown, unknown>
 /** Adds behaviour, such as a span, to every call of a handler. */
 export type HandlerWrapper = <T extends Item>(handler: Handler<T>) => Handler<T>
 
-/** The wrapper of each instrumented consumer. A run looks it up once. */
+/** The handler wrapper of each consumer that `instrument` traces. A run looks it up once, when it starts. */
 export const handlerWrappers = new WeakMap<object, HandlerWrapper>()
 
-/** Creates its signal on first use, because an `AbortController` costs more than the rest of a call. */
+/**
+ * The context of one handler call. It creates its signal on first use, because an `AbortController` costs more than the
+ * rest of a call.
+ */
 class CallContext implements HandlerContext {
   #controller: AbortController | undefined
 
@@ -60,12 +68,12 @@ class CallContext implements HandlerContext {
 /** One call of `run` or `runBatches`. */
 export class Runner<T extends Item> {
   readonly #advance: (slotAndOutcome: number) => number
-  /** The call in progress of each job, by job slot. */
+  /** The context of each handler call in progress, indexed by the slot (the numeric id) that the addon gave its job. */
   readonly #calls: (CallContext | undefined)[] = []
-  /** The cached chunks, by chunk slot. */
+  /** The chunks of records that were copied from the addon, at the indexes that its chunk cache chose. */
   readonly #chunks: Chunk[] = []
   #failure: HandlerFailedErrorOptions | undefined
-  /** The error of a listener, of the addon or of unfinished work that ended the run. */
+  /** The error that ended the run early: from a rebalance listener, from the addon, or a `DeferredWorkError`. */
   #interruption: { error: unknown } | undefined
   #ended = false
 
@@ -105,7 +113,7 @@ export class Runner<T extends Item> {
     this.runner.cancel()
   }
 
-  /** Runs one job until the engine has no more work for it. */
+  /** Makes one job's handler calls, one after another, until the engine has no more records for the job. */
   async #work(slot: number): Promise<void> {
     const { handler, onFailure } = this
     let outcome = NOT_CALLED
@@ -127,7 +135,7 @@ export class Runner<T extends Item> {
       }
       const context = (this.#calls[slot] = new CallContext(attempt))
       try {
-        // Awaiting a synchronous handler too makes the jobs take turns.
+        // Await even a synchronous handler's result, so that concurrent jobs take turns.
         const result = await (action === REPORT ? onFailure!(item, cause, context) : handler(item, context))
         if (mayHoldWork(result)) await complete(result)
         outcome = SUCCEEDED
@@ -138,7 +146,8 @@ export class Runner<T extends Item> {
       }
       this.#calls[slot] = undefined
       if (!shouldYield()) continue
-      // Report the outcome first, so that the wait does not count towards the handler timeout.
+      // Report the outcome before yielding to the event loop, so that the wait does not count towards the handler
+      // timeout.
       this.runner.finish(slot, outcome === SUCCEEDED)
       outcome = NOT_CALLED
     }

@@ -10,7 +10,7 @@ import { ClosedError, MaxPollIntervalError, RebalancingError } from './errors.js
 import { onAbort, yieldToEventLoop } from './eventloop.js'
 import type { Record } from './records.js'
 
-/** The consumer, as far as its stream needs it. @internal */
+/** The consumer operations that a `RecordStream` uses. @internal */
 export interface StreamSource<K, V> {
   readonly records: AsyncIterator<Record<K, V>>
   /** Aborts when a graceful stop begins. */
@@ -33,7 +33,8 @@ export class RecordStream<K = Buffer, V = Buffer> extends Readable {
 
   /** @internal */
   constructor(source: StreamSource<K, V>) {
-    // The engine prefetches. A second buffer here would deliver records after their partition is revoked or paused.
+    // Do not buffer here, because the engine already prefetches. A stream buffer would deliver records after their
+    // partition is revoked or paused.
     super({ objectMode: true, highWaterMark: 0 })
     this.#source = source
     this.#removeStopListener = onAbort(source.stopping, () => void this.#drain())
@@ -79,10 +80,10 @@ export class RecordStream<K = Buffer, V = Buffer> extends Readable {
 
   /**
    * Ends the stream before the consumer closes, so that a stage that collects records can flush and acknowledge them.
-   * One more iterator step runs the `revoked` listeners.
+   * It then reads from the iterator once more, because the `revoked` listeners run inside that call.
    */
   async #drain(): Promise<void> {
-    // A record may be dequeued and not yet pushed.
+    // Yield first, so that a record that was already dequeued is pushed before the stream ends.
     await yieldToEventLoop()
     this.#end()
     this._read()

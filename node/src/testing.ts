@@ -45,19 +45,22 @@ export interface ClusterOptions {
    * The number of brokers, 3 by default. A single broker runs standalone and responds differently to a few commands.
    */
   readonly brokers?: number
-  /** The protocol and behaviour of the brokers: 2 is that of current brokers. 1 by default, and required for subscription groups. */
+  /**
+   * The brokers' wire protocol version, which also selects their behaviour. Current brokers use 2. The default is 1,
+   * which `subscriptionGroups` requires.
+   */
   readonly wireVersion?: 1 | 2
-  /** Wire v2: the record layout. 3 by default. */
+  /** With `wireVersion: 2`, the version of the record format. 3 by default. */
   readonly recordVersion?: 2 | 3
-  /** Wire v2: the time limit of a request. 30,000 by default. */
+  /** With `wireVersion: 2`, the brokers' time limit for a request. 30,000 by default. */
   readonly requestTimeoutMs?: number
-  /** Wire v2: the time after which an open transaction is aborted. 60,000 by default. */
+  /** With `wireVersion: 2`, the time after which an open transaction is aborted. 60,000 by default. */
   readonly transactionTimeoutMs?: number
   /** The time without a heartbeat after which a member expires. 10,000 by default. */
   readonly sessionTimeoutMs?: number
   /** The interval at which coordinators check for expired members. 5,000 by default. */
   readonly expiryCheckMs?: number
-  /** Use the delays of real brokers as the defaults of the next six options. `false` by default. */
+  /** Use the delays of real brokers as the defaults of `leaderElectionMs` to `recoveryMs`. `false` by default. */
   readonly realistic?: boolean
   /** The time until a failed leader is replaced. 500 by default, or 5,000 if `realistic`. */
   readonly leaderElectionMs?: number
@@ -73,9 +76,12 @@ export interface ClusterOptions {
   readonly recoveryMs?: number
   /** The idle time after which a connection is closed. 60,000 by default. */
   readonly idleTimeoutMs?: number
-  /** Wire v2: enable cooperative groups. `false` by default. */
+  /** With `wireVersion: 2`, enable cooperative groups. `false` by default. */
   readonly cooperativeGroups?: boolean
-  /** Enable subscription groups, which no released broker supports. `false` by default. */
+  /**
+   * Enable the `subscription` group protocol, in which members can change their topics. No released broker supports it.
+   * `false` by default.
+   */
   readonly subscriptionGroups?: boolean
   /** The port of the first broker. By default, any free ports are used. */
   readonly port?: number
@@ -85,7 +91,7 @@ export interface ClusterOptions {
   readonly advertised?: Readonly<Record<number, string>>
 }
 
-/** The type of each option or, for a number, its maximum. */
+/** For validation: the maximum of each numeric option, and the `typeof` result of each other option. */
 const OPTIONS = {
   brokers: 2 ** 32 - 1,
   wireVersion: Number.MAX_SAFE_INTEGER,
@@ -273,7 +279,7 @@ export class EmbeddedCluster extends ClusterCommands implements AsyncDisposable 
     return (await this._call('requests', {})) as Request[]
   }
 
-  /** Block the next request with this command until the hold is released. */
+  /** Make the brokers block the next request with this command until the returned {@link Hold} is released. */
   async hold(command: string): Promise<Hold> {
     return new Hold(this, (await this._call('hold', { command })) as number)
   }
@@ -291,7 +297,7 @@ export class EmbeddedCluster extends ClusterCommands implements AsyncDisposable 
       while (!isEnded && !(await condition())) await sleep(5)
     }
     try {
-      // Apply the timeout from outside, because an async condition may never settle.
+      // Time out around the whole loop, because an async condition may never resolve.
       await withTimeout(holds(), { timeoutMs }, `timed out after ${timeoutMs} ms waiting for ${String(condition)}`)
     } finally {
       isEnded = true
@@ -304,7 +310,7 @@ export class EmbeddedCluster extends ClusterCommands implements AsyncDisposable 
   }
 }
 
-/** Blocks the next request with a given command. */
+/** A fault that makes the brokers block the next request with a given command until `release` is called. */
 export class Hold implements AsyncDisposable {
   readonly #cluster: EmbeddedCluster
   readonly #hold: number
@@ -364,7 +370,9 @@ function recordArgs(records: Iterable<NewRecord>): { key: Buffer; value: Buffer 
     const { key, value } = (record ?? {}) as { key?: unknown; value?: unknown }
     const [keyBytes, valueBytes] = [key === undefined ? Buffer.alloc(0) : bytes(key), bytes(value)]
     if (keyBytes !== undefined && valueBytes !== undefined) return { key: keyBytes, value: valueBytes }
-    throw new TypeError(`record ${i} must be bytes, a string, or a key and a value of these, not ${typeName(record)}`)
+    throw new TypeError(
+      `record ${i} must be bytes, a string, or { key, value } with bytes or strings, not ${typeName(record)}`,
+    )
   })
 }
 
@@ -445,7 +453,7 @@ export class TransactionalWriter {
   async sendOffsets(metadata: GroupMetadata, next: Offsets): Promise<void> {
     const entries = offsets(next)
     if (entries === undefined)
-      throw new TypeError(`offsets must be a Map or an object by partition, not ${typeName(next)}`)
+      throw new TypeError(`offsets must be a Map or an object keyed by partition, not ${typeName(next)}`)
     await keepAlive.wait(this.#native.sendOffsets(metadata, entries))
   }
 
@@ -467,7 +475,8 @@ export class TransactionalWriter {
   /**
    * Run a function in a transaction, which is committed if the function succeeds and aborted if it fails.
    *
-   * A rejected commit also aborts it. After `CommitOutcomeUnknownError` it is not aborted: call `commit` again.
+   * The transaction is also aborted if the broker rejects the commit. After `CommitOutcomeUnknownError` it is not
+   * aborted: call `commit` again.
    */
   async transaction<T>(run: (writer: this) => T | Promise<T>): Promise<T> {
     await this.begin()
