@@ -58,4 +58,5 @@ pub use options::{ClusterConfig, Options, SubscriptionGroups};
 pub use state::faults::Hold;
 pub use state::journal::Request;
 pub use state::subscriptions::{SubscriptionGroupView, SubscriptionMemberView};
+pub use state::write_fault::WriteOutcome;
 pub use writer::{TransactionalWriter, WriterError};

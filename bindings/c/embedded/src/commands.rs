@@ -337,6 +337,17 @@ pub extern "C" fn cursus_embedded_expire_member(
     execute(cluster, "expire_member", arguments![group, member])
 }
 
+/// Fails the write of a cooperative group's next membership change. `outcome` is `lost` or `stored`: whether the change
+/// reaches the log anyway. The group is unavailable until its coordinator restarts or moves.
+#[unsafe(no_mangle)]
+pub extern "C" fn cursus_embedded_fail_membership_write(
+    cluster: Option<&cursus_embedded_t>,
+    group: Text<'_>,
+    outcome: Text<'_>,
+) -> Option<Box<cursus_embedded_error_t>> {
+    execute(cluster, "fail_membership_write", arguments![group, outcome])
+}
+
 /// Answers the next `times` requests of a command with this error, without executing them.
 #[unsafe(no_mangle)]
 pub extern "C" fn cursus_embedded_fail_next(
@@ -389,7 +400,7 @@ pub extern "C" fn cursus_embedded_repeat_reply(
     execute(cluster, "repeat_reply", arguments![command, times])
 }
 
-/// Cancels all pending request faults except holds.
+/// Cancels all pending request faults and write faults, but no holds.
 #[unsafe(no_mangle)]
 pub extern "C" fn cursus_embedded_clear_faults(
     cluster: Option<&cursus_embedded_t>,

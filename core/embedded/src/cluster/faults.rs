@@ -4,6 +4,7 @@ use super::handle::Cluster;
 use super::lookup;
 use crate::error::ControlError;
 use crate::state::faults::Hold;
+use crate::state::write_fault::WriteOutcome;
 
 impl Cluster {
     /// Answers the next `times` requests of a command, on any broker, with `ERROR: ` and this text instead of executing
@@ -75,9 +76,30 @@ impl Cluster {
         })
     }
 
-    /// Cancels all pending request faults except holds.
+    /// Fails the log write of a group's next cooperative membership change: a join, leave, release or session timeout.
+    ///
+    /// The coordinator then answers the group's heartbeats, fetches and commits with `coordinator_not_available` until it
+    /// replays its log. A restart, a failover and [`move_coordinator`](Self::move_coordinator) each cause that replay.
+    ///
+    /// # Errors
+    ///
+    /// No such group.
+    pub fn fail_membership_write(&self, group: &str, outcome: WriteOutcome) -> Result<(), ControlError> {
+        self.control(|state| {
+            let existing = state.groups.names().cloned().collect();
+            let found = state.groups.find(group);
+            let found = found.map_err(|_| ControlError::NoGroup { group: group.to_owned(), existing })?;
+            found.write_fault.set_next(Some(outcome));
+            Ok(())
+        })
+    }
+
+    /// Cancels all pending request faults and write faults, but no holds.
     pub fn clear_faults(&self) {
-        self.shared().change(|state| state.faults.clear());
+        self.shared().change(|state| {
+            state.faults.clear();
+            state.groups.clear_write_faults();
+        });
     }
 
     /// Blocks the next request of a command, on any broker, until the [`Hold`] is released or dropped. Each hold blocks

@@ -484,6 +484,19 @@ pub const TABLE: &[Command] = &[
         run: Run::Now(|session, args| done(session.cluster.expire_member(&args.text("group")?, &args.text("member")?))),
     },
     Command {
+        name: "fail_membership_write",
+        arguments: &[GROUP, optional("outcome", Kind::Text, "lost")],
+        about: "Fails the write of a cooperative group's next membership change, which is `lost` or `stored` anyway.",
+        answer: Answer::Nothing,
+        run: Run::Now(|session, args| {
+            done(
+                session
+                    .cluster
+                    .fail_membership_write(&args.text("group")?, args.optional("outcome")?.unwrap_or_default()),
+            )
+        }),
+    },
+    Command {
         name: "committed",
         arguments: &[GROUP, TOPIC],
         about: "A group's committed offsets in a topic, by partition.",
@@ -561,7 +574,7 @@ pub const TABLE: &[Command] = &[
     Command {
         name: "clear_faults",
         arguments: &[],
-        about: "Cancels all pending request faults except holds.",
+        about: "Cancels all pending request faults and write faults, but no holds.",
         answer: Answer::Nothing,
         run: Run::Now(|session, _| {
             session.cluster.clear_faults();

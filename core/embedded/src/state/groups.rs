@@ -12,6 +12,7 @@ use tokio::time::Instant;
 
 use super::cooperative::Ownership;
 use super::registration::Registration;
+use super::write_fault::WriteFault;
 use super::{patterns, sticky};
 use crate::quote::quote;
 
@@ -28,7 +29,7 @@ pub(crate) enum Refusal {
     UnregisteredTopic { actual: String },
     CooperativeRequired,
     Fenced,
-    Releasing,
+    Unavailable,
 }
 
 impl fmt::Display for Refusal {
@@ -52,7 +53,7 @@ impl fmt::Display for Refusal {
             Self::UnregisteredTopic { actual } => write!(f, "topic_not_assigned_to_group actual={actual}"),
             Self::CooperativeRequired => f.write_str("cooperative_protocol_required"),
             Self::Fenced => f.write_str("cooperative_fenced"),
-            Self::Releasing => f.write_str("coordinator_not_available"),
+            Self::Unavailable => f.write_str("coordinator_not_available"),
         }
     }
 }
@@ -129,6 +130,7 @@ pub(crate) struct Group {
     grace_until: Option<Instant>,
     /// Accepted joins and leaves, with the time at which each takes effect.
     pending: Vec<(Instant, Change)>,
+    pub(crate) write_fault: WriteFault,
 }
 
 /// A membership change.
@@ -155,6 +157,7 @@ impl Group {
             commits: BTreeMap::new(),
             grace_until: None,
             pending: Vec::new(),
+            write_fault: WriteFault::default(),
         }
     }
 
@@ -175,7 +178,7 @@ impl Group {
                 }
                 Change::Leaves(member) => drop(self.members.remove(&member)),
                 Change::Ownership(ownership) => {
-                    self.install(ownership, at);
+                    self.write_fault.write(ownership).into_iter().for_each(|stored| self.install(stored, at));
                     continue;
                 }
             }
@@ -394,8 +397,9 @@ impl Groups {
         let pending = found.and_then(Group::pending_ownership);
         match (found.and_then(|found| found.cooperative.as_ref()), token) {
             (None, None) => Ok(()),
+            (_, Some(_)) if found.is_some_and(|found| found.write_fault.awaits_replay()) => Err(Refusal::Unavailable),
             (Some(_), None) => Err(Refusal::CooperativeRequired),
-            (Some(_), Some(token)) if pending.is_some_and(|next| !next.is_valid(token)) => Err(Refusal::Releasing),
+            (Some(_), Some(token)) if pending.is_some_and(|next| !next.is_valid(token)) => Err(Refusal::Unavailable),
             (Some(current), Some(token)) if current.is_valid(token) => Ok(()),
             _ => Err(Refusal::Fenced),
         }
@@ -406,7 +410,7 @@ impl Groups {
     pub(crate) fn join(&mut self, group: &str, member: &str, now: Instant) -> Result<(i64, Vec<u32>), Refusal> {
         let lag = self.lag;
         let found = self.find(group)?;
-        if found.cooperative.is_some() || found.pending_ownership().is_some() {
+        if found.cooperative.is_some() || found.pending_ownership().is_some() || found.write_fault.awaits_replay() {
             return Err(Refusal::CooperativeRequired);
         }
         found.change(Change::Joins(member.to_owned()), now, lag);
@@ -514,21 +518,29 @@ impl Groups {
     }
 
     /// Removes the members that were silent for longer than `timeout` from the groups that `selected` selects, with
-    /// one rebalance per group. Returns whether any were removed.
+    /// one rebalance per group. A cooperative group first stores the removal, like any other membership change. Returns
+    /// whether any member timed out.
     pub(crate) fn expire(&mut self, now: Instant, timeout: Duration, selected: impl Fn(&str) -> bool) -> bool {
         let mut changed = false;
         for (name, group) in &mut self.groups {
             if group.grace_until.is_some_and(|until| now < until)
                 || !selected(name)
                 || group.pending_ownership().is_some()
+                || group.write_fault.awaits_replay()
             {
                 continue;
             }
-            let before = group.members.len();
-            group.members.retain(|_, member| now.duration_since(member.last_seen) <= timeout);
-            if group.members.len() != before {
+            let is_live = |member: &Member| now.duration_since(member.last_seen) <= timeout;
+            if group.members.values().all(is_live) {
+                continue;
+            }
+            changed = true;
+            if let Some(mut next) = group.cooperative.clone() {
+                next.retain(|id| group.members.get(id).is_some_and(is_live), &group.reserved);
+                group.change(Change::Ownership(next), now, self.lag);
+            } else {
+                group.members.retain(|_, member| is_live(member));
                 group.rebalance(now);
-                changed = true;
             }
         }
         changed
@@ -537,8 +549,8 @@ impl Groups {
     /// Removes one member as if its session had just ended.
     pub(crate) fn expire_member(&mut self, group: &str, member: &str, now: Instant) -> bool {
         let Some(found) = self.groups.get_mut(group) else { return false };
-        // Installing a pending change later would bring the member back.
-        if let Some(ownership) = found.pending_ownership().cloned() {
+        // Resolve a pending or failed change first, because installing it later would bring the member back.
+        if let Some(ownership) = found.write_fault.replay().or_else(|| found.pending_ownership().cloned()) {
             found.pending.clear();
             found.install(ownership, now);
         }
@@ -549,11 +561,18 @@ impl Groups {
         gone
     }
 
-    /// Starts the grace period of the selected groups after a coordinator change.
+    /// Starts the grace period of the selected groups after a coordinator change. The new coordinator replays its log,
+    /// which resolves a failed membership write.
     pub(crate) fn on_coordinator_change(&mut self, now: Instant, timeout: Duration, which: impl Fn(&str) -> bool) {
         for (_, group) in self.groups.iter_mut().filter(|(name, _)| which(name)) {
             group.grace_until = Some(now + timeout);
+            group.write_fault.replay().into_iter().for_each(|stored| group.install(stored, now));
         }
+    }
+
+    /// Cancels the injected write failures that have not happened yet.
+    pub(crate) fn clear_write_faults(&mut self) {
+        self.groups.values_mut().for_each(|group| group.write_fault.set_next(None));
     }
 
     /// Simulates a standalone broker's restart, which keeps groups and offsets but loses members and generations.

@@ -20,6 +20,7 @@ pub(crate) mod subscriptions;
 mod timers;
 pub(crate) mod topics;
 pub(crate) mod transactions;
+pub(crate) mod write_fault;
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;

@@ -348,6 +348,7 @@ fn requests(folder: &Path) -> Vec<Value> {
         json!({"do": "wait_for_requests", "command": "JOIN_GROUP", "count": 1}),
         json!({"do": "requests"}),
         json!({"do": "clear_requests"}),
+        json!({"do": "fail_membership_write", "group": "g", "outcome": "stored"}),
         json!({"do": "expire_member", "group": "g", "member": "?"}),
         json!({"do": "hold", "command": "LIST"}),
         json!({"do": "is_held", "hold": 1}),

@@ -4,7 +4,7 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use cursus_consumer::{Batch, Commit, Consumer, ErrorKind, Rebalance, Value};
-use cursus_embedded::{Cluster, TransactionalWriter};
+use cursus_embedded::{Cluster, TransactionalWriter, WriteOutcome};
 
 use super::support::*;
 use crate::common::*;
@@ -85,6 +85,40 @@ async fn expiry_and_the_revocation_timeout_lose_partitions() {
         assert!(event.is_lost());
         assert_eq!(event.done(), Rebalance::Revoked(lost));
         assert_stale(&cluster, &first, &batch).await;
+        finish(&cluster, &[first, second]).await;
+    }
+}
+
+#[tokio::test]
+async fn members_outlast_a_failed_join_or_release_without_duplicates() {
+    for (outcome, fails_release) in
+        [WriteOutcome::Lost, WriteOutcome::Stored].into_iter().flat_map(|it| [(it, false), (it, true)])
+    {
+        let (cluster, first, batch) = busy_member(&[]).await;
+        within_timeout("the commit", first.commit(&batch, None)).await.unwrap();
+        let second = member(&cluster, &[]);
+        let mut revocation = None;
+        if fails_release {
+            second.start_nowait().unwrap();
+            revocation = Some(next_event(&first).await);
+        }
+        cluster.fail_membership_write("g", outcome).unwrap();
+        match revocation {
+            Some(event) => drop(event.done()),
+            None => second.start_nowait().unwrap(),
+        }
+        wait_until("the outage", &first, |first| first.statistics().failing_seconds.is_some()).await;
+        assert_eq!(second.assignment(), []);
+
+        cluster.move_coordinator("g", 0).unwrap();
+        if !fails_release {
+            assert_eq!(next_event(&first).await.done(), Rebalance::Revoked(vec![tp(1)]));
+        }
+        wait_until("the handover", &second, has(1)).await;
+        assert_eq!((first.position(&tp(0)), second.position(&tp(1))), (Some(10), Some(10)));
+        assert_eq!(cluster.group("g").unwrap().members.len(), 2, "{outcome:?}");
+        cluster.fill("t", 2, 1).unwrap();
+        assert_eq!(offsets(&first, 1).await, [10]);
         finish(&cluster, &[first, second]).await;
     }
 }

@@ -1,7 +1,4 @@
 //! JOIN_GROUP, HEARTBEAT and LEAVE_GROUP with `protocol=cooperative`, and the tokens of fetches and commits.
-//!
-//! Not implemented: after a failed write of a membership change, a real coordinator refuses the group until it has
-//! replayed its log.
 
 use cursus_wire::cooperative::{self, Acknowledgement, PartitionId, Token};
 use cursus_wire::reply::Grants;
@@ -58,6 +55,10 @@ pub(super) async fn membership(context: &Context<'_>, command: &str, arguments: 
     if has_changed && context.shared.read(is_busy) && !wait_until_stored(context).await {
         return Err(UNAVAILABLE.into());
     }
+    let has_failed = |state: &State| state.groups.get(names.0).is_some_and(|group| group.write_fault.awaits_replay());
+    if has_changed && context.shared.read(has_failed) {
+        return Err(Refused::from("cannot store the membership change").because("coordinator_error"));
+    }
     let mut json = serde_json::to_value(&reply)?;
     if reply.grants.is_empty() {
         json["grants"].take();
@@ -81,6 +82,9 @@ fn apply(
     let acknowledged: Vec<Acknowledgement> = decode::<Option<_>>(arguments, "revoked")?.flatten().unwrap_or_default();
     let is_join = is_join && acknowledged.is_empty();
     let group = state.groups.find(name)?;
+    if group.write_fault.awaits_replay() {
+        return Err(UNAVAILABLE.into());
+    }
     let mut next = match &group.cooperative {
         Some(current) if is_join || current.has_session(member, epoch, session) => current.clone(),
         Some(_) => return Err(Refusal::Fenced.into()),

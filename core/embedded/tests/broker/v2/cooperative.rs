@@ -3,9 +3,10 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use cursus_embedded::{Cluster, ClusterConfig, GroupMetadata, Options, WriterError};
+use cursus_embedded::{Cluster, ClusterConfig, GroupMetadata, Options, WriteOutcome, WriterError};
 use cursus_net::{Randomness, SplitMix};
 use cursus_wire::TextReply;
+use cursus_wire::binary::frame::Status;
 use cursus_wire::cooperative::{Acknowledgement, Grant, Token, decode, encode};
 use cursus_wire::reply::Grants;
 
@@ -15,6 +16,7 @@ use crate::client::{field, piped, wait_until};
 
 const JOIN: &str = "JOIN_GROUP protocol=cooperative topic=t group=g";
 const FENCED: &str = "cooperative_fenced";
+const UNAVAILABLE: &str = "coordinator_not_available";
 const REQUIRED: &str = "cooperative_protocol_required";
 const INVALID: &str = "invalid_cooperative_payload";
 
@@ -428,4 +430,72 @@ async fn a_cooperative_group_cannot_be_registered_again() {
     client.enter("a").await;
     let error = client.send("REGISTER_GROUP topic=t group=g").await.error().await;
     assert!(error.code == REQUIRED || error.field("reason").is_some_and(|reason| reason.contains(REQUIRED)));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_live_member_keeps_its_grants_while_the_expiry_of_another_is_being_stored() {
+    for fails in [false, true] {
+        let (cluster, mut client) = enabled(Options { rebalance_lag: Duration::from_secs(4), ..piped(3) }).await;
+        let (a, b) = client.begin_handover().await;
+        let (a, b) = (client.acknowledge(&a).await, client.heartbeat(&b).await);
+        if fails {
+            cluster.fail_membership_write("g", WriteOutcome::Stored).unwrap();
+        }
+        let (heartbeat, before) = (line("HEARTBEAT", &a, &[]), cluster.group("g"));
+        for _ in 0..40 {
+            cluster.advance(Duration::from_millis(500));
+            if client.send(&heartbeat).await.frame().await.unwrap().unwrap().0.status != Status::Ok {
+                break;
+            }
+        }
+        assert_eq!(client.code(&heartbeat).await, UNAVAILABLE);
+        assert_eq!(client.code(&line("HEARTBEAT", &Grants { session: 9, ..a.clone() }, &[])).await, FENCED);
+        assert_eq!(client.code(&line("HEARTBEAT", &b, &[])).await, UNAVAILABLE, "too late to prevent the expiry");
+        client.ok(&with_token("COMMIT_OFFSET", &tokens(&a)[0], 9)).await;
+        client.assert_rejected(&tokens(&b)[0], UNAVAILABLE).await;
+        assert_eq!(cluster.group("g"), before);
+
+        cluster.advance(Duration::from_secs(4));
+        if fails {
+            client.assert_rejected(&tokens(&a)[0], UNAVAILABLE).await;
+            cluster.move_coordinator("g", 0).unwrap();
+        }
+        assert_eq!(client.heartbeat(&a).await.grants.len(), 6);
+        client.assert_rejected(&tokens(&b)[0], FENCED).await;
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_failed_write_blocks_the_group_until_a_restart_reveals_its_outcome() {
+    for (outcome, members) in [(WriteOutcome::Lost, 1), (WriteOutcome::Stored, 2)] {
+        let (cluster, mut client) = enabled(piped(1)).await;
+        let (a, before) = (client.enter("a").await, cluster.group("g"));
+        cluster.fail_membership_write("g", outcome).unwrap();
+        assert_eq!(client.heartbeat(&a).await, a, "a heartbeat that changes nothing writes nothing");
+        assert_eq!(client.code(&format!("{JOIN} member=b")).await, "coordinator_error");
+        for request in [format!("{JOIN} member=c"), line("HEARTBEAT", &a, &[]), line("LEAVE_GROUP", &a, &[])] {
+            assert_eq!(client.code(&request).await, UNAVAILABLE);
+        }
+        client.assert_rejected(&tokens(&a)[0], UNAVAILABLE).await;
+        cluster.advance(Duration::from_secs(60));
+        assert_eq!(cluster.group("g"), before, "no member expires meanwhile");
+
+        cluster.kill_broker(0).await.unwrap();
+        cluster.restart_broker(0).await.unwrap();
+        let mut client = Client::connect(&cluster, 0).await;
+        assert_eq!(cluster.group("g").unwrap().members.len(), members);
+        let a = client.heartbeat(&a).await;
+        client.ok(&with_token("COMMIT_OFFSET", &tokens(&a)[0], 1)).await;
+        assert_eq!(client.enter("b").await.session, 3);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_write_fault_needs_an_existing_group_and_can_be_cleared() {
+    let (cluster, mut client) = enabled(piped(1)).await;
+    assert_eq!(cluster.fail_membership_write("g", WriteOutcome::Lost).unwrap_err().kind(), "no_group");
+    client.enter("a").await;
+    cluster.fail_membership_write("g", WriteOutcome::Lost).unwrap();
+    cluster.clear_faults();
+    assert_eq!(client.enter("b").await.session, 3);
 }
