@@ -1,6 +1,6 @@
 //! Looks a group up before a join, because the join would create a missing group or take partitions of a multi-topic one.
 
-use cursus_wire::{Meaning, reply::GroupStatus};
+use cursus_wire::{Meaning, Member, extended::MultiTopicSync, reply::GroupStatus};
 use tokio::time::{Duration, Instant, sleep};
 
 use super::member::Kind;
@@ -20,8 +20,9 @@ pub(super) enum Purpose {
     MultiTopic,
 }
 
-/// Returns `None` if the group does not exist, or if an optional lookup fails permanently. With `require_existing_group` a
-/// missing group is fatal, once it has been missing for as long as a restarted broker may need to recover.
+/// Returns `None` if the group does not exist, or if an optional lookup of a single-topic group fails permanently. With
+/// `require_existing_group` a missing group is fatal, once it has been missing for as long as a restarted broker may need to
+/// recover.
 pub(super) async fn lookup(
     cx: &Context,
     coordinator: &Coordinator,
@@ -45,9 +46,8 @@ pub(super) async fn lookup(
                 sleep(backoff.next()).await;
                 continue;
             }
-            // A classic member checks the group's kind again if its assignment is empty.
-            _ if is_optional => return Ok(None),
             Meaning::GroupNotFound | Meaning::Unsupported if !must_exist => return Ok(None),
+            _ if is_optional && !is_multi_topic(cx, coordinator).await? => return Ok(None),
             Meaning::GroupNotFound if started.elapsed() < timeout => {
                 sleep(backoff.next().min(timeout)).await;
                 continue;
@@ -59,13 +59,29 @@ pub(super) async fn lookup(
                 ),
             ),
             Meaning::Unauthorized => {
-                let feature = if purpose == Purpose::MultiTopic { "a multi-topic group" } else { &*setting };
+                let feature =
+                    if purpose == Purpose::SingleTopic && must_exist { &*setting } else { "a multi-topic group" };
                 let problem = format!("not allowed to describe group {group:?}, which {feature} requires");
                 (ErrorKind::Authorization, format!("{problem}: grant that permission ({error})"))
             }
             _ => return Err(RequestError::Broker(error).into()),
         };
         return Err(JoinError::Fatal(Error::from_broker(kind, message, error)));
+    }
+}
+
+/// Identifies a multi-topic group without GROUP_STATUS, by a SYNC_GROUP that names no topic and no actual member. The
+/// coordinator looks for the member only in a multi-topic group. For any other group it reports the missing topic.
+async fn is_multi_topic(cx: &Context, coordinator: &Coordinator) -> Result<bool, RequestError> {
+    if !cx.negotiator.protocol().has_group_kinds() {
+        return Ok(false);
+    }
+    let member = Member::new("probe").expect("the name is valid");
+    match coordinator.probe(&MultiTopicSync { group: coordinator.group().clone(), member, generation: 0 }).await {
+        Err(RequestError::Broker(error)) if !is_retryable(&error.meaning()) => {
+            Ok(error.meaning() == Meaning::MemberNotFound)
+        }
+        result => result.map(|_| true),
     }
 }
 

@@ -64,7 +64,12 @@ impl Coordinator {
 
     /// Describes the group. A missing group is an expected result here, so error responses are not recorded as failures.
     pub(crate) async fn status(&self) -> Result<reply::GroupStatus, RequestError> {
-        let result = self.call_unreported(Purpose::General, &GroupStatus { group: self.group.clone() }, None).await;
+        self.probe(&GroupStatus { group: self.group.clone() }).await
+    }
+
+    /// Sends a request whose error responses are expected, so they do not count as failures of the coordinator.
+    pub(crate) async fn probe<R: AnyRequest>(&self, request: &R) -> Result<R::Reply, RequestError> {
+        let result = self.call_unreported(Purpose::General, request, None).await;
         if let Err(RequestError::Unsent(reason) | RequestError::Lost(reason)) = &result {
             self.health.unreachable(Operation::Coordinator(self.group.clone()), reason);
         }

@@ -42,6 +42,28 @@ async fn one_failed_lookup_does_not_hide_a_multi_topic_group() {
 }
 
 #[tokio::test]
+async fn a_multi_topic_group_that_cannot_be_described_is_not_joined() {
+    for protocol in ["auto", "classic"] {
+        let cluster = with_group("multi_topic").await;
+        cluster.fail_next("GROUP_STATUS", 1_000, "NOT_AUTHORIZED_FOR_OPERATION").unwrap();
+        let consumer = consumer_with(&cluster, &[("group_protocol", protocol.into())]);
+        assert_fatal(&consumer, Authorization, "which a multi-topic group requires").await;
+        assert_eq!(received(&cluster, "JOIN_GROUP"), 0);
+        cluster.stop().await;
+    }
+}
+
+#[tokio::test]
+async fn a_multi_topic_group_is_joined_as_one_after_many_failed_lookups() {
+    let cluster = with_group("multi_topic").await;
+    cluster.fail_next("GROUP_STATUS", 12, "group_status_failed").unwrap();
+    let consumer = consumer(&cluster);
+    assert_eq!(offsets(&consumer, 1).await, [0]);
+    assert_eq!(received(&cluster, "JOIN_GROUP"), 1);
+    finish(&cluster, &[consumer]).await;
+}
+
+#[tokio::test]
 async fn a_denied_lookup_is_the_reported_cause_for_several_topics() {
     let cluster = start(options(), 1, 1).await;
     cluster.fail_next("GROUP_STATUS", 1_000, "NOT_AUTHORIZED_FOR_OPERATION").unwrap();
