@@ -149,8 +149,11 @@ impl Query {
                     }
                     let groups: Vec<_> = clients.iter().map(|client| client.group.as_str()).collect();
                     let (count, groups) = (groups.len(), groups.join(", "));
-                    let message =
-                        format!("this consumer is in {count} groups, {groups}: a group description needs exactly one");
+                    let problem = match count {
+                        0 => "this consumer is in no group, because it has no topic yet".to_owned(),
+                        _ => format!("this consumer is in {count} groups, {groups}"),
+                    };
+                    let message = format!("{problem}: a group description needs exactly one");
                     Err(Error::new(ErrorKind::InvalidState, message))
                 })
             }

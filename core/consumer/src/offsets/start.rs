@@ -99,7 +99,7 @@ impl StartLookup {
         let commits = ours.map(|(partition, offset)| async move {
             match offsets.commit(partition.partition, *offset).await {
                 Ok(()) => Ok(Some((partition.clone(), *offset))),
-               Err(error) if is_fencing(&error) => Err(error.into()),
+                Err(error) if is_fencing(&error) => Err(error.into()),
                 Err(RequestError::Broker(error)) if error.is_unstable_offset() || !is_retryable(&error.meaning()) => {
                     // At worst, the records are delivered again.
                     tracing::debug!(target: "cursus_consumer::group", %partition, offset, %error, "could not commit an offset from before the rebalance");

@@ -16,11 +16,12 @@ impl TextReply for Offset {
     const OF: &'static str = "FETCH_OFFSET";
     fn from_text(text: &str) -> Result<Self, FieldError> {
         let fields = ok(text)?;
-        let committed = match fields.get("found").or_else(|| fields.get("committed")).as_deref() {
+        let name = if fields.get("found").is_some() { "found" } else { "committed" };
+        let committed = match fields.get(name).as_deref() {
             None => None,
             Some("true") => Some(true),
             Some("false") => Some(false),
-            Some(other) => return Err(invalid("committed", other, "true or false")),
+            Some(other) => return Err(invalid(name, other, "true or false")),
         };
         Ok(Self { offset: fields.number("offset")?, committed })
     }
