@@ -134,6 +134,7 @@ impl Client {
     }
 
     /// Returns the consumer's low-level, non-blocking interface.
+    #[inline]
     pub fn driver(&self) -> Result<&Driver> {
         self.driver.get()
     }

@@ -54,16 +54,11 @@ impl<T> ForkGuard<T> {
     }
 
     /// Returns the value, or [`ErrorKind::Forked`] in a forked child.
+    #[inline]
     pub fn get(&self) -> Result<&T> {
         match &self.value {
             Some(value) if self.process == process_id() => Ok(value),
-            _ => Err(Error::new(
-                ErrorKind::Forked,
-                format!(
-                    "this object belongs to process {} and cannot be used after a fork: create a new one in the child",
-                    self.process
-                ),
-            )),
+            _ => Err(forked(self.process)),
         }
     }
 
@@ -78,6 +73,12 @@ impl<T> ForkGuard<T> {
         self.get()?;
         Ok(self.value.take().expect("`get` checked that the value is present"))
     }
+}
+
+#[cold]
+fn forked(parent: u32) -> Error {
+    let problem = format!("this object belongs to process {parent} and cannot be used after a fork");
+    Error::new(ErrorKind::Forked, format!("{problem}: create a new one in the child"))
 }
 
 impl<T> Drop for ForkGuard<T> {

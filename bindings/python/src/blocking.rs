@@ -18,6 +18,7 @@ use crate::group;
 use crate::interpreter::call_python;
 use crate::iterators::{Batches, Records};
 use crate::partition::{PartitionArg, PartitionsArg, TopicPartition, offset_dict};
+use crate::record_pool::RecordPool;
 use crate::runtime::{enter, wait_forever};
 use crate::shared::Shared;
 
@@ -325,6 +326,7 @@ impl Consumer {
             shared,
             iteration: IteratorState::default(),
             lease: Mutex::default(),
+            pool: RecordPool::default(),
         })
     }
 

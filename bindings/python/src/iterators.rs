@@ -13,6 +13,7 @@ use crate::batch::Batch;
 use crate::errors::OrRaise;
 use crate::lease::Lease;
 use crate::record::Record;
+use crate::record_pool::RecordPool;
 use crate::shared::Shared;
 
 /// An iterator over a consumer's records.
@@ -23,6 +24,7 @@ pub(crate) struct Records {
     pub(crate) iteration: IteratorState,
     /// No Python code runs under this lock.
     pub(crate) lease: Mutex<Option<Lease>>,
+    pub(crate) pool: RecordPool,
 }
 
 impl Records {
@@ -31,6 +33,7 @@ impl Records {
     fn step<'py>(&self, py: Python<'py>) -> PyResult<Option<Bound<'py, Record>>> {
         // Free the old frame before a possibly long wait.
         *lock(&self.lease) = None;
+        self.pool.clear(py);
         let next = PollState::record(Caller::this_thread(), &self.iteration);
         let Some(record) = self.shared.poll(self.consumer.bind(py), next)? else { return Ok(None) };
         if let Some(lease) = self.shared.client.driver().or_raise(py)?.lease(&self.iteration) {
@@ -65,7 +68,7 @@ impl Records {
         self.shared.client.driver().or_raise(py)?;
         let claimed = lock(&self.lease).as_ref().and_then(|lease| lease.claim(py));
         match claimed {
-            Some(source) => self.shared.record(py, source).map(Some),
+            Some(source) => self.pool.wrap(py, source, &self.shared.deserializers).map(Some),
             None => self.step(py),
         }
     }

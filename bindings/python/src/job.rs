@@ -15,6 +15,8 @@ use pyo3::prelude::*;
 use crate::arguments::Seconds;
 use crate::async_result::lock;
 use crate::errors::{OrRaise, exception};
+use crate::record::{SharedLease, Source};
+use crate::record_pool::RecordPool;
 use crate::runtime::{enter, wait};
 use crate::shared::Shared;
 use crate::time_slice::TimeSlice;
@@ -45,6 +47,10 @@ impl LoopBudget {
 enum Item {
     Record(Record),
     Batch(Batch),
+    /// A record of the lease that `Active::lease` already shares with Python.
+    Leased(Py<SharedLease>, usize),
+    /// The first record of a lease.
+    NewLease(Box<driver::Lease>, usize),
 }
 
 struct Active {
@@ -52,9 +58,27 @@ struct Active {
     /// True if the iterator has returned an item whose outcome is not reported yet.
     in_call: bool,
     budget: Option<Arc<LoopBudget>>,
+    /// The lease of the current record, if it has one.
+    lease: Option<Py<SharedLease>>,
 }
 
 impl Active {
+    #[inline]
+    fn item(&mut self, py: Python<'_>, is_batched: bool) -> Item {
+        let leased = self.job.leased().filter(|_| !is_batched);
+        if let (Some((lease, index)), Some(shared)) = (leased, &self.lease)
+            && shared.get().0.is_same(lease)
+        {
+            return Item::Leased(shared.clone_ref(py), index);
+        }
+        self.lease = None;
+        match leased {
+            Some((lease, index)) => Item::NewLease(Box::new(lease.clone()), index),
+            None if is_batched => Item::Batch(self.job.batch()),
+            None => Item::Record(self.job.record()),
+        }
+    }
+
     fn finish(&mut self, succeeded: bool) {
         self.in_call = false;
         self.job.finish(succeeded);
@@ -95,6 +119,7 @@ pub(crate) struct Job {
     state: ForkGuard<Mutex<State>>,
     shared: Arc<Shared>,
     is_batched: bool,
+    pool: RecordPool,
 }
 
 impl Job {
@@ -105,8 +130,14 @@ impl Job {
         budget: Option<Arc<LoopBudget>>,
     ) -> Self {
         let id = job.id();
-        let active = Box::new(Active { job, in_call: false, budget });
-        Self { id, state: ForkGuard::new(Mutex::new(State::Active(active))), shared, is_batched }
+        let active = Box::new(Active { job, in_call: false, budget, lease: None });
+        Self {
+            id,
+            state: ForkGuard::new(Mutex::new(State::Active(active))),
+            shared,
+            is_batched,
+            pool: RecordPool::default(),
+        }
     }
 
     /// Returns `None` after the release. `access` runs under a lock, so it must not run Python code.
@@ -124,13 +155,30 @@ impl Job {
         py: Python<'py>,
         condition: impl FnOnce(&mut Active) -> bool,
     ) -> PyResult<Option<Bound<'py, PyAny>>> {
-        let item =
-            |job: &driver::Job| if self.is_batched { Item::Batch(job.batch()) } else { Item::Record(job.record()) };
-        Ok(match self.with_active(py, |active| condition(active).then(|| item(&active.job)))? {
-            Some(Item::Record(record)) => Some(self.shared.record(py, record)?.into_any()),
-            Some(Item::Batch(batch)) => Some(Bound::new(py, self.shared.batch(py, batch))?.into_any()),
-            None => None,
-        })
+        match self.with_active(py, |active| condition(active).then(|| active.item(py, self.is_batched)))? {
+            Some(Item::Leased(lease, index)) => {
+                Ok(Some(self.pool.wrap(py, Source::Leased(lease, index), &self.shared.deserializers)?.into_any()))
+            }
+            item => self.wrap_without_pool(py, item),
+        }
+    }
+
+    /// Also empties the pool, so that it keeps no earlier fetch response in memory.
+    #[inline(never)]
+    fn wrap_without_pool<'py>(&self, py: Python<'py>, item: Option<Item>) -> PyResult<Option<Bound<'py, PyAny>>> {
+        self.pool.clear(py);
+        let source = match item {
+            None => return Ok(None),
+            Some(Item::Batch(batch)) => return Ok(Some(Bound::new(py, self.shared.batch(py, batch))?.into_any())),
+            Some(Item::Record(record)) => Source::Owned(record),
+            Some(Item::Leased(lease, index)) => Source::Leased(lease, index),
+            Some(Item::NewLease(lease, index)) => {
+                let lease = Py::new(py, SharedLease(*lease))?;
+                self.with_active(py, |active| active.lease.replace(lease.clone_ref(py)))?;
+                Source::Leased(lease, index)
+            }
+        };
+        Ok(Some(self.shared.record(py, source)?.into_any()))
     }
 }
 
@@ -201,7 +249,8 @@ impl Job {
     }
 
     /// Free the job's records. If the job has neither exited nor been cancelled, this ends the run with an error.
-    fn release(&self) {
+    fn release(&self, py: Python<'_>) {
+        self.pool.clear(py);
         let Ok(mut state) = self.state.get().map(lock) else { return };
         if let State::Active(active) = &*state {
             let cancelled = active.job.is_cancelled() || active.job.action() != Action::Exit;

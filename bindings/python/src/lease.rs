@@ -7,6 +7,7 @@ use cursus_consumer::driver;
 use pyo3::prelude::*;
 
 use crate::record::{Record, SharedLease, Source};
+use crate::record_pool::RecordPool;
 use crate::shared::Shared;
 
 pub(crate) struct Lease(ForkGuard<Py<SharedLease>>);
@@ -17,7 +18,7 @@ impl Lease {
     }
 
     /// Advances the iteration. Returns `None` if the iterator must take a normal step instead.
-    #[inline]
+    #[inline(always)]
     pub(crate) fn claim(&self, py: Python<'_>) -> Option<Source> {
         let lease = self.0.get().ok()?;
         lease.get().0.claim().map(|index| Source::Leased(lease.clone_ref(py), index))
@@ -29,6 +30,7 @@ impl Lease {
 pub(crate) struct LeasedRecords {
     pub(crate) lease: Lease,
     pub(crate) shared: Arc<Shared>,
+    pub(crate) pool: RecordPool,
 }
 
 #[pymethods]
@@ -41,6 +43,6 @@ impl LeasedRecords {
         if self.shared.time_slice.is_exhausted(1) {
             return Ok(None);
         }
-        self.lease.claim(py).map(|source| self.shared.record(py, source)).transpose()
+        self.lease.claim(py).map(|source| self.pool.wrap(py, source, &self.shared.deserializers)).transpose()
     }
 }

@@ -3,7 +3,7 @@
 //!
 //! Blocking calls wait in [`runtime::wait`], and their asyncio forms are in [`asyncio`]. [`errors`] converts errors to
 //! exceptions.
-#![forbid(unsafe_code)]
+#![deny(unsafe_code)]
 
 mod admin;
 mod arguments;
@@ -24,12 +24,14 @@ mod group;
 mod interpreter;
 mod iterators;
 mod job;
+mod lazy;
 mod lease;
 mod logging;
 mod monitoring;
 mod partition;
 mod poller;
 mod record;
+mod record_pool;
 mod runner;
 mod runtime;
 mod settings;

@@ -11,6 +11,7 @@ use pyo3::types::{PyEllipsis, PyList};
 use crate::async_result::{AsyncResult, lock, to_none};
 use crate::lease::{Lease, LeasedRecords};
 use crate::partition::TopicPartition;
+use crate::record_pool::RecordPool;
 use crate::runner::Runner;
 use crate::runtime::enter;
 use crate::shared::Shared;
@@ -91,7 +92,11 @@ impl Poller {
     fn lease(&self, py: Python<'_>) -> PyResult<Option<LeasedRecords>> {
         let Operation::Poll(poller) = &self.operation else { return Ok(None) };
         let Some(lease) = lock(poller).lease() else { return Ok(None) };
-        Ok(Some(LeasedRecords { lease: Lease::new(py, lease)?, shared: Arc::clone(&self.shared) }))
+        Ok(Some(LeasedRecords {
+            lease: Lease::new(py, lease)?,
+            shared: Arc::clone(&self.shared),
+            pool: RecordPool::default(),
+        }))
     }
 
     /// Cancel the operation.

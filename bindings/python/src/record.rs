@@ -2,7 +2,6 @@
 
 use std::borrow::Cow;
 use std::hash::{Hash, Hasher};
-use std::sync::OnceLock;
 
 use cursus_bindings_common::details::{FIELDS, Getter};
 use cursus_consumer::Topic;
@@ -17,6 +16,7 @@ use crate::arguments::Unsigned;
 use crate::deserializers::{DeserializersRef, Part};
 use crate::errors::{OrRaise, invalid_argument};
 use crate::interpreter::{call_python, type_name};
+use crate::lazy::Lazy;
 use crate::partition::TopicPartition;
 use crate::runtime::enter;
 
@@ -62,32 +62,20 @@ impl From<cursus_consumer::Record> for Source {
     }
 }
 
-/// A lazily created key or value.
-struct Lazy<T>(OnceLock<Py<T>>);
-
-impl<T> Lazy<T> {
-    const fn empty() -> Self {
-        Self(OnceLock::new())
-    }
-
-    /// Returns the cached object or creates it. This avoids `get_or_init`, which would hold a lock while other Python
-    /// threads run: if one of them forked, the child would deadlock.
-    fn get<'py>(&self, py: Python<'py>, make: impl FnOnce() -> PyResult<Bound<'py, T>>) -> PyResult<Bound<'py, T>> {
-        if let Some(object) = self.0.get() {
-            return Ok(object.bind(py).clone());
-        }
-        let object = make()?;
-        // If threads race, all of them return the first object stored.
-        match self.0.set(object.clone().unbind()) {
-            Ok(()) => Ok(object),
-            Err(_) => Ok(self.0.get().map_or(object, |first| first.bind(py).clone())),
-        }
-    }
-}
-
 impl Record {
     pub(crate) fn new(source: impl Into<Source>) -> Self {
         Self { source: source.into(), key: Lazy::empty(), value: Lazy::empty() }
+    }
+
+    /// Turns this object into another record. Runs no Python code: the objects it frees are `bytes` and a lease.
+    #[inline(always)]
+    pub(crate) fn replace(&mut self, py: Python<'_>, source: Source) {
+        // Unlike a plain drop, `drop_ref` needs no thread-local lookup.
+        if let Source::Leased(lease, _) = std::mem::replace(&mut self.source, source) {
+            lease.drop_ref(py);
+        }
+        self.key.clear(py);
+        self.value.clear(py);
     }
 
     fn location(&self) -> &cursus_consumer::TopicPartition {
@@ -97,15 +85,14 @@ impl Record {
         }
     }
 
-    #[inline]
+    #[inline(always)]
     fn bytes(&self, field: Part) -> &[u8] {
         match (&self.source, field) {
             (Source::Owned(record), Part::Key) => record.key(),
             (Source::Owned(record), Part::Value) => record.value(),
             (Source::Leased(lease, index), _) => {
-                let part = lease.get().0.part();
-                let layout = part.layout(*index);
-                &part.memory()[if matches!(field, Part::Key) { layout.key } else { layout.value }]
+                let record = lease.get().0.part().view(*index);
+                if matches!(field, Part::Key) { record.key() } else { record.value() }
             }
         }
     }
@@ -236,7 +223,7 @@ impl Record {
     fn offset(&self) -> u64 {
         match &self.source {
             Source::Owned(record) => record.offset(),
-            Source::Leased(lease, index) => lease.get().0.part().layout(*index).offset,
+            Source::Leased(lease, index) => lease.get().0.part().view(*index).offset(),
         }
     }
 
@@ -328,10 +315,8 @@ impl Deserialized {
     /// There is no `__clear__`, because the record is immutable. The other objects in a cycle break it.
     fn __traverse__(&self, visit: PyVisit<'_>) -> Result<(), PyTraverseError> {
         self.deserializers.traverse(&visit)?;
-        [&self.key, &self.value]
-            .into_iter()
-            .filter_map(|object| object.0.get())
-            .try_for_each(|object| visit.call(object))
+        self.key.traverse(&visit)?;
+        self.value.traverse(&visit)
     }
 }
 

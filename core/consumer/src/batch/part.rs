@@ -139,11 +139,17 @@ impl FramePart {
         self.slice.records.clone().map(|i| RecordView::new(&self.slice, i))
     }
 
+    /// Returns record `i` without copying it. Panics if `i` is out of range.
+    #[inline(always)]
+    pub fn view(&self, i: usize) -> RecordView<'_> {
+        assert!(i < self.len(), "record index {i} is out of range for {} records", self.len());
+        RecordView::new(&self.slice, self.slice.records.start + i)
+    }
+
     /// Returns the location of record `i`. Panics if `i` is out of range.
     #[inline]
     pub fn layout(&self, i: usize) -> RecordLayout {
-        assert!(i < self.len(), "record index {i} is out of range for {} records", self.len());
-        let record = RecordView::new(&self.slice, self.slice.records.start + i);
+        let record = self.view(i);
         RecordLayout {
             offset: record.offset(),
             key: self.position(record.key()),

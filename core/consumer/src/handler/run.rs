@@ -186,10 +186,17 @@ impl Job {
     /// Returns the current record, or the first record of the current batch.
     #[inline]
     pub fn record(&self) -> Record {
-        match &self.work {
-            Work { lease: Some(lease), claimed: claimed @ 1.., .. } => lease.record(claimed - 1),
-            work => Record::first_of(self.run.shared.delivery.consumer_id, work.item.slices[0].clone()),
+        match self.leased() {
+            Some((lease, index)) => lease.record(index),
+            None => Record::first_of(self.run.shared.delivery.consumer_id, self.work.item.slices[0].clone()),
         }
+    }
+
+    /// Returns the current record as an index into a lease, if the job claimed it from one. A binding can then share the
+    /// lease among its record objects. It must not claim records from the lease itself.
+    #[inline]
+    pub fn leased(&self) -> Option<(&Lease, usize)> {
+        self.work.lease.as_ref().zip(self.work.claimed.checked_sub(1))
     }
 
     /// Returns the current batch, whose records belong to one partition, or the current record as a batch.

@@ -14,7 +14,7 @@ const REVOKED: usize = usize::MAX / 2;
 
 /// Buffered records that an iterator can take with one atomic operation each. See
 /// [`Driver::lease`](crate::driver::Driver::lease).
-#[derive(Debug)]
+#[derive(Debug, Clone)]
 pub struct Lease {
     part: FramePart,
     cursor: Arc<AtomicUsize>,
@@ -33,6 +33,12 @@ impl Lease {
     #[inline]
     pub fn part(&self) -> &FramePart {
         &self.part
+    }
+
+    /// Whether both are clones of one lease. Clones share their cursor, so each record is claimed only once.
+    #[inline]
+    pub fn is_same(&self, other: &Self) -> bool {
+        Arc::ptr_eq(&self.cursor, &other.cursor)
     }
 
     /// Returns a claimed record. Panics if `index` is out of range.
