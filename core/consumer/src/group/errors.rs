@@ -1,4 +1,4 @@
-//! Interprets the coordinator's errors for a member.
+//! Decides what an error from the group coordinator means for a member: retry, rejoin or fail.
 
 use cursus_wire::{BrokerError, Group, Meaning, Member, Topic};
 
@@ -51,7 +51,7 @@ pub(super) fn classify(error: RequestError, group: &Group, topic: &Topic, protoc
             fatal(ErrorKind::Authorization, format!("not allowed to read topic {:?}: {error}", topic.as_str()))
         }
         Meaning::Unauthorized => {
-            fatal(ErrorKind::Authorization, format!("not allowed in group {:?}: {error}", group.as_str()))
+            fatal(ErrorKind::Authorization, format!("not allowed to use group {:?}: {error}", group.as_str()))
         }
         // The handshake handles authentication errors, and the metadata component handles a missing topic. An unknown
         // code is retried and logged instead of closing the consumer.
@@ -59,7 +59,7 @@ pub(super) fn classify(error: RequestError, group: &Group, topic: &Topic, protoc
     }
 }
 
-/// The failure of a classic join of a multi-topic group.
+/// Returns the fatal error for an attempt to join a multi-topic group with the classic protocol.
 pub(super) fn multi_topic(settings: &Settings, group: &Group) -> Failure {
     let [protocol, template] = ["group_protocol", "group_template"].map(|name| settings.spelled(name));
     let message = format!(

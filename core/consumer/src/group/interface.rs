@@ -9,16 +9,17 @@ use super::lookup::JoinError;
 use super::member::{Identity, TopicMember};
 use crate::{error::Result, transport::RequestError, types::TopicPartition};
 
-/// The members of all topics.
+/// The consumer's group members, one per subscribed topic.
 pub(crate) type Members<'a> = [&'a mut TopicMember];
 
-/// The response to a request that a protocol sent itself, rather than through a member.
+/// The response to a request that a group protocol sent itself, rather than through one topic's member.
 pub(crate) enum Response {
     Subscribed(u64, Result<reply::Subscribed, RequestError>),
     Left(Result<(), String>),
-    /// For the cooperative session with this member id.
+    /// The response to a join, heartbeat or leave of the cooperative session with this member id.
     Grants(Member, Result<reply::Grants, JoinError>),
-    /// For the multi-topic request with this ticket.
+    /// The response to a multi-topic group's request. The number is the request's ticket, which identifies outdated
+    /// responses.
     MultiTopic(u64, Result<MultiTopicReply, JoinError>),
     Heartbeat(Member, u64, Result<(), RequestError>),
 }
@@ -30,26 +31,30 @@ pub(crate) enum MultiTopicReply {
     RetryDue,
 }
 
-/// The permanent topics of a multi-topic group, and the epoch that its commits carry.
+/// The topics that a multi-topic group was registered with, which never change, and the registration epoch that the
+/// group's commits must carry.
 #[derive(Clone)]
 pub(crate) struct Registration {
     pub(super) topics: BTreeSet<Topic>,
     pub(super) epoch: Option<u64>,
 }
 
-/// A change that a response requires.
+/// A change that the caller must make after a group protocol has handled a response.
 pub(crate) enum Change {
     /// The coordinator rejects this protocol for the group.
     Unsupported(BrokerError),
-    /// Another protocol is in use now, so all members must be replaced.
+    /// The group protocol or its set of topics has changed, so the member of every topic must be recreated.
     Protocol,
-    /// The assignment contains a topic that the pattern has not matched yet.
+    /// The coordinator has assigned a topic that the consumer's own resolution of the subscription pattern has not
+    /// found yet.
     UnknownTopic,
 }
 
-/// The default methods do nothing, which suits a protocol without the feature in question.
+/// A way of getting partitions assigned, such as a classic group or manual assignment. Most methods do nothing by
+/// default, so a protocol implements only those that it needs.
 pub(crate) trait GroupProtocol: Send {
-    /// `None` if no valid group name can be derived from the topic.
+    /// Returns the group and member id to use for a topic, or `None` if no valid group name can be derived from the
+    /// topic.
     fn identity(&self, topic: &Topic) -> Option<Identity>;
 
     fn on_subscription_changed(&mut self) {}
@@ -61,7 +66,8 @@ pub(crate) trait GroupProtocol: Send {
         None
     }
 
-    /// Called on every timer. `is_tick` is true once per heartbeat interval.
+    /// Sends the heartbeats that are due. Called whenever one of the engine's timers fires; `is_tick` is true once per
+    /// heartbeat interval.
     fn heartbeat(&mut self, _is_tick: bool, _: &mut Members) {}
 
     fn on_response(&mut self, _: Response, _: &mut Members) -> Result<Option<Change>> {
@@ -78,12 +84,14 @@ pub(crate) trait GroupProtocol: Send {
         members.iter_mut().for_each(|member| member.on_late_error(error));
     }
 
-    /// The coordinator's limit, if it has one below `revocation_timeout_ms`.
+    /// The time that a revocation may take, if the coordinator imposes a limit. It never exceeds
+    /// `revocation_timeout_ms`.
     fn revocation_timeout(&self) -> Option<Duration> {
         None
     }
 
-    /// The topics that the coordinator vouches for, if it resolves patterns itself.
+    /// The topics in the coordinator's assignment, which are thus known to exist. `None` unless the coordinator
+    /// resolves subscription patterns itself.
     fn assigned_topics(&self) -> Option<Vec<Topic>> {
         None
     }
@@ -92,12 +100,13 @@ pub(crate) trait GroupProtocol: Send {
         Ok(())
     }
 
-    /// Leaves the group until [`rejoin`](Self::rejoin).
+    /// Leaves the group because `max_poll_interval_ms` was exceeded, until [`rejoin`](Self::rejoin) is called.
     fn on_poll_timeout(&mut self, _: &mut Members) {}
 
     fn rejoin(&mut self, _: &mut Members) {}
 
-    /// The brokers have changed their wire version. No data or offset survives that upgrade.
+    /// Called when the brokers have changed their wire protocol version. No record or offset survives that upgrade, so
+    /// the cluster counts as a new one.
     fn on_cluster_replaced(&mut self, _: &mut Members) -> Result<()> {
         Ok(())
     }
@@ -107,14 +116,15 @@ pub(crate) trait GroupProtocol: Send {
         true
     }
 
-    /// Ends the protocol's own membership at close. The members have already been closed.
+    /// Leaves the group at close, if the protocol keeps the membership itself rather than in each topic's member. Those
+    /// members have already been closed.
     fn leave(&mut self, _: &mut Members) {}
 
     fn has_left(&self) -> bool {
         true
     }
 
-    /// Reports the memberships that remain at the close deadline.
+    /// Reports each group that the consumer has not managed to leave by the close deadline.
     fn report_failed_leave(&self, _: &Members) {}
 
     /// Sends one leave request per group without waiting, for a consumer that was dropped.

@@ -1,4 +1,5 @@
-//! Looks a group up before a join, because the join would create a missing group or take partitions of a multi-topic one.
+//! Looks a group up with GROUP_STATUS before a join. An unchecked single-topic join would create a missing group, or
+//! take partitions away from the members of a multi-topic group.
 
 use cursus_wire::{Meaning, Member, extended::MultiTopicSync, reply::GroupStatus};
 use tokio::time::{Duration, Instant, sleep};
@@ -9,20 +10,22 @@ pub(super) use crate::offsets::ResetError as JoinError;
 use crate::transport::{Coordinator, RequestError, is_retryable};
 use crate::{context::Context, types::State};
 
-/// How often an optional lookup is attempted if the coordinator rejects it with an unknown error.
+/// The maximum number of attempts at a lookup that the join can do without, if the coordinator rejects it with an
+/// unknown error.
 const MAX_OPTIONAL_ATTEMPTS: u32 = 5;
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Purpose {
-    /// The join also works without the result, unless `require_existing_group` is set.
+    /// The lookup precedes a single-topic join, which goes ahead even without a result unless `require_existing_group`
+    /// is set.
     SingleTopic,
-    /// The join needs the registered topics.
+    /// The lookup precedes a multi-topic join, which needs the group's registered topics from the result.
     MultiTopic,
 }
 
-/// Returns `None` if the group does not exist, or if an optional lookup of a single-topic group fails permanently. With
-/// `require_existing_group` a missing group is fatal, once it has been missing for as long as a restarted broker may need to
-/// recover.
+/// Returns the group's status. Returns `None` if the group does not exist, or if an optional lookup of a single-topic
+/// group fails permanently. With `require_existing_group` a missing group is fatal, once it has been missing for as
+/// long as a restarted broker may need to recover.
 pub(super) async fn lookup(
     cx: &Context,
     coordinator: &Coordinator,
@@ -85,7 +88,8 @@ async fn is_multi_topic(cx: &Context, coordinator: &Coordinator) -> Result<bool,
     }
 }
 
-/// A join during a close would only rebalance the group twice, and could create or convert it.
+/// Fails if the consumer is closing. A join at that point would only make the group rebalance twice, and could create
+/// the group or convert it into a cooperative one.
 pub(super) fn check_not_closing(cx: &Context) -> Result<(), RequestError> {
     match cx.delivery.lifecycle.state() {
         State::Closing => Err(RequestError::Withdrawn("the consumer is closing".to_owned())),
@@ -93,7 +97,7 @@ pub(super) fn check_not_closing(cx: &Context) -> Result<(), RequestError> {
     }
 }
 
-/// The error for a kind of group that the brokers lack.
+/// Returns the error for a kind of group (cooperative or multi-topic) that the brokers do not support.
 pub(super) fn unsupported(cx: &Context, kind: Kind) -> Error {
     let [protocol, template] = ["group_protocol", "group_template"].map(|name| cx.settings.spelled(name));
     let problem = match kind {
@@ -104,7 +108,7 @@ pub(super) fn unsupported(cx: &Context, kind: Kind) -> Error {
         Kind::Cooperative => "cooperative groups need Wire v2, but the connection uses Wire v1: use Wire v2 brokers",
     };
     let alternative = match kind {
-        _ if cx.settings.group_protocol() == "auto" => "use another group, because this one is of that kind".to_owned(),
+        _ if cx.settings.group_protocol() == "auto" => "use another group, because this one is not classic".to_owned(),
         Kind::Cooperative => format!("set {protocol} to classic"),
         Kind::MultiTopic => format!("set {protocol} to classic and set {template}"),
     };

@@ -1,4 +1,5 @@
-//! The consumer's membership for one topic. Runs the state machine and performs its actions.
+//! The consumer's group membership for one topic. Feeds events to the membership state machine, and performs the
+//! actions that it returns, such as sending requests.
 
 use std::collections::{BTreeSet, VecDeque};
 use std::sync::Arc;
@@ -21,11 +22,13 @@ use crate::transport::{Coordinator, RequestError};
 use crate::types::{OffsetMap, TopicPartition, listed};
 use crate::{backoff::Backoff, batch::MemberInfo, health::Operation, metadata::LogClient};
 
-/// How long "group not found" is attributed to a coordinator that replays its log: twice the longest replay observed.
+/// How long "group not found" is retried, because a restarted coordinator reports it while it replays its log. This is
+/// twice the longest replay observed.
 /// Joining during a replay would leave a stale member and end a valid assignment.
 const GROUP_MISSING_GRACE: Duration = Duration::from_secs(30);
 
-/// The grace period for a coordinator that reports its recovery. Only a request that races with its start gets a false error.
+/// How long "group not found" is retried if the coordinator has a distinct error for its recovery. Such a coordinator
+/// wrongly reports a missing group only to a request that races with its startup.
 pub(super) const SHORT_GROUP_MISSING_GRACE: Duration = Duration::from_secs(3);
 
 /// How long a leaving member waits for its final commits.
@@ -41,17 +44,17 @@ pub(crate) enum Response {
     FinalCommitsEnded,
 }
 
-/// Work for the topic's other components.
+/// A notification from a member to the topic's other components, which fetch, commit and look up metadata.
 pub(crate) enum Event {
     /// Check that the topic exists, then call [`TopicMember::on_located`] with this ticket.
     Locate(u64),
-    /// Partitions were installed. The listed ones have no start offset yet.
+    /// Partitions were added to the assignment and can be fetched. The set holds those that have no start offset yet.
     Assigned(BTreeSet<u32>),
     /// Delivery of these partitions has stopped. Commit and release them by the deadline.
     Revoke(BTreeSet<TopicPartition>, Instant),
     /// The assignment has ended. Stop its fetchers and call [`TopicMember::await_fetchers`].
     Lost,
-    /// The membership has ended, and with it the pending revocations.
+    /// The membership has ended, so any pending revocations must be discarded.
     Evicted,
     /// The membership was resumed after a lost connection, so the committed offsets may have changed.
     Resumed,
@@ -60,11 +63,12 @@ pub(crate) enum Event {
     Failed(Error),
 }
 
-/// The group, member id and kind of membership that a protocol gives to a topic.
+/// The group, member id and kind of membership with which the consumer reads one topic. The group protocol chooses
+/// them.
 #[derive(Clone)]
 pub(crate) struct Identity {
     pub(super) group: Group,
-    /// The id to join with. It has a random suffix, because the four digits that the broker appends can collide.
+    /// The member id to join with. It has a random suffix, because the four digits that the broker appends can collide.
     pub(super) id: Member,
     pub(super) coordinator: Arc<Coordinator>,
     pub(super) machine: Membership,
@@ -72,7 +76,8 @@ pub(crate) struct Identity {
 }
 
 impl Identity {
-    /// A classic member of `group`. Without one, a manual assignment under a unique group name that never commits.
+    /// Creates the identity of a classic member of `group`. If `group` is `None`, the identity is for a manual
+    /// assignment: it gets a unique group name and never commits.
     pub(crate) fn new(cx: &Context, group: Option<Group>) -> Self {
         let id = format!("{}-{:016x}", cx.settings.consumer_id(), cx.environment.randomness.next_u64());
         let id = Member::new(id).expect("the consumer id was validated");
@@ -82,7 +87,8 @@ impl Identity {
         Self { group, id, coordinator, machine, fencing: Fencing::Generation }
     }
 
-    /// Changes the kind of membership. Only a classic member joins by itself.
+    /// Changes the kind of membership to the one that `fencing` belongs to. A classic member sends its own join
+    /// requests; for any other kind, the group protocol sends them.
     pub(super) fn with(mut self, fencing: Fencing) -> Self {
         let is_classic = matches!(fencing, Fencing::Generation);
         self.machine.replace(if is_classic { Membership::new() } else { Membership::incremental(self.id.clone()) });
@@ -115,17 +121,19 @@ pub(super) enum Kind {
     MultiTopic,
 }
 
-/// The progress that an incremental protocol reads from a member.
+/// The state of a topic's member that the cooperative, multi-topic and subscription protocols read to decide their next
+/// step.
 #[derive(Default)]
 pub(super) struct Progress {
     /// Partitions whose start offsets are being looked up.
     pub(super) installing: BTreeSet<u32>,
-    /// Partitions have been installed or released.
+    /// Partitions have been added to the assignment or released since the protocol last checked.
     pub(super) has_changed: bool,
     pub(super) needs_heartbeat: bool,
     /// A classic join has found a group of another kind, which `group_protocol=auto` can join instead.
     pub(super) actual_kind: Option<Kind>,
-    /// A broker no longer knows the member. Holds the uncommitted offsets of all its topics.
+    /// Set if a broker has rejected the member as unknown or outdated. Holds the uncommitted offsets of the partitions
+    /// that were lost as a result.
     pub(super) fenced: Option<OffsetMap>,
 }
 
@@ -139,14 +147,17 @@ pub(crate) struct TopicMember {
     pub(crate) is_unsubscribed: bool,
     /// Offsets to commit just before leaving.
     pub(super) final_offsets: OffsetMap,
-    /// The sets of final offsets that an unsubscribed cooperative member is committing.
+    /// The number of unfinished `commit_final_offsets` calls of a cooperative member whose topic was unsubscribed.
     final_commits_in_flight: usize,
-    /// The backoff of the last cooperative session, so that the delay keeps growing if the member switches back and forth.
+    /// The backoff of the last cooperative session, so that the delay keeps growing if the member switches back and
+    /// forth between the classic and the cooperative protocol.
     pub(super) session_backoff: Option<Backoff>,
     events: VecDeque<Event>,
-    /// The result of the start offset lookup, until it is installed.
+    /// The start offsets that were looked up, and the partitions that have none yet. Kept until the assignment takes
+    /// effect.
     prepared: (Starts, BTreeSet<u32>),
-    /// The current member and generation, with a token that is cancelled when they change.
+    /// The current member id and generation, with a token that is cancelled when either changes, which withdraws unsent
+    /// commits.
     tenure: (Option<(Member, u64)>, CancellationToken),
     backoff: Backoff,
     locate_delay: Duration,
@@ -193,7 +204,8 @@ impl TopicMember {
         self.identity.queries(&self.cx, &self.topic)
     }
 
-    /// `None` unless the consumer is currently a member of a group.
+    /// Returns a client that fetches and commits offsets as this member, or `None` if the consumer is not currently in
+    /// a group.
     pub(crate) fn offsets(&self) -> Option<GroupOffsets> {
         let (member, generation) = self.state().identity().filter(|_| !self.state().is_manual())?;
         Some(GroupOffsets {
@@ -231,20 +243,22 @@ impl TopicMember {
         self.info().into_iter().for_each(|info| self.cx.delivery.assignment.update_member(&self.topic, info));
     }
 
-    /// Starts again with another kind of membership. The member must have no partitions.
+    /// Restarts the member with another kind of membership (classic or cooperative). It must have no partitions.
     pub(super) fn switch(&mut self, fencing: Fencing) {
         self.cx.delivery.assignment.clear(&self.topic);
         (self.identity, self.progress) = (self.identity.clone().with(fencing), Progress::default());
         self.handle(Input::Start);
     }
 
-    /// Adds partitions to an incremental assignment.
+    /// Adds partitions that the group protocol has assigned, and starts to look up their start offsets. The current
+    /// partitions keep running.
     pub(super) fn assign(&mut self, partitions: Vec<u32>) {
         self.progress.installing.extend(partitions);
         self.handle(Input::Assigned(self.progress.installing.iter().copied().collect()));
     }
 
-    /// Cancels the installation of this topic's `unwanted` partitions, and revokes those whose delivery was `stopped`.
+    /// Gives up this topic's `unwanted` partitions. Those that still wait for their start offsets are dropped. Those
+    /// whose delivery was `stopped` must be committed and released by `deadline`.
     pub(super) fn revoke(
         &mut self,
         unwanted: &BTreeSet<TopicPartition>,
@@ -321,7 +335,8 @@ impl TopicMember {
         }
     }
 
-    /// `extra_delay` is added to the backoff before the next attempt.
+    /// Handles the result of the check that the topic exists. After a failure, `extra_delay` is added to the backoff
+    /// before the next check.
     pub(crate) fn on_located(&mut self, ticket: u64, result: Result<(), RequestError>, extra_delay: Duration) {
         self.locate_delay = extra_delay;
         let input = result.map_or_else(|error| Input::Failed(self.classify(error)), |()| Input::Located);
@@ -336,8 +351,9 @@ impl TopicMember {
         }
     }
 
-    /// Handles the error response to a cancelled request. Only a new generation is trusted: a former coordinator reports every
-    /// member as unknown, and joining again because of that would leave a stale member.
+    /// Handles the error response to a cancelled request. Only a generation mismatch that names a newer generation is
+    /// acted on: a former coordinator reports every member as unknown, and joining again because of that would leave a
+    /// stale member.
     pub(crate) fn on_late_error(&mut self, error: &BrokerError) {
         let Some((member, generation)) = self.state().identity() else { return };
         if is_superseded(self.group(), member, generation, error) {
@@ -355,11 +371,13 @@ impl TopicMember {
         self.scheduler.spawn(stopped.map(|()| Response::FetchersStopped));
     }
 
-    /// Records the end of a revocation. A member that is about to leave can still commit the remaining offsets.
+    /// Records that revoked partitions have been released. If the topic was unsubscribed, their `uncommitted` offsets
+    /// get a last commit before the member leaves the group.
     pub(crate) fn on_released(&mut self, uncommitted: OffsetMap) {
         self.final_offsets.extend(uncommitted.into_iter().filter(|_| self.is_unsubscribed));
         self.progress.has_changed = true;
-        // A classic member commits as part of its leave. A cooperative session leaves only after this member has finished.
+        // A classic member commits these offsets just before its LEAVE_GROUP. A cooperative member must commit them
+        // here, because its session leaves the group only after this member has been removed.
         if !self.final_offsets.is_empty() && matches!(self.fencing(), Fencing::Tokens(_)) {
             let commits = self.commit_final_offsets();
             self.final_commits_in_flight += 1;
@@ -371,12 +389,14 @@ impl TopicMember {
         self.final_commits_in_flight > 0
     }
 
-    /// Withdraws the unsent commits of start offsets. A lookup that is still needed retries its commit.
+    /// Cancels the commits that start offset lookups have queued but not sent. A lookup that is still needed retries
+    /// its commit.
     pub(super) fn withdraw_commits(&mut self) {
         std::mem::take(&mut self.tenure.1).cancel();
     }
 
-    /// Ends an incremental membership whose partitions have been removed. Returns its uncommitted offsets.
+    /// Ends a cooperative, multi-topic or subscription membership. Delivery of its partitions must already have ended.
+    /// Returns the uncommitted offsets that were kept from earlier assignments.
     pub(super) fn evict(&mut self) -> OffsetMap {
         self.progress.installing.clear();
         self.withdraw_commits();
@@ -390,13 +410,15 @@ impl TopicMember {
         self.is_unsubscribed && self.state().has_ended() && self.progress.fenced.is_none() && !self.has_final_commits()
     }
 
-    /// Commits each partition separately, so that one failure does not affect the others.
+    /// Returns a future that commits `final_offsets`, with one request per partition so that one failure does not
+    /// affect the others.
     pub(super) fn commit_final_offsets(&mut self) -> BoxFuture<'static, ()> {
         let (offsets, client) = (std::mem::take(&mut self.final_offsets), self.offsets());
         Box::pin(async move {
             let Some(mut client) = client else { return };
             if !matches!(client.fencing, Fencing::Generation) {
-                // The eviction that follows must not withdraw these commits.
+                // Use a new cancellation token: the caller may call `evict` next, which cancels the current one and
+                // would withdraw these commits.
                 client.ended = CancellationToken::new();
             }
             let commits = offsets.iter().map(|(partition, offset)| client.commit(partition.partition, *offset));
@@ -413,7 +435,7 @@ impl TopicMember {
 
     fn classify(&mut self, error: RequestError) -> Failure {
         if !matches!(error, RequestError::Broker(_)) {
-            // An unreachable coordinator may be restarting, which starts a new grace period.
+            // An unreachable coordinator may be restarting, so the grace period for "group not found" starts over.
             self.group_missing_since = None;
         }
         let is_cooperative = matches!(&error, RequestError::Broker(error) if error.requires_cooperative_protocol());
@@ -438,7 +460,8 @@ impl TopicMember {
         Failure::UnknownMember
     }
 
-    /// An incremental protocol reports the health of the membership itself.
+    /// Returns the operation under which this member's failures appear in the health status. A cooperative, multi-topic
+    /// or subscription protocol reports membership failures itself, which leaves only the start offset lookup.
     fn operation(&self) -> Operation {
         match self.state().is_incremental() {
             true => Operation::StartOffsets(self.topic.clone()),
@@ -539,7 +562,8 @@ impl TopicMember {
             }
             Action::Refresh => self.emit(Event::Resumed),
             Action::Revalidate if !self.fencing().is_eager() => self.progress.needs_heartbeat = true,
-            // Do not wait for the protocol: the next poll must return no record of the lost membership.
+            // End the assignment here instead of waiting for the group protocol to react, so that the next poll returns
+            // no record of the lost partitions.
             Action::Revalidate | Action::LoseAll => {
                 let only = matches!(self.fencing(), Fencing::Tokens(_)).then_some(&topic);
                 self.progress.fenced.get_or_insert_default().extend(assignment.lose(only));
@@ -582,5 +606,5 @@ pub(super) fn time_out(cx: &Context, group: &Group, topic: Option<&Topic>) -> Of
 
 pub(super) fn report_failed_leave(cx: &Context, group: &Group, member: &Member, reason: Option<&str>) {
     let reason = reason.unwrap_or("timed out waiting for a response");
-    cx.health.abandon([format!("leaving group {group}: {reason}; it keeps member {member} until that expires")]);
+    cx.health.abandon([format!("leaving group {group}: {reason}; member {member} stays until its session expires")]);
 }

@@ -27,7 +27,7 @@ impl PatternResolver {
         Self { backoff: cx.backoff(), cx, scheduler, is_listing: false }
     }
 
-    /// Lists the topics if the subscription is a pattern.
+    /// Starts to list the cluster's topics, if the subscription is a pattern and no listing is in flight.
     pub(crate) fn refresh(&mut self) {
         let Some((pattern, _)) = self.cx.delivery.subscription.pattern() else {
             return self.cx.health.cancelled(&Operation::Topics);
@@ -38,8 +38,8 @@ impl PatternResolver {
         }
     }
 
-    /// Updates the subscription. The `existing` topics stay even if they are not listed, because a restarted broker does not
-    /// know all topics yet.
+    /// Subscribes to the listed topics that match the pattern. The `existing` topics stay even if they are not listed,
+    /// because a restarted broker does not know all topics yet.
     pub(crate) fn on_response(&mut self, response: Response, existing: Vec<Topic>) {
         let Response::Listed(requested, result) = response else { return self.refresh() };
         self.is_listing = false;
@@ -56,7 +56,8 @@ impl PatternResolver {
             }
             Err(error) => {
                 self.cx.health.failed(Operation::Topics, &error.to_string());
-                // After the first success, the periodic refresh is soon enough.
+                // Retry only until the pattern has been resolved once. After that, the next periodic refresh is soon
+                // enough.
                 if !is_resolved {
                     self.scheduler.after(self.backoff.next(), Response::RetryDue);
                 }
@@ -65,7 +66,8 @@ impl PatternResolver {
     }
 }
 
-/// In a cluster only the Raft leader lists topics, and it may have to be discovered first.
+/// Lists all topics. In a cluster only the Raft leader answers LIST, so if the known brokers reject it, the remaining
+/// brokers are discovered with LIST_CLUSTER and LIST is tried again.
 pub(crate) async fn list_topics(pool: &ConnectionPool) -> Result<reply::Topics, RequestError> {
     match pool.call_any(&List {}).await {
         Err(RequestError::Broker(error)) if error.meaning() == Meaning::Unsupported => {}

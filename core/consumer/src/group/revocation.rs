@@ -1,4 +1,5 @@
-//! Graceful revocations: each waits until its partitions are drained and committed, or until its deadline.
+//! Tracks graceful revocations. Each waits until the application has finished its partitions' records and their offsets
+//! are committed, or until its deadline.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -8,7 +9,8 @@ use tokio::time::{Instant, timeout_at};
 
 use crate::{context::Scheduler, delivery::Delivery, types::TopicPartition};
 
-/// The revocation with this id has no fetchers and no records in progress any more.
+/// Signals that the partitions of the revocation with this id have no fetchers and no records in progress left, or that
+/// its deadline has passed.
 pub(crate) struct Drained(u64);
 
 struct Revocation {
@@ -29,7 +31,8 @@ impl Revocations {
         Self { delivery, scheduler, pending: BTreeMap::new(), last_id: 0 }
     }
 
-    /// The delivery of the partitions must already have stopped. `stopped` completes when their fetchers have.
+    /// Starts a revocation. Delivery of the partitions must already have stopped. `stopped` completes when their
+    /// fetchers have exited.
     pub(crate) fn begin(
         &mut self,
         partitions: BTreeSet<TopicPartition>,
@@ -46,7 +49,8 @@ impl Revocations {
         self.scheduler.spawn(timeout_at(deadline, drained).map(move |_| Drained(id)));
     }
 
-    /// Returns true if the revocation is still pending, so that its stored offsets should be committed now.
+    /// Records that a revocation's records are finished. Returns true if it is still pending, in which case the caller
+    /// should commit the stored offsets.
     pub(crate) fn on_drained(&mut self, Drained(id): Drained) -> bool {
         self.pending.get_mut(&id).map(|revocation| revocation.is_drained = true).is_some()
     }
@@ -63,7 +67,7 @@ impl Revocations {
         finished.next().map(|(_, revocation)| revocation.partitions)
     }
 
-    /// `None` if no revocation is pending.
+    /// Returns the earliest deadline of the pending revocations, or `None` if there are none.
     pub(crate) fn next_deadline(&self) -> Option<Instant> {
         self.pending.values().map(|revocation| revocation.deadline).min()
     }

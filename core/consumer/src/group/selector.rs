@@ -29,7 +29,8 @@ pub(crate) enum Choice {
 pub(crate) struct Selector {
     cx: Arc<Context>,
     scheduler: Scheduler<Response>,
-    /// Until the choice is made, this is the classic protocol, whose members can already serve queries.
+    /// The group protocol in use. Until the brokers have been asked which one applies, it is the classic protocol, so
+    /// that offset and group queries already work.
     pub(crate) protocol: Box<dyn GroupProtocol>,
     is_started: bool,
     backoff: Backoff,
@@ -74,7 +75,8 @@ impl Selector {
         Ok(())
     }
 
-    /// The application may have subscribed to several topics before the group was known to have only one.
+    /// Fails if the subscription has topics that the group cannot read. The application may have subscribed to several
+    /// topics before the group was known to support only one.
     pub(crate) fn check_subscription(&self) -> Result<()> {
         let (topics, pattern) = (self.cx.delivery.subscription.topics(), self.cx.delivery.subscription.pattern());
         if !self.is_started || topics.is_empty() && pattern.is_none() {
@@ -89,7 +91,8 @@ impl Selector {
         self.scheduler.spawn(async move { Response::Discovered(discover(&cx).await) });
     }
 
-    /// Lets the protocol act on the members' progress, or replaces it if a member has found a multi-topic group.
+    /// Lets the group protocol react to changes in the topics' members. Switches to the multi-topic protocol instead if
+    /// a member has found that the group is of that kind.
     pub(crate) fn reconcile(&mut self, members: &mut Members) -> Result<Option<Change>> {
         if members.iter().any(|member| member.progress.actual_kind == Some(Kind::MultiTopic)) {
             return self.on_discovered(Ok(Choice::MultiTopic), members);
@@ -132,7 +135,7 @@ impl Selector {
             Ok(Choice::Subscription) => Box::new(SubscriptionGroup::new(cx, group, scheduler)),
             Ok(Choice::MultiTopic) => Box::new(MultiTopic::start(cx, group, scheduler)),
             Ok(Choice::SingleTopic) => {
-                self.check_fallback("the brokers don't offer them")?;
+                self.check_fallback("the brokers don't offer subscription groups")?;
                 return self.start_single_topic(SingleTopic::Brokers, members).map(|()| None);
             }
             Err(JoinError::Fatal(error)) => return Err(error),
@@ -158,11 +161,12 @@ async fn discover(cx: &Context) -> Result<Choice, JoinError> {
         return Ok(Choice::MultiTopic);
     }
     let has_subscription_groups = match cx.pool.call_any(&ProtocolInfo {}).await {
-        // Not every broker has the command.
+        // A broker that rejects PROTOCOL_INFO has no subscription groups.
         Err(RequestError::Broker(error)) if !is_retryable(&error.meaning()) => false,
         result => result?.0.features.iter().any(|feature| feature == SUBSCRIPTION_GROUPS),
     };
-    // A subscription group cannot be looked up, so joining one could create it.
+    // `require_existing_group` rules out a subscription group: its existence cannot be checked, and a join would create
+    // it.
     if has_subscription_groups && !cx.settings.require_existing_group() {
         return Ok(Choice::Subscription);
     }

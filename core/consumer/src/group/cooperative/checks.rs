@@ -1,6 +1,8 @@
-//! The checks before a cooperative join, which creates a missing group and converts an empty one.
+//! The checks that precede a cooperative join. They are needed because that join creates the group if it is missing,
+//! and converts an empty classic group into a cooperative one.
 //!
-//! [`RequestError::Withdrawn`] means that the member has no session to end and must not start one.
+//! A check that fails with [`RequestError::Withdrawn`] cancels the join: the member is not in the group, so it has
+//! nothing to leave, and it must not enter the group.
 
 use cursus_wire::{Meaning, Member, cooperative::FEATURE, extended::Help};
 
@@ -9,9 +11,10 @@ use crate::group::lookup::{JoinError, Purpose, check_not_closing, lookup, unsupp
 use crate::group::member::Kind;
 use crate::transport::{Coordinator, RequestError, is_retryable};
 
-/// Checks a join that starts a session.
+/// Checks whether a member that is outside the group may send a join. Without `may_convert`, the group must exist.
 pub(super) async fn may_join(cx: &Context, coordinator: &Coordinator, may_convert: bool) -> Result<(), JoinError> {
-    // Even if one of these requests was lost, the join was not sent.
+    // Report a failed check as `Unsent`. The join itself has not been sent, so the caller must not conclude from a lost
+    // response that the member may have joined.
     is_enabled(cx, coordinator).await.map_err(|error| match error {
         JoinError::Request(error) if !error.means(&Meaning::Unauthorized) => {
             RequestError::Unsent(error.to_string()).into()
@@ -24,7 +27,8 @@ pub(super) async fn may_join(cx: &Context, coordinator: &Coordinator, may_conver
     Ok(check_not_closing(cx)?)
 }
 
-/// A broker without the feature would ignore `protocol=cooperative` and add a classic member.
+/// Fails unless the coordinator supports cooperative groups, because a broker without them would ignore
+/// `protocol=cooperative` and add a classic member. With `require_existing_group`, also checks that the group exists.
 async fn is_enabled(cx: &Context, coordinator: &Coordinator) -> Result<(), JoinError> {
     let is_possible = cx.negotiator.protocol().has_group_kinds();
     if !is_possible || !coordinator.call(&Help {}).await?.features.iter().any(|feature| feature == FEATURE) {
@@ -36,7 +40,8 @@ async fn is_enabled(cx: &Context, coordinator: &Coordinator) -> Result<(), JoinE
     Ok(())
 }
 
-/// A group that cannot be described is assumed to exist, because it has rejected a classic join.
+/// Fails if the coordinator does not know the group. If GROUP_STATUS is rejected permanently for another reason, the
+/// group is assumed to exist, because it has already rejected this member's classic join.
 async fn group_exists(coordinator: &Coordinator) -> Result<(), RequestError> {
     match coordinator.status().await {
         Err(error) if error.means(&Meaning::GroupNotFound) => Err(error),
@@ -45,7 +50,8 @@ async fn group_exists(coordinator: &Coordinator) -> Result<(), RequestError> {
     }
 }
 
-/// A join changes nothing only if the member is in the group already. If that is unknown, its session is left to expire.
+/// Checks that the group lists this member, because only then is it harmless to repeat a join whose response was lost.
+/// If GROUP_STATUS is rejected permanently, the join is not repeated, and any session of the member is left to expire.
 pub(super) async fn is_member(coordinator: &Coordinator, id: &Member) -> Result<(), RequestError> {
     let is_listed = match coordinator.status().await {
         Err(RequestError::Broker(error)) if !is_retryable(&error.meaning()) => false,

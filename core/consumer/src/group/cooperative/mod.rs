@@ -1,7 +1,8 @@
 //! Cooperative groups: one group per topic, in which only the partitions that move are revoked.
 //!
-//! A cooperative join converts a group permanently. With `group_protocol=auto`, each member therefore starts as a classic one,
-//! and switches only after the coordinator has reported that its group is cooperative already.
+//! A cooperative join permanently converts an empty classic group into a cooperative one. With `group_protocol=auto`,
+//! each member therefore starts as a classic one, and switches only after the coordinator has reported that its group
+//! is cooperative already.
 
 mod checks;
 mod ownership;
@@ -22,10 +23,11 @@ use session::GroupSession;
 pub(super) struct Cooperative {
     cx: Arc<Context>,
     scheduler: Scheduler<Response>,
-    /// Serves the members that are not cooperative.
+    /// Handles the topics whose member currently uses the classic protocol.
     classic: Classic,
     may_convert: bool,
-    /// By member id. A session outlives its topic's member until it has left the group.
+    /// The sessions with the coordinator, by member id. After a topic is unsubscribed, its session stays here until it
+    /// has left the group.
     sessions: BTreeMap<Member, GroupSession>,
 }
 
@@ -42,7 +44,8 @@ impl Cooperative {
         }
     }
 
-    /// Returns true while the member's assignment is changing.
+    /// Switches a member between the classic and the cooperative protocol if needed, and starts or advances its
+    /// session. Returns true while the member's assignment is changing.
     fn reconcile_member(&mut self, member: &mut TopicMember) -> bool {
         let (state, id) = (member.state(), member.identity.id.clone());
         let may_switch = !state.is_stopping() && !member.is_unsubscribed;
@@ -53,7 +56,8 @@ impl Cooperative {
             return false;
         }
         let Some(session) = self.sessions.get_mut(&id) else {
-            // The initial empty assignment shows that the topic exists.
+            // Join only once the topic is known to exist. The member installs an empty assignment when it has found the
+            // topic.
             if state.is_assigned() && !member.is_unsubscribed {
                 self.sessions.insert(
                     id,
@@ -63,7 +67,8 @@ impl Cooperative {
             return !member.state().is_locating();
         };
         if session.has_ended() && session.next_request().is_none() && may_switch {
-            // The group may have been deleted. Another cooperative join would then create a cooperative one.
+            // Go back to the classic protocol: the group may have been deleted, and another cooperative join would then
+            // recreate it as a cooperative group.
             member.session_backoff = self.sessions.remove(&id).map(GroupSession::into_backoff);
             member.switch(Fencing::Generation);
             return false;

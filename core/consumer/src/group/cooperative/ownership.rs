@@ -1,5 +1,6 @@
-//! Tracks the grants that a member is using, and moves them towards the coordinator's list: install, or stop, finish, commit
-//! and release.
+//! Keeps a cooperative member's partitions in line with the coordinator's grants. A grant gives one partition to one
+//! member. A newly granted partition is added to the assignment. For a revoked one, delivery stops, the records in
+//! progress are finished, their offsets are committed, and the partition is released.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -11,7 +12,8 @@ use tokio::time::Instant;
 use crate::group::member::TopicMember;
 use crate::{context::Context, protocol::Fencing, types::TopicPartition};
 
-/// The token of each partition that is being installed, consumed or revoked.
+/// The ownership token, which fetches and commits must carry, of each partition that is being added, consumed or
+/// revoked.
 #[derive(Default)]
 pub(super) struct Ownership(Arc<BTreeMap<u32, Token>>);
 
@@ -20,13 +22,14 @@ impl Ownership {
         self.0.is_empty()
     }
 
-    /// Whether a grant in use has ended without this member's acknowledgement.
+    /// Whether the coordinator has taken away a partition that this member still uses, without waiting for its release.
     pub(super) fn is_lost(&self, current: &Grants) -> bool {
         let valid: BTreeSet<_> = current.grants.iter().map(|grant| current.token(grant)).collect();
         self.0.values().any(|token| !valid.contains(token))
     }
 
-    /// The revoked grants that are no longer in use, or never were.
+    /// Returns the revocations that the next heartbeat can acknowledge: those of partitions that this member has
+    /// released or never started to use.
     pub(super) fn acknowledgements(&self, current: &Grants) -> Vec<Acknowledgement> {
         let unused = current.grants.iter().filter(|grant| !self.0.contains_key(&grant.partition.partition));
         unused.filter_map(|grant| grant.acknowledgement()).collect()

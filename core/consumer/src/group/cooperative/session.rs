@@ -1,5 +1,5 @@
-//! One member's session in a cooperative group: join, heartbeats with acknowledgements, and leave. One request is in flight
-//! at a time.
+//! One member's session in a cooperative group: it joins, sends heartbeats that acknowledge revoked partitions, and
+//! leaves. One request is in flight at a time.
 
 use std::sync::Arc;
 
@@ -17,7 +17,7 @@ use crate::group::{errors::classify, interface::Response, membership::Failure};
 use crate::transport::{RequestError, is_retryable};
 use crate::{backoff::Backoff, health::Operation};
 
-/// The attempts to leave while the coordinator is unreachable.
+/// The maximum number of attempts to leave the group while the coordinator is unreachable.
 const MAX_LEAVE_ATTEMPTS: u32 = 6;
 
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -35,20 +35,22 @@ pub(super) struct GroupSession {
     scheduler: Scheduler<Response>,
     identity: Identity,
     topic: Topic,
-    /// Whether the member may join again after its session has ended.
+    /// Whether a join may create the group or convert it into a cooperative one. If not, the member does not join again
+    /// after its session has ended, but goes back to the classic protocol.
     may_convert: bool,
     goal: Goal,
-    /// The coordinator's last reply, while the session lasts.
+    /// The session id and the granted partitions from the coordinator's last reply. `None` outside a session.
     current: Option<Grants>,
-    /// The response to a join was lost. If the group lists the member, leaving starts with another join, because only
-    /// that returns the session.
+    /// The response to a join was lost, so the group may list this member. To leave in that case, the member first
+    /// repeats the join, because a leave request needs the session id and only a join returns it.
     may_have_joined: bool,
     ownership: Ownership,
     final_commits: Option<BoxFuture<'static, ()>>,
     /// When to send the next request, apart from periodic heartbeats.
     due: Option<Instant>,
     is_in_flight: bool,
-    /// The acknowledgements have been scheduled for this revision and count.
+    /// The group revision and the number of released partitions at the last check. A change of either triggers an
+    /// immediate heartbeat if there are releases to acknowledge.
     acknowledged: (u64, usize),
     leave_attempts: u32,
     backoff: Backoff,
@@ -130,7 +132,8 @@ impl GroupSession {
                     if is_first && !is_leaving {
                         checks::may_join(&cx, &coordinator, may_convert).await?;
                     } else if is_leaving || !may_convert || check_not_closing(&cx).is_err() {
-                        // The group may have been replaced since the join whose outcome is unknown.
+                        // An earlier join got no response, and the group may have been deleted or recreated since.
+                        // Repeat the join only if the group lists this member.
                         checks::is_member(&coordinator, &request.member).await?;
                     }
                     Ok(coordinator.join(&request).await?)
@@ -176,7 +179,7 @@ impl GroupSession {
     }
 
     fn on_grants(&mut self, reply: Grants, member: Option<&mut TopicMember>) {
-        // A lower revision comes from a former coordinator.
+        // Ignore a reply with an older group revision, because it comes from a former coordinator.
         if self.current.as_ref().is_some_and(|current| reply.revision < current.revision) {
             return;
         }
@@ -209,12 +212,14 @@ impl GroupSession {
             }
             self.cx.health.failed(Operation::Membership(self.identity.group.clone()), &error.to_string());
             if !self.may_convert && self.is_outside() {
-                // The group may be replaced before the retry, so a classic join checks its kind again.
+                // End the session instead of retrying, because the group may be deleted or recreated in the meantime.
+                // The classic join that follows finds out whether the group is still cooperative.
                 self.goal = Goal::Closed;
             }
             return Ok(());
         }
-        // A cluster in transition is retried until the close deadline.
+        // During a close, retryable broker errors do not count as attempts, so the leave request is retried until the
+        // close deadline.
         self.leave_attempts += u32::from(!is_in_transition || self.goal != Goal::Closed);
         if self.leave_attempts >= MAX_LEAVE_ATTEMPTS {
             self.report_failed_leave();
@@ -255,7 +260,8 @@ impl GroupSession {
         }
     }
 
-    /// Offsets cannot be committed without their original tokens, so none are carried over.
+    /// Drops all partitions as lost, and reports their uncommitted offsets. These are not kept for a later assignment,
+    /// because a commit needs the ownership token under which the records were fetched.
     fn lose(&mut self, member: &mut TopicMember) {
         let mut uncommitted = member.progress.fenced.take().unwrap_or_default();
         self.cx.delivery.subscription.set_rebalancing(true);
@@ -272,7 +278,7 @@ impl GroupSession {
         member.progress.has_changed = true;
     }
 
-    /// Returns true while the member is joining, or a partition is being installed or revoked.
+    /// Returns true while the member is joining, or a partition is being added to its assignment or revoked.
     pub(super) fn reconcile(&mut self, member: &mut TopicMember) -> bool {
         if member.progress.fenced.is_some() {
             self.on_fenced(Some(member));
@@ -281,7 +287,8 @@ impl GroupSession {
         let Some(current) = self.current.as_ref().filter(|_| self.goal == Goal::Member) else {
             return !member.is_unsubscribed;
         };
-        // An acknowledgement would invalidate the tokens of the final commits.
+        // Release no partition while final commits are in flight: acknowledging its revocation would invalidate the
+        // ownership token that those commits carry.
         if !member.has_final_commits() && std::mem::take(&mut member.progress.has_changed) {
             self.ownership.reconcile(&self.cx, current, member);
             let pending = (current.revision, self.ownership.acknowledgements(current).len());
@@ -319,7 +326,8 @@ impl GroupSession {
         }
     }
 
-    /// Clears the health entries of an unsubscribed topic's group, unless a new member has taken them over.
+    /// Removes an unsubscribed topic's group from the consumer's health status, unless the consumer has joined that
+    /// group again as a new member.
     pub(super) fn dispose(self) {
         let Identity { group, id, .. } = &self.identity;
         if self.cx.health.status().members.get(group).is_none_or(|(member, _)| member == id.as_str()) {

@@ -27,7 +27,7 @@ pub(crate) enum Event {
     Located,
     Joined(Assignment),
     Synced(Assignment),
-    /// Committed offsets are known for the whole assignment.
+    /// The lookup of the assigned partitions' start offsets has finished.
     Prepared,
     /// The current request failed.
     Failed(Failure),
@@ -51,9 +51,10 @@ pub(crate) enum Event {
     PollTimeout,
     /// The application polls again after a poll timeout.
     Rejoin,
-    /// A whole manual assignment, or the new partitions of an incremental one.
+    /// Partitions were assigned: either the complete list of a manual assignment, or the partitions that a cooperative,
+    /// multi-topic or subscription group adds.
     Assigned(Vec<u32>),
-    /// The incremental membership has ended.
+    /// The cooperative, multi-topic or subscription protocol has ended this membership.
     Evicted,
     /// The final commits are done, and the member should leave.
     Close,
@@ -90,13 +91,15 @@ pub(crate) enum Action {
     Prepare {
         partitions: Vec<u32>,
     },
-    /// Install the prepared assignment and start fetching.
+    /// Make the partitions whose start offsets were looked up the current assignment, and start fetching.
     Install,
     /// Fetch the committed offsets again.
     Refresh,
-    /// Ask the incremental group protocol for an immediate heartbeat.
+    /// A request failed with a generation mismatch: ask the group protocol that keeps the membership to check it with
+    /// the coordinator immediately.
     Revalidate,
-    /// The incremental group no longer knows this member: end the assignments of all its topics.
+    /// The coordinator does not know this member: end the assignments of all topics that share the membership, and let
+    /// the group protocol join again.
     LoseAll,
     /// Back off, then report [`Event::Retry`].
     BackOff,

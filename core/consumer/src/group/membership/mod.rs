@@ -1,8 +1,9 @@
 //! The membership of one topic as a state machine without I/O: events in, actions out. Tests drive it through every
 //! order of events.
 //!
-//! The *phase* tracks the exchange with the coordinator. Independently, an assignment stays valid from its installation
-//! until the first sign of a rebalance; losing the coordinator does not end it.
+//! The *phase* says which step of joining or leaving the group is in progress. The assignment is tracked separately: it
+//! stays valid from when fetching starts until the first sign of a rebalance, even while the coordinator is
+//! unreachable.
 
 #[cfg(test)]
 mod exploration;
@@ -17,11 +18,11 @@ use crate::error::Error;
 
 pub(crate) use messages::{Action, Event, Failure};
 
-/// The limit for LEAVE_GROUP while the coordinator is unreachable.
+/// The maximum number of LEAVE_GROUP attempts while the coordinator is unreachable.
 const MAX_LEAVE_ATTEMPTS: u32 = 6;
 
-/// The limit for generation mismatches of LEAVE_GROUP. Each means that another member has left first, so it must be
-/// high enough for a large group that stops at once.
+/// How often LEAVE_GROUP is retried after a generation mismatch. Each mismatch means that another member has left
+/// first, so the limit must be high enough for a large group whose members all stop at once.
 const MAX_GENERATION_RETRIES: u32 = 10_000;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -52,14 +53,15 @@ enum Assigner {
     Classic,
     /// The application.
     Manual,
-    /// A group protocol that keeps the membership elsewhere, and adds and removes single partitions.
+    /// A cooperative, multi-topic or subscription group. Its protocol joins and leaves without this machine, and adds
+    /// and removes individual partitions.
     Incremental,
 }
 
 #[derive(Debug, Clone)]
 pub(crate) struct Membership {
     phase: Phase,
-    /// The phase has no request in flight: it waits for [`Event::Retry`], or has failed fatally.
+    /// No request is in flight: the machine waits for [`Event::Retry`], or has failed fatally.
     backing_off: bool,
     /// The member id and generation.
     identity: Option<(Member, u64)>,
@@ -73,7 +75,7 @@ pub(crate) struct Membership {
     generation_retries: u32,
     /// Consecutive responses with a generation below this member's.
     stale_responses: u32,
-    /// Whether this identity has ever had an assignment installed.
+    /// Whether the member has received an assignment since the coordinator last reported it as unknown.
     was_assigned: bool,
     leave_attempts: u32,
     assigner: Assigner,
@@ -103,7 +105,7 @@ impl Membership {
         }
     }
 
-    /// A manual assignment. Fetch requests still need a member name.
+    /// Creates the machine for a manual assignment. It has no group, but fetch requests still need a member name.
     pub(crate) fn manual(name: Member) -> Self {
         Self { assigner: Assigner::Manual, identity: Some((name, 0)), ..Self::new() }
     }
@@ -112,7 +114,8 @@ impl Membership {
         Self { assigner: Assigner::Incremental, identity: Some((member, 0)), ..Self::new() }
     }
 
-    /// Replaces the machine. Responses to its requests stay superseded.
+    /// Replaces this machine with `next`. The ticket keeps counting up, so that responses to the old machine's requests
+    /// are ignored.
     pub(crate) fn replace(&mut self, next: Self) {
         *self = Self { ticket: self.ticket + 1, ..next };
     }
@@ -150,7 +153,8 @@ impl Membership {
         self.is_assigned
     }
 
-    /// The ticket of the last `Locate`, `Join`, `Sync`, `Leave`, `Prepare` or `BackOff` action.
+    /// The sequence number of the last `Locate`, `Join`, `Sync`, `Leave`, `Prepare` or `BackOff` action. The caller
+    /// passes it back with the response, so that outdated responses can be ignored.
     pub(crate) fn ticket(&self) -> u64 {
         self.ticket
     }
@@ -160,7 +164,7 @@ impl Membership {
         if ticket == self.ticket { self.on(event) } else { Vec::new() }
     }
 
-    /// Allows the next heartbeat.
+    /// Records that the heartbeat in flight has finished, so that the next one can be sent.
     pub(crate) fn end_heartbeat(&mut self) {
         self.heartbeat_in_flight = false;
     }
@@ -188,8 +192,8 @@ impl Membership {
         self.identity.as_ref().map(|(member, generation)| (member, *generation))
     }
 
-    /// The part of the identity whose change invalidates work in flight. An incremental member's epoch is not part of
-    /// it.
+    /// Returns the member id and generation; if they change, requests in flight are outdated. Outside a classic group
+    /// the generation is returned as 0, because there it can change while the partitions stay assigned.
     pub(crate) fn tenure(&self) -> Option<(&Member, u64)> {
         let is_incremental = self.is_incremental();
         self.identity().map(|(member, generation)| (member, if is_incremental { 0 } else { generation }))
@@ -365,7 +369,7 @@ impl Membership {
             Failure::Retryable | Failure::InTransition => {
                 self.request(Action::BackOff, actions);
             }
-            // The group protocol checks the membership. Retry in the meantime.
+            // Only the group protocol can repair the membership. Tell it, and retry the request after a backoff.
             Failure::GenerationMismatch { .. } | Failure::UnknownMember if !self.is_classic() => {
                 self.escalate(&failure, actions);
                 self.request(Action::BackOff, actions);
@@ -385,7 +389,8 @@ impl Membership {
             // Resuming also discovers a new coordinator.
             Phase::Joining | Phase::Resuming => self.join(actions),
             Phase::Syncing => {
-                // One generation change during the backoff must not cause another backoff.
+                // Lower the count so that one more generation mismatch, which is likely after a backoff, is retried
+                // immediately.
                 self.generation_retries = self.generation_retries.min(2);
                 self.sync(actions);
             }
@@ -409,7 +414,8 @@ impl Membership {
             _ if !self.is_classic() => self.escalate(&failure, actions),
             Failure::GenerationMismatch { current } => self.on_new_generation(current, actions),
             Failure::UnknownMember => self.on_unknown_member(actions),
-            // Resume the membership while fetching continues. In other phases, a request or retry is already pending.
+            // Send a JOIN_GROUP with the current member id and generation, while fetching continues. In other phases, a
+            // request or retry is already pending.
             Failure::Retryable | Failure::InTransition if self.phase == Phase::Stable => self.join(actions),
             Failure::Retryable | Failure::InTransition => {}
         }
@@ -418,7 +424,8 @@ impl Membership {
     /// Drops the assignment and syncs with the new generation.
     fn on_new_generation(&mut self, current: u64, actions: &mut Vec<Action>) {
         if self.is_stale_generation(current) {
-            // Generations only increase, so the coordinator is still replaying its log.
+            // Generations only increase, so a lower one means that the coordinator is still replaying its log. Keep the
+            // assignment and retry.
             return match self.phase {
                 Phase::Stable => self.join(actions),
                 Phase::Locating | Phase::Joining | Phase::Resuming | Phase::Syncing | Phase::Preparing => {
@@ -431,7 +438,7 @@ impl Membership {
         self.set_generation(current);
         self.generation_retries += 1;
         if self.generation_retries > 3 {
-            // The group changes faster than this member can sync.
+            // The group rebalances faster than this member can sync, so back off before the next SYNC_GROUP.
             self.phase = Phase::Syncing;
             self.request(Action::BackOff, actions);
         } else {
@@ -439,7 +446,8 @@ impl Membership {
         }
     }
 
-    /// Whether to attribute a lower generation to a recovering coordinator. It is accepted if it persists.
+    /// Whether to ignore the coordinator's generation because it is below this member's, which suggests that the
+    /// coordinator is recovering. After ten such responses in a row, the lower generation is accepted.
     fn is_stale_generation(&mut self, current: u64) -> bool {
         const MAX_STALE_RESPONSES: u32 = 10;
         let stale_responses = self.identity.as_ref().is_some_and(|(_, generation)| current < *generation);
@@ -454,12 +462,13 @@ impl Membership {
         if std::mem::take(&mut self.was_assigned) {
             self.join(actions);
         } else {
-            // It never got an assignment. Joining again immediately could create stale members in a tight loop.
+            // The member never got an assignment, so back off: joining again immediately could create stale members in
+            // a tight loop.
             self.join_later(actions);
         }
     }
 
-    /// Keeps the first fatal error.
+    /// Reports a fatal error, unless one has already been reported.
     fn fail(&mut self, error: Error, actions: &mut Vec<Action>) {
         if self.error.is_none() {
             self.error = Some(error);
@@ -481,7 +490,7 @@ impl Membership {
         }
     }
 
-    /// Handles a manual assignment, or additional partitions of an incremental one.
+    /// Handles a new manual assignment, or partitions that the group protocol adds to the current ones.
     fn assigned(&mut self, partitions: Vec<u32>, actions: &mut Vec<Action>) {
         self.partitions = partitions;
         match self.phase {
@@ -495,20 +504,22 @@ impl Membership {
                 self.phase = Phase::Stopping;
                 actions.push(Action::ClearAssignment);
             }
-            // The pending step will use the new partitions.
+            // In other phases, the start offset lookup has not begun, and will use the new partitions when it does.
             _ => {}
         }
     }
 
-    /// Handles the loss of an incremental membership. The delivery component has already reported it.
+    /// Handles the end of a cooperative, multi-topic or subscription membership. The delivery component has already
+    /// reported the lost partitions to the application.
     fn evicted(&mut self, actions: &mut Vec<Action>) {
         self.partitions.clear();
-        // No member has epoch 0, so responses to earlier requests are ignored.
+        // Requests of the ended membership carry a generation above 0, so their responses will not match and are
+        // ignored.
         self.set_generation(0);
         if !matches!(self.phase, Phase::Preparing | Phase::Stable) {
             return;
         }
-        // Supersede the start offset lookup in flight.
+        // Advance the ticket, so that the result of a start offset lookup in flight is ignored.
         (self.ticket, self.backing_off) = (self.ticket + 1, false);
         if std::mem::take(&mut self.is_assigned) {
             self.stopping = true;
@@ -524,7 +535,7 @@ impl Membership {
         actions.push(Action::Install);
     }
 
-    /// Passes a fencing error on to the incremental group protocol.
+    /// Passes an unknown-member or generation-mismatch error on to the group protocol that keeps the membership.
     fn escalate(&self, failure: &Failure, actions: &mut Vec<Action>) {
         match failure {
             Failure::UnknownMember => actions.push(Action::LoseAll),
@@ -551,8 +562,9 @@ impl Membership {
         }
     }
 
-    /// If the coordinator stays unreachable, the identity is kept so that the next poll resumes it. A second member
-    /// would leave the first one's partitions unconsumed until it expires.
+    /// Handles a failed LEAVE_GROUP after a poll timeout. If the coordinator stays unreachable, the member id is kept
+    /// so that the next poll resumes the membership. Joining under a new id would leave the old member's partitions
+    /// unconsumed until it expires.
     fn failed_to_depart(&mut self, failure: &Failure, actions: &mut Vec<Action>) {
         match failure {
             Failure::GenerationMismatch { current } if self.may_leave_at(*current) => self.send_departure(actions),
@@ -599,8 +611,8 @@ impl Membership {
         }
     }
 
-    /// Retries a generation mismatch immediately, a cluster in transition until the close deadline, and an unreachable
-    /// coordinator only a few times.
+    /// Handles a failed request during a close. LEAVE_GROUP is retried immediately after a generation mismatch, until
+    /// the close deadline while the coordinator is recovering or moving, and only a few times if it is unreachable.
     fn failed_to_leave(&mut self, failure: &Failure, actions: &mut Vec<Action>) {
         match failure {
             Failure::UnknownMember => self.end(true, actions),
@@ -616,7 +628,8 @@ impl Membership {
         }
     }
 
-    /// Adopts the current generation for the next LEAVE_GROUP. A mismatch does not count as a failed attempt.
+    /// Adopts the current generation for the next LEAVE_GROUP. Returns false after too many generation mismatches,
+    /// which are counted separately from failed attempts.
     fn may_leave_at(&mut self, current: u64) -> bool {
         self.set_generation(current);
         self.generation_retries += 1;

@@ -26,7 +26,7 @@ pub(super) struct MultiTopic {
     scheduler: Scheduler<Response>,
     identity: Identity,
     registration: Option<Registration>,
-    /// The assignment of the last SYNC_GROUP, until the members have received it.
+    /// The assignment from the last SYNC_GROUP, kept until it has been passed on to the topics' members.
     target: Option<BTreeMap<Topic, Vec<u32>>>,
     must_check_subscription: bool,
     final_commits: Vec<BoxFuture<'static, ()>>,
@@ -52,7 +52,8 @@ impl MultiTopic {
         group
     }
 
-    /// Heartbeats and leave requests must name one of the group's topics.
+    /// Returns one of the group's topics, because heartbeats and leave requests must name one. Returns `*` until the
+    /// topics are known.
     fn any_topic(&self) -> Topic {
         let topic = self.registration.as_ref().and_then(|registration| registration.topics.first().cloned());
         topic.unwrap_or_else(|| Topic::new("*").expect("a wildcard is a valid name"))
@@ -72,7 +73,8 @@ impl MultiTopic {
         let immediate: Vec<_> = actions.into_iter().filter_map(|action| self.perform(action, members)).collect();
         immediate.into_iter().for_each(|event| self.handle(event, members));
         if self.identity.machine.identity().is_none() {
-            // An empty group of one topic is deleted with that topic, and its offsets would skip records of the new log.
+            // Outside the group, report the uncommitted offsets instead of keeping them. An empty group with only one
+            // topic is deleted with that topic, and committing them to a recreated topic would skip records.
             for member in members.iter_mut() {
                 let uncommitted = member.handover.take_carried();
                 member.emit(super::member::Event::Uncommitted(uncommitted));
@@ -91,7 +93,9 @@ impl MultiTopic {
         self.scheduler.spawn(request.map(move |result| Response::MultiTopic(ticket, result)));
     }
 
-    /// The members locate their topics, stop their fetchers and look up start offsets, so those steps complete immediately.
+    /// Performs an action of the group's state machine. Returns the resulting event if the action completes
+    /// immediately. That is so for finding topics, stopping fetchers and looking up start offsets, which each topic's
+    /// member does itself.
     fn perform(&mut self, action: Action, members: &mut Members) -> Option<Event> {
         let (Identity { group, id, coordinator, .. }, cx, topic) =
             (self.identity.clone(), self.cx.clone(), self.any_topic());
@@ -264,7 +268,8 @@ impl GroupProtocol for MultiTopic {
         if let Some(error) = self.identity.machine.error() {
             return Err(error.clone());
         }
-        // A glob's topics are known only after the first join.
+        // With `topic_glob`, the topics are known only after the first join. Subscribe to them, and have their members
+        // created.
         let expansion =
             self.registration.as_ref().filter(|_| members.is_empty() && self.cx.settings.topic_glob().is_some());
         Ok(expansion
@@ -297,7 +302,8 @@ impl GroupProtocol for MultiTopic {
         if !members.iter().any(|member| member.handover.is_carrying()) {
             return true;
         }
-        // Each member commits its carried offsets when it prepares the new assignment.
+        // Offsets from before the rebalance are still uncommitted. Each topic's member commits them when it looks up
+        // the start offsets of its new assignment.
         self.distribute_assignment(members);
         !self.identity.machine.is_rebalancing()
     }
@@ -305,7 +311,7 @@ impl GroupProtocol for MultiTopic {
     fn check_describable(&self) -> Result<()> {
         let group = self.identity.group.as_str();
         let message =
-            format!("group {group:?} is a multi-topic group, and a description covers one topic: use lag instead");
+            format!("group {group:?} is a multi-topic group, which cannot be described: query its lag instead");
         Err(Error::new(ErrorKind::InvalidState, message))
     }
 

@@ -13,14 +13,15 @@ use crate::group::member::Kind;
 use crate::transport::{Coordinator, RequestError};
 use crate::{context::Context, settings::GroupProtocol};
 
-/// How many partitions per topic are tried for the registration epoch.
+/// How many partitions of each topic `fetch_epoch` tries at most, to find one for which FETCH_OFFSET succeeds.
 const MAX_EPOCH_PARTITIONS: u32 = 64;
 
-/// Runs before every join. The lookup also finds the current coordinator: a former one would reject the join with
-/// `missing_topic` instead of a redirect.
+/// Returns the group's registered topics and epoch, after checking them against the subscription. Runs before every
+/// join as a new member. Its lookup also finds the current coordinator, which the join cannot do: a former coordinator
+/// rejects it with `missing_topic` instead of a redirect.
 pub(super) async fn verify(cx: &Context, coordinator: &Coordinator) -> Result<Registration, JoinError> {
     let mut status = match lookup(cx, coordinator, Purpose::MultiTopic).await {
-        // The wire version is known only after a response.
+        // Check for Wire v2 after the lookup, because the wire version is known only once a broker has responded.
         Ok(_) | Err(JoinError::Fatal(_)) if !cx.negotiator.protocol().has_group_kinds() => {
             return Err(JoinError::Fatal(unsupported(cx, Kind::MultiTopic)));
         }
@@ -33,7 +34,9 @@ pub(super) async fn verify(cx: &Context, coordinator: &Coordinator) -> Result<Re
         JoinError::Fatal(Error::new(ErrorKind::GroupTopicMismatch, format!("group {:?} {problem}", group.as_str())))
     };
     if cx.delivery.subscription.pattern().is_some() {
-        return Err(mismatch(format!("has a fixed list of topics: subscribe to them by name, or set {glob_setting}")));
+        return Err(mismatch(format!(
+            "has a fixed list of topics, so a pattern subscription cannot be used: subscribe to them by name, or set {glob_setting}"
+        )));
     }
     if status.is_none() && may_register {
         status = Some(match register(cx, coordinator).await {
@@ -69,7 +72,8 @@ pub(super) async fn verify(cx: &Context, coordinator: &Coordinator) -> Result<Re
     Ok(Registration { topics, epoch })
 }
 
-/// Only FETCH_OFFSET reports the epoch, and it fails for a partition whose offset a transaction has reserved.
+/// Returns the group's registration epoch, which only FETCH_OFFSET reports. That request fails for a partition whose
+/// offset a transaction is committing, so partitions are tried in turn.
 async fn fetch_epoch(coordinator: &Coordinator, topics: &BTreeSet<Topic>) -> Result<Option<u64>, RequestError> {
     let group = coordinator.group();
     for topic in topics {
@@ -90,13 +94,15 @@ async fn fetch_epoch(coordinator: &Coordinator, topics: &BTreeSet<Topic>) -> Res
     )))
 }
 
-/// A new topic reaches the coordinator with a delay, so missing topics are fatal only after `topic_missing_timeout_ms`.
+/// Registers the group with the subscribed topics or the glob. The coordinator learns of a new topic with a delay, so
+/// missing topics are fatal only after `topic_missing_timeout_ms`.
 async fn register(cx: &Context, coordinator: &Coordinator) -> Result<(), JoinError> {
     let (group, pattern, mut backoff) = (coordinator.group(), cx.settings.wire_glob(), cx.backoff());
     let (started, timeout) = (Instant::now(), Duration::from_millis(cx.settings.topic_missing_timeout_ms()));
     loop {
         check_not_closing(cx)?;
-        // The registration is permanent, and the subscription may have changed since the last attempt.
+        // Read the subscription again for each attempt: it may have changed, and a registration cannot be corrected
+        // later.
         let topics = pattern.is_none().then(|| Vec::from_iter(cx.delivery.subscription.topics()));
         if topics.as_ref().is_some_and(Vec::is_empty) {
             return Err(RequestError::Unsent("the subscription has no topics".to_owned()).into());

@@ -21,12 +21,12 @@ use crate::types::{OffsetMap, take_topic};
 use crate::{backoff::Backoff, health::Operation, protocol::Fencing};
 use reconciler::Reconciler;
 
-/// The retries of UNSUBSCRIBE while the coordinator is unreachable.
+/// The maximum number of UNSUBSCRIBE retries while the coordinator is unreachable.
 const MAX_LEAVE_RETRIES: u32 = 5;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Phase {
-    /// A member, or joining.
+    /// The consumer is in the group, or is joining it.
     Member,
     /// Leaving after a poll timeout. `rejoin` is set if the application has polled again.
     Departing { rejoin: bool },
@@ -34,7 +34,7 @@ enum Phase {
     Away,
     /// Leaving at close. `retry` is set if the request in flight is from before the close, so its failure is not final.
     Leaving { retry: bool },
-    /// Closed.
+    /// The consumer has closed, and sends no more requests to the group.
     Ended,
 }
 
@@ -56,7 +56,7 @@ pub(super) struct SubscriptionGroup {
     revocation_timeout: Duration,
     backoff: Backoff,
     has_joined: bool,
-    /// The response to a join was lost.
+    /// The response to a join was lost, so the group may list this member, which must therefore leave at close.
     may_have_joined: bool,
 }
 
@@ -94,7 +94,8 @@ impl SubscriptionGroup {
             let interval = reply.heartbeat_ms.min(self.cx.settings.heartbeat_interval_ms());
             self.next_heartbeat = Instant::now() + Duration::from_millis(interval);
         }
-        // The other half is for the heartbeat that reports the release.
+        // Allow a revocation only half of the coordinator's timeout. The other half is for the heartbeat that reports
+        // the released partitions.
         self.revocation_timeout =
             self.cx.settings.revocation_timeout().min(Duration::from_millis(reply.revocation_timeout_ms) / 2);
         (self.is_settled, self.has_joined, self.needs_reconciling) = (reply.settled && !self.has_update, true, true);
@@ -124,21 +125,22 @@ impl SubscriptionGroup {
         };
         // Brokers answer an unknown command without a topic with `malformed_input`.
         if matches!(error.meaning(), Meaning::Unsupported | Meaning::OtherProtocol) || error.code == "malformed_input" {
-            // After a successful join, this can only be an outdated broker.
+            // Report the protocol as unsupported only before the first successful join. After it, the error can only
+            // come from an outdated broker, so the heartbeat is retried.
             return Ok((!self.has_joined).then_some(Change::Unsupported(error)));
         }
         match error.meaning() {
-            // A heartbeat with a higher sequence number arrived first.
+            // The coordinator has already seen a later heartbeat of this member, so this error is harmless.
             Meaning::NotOwner => {}
             Meaning::MemberNotFound | Meaning::GroupNotFound if self.has_joined => {
                 self.on_fenced(self.cx.delivery.assignment.lose(None), members);
             }
             Meaning::Unauthorized => {
-                let message = format!("not allowed in group {:?}: {error}", self.identity.group.as_str());
+                let message = format!("not allowed to use group {:?}: {error}", self.identity.group.as_str());
                 return Err(Error::from_broker(ErrorKind::Authorization, message, error));
             }
             Meaning::Permanent if error.code == "invalid_pattern" => {
-                let message = format!("the broker rejected the pattern: {error}");
+                let message = format!("the broker rejected the subscription pattern: {error}");
                 return Err(Error::from_broker(ErrorKind::GroupTopicMismatch, message, error));
             }
             _ => self.cx.health.failed(operation, &error.to_string()),
@@ -146,7 +148,8 @@ impl SubscriptionGroup {
         Ok(None)
     }
 
-    /// The member joins again once all its partitions have been released.
+    /// Ends the membership after the coordinator has rejected the member, and keeps its uncommitted offsets in case it
+    /// gets the same partitions back. The member joins again once all its partitions have been released.
     fn on_fenced(&mut self, mut uncommitted: OffsetMap, members: &mut Members) {
         self.end_membership();
         self.cx.health.status().rebalances += 1;
@@ -224,7 +227,8 @@ impl GroupProtocol for SubscriptionGroup {
             return;
         }
         let Some(Heartbeat { epoch, sequence, subscription, owned }) = self.subscriber.heartbeat() else {
-            // A fenced member must release its partitions first, which triggers a heartbeat.
+            // A member that the coordinator has rejected cannot join again until it has released its partitions. That
+            // release triggers a heartbeat, so this timer is only a fallback.
             return self.next_heartbeat = Instant::now() + self.revocation_timeout;
         };
         (self.in_flight, self.has_update) = (Some(sequence), false);
@@ -247,7 +251,8 @@ impl GroupProtocol for SubscriptionGroup {
         match response {
             Response::Left(result) => self.on_left(result),
             Response::Subscribed(sequence, _) if self.in_flight.take_if(|current| *current == sequence).is_none() => {}
-            // The heartbeat was in flight at close, and may have created a member.
+            // The consumer closed while this heartbeat was in flight. The heartbeat may have added the member to the
+            // group, so leave.
             Response::Subscribed(..) if self.phase != Phase::Member => self.send_leave(self.phase, Vec::new()),
             Response::Subscribed(sequence, Ok(reply)) => self.on_assignment(sequence, &reply, members),
             Response::Subscribed(_, Err(error)) => return self.on_error(error, members),
@@ -279,7 +284,8 @@ impl GroupProtocol for SubscriptionGroup {
             }
             self.reconciler.assign(&self.subscriber, members);
             if self.is_settled {
-                // The remaining partitions went to other members.
+                // The assignment is complete, so discard the uncommitted offsets kept from a lost membership: their
+                // partitions went to other members.
                 self.reconciler.take_carried();
             }
         }
@@ -329,7 +335,7 @@ impl GroupProtocol for SubscriptionGroup {
     }
 
     fn on_cluster_replaced(&mut self, _: &mut Members) -> Result<()> {
-        Err(unavailable(&self.cx, "the cluster was replaced by one that does not offer them"))
+        Err(unavailable(&self.cx, "the cluster was replaced by one without subscription groups"))
     }
 
     fn leave(&mut self, members: &mut Members) {

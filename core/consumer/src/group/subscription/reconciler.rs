@@ -1,5 +1,6 @@
-//! Moves the topics' members towards the coordinator's target assignment. It compares states instead of exchanging messages,
-//! so no update can be lost.
+//! Revokes and assigns partitions until each topic's member holds what the coordinator has assigned. Every pass
+//! compares the held partitions with the target assignment instead of applying individual changes, so no change can be
+//! missed.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -15,7 +16,8 @@ use crate::types::{OffsetMap, TopicPartition};
 #[derive(Default)]
 pub(super) struct Reconciler {
     pub(super) topics: BTreeMap<TopicId, Topic>,
-    /// The partitions that members hold. A recreated topic's partition waits until its predecessor is released.
+    /// The partitions that the topics' members hold, each with its topic id. A partition of a recreated topic is not
+    /// assigned until the deleted topic's partition of the same name and number has been released.
     held: BTreeMap<TopicPartition, Partition>,
     /// The uncommitted offsets of a lost membership, in case their partitions are assigned again.
     carried: BTreeMap<Partition, u64>,
@@ -39,7 +41,7 @@ impl Reconciler {
         Some(TopicPartition::new(self.topics.get(&partition.topic)?.clone(), partition.number))
     }
 
-    /// Stops the delivery of all partitions outside the target at once, and starts their revocation.
+    /// Stops the delivery of all held partitions that are not in the target assignment, and starts their revocation.
     pub(super) fn revoke(&self, cx: &Context, target: &Subscriber, members: &mut Members, deadline: Instant) {
         let unwanted = self.held.iter().filter(|(_, partition)| !target.reading().contains(partition));
         let unwanted: BTreeSet<_> = unwanted.map(|(name, _)| name.clone()).collect();
@@ -62,7 +64,7 @@ impl Reconciler {
         target.revoking().difference(&self.held.values().copied().collect()).copied().collect()
     }
 
-    /// Hands the new partitions of the target to their members.
+    /// Assigns each partition of the target assignment that is not held yet to its topic's member.
     pub(super) fn assign(&mut self, target: &Subscriber, members: &mut Members) {
         let added = target.reading().iter().filter_map(|partition| Some((self.name(partition)?, *partition)));
         let added: BTreeMap<_, _> = added.filter(|(name, _)| !self.held.contains_key(name)).collect();
