@@ -16,7 +16,7 @@ use serde::Deserialize;
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Certificate {
-    /// Signed by the authority in `ca.pem`, for the names and addresses that the brokers have.
+    /// Signed by the authority in `ca.pem`, for the brokers' host names and IP addresses.
     #[default]
     Valid,
     /// Like `Valid`, but expired in 2021.
@@ -42,7 +42,7 @@ pub enum Clients {
     Known,
 }
 
-/// An authority with its key.
+/// A certificate authority: its certificate in PEM, and the key with which it signs.
 struct Authority {
     pem: String,
     issuer: Issuer<'static, KeyPair>,

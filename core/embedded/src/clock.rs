@@ -8,7 +8,7 @@ use tokio::time::{Instant, sleep_until};
 /// The limit on the total advance: 100 years, so that adding a timeout cannot overflow.
 const MAX_ADVANCE: Duration = Duration::from_secs(100 * 365 * 86_400);
 
-/// Tokio's time plus the amount by which the test has advanced the cluster.
+/// The brokers' clock: Tokio's time plus the total by which the test has advanced it.
 #[derive(Debug)]
 pub(crate) struct Clock {
     ahead: watch::Sender<Duration>,

@@ -51,15 +51,15 @@ pub enum ControlError {
         /// The current members.
         existing: Vec<String>,
     },
-    /// A topic can't have this name.
+    /// The topic name is invalid.
     #[error("a topic can't be named {topic:?}: {problem}")]
     InvalidTopic {
-        /// The name.
+        /// The rejected topic name.
         topic: String,
         /// Why the name is invalid.
         problem: String,
     },
-    /// A topic can't have this many partitions.
+    /// The partition count is out of range, or below the topic's current count.
     #[error("topic {topic:?} can't have {partitions} partitions: {problem}")]
     InvalidPartitions {
         /// The topic.
@@ -69,7 +69,7 @@ pub enum ControlError {
         /// Why the count is invalid.
         problem: String,
     },
-    /// No command has this name.
+    /// The brokers have no command with this name.
     #[error("no command {command:?}; there are: {}", listed(.existing))]
     NoCommand {
         /// The name that was given.
@@ -77,7 +77,7 @@ pub enum ControlError {
         /// The valid command names.
         existing: Vec<String>,
     },
-    /// A record doesn't fit into the protocol's fields.
+    /// A record's key, value or another field exceeds the wire protocol's size limit.
     #[error("record {index} has {problem}")]
     RecordTooLarge {
         /// The record's index in the input.
@@ -108,7 +108,7 @@ pub enum ControlError {
     /// The address to advertise is invalid.
     #[error("cannot advertise {address:?}: {problem}")]
     InvalidAddress {
-        /// The address.
+        /// The rejected address.
         address: String,
         /// Why the address is invalid.
         problem: String,
@@ -116,7 +116,7 @@ pub enum ControlError {
     /// The stream close reason is invalid.
     #[error("invalid close reason {reason:?}: use one word, such as timeout, stopped, removed or error")]
     InvalidReason {
-        /// The reason.
+        /// The rejected close reason.
         reason: String,
     },
     /// A restarting broker could not bind its address.
@@ -124,12 +124,12 @@ pub enum ControlError {
     Listen {
         /// The broker.
         broker: usize,
-        /// Its address.
+        /// The address that the broker tried to bind.
         address: String,
         /// The cause.
         source: io::Error,
     },
-    /// The certificates couldn't be made, or written to that folder.
+    /// The TLS certificates could not be generated or written.
     #[error("the certificates can't be written to the folder {folder:?}: {source}")]
     Certificates {
         /// The output folder.

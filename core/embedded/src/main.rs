@@ -1,6 +1,6 @@
 //! A Cursus cluster as a process: `cursus-embedded --brokers 3 --topic orders:6 --produce orders:100000:100`.
 #![forbid(unsafe_code)]
-// This is a command-line program.
+// A command-line program has to print to standard output and standard error.
 #![allow(clippy::print_stdout, clippy::print_stderr)]
 
 use std::io::{self, IsTerminal as _, Write as _};

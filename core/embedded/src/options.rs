@@ -17,8 +17,8 @@ use cursus_wire::WireVersion;
 pub struct Options {
     /// The number of brokers. A single broker runs standalone, and answers a few commands differently. Default: 3.
     pub brokers: usize,
-    /// The time after which a silent member expires. HEARTBEAT, SYNC_GROUP and a resumed join reset it; commits do not.
-    /// Default: 10 s.
+    /// The time after which a silent member expires. HEARTBEAT, SYNC_GROUP and a JOIN_GROUP that resumes a membership
+    /// reset it; commits do not. Default: 10 s.
     pub session_timeout: Duration,
     /// The interval between checks for expired members. Default: 5 s.
     pub expiry_check: Duration,
@@ -57,7 +57,7 @@ pub struct Options {
     pub date: Option<SystemTime>,
     /// The network to listen on. Default: TCP.
     pub network: Arc<dyn Network>,
-    /// The source of member id suffixes.
+    /// The random source for the four digits that the coordinator appends to a member id.
     pub randomness: Arc<dyn Randomness>,
 }
 
@@ -93,8 +93,8 @@ pub struct SubscriptionGroups {
     pub assignor: Assignor,
     /// The time to compute an assignment or resolve a pattern. Default: 0.
     pub assignor_delay: Duration,
-    /// How a pattern is treated until it is resolved. Default: it matches all topics, so nothing is revoked
-    /// prematurely.
+    /// How the coordinator treats a subscription pattern until it has computed the matching topics. Default: it matches
+    /// all topics, so nothing is revoked prematurely.
     pub unresolved_pattern: UnresolvedPattern,
     /// Whether every assignment stays within the member's subscription. Turn it off to test a client against a
     /// coordinator that is only eventually consistent. Default: true.
@@ -148,7 +148,8 @@ impl Options {
         ClusterConfig { wire_version, ..self.into() }
     }
 
-    /// Returns the durations with the names that the control port and the packages use.
+    /// Returns a mutable reference to each duration option, with the name that the control port and the language
+    /// bindings use for it.
     pub fn times(&mut self) -> [(&'static str, &mut Duration); 9] {
         [
             ("session_timeout_ms", &mut self.session_timeout),

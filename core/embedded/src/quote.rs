@@ -1,6 +1,6 @@
 //! Quotes values in the broker's error texts.
 
-/// A value quoted as Go's `%q` does it.
+/// Quotes and escapes a value as Go's `%q` does.
 pub(crate) fn quote(text: &str) -> String {
     let mut out = String::with_capacity(text.len() + 2);
     out.push('"');

@@ -23,14 +23,14 @@ impl Cluster {
         self.shared().read(|state| state.is_paused(broker))
     }
 
-    /// How many connections a broker has.
+    /// Returns the number of open client connections of a broker.
     pub fn connections(&self, broker: usize) -> usize {
         self.shared().read(|state| state.brokers.get(broker).map_or(0, |broker| broker.connections.len()))
     }
 
     /// Stops a broker as SIGTERM does. Requests in progress get one second to finish, and streams end without a close
-    /// frame. Its partitions fail over after [`leader_election`](crate::Options::leader_election). Its groups fail over
-    /// at the same time on Wire v2, and wait for its return on Wire v1.
+    /// frame. Its partitions fail over after [`leader_election`](crate::Options::leader_election). On Wire v2 the
+    /// groups that it coordinates fail over at the same time; on Wire v1 they are unavailable until it restarts.
     ///
     /// # Errors
     ///
@@ -59,8 +59,8 @@ impl Cluster {
     }
 
     /// Pauses a broker as SIGSTOP does: connecting still succeeds, but the broker does no work once this returns. Its
-    /// partitions fail over after [`leader_election`](crate::Options::leader_election). Its groups fail over on Wire
-    /// v2; on Wire v1 they wait, and no member expires meanwhile.
+    /// partitions fail over after [`leader_election`](crate::Options::leader_election). On Wire v2 the groups that it
+    /// coordinates fail over too; on Wire v1 they are unavailable until it resumes, and no member expires meanwhile.
     ///
     /// # Errors
     ///
@@ -80,15 +80,17 @@ impl Cluster {
             state.elect_raft_leader(shared.clock.now());
             Ok(switch)
         })?;
-        // Send outside the state lock: this waits for a connection's current poll, which may need that lock.
+        // Set the flag outside the state lock: `send_replace` blocks while a connection's task is being polled, and
+        // that task may need the lock.
         if let Some(switch) = switch {
             switch.send_replace(true);
         }
         Ok(())
     }
 
-    /// Resumes a paused broker, which then handles the requests sent in the meantime. A missed expiry check runs first,
-    /// so a member can expire even though its heartbeat is waiting to be read.
+    /// Resumes a paused broker, which then handles the requests sent in the meantime. If a check for expired group
+    /// members came due during the pause, it runs first, so a member can expire even though its heartbeat is waiting to
+    /// be read.
     ///
     /// # Errors
     ///

@@ -11,7 +11,8 @@ use crate::options::MAX_DURATION;
 use crate::state::{Broker, Endpoint, State};
 
 impl Cluster {
-    /// Cuts all connections of one broker, or of all: at once, replies in flight are lost, new ones are accepted.
+    /// Immediately closes all connections of one broker, or of all brokers if `broker` is `None`. Replies in flight are
+    /// lost. New connections are still accepted.
     ///
     /// # Errors
     ///
@@ -35,7 +36,8 @@ impl Cluster {
             let links = chosen(state, broker)?.flat_map(|broker| broker.connections.values());
             Ok(links.map(|link| link.freeze.clone()).collect())
         })?;
-        // Send outside the state lock: this waits for a connection's current poll, which may need that lock.
+        // Set the flags outside the state lock: `send_replace` blocks while a connection's task is being polled, and
+        // that task may need the lock.
         for switch in switches {
             switch.send_replace(true);
         }
@@ -112,7 +114,7 @@ fn cut(broker: &Broker) {
     broker.connections.values().for_each(|link| link.cut.cancel());
 }
 
-/// The broker that was named, or all.
+/// Returns the given broker, or all brokers if `broker` is `None`.
 fn chosen(state: &State, broker: Option<usize>) -> Result<impl Iterator<Item = &Broker>, ControlError> {
     if let Some(broker) = broker {
         check_broker(state, broker)?;

@@ -8,7 +8,8 @@ use crate::state::write_fault::WriteOutcome;
 
 impl Cluster {
     /// Answers the next `times` requests of a command, on any broker, with `ERROR: ` and this text instead of executing
-    /// them. The error gets a class if the connection uses structured errors. Use `BATCH` for a batch publish.
+    /// them. The `class` and `retryable` fields are added to the error if the connection uses structured errors. Use
+    /// `BATCH` for a batch publish.
     ///
     /// # Errors
     ///
@@ -76,7 +77,8 @@ impl Cluster {
         })
     }
 
-    /// Fails the log write of a group's next cooperative membership change: a join, leave, release or session timeout.
+    /// Makes the coordinator's log write fail for a cooperative group's next membership change: a join, a leave, a
+    /// partition release or a session timeout. `outcome` says whether the change reaches the log despite the failure.
     ///
     /// The coordinator then answers the group's heartbeats, fetches and commits with `coordinator_not_available` until it
     /// replays its log. A restart, a failover and [`move_coordinator`](Self::move_coordinator) each cause that replay.
@@ -94,7 +96,8 @@ impl Cluster {
         })
     }
 
-    /// Cancels all pending request faults and write faults, but no holds.
+    /// Cancels all injected request and membership write faults that have not happened yet. Requests blocked with
+    /// `hold` stay blocked.
     pub fn clear_faults(&self) {
         self.shared().change(|state| {
             state.faults.clear();
@@ -103,7 +106,7 @@ impl Cluster {
     }
 
     /// Blocks the next request of a command, on any broker, until the [`Hold`] is released or dropped. Each hold blocks
-    /// one request. A hold on an unknown command is never reached.
+    /// one request. If the command is unknown, no request is ever blocked.
     pub fn hold(&self, command: &str) -> Hold {
         let (hold, gate) = Hold::new();
         if let Ok(command) = lookup::command(command) {

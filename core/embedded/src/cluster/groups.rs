@@ -16,7 +16,8 @@ use crate::state::subscriptions::SubscriptionGroupView;
 pub struct GroupView {
     /// The topic that the group reads. In a multi-topic group, all its topics in sorted order, separated by commas.
     pub topic: String,
-    /// The generation, or 0 before the first join. In a cooperative group, the revision.
+    /// The generation, or 0 before the first join. In a cooperative group, the revision, which counts changes of
+    /// membership and partition ownership.
     pub generation: u64,
     /// `Stable` with members, `Dead` without.
     pub state: String,
@@ -50,7 +51,8 @@ impl Cluster {
         self.shared().read(|state| state.coordinator(group))
     }
 
-    /// Expires a member now, as if its session had ended: the generation advances, the others learn of it as usual.
+    /// Removes a member immediately, as if its session had timed out. The group rebalances, and the other members find
+    /// out with their next request.
     ///
     /// # Errors
     ///

@@ -16,8 +16,8 @@ use crate::server;
 use crate::shared::Shared;
 use crate::state::{Endpoint, INTERNAL_TOPIC, State, is_host};
 
-/// A cluster in this process. A cheap handle: clones control the same cluster, and when the last one is dropped, or
-/// [`Cluster::stop`] is called, all of its tasks end.
+/// A handle to a cluster that runs in this process. Clones are cheap and control the same cluster. All of the cluster's
+/// tasks end when the last clone is dropped or [`Cluster::stop`] is called.
 #[derive(Clone)]
 pub struct Cluster {
     handle: Arc<Handle>,
@@ -53,7 +53,8 @@ impl Cluster {
     ///
     /// # Errors
     ///
-    /// As for `start`, and for an unknown record version or subscription groups on Wire v2.
+    /// As for `start`. Also fails for an unknown record version, for subscription groups on Wire v2, and for
+    /// cooperative groups on Wire v1.
     pub async fn start_with(options: ClusterConfig) -> io::Result<Self> {
         let invalid = |what: String| Err(io::Error::new(io::ErrorKind::InvalidInput, what));
         if options.brokers == 0 {
@@ -74,7 +75,7 @@ impl Cluster {
         if let Some(host) = &options.advertised_host
             && !is_host(host)
         {
-            return invalid(format!("the advertised host {host:?} is not a host"));
+            return invalid(format!("the advertised host {host:?} is not a host name or IP address"));
         }
         let mut advertised = BTreeMap::new();
         for (broker, address) in &options.advertised {
@@ -93,7 +94,11 @@ impl Cluster {
                 None | Some(0) => 0,
                 Some(first) => match u16::try_from(usize::from(first) + index) {
                     Ok(port) => port,
-                    Err(_) => return invalid(format!("there is no port for broker {index} above {first}")),
+                    Err(_) => {
+                        return invalid(format!(
+                            "there is no port for broker {index}: {first} + {index} exceeds 65535"
+                        ));
+                    }
                 },
             };
             let address = SocketAddr::new(options.host, port);
@@ -106,7 +111,8 @@ impl Cluster {
         let clock = Clock::new();
         let state = State::new(Arc::new(options.bounded()), addresses, advertised, clock.now());
         let shared = Arc::new(Shared::new(state, clock));
-        // Otherwise a stopped broker's port could go to another test's cluster, and clients would connect to that.
+        // Reserve the ports until the cluster stops. Otherwise a stopped broker's port could go to another test's
+        // cluster, and this test's clients would connect to it.
         let reservations: Vec<_> = listeners.iter().filter_map(|listener| listener.reserve_port()).collect();
         let stopped = shared.root.clone().cancelled_owned();
         shared.tasks.spawn(async move {

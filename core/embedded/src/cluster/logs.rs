@@ -20,12 +20,13 @@ use crate::state::topics::{MAX_PARTITIONS, PartitionLog, Topic, check_name};
 /// The producer id of records written by [`Cluster::produce`] and [`Cluster::fill`].
 const PRODUCER: &[u8] = b"embedded";
 
-/// A record to write.
+/// A record for a test to append to a partition.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct NewRecord {
     /// The key; empty for none. At most 65,535 bytes.
     pub key: Bytes,
-    /// The payload. At most 16 MiB, or 64 MiB on Wire v2. A reply holds slightly less, so the largest values are unreadable.
+    /// The payload. At most 16 MiB, or 64 MiB on Wire v2. The same limit applies to a whole fetch reply, so a value
+    /// close to it can be written but not fetched.
     pub value: Bytes,
 }
 
@@ -104,8 +105,8 @@ impl Cluster {
         })
     }
 
-    /// Empties a topic as Wire v2's TRUNCATE does: offsets restart at 0, and the lifecycle epoch grows. The topic's classic
-    /// groups are deleted, as if their members had expired first.
+    /// Empties a topic as Wire v2's TRUNCATE does: offsets restart at 0, and the topic's `lifecycle_epoch` is
+    /// incremented. The topic's classic groups are deleted, as if their members had expired first.
     ///
     /// # Errors
     ///
@@ -118,8 +119,9 @@ impl Cluster {
         })
     }
 
-    /// Appends one record with exactly these optional fields, and returns the offset after it. Fields that the wire or
-    /// record version lacks are dropped. Every reader sees the record, whatever its transaction fields say.
+    /// Appends one record whose optional fields are exactly those in `details`, and returns the offset after it. Fields
+    /// that the cluster's wire or record version does not support are dropped. Every reader sees the record, whatever
+    /// its transaction fields say.
     ///
     /// # Errors
     ///
@@ -283,8 +285,8 @@ impl Cluster {
         })
     }
 
-    /// Makes another broker a partition's leader, under the next epoch. Streams that are open keep flowing from the old
-    /// one.
+    /// Makes another broker a partition's leader and increments the leader epoch. Open streams keep receiving records
+    /// from the old leader.
     ///
     /// # Errors
     ///
@@ -302,7 +304,7 @@ impl Cluster {
         })
     }
 
-    /// The broker that leads a partition, running or not.
+    /// Returns the index of a partition's leader, even if that broker is down.
     ///
     /// # Errors
     ///

@@ -19,8 +19,8 @@ impl Cluster {
     ///
     /// # Cancel safety
     ///
-    /// If the future is dropped, a non-empty `what` is listed in the cluster's `Debug` output to explain the test
-    /// failure.
+    /// If the future is dropped, for example by a timeout, the description `what` is listed in the cluster's `Debug`
+    /// output (unless it is empty), to show which condition was never met.
     pub async fn wait_for(&self, what: &str, mut condition: impl FnMut(&Self) -> bool) {
         let mut wait = Wait { cluster: self, what, over: false };
         let mut changes = self.shared().watch();

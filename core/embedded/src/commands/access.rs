@@ -42,7 +42,8 @@ pub(super) fn auth(state: &State, session: &mut Session, arguments: &Arguments) 
     Ok(format!("OK principal={principal} authenticated=true"))
 }
 
-/// Authenticates the connection. This always fails if authentication is off.
+/// Authenticates the connection as `principal`. This always fails if authentication is off, because no token is valid
+/// then.
 fn log_in(state: &State, session: &mut Session, principal: &str, token: &str) -> Result<(), String> {
     if !state.access.is_valid_token(principal, token) {
         return Err("authentication_failed mechanism=PLAIN".to_owned());

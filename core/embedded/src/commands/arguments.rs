@@ -15,7 +15,7 @@ pub(crate) struct Arguments {
     last_word: String,
 }
 
-/// This key consumes the rest of the command, even if it is the suffix of another key.
+/// Everything after this key is the message, even if the key is only the end of a longer one, such as `xmessage=`.
 const MESSAGE: &[u8] = b"message=";
 
 impl Arguments {
@@ -33,7 +33,8 @@ impl Arguments {
                 pairs.insert(key.to_owned(), value.to_owned());
             }
         }
-        // A batch commit's pairs are the text after the last space, so `P0:1, P1:2` commits only partition 1.
+        // BATCH_COMMIT reads its `partition:offset` pairs from the text after the last space, so `P0:1, P1:2` commits
+        // only partition 1.
         let whole = String::from_utf8_lossy(text);
         let last_word = whole.trim_end().rsplit(' ').next().unwrap_or_default().to_owned();
         Self { pairs, message, last_word }
@@ -46,7 +47,7 @@ impl Arguments {
         Self { pairs, message: self.message.clone(), last_word: self.last_word.clone() }
     }
 
-    /// A value that isn't empty.
+    /// Returns a key's value, unless it is missing or empty.
     pub(crate) fn get(&self, key: &str) -> Option<&str> {
         self.pairs.get(key).map(String::as_str).filter(|value| !value.is_empty())
     }
@@ -83,7 +84,7 @@ fn trim(bytes: &[u8]) -> &[u8] {
     }
 }
 
-/// A signed number as Go's `Atoi` reads it: a sign, then digits, nothing else.
+/// Parses a signed number as Go's `Atoi` does: an optional sign, then only digits.
 pub(crate) fn signed(text: &str) -> Option<i64> {
     let digits = text.strip_prefix(['+', '-']).unwrap_or(text);
     if digits.is_empty() || !digits.bytes().all(|byte| byte.is_ascii_digit()) {
@@ -92,7 +93,7 @@ pub(crate) fn signed(text: &str) -> Option<i64> {
     text.parse().ok()
 }
 
-/// An unsigned number as Go's `ParseUint` reads it: digits, nothing else.
+/// Parses an unsigned number as Go's `ParseUint` does: only digits.
 pub(crate) fn unsigned(text: &str) -> Option<u64> {
     if text.is_empty() || !text.bytes().all(|byte| byte.is_ascii_digit()) {
         return None;

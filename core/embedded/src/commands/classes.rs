@@ -1,6 +1,6 @@
 //! Adds the `class=` and `retryable=` fields of `structured_errors_v1` to errors.
 
-/// Fetch errors that never have these fields, even if the feature was negotiated.
+/// The fetch errors that never get `class=` and `retryable=`, even if the client negotiated structured errors.
 const BARE: [&str; 2] = ["NOT_LEADER", "OFFSET_OUT_OF_RANGE"];
 
 const AVAILABILITY: [&str; 13] = [

@@ -174,7 +174,8 @@ async fn try_consume(context: &Context<'_>, session: &mut Session, arguments: &A
     }
 }
 
-/// Reads up to one batch in total from these partitions. The cursors advance even if the reply later fails to be sent.
+/// Reads up to one batch in total from these partitions. The connection's read position in each partition advances even
+/// if the reply later fails to be sent.
 fn read_all(
     context: &Context<'_>,
     session: &mut Session,
@@ -184,7 +185,8 @@ fn read_all(
     let mut all = Slices::default();
     for (topic, number, log_handle) in found {
         let cursor = format!("{topic}-{number}");
-        // The connection's cursor takes precedence, then the committed offset, then the requested offset.
+        // Start where this connection's previous CONSUME ended. Failing that, start at the group's committed offset,
+        // and only then at the requested offset.
         let start = session.cursors.get(&cursor).copied();
         let now = context.shared.clock.now();
         let committed = || context.shared.read(|s| s.start(wanted.group, topic, *number, now));
@@ -209,7 +211,7 @@ fn try_stream(context: &Context<'_>, arguments: &Arguments) -> Result<StreamRequ
     };
     let wanted = FetchArguments::read(arguments, topic, partition)?;
     let found = wanted.find(context)?;
-    // A pattern streams its first match; the broker's clients never stream patterns.
+    // For a topic pattern, stream only the first matching topic. The broker's own clients never send a pattern here.
     let Some((topic, partition, log_handle)) = found.into_iter().next() else {
         return Err("invalid_stream_syntax".to_owned());
     };

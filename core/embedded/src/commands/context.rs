@@ -22,12 +22,13 @@ use crate::state::{At, Endpoint, State};
 pub(crate) struct Refused {
     /// The reply text after `ERROR: `.
     pub(super) text: String,
-    /// A paused broker that the command needs. The error is sent only if that broker does not resume in time.
+    /// The index of a paused broker that the command needs. The command is retried if that broker resumes within the
+    /// leader election time; otherwise the error is sent.
     pub(super) awaits: Option<usize>,
 }
 
 impl Refused {
-    /// Wraps the error text in another text.
+    /// Replaces the error text with `text` applied to it, for example to add a prefix.
     pub(super) fn within(self, text: impl FnOnce(&str) -> String) -> Self {
         Self { text: text(&self.text), ..self }
     }
@@ -58,13 +59,13 @@ pub(crate) enum Answer {
     Records(BytesMut, Slices),
     /// Dedicate the connection to a stream.
     Stream(StreamRequest),
-    /// Send each of these in order; nothing if the list is empty.
+    /// Send several replies in order, or nothing if the list is empty.
     Several(Vec<Answer>),
     /// Close the connection without a reply.
     Hangup,
 }
 
-/// A stream that was accepted.
+/// The parameters of a STREAM request that the broker has accepted.
 #[derive(Debug)]
 pub(crate) struct StreamRequest {
     pub(crate) topic: String,
@@ -86,9 +87,10 @@ impl From<TextResult> for Answer {
 /// Per-connection state.
 #[derive(Debug, Default)]
 pub(crate) struct Session {
-    /// The cursors of CONSUME, by topic and partition, and on Wire v2 also by group, member and generation or token.
+    /// The offset at which this connection's next CONSUME continues. Keyed by topic and partition, and on Wire v2 also
+    /// by group and by either member and generation or ownership token.
     pub(super) cursors: BTreeMap<String, u64>,
-    /// Whether errors carry class and retryable.
+    /// Whether the client negotiated structured errors, which have the `class=` and `retryable=` fields.
     pub(crate) structured: bool,
     /// The authenticated principal.
     pub(crate) principal: Option<String>,
@@ -99,7 +101,8 @@ pub(super) fn check_coordinator(state: &State, at: At, group: &str) -> Result<()
     if !state.is_cluster() {
         return Ok(());
     }
-    // A recovering broker that already knows its peers reports classic groups as unknown instead; see `check_group`.
+    // In the second half of its recovery, a broker reports a classic group as not found instead of returning this
+    // error; see `check_group`.
     if state.is_starting(at) || state.is_recovering(at) && state.subscriptions.has(group) {
         return Err("coordinator_not_available".to_owned());
     }

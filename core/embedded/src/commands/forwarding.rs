@@ -3,7 +3,8 @@
 use super::context::Refused;
 use crate::state::{Leaderless, State};
 
-/// Checks that another broker is reachable. If it is paused, the error is deferred until the request times out.
+/// Checks that another broker is reachable. If it is paused, the error names it in `awaits`, so that the request waits
+/// for it to resume and fails only after a timeout.
 pub(super) fn reach(state: &State, broker: usize) -> Result<(), Refused> {
     if state.is_running(broker) {
         return Ok(());

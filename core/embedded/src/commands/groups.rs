@@ -24,7 +24,7 @@ use crate::state::{At, DEFAULT_GROUP, Endpoint, State};
 /// The error code for a group change that cannot be replicated.
 pub(super) const REPLICATION_FAILED: &str = "register_group_failed";
 
-/// The arguments that all commands of a member have.
+/// The topic, group and member id that every request of a group member names.
 #[derive(Clone, Copy)]
 pub(super) struct MemberArguments<'a> {
     pub(super) topic: &'a str,
@@ -86,7 +86,7 @@ fn check_classic(state: &State, group: &str) -> Result<(), String> {
     Ok(())
 }
 
-/// The reply of JOIN_GROUP and SYNC_GROUP, with spaces between the partitions.
+/// Formats the reply of JOIN_GROUP and SYNC_GROUP, with spaces between the partitions.
 pub(super) fn membership(generation: i64, member: &str, partitions: &[u32]) -> String {
     let partitions: Vec<String> = partitions.iter().map(u32::to_string).collect();
     format!("OK generation={generation} member={member} assignments=[{}]", partitions.join(" "))
@@ -255,7 +255,8 @@ pub(super) fn status(state: &State, at: At, arguments: &Arguments) -> TextResult
 }
 
 pub(super) fn list(state: &State, at: At) -> String {
-    // Only the broker that executed the first CREATE lists the default group. In a cluster, that is the Raft leader.
+    // Only the broker that executed the first CREATE lists `default-group`, which that CREATE registered. In a cluster,
+    // that is the Raft leader.
     let knows = !state.is_cluster() || state.raft_leader() == Ok(at.broker);
     let groups = state.groups.names().filter(|name| knows || *name != DEFAULT_GROUP);
     let groups = groups.chain(state.subscriptions.names()).filter(|_| !state.is_recovering(at));

@@ -1,7 +1,8 @@
 //! Classifies the body of a request frame.
 //!
-//! The broker tries three interpretations in order: a record batch, a bare command, and a command in an envelope. If
-//! none fits, the kind of failure determines the error and whether the connection closes.
+//! The broker tries three interpretations in order: a record batch, a bare command line, and a command line in an
+//! envelope, which means after a length-prefixed topic name. If none fits, the kind of failure determines the error and
+//! whether the connection closes.
 
 use cursus_wire::batch::MAGIC;
 
@@ -56,7 +57,7 @@ pub(crate) const COMMAND_NAMES: [&str; 53] = [
     "TXN_PUBLISH",
     "TXN_STATUS",
     "UNSUBSCRIBE",
-    // Pseudo-commands, by which faults and the request log identify other requests.
+    // Not real commands: fault injection and the request log use these names for requests that are not a valid command.
     BATCH,
     MALFORMED,
     UNDECODABLE,
@@ -66,16 +67,16 @@ pub(crate) const COMMAND_NAMES: [&str; 53] = [
 /// The entries of [`COMMAND_NAMES`] that a Wire v1 broker does not know.
 const V2_ONLY: [&str; 2] = ["BROWSE_MESSAGES", "TRUNCATE"];
 
-/// The pseudo-command for a producer's record batch.
+/// The name that fault injection and the request log use for a producer's record batch.
 pub(crate) const BATCH: &str = "BATCH";
-/// The pseudo-command for an envelope without a known command.
+/// The name used for a request that has a valid topic prefix but no known command after it.
 pub(crate) const MALFORMED: &str = "MALFORMED";
-/// The pseudo-command for an invalid envelope.
+/// The name used for a request that has neither a known command nor a valid topic prefix.
 pub(crate) const UNDECODABLE: &str = "UNDECODABLE";
-/// The pseudo-command for a known command name with invalid syntax.
+/// The name used for a request that has a known command name but invalid syntax.
 pub(crate) const UNKNOWN: &str = "UNKNOWN";
 
-/// The commands without arguments. LIST_OFFSETS and NEGOTIATE may also have some.
+/// The commands that are valid without arguments. Of these, only LIST_OFFSETS and NEGOTIATE also accept arguments.
 const WITHOUT_ARGUMENTS: [&str; 8] =
     ["CLUSTER_STATUS", "HELP", "LIST", "LIST_CLUSTER", "LIST_GROUPS", "LIST_OFFSETS", "NEGOTIATE", "PROTOCOL_INFO"];
 
@@ -88,9 +89,9 @@ pub(crate) enum Incoming<'a> {
     Command(&'static str, &'a [u8]),
     /// A known command with invalid syntax, which the broker reports as unknown. The connection stays open.
     Unknown(&'a [u8]),
-    /// An envelope without a known command. The broker replies with an error and closes the connection.
+    /// A valid topic prefix that no known command follows. The broker replies with an error and closes the connection.
     Malformed,
-    /// An invalid envelope. The broker replies with this reason and keeps the connection.
+    /// Neither a known command nor a valid topic prefix. The broker replies with this reason and keeps the connection.
     Undecodable(&'static str),
 }
 
@@ -135,7 +136,7 @@ impl<'a> Incoming<'a> {
         }
     }
 
-    /// The name that faults and the log of requests use.
+    /// Returns the command name under which fault injection and the request log know this request.
     pub(crate) fn name(&self) -> &'static str {
         match self {
             Self::Batch => BATCH,
@@ -147,7 +148,7 @@ impl<'a> Incoming<'a> {
     }
 }
 
-/// The text that a body holds, for the log of requests.
+/// Returns a request's command line, for the request log.
 pub(crate) fn text(body: &[u8]) -> &[u8] {
     let bare = trim(body, false);
     if word(bare).is_some() { bare } else { trim(body.get(2..).unwrap_or_default(), true) }

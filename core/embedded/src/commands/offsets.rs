@@ -36,7 +36,7 @@ pub(super) fn fetch(state: &mut State, at: At, arguments: &Arguments) -> TextRes
     let known = state.groups.get(group).filter(|_| !state.is_recovering(at));
     let found = known.ok_or_else(|| format!("group_not_found group={group}"))?;
     state.groups.check_topic(group, topic)?;
-    // Never committed and no such partition are both 0.
+    // Offset 0 is also the answer if nothing was committed or the partition does not exist.
     let offset = u32::try_from(number).ok().and_then(|number| found.seen(topic, number, at.now)).unwrap_or(0);
     Ok(Offset { offset, committed: None }.to_text())
 }
@@ -107,7 +107,7 @@ pub(super) fn commit_batch(state: &mut State, at: At, arguments: &Arguments) -> 
     }
 }
 
-/// A pair `P<partition>:<offset>`.
+/// Parses one `P<partition>:<offset>` entry of a batch commit.
 pub(super) fn read_entry(entry: &str) -> Result<(u32, u64), String> {
     let invalid = |code: &str| format!("{code} entry={}", quote(entry));
     let (number, offset) = match entry.split(':').collect::<Vec<_>>()[..] {

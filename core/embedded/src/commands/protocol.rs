@@ -57,7 +57,7 @@ pub(super) fn help(options: &Options) -> String {
 }
 
 pub(super) fn negotiate(options: &Options, session: &mut Session, arguments: &Arguments) -> TextResult {
-    // These errors carry class and retryable on every connection.
+    // NEGOTIATE's errors have `class=` and `retryable=` even if structured errors were not negotiated.
     let refuse = |code: &str, fields: String| Err(format!("{code} class=validation retryable=false {fields}").into());
     let Some(version) = arguments.get("version") else {
         return refuse("missing_protocol_version", "command=NEGOTIATE".to_owned());

@@ -1,6 +1,6 @@
-//! PUBLISH and the batch of records that a producer sends.
+//! Handles the two ways to produce records: the PUBLISH command and a binary record batch.
 //!
-//! Any broker of a cluster takes them and forwards them to the partition's leader.
+//! Any broker of a cluster accepts both, and forwards the records to the partition's leader.
 
 use bytes::Bytes;
 use cursus_wire::TextReply;
@@ -72,7 +72,8 @@ pub(super) async fn text(context: &Context<'_>, arguments: &Arguments) -> TextRe
     context.await_topic(topic, 5).await?;
     let mut key = arguments.get("key").unwrap_or_default();
     let cluster = context.shared.options.is_cluster();
-    // Keep the chosen partition across retries while its leader is paused.
+    // The handler below runs again if it had to wait for a paused leader. Remember the partition, so that the retry
+    // does not choose another one.
     let mut chosen = partition.map(|number| u32::try_from(number).unwrap_or(u32::MAX));
     let (log_handle, idempotent, leader) = context
         .execute(|state, _| {
@@ -111,7 +112,8 @@ pub(super) async fn text(context: &Context<'_>, arguments: &Arguments) -> TextRe
     if acks == "0" && !cluster {
         return Ok("OK".to_owned());
     }
-    // A standalone broker's last offset is one too high here, though not for a batch.
+    // Like the real one, a standalone broker reports a last offset that is one too high for PUBLISH, though not for a
+    // batch.
     let last = if cluster { end - 1 } else { end };
     Ok(Published::new(last, producer, epoch, (sequence, sequence), leader).to_text())
 }

@@ -46,7 +46,7 @@ pub(super) fn create(state: &mut State, at: At, arguments: &Arguments) -> TextRe
         topic.idempotent = flag("idempotent");
         topic.event_sourcing = flag("event_sourcing");
     }
-    // An option that is left out goes back to its default, on an existing topic too.
+    // A policy option that the request omits is reset to its default, even if the topic already exists.
     topic.policy = policy;
     let reply = format!("OK topic={name} partitions={partitions} {}", topic.policy);
     if !state.default_group_made && !state.options.is_v2() {
@@ -104,7 +104,7 @@ pub(super) fn delete(state: &mut State, arguments: &Arguments) -> TextResult {
         return Err(format!("delete_topic_failed topic={name} reason={}", quote(reason)).into());
     }
     check_raft_leader(state)?;
-    // Groups that read the topic stay as they are, offsets included.
+    // The topic's groups keep their members and committed offsets.
     match state.topics.remove(name) {
         true => Ok(format!("OK topic={name} deleted=true")),
         false => Err(format!("topic_not_found topic={name}").into()),

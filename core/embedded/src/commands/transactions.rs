@@ -52,7 +52,7 @@ pub(super) fn owner<'a>(id: &'a str, arguments: &'a Arguments, command: &str) ->
     Ok(Owner { id, producer, epoch })
 }
 
-/// An error that carries its reason.
+/// Formats an error code with a quoted `reason=` field.
 fn because(code: &str, reason: &str) -> String {
     format!("{code} reason={}", quote(reason))
 }
@@ -183,7 +183,7 @@ pub(super) fn send_offsets(state: &mut State, at: At, arguments: &Arguments) -> 
     stage_offsets(state, at, arguments, pairs(arguments.last_word()), Vec::new())
 }
 
-/// SEND_OFFSETS_TO_TXN, given the result of parsing its pairs.
+/// Executes SEND_OFFSETS_TO_TXN. The caller parses the offsets, because their syntax differs between the wire versions.
 pub(super) fn stage_offsets(
     state: &mut State,
     at: At,
@@ -340,7 +340,7 @@ fn partition<'a>(state: &'a State, topic: &str, number: u32) -> Result<&'a Parti
 }
 
 /// Writes the records, then a marker in each of their partitions, then the offsets. After a failure, the records
-/// written so far stay undecided, and a retry resumes after them.
+/// written so far stay invisible to `read_committed` consumers, and a retry resumes after them.
 fn write(state: &mut State, at: At, id: &str, transaction: &Transaction) -> Result<(), Refused> {
     check(state, at, transaction)?;
     let key = transaction.key(id);

@@ -14,13 +14,13 @@ use crate::cluster::NewRecord;
 /// The type of an argument.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Kind {
-    /// A whole number below 2^32, counted from 0: a broker, a partition, a count.
+    /// An unsigned 32-bit integer, such as a broker index, a partition or a count.
     Number,
-    /// A whole number below 2^64: an offset, a count of records.
+    /// An unsigned 64-bit integer, such as an offset or a number of records.
     Large,
-    /// Milliseconds.
+    /// A duration as a whole number of milliseconds.
     Millis,
-    /// A text.
+    /// A string.
     Text,
     /// The path of a folder.
     Folder,
@@ -55,16 +55,16 @@ impl Kind {
 /// An argument of a command.
 #[derive(Debug)]
 pub struct Argument {
-    /// Its name.
+    /// The argument's name, which is its key in the JSON request.
     pub name: &'static str,
-    /// Its type.
+    /// The argument's type.
     pub kind: Kind,
     /// A description of the default, or empty if the argument is required.
     pub otherwise: &'static str,
 }
 
 impl Argument {
-    /// Whether it may be left out.
+    /// Whether the argument may be omitted.
     pub fn is_optional(&self) -> bool {
         !self.otherwise.is_empty()
     }
@@ -170,7 +170,7 @@ impl Arguments {
     }
 }
 
-/// A field that is given as text or, under its name with `_base64`, as base64.
+/// Returns the bytes of a record field, which is given either as text under `name` or as base64 under `<name>_base64`.
 fn bytes_of(fields: &Map<String, Value>, name: &str) -> Result<Option<Bytes>, String> {
     let encoded = format!("{name}_base64");
     let args = |name: &str| fields.get(name).filter(|value| !value.is_null());

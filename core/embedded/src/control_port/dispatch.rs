@@ -24,12 +24,14 @@ impl Session {
     ///
     /// # Cancel safety
     ///
-    /// Dropping the future cancels a wait. Other commands may already have taken effect.
+    /// Dropping the future cancels a command that waits for a condition. Any other command may already have taken
+    /// effect.
     pub async fn call(&self, command: &str, arguments: Map<String, Value>) -> Outcome {
         self.request(command, arguments, pending()).await
     }
 
-    /// Executes a request. A wait ends early if the client disconnects or the cluster stops.
+    /// Executes a request. A command that waits for a condition fails early if the cluster stops, or if `gone`
+    /// completes because the client has disconnected.
     pub(super) async fn request(
         &self,
         command: &str,

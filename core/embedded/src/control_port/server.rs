@@ -19,7 +19,7 @@ use crate::cluster::Cluster;
 const GRACE: Duration = Duration::from_secs(5);
 
 /// Serves the control port until the cluster is stopped, and keeps the cluster alive meanwhile. There is no
-/// authentication, so only trusted clients may be able to reach the listener.
+/// authentication, so make sure that only trusted clients can reach the listener.
 ///
 /// # Cancel safety
 ///
@@ -43,7 +43,8 @@ pub async fn serve(cluster: Cluster, listener: Box<dyn Listener>) {
     let _ = timeout(GRACE, async { while connections.join_next().await.is_some() {} }).await;
 }
 
-/// Answers the requests of one connection, one after the other. When it ends its holds are released.
+/// Answers the requests of one control connection in order. When the connection ends, any broker requests that it
+/// blocked with `hold` are released.
 async fn serve_connection(cluster: Cluster, socket: Box<dyn Socket>) -> io::Result<()> {
     let stopped = cluster.shared().root.clone();
     let (half, mut out) = tokio::io::split(socket);

@@ -12,7 +12,8 @@ use crate::cluster::Cluster;
 use crate::error::ControlError;
 use crate::state::faults::Hold;
 
-/// Executes control commands by name, and owns the holds that they create.
+/// Executes control commands by name. It owns the holds that its `hold` commands create, each of which blocks one
+/// broker request until it is released.
 ///
 /// It can be used from several threads at once. A waiting command does not block the others.
 #[derive(Debug)]
@@ -21,7 +22,7 @@ pub struct Session {
     holds: Mutex<Holds>,
 }
 
-/// The client's holds by id. Dropping the session releases them.
+/// The client's unreleased holds (blocks on broker requests) by id. Dropping the session releases them.
 #[derive(Debug, Default)]
 struct Holds {
     made: u64,
@@ -34,7 +35,7 @@ impl Session {
         Self { cluster, holds: Mutex::default() }
     }
 
-    /// The cluster.
+    /// Returns the cluster that this session controls.
     pub fn cluster(&self) -> &Cluster {
         &self.cluster
     }
@@ -51,7 +52,7 @@ impl Session {
 
     pub(super) fn hold(&self, args: &Arguments) -> Outcome {
         let command = args.text("command")?;
-        // Injecting zero failures only validates the command name.
+        // Validate the command name, which `Cluster::hold` does not do. Injecting zero failures has no other effect.
         self.cluster.fail_next(&command, 0, "")?;
         let mut holds = self.holds();
         holds.made += 1;
@@ -82,7 +83,7 @@ impl Session {
         mut condition: impl FnMut(&Cluster) -> bool + Send + 'a,
     ) -> BoxFuture<'a, Outcome> {
         Box::pin(async move {
-            // No description is needed: the control port reports its own timeouts.
+            // Pass no description for the cluster's `Debug` output, because the control port reports timeouts itself.
             self.cluster.wait_for("", &mut condition).await;
             Ok(Value::Bool(true))
         })

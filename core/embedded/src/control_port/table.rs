@@ -1,4 +1,4 @@
-//! The table of control commands. The packages' cluster methods are generated from it.
+//! The table of control commands. The cluster methods of the Python, Node and C packages are generated from it.
 
 use cursus_net::BoxFuture;
 use serde::Serialize;
@@ -13,13 +13,14 @@ use crate::writer::send_line;
 
 /// The definition of a control command.
 pub struct Command {
-    /// Its name.
+    /// The command's name, which a request gives in `do`.
     pub name: &'static str,
-    /// Its arguments. In a positional call, an optional argument cannot be omitted if a required one follows it.
+    /// The command's arguments. In a positional call, an optional argument cannot be omitted if a required one follows
+    /// it.
     pub arguments: &'static [Argument],
-    /// A description, including the result unless that is always `true`.
+    /// A description of the command, including its result unless that is always `true`.
     pub about: &'static str,
-    /// The type of its result.
+    /// The type of the command's result.
     pub answer: Answer,
     pub(super) run: Run,
 }
@@ -38,7 +39,7 @@ pub enum Answer {
     Nothing,
     /// `true` or `false`.
     Truth,
-    /// A whole number from 0.
+    /// A non-negative integer.
     Number,
     /// An offset.
     Offset,
@@ -74,7 +75,7 @@ pub(super) enum Run {
     Now(fn(&Session, &Arguments) -> Outcome),
     /// An asynchronous operation that runs to completion.
     Later(for<'a> fn(&'a Session, &'a Arguments) -> CommandFuture<'a>),
-    /// A wait that is limited by `timeout_ms`.
+    /// An operation that waits for a condition, for at most `timeout_ms`.
     Wait(for<'a> fn(&'a Session, &'a Arguments) -> CommandFuture<'a>),
 }
 
@@ -122,7 +123,7 @@ fn topic_and_partition(args: &Arguments) -> Result<(String, u32), Failure> {
     Ok((args.text("topic")?, args.get("partition")?))
 }
 
-/// Returns a future that fails immediately, for a wait with an invalid argument.
+/// Returns a future that fails immediately, for a waiting command that was given an invalid argument.
 fn failed<'a>(failure: Failure) -> CommandFuture<'a> {
     Box::pin(async move { Err(failure) })
 }
@@ -141,7 +142,7 @@ pub const TABLE: &[Command] = &[
     Command {
         name: "commands",
         arguments: &[],
-        about: "This table: a list of objects with `name`, `arguments` and `about`.",
+        about: "Describes all control commands: a list of objects with `name`, `arguments` and `about`.",
         answer: Answer::Other,
         run: Run::Now(|_, _| {
             let arguments = |command: &Command| -> Vec<Value> {
@@ -253,7 +254,7 @@ pub const TABLE: &[Command] = &[
     Command {
         name: "delay",
         arguments: &[required("delay_ms", Kind::Millis), ANY_BROKER],
-        about: "Delays every reply of one broker, or of all, in order, until set to 0.",
+        about: "Delays every reply of one broker, or of all, keeping their order. A delay of 0 turns this off.",
         answer: Answer::Nothing,
         run: Run::Now(|session, args| done(session.cluster.delay(args.optional("broker")?, args.millis("delay_ms")?))),
     },
@@ -394,7 +395,7 @@ pub const TABLE: &[Command] = &[
     Command {
         name: "append_marker",
         arguments: &[TOPIC, PARTITION],
-        about: "Appends a transaction's control record, which committed readers skip. Returns the end offset.",
+        about: "Appends a transaction's control record, which `read_committed` consumers skip. Returns the end offset.",
         answer: Answer::Offset,
         run: Run::Now(|session, args| {
             let (topic, partition) = topic_and_partition(args)?;
@@ -414,7 +415,7 @@ pub const TABLE: &[Command] = &[
     Command {
         name: "fill",
         arguments: &[TOPIC, required("count", Kind::Large), required("value_size", Kind::Number)],
-        about: "Appends `count` records of `value_size` bytes, round-robin over all partitions, with keys from `0`.",
+        about: "Appends `count` records of `value_size` bytes, round-robin over all partitions, with the keys `0`, `1` and so on.",
         answer: Answer::Nothing,
         run: Run::Later(|session, args| {
             Box::pin(async move {
@@ -443,7 +444,7 @@ pub const TABLE: &[Command] = &[
     Command {
         name: "move_leader",
         arguments: &[TOPIC, PARTITION, BROKER],
-        about: "Makes another broker a partition's leader, under the next epoch.",
+        about: "Makes another broker a partition's leader and increments the leader epoch.",
         answer: Answer::Nothing,
         run: Run::Now(|session, args| {
             let (topic, partition) = topic_and_partition(args)?;
@@ -486,7 +487,7 @@ pub const TABLE: &[Command] = &[
     Command {
         name: "fail_membership_write",
         arguments: &[GROUP, optional("outcome", Kind::Text, "lost")],
-        about: "Fails the write of a cooperative group's next membership change, which is `lost` or `stored` anyway.",
+        about: "Fails the write of a cooperative group's next membership change. `outcome` says whether the change is `lost` or `stored` despite the error.",
         answer: Answer::Nothing,
         run: Run::Now(|session, args| {
             done(
@@ -506,7 +507,7 @@ pub const TABLE: &[Command] = &[
     Command {
         name: "group",
         arguments: &[GROUP],
-        about: "A group: `topic`, `generation`, `state` and `members`, partitions by member id; null if it does not exist.",
+        about: "A group's `topic`, `generation`, `state` and `members` (partitions by member id); null if it does not exist.",
         answer: Answer::Other,
         run: Run::Now(|session, args| ok(session.cluster.group(&args.text("group")?))),
     },
@@ -574,7 +575,7 @@ pub const TABLE: &[Command] = &[
     Command {
         name: "clear_faults",
         arguments: &[],
-        about: "Cancels all pending request faults and write faults, but no holds.",
+        about: "Cancels all injected request and write faults that are still pending. Does not undo `hold`.",
         answer: Answer::Nothing,
         run: Run::Now(|session, _| {
             session.cluster.clear_faults();
@@ -584,28 +585,28 @@ pub const TABLE: &[Command] = &[
     Command {
         name: "hold",
         arguments: &[COMMAND],
-        about: "Holds the next request of a command until `release`. Returns the hold's number on this connection.",
+        about: "Blocks the next request of a command until `release`. Returns an id for this hold, valid on this control connection.",
         answer: Answer::Number,
         run: Run::Now(Session::hold),
     },
     Command {
         name: "release",
         arguments: &[HOLD],
-        about: "Releases a held request, or cancels a hold that no request has reached.",
+        about: "Lets the request that a `hold` has blocked continue, or cancels the hold if it has blocked none yet.",
         answer: Answer::Nothing,
         run: Run::Now(Session::release),
     },
     Command {
         name: "is_held",
         arguments: &[HOLD],
-        about: "Whether a request is held.",
+        about: "Whether this hold has blocked a request yet.",
         answer: Answer::Truth,
         run: Run::Now(|session, args| ok(session.held(args)?.is_reached())),
     },
     Command {
         name: "wait_held",
         arguments: &[HOLD, TIMEOUT],
-        about: "Waits until a request is held.",
+        about: "Waits until this hold has blocked a request.",
         answer: Answer::Nothing,
         run: Run::Wait(|session, args| {
             Box::pin(async {
@@ -709,7 +710,7 @@ pub const TABLE: &[Command] = &[
     Command {
         name: "stop",
         arguments: &[],
-        about: "Stops all brokers and the control port. The binary exits.",
+        about: "Stops all brokers and the control port. A `cursus-embedded` process then exits.",
         answer: Answer::Nothing,
         run: Run::Later(|session, _| {
             Box::pin(async {

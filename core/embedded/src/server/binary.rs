@@ -32,7 +32,8 @@ impl Input {
         self.reader.read_buf(&mut self.buffer).await.ok().filter(|count| *count > 0).map(drop)
     }
 
-    /// The next frame; `None` if it is invalid or late, the input ends, or the broker stops.
+    /// Reads the next frame. Returns `None` if the frame is invalid, `timeout` passes, the input ends or the broker
+    /// stops.
     async fn next(&mut self, connection: &Connection, timeout: Duration) -> Option<(Envelope, Bytes)> {
         let read = async {
             loop {
@@ -51,7 +52,8 @@ impl Input {
         }
     }
 
-    /// Reads one header ahead, and completes only if the input ends there or the header is invalid.
+    /// Detects a broken connection while a request executes. Reads the next frame's header, and completes only if the
+    /// input ends first or the header is invalid.
     async fn broken(&mut self) {
         while self.buffer.len() < frame::HEADER && self.fill().await.is_some() {}
         if self.buffer.first_chunk().is_some_and(|header| Header::parse(header).is_ok()) {
@@ -63,7 +65,7 @@ impl Input {
 /// A decoded request frame.
 struct Request {
     envelope: Envelope,
-    /// A batch, or the command line that the arguments stand for.
+    /// A record batch, or the request's binary arguments converted to a text command line.
     body: Bytes,
 }
 
@@ -130,7 +132,8 @@ pub(super) async fn serve(connection: &Connection, reader: Reader) -> io::Result
     }
 }
 
-/// Selects the client's preferred compression. Faults for NEGOTIATE apply; an injected error closes the connection.
+/// Handles the negotiation that opens a connection, and returns the client's preferred compression. Faults injected for
+/// NEGOTIATE apply; an injected error closes the connection.
 async fn negotiate(connection: &Connection, input: &mut Input) -> Option<Compression> {
     let options = &connection.shared.options;
     let frame = input.next(connection, options.request_timeout.min(options.idle_timeout)).await;
@@ -162,7 +165,7 @@ async fn execute(connection: &Connection, session: &mut Session, request: &Reque
     tokio::select! {
         biased;
         answer = connection.execute(session, incoming, &request.body, &fault) => (answer, fault.reply),
-        // A long poll limits its own wait, and ends with an empty batch.
+        // CONSUME is exempt from this timeout: it limits its own wait, and then replies with an empty batch.
         () = clock.sleep_until(deadline), if incoming.name() != "CONSUME" => timed_out("unknown"),
     }
 }

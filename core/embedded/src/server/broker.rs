@@ -138,7 +138,8 @@ struct Registration {
 }
 
 impl Registration {
-    /// Registers a connection with the broker that now has the listener's address, which a swap may just have changed.
+    /// Registers a connection with the broker that now has the listener's address, which `Cluster::swap_addresses` may
+    /// just have changed.
     fn enter(shared: &Arc<Shared>, listener: &dyn Listener) -> Option<(Self, Running)> {
         let address = listener.local_address().ok()?;
         shared.change(|state| {

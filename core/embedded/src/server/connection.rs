@@ -37,7 +37,7 @@ pub(super) struct Connection {
 pub(super) enum Next {
     Request,
     Close,
-    /// The fault applies to the stream's first batch.
+    /// Switch to streaming. The injected reply fault applies to the stream's first batch.
     Stream(StreamRequest, ReplyFault),
 }
 
@@ -74,7 +74,8 @@ impl Connection {
         Context { shared: &self.shared, broker: self.broker, drain: &self.running.drain }
     }
 
-    /// Records a request in the journal, waits while it is held, and returns its faults; `None` if the broker stops first.
+    /// Adds a request to the request log, waits while a test blocks it with a hold, and returns the faults injected for
+    /// it. Returns `None` if the broker stops first.
     pub(super) async fn admit(&self, name: &str, line: &[u8]) -> Option<Fault> {
         let fault = self.shared.change(|state| {
             state.journal.note(self.broker, self.id, name, line);
@@ -91,7 +92,7 @@ impl Connection {
         Some(fault)
     }
 
-    /// Executes a request, unless a fault fails it first.
+    /// Executes a request, unless an injected error replaces it. An injected fault may also drop or replace the reply.
     pub(super) async fn execute(
         &self,
         session: &mut Session,

@@ -14,7 +14,7 @@ use crate::state::faults::damage;
 pub(super) enum Message {
     /// A success or error line.
     Text(String),
-    /// A batch's head and its encoded records.
+    /// A batch's header and its encoded records.
     Batch(BytesMut, Vec<Bytes>),
     /// A negotiation response, or an empty keep-alive.
     Raw(Vec<u8>),
@@ -24,9 +24,9 @@ pub(super) enum Message {
 /// How to frame the replies to one request.
 #[derive(Clone, Copy)]
 pub(super) enum Framing {
-    /// Wire v1. Structured errors carry their class and retryable flag.
+    /// Wire v1. If `structured` is set, errors get the `class=` and `retryable=` fields.
     Text { structured: bool },
-    /// Wire v2, with the request's envelope.
+    /// Wire v2. Holds the request's frame header fields, such as its id and compression, which the reply repeats.
     Binary(Envelope),
 }
 

@@ -73,7 +73,8 @@ impl Outbox {
         drop(self.delayed.subscribe().wait_for(VecDeque::is_empty).await);
     }
 
-    /// A Wire v2 broker closes the connection if a write blocks for the request timeout.
+    /// Writes a frame without delay. On Wire v2 it fails, which closes the connection, if the write blocks for the
+    /// request timeout.
     async fn write_now(&self, frame: &[Bytes]) -> io::Result<()> {
         let Shared { options, clock, .. } = &*self.shared;
         let timed_out = async { clock.sleep_until(clock.now() + options.request_timeout).await };
@@ -88,7 +89,8 @@ impl Outbox {
         let mut half = self.half.lock().await;
         let mut parts: Vec<_> = frame.iter().map(|bytes| IoSlice::new(bytes)).collect();
         let mut parts = &mut parts[..];
-        // Also drops the empty parts: a write of nothing would look like a closed connection.
+        // Advancing by 0 skips leading empty parts. Otherwise a write could return 0, which looks like a closed
+        // connection.
         IoSlice::advance_slices(&mut parts, 0);
         while !parts.is_empty() {
             let written = half.write_vectored(parts).await?;

@@ -13,7 +13,8 @@ use crate::state::faults::ReplyFault;
 /// The interval between empty keep-alive frames, which are sent even while records flow.
 const KEEPALIVE: Duration = Duration::from_secs(5);
 
-/// The broker's polling interval. Wire v1 sends its first keep-alive after it, and Wire v2 repeats the coordinator lookup.
+/// The interval at which a real broker polls a stream's partition. A Wire v1 stream sends its first keep-alive after
+/// this time, and an idle Wire v2 stream looks up the committed offset at this interval.
 const TICK: Duration = Duration::from_millis(100);
 
 /// Runs a stream until it ends. A second one of the same topic, partition and group on this broker replaces the first.

@@ -6,7 +6,8 @@ use std::task::Poll;
 
 use crate::watch;
 
-/// Polls a future only while all switches are off.
+/// Polls a future only while all `switches` are false. A switch is a flag such as "broker paused" or "connection
+/// frozen".
 ///
 /// The switches are read-locked during each poll, so the future makes no progress once one has been turned on. To avoid
 /// a deadlock, never turn a switch on while holding a lock that the future takes.

@@ -1,4 +1,5 @@
-//! Partition ownership in a cooperative group. A partition moves to its target only after its owner has released it.
+//! Partition ownership in a cooperative group. A grant gives one partition to one member. A reassigned partition is
+//! granted to its new member only after the previous owner has released it.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -13,7 +14,8 @@ struct Member {
     target: Vec<u32>,
 }
 
-/// Methods that grant partitions skip the `reserved` ones, whose offsets a transaction is committing.
+/// The members of a cooperative group and the partitions that each owns. Methods that grant partitions skip the
+/// `reserved` ones, whose offsets a transaction is committing.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Ownership {
     registration_epoch: u64,
@@ -37,7 +39,8 @@ impl Ownership {
             && self.members.get(member).is_some_and(|found| found.session == session)
     }
 
-    /// A grant stays valid while it is being revoked, and the token's copy of the revocation is ignored.
+    /// Whether an ownership token matches the partition's current grant. `revoke_revision` is not compared, so a token
+    /// stays valid while its partition is being revoked.
     pub(crate) fn is_valid(&self, Token { registration_epoch, grant }: &Token) -> bool {
         let matches = |current: &Grant| *current == Grant { revoke_revision: current.revoke_revision, ..grant.clone() };
         *registration_epoch == self.registration_epoch
@@ -69,7 +72,7 @@ impl Ownership {
         }
     }
 
-    /// A live member keeps its session.
+    /// Adds a member and rebalances. Does nothing if the member is already in the group, so it keeps its session.
     pub(crate) fn join(&mut self, member: &str, reserved: &BTreeSet<u32>) {
         if !self.members.contains_key(member) {
             self.members.insert(member.to_owned(), Member { session: self.revision + 1, target: Vec::new() });
@@ -77,15 +80,16 @@ impl Ownership {
         }
     }
 
-    /// Removes the other members with their grants, in one revision.
+    /// Removes the members for which `stays` is false, frees their partitions, and rebalances once.
     pub(crate) fn retain(&mut self, stays: impl Fn(&str) -> bool, reserved: &BTreeSet<u32>) {
         self.members.retain(|id, _| stays(id));
         self.grants.retain(|_, grant| stays(&grant.member));
         self.rebalance(reserved);
     }
 
-    /// Releases the member's grants that match exactly, and grants the free partitions. Returns false, and changes
-    /// nothing, if an acknowledgement is impossible or listed twice.
+    /// Releases the revoked partitions that the member acknowledges, and grants free partitions to their new owners. An
+    /// acknowledgement that does not match a current grant exactly is ignored. Returns false, and changes nothing, if
+    /// one has impossible values or a partition is listed twice.
     pub(crate) fn acknowledge(&mut self, member: &str, all: &[Acknowledgement], reserved: &BTreeSet<u32>) -> bool {
         let mut listed = BTreeSet::new();
         for Acknowledgement { partition, grant_epoch, revoke_revision } in all {

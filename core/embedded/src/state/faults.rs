@@ -28,7 +28,7 @@ pub(crate) struct ReplyFault {
     pub(crate) repeat: bool,
 }
 
-/// Queued error texts, each with its remaining count.
+/// Queued error texts, each with the number of requests that it will still fail.
 type Errors = VecDeque<(usize, String)>;
 
 /// The pending faults by command.
@@ -125,7 +125,7 @@ impl Gate {
         self.reached.send_replace(true);
     }
 
-    /// Waits for the release.
+    /// Signals that a request has arrived, and blocks it until the hold is released.
     pub(crate) async fn pass(&self) {
         self.reach();
         // The sender lives in `self`, so waiting can't fail.
@@ -146,12 +146,12 @@ impl Hold {
         (Self { gate: gate.clone() }, gate)
     }
 
-    /// Waits until a request is held.
+    /// Waits until this hold has blocked a request.
     pub async fn reached(&self) {
         drop(self.gate.reached.subscribe().wait_for(|reached| *reached).await);
     }
 
-    /// Whether a request is held, or was.
+    /// Whether this hold has blocked a request, even if it has since been released.
     pub fn is_reached(&self) -> bool {
         *self.gate.reached.borrow()
     }

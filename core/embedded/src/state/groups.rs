@@ -1,7 +1,9 @@
-//! The coordinator's state machine for the groups that real brokers have. It does no I/O, and takes the time as an argument.
+//! The coordinator's state machine for classic, cooperative and multi-topic groups. It does no I/O, and takes the time
+//! as an argument.
 //!
 //! A group is bound to its topics, with their partition counts at its creation. Every join, leave and expiry increments
-//! the generation, which other members discover on their next request. A cooperative group has an [`Ownership`] instead.
+//! the generation, which other members discover on their next request. A cooperative group tracks changes in an
+//! [`Ownership`] instead of a generation.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
@@ -78,7 +80,7 @@ pub(crate) struct Commit {
     offset: u64,
     /// Offsets that are not visible yet, with the time at which each becomes visible.
     pending: Vec<(Instant, u64)>,
-    /// The offset that is visible until then, if any.
+    /// The offset that readers see until the first `pending` one becomes visible, if any.
     seen: Option<u64>,
 }
 
@@ -116,9 +118,10 @@ pub(crate) struct Group {
     pub(crate) generation: i64,
     /// Distinguishes this group from deleted groups of the same name.
     pub(crate) registration_epoch: u64,
-    /// Set in a multi-topic group, whose assignments and commits are then keyed by slot.
+    /// Set in a multi-topic group, whose assignments and commits are then keyed by slot: a partition's index when the
+    /// partitions of all the group's topics are numbered consecutively.
     pub(crate) registration: Option<Registration>,
-    /// Set in a cooperative group. `members` then mirrors it.
+    /// The partition ownership of a cooperative group, from which `members` is then derived. `None` in any other group.
     pub(crate) cooperative: Option<Ownership>,
     /// The partitions that a cooperative group may not grant, because a transaction is committing their offsets.
     pub(crate) reserved: BTreeSet<u32>,
@@ -204,7 +207,8 @@ impl Group {
         self.registration.as_ref().map_or(self.topic == topic, |registration| registration.topics.contains_key(topic))
     }
 
-    /// A partition outside the registration gets a slot that no member owns.
+    /// Returns the key under which a partition is assigned and committed: its number, or in a multi-topic group its
+    /// index among the partitions of all topics. An unregistered partition gets a key that no member owns.
     fn slot(&self, topic: &str, partition: u32) -> u32 {
         self.registration.as_ref().map_or(partition, |found| found.slot(topic, partition).unwrap_or(u32::MAX))
     }
@@ -265,7 +269,7 @@ impl Group {
         if !self.members.contains_key(member) {
             return Err(Refusal::MemberNotFound { member: member.to_owned(), group: group.to_owned() });
         }
-        // The broker lets a negative generation pass.
+        // Like the real broker, skip this check for a negative generation.
         if requested >= 0 && requested != self.generation {
             let (group, member) = (group.to_owned(), member.to_owned());
             return Err(Refusal::Generation { current: self.generation, requested, group, member });
@@ -385,13 +389,15 @@ impl Groups {
         Ok(())
     }
 
-    /// Starts to store a cooperative change. No other change may be pending.
+    /// Queues a cooperative group's new partition ownership, which takes effect after the rebalance lag. No other
+    /// change may be pending.
     pub(crate) fn set_ownership(&mut self, group: &str, ownership: Ownership, now: Instant) -> Result<(), Refusal> {
         let lag = self.lag;
         self.find(group).map(|found| found.change(Change::Ownership(ownership), now, lag))
     }
 
-    /// A cooperative group requires a current token, and any other group requires that there is none.
+    /// Checks the ownership token of a fetch or commit. A cooperative group requires a valid token, and any other group
+    /// rejects one.
     pub(crate) fn check_token(&self, group: &str, token: Option<&Token>) -> Result<(), Refusal> {
         let found = self.groups.get(group);
         let pending = found.and_then(Group::pending_ownership);
@@ -427,7 +433,8 @@ impl Groups {
         self.groups.values_mut().fold(false, |changed, group| group.settle(now) | changed)
     }
 
-    /// SYNC_GROUP and the resuming JOIN_GROUP: the assignment at this generation.
+    /// Renews a member's session and returns its partitions, for SYNC_GROUP and for a JOIN_GROUP that resumes a
+    /// membership.
     pub(crate) fn sync(&mut self, caller: Caller<'_>, now: Instant) -> Result<Vec<u32>, Refusal> {
         self.heartbeat(caller, now)?;
         let found = self.find(caller.group)?;
@@ -452,17 +459,17 @@ impl Groups {
         Ok(())
     }
 
-    /// Whether this is a member at the group's generation.
+    /// Checks that the caller is a member of the group and has its current generation.
     pub(crate) fn check_generation(&self, caller: Caller<'_>) -> Result<(), Refusal> {
         self.existing(caller.group)?.check_generation(caller.group, caller.member, caller.generation)
     }
 
-    /// Whether this member may commit this partition of the group's only topic. It never may in a multi-topic group.
+    /// Checks that the caller owns this partition of the group's only topic. Always fails in a multi-topic group.
     pub(crate) fn check_owner(&self, caller: Caller<'_>, partition: u32) -> Result<(), Refusal> {
         self.check_topic_owner(caller, "", partition)
     }
 
-    /// Whether this member may commit this partition of a topic that passed [`Groups::check_topic`].
+    /// Checks that the caller owns this partition. The topic must have passed [`Groups::check_topic`].
     pub(crate) fn check_topic_owner(&self, caller: Caller<'_>, topic: &str, partition: u32) -> Result<(), Refusal> {
         self.check_generation(caller)?;
         let (Caller { group, member, generation }, found) = (caller, self.existing(caller.group)?);
@@ -561,8 +568,8 @@ impl Groups {
         gone
     }
 
-    /// Starts the grace period of the selected groups after a coordinator change. The new coordinator replays its log,
-    /// which resolves a failed membership write.
+    /// Handles a coordinator change for the selected groups: none of their members expires for `timeout`. The new
+    /// coordinator replays its log, which resolves a failed membership write.
     pub(crate) fn on_coordinator_change(&mut self, now: Instant, timeout: Duration, which: impl Fn(&str) -> bool) {
         for (_, group) in self.groups.iter_mut().filter(|(name, _)| which(name)) {
             group.grace_until = Some(now + timeout);

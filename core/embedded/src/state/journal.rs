@@ -13,9 +13,9 @@ const MAX_TEXT_LENGTH: usize = 2_000;
 /// A request that a broker received.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 pub struct Request {
-    /// The broker that received it.
+    /// The index of the broker that received the request.
     pub broker: usize,
-    /// The id of its connection, unique within the cluster.
+    /// The id of the connection on which the request arrived, unique within the cluster.
     pub connection: u64,
     /// The command name, `BATCH` for a record batch, or `MALFORMED`, `UNDECODABLE` or `UNKNOWN` for an invalid request.
     pub command: String,

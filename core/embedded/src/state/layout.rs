@@ -7,7 +7,7 @@ use cursus_wire::{MAX_BODY, binary};
 
 use crate::options::ClusterConfig;
 
-/// The most record bytes in a Wire v2 reply: the frame limit, less room for the batch's head.
+/// The maximum size of the records in a Wire v2 reply: the frame limit minus space for the batch header.
 pub(crate) const MAX_PAGE_BYTES: usize = binary::frame::MAX_PAYLOAD - 512;
 
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
@@ -30,7 +30,7 @@ impl Layout {
         }
     }
 
-    /// Appends a record, without the fields that this layout lacks.
+    /// Encodes a record into `out`, omitting the fields that this wire and record version does not have.
     pub(super) fn put_record(self, out: &mut BytesMut, topic: &str, partition: u32, entry: &Entry<'_>) {
         match self {
             Self::V1 => batch::put_record(out, &to_record(entry)),
@@ -38,9 +38,9 @@ impl Layout {
         }
     }
 
-    /// Encodes the head of a batch of these records. Fails if the batch exceeds the frame limit.
+    /// Encodes the header of a batch of these records. Fails if the batch exceeds the frame limit.
     pub(crate) fn batch_head(self, topic: &str, partition: u32, slices: &Slices) -> Result<BytesMut, String> {
-        // A topic pattern may be longer than the field.
+        // Truncate the topic, because a topic pattern may not fit the header's 16-bit length field.
         let topic = topic.get(..topic.len().min(usize::from(u16::MAX))).unwrap_or_default();
         let (sequences, count) = (slices.sequences, slices.count);
         let head = Head { topic, partition, acks: "1", idempotent: false, sequences, count };
@@ -58,7 +58,7 @@ pub(crate) fn to_entry<'a>(record: &Record<'a>) -> Entry<'a> {
     Entry { offset: record.offset, key: record.key, value: record.value, details: (*record).into() }
 }
 
-/// The fields of an entry that Wire v1 has.
+/// Converts a Wire v2 record into a Wire v1 record, dropping the fields that Wire v1 does not have.
 pub(crate) fn to_record<'a>(entry: &Entry<'a>) -> Record<'a> {
     let Entry { offset, key, value, details } = entry;
     Record {
@@ -80,9 +80,9 @@ pub(crate) fn to_record<'a>(entry: &Entry<'a>) -> Record<'a> {
 pub(crate) struct Slices {
     /// The records' bytes, in order.
     pub(crate) bytes: Vec<Bytes>,
-    /// How many records.
+    /// The number of records.
     pub(crate) count: u32,
-    /// The producer's sequence numbers of the first and the last record, which a batch's head repeats.
+    /// The producer's sequence numbers of the first and the last record, which the batch header repeats.
     pub(crate) sequences: (u64, u64),
     /// The offset at which the next read continues.
     pub(crate) next: u64,

@@ -1,7 +1,7 @@
 //! A partition's log, stored in wire format in large chunks.
 //!
 //! A read looks up two index positions and returns slices of the chunks. It decodes no record, and copies only from the
-//! open chunk.
+//! last chunk, which is still being appended to.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
@@ -13,7 +13,8 @@ use cursus_wire::command::Isolation;
 
 use super::layout::{Layout, Slices, to_entry};
 
-/// The size at which a chunk is closed and becomes shareable. It also bounds how much a read copies.
+/// The size at which a chunk becomes immutable, so that reads can share it without copying. It therefore also bounds
+/// how much a read copies.
 const CHUNK: usize = 1 << 20;
 
 /// The positions of the records in one chunk.
@@ -21,7 +22,7 @@ const CHUNK: usize = 1 << 20;
 struct Index {
     /// The offset of the first record.
     base: u64,
-    /// Where each record begins; a chunk is far below 4 GiB.
+    /// The byte position of each record in the chunk. `u32` suffices because a chunk is far smaller than 4 GiB.
     starts: Vec<u32>,
     /// Each record's producer sequence number.
     sequences: Vec<u64>,
@@ -32,7 +33,8 @@ impl Index {
         self.base + self.starts.len() as u64
     }
 
-    /// The bytes of the records from `from` up to `to`, both within this chunk, which is `length` bytes long.
+    /// Returns the byte range of the records with offsets `from..to`. Both must be within this chunk, which is `length`
+    /// bytes long.
     fn range(&self, from: u64, to: u64, length: usize) -> Range<usize> {
         let at = |offset: u64| self.starts.get((offset - self.base) as usize).map_or(length, |start| *start as usize);
         at(from)..at(to)
@@ -45,13 +47,14 @@ pub(crate) type TransactionKey = (String, i64);
 #[derive(Debug, Default)]
 pub(crate) struct Log {
     layout: Layout,
-    /// Every Wire v2 record repeats the topic and the partition.
+    /// The topic name, kept here because every encoded Wire v2 record contains its topic and partition.
     topic: String,
     partition: u32,
     earliest: u64,
     /// The offsets that `read_committed` skips: control records and aborted records.
     hidden: BTreeSet<u64>,
-    /// The offsets of each undecided transaction. `read_committed` stops at the lowest of them.
+    /// The record offsets of each transaction that is neither committed nor aborted yet. `read_committed` stops at the
+    /// lowest of them.
     undecided: BTreeMap<TransactionKey, Vec<u64>>,
     closed: Vec<(Index, Bytes)>,
     open: Index,
@@ -67,23 +70,24 @@ impl Log {
         self.layout
     }
 
-    /// The first offset of the oldest undecided transaction, or the end.
+    /// Returns the first offset of the oldest open transaction, or the end offset if there is none.
     pub(crate) fn last_stable_offset(&self) -> u64 {
         self.undecided.values().filter_map(|offsets| offsets.first().copied()).min().unwrap_or(self.end())
     }
 
-    /// Returns the earliest and end offsets if a read cannot start at `start`. A committed read may start past the end.
+    /// Returns the earliest and end offsets if a read cannot start at `start`. A `read_committed` read may start past
+    /// the end.
     pub(crate) fn check_range(&self, start: u64, isolation: Isolation) -> Result<(), (u64, u64)> {
         let beyond = start > self.end() && isolation == Isolation::ReadUncommitted;
         if start < self.earliest || beyond { Err((self.earliest, self.end())) } else { Ok(()) }
     }
 
-    /// The first offset that is kept.
+    /// Returns the log start offset, below which records have been deleted.
     pub(crate) fn earliest(&self) -> u64 {
         self.earliest
     }
 
-    /// One past the last record.
+    /// Returns the end offset, which the next appended record gets.
     pub(crate) fn end(&self) -> u64 {
         self.open.end()
     }
@@ -107,7 +111,8 @@ impl Log {
         offset
     }
 
-    /// Writes a transaction's record. It is undecided until [`Log::decide`].
+    /// Appends a record of an open transaction. `read_committed` consumers cannot read it, or past it, until the
+    /// transaction ends; see [`Log::decide`].
     pub(crate) fn append_undecided(&mut self, transaction: &TransactionKey, record: &Record<'_>) {
         let mut entry = to_entry(record);
         entry.details.transactional_id = Some(transaction.0.as_bytes());
@@ -116,7 +121,7 @@ impl Log {
         self.undecided.entry(transaction.clone()).or_default().push(offset);
     }
 
-    /// Writes a record that no committed reader sees.
+    /// Appends a record that `read_committed` consumers skip, such as a transaction's control record.
     pub(crate) fn append_hidden(&mut self, entry: Entry<'_>) {
         let offset = self.append_entry(entry);
         self.hidden.insert(offset);
@@ -127,7 +132,7 @@ impl Log {
         self.undecided.remove(transaction);
     }
 
-    /// Hides an aborted transaction's records from committed readers.
+    /// Hides an aborted transaction's records from `read_committed` consumers.
     pub(crate) fn abort(&mut self, transaction: &TransactionKey) {
         self.hidden.extend(self.undecided.remove(transaction).into_iter().flatten());
     }
@@ -144,8 +149,8 @@ impl Log {
         self.read_visible(from.max(self.earliest), self.last_stable_offset(), limit)
     }
 
-    /// Reads at most `limit` records of `range`, scanning at most `max_bytes` but at least one record. The result's `next`
-    /// also skips the filtered records at the end of the page.
+    /// Reads at most `limit` records of `range`, scanning at most `max_bytes` but at least one record. The result's
+    /// `next` also skips any control records and aborted records at the end of the scanned range.
     pub(crate) fn page(&self, range: Range<u64>, limit: u32, max_bytes: usize, isolation: Isolation) -> Slices {
         let from = range.start;
         let end = range.end.min(self.end_within(from, max_bytes).max(from.saturating_add(1)));

@@ -11,10 +11,10 @@ use super::layout::{Layout, to_entry};
 use super::log::{Log, TransactionKey};
 use super::transactions::{Transaction, TransactionState, coordinator_key};
 
-/// Transaction coordinators never change their epoch here.
+/// The coordinator epoch in control records. It never changes in the embedded cluster.
 const COORDINATOR_EPOCH: u8 = 1;
 
-/// The fields of a control record that both wire versions have.
+/// Builds a control record with only the fields that both wire versions have.
 pub(crate) fn marker(producer: &str, epoch: i64) -> Record<'_> {
     let producer_id = producer.as_bytes();
     Record { sequence: 1, producer_id, epoch, value: b"__cursus_txn_control_marker__", ..Record::default() }
@@ -53,8 +53,9 @@ fn final_state(outcome: Outcome) -> TransactionState {
 }
 
 impl State {
-    /// Decides an open transaction; an earlier decision stands. Then writes its markers and offsets, or leaves it prepared
-    /// if a broker needed for that is away. Returns whether this call completed it.
+    /// Commits or aborts an open transaction; if its outcome is already decided, `requested` is ignored. Writes its
+    /// control records and offsets, or leaves it in a prepared state if a partition leader or group coordinator is down
+    /// or paused. Returns whether this call completed the transaction.
     pub(crate) fn end_transaction(&mut self, id: &str, requested: Outcome, now: Instant) -> bool {
         use TransactionState::{Open, PrepareAbort, PrepareCommit};
         let Ok(transaction) = self.transactions.get(id).cloned() else { return false };
@@ -85,7 +86,8 @@ impl State {
             if let Ok(group) = self.groups.find(&scope.group) {
                 group.reserved.retain(|number| !staged.offsets.contains_key(number));
             }
-            // The offsets were validated and have been reserved since, so this fails only if a test deleted the group.
+            // The offsets were validated and other commits to their partitions have been rejected since, so this fails
+            // only if a test deleted the group.
             let _ = self.groups.commit(&scope.group, &scope.topic, &staged.pairs(), now, Duration::ZERO);
         }
         self.transactions.set_state(id, final_state(outcome));

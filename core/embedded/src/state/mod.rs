@@ -1,6 +1,7 @@
 //! The cluster's state. It does no I/O, and takes the time as an argument.
 //!
-//! Its lock is in `shared`; only partition logs have their own. The handlers that modify it are in `commands`.
+//! One lock in `shared` protects this state; only partition logs have their own locks. The handlers that modify it are
+//! in `commands`.
 
 pub(crate) mod access;
 mod brokers;
@@ -48,7 +49,7 @@ use transactions::Transactions;
 /// The brokers' internal offsets topic.
 pub(crate) const INTERNAL_TOPIC: &str = "__consumer_offsets";
 
-/// The group that the first CREATE makes.
+/// The group that a Wire v1 broker registers with the first CREATE, and uses for fetches that name no group.
 pub(crate) const DEFAULT_GROUP: &str = "default-group";
 
 /// An open stream's connection id, and a channel that closes the stream with a reason.
@@ -74,7 +75,7 @@ pub(crate) struct State {
     pub(crate) groups: Groups,
     pub(crate) subscriptions: Subscriptions,
     pub(crate) transactions: Transactions,
-    /// The groups whose coordinator was moved.
+    /// The coordinator of each group that a test has moved with `move_coordinator`, as a broker index.
     pub(crate) moved: BTreeMap<String, usize>,
     pub(crate) faults: Faults,
     pub(crate) journal: Journal,
@@ -97,7 +98,7 @@ fn today() -> SystemTime {
 }
 
 impl State {
-    /// A cluster whose brokers are all down.
+    /// Creates the initial state, in which all brokers are still down.
     pub(crate) fn new(
         options: Arc<ClusterConfig>,
         addresses: Vec<SocketAddr>,
@@ -152,7 +153,7 @@ impl State {
         self.brokers.get(broker).and_then(|broker| broker.advertised.clone()).unwrap_or_else(own)
     }
 
-    /// The broker's name in the cluster.
+    /// Returns the id under which a broker appears in replies.
     pub(crate) fn broker_id(&self, broker: usize) -> String {
         self.brokers.get(broker).map_or_else(String::new, |broker| broker.id.clone())
     }
@@ -198,7 +199,7 @@ impl State {
         recovery.is_some_and(|(from, until)| at.now < from + (until - from) / 2)
     }
 
-    /// Whether a broker runs, and isn't paused either.
+    /// Whether a broker is up and not paused.
     pub(crate) fn is_running(&self, broker: usize) -> bool {
         self.brokers.get(broker).is_some_and(|broker| !broker.is_unavailable())
     }

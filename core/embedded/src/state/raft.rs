@@ -9,7 +9,8 @@ use super::State;
 pub(super) struct Raft {
     /// The last elected leader, which may be unavailable. `None` after the majority was lost.
     leader: Option<usize>,
-    /// Whether the leader has been down since its election. If so, it restarts as a follower.
+    /// Whether the leader has been stopped or killed since its election. If so, it comes back as a follower, and a new
+    /// election is needed.
     leader_was_down: bool,
     /// When the current election started.
     vacant: Option<Instant>,

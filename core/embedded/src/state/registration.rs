@@ -2,7 +2,8 @@
 
 use std::collections::BTreeMap;
 
-/// The group numbers the partitions of all its topics consecutively, in topic order. Such a number is a *slot*.
+/// The topics that a multi-topic group was registered with. The group numbers the partitions of all its topics
+/// consecutively, in topic order. Such a number is a *slot*.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Registration {
     /// The partition count of each topic when the group was registered.

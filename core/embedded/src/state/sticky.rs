@@ -5,8 +5,9 @@ use std::collections::BTreeSet;
 
 /// Rebalances the members' sorted partition lists, which are given in the order of the member ids.
 ///
-/// Quotas differ by at most one, and the members that had most get the larger ones. Each member keeps its lowest
-/// partitions up to its quota; the rest are handed out in order.
+/// Each member gets a quota of partitions. Quotas differ by at most one, and the members that had the most partitions
+/// get the larger ones. Each member keeps its lowest-numbered partitions up to its quota; the rest are handed out in
+/// order.
 pub(super) fn assign(partitions: u32, mut members: Vec<&mut Vec<u32>>) {
     let (total, count) = (partitions as usize, members.len());
     let mut ranked: Vec<usize> = (0..count).collect();

@@ -1,7 +1,8 @@
 //! The coordinator of subscription groups. It adds timers and offsets to the logic in `cursus_assignment`.
 //!
 //! State advances lazily: [`Subscriptions::catch_up`] removes members that missed their session or revocation timeout,
-//! and applies finished assignments. It runs only while there is a Raft leader.
+//! and applies the target assignments whose simulated computation time has passed. It runs only while there is a Raft
+//! leader.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -60,7 +61,8 @@ struct Session {
 pub(crate) struct SubscriptionGroup {
     group: Group,
     sessions: BTreeMap<MemberId, Session>,
-    /// The computations in progress, with their completion times.
+    /// The pattern resolution and (below) the target assignment that are being computed, each with the time at which
+    /// its result takes effect.
     resolution: Option<(Instant, ComputedResolution)>,
     assignment: Option<(Instant, ComputedAssignment)>,
     commits: BTreeMap<Partition, Commit>,
@@ -86,7 +88,8 @@ impl SubscriptionGroup {
         !gone.is_empty() || self.group.target_epoch() != before
     }
 
-    /// Applies finished computations and starts those that are due, at most one of each kind at a time.
+    /// Applies the pattern resolution and the target assignment once their `delay` has passed, and starts new ones if
+    /// needed. At most one of each is in progress at a time.
     fn compute(&mut self, now: Instant, delay: Duration) {
         loop {
             if let Some((_, done)) = self.resolution.take_if(|(at, _)| *at <= now) {
@@ -213,7 +216,8 @@ impl Subscriptions {
         self.groups.get(group)?.commits.get(&partition)?.seen(now)
     }
 
-    /// Whether a member may begin to read a partition.
+    /// Checks that a member with this epoch may fetch a partition's committed offset, as it does before it starts to
+    /// read.
     pub(crate) fn check_fetch(
         &self,
         group: &str,
@@ -271,7 +275,8 @@ impl Subscriptions {
         groups.fold(false, |changed, (_, group)| group.catch_up(topics, now, options) || changed)
     }
 
-    /// Restarts the timers of the selected groups after a coordinator change, so that members have time to find it.
+    /// Restarts the timers of the selected groups after a coordinator change, so that members have time to find the new
+    /// coordinator.
     pub(crate) fn on_coordinator_change(&mut self, now: Instant, which: impl Fn(&str) -> bool) {
         for (_, group) in self.groups.iter_mut().filter(|(name, _)| which(name)) {
             for session in group.sessions.values_mut() {

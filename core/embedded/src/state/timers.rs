@@ -68,7 +68,7 @@ impl State {
         self.raft_leader().is_ok() && self.is_running(self.coordinator(group))
     }
 
-    /// Applies a subscription group's elapsed timers, if its coordinator is able to.
+    /// Applies a subscription group's elapsed timers, if its coordinator is running and there is a Raft leader.
     pub(crate) fn catch_up_with(&mut self, group: &str, now: Instant) {
         if self.can_coordinate(group) {
             let topics = self.topics.image().clone();
@@ -124,8 +124,9 @@ impl State {
         elected
     }
 
-    /// Starts the grace period of the groups whose coordinator is gone, and replaces coordinators that a test had moved.
-    /// The other groups follow their partition of the offsets topic. Returns whether a moved coordinator was replaced.
+    /// Handles the groups whose coordinator is `gone`: their members get one session timeout to find the new one. A
+    /// group that a test had moved goes to `successor`; any other follows the leader of its partition of the offsets
+    /// topic. Returns whether a group that a test had moved was affected.
     fn fail_over_groups(&mut self, gone: &[bool], successor: usize, now: Instant) -> bool {
         let affected: BTreeSet<String> =
             self.groups.names().filter(|name| gone[self.coordinator(name)]).cloned().collect();

@@ -21,7 +21,7 @@ pub(crate) const MAX_PARTITIONS: u32 = 10_000;
 #[derive(Debug)]
 pub(crate) struct PartitionLog {
     log: Mutex<(Log, Producers)>,
-    /// The log's end, for streams that wait for more.
+    /// Publishes the log's end offset, to wake the streams and long polls that wait for records.
     end: watch::Sender<u64>,
 }
 
@@ -61,7 +61,7 @@ impl PartitionLog {
 #[derive(Debug)]
 pub(crate) struct Partition {
     pub(crate) log_handle: Arc<PartitionLog>,
-    /// The broker that leads it.
+    /// The index of the broker that leads this partition.
     pub(crate) leader: usize,
     /// The leader epoch; always 0 on a standalone broker.
     pub(crate) epoch: u64,
@@ -95,7 +95,7 @@ impl Default for Policy {
     }
 }
 
-/// The end of CREATE's and METADATA's replies.
+/// Formats the policy fields as they appear in the replies of CREATE and METADATA.
 impl fmt::Display for Policy {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Self { cleanup, partitioner, auth, read_acl, write_acl, retention_hours, retention_bytes } = self;
@@ -106,17 +106,18 @@ impl fmt::Display for Policy {
 
 #[derive(Debug)]
 pub(crate) struct Topic {
-    /// A recreated topic gets a new id.
+    /// The topic's unique id. A topic that is deleted and created again gets a new one.
     pub(crate) id: TopicId,
-    /// Starts at 1 and grows with each change of the definition and each truncation.
+    /// The topic's revision. It starts at 1, and is incremented by each truncation and each change of the partition
+    /// count or policy.
     pub(crate) revision: u64,
-    /// Starts at 1 and grows with each truncation.
+    /// Starts at 1, and is incremented each time the topic is truncated.
     pub(crate) lifecycle_epoch: u64,
     pub(crate) partitions: Vec<Partition>,
     pub(crate) policy: Policy,
     /// Whether the sequence numbers of producers are checked.
     pub(crate) idempotent: bool,
-    /// Stored but not implemented.
+    /// The `event_sourcing` flag of CREATE. It has no effect, because event sourcing is not implemented.
     pub(crate) event_sourcing: bool,
     /// The time at which all brokers know the topic.
     pub(crate) known_from: Instant,
@@ -125,7 +126,7 @@ pub(crate) struct Topic {
 }
 
 impl Topic {
-    /// How many partitions.
+    /// Returns the number of partitions.
     pub(crate) fn count(&self) -> u32 {
         self.partitions.len() as u32
     }

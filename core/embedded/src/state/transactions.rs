@@ -46,7 +46,7 @@ pub(crate) struct Owner<'a> {
     pub(crate) epoch: i64,
 }
 
-/// A record that waits for its transaction's commit.
+/// A record that the coordinator buffers until its transaction commits.
 #[derive(Debug, Clone)]
 pub(crate) struct StagedRecord {
     pub(crate) topic: String,
@@ -70,7 +70,7 @@ pub(crate) struct Scope {
 pub(crate) struct StagedOffsets {
     pub(crate) scope: Scope,
     pub(crate) offsets: BTreeMap<u32, u64>,
-    /// In a cooperative group, the tokens that must still be valid at the commit.
+    /// In a cooperative group, the partition ownership tokens that must still be valid at the commit.
     pub(crate) tokens: Vec<Token>,
 }
 
@@ -86,10 +86,10 @@ pub(crate) struct Transaction {
     pub(crate) producer: String,
     pub(crate) epoch: i64,
     pub(crate) state: TransactionState,
-    /// Whether BEGIN_TXN is allowed, which it is once per epoch.
+    /// Whether BEGIN_TXN is allowed. Each producer epoch allows only one transaction.
     ready: bool,
     pub(crate) records: Vec<StagedRecord>,
-    /// One entry per topic, all of one member.
+    /// The offsets to commit with the transaction, one entry per topic. All must come from the same group member.
     pub(crate) staged: Vec<StagedOffsets>,
     /// Wire v2: the partitions that the transaction has appended to.
     pub(crate) participants: BTreeSet<(String, u32)>,
@@ -168,7 +168,8 @@ impl Transactions {
         self.0.iter()
     }
 
-    /// Fails while a prepared commit has reserved the group's offset for this partition.
+    /// Fails while a transaction that includes the group's offset for this partition is decided but not completely
+    /// committed.
     pub(crate) fn check_unreserved(&self, group: &str, topic: &str, partition: u32) -> Result<(), String> {
         let reserving = self.iter().find(|(_, found)| {
             found.state == TransactionState::PrepareCommit
@@ -229,7 +230,8 @@ impl Transactions {
         Ok(())
     }
 
-    /// Stages offsets, which replace lower ones of the same partition.
+    /// Adds offsets to the open transaction. They replace earlier offsets of the same partitions, and must not be lower
+    /// than those.
     pub(crate) fn stage_offsets(
         &mut self,
         owner: Owner<'_>,
@@ -267,7 +269,7 @@ impl Transactions {
         Ok(())
     }
 
-    /// The transaction, if it is the owner's.
+    /// Returns the transaction, after checking the request's producer id and epoch against it.
     pub(crate) fn owned(&self, owner: Owner<'_>) -> Result<&Transaction, String> {
         let found = self.get(owner.id)?;
         found.check_owner(owner)?;

@@ -7,7 +7,7 @@ use serde::Deserialize;
 
 use super::cooperative::Ownership;
 
-/// Whether a write that the coordinator saw fail has reached its log. See
+/// Whether a membership change reached the coordinator's log even though its write was reported as failed. See
 /// [`Cluster::fail_membership_write`](crate::Cluster::fail_membership_write).
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Deserialize)]
 #[serde(rename_all = "snake_case")]
@@ -19,7 +19,8 @@ pub enum WriteOutcome {
     Stored,
 }
 
-/// One group's injected write failure: the one to come, and the one that has happened.
+/// One group's injected write failures: `next` applies to the next write, and `failed` has happened and awaits a log
+/// replay.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct WriteFault {
     next: Option<WriteOutcome>,
@@ -36,14 +37,15 @@ impl WriteFault {
         self.failed.is_some()
     }
 
-    /// Returns the new membership if its write succeeds.
+    /// Simulates the log write of a new membership. Returns that membership, or `None` if an injected failure applies.
     pub(super) fn write(&mut self, ownership: Ownership) -> Option<Ownership> {
         let Some(outcome) = self.next.take() else { return Some(ownership) };
         self.failed = Some((outcome, ownership));
         None
     }
 
-    /// Ends the failure. Returns the membership of the failed write if that write had reached the log.
+    /// Simulates the log replay that clears a failed write. Returns the membership of the failed write if that write
+    /// had reached the log.
     pub(super) fn replay(&mut self) -> Option<Ownership> {
         self.failed.take().filter(|(outcome, _)| *outcome == WriteOutcome::Stored).map(|(_, ownership)| ownership)
     }

@@ -56,7 +56,7 @@ pub(super) enum Failure {
     Unsent(String),
     /// The request was sent, but no valid response arrived.
     Lost(String),
-    /// It was sent, and the connection closed or broke before a reply.
+    /// The request was sent, and the connection closed or broke before a reply arrived.
     Closed(String),
     Refused(BrokerError),
 }

@@ -37,7 +37,7 @@ pub(super) struct TransactionCoordinator {
     pub(super) id: Text,
     /// The number of requests sent, answered or not.
     pub(super) sent: u64,
-    /// The address from the last redirect.
+    /// The coordinator's address from the last redirect, to use for the next connection.
     address: Option<Address>,
     connection: Option<Connection>,
     /// The wire version of the broker that answered the last lookup.
@@ -60,12 +60,13 @@ impl TransactionCoordinator {
         match timeout_at(until, Connection::open(&*self.network, address, version)).await {
             Ok(Ok(connection)) => Ok(connection),
             Ok(Err(error)) => Err(Failure::Unsent(format!("{host}:{port}: {error}"))),
-            Err(_) => Err(Failure::Unsent(format!("{host}:{port}: no connection in time"))),
+            Err(_) => Err(Failure::Unsent(format!("{host}:{port}: timed out while connecting"))),
         }
     }
 
-    /// Asks the brokers in turn where the coordinator is, which also detects the wire version: the v1 request is longer
-    /// than a v2 header, so a v2 broker closes the connection at once.
+    /// Asks the bootstrap brokers in turn for the coordinator's address. This also detects the wire version: Wire v1 is
+    /// tried first, and a v2 broker reads that request as an invalid header and closes the connection at once, after
+    /// which Wire v2 is tried.
     async fn find(&mut self, deadline: Instant) -> Result<Address, Failure> {
         let request = FindTransactionCoordinator { transactional_id: self.id.clone() };
         let mut last = Failure::Unsent("there are no brokers".to_owned());
@@ -97,7 +98,7 @@ impl TransactionCoordinator {
         let connection = match self.connection.take() {
             Some(connection) => connection,
             None => {
-                // Take the address, so that a failed connection leads to a new lookup.
+                // Use a redirect's address only once, so that a failed connection leads to a new lookup.
                 let coordinator = match self.address.take() {
                     Some(coordinator) => coordinator,
                     None => self.find(deadline).await?,

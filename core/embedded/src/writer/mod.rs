@@ -85,12 +85,12 @@ pub struct TransactionalWriter {
     stage: Stage,
     /// The producer id and epoch, once initialized.
     identity: Option<ProducerEpoch>,
-    /// The request count before the first unanswered INIT_PRODUCER_ID. Each request since then may have started an
-    /// epoch that this writer has not learned of.
+    /// The number of requests sent before the first INIT_PRODUCER_ID that got no reply. Each request since then may
+    /// have started a producer epoch that this writer has not learned of.
     unanswered_from: Option<u64>,
     /// The last sequence number in each partition, in this epoch.
     sequences: BTreeMap<(Topic, u32), u64>,
-    /// How many partitions each topic has.
+    /// The cached partition count of each topic.
     counts: BTreeMap<Topic, u32>,
     /// The round-robin counter for records without a key.
     round_robin: u32,
@@ -157,8 +157,8 @@ impl TransactionalWriter {
     ///
     /// # Errors
     ///
-    /// [`Fenced`](WriterError::Fenced) if another writer has taken over, which leaves that writer unaffected;
-    /// [`InvalidState`](WriterError::InvalidState) inside a transaction.
+    /// [`Fenced`](WriterError::Fenced) if another writer has taken over, in which case this call does not disturb that
+    /// writer; [`InvalidState`](WriterError::InvalidState) inside a transaction.
     pub async fn begin(&mut self) -> Result<(), WriterError> {
         match self.stage {
             Stage::Idle | Stage::Indeterminate => {}
@@ -167,7 +167,8 @@ impl TransactionalWriter {
             Stage::Committing { .. } => return Err(invalid(HALF_COMMITTED)),
         }
         let deadline = self.deadline();
-        // INIT_PRODUCER_ID would fence a newer writer, so check for one first.
+        // Check first whether a newer writer has taken over the transactional id, because INIT_PRODUCER_ID would fence
+        // it.
         self.check_epoch(deadline).await?;
         loop {
             let request = InitProducerId { transactional_id: self.coordinator.id.clone() };
@@ -258,8 +259,8 @@ impl TransactionalWriter {
         Ok(partition)
     }
 
-    /// Writes one record immediately, outside any transaction, and returns its partition. The key and value can be any bytes,
-    /// which a transaction cannot carry. The record may be written twice if a reply is lost.
+    /// Writes one record immediately, outside any transaction, and returns its partition. Unlike with `publish`, the
+    /// key and value can be arbitrary bytes. The record may be written twice if a reply is lost.
     ///
     /// # Errors
     ///
@@ -303,8 +304,8 @@ impl TransactionalWriter {
         self.send_offsets_with_ownership(metadata, offsets, None).await
     }
 
-    /// Like [`send_offsets`](Self::send_offsets), also for a cooperative group. Pass the `ownership()` of the batch that
-    /// the offsets belong to.
+    /// Like [`send_offsets`](Self::send_offsets), but also works for a cooperative group, whose commits need partition
+    /// ownership tokens. For those, pass the `ownership()` of the consumer's batch that the offsets belong to.
     ///
     /// # Errors
     ///
@@ -424,7 +425,8 @@ impl TransactionalWriter {
         Ok(())
     }
 
-    /// Adds a record or offsets to the transaction, whose contents are unknown until the reply arrives.
+    /// Sends a request that adds a record or offsets to the transaction. Until the reply arrives, the transaction's
+    /// contents count as unknown, so that it cannot be committed if the reply is lost.
     async fn stage<R: extended::AnyRequest>(&mut self, request: &R, deadline: Instant) -> Result<(), WriterError> {
         self.stage = Stage::Indeterminate;
         let failure = match self.coordinator.call(request, deadline).await {
@@ -450,8 +452,8 @@ impl TransactionalWriter {
         Err(self.failed(R::NAME, failure))
     }
 
-    /// Fails if another writer has taken over. It probes with a redundant abort, for which the broker validates the
-    /// epoch.
+    /// Fails if another writer has taken over. It finds out by sending an abort, which the broker rejects if this
+    /// writer's producer epoch is outdated.
     async fn check_epoch(&mut self, deadline: Instant) -> Result<(), WriterError> {
         if self.identity.is_none() {
             return Ok(());
@@ -469,8 +471,8 @@ impl TransactionalWriter {
         }
     }
 
-    /// Whether this writer may have started `epoch`. Lower epochs count too, since a broker that lost its state
-    /// restarts at 0.
+    /// Whether one of this writer's own INIT_PRODUCER_ID requests may have started `epoch`. Lower epochs count too,
+    /// since a broker that lost its state restarts at 0.
     fn may_be_own(&self, epoch: i64) -> bool {
         let own = self.unanswered_from.map_or(0, |from| self.coordinator.sent - from);
         let before = self.identity.as_ref().map(|identity| identity.epoch);
@@ -551,10 +553,10 @@ impl TransactionalWriter {
 const NONE: &str = "there is no transaction: begin one first";
 const HALF_COMMITTED: &str = "the outcome of the previous commit is unknown: call commit again";
 
-/// Returns the token of each offset's partition.
+/// Returns the ownership token of each offset's partition, from the encoded tokens in `ownership`.
 fn select_tokens(ownership: &str, topic: &Topic, offsets: &[(u32, u64)]) -> Result<Vec<Token>, WriterError> {
     let wrong = |problem: &str| {
-        WriterError::InvalidArgument(format!("the ownership {problem}: pass that of the batch that was processed"))
+        WriterError::InvalidArgument(format!("the ownership argument {problem}: pass the processed batch's ownership"))
     };
     let all: Vec<Token> = cooperative::decode("ownership", ownership).map_err(|_| wrong("is malformed"))?;
     let of_topic = all.into_iter().filter(|token| token.grant.partition.topic == topic.as_str());

@@ -28,7 +28,7 @@ impl<R: AnyRequest> Encode for R {
     }
 }
 
-/// A batch of one record. Unlike a command, it can carry any bytes.
+/// A request that publishes one record as a binary batch. Unlike the PUBLISH command, it can carry arbitrary bytes.
 pub(super) struct PublishRecord<'a> {
     pub(super) topic: Topic,
     pub(super) partition: u32,

@@ -1,4 +1,5 @@
-//! BROWSE_MESSAGES: one page of committed records, without a group, cursor or coordinator.
+//! BROWSE_MESSAGES: returns one batch of committed records from a given offset. It involves no group or coordinator,
+//! and keeps no read position.
 
 use cursus_wire::batch::RecordBatch;
 use cursus_wire::command::Isolation;

@@ -1,4 +1,5 @@
-//! CONSUME and STREAM. Every page starts with a lookup of the committed offset at the group's coordinator.
+//! CONSUME and STREAM on Wire v2. Before it reads each batch (a page), the broker asks the group's coordinator for the
+//! committed offset, and never reads below that offset.
 //!
 //! Not implemented: topic patterns, which are treated as unknown topics.
 
@@ -34,7 +35,8 @@ pub(super) fn check_leader(state: &State, at: At, topic: &str, partition: i64) -
     }
 }
 
-/// The broker reports an unknown leader twice, with different codes.
+/// Converts an error into its reply. If the partition's leader is unknown, the real broker sends two error replies with
+/// different codes, and so does this one.
 fn error_reply(refused: Refused) -> Answer {
     if !refused.text.starts_with(LEADER_NOT_FOUND) {
         return Err(refused).into();
@@ -42,7 +44,7 @@ fn error_reply(refused: Refused) -> Answer {
     Answer::Several(vec![Err(refused).into(), Err(failed("partition leader not found").into()).into()])
 }
 
-/// An optional argument from 1 to `maximum`.
+/// Parses an optional numeric argument, which must be between 1 and `maximum`.
 fn bounded(arguments: &Arguments, key: &str, maximum: u64, too_large: &str) -> Result<Option<u64>, String> {
     if !arguments.has(key) {
         return Ok(None);
@@ -85,7 +87,8 @@ impl<'a> Fetch<'a> {
     }
 }
 
-/// Asks the group's coordinator to check the token and return the committed offset. An unknown group has none.
+/// Asks the group's coordinator to check the ownership token of a cooperative member and to return the committed
+/// offset. An unknown group has no offset.
 async fn committed(
     context: &Context<'_>,
     group: &str,
@@ -112,7 +115,7 @@ async fn committed(
     }
 }
 
-/// Reads one page, or returns the log's bounds if `start` is out of range.
+/// Reads one batch of records, or returns the earliest and end offsets if `start` is out of range.
 fn page(log_handle: &PartitionLog, start: u64, batch: u32, isolation: Isolation) -> Result<Slices, (u64, u64)> {
     log_handle.read(|log| {
         log.check_range(start, isolation)?;
@@ -138,7 +141,8 @@ async fn try_consume(context: &Context<'_>, session: &mut Session, arguments: &A
     };
     let deadline = context.at().now + wait.min(context.shared.options.request_timeout);
     let mut appended = log_handle.watch_end();
-    // Only a fetch with a token may start above the committed offset.
+    // The requested offset can override a lower committed offset only if the fetch has a cooperative group's ownership
+    // token.
     let requested = token.as_ref().and(wanted.offset);
     let slices = loop {
         let committed = committed(context, &group, token.as_ref(), topic, partition).await?;
@@ -146,7 +150,7 @@ async fn try_consume(context: &Context<'_>, session: &mut Session, arguments: &A
         let slices = page(&log_handle, start, wanted.batch, wanted.isolation).map_err(|(earliest, latest)| {
             format!("OFFSET_OUT_OF_RANGE requested={start} earliest={earliest} latest={latest}")
         })?;
-        // A page of only filtered records also ends a long poll, with an empty batch.
+        // A read that only skipped aborted or control records also ends a long poll, with an empty batch.
         if slices.next > start {
             session.cursors.insert(cursor, slices.next);
             break slices;
@@ -182,7 +186,7 @@ async fn try_stream(context: &Context<'_>, arguments: &Arguments) -> Result<Stre
     Ok(StreamRequest { topic: topic.to_owned(), partition, group, token, log_handle, start, batch, isolation })
 }
 
-/// Reads a stream's next page, skipping forward to the committed offset.
+/// Reads a stream's next batch, from `position` or from the group's committed offset if that is higher.
 pub(crate) async fn read_stream(
     context: &Context<'_>,
     request: &StreamRequest,

@@ -1,4 +1,5 @@
-//! JOIN_GROUP, HEARTBEAT and LEAVE_GROUP with `protocol=cooperative`, and the tokens of fetches and commits.
+//! JOIN_GROUP, HEARTBEAT and LEAVE_GROUP with `protocol=cooperative`, and the parsing of the ownership tokens with
+//! which fetches and commits prove that the member owns a partition.
 
 use cursus_wire::cooperative::{self, Acknowledgement, PartitionId, Token};
 use cursus_wire::reply::Grants;
@@ -42,13 +43,13 @@ pub(super) fn tokens(arguments: &Arguments, offsets: &[(u32, u64)]) -> Result<Ve
     Ok(tokens)
 }
 
-/// Executes one of the three membership commands, and replies once its change is stored.
+/// Executes JOIN_GROUP, HEARTBEAT or LEAVE_GROUP, and replies once the coordinator has stored any resulting change.
 pub(super) async fn membership(context: &Context<'_>, command: &str, arguments: &Arguments) -> TextResult {
     if !context.shared.options.cooperative_groups {
         return Err("cooperative_not_enabled".into());
     }
     let names = arguments.get("group").zip(arguments.get("member")).ok_or(INVALID)?;
-    // Joins and leaves queue behind a change that is being stored. Heartbeats fail instead.
+    // While an earlier membership change is being stored, a join or leave waits for it, and a heartbeat fails.
     let is_busy = |state: &State| state.groups.get(names.0).is_some_and(Group::has_pending_change);
     while command != "HEARTBEAT" && context.shared.read(is_busy) && wait_until_stored(context).await {}
     let (reply, has_changed) = context.execute(|state, at| apply(state, at, command, names, arguments)).await?;
@@ -66,7 +67,8 @@ pub(super) async fn membership(context: &Context<'_>, command: &str, arguments: 
     Ok(format!("OK cooperative={}", cooperative::encode(&json)))
 }
 
-/// Returns the member's grants after the command, and whether the group has changed.
+/// Applies a membership command. Returns the partitions granted to the member afterwards, and whether the group has
+/// changed.
 fn apply(
     state: &mut State,
     at: At,
@@ -112,7 +114,8 @@ fn apply(
     Ok((reply, has_changed))
 }
 
-/// Checks that the group reads only this topic, and returns the topic's partitions.
+/// Checks that the group reads only this topic, and returns the topic's partitions. With `may_create`, a missing group
+/// is created.
 fn bind_topic(state: &mut State, group: &str, topic: &str, may_create: bool) -> Result<Vec<PartitionId>, Refused> {
     let found = state.topics.get(topic).ok_or("topic_not_found")?;
     let (count, lifecycle_epoch) = (found.count(), found.lifecycle_epoch);

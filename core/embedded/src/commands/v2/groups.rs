@@ -58,6 +58,7 @@ pub(super) async fn leave(context: &Context<'_>, arguments: &Arguments) -> TextR
     Ok(reply)
 }
 
+/// Waits for `rebalance_lag`, the time that storing a membership change takes, and applies the changes that are due.
 /// Returns false if the broker shuts down first.
 pub(super) async fn wait_until_stored(context: &Context<'_>) -> bool {
     let options = &context.shared.options;

@@ -36,7 +36,7 @@ const NEED_GROUP_STATE: [&str; 12] = [
     "SYNC_GROUP",
 ];
 
-/// Clients derive features from this list, so it names only implemented commands.
+/// The reply to HELP. Clients infer the broker's features from it, so it lists only commands that are implemented.
 const HELP: &str = "OK commands=AUTH,CREATE,DELETE,TRUNCATE,LIST,LIST_CLUSTER,CLUSTER_STATUS,ELECT_LEADER,PUBLISH,\
     CONSUME,STREAM,HELP,HEARTBEAT,JOIN_GROUP,SYNC_GROUP,LEAVE_GROUP,COMMIT_OFFSET,BATCH_COMMIT,REGISTER_GROUP,\
     GROUP_STATUS,FETCH_OFFSET,LIST_GROUPS,LIST_OFFSETS,DESCRIBE,INIT_PRODUCER_ID,BEGIN_TXN,TXN_PUBLISH,\

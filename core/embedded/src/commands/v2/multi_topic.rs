@@ -1,4 +1,5 @@
-//! The commands of multi-topic groups: registration, JOIN_GROUP and SYNC_GROUP without a topic, and `topic_offsets=`.
+//! The commands of multi-topic groups: registration, JOIN_GROUP and SYNC_GROUP without a topic, and BATCH_COMMIT with
+//! `topic_offsets=`.
 
 use std::collections::BTreeMap;
 
@@ -48,7 +49,8 @@ pub(super) fn register(state: &mut State, at: At, arguments: &Arguments) -> Text
     Ok(format!("OK group={group} topics={} pattern={} registered=true", names.join(","), pattern.unwrap_or_default()))
 }
 
-/// A broker that does not know the group demands a topic instead of redirecting. Here only the coordinator knows it.
+/// Fails with `missing_topic` unless this broker coordinates the group and it is a multi-topic group. A real broker
+/// that does not know the group also returns that error instead of a redirect.
 fn check_registered(state: &State, at: At, group: &str, command: &str) -> Result<(), String> {
     let found = state.groups.get(group).filter(|_| state.coordinator(group) == at.broker);
     found
@@ -57,7 +59,7 @@ fn check_registered(state: &State, at: At, group: &str, command: &str) -> Result
         .ok_or_else(|| format!("missing_topic command={command}"))
 }
 
-/// JOIN_GROUP and SYNC_GROUP.
+/// Executes JOIN_GROUP or SYNC_GROUP for a multi-topic group.
 pub(super) async fn membership(context: &Context<'_>, command: &str, arguments: &Arguments) -> TextResult {
     let (group, member) = (arguments.require("group", command)?, arguments.require("member", command)?);
     let is_join = command == "JOIN_GROUP";

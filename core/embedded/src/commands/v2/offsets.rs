@@ -94,7 +94,7 @@ pub(super) fn commit_batch(state: &mut State, at: At, arguments: &Arguments) -> 
     Ok(format!("OK batched={}", offsets.len()))
 }
 
-/// BATCH_COMMIT with `ownerships=`.
+/// Executes a cooperative group's BATCH_COMMIT, which has one ownership token per partition in `ownerships=`.
 pub(super) fn commit_with_tokens(state: &mut State, at: At, arguments: &Arguments) -> TextResult {
     let [Some(group), Some(topic), Some(_), None] =
         ["group", "topic", "member", "topic_offsets"].map(|key| arguments.get(key))
@@ -111,7 +111,8 @@ pub(super) fn commit_with_tokens(state: &mut State, at: At, arguments: &Argument
     Ok(format!("OK batched={}", offsets.len()))
 }
 
-/// Checks everything but ownership. `code` replaces the error code of a pending membership change and of a regression.
+/// Checks that offsets can be committed, apart from whether the member owns the partitions. If given, `code` replaces
+/// the error code for a pending membership change and for an offset below the committed one.
 pub(super) fn check_storable(
     state: &State,
     group: &str,

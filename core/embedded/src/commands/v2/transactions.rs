@@ -12,7 +12,7 @@ use crate::commands::transactions::{self, REPLICATION_FAILED, owner, transaction
 use crate::state::transactions::{StagedOffsets, StagedRecord, Transaction, TransactionState};
 use crate::state::{At, State};
 
-/// A new epoch aborts the open transaction of the previous one.
+/// INIT_PRODUCER_ID: aborts the previous producer epoch's open transaction, then starts a new epoch.
 pub(super) fn init(state: &mut State, at: At, arguments: &Arguments) -> TextResult {
     let id = transactional_id(state, at, arguments, "INIT_PRODUCER_ID")?;
     check_quorum(state, REPLICATION_FAILED)?;
@@ -62,7 +62,7 @@ pub(super) fn end(state: &mut State, at: At, arguments: &Arguments) -> TextResul
         check_quorum(state, REPLICATION_FAILED)?;
     }
     state.end_transaction(id, outcome, at.now);
-    // The transaction is no longer open, so the shared handler only reports its state.
+    // The transaction's outcome is decided at this point, so the Wire v1 handler only builds the reply from its state.
     transactions::end(state, at, arguments)
 }
 
