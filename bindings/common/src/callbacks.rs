@@ -31,8 +31,8 @@ impl Caller {
         Self { id: NEXT_ID.fetch_add(1, Ordering::Relaxed), outer: None }
     }
 
-    /// Creates the identity for a call made from this caller's callback. It is reentrant only while that callback, or
-    /// an enclosing one, is running.
+    /// Creates the identity for a call made from inside this caller's callback. Such a call counts as reentrant only
+    /// while that callback, or an enclosing one, is still running.
     #[must_use]
     pub fn nested(self) -> Self {
         Self { outer: Some(Arc::new(self)), ..Self::new() }
@@ -65,7 +65,7 @@ struct DispatcherState {
     finished: Arc<Notify>,
 }
 
-/// The result of an attempt to dequeue records.
+/// The result of `CallbackDispatcher::next`: the dequeued value, or the reason why records cannot be dequeued yet.
 #[derive(Debug)]
 pub enum Dispatch<T> {
     /// No callback was pending. Holds the result of the dequeue.
@@ -117,14 +117,15 @@ impl Drop for ActiveCallback {
 }
 
 impl CallbackDispatcher {
-    /// Enables rebalance events.
+    /// Makes the consumer queue rebalance events, and makes `next` return them. Call it when a callback is registered.
     pub fn listen(&self, driver: &Driver) {
-        // Set the flag first, so that a poll blocked by an event always dispatches it.
+        // Set the flag first. A queued event blocks record delivery, and a poll that saw the flag unset would never
+        // dispatch that event.
         self.0.listening.store(true, Ordering::Release);
         driver.listen();
     }
 
-    /// Calls `take`, which must not block, unless a callback is pending or running.
+    /// Calls `take` to dequeue records, unless a callback is pending or running. `take` must not block.
     pub fn next<T>(&self, driver: &Driver, caller: &Caller, take: impl FnOnce() -> T) -> Dispatch<T> {
         if !self.0.listening.load(Ordering::Acquire) {
             return Dispatch::Ready(take());

@@ -29,7 +29,8 @@ pub enum PartitionRef {
 }
 
 impl PartitionRef {
-    /// Resolves the argument against the consumer's topics.
+    /// Returns the topic and partition. A bare partition number gets the only topic in `topics`, and is an error if
+    /// there is not exactly one.
     fn resolve(self, topics: &[Topic]) -> Result<TopicPartition> {
         match (self, topics) {
             (Self::Full(partition), _) => Ok(partition),
@@ -45,7 +46,8 @@ impl PartitionRef {
     }
 }
 
-/// Resolves per-partition arguments into a map. Fails if a partition appears twice.
+/// Builds a map from `(partition, value)` arguments, adding the topic to bare partition numbers. Fails if a partition
+/// appears twice.
 pub fn by_partition<T>(entries: Vec<(PartitionRef, T)>, topics: &[Topic]) -> Result<BTreeMap<TopicPartition, T>> {
     let mut all = BTreeMap::new();
     for (partition, value) in entries {
@@ -67,7 +69,7 @@ pub enum CommitTarget<'a> {
     Batch(&'a Batch),
     /// A record and all earlier records of its partition.
     Record(&'a Record),
-    /// The next offsets to read.
+    /// Explicit offsets: for each partition, the offset of the next record to read.
     Offsets(Vec<(PartitionRef, u64)>),
 }
 
@@ -79,11 +81,11 @@ thread_local! {
 struct UndeliveredEntry {
     client: u64,
     item: Undelivered,
-    /// The previous entry, if one signal handler interrupted another.
+    /// The entry of the enclosing `interruptible` call, if a signal handler polled and was itself interrupted.
     outer: Option<Box<UndeliveredEntry>>,
 }
 
-/// A consumer and the state that a binding needs with it.
+/// A consumer, with the fork guard and the dispatcher of rebalance callbacks that every binding needs.
 ///
 /// In a forked child, fallible methods return [`ErrorKind::Forked`]. After close, methods that need an open consumer
 /// return the fatal error if there was one, and [`ErrorKind::Closed`] otherwise.
@@ -154,8 +156,8 @@ impl Client {
         Err(consumer.fatal_error().unwrap_or_else(closed))
     }
 
-    /// Waits until the state differs from `known` and returns it. A short-lived state may be missed. This wait does not
-    /// suspend the `max_poll_interval_ms` timer.
+    /// Waits until the consumer's lifecycle state differs from `known`, and returns the new state. A short-lived state
+    /// may be missed. This wait does not suspend the `max_poll_interval_ms` timer.
     pub fn state_after(&self, known: State) -> Result<impl Future<Output = State> + Send + 'static + use<>> {
         let driver = self.driver()?.clone();
         Ok(async move {
@@ -187,12 +189,15 @@ impl Client {
         guard(|| self.consumer().map(|consumer| consumer.stop(Some(timeout.or_forever()))))
     }
 
-    /// Call this before [`close`](Self::close). If it returns true, run the pending rebalance callbacks first.
+    /// In a cooperative group with callbacks, queues the final revocation while commits still succeed, and returns
+    /// true. Call this before [`close`](Self::close). If it returns true, run the pending rebalance callbacks before
+    /// closing.
     pub fn revoke_before_close(&self, timeout: Timeout) -> Result<bool> {
         guard(|| Ok(self.driver()?.revoke_before_close(Some(timeout.or_forever()))))
     }
 
-    /// Fails like [`open`](Self::open), except after a stop, when a new iteration ends normally.
+    /// Checks that an iteration may start. Fails like [`open`](Self::open), except after `stop`: an iteration that
+    /// starts then ends normally instead of failing.
     pub fn check_iterable(&self) -> Result<()> {
         self.open().map(drop).or_else(|error| if self.driver()?.was_stopped() { Ok(()) } else { Err(error) })
     }
@@ -210,8 +215,10 @@ impl Client {
         Ok(())
     }
 
-    /// Runs the language's signal handlers after [`Client::step`] has dequeued `item` and before the application
-    /// receives it. A handler may commit and then raise, so commits made during this call exclude `item`.
+    /// Calls `handle_signals`, which runs the language's signal handlers, after [`Client::step`] has dequeued `item` (a
+    /// record or batch) and before the application receives it. A handler may commit and then raise an exception, so
+    /// that the application never sees `item`. A commit of all polled records during this call therefore excludes
+    /// `item`.
     pub fn interruptible<S: PollSource, T>(&self, item: S::Item, handle_signals: impl FnOnce() -> T) -> (S::Item, T) {
         // This runs for every record, so the item is moved instead of cloned.
         UNDELIVERED.with(|undelivered| {
@@ -282,17 +289,17 @@ impl Client {
         guard(|| self.open()?.ack_batch(batch))
     }
 
-    /// Redelivers a record and the rest of its batch.
+    /// Marks a record as failed, so that it and all later records of its batch are delivered again.
     pub fn nack(&self, record: &Record) -> Result<()> {
         guard(|| self.open()?.nack(record))
     }
 
-    /// Redelivers a whole batch.
+    /// Marks every record of a batch as failed, so that the whole batch is delivered again.
     pub fn nack_batch(&self, batch: &Batch) -> Result<()> {
         guard(|| self.open()?.nack_batch(batch))
     }
 
-    /// Returns the records of a batch that can still be committed.
+    /// Returns the records of a batch that can still be committed, because their partitions have not been revoked.
     pub fn owned(&self, batch: &Batch) -> Result<Batch> {
         guard(|| Ok(self.open()?.owned(batch)))
     }
@@ -362,7 +369,7 @@ impl Client {
         guard(|| self.open()?.subscribe_pattern(pattern))
     }
 
-    /// The next offset that poll will return.
+    /// Returns the offset of the next record that poll will return from a partition, or `None` if it is not assigned.
     pub fn position(&self, partition: PartitionRef) -> Result<Option<u64>> {
         guard(|| Ok(self.open()?.position(&self.resolve(partition)?)))
     }
@@ -372,7 +379,8 @@ impl Client {
         guard(|| self.open()?.group_metadata())
     }
 
-    /// Returns the consumer's current group membership and, in a cooperative group, its ownership tokens.
+    /// Returns the consumer's current group membership and, in a cooperative group, the tokens that prove to the broker
+    /// which partitions the member owns. A transactional offset commit needs both.
     pub fn group_metadata_with_ownership(&self) -> Result<(GroupMetadata, Option<String>)> {
         guard(|| self.open()?.group_metadata_with_ownership())
     }

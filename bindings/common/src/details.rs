@@ -1,4 +1,5 @@
-//! The table of a record's optional fields. The accessors and types of every language, and the Arrow columns, come from it.
+//! The table of a record's optional fields. Every language's accessors and types for these fields, and the Arrow
+//! columns, are derived from this table.
 
 use cursus_consumer::RecordDetails;
 
@@ -7,13 +8,13 @@ use cursus_consumer::RecordDetails;
 pub struct Field {
     /// The name of the field in [`RecordDetails`].
     pub name: &'static str,
-    /// The documentation.
+    /// The field's description, which becomes its doc comment in the generated code of each language.
     pub doc: &'static str,
     /// The type, and the function that reads the field.
     pub getter: Getter,
 }
 
-/// Reads one field.
+/// A function that reads one optional field of a record. The variant is the field's type.
 #[derive(Debug, Clone, Copy)]
 pub enum Getter {
     /// Text. Brokers do not enforce UTF-8, so a language with a string type replaces invalid bytes with U+FFFD.

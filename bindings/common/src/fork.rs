@@ -24,7 +24,8 @@ fn init() -> u32 {
     #[cfg(unix)]
     // SAFETY: the handler is async-signal-safe: it only calls `getpid` and stores an atomic.
     if unsafe { libc::pthread_atfork(None, None, Some(after_fork)) } != 0 {
-        // Registration ran out of memory, so the id cannot be cached.
+        // `pthread_atfork` ran out of memory. Without the handler a cached id would be stale after a fork, so do not
+        // cache it.
         return process::id();
     }
     PROCESS_ID.store(process::id(), Ordering::Relaxed);

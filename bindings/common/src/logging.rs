@@ -30,7 +30,8 @@ pub struct LogMessage {
 }
 
 impl LogMessage {
-    /// Whether the line is shown even if no logger is configured: no broker is usable, or an unacknowledged record blocks commits.
+    /// Returns true for the warnings that are shown even if the application has configured no logger: that no broker is
+    /// usable, and that an unacknowledged record blocks commits.
     pub fn is_shown_by_default(&self) -> bool {
         self.level == "warn" && matches!(self.target, "cursus_consumer::outage" | "cursus_consumer::stalled")
     }
@@ -45,7 +46,8 @@ struct Listener {
     callback: Callback,
 }
 
-/// Lock-free, because a lock held by another thread during a fork would stay locked in the child.
+/// The registered log listeners. Access is lock-free, because a lock held by another thread during a fork would stay
+/// locked in the child.
 static LISTENERS: ArcSwapOption<Vec<Listener>> = ArcSwapOption::const_empty();
 
 fn update_listeners(update: impl Fn(&mut Vec<Listener>)) {
@@ -94,8 +96,9 @@ fn is_enabled(level: &Level) -> bool {
     LISTENERS.load().as_deref().is_some_and(|all| all.iter().any(|listener| *level <= listener.level))
 }
 
-/// Detects that this thread's thread-local values are being destroyed. The registry of spans panics if it is used after that, which
-/// the destructor of a C++ global could cause. Such a thread logs without spans.
+/// Detects that this thread's thread-local values are being destroyed. `tracing_subscriber`'s span registry panics if
+/// it is used after that, for example when the destructor of a C++ global closes a consumer. Such a thread therefore
+/// logs without spans.
 struct ThreadExit;
 
 thread_local! {
@@ -103,7 +106,8 @@ thread_local! {
 }
 
 impl ThreadExit {
-    /// Call this after using the registry: thread-local values are destroyed in the reverse order of their creation.
+    /// Creates this thread's detector. Call this after using the span registry: thread-local values are destroyed in
+    /// the reverse order of their creation, so the detector is then dropped before the registry's values.
     fn watch() {
         thread_local!(static GUARD: ThreadExit = const { ThreadExit });
         let _ = GUARD.try_with(|_| ());

@@ -1,4 +1,5 @@
-//! A run of handlers, interleaved with rebalance callbacks.
+//! Drives a run, in which the consumer schedules calls of the application's handler for each record or batch. The
+//! binding makes those calls, and runs rebalance callbacks between them.
 
 use std::sync::Arc;
 
@@ -9,7 +10,8 @@ use crate::callbacks::{Caller, Dispatch};
 use crate::poll::{WaitFuture, reentrancy_error};
 use crate::{Client, ForkGuard, Step, guard};
 
-/// Drives a run without blocking. Several threads can step it. Dropping it [aborts](Self::abort) the run.
+/// Drives a run (one call of the application's `run` or `run_batches`) without blocking. Several threads can call
+/// `step`. Dropping the runner [aborts](Self::abort) the run.
 #[derive(Debug)]
 pub struct Runner {
     client: Arc<Client>,
@@ -17,7 +19,7 @@ pub struct Runner {
 }
 
 impl Client {
-    /// Starts a run of record handlers, or of batch handlers if `batching` is given.
+    /// Starts scheduling handler calls: one per record, or one per batch if `batching` is given.
     pub fn run(
         self: &Arc<Self>,
         options: &RunOptions,
@@ -30,15 +32,17 @@ impl Client {
 }
 
 impl Runner {
-    /// Returns the next event, a rebalance callback to run, or a future to wait for. Cancellations precede the callback for
-    /// lost partitions, which may wait for the cancelled handlers.
+    /// Returns the binding's next action: start or cancel a job (a sequence of handler calls on one thread or task),
+    /// end the run, run a rebalance callback, or wait for a future. Cancellations are returned before the callback for
+    /// lost partitions, because that callback may wait for the cancelled handlers.
     pub fn step(&self, caller: &Caller) -> Result<Step<RunEvent>> {
         let (driver, run) = (self.client.driver()?, self.run.get()?);
         let changed = driver.changed();
         if let Some(job) = guard(|| Ok(run.next_cancellation()))? {
             return Ok(Step::Done(RunEvent::Cancel(job)));
         }
-        // Callbacks precede jobs, because a thread that executes jobs itself would otherwise never get to them.
+        // Check for rebalance callbacks before new jobs. Otherwise a thread that executes the jobs itself would always
+        // find another job and never run a callback.
         let finished = match self.client.dispatcher().next(driver, caller, || ()) {
             Dispatch::Callback(event) => return Ok(Step::Callback(event)),
             Dispatch::Reentrant => return Err(reentrancy_error("run")),

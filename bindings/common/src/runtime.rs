@@ -17,7 +17,8 @@ struct Slot {
     runtime: Runtime,
 }
 
-/// Lock-free, because a lock held by another thread during a fork would stay locked in the child.
+/// The runtime and the id of the process that created it. Access is lock-free, because a lock held by another thread
+/// during a fork would stay locked in the child.
 static SLOT: ArcSwapOption<Slot> = ArcSwapOption::const_empty();
 
 /// Returns the runtime of this process. A forked child gets a new one.
@@ -72,7 +73,8 @@ fn check_threads() -> Result<()> {
 
 /// Builds the error for an exhausted operating system resource.
 pub(crate) fn resource_exhausted(resource: &str, error: &io::Error) -> Error {
-    let message = format!("the process has run out of {resource}: {error}. Raise its resource limits or use fewer");
+    let message =
+        format!("the process has run out of {resource}: {error}. Raise its resource limits or use fewer {resource}");
     Error::new(ErrorKind::Internal, message)
 }
 

@@ -24,7 +24,7 @@ pub const DEFAULT_TIMEOUT: Timeout = Timeout::from_duration(Duration::from_secs(
 /// An error of the cluster or a writer, which the binding converts to an exception or a code.
 #[derive(Debug)]
 pub enum ClusterError {
-    /// An error that has a consumer error kind.
+    /// An error that the binding reports like any consumer error, by its `ErrorKind`.
     Consumer(Error),
     /// A consumer error and the broker's error response that caused it.
     Broker(Error, BrokerError),
@@ -106,7 +106,7 @@ pub fn numeric_options() -> Vec<&'static str> {
         .collect()
 }
 
-/// Sets a version, a switch (0 or 1) or a duration in milliseconds, by its name.
+/// Sets a numeric cluster option by name: a version, a flag (0 or 1) or a duration in milliseconds.
 pub fn set_option(options: &mut ClusterConfig, name: &str, value: u64) -> Result<()> {
     let invalid = |message: String| Error::new(ErrorKind::InvalidArgument, message);
     match name {
@@ -148,7 +148,7 @@ impl TestCluster {
         self.session.get().map(Session::cluster)
     }
 
-    /// Runs a control-port command.
+    /// Runs a command of the embedded cluster's control interface, such as `kill_broker`, and returns its JSON result.
     pub async fn call(&self, command: &str, arguments: Map<String, Value>) -> Result<Value, ClusterError> {
         Ok(self.session.get()?.call(command, arguments).await?)
     }
@@ -199,7 +199,7 @@ pub fn transaction_offsets(topic: &str, offsets: Vec<(PartitionRef, u64)>) -> Re
     Ok(offsets.into_iter().map(|(partition, offset)| (partition.partition, offset)).collect())
 }
 
-/// Polls a condition until it is true. Arbitrary conditions have no change notification.
+/// Waits until `condition` returns true. It is checked periodically, because nothing signals when its result changes.
 pub async fn until(condition: impl Fn() -> bool) {
     while !condition() {
         sleep(POLL_INTERVAL).await;

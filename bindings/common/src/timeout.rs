@@ -47,7 +47,7 @@ impl Timeout {
         self.0
     }
 
-    /// Returns a finite duration, for calls that require one.
+    /// Returns the duration, or fifty years if there is no limit, for calls that require a finite one.
     pub fn or_forever(self) -> Duration {
         self.0.unwrap_or(FOREVER)
     }
@@ -58,7 +58,7 @@ impl Timeout {
     }
 }
 
-/// The optional instant at which a call times out.
+/// The instant at which a call times out, if it has a time limit.
 #[derive(Debug, Clone, Copy)]
 pub struct Deadline(Option<Instant>);
 

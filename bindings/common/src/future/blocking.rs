@@ -13,8 +13,8 @@ use crate::runtime;
 use crate::timeout::Deadline;
 use parker::Parker;
 
-/// The longest that a thread may block without checking for signals. On Linux a signal ends the wait, unless it arrives
-/// just before the wait starts or goes to another thread.
+/// The longest that a thread may block without checking for signals. On Linux a signal usually interrupts the wait at
+/// once, so the interval only matters if the signal arrives just before the wait starts or goes to another thread.
 pub const SIGNAL_CHECK_INTERVAL: Duration = Duration::from_millis(if cfg!(target_os = "linux") { 1000 } else { 250 });
 
 /// Blocks on a future for at most `time`. Returns `None` on timeout or if a signal interrupts the thread. The future is

@@ -32,8 +32,8 @@ impl<T: Send + 'static> FdFuture<T> {
         let task = runtime::handle()?.spawn(async move {
             let output = guard_async(future).await;
             *slot.lock().unwrap_or_else(PoisonError::into_inner) = Some(output);
-            // Write a byte instead of closing the pipe, because a forked child may hold a copy of the write end. Keep
-            // the read end open until then, to avoid SIGPIPE.
+            // Write a byte instead of closing the pipe: a forked child may hold a copy of the write end, and the reader
+            // would then see no end of file. Keep the read end open until after the write, to avoid SIGPIPE.
             let _ = writer.write_all(&[1]);
             drop(keep_open);
         });

@@ -1,4 +1,4 @@
-//! Ways for foreign threads and event loops to wait for a Rust future.
+//! Ways for the threads and event loops of Python, Node and C applications to wait for a Rust future.
 
 pub mod blocking;
 pub mod fd;

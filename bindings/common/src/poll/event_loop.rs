@@ -1,5 +1,5 @@
-//! The polling adapter for event loops. The loop calls [`Poller::step`], runs the callback or awaits the future that it
-//! returns, and calls it again.
+//! The polling adapter for event loops. The loop calls [`Poller::step`], runs the callback or awaits the future that
+//! the step returns, and then calls `step` again.
 
 use std::sync::Arc;
 
@@ -72,7 +72,8 @@ impl Poller {
         Self::new(client, Caller::new(), Operation::NextBatch(Arc::new(IteratorState::batching(batching)), None))
     }
 
-    /// Leases the next records of an iteration, after a step has returned a record.
+    /// Returns a lease: the iteration's next buffered records, which the binding can take one by one without calling
+    /// `step`. Call this after a step has returned a record. Returns `None` if the next record requires a `step`.
     pub fn lease(&self) -> Option<Lease> {
         match &self.source {
             Operation::NextRecord(iteration, None) if !self.cancelled => self.client.driver().ok()?.lease(iteration),
@@ -132,15 +133,16 @@ impl Poller {
         }
     }
 
-    /// Returns the error that a poll would get from inside the callback that this poller is running.
+    /// Fails with the "not allowed inside a callback" error if this poller is running a rebalance callback. A binding
+    /// calls this to reject a poll that the callback makes.
     pub fn reject_reentrant(&self) -> Result<()> {
         let mut inner = Self::batches(&self.client);
         inner.caller = self.caller().nested();
         inner.step().map(drop)
     }
 
-    /// Cancels the operation. Buffered records stay buffered, and an iteration's current item is not marked as
-    /// processed.
+    /// Cancels the operation. Buffered records stay buffered, and the record or batch that an iteration returned last
+    /// is not marked as processed.
     pub fn cancel(&mut self) {
         self.cancelled = true;
         match &mut self.source {
@@ -164,8 +166,8 @@ impl Drop for Poller {
     }
 }
 
-/// Advances the poll in progress, or starts one. The state is dropped on completion, which restarts the
-/// `max_poll_interval_ms` timer.
+/// Advances the poll in `state`, or starts one with `begin`. When the poll completes, its state is dropped, which
+/// restarts the `max_poll_interval_ms` timer.
 fn advance<S: PollSource>(
     client: &Client,
     state: &mut Option<PollState<S>>,

@@ -32,17 +32,18 @@ pub enum Step<T> {
     Wait(WaitFuture),
 }
 
-/// Resolves when another step may make progress. It consumes no records. In a forked child it resolves immediately.
+/// Resolves when it is worth calling `step` again, for example because records have arrived. It consumes no records. In
+/// a forked child it resolves immediately.
 #[derive(Debug)]
 pub struct WaitFuture(ForkGuard<WaitFor>);
 
 #[derive(Debug)]
 enum WaitFor {
-    /// Records or another change in the consumer. The guard suspends the `max_poll_interval_ms` timer.
+    /// The arrival of records, or another change in the consumer. The guard suspends the `max_poll_interval_ms` timer.
     Change(Changed, #[allow(dead_code)] Option<WaitGuard>),
     /// The end of a callback that another caller is running.
     CallbackFinished(Pin<Box<OwnedNotified>>),
-    /// The first of the two.
+    /// A change in the consumer or the end of another caller's callback, whichever comes first.
     Either(Changed, Pin<Box<OwnedNotified>>),
 }
 
@@ -62,7 +63,8 @@ impl Future for WaitFuture {
 }
 
 impl WaitFuture {
-    /// Waits for a change, or for the end of a running callback.
+    /// Waits for a change in the consumer or, if `finished` is given, for the end of a running callback, whichever
+    /// comes first.
     pub(crate) fn either(changed: Changed, finished: Option<Pin<Box<OwnedNotified>>>) -> Self {
         Self(ForkGuard::new(match finished {
             Some(finished) => WaitFor::Either(changed, finished),
@@ -79,13 +81,14 @@ impl WaitFuture {
     }
 }
 
-/// The state of one poll or iteration step in progress.
+/// The state of one call in progress: a poll, or a request for an iteration's next record or batch.
 #[derive(Debug)]
 pub struct PollState<S> {
     source: S,
     caller: Caller,
     deadline: Deadline,
-    /// Created before the buffer is checked a second time, so that no wakeup is lost.
+    /// The future to wait for if there are no records. It is created when the buffer is first found empty, and the
+    /// buffer is then checked again, so that a record that arrives in between is not missed.
     changed: Option<WaitFuture>,
     /// True once this operation has run a callback. If that callback closed the consumer, this operation also runs the
     /// remaining ones.
@@ -102,7 +105,7 @@ impl<S> PollState<S> {
         self.deadline
     }
 
-    /// Sets a timeout for an iteration step, after which it returns `None`.
+    /// Limits the wait for an iteration's next record or batch. On timeout, the result is `None`.
     #[must_use]
     pub fn with_timeout(self, timeout: Timeout) -> Self {
         Self { deadline: timeout.deadline(), ..self }
@@ -178,9 +181,11 @@ impl Client {
         }
     }
 
-    /// Requeues an item from [`Step::Done`] that an interrupt kept from reaching the application.
+    /// Puts a record or batch from [`Step::Done`] back into the buffer, because an interrupt such as Ctrl-C kept it
+    /// from reaching the application.
     pub fn requeue<S: PollSource>(&self, state: PollState<S>, item: &S::Item) -> Result<()> {
-        // Requeue before ending this poll, or the next poll could mark the item as processed.
+        // Requeue before dropping `state`, which ends this poll. Otherwise the next poll could start in between and
+        // mark the undelivered records as processed.
         S::requeue(self.driver()?, item);
         drop(state);
         Ok(())
@@ -188,8 +193,8 @@ impl Client {
 
     /// Returns the next rebalance callback to run, without dequeuing records. Used during close.
     ///
-    /// If another caller is running a callback, the step is a wait until the deadline passes. From inside a callback
-    /// the step is `Done`, because the outer caller runs the remaining callbacks.
+    /// If another caller is running a callback, this returns `Wait`, or `Done` once the deadline has passed. From
+    /// inside a callback it returns `Done`, because the caller that runs that callback also runs the remaining ones.
     pub fn next_callback(&self, caller: &Caller, deadline: Deadline) -> Result<Step<()>> {
         Ok(match self.dispatcher().next(self.driver()?, caller, || ()) {
             Dispatch::Callback(event) => Step::Callback(event),

@@ -7,7 +7,7 @@ use cursus_consumer::{Batch, Iteration, Record, Result};
 
 use crate::fork::ForkGuard;
 
-/// An item that was dequeued but not yet returned to the application; see
+/// A record or batch that was dequeued but not yet returned to the application; see
 /// [`interruptible`](crate::Client::interruptible).
 #[derive(Debug)]
 pub enum Undelivered {
@@ -33,17 +33,19 @@ pub trait PollSource {
     /// The name of the operation in error messages.
     const NAME: &'static str;
 
-    /// Dequeues an item if one is available.
+    /// Dequeues the next record or batch without blocking. Returns `None` if the caller must wait.
     fn try_next(&mut self, driver: &Driver) -> Result<Option<Self::Item>>;
     /// Ends the wait for records before a callback runs, because callbacks count against `max_poll_interval_ms`.
     fn before_callback(&mut self, driver: &Driver);
-    /// Returns a guard that suspends the `max_poll_interval_ms` timer, unless the source already does so.
+    /// Returns a guard that suspends the `max_poll_interval_ms` timer during a wait for records, or `None` if this
+    /// source suspends the timer itself.
     fn begin_wait(&self, driver: &Driver) -> Option<WaitGuard> {
         Some(driver.begin_wait())
     }
-    /// Returns an undelivered item to the buffer.
+    /// Puts a record or batch that never reached the application back into the buffer.
     fn requeue(driver: &Driver, item: &Self::Item);
-    /// Wraps an item for thread-local storage.
+    /// Wraps a record or batch, so that `Client::interruptible` can keep it in a thread-local while signal handlers
+    /// run.
     fn into_undelivered(item: Self::Item) -> Undelivered;
     /// Unwraps an item from [`into_undelivered`](Self::into_undelivered).
     fn from_undelivered(item: Undelivered) -> Self::Item;
@@ -88,7 +90,7 @@ impl PollSource for PollCall {
     }
 }
 
-/// One step of an iteration over records. `I` points to the iterator's state.
+/// A request for the next record of an iteration. `I` points to the iterator's state.
 #[derive(Debug)]
 pub struct NextRecord<I>(pub(super) I);
 
@@ -100,7 +102,8 @@ impl<I: Deref<Target = IteratorState>> PollSource for NextRecord<I> {
         driver.try_next_record(&self.0).map(into_item)
     }
 
-    /// The application requested the next item, so the previous one is processed even if the callback fails.
+    /// Marks the previous record or batch as processed, even if the callback then fails, because the application has
+    /// asked for the next one.
     fn before_callback(&mut self, driver: &Driver) {
         driver.advance(&self.0);
     }
@@ -118,7 +121,7 @@ impl<I: Deref<Target = IteratorState>> PollSource for NextRecord<I> {
     }
 }
 
-/// One step of an iteration over batches.
+/// A request for the next batch of an iteration. `I` points to the iterator's state.
 #[derive(Debug)]
 pub struct NextBatch<I>(pub(super) I);
 
@@ -130,7 +133,8 @@ impl<I: Deref<Target = IteratorState>> PollSource for NextBatch<I> {
         driver.try_next_batch(&self.0).map(into_item)
     }
 
-    /// The application requested the next item, so the previous one is processed even if the callback fails.
+    /// Marks the previous record or batch as processed, even if the callback then fails, because the application has
+    /// asked for the next one.
     fn before_callback(&mut self, driver: &Driver) {
         driver.advance(&self.0);
     }
