@@ -19,7 +19,7 @@ type CheckRow = (bool, &'static str, String, String);
 #[pyclass(frozen, module = "cursus_consumer._native")]
 pub(crate) struct Admin(admin::Admin);
 
-/// Blocks on an operation, which has its own timeout.
+/// Blocks until an administrative request completes. No deadline is needed, because the request has its own timeout.
 fn wait<T: Send>(py: Python<'_>, operation: impl Future<Output = Result<T>> + Send) -> PyResult<T> {
     wait_forever(py, operation)?.or_raise(py)
 }
@@ -42,7 +42,7 @@ impl Admin {
         wait(py, self.0.topics())
     }
 
-    /// Return each partition's leader, first offset and end offset, and the reason if some are missing.
+    /// Return each partition's leader, first offset and end offset, and the reason if offsets are missing.
     fn partitions(&self, py: Python<'_>, topic: &str) -> PyResult<(Vec<PartitionRow>, Option<String>)> {
         let (partitions, problem) = wait(py, self.0.partitions(topic))?;
         let rows = partitions.into_iter().map(|partition| {
@@ -52,7 +52,7 @@ impl Admin {
         Ok((rows.collect(), problem))
     }
 
-    /// Return each group's name, topics and member count, and the failures that occurred.
+    /// Return each group's name, topics and member count, and the errors that may have left the list incomplete.
     fn groups(&self, py: Python<'_>) -> PyResult<(Vec<GroupRow>, BTreeSet<String>)> {
         let listing = wait(py, self.0.groups())?;
         let rows = listing.groups.into_iter().map(|(name, group)| (name, group.topics, group.members));
@@ -79,7 +79,7 @@ impl Admin {
         wait(py, self.0.check_new_group(group))
     }
 
-    /// Create a group with these committed offsets. Raise an error if it exists.
+    /// Create a group with these committed offsets. Raise an error if the group already exists.
     fn create_group(&self, py: Python<'_>, group: &str, topic: &str, offsets: &Bound<'_, PyDict>) -> PyResult<()> {
         wait(py, self.0.create_group(group, topic, &offsets.extract()?))
     }

@@ -14,7 +14,8 @@ use crate::interpreter::type_name;
 /// The class `BaseConsumer`, registered on import so that argument conversions need not depend on its module.
 pub(crate) static CONSUMER_TYPE: OnceLock<Py<PyType>> = OnceLock::new();
 
-/// Returns true for a consumer, which is iterable but would block forever if it were collected.
+/// Returns true if the value is a consumer. Arguments that take an iterable reject one, because reading it into a list
+/// would block forever.
 pub(crate) fn is_consumer(value: &Bound<'_, PyAny>) -> bool {
     CONSUMER_TYPE.get().is_some_and(|class| value.get_type().is_subclass(class.bind(value.py())).unwrap_or(false))
 }
@@ -41,7 +42,7 @@ impl<'py> FromPyObject<'_, 'py> for Seconds {
         if is_number(&value) {
             return seconds(&value);
         }
-        // Checked last, because the check imports `datetime`.
+        // Check for a `timedelta` last, because that check imports `datetime`.
         if value.is_instance_of::<PyDelta>() {
             return seconds(&value.call_method0("total_seconds")?);
         }

@@ -26,7 +26,7 @@ use crate::detail_columns::DetailColumns;
 pub(crate) enum ExportMode {
     /// Copied into new buffers.
     Copied,
-    /// As views that keep their frames alive.
+    /// Exported without copying, as views into the fetch responses, which stay in memory while the views exist.
     Viewed,
 }
 
@@ -178,7 +178,8 @@ impl Column {
 
 /// Copies offsets, keys and values in a single pass, because cache misses dominate the cost.
 fn copied(parts: &[FramePart], records: usize) -> Result<(Vec<i64>, ArrayRef, ArrayRef), ArrowError> {
-    // Estimates the size of keys and values, assuming that all records of a part have the overhead of its first one.
+    // Estimates the total size of the keys and values in a part (consecutive records of one fetch response), assuming
+    // that each of its records has as many other bytes as the first one.
     let estimate = |part: &FramePart| {
         let (first, last, layout) = (part.encoded(0), part.encoded(part.len() - 1), part.layout(0));
         let overhead = first.len() - layout.key.len() - layout.value.len();
@@ -204,7 +205,7 @@ fn signed(offset: u64) -> Result<i64, ArrowError> {
     i64::try_from(offset).map_err(|_| ArrowError::InvalidArgumentError(format!("offset {offset} must be below 2**63")))
 }
 
-/// Keeps a frame alive while an Arrow buffer refers to it.
+/// Keeps a fetch response (a frame) in memory while an Arrow buffer refers to it.
 struct Memory(FramePart);
 
 impl AsRef<[u8]> for Memory {
@@ -219,7 +220,7 @@ fn viewed(parts: &[FramePart], records: usize) -> Result<(Vec<i64>, ArrayRef, Ar
     let mut offsets = Vec::with_capacity(records);
     for part in parts {
         let memory = part.memory();
-        // Consecutive parts often share a frame.
+        // Consecutive parts often come from the same fetch response, which then needs only one Arrow buffer.
         if frames.last().is_none_or(|last| last.as_ptr() != memory.as_ptr()) {
             frames.push(Buffer::from(Bytes::from_owner(Memory(part.clone()))));
         }

@@ -14,9 +14,9 @@ use crate::runtime::enter;
 /// Converts a finished operation's result to a Python object.
 type Converter = Box<dyn FnOnce(Python<'_>) -> PyResult<Py<PyAny>> + Send>;
 
-/// An operation in progress.
+/// A consumer operation, such as a commit, that runs in the background while asyncio awaits its result.
 ///
-/// Entering `with` returns a file descriptor that becomes readable on completion. Leaving it cancels the wait.
+/// Entering `with` returns a file descriptor that becomes readable on completion. Leaving the block cancels the wait.
 #[pyclass(frozen, generic, module = "cursus_consumer._native")]
 pub(crate) struct AsyncResult(Mutex<Option<FdFuture<Converter>>>);
 
@@ -52,7 +52,8 @@ impl AsyncResult {
 
     #[pyo3(signature = (*_exception), text_signature = "($self, *exception)")]
     fn __exit__(&self, _exception: &Bound<'_, PyTuple>) {
-        // Cancel now: a traceback can keep this object, and its wait for records, alive for a long time.
+        // Cancel here instead of on drop: a traceback can keep this object alive for a long time, and a wait for
+        // records would continue for as long.
         drop(lock(&self.0).take());
     }
 

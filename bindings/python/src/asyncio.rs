@@ -1,5 +1,5 @@
 //! The native half of `AsyncConsumer`. Every call returns immediately, with an [`AsyncResult`] to await or a [`Poller`]
-//! to step.
+//! whose `step` the event loop calls until the operation ends.
 
 use std::sync::Arc;
 
@@ -99,7 +99,8 @@ impl AsyncCalls {
     /// Return a poller for the rebalance callbacks that must run before `close`, if there are any.
     fn revoke_before_close(&self, py: Python<'_>, timeout: Seconds) -> PyResult<Option<Poller>> {
         let is_revoking = self.0.client.revoke_before_close(timeout.0).or_raise(py)?;
-        // A yield before the callback starts would let a cancellation skip it.
+        // Restart the time slice, so that the task does not yield to the event loop before the callback starts. If the
+        // task were cancelled during that yield, the callback would be skipped.
         self.0.time_slice.reset();
         Ok(is_revoking.then(|| Poller::new(&self.0, CommonPoller::closing(&self.0.client, timeout.0.deadline()))))
     }

@@ -24,8 +24,8 @@ use crate::record::Record;
 
 /// An immutable sequence of records, ordered within each partition. `poll` returns one, which may be empty.
 ///
-/// A slice is also a batch and can be committed. A batch stays readable after a rebalance or close, but can then no
-/// longer be committed.
+/// A slice such as `batch[:10]` is also a batch and can be committed. A batch stays readable after its partitions are
+/// revoked or the consumer is closed, but can then no longer be committed.
 ///
 /// `Batch(records)` builds a batch from the records of one consumer, or from records constructed for a test. Committing
 /// it commits each partition up to its highest offset.
@@ -131,7 +131,7 @@ impl Batch {
             if error.is_instance_of::<PyTypeError>(py) {
                 PyTypeError::new_err(format!("batch indices must be ints or slices, not {}", type_name(index)))
             } else if error.is_instance_of::<PyOverflowError>(py) {
-                PyIndexError::new_err("the index is out of range")
+                PyIndexError::new_err(format!("the index is out of range: the batch has {len} records"))
             } else {
                 error
             }
@@ -253,8 +253,8 @@ impl Batch {
 
     /// Return the group membership under which these records were read, for a transactional offset commit.
     ///
-    /// The broker rejects it after a rebalance. Returns None if the batch is empty, was read without a group, or was
-    /// built with `Batch(records)`.
+    /// After a rebalance, the broker rejects a commit with this membership. Returns None if the batch is empty, was
+    /// read without a group, or was built with `Batch(records)`.
     fn group_metadata<'py>(&self, py: Python<'py>) -> PyResult<Option<Bound<'py, PyAny>>> {
         self.batch.group_metadata().map(|metadata| group::metadata(py, metadata, self.batch.ownership())).transpose()
     }

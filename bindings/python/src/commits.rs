@@ -27,7 +27,8 @@ pub(crate) enum RecordsArg<'py> {
 }
 
 impl<'py> RecordsArg<'py> {
-    /// Returns `None` for any other type. Iterators are not accepted, because one over a consumer never ends.
+    /// Converts a `Record`, a `Batch` or a sized collection of records, and returns `None` for anything else. Iterators
+    /// are not accepted, because an iterator over a consumer never ends.
     fn convert(value: &Bound<'py, PyAny>) -> PyResult<Option<Self>> {
         if let Ok(record) = value.cast::<Record>() {
             return Ok(Some(Self::One(record.clone())));
@@ -101,8 +102,8 @@ impl<'py> FromPyObject<'_, 'py> for CommitArg<'py> {
     }
 }
 
-/// A commit's result. It logs a failure that the application never retrieved, because it discarded the
-/// `PendingCommit`, or because its `commit` call was cancelled or interrupted.
+/// A commit's result. When dropped, it logs a failure that the application never retrieved, because the application
+/// discarded the `PendingCommit`, or its `commit` call was cancelled or interrupted.
 struct Outcome {
     result: ForkGuard<Result<()>>,
     retrieved: AtomicBool,
@@ -125,8 +126,8 @@ impl Drop for Outcome {
 
 /// A commit in progress. It continues even if this object is discarded.
 ///
-/// A failure is raised by `result` or `await`. Otherwise it is logged as a warning when this object is discarded.
-/// Uncommitted records are redelivered after a rebalance or a restart.
+/// A failure is raised by `result` or `await`. If you use neither, it is logged as a warning when this object is
+/// discarded. Uncommitted records are redelivered after a rebalance or a restart.
 #[pyclass(frozen, weakref, module = "cursus_consumer")]
 pub(crate) struct PendingCommit(ForkGuard<SharedFuture<Arc<Outcome>>>);
 

@@ -157,10 +157,11 @@ impl BaseConsumer {
         }
     }
 
-    /// Redeliver a failed record and all later records of its batch, in every partition. Never waits.
+    /// Redeliver a failed record and all later records of its batch, in every partition. Does not block.
     ///
-    /// Stop processing the batch afterwards. Given a batch or a list, this does the same for each of the records in
-    /// it. This works in every commit mode. It has no effect on a revoked partition, and cannot undo a commit.
+    /// Stop processing the batch after this call, because its remaining records are delivered again. Given a batch or a
+    /// list, this does the same for each of the records in it. This works in every commit mode. It has no effect on a
+    /// revoked partition, and cannot undo a commit.
     fn nack(&self, py: Python<'_>, record: RecordsArg<'_>) -> PyResult<()> {
         match record {
             RecordsArg::One(record) => self.client().nack(&record.get().record()).or_raise(py),
@@ -170,8 +171,8 @@ impl BaseConsumer {
 
     /// Set a partition's position. The next record delivered is the first with this offset or a higher one.
     ///
-    /// Prefetched records are discarded. After a seek below the committed offset, automatic commits resume once the
-    /// position passes it. A rebalance resets the position.
+    /// Prefetched records are discarded. A committed offset never moves backwards: after a seek below it, automatic
+    /// commits of the partition stop until the position passes it again. A rebalance resets the position.
     ///
     /// Raises `InvalidStateError` if the partition is not assigned, and `RebalancingError` if it was just revoked.
     fn seek(&self, py: Python<'_>, partition: PartitionArg, offset: Unsigned<u64>) -> PyResult<()> {
@@ -180,15 +181,15 @@ impl BaseConsumer {
 
     /// Stop fetching and delivering records from the partitions until they are resumed.
     ///
-    /// Keep polling to stay in the group. A rebalance resumes all partitions. Raises the same errors as `seek`, and
-    /// then pauses nothing.
+    /// Keep polling to stay in the group. A rebalance resumes all partitions. Raises the same errors as `seek`, in
+    /// which case no partition is paused.
     fn pause(&self, py: Python<'_>, partitions: PartitionsArg) -> PyResult<()> {
         self.client().pause(partitions.0).or_raise(py)
     }
 
     /// Resume paused partitions, ignoring those that are not paused.
     ///
-    /// Raises the same errors as `seek`, and then resumes nothing.
+    /// Raises the same errors as `seek`, in which case no partition is resumed.
     fn resume(&self, py: Python<'_>, partitions: PartitionsArg) -> PyResult<()> {
         self.client().resume(partitions.0).or_raise(py)
     }
@@ -222,14 +223,15 @@ impl BaseConsumer {
 
     /// Replace the subscription with the given topics. Requires a group. Does not block.
     ///
-    /// After this returns, no records of removed topics are delivered. Retained topics are not interrupted. Records of
-    /// a removed topic can be committed until the `on_revoked` callback returns, for at most `revocation_timeout_ms`.
-    /// If a topic does not exist, the consumer waits for it and reports this in `stats`. In a single-topic group, a
-    /// missing topic is a fatal `UnknownTopicError` instead.
+    /// After this returns, no records of removed topics are delivered. Topics that stay subscribed are not interrupted.
+    /// Records of a removed topic can be committed until the `on_revoked` callback returns, for at most
+    /// `revocation_timeout_ms`. If a topic does not exist, the consumer waits for it and reports this in `stats`. In a
+    /// single-topic group, a missing topic is a fatal `UnknownTopicError` instead.
     ///
     /// A multi-topic group accepts only its registered topics. A classic or cooperative group is limited to one topic.
-    /// For several topics, set `group_template` to name one group per topic. Without it, the first poll raises
-    /// `GroupTopicMismatchError`, or this method raises `InvalidStateError` if the limit is already known.
+    /// To read several topics with such groups, set `group_template`, which names one group per topic. Without that
+    /// setting, several topics make the first poll raise `GroupTopicMismatchError`, or make this method raise
+    /// `InvalidStateError` if the consumer already knows that its group is limited to one topic.
     fn subscribe(&self, py: Python<'_>, topics: TopicsArg) -> PyResult<()> {
         self.client().subscribe(topics.0).or_raise(py)
     }
@@ -262,16 +264,16 @@ impl BaseConsumer {
     /// Register `callback(consumer, partitions)` for new assignments, which may be empty. Returns the callback.
     ///
     /// It runs inside `poll` or iteration, on the calling thread, after the `on_revoked` callback and before any record
-    /// of the new assignment is delivered. Use it to seek or pause. It is not called for an assignment that is still
-    /// undelivered at close.
+    /// of the new assignment is delivered. Use it to seek or pause. It is not called if the consumer closes before a
+    /// poll has reported the assignment.
     ///
     /// The callback may call any method, including `close`, except that polling and iterating raise
     /// `InvalidStateError`. Its run time counts against `max_poll_interval_ms`. If another rebalance has started,
     /// operations on the partitions raise `RebalancingError`. An exception from the callback propagates from the poll,
     /// and the next poll delivers any remaining events.
     ///
-    /// `Consumer` runs an `async def` callback on a temporary event loop. If the thread already runs a loop, it warns
-    /// instead: use `AsyncConsumer` there.
+    /// `Consumer` runs an `async def` callback on a temporary event loop. If the thread already runs a loop, `Consumer`
+    /// skips the callback and emits a `RuntimeWarning`: use `AsyncConsumer` there.
     ///
     /// A new callback replaces the previous one and receives only later events.
     fn on_assigned<'py>(&self, callback: Bound<'py, PyAny>) -> PyResult<Bound<'py, PyAny>> {
@@ -291,8 +293,8 @@ impl BaseConsumer {
     /// Register `callback(consumer, partitions)` for lost partitions. Returns the callback.
     ///
     /// Partitions are lost if they are taken away without a chance to commit: in every rebalance of a classic or
-    /// multi-topic group, and otherwise after an expired session or a timeout.
-    /// This callback then runs instead of the `on_revoked` callback, which otherwise receives them.
+    /// multi-topic group, and in other groups after an expired session or a timeout. This callback then runs instead of
+    /// the `on_revoked` callback. If no `on_lost` callback is registered, `on_revoked` receives lost partitions too.
     fn on_lost<'py>(&self, callback: Bound<'py, PyAny>) -> PyResult<Bound<'py, PyAny>> {
         self.set_callback(&self.shared.on_lost, callback)
     }
@@ -344,7 +346,7 @@ impl BaseConsumer {
         })
     }
 
-    /// Start handlers. `batching` is `(max_records, max_wait)`, or None for single records.
+    /// Start scheduling handler calls. `batching` is `(max_records, max_wait)`, or None for single records.
     #[pyo3(name = "_start_run")]
     fn start_run(
         &self,

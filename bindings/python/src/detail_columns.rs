@@ -56,7 +56,8 @@ impl DetailColumns {
     }
 }
 
-/// Text and bytes use the large types, so that no batch overflows them.
+/// Builds the column of one optional field. Text and bytes use Arrow's large types, whose 64-bit offsets no batch can
+/// overflow.
 fn column(getter: Getter, details: &[RecordDetails<'_>]) -> ArrayRef {
     let rows = details.iter();
     match getter {

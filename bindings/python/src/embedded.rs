@@ -1,5 +1,6 @@
-//! The native base class of `cursus_consumer.testing.EmbeddedCluster`. Most methods are generated from the control
-//! command table. This module has the rest: the constructor, binary records, Python conditions and holds.
+//! The native base class of `cursus_consumer.testing.EmbeddedCluster`. Most methods are generated from the table of the
+//! cluster's control commands. This module has the rest: the constructor, the methods that take binary records,
+//! `wait_for` with a Python condition, and `Hold`, which blocks a request inside a broker.
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
@@ -157,7 +158,7 @@ impl EmbeddedCluster {
         self.control(py, |test| Ok(test.cluster()?.append_aborted(topic, partition.0, records)?))
     }
 
-    /// Block the next request with this command until the hold is released.
+    /// Make the brokers block the next request with this command until the returned `Hold` is released.
     fn hold(&self, py: Python<'_>, command: &str) -> PyResult<Hold> {
         self.control(py, |test| {
             let cluster = test.cluster()?;
@@ -313,7 +314,7 @@ fn payload(value: &Bound<'_, PyAny>) -> PyResult<Option<Bytes>> {
     Ok(value.cast::<PyByteArray>().ok().map(|bytes| bytes.to_vec().into()))
 }
 
-/// Blocks the next request with a given command. Leaving `with` releases it.
+/// Makes the brokers block the next request with a given command. Leaving `with` unblocks the request.
 #[pyclass(frozen, module = "cursus_consumer.testing")]
 pub(crate) struct Hold(ForkGuard<Mutex<Option<cursus_embedded::Hold>>>);
 

@@ -68,7 +68,8 @@ fn build<'py>(py: Python<'py>, error: &Error, broker: Option<&BrokerError>) -> P
     Ok(object)
 }
 
-/// Builds a list of `TopicPartition`. The class is looked up by name, because its module depends on this one.
+/// Builds a list of `TopicPartition`. The class is looked up by name at run time, to avoid a cyclic dependency between
+/// this module and `partition`.
 fn partitions<'py>(py: Python<'py>, partitions: &[TopicPartition]) -> PyResult<Bound<'py, PyList>> {
     let class = py.import("cursus_consumer._native")?.getattr("TopicPartition")?;
     let all = PyList::empty(py);

@@ -17,7 +17,8 @@ use pyo3::prelude::*;
 /// How long shutdown waits for calls into Python. Most finish in microseconds, but some never do.
 const SHUTDOWN_TIMEOUT: Duration = Duration::from_millis(300);
 
-/// The process that loaded the module. A forked child inherits the thread count but not the threads.
+/// The id of the process that loaded the module. A forked child inherits `ACTIVE_CALLS` but not the threads that it
+/// counts, so the child must not wait for them at shutdown.
 static PROCESS: AtomicU32 = AtomicU32::new(0);
 
 /// The number of threads that are inside [`call_python`].
@@ -25,7 +26,8 @@ static ACTIVE_CALLS: AtomicUsize = AtomicUsize::new(0);
 static SHUTTING_DOWN: AtomicBool = AtomicBool::new(false);
 
 thread_local! {
-    /// This thread's nesting depth of calls. It stays above 0 on the exiting thread, which must never be delayed.
+    /// This thread's nesting depth of `call_python`. `shutdown` keeps it above 0 on the thread that runs the exit
+    /// handlers, so that this thread's calls are never delayed.
     static DEPTH: Cell<usize> = const { Cell::new(0) };
 }
 
@@ -39,8 +41,8 @@ impl CallGuard {
             ACTIVE_CALLS.fetch_add(1, Ordering::SeqCst);
             if SHUTTING_DOWN.load(Ordering::SeqCst) {
                 ACTIVE_CALLS.fetch_sub(1, Ordering::SeqCst);
-                // The interpreter normally exits during this sleep. If an exit handler is waiting for this thread, the
-                // call must proceed.
+                // Delay the call. The process normally exits during this sleep. The sleep is finite because an exit
+                // handler may be waiting for this thread, and the call must then proceed.
                 Python::attach(|py| py.detach(|| thread::sleep(SHUTDOWN_TIMEOUT)));
                 ACTIVE_CALLS.fetch_add(1, Ordering::SeqCst);
             }
@@ -86,8 +88,8 @@ pub(crate) fn call_python<T>(call: impl FnOnce() -> T) -> T {
     let _call = CallGuard::enter();
     let (mut call, mut returned) = (Some(call), None);
     let mut run = || returned = call.take().map(|call| call());
-    // Rust assumes that C calls do not unwind and would omit the guard's cleanup. The opaque call prevents that
-    // optimization.
+    // Rust assumes that C calls do not unwind, and would optimize away the code that drops `guard` during unwinding.
+    // Calling through `black_box` prevents that.
     let run: &mut dyn FnMut() = &mut run;
     let guard = ParkOnUnwind;
     black_box(run)();

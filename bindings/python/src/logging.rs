@@ -15,7 +15,7 @@ use pyo3::types::PyDict;
 use crate::interpreter::call_python;
 use crate::runtime::{detached, enter};
 
-/// The number of messages queued for a slow handler. Further messages are dropped.
+/// The maximum number of messages queued for a slow log handler. Further messages are dropped.
 const MAX_QUEUED: usize = 1000;
 
 /// How long interpreter shutdown waits for log handlers.
@@ -33,7 +33,8 @@ pub(crate) fn start(py: Python<'_>) -> PyResult<()> {
         return Ok(());
     }
     let (sender, lines) = sync_channel(MAX_QUEUED);
-    // A forked child inherits the listener but not the receiving thread.
+    // A forked child inherits the listener but not the receiving thread, so the guard makes the child drop its
+    // messages.
     let sender = ForkGuard::new(sender);
     let enqueue = move |line| {
         if let Ok(sender) = sender.get() {
@@ -80,7 +81,8 @@ fn emit(py: Python<'_>, line: &LogMessage) -> PyResult<()> {
         _ => 10,
     };
     let logger = logging.call_method1("getLogger", (line.target.replace("::", "."),))?;
-    // Without a handler, `logging` prints warnings to stderr. Most do not warrant that.
+    // Without a handler, `logging` prints every warning to stderr. Allow that only for the few warnings that are meant
+    // to be shown by default.
     let is_wanted = line.is_shown_by_default() || logger.call_method0("hasHandlers")?.is_truthy()?;
     if is_wanted && logger.call_method1("isEnabledFor", (level,))?.is_truthy()? {
         // `Logger.log` would attribute the message to an unrelated Python frame.
@@ -95,7 +97,7 @@ fn emit(py: Python<'_>, line: &LogMessage) -> PyResult<()> {
 #[pyo3(name = "_stop_logging")]
 pub(crate) fn stop_logging(py: Python<'_>) -> PyResult<()> {
     let forwarder = FORWARDER.lock().unwrap_or_else(PoisonError::into_inner).take();
-    // In a forked child, the thread belongs to the parent.
+    // Do nothing if the logging thread is not running, or if it belongs to the parent of this forked process.
     let Some(Ok((listening, worker))) = forwarder.map(ForkGuard::into_inner) else { return Ok(()) };
     detached(py, || {
         drop(listening);

@@ -113,7 +113,8 @@ impl<'py> FromPyObject<'_, 'py> for PartitionsArg {
                 type_name(&value)
             ))
         };
-        // These are iterable by accident: bytes yield ints, a str yields characters, and a consumer would block.
+        // Reject iterables that are not collections of partitions: bytes yield ints, a str yields characters, and
+        // iterating over a consumer would block.
         if value.is_instance_of::<PyBytes>()
             || value.is_instance_of::<PyByteArray>()
             || value.is_instance_of::<PyString>()

@@ -1,4 +1,5 @@
-//! `Runner`: the source of the jobs of one `run` call. The Python package runs them on threads or tasks.
+//! `Runner`: hands out the jobs of one `run` call. A job is a sequence of calls of the application's handler, which the
+//! Python package makes on one thread or asyncio task.
 
 use std::sync::Arc;
 
@@ -49,7 +50,7 @@ fn run_options(arguments: &Bound<'_, PyDict>) -> PyResult<RunOptions> {
     })
 }
 
-/// The source of the jobs of one `run` call.
+/// Hands out the jobs of one `run` call. A job is a sequence of handler calls for one thread or task.
 #[pyclass(frozen, module = "cursus_consumer._native")]
 pub(crate) struct Runner {
     pub(crate) runner: CommonRunner,
@@ -72,7 +73,8 @@ impl Runner {
         Ok(Self { runner, shared, is_batched: batching.is_some(), budget: Arc::default() })
     }
 
-    /// Wraps a job that runs on an event loop.
+    /// Wraps a job for an asyncio task. The jobs of a run share a time budget, after which they yield to the event
+    /// loop.
     pub(crate) fn task_job(&self, job: driver::Job) -> Job {
         self.job(job, Some(Arc::clone(&self.budget)))
     }
@@ -84,13 +86,14 @@ impl Runner {
 
 #[pymethods]
 impl Runner {
-    /// Block until there is a job to start, running rebalance callbacks meanwhile. Returns None at the end.
+    /// Block until there is a job to start, running rebalance callbacks meanwhile. Returns None if the run ends.
     fn next_job(&self, consumer: &Bound<'_, PyAny>) -> PyResult<Option<Job>> {
         let py = consumer.py();
         loop {
             match enter(py, || self.runner.step(&Caller::this_thread()))? {
                 Step::Done(RunEvent::Start(job)) => return Ok(Some(self.job(job, None))),
-                // A thread cannot be interrupted. Its handler sees the cancellation through the job.
+                // A thread cannot be interrupted, so there is nothing to do. The handler can check
+                // `handler_context().cancelled`.
                 Step::Done(RunEvent::Cancel(_)) => {}
                 Step::Done(RunEvent::End) => return Ok(None),
                 Step::Callback(event) => self.shared.dispatch(consumer, event)?,
@@ -99,7 +102,7 @@ impl Runner {
         }
     }
 
-    /// Cancel all jobs and rewind to the first unfinished records.
+    /// End the run: cancel all jobs, and rewind each partition to its first unfinished record.
     fn abort(&self) {
         self.runner.abort();
     }

@@ -14,8 +14,8 @@ use pyo3::sync::PyOnceLock;
 
 use crate::errors::OrRaise;
 
-/// The C function `_signal.signal`. Its Python wrapper could run a pending signal handler, whose exception
-/// [`handles_signals`] would misinterpret.
+/// The C function `_signal.signal`. Its Python wrapper, `signal.signal`, could run a pending signal handler, and
+/// [`handles_signals`] would mistake that handler's exception for the result of its main-thread test.
 static SET_HANDLER: PyOnceLock<Py<PyAny>> = PyOnceLock::new();
 
 /// `sys.is_finalizing`, cached because imports fail during shutdown.
@@ -50,8 +50,9 @@ fn handles_signals(py: Python<'_>) -> bool {
     if let Some((_, is_main)) = HANDLES_SIGNALS.get().filter(|(cached_in, _)| *cached_in == process) {
         return is_main;
     }
-    // `threading.main_thread` is wrong under gevent, or if another thread imported `threading` first. Probe with an
-    // invalid handler instead, which changes nothing: the main thread gets a TypeError and others a ValueError.
+    // `threading.main_thread` is wrong under gevent, or if another thread imported `threading` first. Instead, try to
+    // install an invalid signal handler, which changes nothing: the main thread gets a TypeError and other threads get
+    // a ValueError.
     let rejection = SET_HANDLER.get(py).and_then(|set| set.call1(py, (SIGINT, py.None())).err());
     let is_main = !rejection.is_some_and(|rejection| rejection.is_instance_of::<PyValueError>(py));
     HANDLES_SIGNALS.set(Some((process, is_main)));
@@ -70,7 +71,8 @@ pub(crate) fn detached<T: Send>(py: Python<'_>, run: impl FnOnce() -> Result<T> 
 }
 
 /// Blocks on a future with the GIL released. Returns `None` at the deadline. Signal handlers run during and after the
-/// wait and may raise, so dequeue records only after this returns.
+/// wait and may raise, which discards the future's output. The future must therefore not dequeue records: do that after
+/// this returns.
 pub(crate) fn wait<F>(py: Python<'_>, future: F, deadline: Deadline) -> PyResult<Option<F::Output>>
 where
     F: Future<Output: Send> + Send,

@@ -87,7 +87,8 @@ pub(crate) fn read_setting<'py>(py: Python<'py>, name: &str, object: Bound<'py, 
         Some(Value::Unset) => Ok(py.None().into_bound(py)),
         Some(Value::Integer(number)) => number.into_bound_py_any(py),
         Some(Value::Boolean(flag)) => flag.into_bound_py_any(py),
-        // Lists and paths keep the type that they were given as.
+        // Return a list or a path as the type that the caller passed: for example, a comma-separated `str` stays a
+        // `str`.
         Some(Value::List(entries)) if is_text => entries.join(",").into_bound_py_any(py),
         Some(Value::List(entries)) => entries.into_bound_py_any(py),
         Some(Value::Text(text)) if is_text => text.into_bound_py_any(py),
@@ -95,7 +96,7 @@ pub(crate) fn read_setting<'py>(py: Python<'py>, name: &str, object: Bound<'py, 
     }
 }
 
-/// Converts a token without raising `UnicodeEncodeError`, which would contain the secret.
+/// Converts an authentication token to UTF-8 without raising `UnicodeEncodeError`, which would contain the secret.
 pub(crate) fn secret(object: &Bound<'_, PyString>) -> PyResult<String> {
     text(object).ok_or_else(|| invalid_argument(object.py(), format!("invalid token: it is {INVALID_TEXT}")))
 }

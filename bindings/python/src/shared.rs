@@ -66,7 +66,7 @@ impl Shared {
         Ok(closing.done())
     }
 
-    /// Runs the pending rebalance callbacks, and waits for those on other threads until the deadline.
+    /// Runs the pending rebalance callbacks. If another thread is running one, waits for it until the deadline.
     pub(crate) fn drain_callbacks(&self, consumer: &Bound<'_, PyAny>, deadline: Deadline) -> PyResult<()> {
         loop {
             match self.client.next_callback(&Caller::this_thread(), deadline).or_raise(consumer.py())? {

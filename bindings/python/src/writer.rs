@@ -18,7 +18,7 @@ use crate::interpreter::type_name;
 use crate::partition;
 use crate::runtime::{enter, wait_forever};
 
-/// The default time for which each call retries.
+/// The default time for which each call of the writer retries transient errors.
 const DEFAULT_TIMEOUT: Seconds = Seconds(Timeout::from_duration(Duration::from_secs(30)));
 
 type WriterFuture<'a, T> = Pin<Box<dyn Future<Output = Result<T, WriterError>> + Send + 'a>>;
@@ -215,7 +215,8 @@ impl Transaction {
             return Ok(());
         }
         match writer.abort(py) {
-            // Report the original error instead of the failed abort. The next transaction discards any leftovers.
+            // Report the error of the commit or the `with` block instead of the failed abort. The next transaction
+            // discards whatever the abort left behind.
             Err(error) if error.is_instance_of::<PyException>(py) => committed,
             Ok(()) => committed,
             Err(interrupt) => Err(interrupt),
