@@ -117,7 +117,7 @@ def __getattr__(name: str) -> Any:
 
         globals()[name] = AsyncConsumer
         return AsyncConsumer
-    # Defining these dataclasses would slow down the import for programs that do not use them.
+    # Imported lazily, because defining these dataclasses would slow down the import for programs that do not use them.
     if name in ("Health", "MetricFamily", "Sample"):
         from cursus_consumer import _monitoring
 

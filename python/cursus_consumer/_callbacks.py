@@ -1,4 +1,4 @@
-"""Rebalance callbacks whose body does not run when they are called: coroutine and generator functions."""
+"""Handles rebalance callbacks that are coroutine or generator functions, whose body does not run when called."""
 
 import warnings
 from collections.abc import Coroutine
@@ -14,7 +14,7 @@ def finish(result: object) -> None:
     if not isinstance(result, Coroutine):
         return
 
-    # Importing asyncio takes longer than importing this package.
+    # Imported lazily, because importing asyncio takes longer than importing this package.
     import asyncio
 
     try:
@@ -26,6 +26,6 @@ def finish(result: object) -> None:
         message = "an async callback did not run because Consumer blocks this thread's event loop: use AsyncConsumer"
         warnings.warn(message, RuntimeWarning, stacklevel=2)
         return
-    # asyncio.run would unset the thread's current event loop.
+    # Avoid asyncio.run, because it would unset the thread's current event loop.
     with closing(asyncio.new_event_loop()) as loop:
         loop.run_until_complete(result)

@@ -9,10 +9,10 @@ from cursus_consumer import BaseConsumer, ForkedError, Sample
 
 
 class ConsumerSet:
-    """Holds consumers weakly, so that an unreferenced one is still collected and leaves its group."""
+    """Holds weak references, so that an unused consumer is still garbage collected and leaves its group."""
 
     def __init__(self) -> None:
-        # Unlike a WeakSet, this can be listed while another thread changes it.
+        # Used as a set. Unlike a WeakSet, its keys can be listed while another thread adds or removes one.
         self._consumers: WeakKeyDictionary[BaseConsumer[Any, Any], None] = WeakKeyDictionary()
 
     def add(self, consumer: BaseConsumer[Any, Any]) -> None:
@@ -24,7 +24,7 @@ class ConsumerSet:
         self._consumers.pop(consumer, None)
 
     def samples(self) -> defaultdict[str, list[Sample]]:
-        """Return the current samples of all consumers, by family name."""
+        """Return the current samples of all consumers, by metric name."""
         merged: defaultdict[str, list[Sample]] = defaultdict(list)
         for reference in self._consumers.keyrefs():
             if (consumer := reference()) is not None:

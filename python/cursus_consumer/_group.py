@@ -21,19 +21,19 @@ class GroupMetadata(JsonForm):
 
     @property
     def ownership(self) -> str | None:
-        """The partition ownership tokens of a cooperative group, which a transaction needs. None in other groups."""
+        """The tokens that prove partition ownership to a transaction in a cooperative group. None in other groups."""
         return None
 
 
 @dataclass(frozen=True)
 class CooperativeGroupMetadata(GroupMetadata):
-    """Membership in a cooperative group. `repr` and `to_dict` omit its tokens."""
+    """Membership in a cooperative group. `repr` and `to_dict` omit the `ownership` tokens."""
 
     _ownership: str = field(repr=False)
 
     @property
     def ownership(self) -> str:
-        """The partition ownership tokens."""
+        """The tokens that prove to the broker which partitions the member owns. A transaction needs them."""
         return self._ownership
 
 
@@ -56,7 +56,7 @@ class PartitionDescription(JsonForm):
     committed: int | None
     """The committed offset, if any. The broker does not distinguish a committed offset of 0 from none."""
     lag: int | None
-    """The log end minus the committed offset. Absent if the leader does not know the partition.
+    """The log end offset minus the committed offset. None if the leader does not know the partition.
 
     If the committed offset is past the log end, for example after a topic was recreated, this is the number of offsets
     by which the log must grow to reach it.

@@ -7,7 +7,7 @@ from cursus_consumer._json import JsonForm
 
 @dataclass(frozen=True, kw_only=True)
 class Histogram(JsonForm):
-    """The distribution of a duration since the consumer was created."""
+    """The distribution of all durations of one kind that were measured since the consumer was created."""
 
     count: int = 0
     """The number of observations."""

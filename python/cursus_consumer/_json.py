@@ -7,7 +7,7 @@ from cursus_consumer._native import TopicPartition
 
 
 class JsonForm:
-    """A dataclass that converts to plain data."""
+    """The base class of dataclasses that have a `to_dict` method for JSON output."""
 
     def to_dict(self) -> dict[str, Any]:
         """Return the fields as plain data for `json.dumps`. Partitions become names such as `orders-3`."""

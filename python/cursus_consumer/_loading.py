@@ -15,7 +15,8 @@ if TYPE_CHECKING:
     from typing_extensions import Unpack
 
 PREFIX = "CURSUS_CONSUMER_"
-# Kubernetes sets these for every service whose name starts with cursus-consumer.
+# Variables that have the prefix but are not settings: Kubernetes sets them for every service whose name starts with
+# cursus-consumer.
 SERVICE = re.compile(r"(.+_)?(SERVICE_HOST|PORT(_.*)?)")
 
 

@@ -26,7 +26,7 @@ class Sample(JsonForm):
     labels: dict[str, str]
     """The label values by name."""
     value: float | Histogram
-    """The value."""
+    """A number for a counter or gauge, and a `Histogram` for a histogram."""
 
 
 @dataclass(frozen=True)
@@ -34,13 +34,13 @@ class MetricFamily(JsonForm):
     """A metric and its current samples."""
 
     name: str
-    """The name in Prometheus."""
+    """The metric's name in Prometheus."""
     kind: Literal["counter", "gauge", "histogram"]
     """The metric's type."""
     help: str
-    """The description."""
+    """The metric's description, which exporters publish as its help text."""
     otel_name: str
-    """The name in OpenTelemetry."""
+    """The metric's name in OpenTelemetry."""
     unit: str
     """The unit, in OpenTelemetry's notation."""
     label_names: list[str]

@@ -18,5 +18,5 @@ class State(str, Enum):
     """All background work has stopped."""
 
     def __str__(self) -> str:
-        """Return the state's name, as in the other languages."""
+        """Return the state's lowercase name, which is the same in the Rust, Node and C APIs."""
         return self.value

@@ -105,8 +105,8 @@ class ClosedError(CursusError):
 class RebalancingError(CursusError):
     """The partitions were revoked, or a rebalance is in progress. Poll again to continue.
 
-    `poll` fails with it once after each rebalance. `commit` fails with it for records read before a rebalance, and then
-    commits nothing.
+    `poll` raises this error once after each rebalance. `commit` raises it for records that were read before their
+    partition was revoked, and then commits nothing.
     """
 
     code = "ERR_REBALANCING"
@@ -114,7 +114,10 @@ class RebalancingError(CursusError):
     retryable = True
 
     stale: list["TopicPartition"]
-    """The revoked partitions, even if reassigned to this consumer. Their earlier records cannot be committed."""
+    """The revoked partitions, including any that were assigned to this consumer again.
+
+    Records that were read from them before the rebalance cannot be committed.
+    """
     owned: list["TopicPartition"]
     """The partitions of the failed call that can still be committed: see `Consumer.owned`."""
 
@@ -132,7 +135,10 @@ class RebalancingError(CursusError):
 
 
 class TimedOutError(CursusError, TimeoutError):
-    """The call timed out. A `commit` was not sent, and a `start` keeps retrying in the background."""
+    """The call timed out.
+
+    After `commit`, this means that the commit was not sent. After `start`, the consumer keeps trying in the background.
+    """
 
     code = "ERR_TIMED_OUT"
     number = 6
@@ -140,7 +146,10 @@ class TimedOutError(CursusError, TimeoutError):
 
 
 class CommitOutcomeUnknownError(CursusError):
-    """A commit, or an earlier one of the same offsets, got no response. It may be fully or partly applied."""
+    """A commit, or an earlier one of the same offsets, got no response.
+
+    The broker may have stored all, some or none of the offsets.
+    """
 
     code = "ERR_COMMIT_OUTCOME_UNKNOWN"
     number = 7
@@ -171,7 +180,7 @@ class UnknownTopicError(CursusError):
 
 
 class GroupTopicMismatchError(CursusError):
-    """The group is registered for another topic, and a group can consume only one."""
+    """The group has other topics or another protocol than this consumer, or is required to exist and does not."""
 
     code = "ERR_GROUP_TOPIC_MISMATCH"
     number = 11
@@ -203,7 +212,7 @@ class RecordTooLargeError(CursusError):
 
 
 class BrokerResponseError(CursusError):
-    """The broker returned an error that has no more specific class, or rejected a query."""
+    """The broker returned an error that no other exception class covers, or rejected a lookup such as `committed`."""
 
     code = "ERR_BROKER"
     number = 15
@@ -296,4 +305,4 @@ class HandlerFailedError(CursusError):
     batch: "Batch[Any, Any] | None" = None
     """The batch that failed in `run_batches`."""
     attempts: int = 0
-    """How often the handler was called with it."""
+    """The number of times that the handler was called with the failed record or batch."""

@@ -36,7 +36,7 @@ def _attributes(labels: Mapping[str, str]) -> dict[str, str | int]:
 
 
 class _Instruments:
-    """Serves all consumers of a meter provider, which ignores a second instrument with the same name."""
+    """The instruments shared by all consumers of a meter provider, which ignores duplicate instrument names."""
 
     def __init__(self, meter: Meter, families: list[MetricFamily], is_global: bool) -> None:
         self.consumers = ConsumerSet()
@@ -46,14 +46,15 @@ class _Instruments:
         for family in families:
             create: Any = meter.create_observable_gauge if family.kind == "gauge" else meter.create_observable_counter
             operation = _OPERATIONS.get(family.otel_name)
-            # OpenTelemetry has no observable histogram.
+            # OpenTelemetry has no observable histogram, so export a histogram's count and sum as two counters.
             for field in ("count", "sum") if family.kind == "histogram" else (None,):
                 name = f"{family.otel_name}.{field}" if field else family.otel_name
                 unit = "{operation}" if field == "count" else family.unit
                 create(name, [partial(self._observe, family.name, field, operation)], unit, family.help)
 
     def _observe(self, name: str, field: str | None, operation: str | None, _: CallbackOptions) -> list[Observation]:
-        # The callbacks of one collection share a snapshot. A repeated callback marks the next collection.
+        # All instruments of one metrics collection share a snapshot. If an instrument is observed a second time, the
+        # next collection has begun, so take a new snapshot.
         if self._samples is None or (name, field) in self._observed:
             self._samples, self._observed = self.consumers.samples(), set()
         self._observed.add((name, field))
@@ -72,7 +73,8 @@ _lock = Lock()
 def _instruments_of(provider: MeterProvider, families: list[MetricFamily]) -> _Instruments:
     if provider not in _instruments:
         is_global = provider is get_meter_provider()
-        # The global provider inherits the instruments that were created before the application set it.
+        # When the application sets the global provider, it takes over the instruments of the default proxy provider.
+        # Reuse those instead of creating duplicates.
         inherited = next((it for it in _instruments.values() if is_global and it.is_global), None)
         _instruments[provider] = inherited or _Instruments(provider.get_meter(_SCOPE, __version__), families, is_global)
     return _instruments[provider]
@@ -110,9 +112,10 @@ def instrument(
     tracer_provider: TracerProvider | None = None,
     spans: bool = True,
 ) -> None:
-    """Export a consumer's metrics and, unless `spans` is false, create a span for each handler call of later runs.
+    """Export a consumer's metrics and, unless `spans` is false, create a span for each handler call.
 
-    The providers default to the global ones, and consumers can share them. A second call replaces the first.
+    Spans are created only for `run` and `run_batches` calls that start afterwards. The providers default to the global
+    ones, and consumers can share them. A second call for the same consumer replaces the first.
     """
     families = consumer.metrics()
     uninstrument(consumer)
@@ -124,7 +127,7 @@ def instrument(
 
 
 def uninstrument(consumer: BaseConsumer[Any, Any]) -> None:
-    """Stop exporting a consumer's metrics. A run in progress keeps creating spans."""
+    """Stop exporting a consumer's metrics. A `run` or `run_batches` call in progress keeps creating spans."""
     call_scopes.pop(consumer, None)
     with _lock:
         for instruments in _instruments.values():

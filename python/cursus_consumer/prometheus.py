@@ -18,7 +18,7 @@ __all__ = ["register_metrics", "unregister_metrics"]
 
 
 class _Collector(Collector):
-    """Serves all consumers of a registry, which allows only one collector per metric name."""
+    """Collects the metrics of all consumers in a registry, because a registry allows one collector per metric name."""
 
     def __init__(self, families: list[MetricFamily]) -> None:
         self.families = families

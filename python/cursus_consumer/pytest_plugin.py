@@ -54,7 +54,7 @@ def cursus_cluster(
 def _kill_a_broker(cluster: "EmbeddedCluster") -> None:
     if len(cluster.brokers) < 2:
         pytest.skip("failover needs at least two brokers")
-    # Spare coordinators: on Wire v1 a dead one is never replaced, so its groups could not commit.
+    # Avoid killing a group coordinator: on Wire v1 a dead one is never replaced, so its groups could not commit.
     coordinating = {request.broker for request in cluster.requests() if request.command in ("JOIN_GROUP", "SUBSCRIBE")}
     others = [broker for broker in range(len(cluster.brokers)) if broker not in coordinating]
     cluster.kill_broker(others[0] if others else 0)

@@ -66,7 +66,7 @@ class Group:
 
 @dataclass(frozen=True)
 class SubscriptionMember:
-    """A member of a subscription group."""
+    """A member of a subscription group: see `SubscriptionGroup`."""
 
     epoch: int
     """The epoch of the last target assignment that the member has reached."""
@@ -80,7 +80,11 @@ class SubscriptionMember:
 
 @dataclass(frozen=True)
 class SubscriptionGroup:
-    """A subscription group as its coordinator sees it."""
+    """A subscription group as its coordinator sees it.
+
+    In this group protocol, which only the embedded cluster supports, the coordinator computes a target assignment and
+    moves the members towards it incrementally, as in Kafka's KIP-848.
+    """
 
     epoch: int
     """The group epoch, incremented by each change that affects the assignment."""
@@ -121,11 +125,13 @@ class EmbeddedCluster(ClusterCommands):
     - `cooperative_groups`: enables cooperative groups, which need `wire_version=2`.
     - `subscription_groups`: enables subscription groups, which no released broker supports.
 
-    `wire_version=2` selects the protocol and behaviour of current brokers; the default is 1, and subscription groups
-    require it. `record_version` (2 or 3), `request_timeout_ms` and `transaction_timeout_ms` apply to Wire v2 only.
+    `wire_version=2` selects the protocol and behaviour of current brokers. The default is 1, and subscription groups
+    work only with version 1. `record_version` (2 or 3), `request_timeout_ms` and `transaction_timeout_ms` apply to
+    Wire v2 only.
 
     By default the cluster reacts faster than a real one. `realistic=True` uses the delays of real brokers, which can
-    expose bugs that would occur in production. Each delay can also be set individually (default; realistic):
+    expose bugs that would occur in production. Each delay can also be set individually. The parentheses give its
+    default value and its value with `realistic=True`:
 
     - `leader_election_ms`: until a failed leader is replaced (500; 5,000).
     - `coordinator_commit_lag_ms`: until an acknowledged commit is visible (0; 100).

@@ -57,7 +57,7 @@ def main() -> int:
     except BrokenPipeError:
         # The reader, such as `head`, has exited. Redirect the output, or Python would report the error again at exit.
         os.dup2(os.open(os.devnull, os.O_WRONLY), sys.stdout.fileno())
-        # A check whose result was not delivered must not look like a success.
+        # For --check, status 0 means that the check passed, so do not return it if the output was cut off.
         return 128 + signal.SIGPIPE if args.check else 0
     except (CommandError, CursusError, OSError) as error:
         report(describe(error, args.topic))

@@ -37,7 +37,7 @@ class Arguments(Namespace):
     partitions: list[range]
     start: str
     offsets: dict[int, int]
-    """The offsets of `--from PARTITION:OFFSET,…`."""
+    """The start offsets by partition number, from `--from PARTITION:OFFSET,…`."""
     follow: bool
     watch: bool
     count: int | None
@@ -70,7 +70,7 @@ def seconds(text: str) -> float:
 
 
 def setting(text: str) -> tuple[str, str]:
-    """Parse `NAME=VALUE`. The error omits the text, which may be a token."""
+    """Parse `NAME=VALUE`. The error message omits the text, which may contain an authentication token."""
     name, separator, value = text.partition("=")
     if not separator or not re.fullmatch(r"[\w.-]+", name.strip()):
         raise ArgumentTypeError("an argument of --set is malformed: use NAME=VALUE without spaces, or NAME= to unset")
@@ -78,7 +78,7 @@ def setting(text: str) -> tuple[str, str]:
 
 
 def build_parser() -> ArgumentParser:
-    """Define the options. Short ones follow kcat and rpk."""
+    """Define the options. The short options match those of the Kafka tools kcat and rpk."""
     parser = ArgumentParser(
         prog="cursus-consumer",
         usage="%(prog)s [TOPIC] [OPTIONS]",
@@ -88,8 +88,8 @@ def build_parser() -> ArgumentParser:
     )
     add = parser.add_argument
     add("topic", nargs="?", default="", metavar="TOPIC", help="required for printing records and for --replay")
-    add("-t", "--topic", dest="topic_option", metavar="TOPIC", help="the topic, as an option")
-    add("-g", "-G", "--group", default="", help="the group; printing records joins it and commits them")
+    add("-t", "--topic", dest="topic_option", metavar="TOPIC", help="the same as the positional TOPIC")
+    add("-g", "-G", "--group", default="", help="the consumer group; when printing records, join it and commit them")
     add(
         "-p",
         "--partition",
@@ -110,7 +110,12 @@ def build_parser() -> ArgumentParser:
         "PARTITION:OFFSET,... (default: the auto_offset_reset setting, or earliest)",
     )
     add("--follow", action="store_true", help="keep printing new records until Ctrl-C")
-    add("-w", "--watch", action="store_true", help="with --lag, refresh the table until Ctrl-C; otherwise --follow")
+    add(
+        "-w",
+        "--watch",
+        action="store_true",
+        help="with --lag, refresh the table until Ctrl-C; without --lag, the same as --follow",
+    )
     add("-c", "-n", "--count", type=int, metavar="N", help="exit after N records, or N lag tables")
     add(
         "-f",
@@ -121,17 +126,18 @@ def build_parser() -> ArgumentParser:
     )
     add("-J", dest="format", action="store_const", const="json", help="the same as --format json")
     add("--interval", type=seconds, metavar="SECONDS", help="the time between tables of --lag --watch (default: 2)")
-    add("--dry-run", action="store_true", help="with --replay, print the offsets and create nothing")
+    add("--dry-run", action="store_true", help="with --replay, print the start offsets but do not create the group")
     add("-V", "--version", action="version", version=__version__)
 
     action = parser.add_argument_group("actions (default: print records)").add_mutually_exclusive_group().add_argument
     action("-L", "--list-topics", action="store_true", help="list the topics, or TOPIC's partitions")
     action("--list-groups", action="store_true", help="list the groups, or those that read TOPIC")
-    action("--lag", action="store_true", help="print the group's lag per partition, without joining")
-    action("--check", action="store_true", help="test each connection step, without joining")
-    action("--replay", metavar="NEW_GROUP", help="create a group that starts at --from, or at --group's offsets")
+    action("--lag", action="store_true", help="print the lag of --group per partition, without joining the group")
+    action("--check", action="store_true", help="test each step of connecting to the brokers, without joining a group")
+    action("--replay", metavar="NEW_GROUP", help="create a group at --from, or at --group's committed offsets")
 
-    # These abbreviations were unambiguous before --check and --list-topics existed.
+    # For backward compatibility, accept these abbreviations of --count and --lag. argparse would reject them as
+    # ambiguous, because they also match --check and --list-topics.
     add("--c", dest="count", type=int, help=SUPPRESS)
     action("--l", dest="lag", action="store_true", help=SUPPRESS)
 
@@ -145,9 +151,15 @@ def build_parser() -> ArgumentParser:
         action="append",
         default=[],
         metavar="NAME=VALUE",
-        help="set any setting; repeatable",
+        help="set any consumer setting by name; repeatable",
     )
-    add("--timeout", type=seconds, default=10.0, metavar="SECONDS", help="how long to retry a lookup (default: 10)")
+    add(
+        "--timeout",
+        type=seconds,
+        default=10.0,
+        metavar="SECONDS",
+        help="how long to retry a broker request, such as an offset lookup (default: 10)",
+    )
     return parser
 
 
@@ -170,7 +182,10 @@ def parse(argv: Sequence[str] | None = None) -> Arguments:
 
 
 def check_stray_words(args: Arguments, words: Sequence[str], unknown: list[str]) -> None:
-    """Reject what a mistyped `--set` leaves over. It may be a token, so errors show only the names of long options."""
+    """Reject unrecognized arguments, such as the value of a mistyped `--set`.
+
+    Such an argument may be an authentication token, so the error messages show only the names of long options.
+    """
     if any(word.endswith("auth_token=") and not after.startswith("-") for word, after in pairwise(words)):
         raise ValueError("auth_token= is followed by a separate value: remove the space, or put the topic first")
     if unknown:
@@ -198,7 +213,7 @@ def read_names(args: Arguments) -> None:
 
 
 def read_start(args: Arguments) -> None:
-    """Normalize `--from`. A list of offsets also selects its partitions."""
+    """Normalize `--from`. A `PARTITION:OFFSET,…` list also selects the partitions that it names."""
     if args.start is not None and not re.fullmatch(
         r"earliest|beginning|latest|end|-?\d+|\d+:\d+(,\d+:\d+)*", args.start
     ):
@@ -251,7 +266,7 @@ def check_combination(args: Arguments) -> None:
 
 
 def warn_about_lag_options(args: Arguments) -> None:
-    """Report options that `--lag` ignores. They are not errors, because the released command accepted them."""
+    """Report options that `--lag` ignores. They are warnings instead of errors, for backward compatibility."""
     rules: list[tuple[object, str]] = [
         (args.start, f"--from {args.start} has no effect on --lag, which uses the committed offsets: leave it out"),
         (args.count and not args.watch, f"--count {args.count} has no effect on a single lag table: add --watch"),

@@ -28,7 +28,7 @@ def settings(args: Arguments, group: str) -> dict[str, Any]:
 
 
 def open_consumer(configured: Any) -> "closing[Consumer]":
-    """Create a consumer for a `with` block that, unlike the consumer's own, does not start it."""
+    """Create a consumer that `with` closes on exit but, unlike `with Consumer(...)`, does not start on entry."""
     return closing(Consumer(**configured))
 
 
@@ -37,13 +37,16 @@ def open_admin(args: Arguments, group: str = "") -> Admin:
     configured = settings(args, group)
     configured.pop("topic_glob", None)
     if not group and not configured.get("topic"):
-        # Valid settings name a topic or a group. This topic is never sent.
+        # Validation requires a topic or a group, so set a placeholder. It is never sent to a broker.
         configured["topic"] = "unused"
     return Admin(configured, ceil(args.timeout * 1000))
 
 
 def group_topics(admin: Admin, topic: str) -> list[str]:
-    """Check that the client's group exists and reads `topic`. Return that topic, or without one, all of the group's."""
+    """Check that the configured group exists and reads `topic`.
+
+    Return `[topic]`, or all of the group's topics if `topic` is empty.
+    """
     group = admin.configured_group()
     topics = admin.group_topics(group)
     if topics is None:

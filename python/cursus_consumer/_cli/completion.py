@@ -16,11 +16,11 @@ from cursus_consumer._cli.output import report
 from cursus_consumer._cli.positions import Offsets, remaining_offsets
 
 DESCRIBE_INTERVAL = 0.5
-"""The shortest time between two descriptions of the group, in seconds."""
+"""The shortest time between two `describe_group` requests, in seconds."""
 
 
 class Completion:
-    """Compares the positions with the end offset that each partition had when it was first assigned."""
+    """Compares each partition's position with the end offset that the partition had when it was first assigned."""
 
     def __init__(self, consumer: Consumer, args: Arguments) -> None:
         self.consumer, self.args = consumer, args
@@ -48,12 +48,12 @@ class Completion:
         if self.remaining() and not is_idle:
             return False
         before = self._running_assignment()
-        # A position stays below the end if the log ends in a transaction marker.
+        # If a log ends in a transaction marker, the position never reaches the end offset, so check the lag too.
         if self.remaining() and any(self.consumer.lag(self.args.timeout).values()):
             return False
         if before is None or before[1] != self.assigned or (self.args.group and not self._has_full_share()):
             return False
-        # The results above omit partitions during a rebalance.
+        # During a rebalance, the checks above miss partitions. Trust them only if the assignment has not changed.
         return self._running_assignment() == before
 
     def _running_assignment(self) -> tuple[int, set[TopicPartition]] | None:
@@ -67,7 +67,8 @@ class Completion:
         except (InvalidStateError, UnsupportedError):
             member = None
         if member is None or member.ownership is None:
-            # An eager group reports even an empty assignment. A subscription group does not, and has no description.
+            # The group is not cooperative. An eager group calls `on_assigned` even for an empty assignment. A
+            # subscription group does not, and does not support `describe_group`, so wait for the timeout.
             return self.was_assigned or self._has_timed_out()
         if time.monotonic() < self.next_description:
             return False
@@ -78,7 +79,7 @@ class Completion:
             return self._has_timed_out()
         owners = [each.member for each in group.partitions.values()]
         granted = {partition for partition, each in group.partitions.items() if each.member == member.member}
-        # The broker balances a cooperative group, so final shares differ by at most one partition.
+        # Once a cooperative rebalance is complete, the members' partition counts differ by at most one.
         is_balanced = all(len(each.partitions) <= len(granted) + 1 for each in group.members)
         if not is_balanced and not self.has_reported:
             self.has_reported = True

@@ -16,7 +16,7 @@ from cursus_consumer._cli.status import Progress
 
 def run(args: Arguments) -> None:
     """Read as a member of `--group`, or else with manually assigned partitions."""
-    # `Progress` reports outages sooner than this logger, and also their end.
+    # Disable the library's outage warnings: `Progress` reports outages sooner, and also reports the recovery.
     logging.getLogger("cursus_consumer.outage").disabled = True
     configured = settings(args, args.group)
     if args.group and args.start:
@@ -26,10 +26,10 @@ def run(args: Arguments) -> None:
 
 
 def explain_ignored_start(args: Arguments) -> None:
-    """Report it if the group's committed offsets override `--from`."""
+    """Print a notice if the group has committed offsets, which take precedence over `--from`."""
     admin = open_admin(args, args.group)
     group = admin.configured_group()
-    # The group may be new. The join reports any other rejection.
+    # The lookup fails if the group does not exist yet. Any other broker error is reported when the consumer joins.
     with suppress(BrokerResponseError):
         if any(admin.committed(group, args.topic)):
             report(f"group {group} resumes at its committed offsets: --from applies only to partitions without one.")
@@ -49,7 +49,7 @@ def read(consumer: Consumer, args: Arguments, position: str) -> None:
     try:
         while args.count is None or printed < args.count:
             progress.update(printed, completion.remaining() if completion else None)
-            # After a rebalance, the new owner reads and commits these records.
+            # Ignore rebalances: the new owner of a revoked partition reads and commits its uncommitted records.
             with suppress(RebalancingError):
                 batch = consumer.poll(0.5, max_records=None if args.count is None else args.count - printed)
                 if batch:
@@ -57,7 +57,7 @@ def read(consumer: Consumer, args: Arguments, position: str) -> None:
                         progress.clear()
                     write(batch, args.format, terminal)
                     printed += len(batch)
-                    # A cooperative rebalance during the write may have revoked only some of the partitions.
+                    # A cooperative rebalance during the write may have revoked some partitions. Commit the others.
                     if args.group and (owned := batch.owned()):
                         pending = consumer.commit_async(owned)
                 if completion and printed != args.count and completion.is_reached(is_idle=not batch):

@@ -18,7 +18,7 @@ CLEAR_SCREEN = "\x1b[H\x1b[J"
 
 @dataclass(frozen=True)
 class Snapshot:
-    """A group's progress at one time."""
+    """A group's committed offsets, lag and member count at one point in time."""
 
     partitions: dict[TopicPartition, PartitionDescription]
     members: int

@@ -12,7 +12,7 @@ ERASE_LINE = "\r\x1b[K"
 
 
 class CommandError(Exception):
-    """A failure whose message is printed as it is, with exit status 1."""
+    """A failure that the command prints without the exception's class name, before it exits with status 1."""
 
 
 def escape(text: str) -> str:

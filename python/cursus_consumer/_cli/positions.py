@@ -11,7 +11,7 @@ Offsets = dict[TopicPartition, int]
 
 
 def select(partitions: Collection[TopicPartition], ranges: list[range]) -> list[TopicPartition]:
-    """Return those of a topic's partitions that are in the ranges, or all without ranges."""
+    """Return the partitions whose numbers are in `ranges`, or all partitions if `ranges` is empty."""
     for numbers in ranges:
         if numbers[-1] >= len(partitions):
             raise CommandError(f"there is no partition {numbers[-1]}: the topic has 0 to {len(partitions) - 1}")
@@ -41,7 +41,8 @@ def start_offsets(consumer: Consumer, args: Arguments, position: str) -> Offsets
 def tail_offsets(consumer: Consumer, begins: Offsets, ends: Offsets, count: int, timeout: float) -> Offsets:
     """Return the offset at which the last `count` records of each partition start.
 
-    Transaction markers, aborted records and compaction leave gaps between offsets, so this reads a growing window.
+    Transaction markers, aborted records and compaction leave gaps between offsets, so `end - count` may be too high.
+    This function reads ever larger ranges at the end of each log until it has found `count` records or read them all.
     """
     starts = dict(ends)
     searching = dict(ends) if count else {}

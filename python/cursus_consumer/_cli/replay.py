@@ -17,13 +17,13 @@ def run(args: Arguments, name: str) -> None:
         chosen = start_offsets(consumer, args, args.start) if args.start else {}
         begins = consumer.begin_offsets(consumer.partitions_for(args.topic, args.timeout), args.timeout)
         copied = copy_offsets(args, begins) if args.group else {}
-        # The ends come last, so that a running group's commits cannot overtake them.
+        # Look up the end offsets last. Otherwise a running source group could commit past them in the meantime.
         ends = consumer.end_offsets(begins, args.timeout)
     wanted = ends | copied | chosen
     starts = {each: min(max(begins[each], wanted[each]), ends[each]) for each in sorted(ends)}
     for each, start in starts.items():
         if start != wanted[each]:
-            report(f"offset {wanted[each]} is outside the log of {each}: it starts at {start}")
+            report(f"offset {wanted[each]} is outside the log of {each}: the new group starts at {start}")
     if args.dry_run:
         admin.check_new_group(group)
     else:

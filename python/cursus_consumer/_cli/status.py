@@ -7,7 +7,7 @@ from cursus_consumer import Consumer
 from cursus_consumer._cli.output import ERASE_LINE, report
 
 OUTAGE_SECONDS = 2.0
-"""Shorter failures, such as a reconnect, are not reported."""
+"""The seconds for which a failure must last to be reported. Shorter ones, such as a reconnect, are not."""
 
 
 class Outage:
@@ -17,13 +17,13 @@ class Outage:
         self.is_ongoing = False
 
     def begin(self, cause: object) -> None:
-        """Record a lasting failure."""
+        """Report the start of an outage, unless one is already ongoing."""
         if not self.is_ongoing:
             report(f"{time.strftime('%X')} outage, retrying: {cause}")
         self.is_ongoing = True
 
     def end(self) -> None:
-        """Record a success."""
+        """Report the recovery, if an outage was ongoing."""
         if self.is_ongoing:
             report(f"{time.strftime('%X')} recovered")
         self.is_ongoing = False
@@ -57,6 +57,6 @@ class Progress:
             print(ERASE_LINE + line, end="", file=sys.stderr, flush=True)
 
     def clear(self) -> None:
-        """Erase the line before other output."""
+        """Erase the progress line, so that other output can follow."""
         if self.shown:
             print(ERASE_LINE, end="", file=sys.stderr, flush=True)

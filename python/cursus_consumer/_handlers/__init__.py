@@ -1,4 +1,4 @@
-"""The public types of `run`. The engine schedules the handler calls, and the submodules make them."""
+"""The public types of `Consumer.run`. The Rust engine schedules the handler calls, and the submodules make them."""
 
 from contextvars import ContextVar
 from datetime import timedelta
@@ -15,11 +15,11 @@ class RunOptions(TypedDict, total=False):
     """The keyword arguments of `run` and `run_batches`. Times are in seconds."""
 
     concurrency: int
-    """The maximum number of calls at a time. Default: 16."""
+    """The maximum number of handler calls that run at the same time. Default: 16."""
     ordering: Literal["partition", "key", "none"]
-    """Which records are handled one at a time, in order. Default: those of a partition."""
+    """Which records are handled one at a time, in order: those of a partition (the default), of a key, or none."""
     max_retries: int
-    """How often a failed call is repeated. A retry delays only its own key or partition. Default: 0."""
+    """How many times a failed handler call is retried. A retry delays only its own key or partition. Default: 0."""
     retry_backoff: float | timedelta
     """The delay before the first retry. It doubles with each further one. Default: 0.1."""
     max_retry_backoff: float | timedelta
@@ -27,7 +27,7 @@ class RunOptions(TypedDict, total=False):
     handler_timeout: Timeout
     """The time after which a call is cancelled and fails with `TimedOutError`. Default: no limit."""
     max_pending: int
-    """The maximum number of records per partition that are scheduled but cannot be committed yet."""
+    """How many records handlers may run ahead in a partition, counted from its first unfinished record."""
 
 
 @final
@@ -46,13 +46,14 @@ class HandlerContext:
 
     @property
     def cancelled(self) -> bool:
-        """True if the call timed out, its partition was lost or the run has ended. Its result is then ignored."""
+        """True if the call timed out, its partition was lost or `run` has ended. The call's result is then ignored."""
         return self._job.cancelled
 
     def wait_cancelled(self, timeout: Timeout = None) -> bool:
         """Block until the call is cancelled or the timeout passes, and return `cancelled`.
 
-        Use it instead of `time.sleep` on a thread. A coroutine gets `asyncio.CancelledError` instead.
+        Use it instead of `time.sleep` in a handler that runs on a thread. An async handler does not need it, because it
+        is cancelled with `asyncio.CancelledError`.
         """
         return self._job.wait_cancelled(timeout)
 

@@ -1,4 +1,7 @@
-"""The checks and failure handling that runs on threads and on asyncio tasks share."""
+"""The checks and failure handling that `ThreadRun` and `TaskRun` share.
+
+A run is one call of `run` or `run_batches`. A job is a sequence of handler calls that one thread or task makes.
+"""
 
 import itertools
 from collections import deque
@@ -16,13 +19,14 @@ from cursus_consumer._typing import Timeout
 from cursus_consumer.errors import CursusError, HandlerFailedError
 
 CANCELLATION_TIMEOUT = 1.0
-"""How long an interrupted run waits for the calls that it cancels, in seconds."""
+"""How long an interrupted `run` call waits for the handler calls that it cancels, in seconds."""
 
 CallScope = Callable[[Any], AbstractContextManager[None]]
 call_scopes: "WeakKeyDictionary[BaseConsumer[Any, Any], CallScope]" = WeakKeyDictionary()
-"""For each instrumented consumer, a function of a record or batch whose result encloses the handler call."""
+"""For each traced consumer, a function from a record or batch to the context manager around its handler call."""
 
-# Not every iterator is lazy work: `lambda record: cursor.execute(…)` returns one.
+# The iterators that do their work only when consumed, so that a handler must not return one. Other iterators are
+# allowed: `lambda record: cursor.execute(…)` returns one after doing its work.
 _LAZY_ITERATORS = (map, filter, zip, enumerate, *(it for it in vars(itertools).values() if hasattr(it, "__next__")))
 _LAZY: dict[type, str] = {
     GeneratorType: "remove the yield, or use a for loop",
@@ -41,7 +45,10 @@ _SCALARS = frozenset({type(None), bool, int, float, str, bytes})
 
 
 class DeferredWork(BaseException):
-    """A function returned before doing its work. Not an `Exception`, so that `on_failure` cannot skip the record."""
+    """A handler or `on_failure` returned before doing its work, for example by returning an unawaited coroutine.
+
+    This is not an `Exception`, so it ends the run instead of reaching `on_failure`, which could skip the record.
+    """
 
 
 def _find_work(result: Any) -> list[Any]:
@@ -58,7 +65,7 @@ def _find_work(result: Any) -> list[Any]:
                 items.extend(item.values())
         elif isinstance(item, _DEFERRED_ITEMS) or hasattr(type(item), "add_done_callback"):
             found.append(item)
-            # An executor's future succeeds with a coroutine if its function was `async def`.
+            # Check a future's result too: if an executor ran an `async def` function, that is an unawaited coroutine.
             if isinstance(item, Future) and item.done() and not item.cancelled() and item.exception() is None:
                 items.append(item.result())
     return found
@@ -72,19 +79,22 @@ def _check_work(work: list[Any]) -> None:
         name = type(unfinished[0]).__name__
         raise DeferredWork(f"the handler or on_failure returned an unfinished {name}: complete it in the function")
     for future in work:
-        # asyncio's CancelledError would look like a cancellation of the call itself.
+        # `result()` would raise CancelledError, which would look like a cancellation of the handler call itself.
         if future.cancelled():
             raise RuntimeError("the handler or on_failure returned a cancelled future: let its work finish")
         future.result()
 
 
 def reject_deferred(result: Any) -> None:
-    """Raise `DeferredWork` if a function's result stands for work that may not have run, or a failed future's error."""
+    """Raise `DeferredWork` if a handler's result is or contains unfinished work, such as a coroutine or a generator.
+
+    If the result contains a future that has failed, raise that future's error.
+    """
     if type(result) in _SCALARS:
         return
     if isinstance(result, _DEFERRED_TYPES):
         remedy = next(remedy for kind, remedy in _DEFERRED.items() if isinstance(result, kind))
-        # This avoids a second report, that the coroutine was never awaited.
+        # Close the coroutine, or Python would also warn that it was never awaited.
         if isinstance(result, CoroutineType):
             result.close()
         raise DeferredWork(f"the handler or on_failure returned an unfinished {type(result).__name__}: {remedy}")
@@ -121,17 +131,17 @@ class BaseRun:
 
     @staticmethod
     def call_in_scope(scope: CallScope, handler: Callable[[Any], Any], item: Any) -> Any:
-        """Call the handler inside a scope, such as a span."""
+        """Call the handler inside the context manager that `scope` returns, such as a tracing span."""
         with scope(item):
             reject_deferred(handler(item))
 
     def fail(self, job: Job, cause: Exception) -> None:
-        """Keep the details for the run's `HandlerFailedError`."""
+        """Fail the run, and store the record or batch, the attempt and the cause for its `HandlerFailedError`."""
         self._failure = job.item, job.attempt, cause
         job.finish(False)
 
     def report_failed(self, job: Job, error: Exception, cause: Exception) -> None:
-        """Handle an error from `on_failure`, which was called for `cause`."""
+        """Handle `error`, which `on_failure` raised when it was called for the handler's error `cause`."""
         if error is not cause and error.__context__ is None:
             error.__context__ = cause
         job.finish(False)
@@ -139,13 +149,13 @@ class BaseRun:
             self.fail(job, error)
 
     def interrupt(self, job: Job, error: BaseException) -> None:
-        """Make the run raise an error, without retries, once the job is released."""
+        """Store an error for `run` to raise, without retrying the handler, after `job.release()`."""
         if self._interrupt is None and not job.cancelled:
             self._interrupt = TypeError(*error.args) if isinstance(error, DeferredWork) else error
 
     @contextmanager
     def worker_errors(self) -> Generator[None]:
-        """Complete or replace the engine's error with the one that a thread or task has kept."""
+        """Add the details stored by `fail` to a `HandlerFailedError`, or raise the error stored by `interrupt`."""
         try:
             yield
         except CursusError as error:
@@ -159,7 +169,7 @@ class BaseRun:
 
 
 def cause_of(job: Job, error: Exception | None) -> Exception:
-    """Return why the job's item failed, given the last error that its handler raised."""
+    """Return why the job's current record or batch failed: a timeout, or else `error`, the handler's last exception."""
     cause = job.timeout_error or error
     assert cause is not None, "an attempt fails by raising or by timing out"
     return cause

@@ -11,12 +11,13 @@ from cursus_consumer._handlers import current_job
 from cursus_consumer._handlers.base import CANCELLATION_TIMEOUT, BaseRun, CallScope, cause_of, reject_deferred
 from cursus_consumer._native import Job
 
-# Strong references, because the event loop keeps only weak ones and an abandoned task outlives its run.
+# Keeps handler tasks from being garbage collected. The event loop holds only weak references, and a task that ignores
+# its cancellation outlives the `run` call that started it.
 _all_tasks: set["asyncio.Task[None]"] = set()
 
 
 class TaskRun(BaseRun):
-    """A run of `AsyncConsumer`, with one task per job."""
+    """One `run` or `run_batches` call of `AsyncConsumer`. Each job (a sequence of handler calls) gets its own task."""
 
     async def run(self, next_event: Callable[[], Awaitable[Job | int | None]]) -> None:
         """Start and cancel tasks until the run ends. An event is a job to start or the id of one to cancel."""
@@ -39,13 +40,13 @@ class TaskRun(BaseRun):
                         uncancelled.pop(event).cancel()
         finally:
             self.runner.abort()
-            # The loop is closed if this coroutine is being garbage collected.
+            # Skip tasks whose event loop is closed, which happens if this coroutine is being garbage collected.
             if tasks := [task for task in uncancelled.values() if not task.get_loop().is_closed() and task.cancel()]:
                 await asyncio.wait(tasks, timeout=CANCELLATION_TIMEOUT)
 
     @staticmethod
     async def call_in_scope(scope: CallScope, handler: Callable[[Any], Any], item: Any) -> None:
-        """Keep the scope open until the handler's result has been awaited."""
+        """Call the handler inside `scope`, such as a tracing span, and await its result before leaving the scope."""
         with scope(item):
             await _complete(handler(item))
 
@@ -64,7 +65,7 @@ class TaskRun(BaseRun):
             try:
                 for item in job:
                     result = handler(item)
-                    # The usual case, without the cost of another coroutine.
+                    # Await a coroutine directly, which is the usual case, to avoid the cost of calling `_complete`.
                     if type(result) is CoroutineType:
                         result = await result
                     if result is not None:
@@ -97,7 +98,7 @@ async def _complete(result: object) -> None:
     """Await a function's result, and any awaitable that this returns in turn."""
     while isawaitable(result):
         awaited, result = result, await result
-        # Some connections and cursors return themselves.
+        # Awaiting some database connections and cursors returns the same object, which would loop forever.
         if result is awaited:
             return
     reject_deferred(result)
@@ -107,10 +108,13 @@ async def _as_failure(job: Job, error: Exception | asyncio.CancelledError) -> Ex
     """Convert a cancellation that the run did not cause, such as that of an awaited future, to an ordinary error."""
     if isinstance(error, Exception):
         return error
-    # At shutdown, all tasks are cancelled together. Let the run's own task abort, so that `on_failure` is not called.
+    # At event loop shutdown, all tasks are cancelled together. Yield once, so that the task in `run` can cancel the
+    # jobs first. Otherwise this cancellation would count as a failure and `on_failure` would be called.
     await asyncio.sleep(0)
     if job.cancelled:
         raise error
-    failure = RuntimeError("the call raised CancelledError, although the consumer had not cancelled it")
+    failure = RuntimeError(
+        "the handler or on_failure raised CancelledError, although the consumer had not cancelled it"
+    )
     failure.__cause__ = error
     return failure

@@ -13,16 +13,16 @@ from cursus_consumer._native import Job
 
 
 class ThreadRun(BaseRun):
-    """A run of `Consumer`. It starts threads on demand and reuses them."""
+    """One `run` or `run_batches` call of `Consumer`. It starts handler threads on demand and reuses them."""
 
     def check_function(self, name: str, function: object) -> None:
-        """Also reject coroutine functions."""
+        """Raise `TypeError` like the base class, and also for a coroutine function, which a thread cannot await."""
         super().check_function(name, function)
         if iscoroutinefunction(function):
             raise TypeError(f"{name} is a coroutine function, which Consumer cannot await: use AsyncConsumer")
 
     def run(self) -> None:
-        """Pass jobs to the threads until the run ends."""
+        """Pass jobs (sequences of handler calls) to the threads until the run ends."""
         queue: SimpleQueue[Job | None] = SimpleQueue()
         workers: list[_Worker] = []
         unfinished: set[Job] = set()
@@ -35,7 +35,7 @@ class ThreadRun(BaseRun):
                         workers[-1].start()
                     queue.put(job)
         finally:
-            # The engine has already waited for the calls that it cancelled.
+            # Do not wait for handler calls that are already cancelled, because the engine has waited for those.
             awaited = [worker for worker in workers if worker.is_alive() and not worker.is_cancelled()]
             self.runner.abort()
             for _ in workers:
@@ -45,7 +45,7 @@ class ThreadRun(BaseRun):
                 worker.join(deadline - time.monotonic())
 
     def work(self, job: Job) -> None:
-        """Make a job's calls on the current thread."""
+        """Call the handler for each of the job's records or batches on the current thread, and handle failures."""
         current_job.set(job)
         handler, last_error = self.handler, None
         while True:
