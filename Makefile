@@ -18,7 +18,7 @@ unexport MAKEFLAGS MFLAGS
 help: ## Show this list
 	@awk -F ':.*## ' '/^[a-z-]+:.*## / { printf "make %-16s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
 
-demo: dev $(VENV)/.demo ## Run a consumer group through failures; BROKERS=host:port TOPIC=name [GROUP=name] reads a real broker
+demo: dev $(VENV)/.demo ## Show a consumer group surviving rebalances and broker failures; with BROKERS=host:port TOPIC=name [GROUP=name], read from a real broker
 	@$(BIN)/python demo $(if $(BROKERS),--brokers '$(BROKERS)') $(if $(TOPIC),--topic '$(TOPIC)') \
 		$(if $(GROUP),--group '$(GROUP)') $(if $(filter 1,$(COMMIT)),--commit)
 

@@ -8,7 +8,7 @@ target/c/bench-poll: bench/poll.c c
 # WHAT=wire, groups and stuck need only the Rust binaries and the standard library.
 RUST_ONLY = $(filter wire groups stuck,$(WHAT))
 
-bench: $(if $(RUST_ONLY),,python node node/node_modules/.ready target/c/bench-poll $(VENV)/.test) ## Measure and chart throughput in each language; or WHAT=latency, start, memory, scaling, wire, groups, stuck
+bench: $(if $(RUST_ONLY),,python node node/node_modules/.ready target/c/bench-poll $(VENV)/.test) ## Measure and chart throughput in each language; WHAT=latency, start, memory, scaling, wire, groups or stuck runs bench/WHAT.py instead
 	cargo build --release --locked -p cursus-bench -p cursus-embedded
 	@$(if $(RUST_ONLY),,$(PIP) -r bench/requirements.txt)
 	$(if $(RUST_ONLY),$(PYTHON),$(BIN)/python) bench/$(or $(WHAT),throughput).py $(or $(ARGS),$(if $(WHAT),,--chart docs/throughput.svg))
@@ -38,26 +38,26 @@ deep: ## Run all of the long test suites; takes most of a day
 target/c/metrics: c/examples/metrics.c dev-c
 	@$(call CC_WITH_CURSUS,-pthread $<,$@)
 
-check-monitoring: dev target/c/metrics $(VENV)/.test $(PROMETHEUS) ## Scrape the examples with Prometheus and test the alert rules; CURSUS_BROKER_BIN=path
+check-monitoring: dev target/c/metrics $(VENV)/.test $(PROMETHEUS) ## Scrape the metrics examples with Prometheus and test the alert rules; CURSUS_BROKER_BIN=path names a real broker's executable
 	PATH="$$PATH:$(CURDIR)/target/prometheus/usr/bin" $(BIN)/python -m pytest -v -rP -p no:asyncio tests/monitoring $(ARGS)
 
-simulate: ## Run fault schedules on a simulated network and clock; SEEDS=10000, or SEED=n to trace one; ARGS=--help
+simulate: ## Run consumers through random faults on a simulated network and clock; SEEDS=10000 runs, or SEED=n to trace one; ARGS=--help lists options
 	cargo run --release --locked -p cursus-simulation -- $(if $(SEED),--seed $(SEED),--seeds $(or $(SEEDS),10000)) $(ARGS)
 
-explore: ## Check the state machines under every event order; takes minutes and 3 GB
+explore: ## Check the state machines under every event order; takes minutes and 3 GB of memory
 	cargo test --release --locked -p cursus-consumer -p cursus-assignment --lib -- --ignored --nocapture exploration interleavings
 
 pythons: dev wheel ## Test the portable wheels under every supported Python on this machine
 	@$(BIN)/python scripts/pythons.py target/wheel
 
-faults: ## Inject known bugs into a copy of the engine and check that tests catch them; FAULTS='name ...'
+faults: ## Inject known bugs into a copy of the engine and check that tests catch them; FAULTS='name ...' selects patches from tests/faults
 	@$(PYTHON) scripts/faults.py $(FAULTS)
 
 sanitize: c $(VENV)/.test ## Run the C tests under sanitizers and valgrind, and with clang; installs those tools
 	c/tests/sanitize.sh
 
 # The corpus starts from recorded broker traffic and is kept in target/fuzz. Failing inputs go to tests/fuzzing/found, which the tests replay.
-fuzz: target/tools/bin/cargo-fuzz ## Fuzz the parsers and the C API; SECONDS=60 each, FUZZ='replies requests settings c'; needs nightly Rust
+fuzz: target/tools/bin/cargo-fuzz ## Fuzz the parsers and the C API; SECONDS=60 per target, FUZZ='replies requests settings c' selects targets; needs nightly Rust
 	mkdir -p tests/fuzzing/found && cargo run --quiet --locked -p cursus-fuzzing --bin seeds target/fuzz/seeds
 	export CARGO_PROFILE_RELEASE_LTO=off PATH="$(CURDIR)/target/tools/bin:$$PATH" && \
 	for target in $(or $(FUZZ),replies requests settings c); do \
@@ -73,7 +73,7 @@ soak: ## Run three consumers with a fault every 20 s, checking for lost records 
 # mean that mutants survived. Select a subset with -F: --shard would select different mutants in the second pass.
 MUTANTS := ulimit -v 12000000; PATH="$(CURDIR)/target/tools/bin:$$PATH" cargo mutants --output target/mutants
 
-mutants: target/tools/bin/cargo-mutants ## Run mutation tests on group, offset and delivery code; takes hours; ARGS='-F pattern'
+mutants: target/tools/bin/cargo-mutants ## Run mutation tests on group, offset and delivery code; takes hours; ARGS='-F pattern' selects mutants
 	@rm -rf target/mutants && mkdir -p target/mutants
 	$(MUTANTS) --timeout 20 $(ARGS) -- --lib -- --skip in_every_order || [ $$? -eq 2 -o $$? -eq 3 ]
 	export RUST_TEST_THREADS=24 CURSUS_TEST_MODE=streaming && \

@@ -30,7 +30,7 @@ lint-c: dev-c $(VENV)/.lint
 	$(BIN)/python scripts/check_abi.py
 	@$(BIN)/clang-format --dry-run --Werror $(C_FILES)
 
-lint-api: dev-node $(VENV)/.lint ## Check that the released Rust, Python and TypeScript APIs are still there
+lint-api: dev-node $(VENV)/.lint ## Check that the Rust, Python and TypeScript APIs are backward compatible with the released ones
 	$(BIN)/python scripts/check_api.py
 
 audit: $(VENV)/pyvenv.cfg node/node_modules/.ready target/tools/bin/cargo-deny ## Check dependencies for vulnerabilities, licences, duplicates and sources

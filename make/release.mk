@@ -27,7 +27,7 @@ c: ## Build the optimised C libraries and install them into target/c
 	@$(call INSTALL_C_LOCALLY,target/release)
 
 # Builds only if the libraries are missing, because under sudo there may be no Rust.
-install: target/release/libcursus_consumer_c.a ## Install the output of `make c`; PREFIX=/usr/local LIBDIR=lib DESTDIR=
+install: target/release/libcursus_consumer_c.a ## Install the C libraries and headers that `make c` builds; PREFIX=/usr/local LIBDIR=lib DESTDIR=
 	@$(call INSTALL_C,target/release,$(or $(PREFIX),/usr/local),$(LIBDIR),$(DESTDIR))
 
 target/release/libcursus_consumer_c.a:
@@ -36,7 +36,7 @@ target/release/libcursus_consumer_c.a:
 wheel: $(VENV)/.dist ## Build portable wheels for this architecture in target/wheel; LIBC=musl for Alpine
 	$(BIN)/python scripts/dist.py --wheels-only $(if $(filter musl,$(LIBC)),$(subst -gnu,-musl,$(HOST)),$(HOST))
 
-dist: $(VENV)/.dist $(NODE_TOOLS) ## Build all release artifacts and their checksums in target/dist; TARGETS='triple ...'
+dist: $(VENV)/.dist $(NODE_TOOLS) ## Build all release artifacts and their checksums in target/dist; TARGETS='triple ...' selects Rust targets
 	$(BIN)/python scripts/dist.py $(TARGETS)
 
 check-install: dev-python dist $(VENV)/.test ## Install every package outside the checkout, from git and from target/dist, and run a consumer

@@ -35,7 +35,7 @@ node/node_modules/.ready: node/package-lock.json
 NODE_TOOLS := $(if $(filter tools test% lint% docs%,$(MAKECMDGOALS)),node/)node_modules/.ready
 
 .PHONY: tools
-tools: $(VENV)/.lint $(NODE_TOOLS) ## Install the tools of the tests and linters
+tools: $(VENV)/.lint $(NODE_TOOLS) ## Install the Python and Node tools that the tests and linters need
 
 target/node/%/node_modules/node/bin/node:
 	mkdir -p target/node/$* && cd target/node/$* && echo '{"private": true}' >package.json && npm install $(NPM_FLAGS) node@$*
