@@ -11,7 +11,7 @@ import sys
 
 
 def main() -> int:
-    # These imports are slow, so they run inside the handler for KeyboardInterrupt.
+    # These imports are slow. Doing them here means that Ctrl-C during them is caught below, without a traceback.
     import real
     import scenario
 
@@ -19,7 +19,7 @@ def main() -> int:
     parser.add_argument("--brokers", help="host:port[,host:port]: read from a real cluster")
     parser.add_argument("--topic", help="the topic to read from the real cluster")
     parser.add_argument("--group", help="join this group and commit offsets, after confirmation")
-    parser.add_argument("--commit", action="store_true", help="skip the confirmation")
+    parser.add_argument("--commit", action="store_true", help="with --group, do not ask for confirmation")
     parser.add_argument("--records", type=int, default=200_000, help="the number of records in the embedded topic")
     options = parser.parse_args()
     if options.brokers and options.topic:

@@ -28,7 +28,7 @@ NODE = ["node", str(HERE / "worker.mjs")]
 C = [str(HERE.parent / "target/c/demo-worker")]
 
 Event = dict[str, Any]
-#: The workers' events. None signals Ctrl-C.
+#: The queue of JSON events that the consumer processes print. None signals Ctrl-C.
 Events = queue.SimpleQueue[tuple["Worker", Event] | None]
 
 
@@ -119,7 +119,7 @@ class Scenario:
         old = self.cluster.coordinator(GROUP)
         new = (old + 1) % 3
         self.cluster.move_coordinator(GROUP, new)
-        log(f"[bold]The group's coordinator moves[/bold] from broker {old} to broker {new}. The members follow it.")
+        log(f"[bold]The group's coordinator moves[/bold] from broker {old} to broker {new}. The members reconnect.")
 
     def leader_dies(self) -> None:
         coordinator = self.cluster.coordinator(GROUP)
@@ -127,7 +127,7 @@ class Scenario:
         dead = next(broker for broker in leaders if broker != coordinator)
         lost = [partition for partition, leader in enumerate(leaders) if leader == dead]
         self.cluster.kill_broker(dead)
-        log(f"[bold]Broker {dead} dies.[/bold] It led partitions {lost}; the others elect new leaders for them.")
+        log(f"[bold]Broker {dead} dies.[/bold] It led partitions {lost}; the other brokers elect new leaders.")
 
     def on(self, worker: Worker, event: Event) -> None:
         kind = event["event"]
@@ -141,12 +141,12 @@ class Scenario:
                 log(f"  the {worker.name} consumer reads partitions {event['partitions']}")
         elif kind == "rebalanced":
             self.rebalance_seen |= worker.name == "Python"
-            log(f"  the {worker.name} consumer hands over partitions {event['partitions']}")
+            log(f"  the {worker.name} consumer releases revoked partitions {event['partitions']}")
         elif kind == "refused":
             records, partitions = event["records"], event["partitions"]
             log(
-                f"  the {worker.name} consumer commits {records} records of revoked partitions {partitions}: "
-                "rejected locally, nothing was sent"
+                f"  the {worker.name} consumer tries to commit {records} records of revoked partitions {partitions}: "
+                "the client rejects the commit without sending it"
             )
         elif kind == "ended":
             raise SystemExit(f"the {worker.name} consumer process ended with exit code {event['code']}")
@@ -161,7 +161,9 @@ class Scenario:
         deadline = time.monotonic() + TIMEOUT
         while self.counts.distinct < self.records:
             if time.monotonic() > deadline:
-                raise SystemExit(f"after {TIMEOUT:.0f} s only {self.counts.distinct:,} of {self.records:,} were read")
+                raise SystemExit(
+                    f"timed out after {TIMEOUT:.0f} s with {self.counts.distinct:,} of {self.records:,} records read"
+                )
             while self.stages and self.counts.distinct >= self.stages[0][0] * self.records:
                 self.stages.pop(0)[1]()
             try:
@@ -173,7 +175,7 @@ class Scenario:
 
     def close(self) -> bool:
         """Close the workers. Returns True if all of them exited with status 0."""
-        log("All records are read. [bold]All consumers close:[/bold] they commit, leave the group, and end.")
+        log("All records are read. [bold]All consumers close:[/bold] they commit, leave the group, and exit.")
         for worker in self.workers:
             worker.close()
         codes: dict[str, int] = {}
@@ -213,7 +215,7 @@ class Scenario:
 
 
 def run(records: int) -> int:
-    log("[bold]Three brokers start[/bold] in this process: the embedded cluster, on Wire v2.")
+    log("[bold]Three brokers start[/bold] in this process: the embedded test cluster, with wire protocol version 2.")
     with EmbeddedCluster(brokers=3, wire_version=2, cooperative_groups=True, leader_election_ms=800) as cluster:
         cluster.create_topic(TOPIC, PARTITIONS)
         cluster.fill(TOPIC, records, 100)

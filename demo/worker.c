@@ -32,7 +32,7 @@ static void emit_partitions(const char *event, const cursus_partition_t *partiti
   puts("]}");
 }
 
-/* Reports the whole assignment, because a cooperative rebalance passes only the added partitions. */
+/* Reports the whole assignment, because in a cooperative group the callback gets only the added partitions. */
 static void assigned(const cursus_partition_t *partitions, size_t count, void *consumer) {
   cursus_partitions_t *list;
   cursus_error_free(cursus_consumer_assignment(consumer, &list));
