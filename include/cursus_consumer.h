@@ -16,7 +16,7 @@
 
 /**
  * The absence of an offset. In a result, it means that there is no committed offset or position. In
- * an assignment, it selects "auto_offset_reset".
+ * `cursus_consumer_assign`, it makes the partition start according to "auto_offset_reset".
  */
 #define CURSUS_NO_OFFSET UINT64_MAX
 
@@ -52,13 +52,13 @@ typedef enum {
   /** The partitions were revoked, or a rebalance is in progress. Poll again. */
   CURSUS_ERR_REBALANCING = 5,
   /**
-   * The call timed out. A timed-out commit was not sent; a timed-out start continues in the
-   * background.
+   * The call timed out. If it was a commit, the commit was not sent. If it was `start`, the
+   * consumer keeps starting in the background.
    */
   CURSUS_ERR_TIMED_OUT = 6,
   /**
-   * This commit, or an earlier one of the same offsets, was sent but not confirmed. Any part may
-   * have been applied.
+   * This commit, or an earlier one of the same offsets, was sent but not confirmed. The broker may
+   * have stored all, some or none of the offsets.
    */
   CURSUS_ERR_COMMIT_OUTCOME_UNKNOWN = 7,
   /** An offset is below the committed offset. The commit was rejected. */
@@ -67,7 +67,10 @@ typedef enum {
   CURSUS_ERR_UNREACHABLE = 9,
   /** Every reachable broker reports that the topic does not exist. */
   CURSUS_ERR_UNKNOWN_TOPIC = 10,
-  /** The group has other topics or another protocol, or is required to exist and does not. */
+  /**
+   * The group reads other topics or uses another group protocol than this consumer, or
+   * `require_existing_group` is set and the group does not exist.
+   */
   CURSUS_ERR_GROUP_TOPIC_MISMATCH = 11,
   /** The broker requires credentials, or rejected the configured ones. */
   CURSUS_ERR_AUTHENTICATION = 12,
@@ -118,8 +121,8 @@ typedef enum {
 typedef struct cursus_batch_t cursus_batch_t;
 
 /**
- * One call of a handler or failure callback. It is valid until that call returns, and any thread
- * may use it until then.
+ * The context of one invocation of a handler or failure callback. Any thread may use it until that
+ * invocation returns.
  */
 typedef struct cursus_call_t cursus_call_t;
 
@@ -128,7 +131,7 @@ typedef struct cursus_call_t cursus_call_t;
  *
  * All functions except `cursus_consumer_free` are thread-safe. With "enable_auto_commit", poll from
  * one thread only, because each poll marks the previous batch as processed. The consumer connects
- * on the first start, poll, assign or broker query.
+ * on the first call that starts it, polls, assigns partitions or queries a broker.
  *
  * Timeouts are in milliseconds: 0 returns immediately and `CURSUS_WAIT_FOREVER` blocks
  * indefinitely. Functions that may block are documented as such.
@@ -146,8 +149,8 @@ typedef struct cursus_consumer_t cursus_consumer_t;
 typedef struct cursus_error_t cursus_error_t;
 
 /**
- * A group membership, which a transactional offset commit needs. The caller must free it. Strings
- * returned by the accessors are valid until then.
+ * A consumer's group id, member id and generation, which a transactional offset commit needs. The
+ * caller must free it. Strings returned by the accessors are valid until then.
  */
 typedef struct cursus_group_metadata_t cursus_group_metadata_t;
 
@@ -172,7 +175,8 @@ typedef struct cursus_histogram_t cursus_histogram_t;
  *
  * With "enable_auto_commit", requesting the next record marks the previous one as processed. If the
  * iteration is freed early, the next iteration or poll redelivers its current record. Only one
- * iteration can be active in this mode, and a superseded one fails with `CURSUS_ERR_INVALID_STATE`.
+ * iteration can be active in this mode: once a newer one is in use, the older one fails with
+ * `CURSUS_ERR_INVALID_STATE`.
  *
  * An iteration keeps its consumer alive, even after `cursus_consumer_free`.
  */
@@ -187,12 +191,16 @@ typedef struct cursus_partition_stats_t cursus_partition_stats_t;
 /** An immutable list of partitions. The caller must free it. */
 typedef struct cursus_partitions_t cursus_partitions_t;
 
-/** The options of a run. `cursus_run_new` copies them and reports invalid values. */
+/**
+ * The options for running handlers: concurrency, ordering, retries and timeouts. `cursus_run_new`
+ * copies them and reports invalid values.
+ */
 typedef struct cursus_run_options_t cursus_run_options_t;
 
 /**
- * A run of handlers. It starts no threads: each thread that calls `cursus_run_work` executes one
- * handler at a time.
+ * A run: a processing loop that passes a consumer's records to a handler, retries failures and
+ * commits. It starts no threads: each thread that calls `cursus_run_work` executes one handler at a
+ * time.
  *
  * A partition is committed up to its first unfinished record. Polls fail until the run has ended. A
  * run keeps its consumer alive, even after `cursus_consumer_free`.
@@ -231,7 +239,7 @@ typedef struct {
   uint64_t offset;
   /** The key. The protocol does not distinguish an empty key from a missing one. */
   cursus_bytes_t key;
-  /** The value. */
+  /** The record's value (its payload). */
   cursus_bytes_t value;
 } cursus_record_t;
 
@@ -244,14 +252,17 @@ typedef struct {
   const char *topic;
   /** The partition's number, from 0. */
   uint32_t partition;
-  /** The offset, or the lag for `cursus_consumer_lag`. Functions that need no offset ignore it. */
+  /**
+   * The offset or, in the result of `cursus_consumer_lag`, the lag. Functions that need no offset
+   * ignore this field.
+   */
   uint64_t offset;
 } cursus_partition_t;
 
 /**
- * The completion callback of an asynchronous commit. `error` is NULL on success, or the error that
- * `cursus_consumer_commit` would have returned, and is valid during the call. `user_data` must stay
- * valid until the callback has run.
+ * The completion callback of an asynchronous commit. `error` is NULL on success. Otherwise it is
+ * the error that `cursus_consumer_commit` would have returned, and is valid until the callback
+ * returns. `user_data` must stay valid until the callback has run.
  *
  * The callback must not poll, iterate or free the consumer. It may call any other function.
  */
@@ -270,8 +281,8 @@ typedef struct {
 /** A group's progress in one partition. Valid until its `cursus_group_t` is freed. */
 typedef struct {
   /**
-   * The partition and its committed offset, or `CURSUS_NO_OFFSET` if there is none. The broker does
-   * not distinguish that from a committed offset of 0.
+   * The partition, with its committed offset in `offset`. That is `CURSUS_NO_OFFSET` if nothing was
+   * committed, which the broker does not distinguish from a committed offset of 0.
    */
   cursus_partition_t partition;
   /** The member that owns the partition, or NULL if it is unassigned. */
@@ -295,8 +306,8 @@ typedef void (*cursus_rebalance_callback_t)(const cursus_partition_t *partitions
                                             void *user_data);
 
 /**
- * A handler for one record, which is valid during the call. Return true if it was processed, or
- * else false or `cursus_call_fail`.
+ * A handler for one record, which is valid until the handler returns. Return true if the record was
+ * processed. To report a failure, return false or the result of `cursus_call_fail`.
  *
  * The handler must not poll, iterate, call `cursus_run_work`, or free the run or the consumer.
  */
@@ -305,9 +316,10 @@ typedef bool (*cursus_record_handler_t)(const cursus_record_t *record,
                                         void *user_data);
 
 /**
- * A callback for a record or batch whose last attempt has failed. Return true to commit it and
- * continue, or false to end the run. The arguments are valid during the call, and the restrictions
- * of a handler apply.
+ * A callback for a record or batch on which the handler's last attempt has failed. Return true to
+ * commit the records and continue, or false to end the run. The arguments are valid until the
+ * callback returns. Like a handler, it must not poll, iterate, call `cursus_run_work`, or free the
+ * run or the consumer.
  *
  * `cause` is `CURSUS_ERR_TIMED_OUT` after a handler timeout, and otherwise has the message from
  * `cursus_call_fail`.
@@ -325,7 +337,7 @@ typedef bool (*cursus_batch_handler_t)(const cursus_batch_t *batch,
                                        cursus_call_t *call,
                                        void *user_data);
 
-/** Frees the payload of `cursus_call_fail_with`. */
+/** A function that frees the `payload` that was passed to `cursus_call_fail_with`. */
 typedef void (*cursus_free_payload_t)(void *payload);
 
 /**
@@ -391,8 +403,8 @@ void cursus_settings_set_group_id(cursus_settings_t *settings,
 
 /**
  * The name of each topic's group when reading several topics, such as `{group}.{topic}`. The
- * placeholders stand for `group_id` and the topic. Each group has its own offsets. The template
- * also applies to a single topic.
+ * placeholders stand for `group_id` and the topic. Each group has its own offsets. If it is set,
+ * the template is applied even if the consumer reads only one topic.
  *
  * Not set by default.
  */
@@ -401,12 +413,12 @@ void cursus_settings_set_group_template(cursus_settings_t *settings,
 
 /**
  * The kind of group. `classic`: one topic, and every rebalance revokes all partitions.
- * `cooperative`: one topic, and only moved partitions are revoked; it converts the group
- * permanently. `multi_topic`: a fixed set of topics; it registers the group permanently, which
- * blocks deleting them. `subscription`: changing topics; only the embedded cluster has it. `auto`
- * joins an existing group of any kind, and never converts or registers one. It creates a classic
- * group, or a subscription group if the brokers offer that and `subscribe` was called before
- * starting.
+ * `cooperative`: one topic, and only moved partitions are revoked; joining makes the group
+ * cooperative permanently. `multi_topic`: a fixed set of topics; joining registers the group
+ * permanently, after which its topics cannot be deleted. `subscription`: topics that can change;
+ * only the embedded test cluster supports it. `auto` joins an existing group of any kind, and never
+ * converts or registers one. If the group does not exist, `auto` creates a classic group, or a
+ * subscription group if the brokers offer that and `subscribe` was called before starting.
  *
  * One of auto, classic, subscription, cooperative, multi_topic. Default: auto.
  */
@@ -414,8 +426,8 @@ void cursus_settings_set_group_protocol(cursus_settings_t *settings,
                                         const char *value);
 
 /**
- * The prefix of the member id. The consumer appends a random suffix, because the broker's suffix
- * can collide.
+ * The prefix of the member id. The consumer appends a random suffix, because the suffix that the
+ * broker adds can be the same for two members.
  *
  * Default: consumer.
  */
@@ -697,10 +709,11 @@ void cursus_settings_set_wire_version(cursus_settings_t *settings,
                                       const char *value);
 
 /**
- * How records become committed. `auto`: each poll or loop step marks the previous records as
- * processed. `manual`: only `commit` commits. `ack`: only records passed to `ack` are ever
- * committed, periodically, at close and by `commit`. If unset, `enable_auto_commit` decides, and
- * without auto-commit the first `ack` limits `commit()` to acknowledged records.
+ * How offsets are committed. `auto`: each poll or loop iteration marks the previously returned
+ * records as processed. `manual`: offsets are committed only when the application calls `commit`.
+ * `ack`: only records passed to `ack` are ever committed, periodically, at close and by `commit`.
+ * If unset, `enable_auto_commit` decides. If that is false, `commit()` commits only acknowledged
+ * records once `ack` has been called.
  *
  * One of auto, manual, ack. Not set by default.
  */
@@ -765,8 +778,8 @@ const char *cursus_state_name(uint32_t state);
 cursus_error_t *cursus_consumer_fatal_error(cursus_consumer_t *consumer);
 
 /**
- * Join the group and wait for the first assignment, which may be empty. May block. Optional,
- * because the first poll also joins.
+ * Join the group and wait for the first assignment, which may be empty. May block. Calling this is
+ * optional, because the first poll also joins the group.
  *
  * Fails with `CURSUS_ERR_UNREACHABLE` if no broker or coordinator is reached before the timeout.
  * The consumer keeps retrying in the background, and you can call this function again.
@@ -781,7 +794,7 @@ cursus_error_t *cursus_consumer_start(cursus_consumer_t *consumer,
  * it, even if it is empty. On failure, `*batch` is NULL.
  *
  * With "enable_auto_commit", this call marks the previous batch as processed, even if your code
- * failed on it. In that case, seek back first.
+ * failed to process it. To receive those records again, seek back before you poll.
  *
  * Fails with `CURSUS_ERR_REBALANCING` once after each rebalance, and with
  * `CURSUS_ERR_MAX_POLL_INTERVAL` once if polls were more than "max_poll_interval_ms" apart. Poll
@@ -801,10 +814,11 @@ cursus_error_t *cursus_consumer_poll_up_to(cursus_consumer_t *consumer,
 /**
  * Start a graceful stop and return immediately. This is the only async-signal-safe function.
  *
- * The consumer delivers no more records, and waits for running handlers, for the next poll or
- * iteration step, and for outstanding acknowledgements. Then it commits, leaves the group and
- * closes: runs and iterations end normally, and a poll fails with `CURSUS_ERR_CLOSED`. Call
- * `cursus_consumer_close` after that to wait for the end.
+ * The consumer delivers no more records. It waits until running handlers return, until the
+ * application polls or iterates again, which shows that it has finished the previous records, and
+ * until outstanding acknowledgements arrive. Then it commits, leaves the group and closes:
+ * `cursus_run_work` and iterations end normally, and a poll fails with `CURSUS_ERR_CLOSED`. After
+ * that, call `cursus_consumer_close` to wait until the consumer is closed.
  *
  * Work that is unfinished after three quarters of `timeout_ms` is cancelled and not committed. A
  * later call can only shorten the timeout. Returns false, and does nothing, for NULL, for an
@@ -862,9 +876,10 @@ cursus_error_t *cursus_batch_slice(const cursus_batch_t *batch,
                                    cursus_batch_t **slice);
 
 /**
- * Create a batch of the records at the given indices, in that order. Committing it commits each
- * partition up to its highest offset. The caller must free it. Fails with
- * `CURSUS_ERR_INVALID_ARGUMENT` if an index is out of range.
+ * Create a batch of the records at the given indices, in that order. Committing the new batch
+ * commits each partition up to the highest selected offset, including any records that were left
+ * out before it. The caller must free the new batch. Fails with `CURSUS_ERR_INVALID_ARGUMENT` if an
+ * index is out of range.
  */
 cursus_error_t *cursus_batch_select(const cursus_batch_t *batch,
                                     const size_t *places,
@@ -880,8 +895,8 @@ cursus_error_t *cursus_batch_join(const cursus_batch_t *const *batches,
                                   cursus_batch_t **joined);
 
 /**
- * Copy the records into their own memory. The copy can be committed like the original. The caller
- * must free it.
+ * Copy a batch's records into newly allocated memory. The copy can be committed like the original.
+ * The caller must free the copy.
  *
  * Use this to retain a few records for a long time, because a batch keeps whole fetch responses in
  * memory.
@@ -895,7 +910,10 @@ cursus_error_t *cursus_batch_detach(const cursus_batch_t *batch,
  */
 cursus_batch_t *cursus_batch_copy(const cursus_batch_t *batch);
 
-/** Free a batch. The record data is released with its last handle. NULL is allowed. */
+/**
+ * Free a batch. The record data is released when the last batch that shares it is freed. NULL is
+ * allowed.
+ */
 void cursus_batch_free(cursus_batch_t *batch);
 
 /**
@@ -1042,13 +1060,13 @@ bool cursus_record_event_id(const cursus_batch_t *batch, size_t i, cursus_bytes_
 bool cursus_record_payload_digest(const cursus_batch_t *batch, size_t i, cursus_bytes_t *value);
 
 /**
- * Commit a batch: each partition up to its last record. Blocks until the coordinator acknowledges
- * the commit.
+ * Commit a batch: for each partition, the offset after its last record in the batch. Blocks until
+ * the coordinator acknowledges the commit.
  *
  * A commit is atomic for up to 1,024 partitions of one topic, or 64 in a cooperative group.
  *
  * Fails with `CURSUS_ERR_REBALANCING`, without sending anything, if a partition was revoked after
- * it was read; `CURSUS_ERR_OFFSET_REGRESSION` for an offset below the committed one;
+ * its records were read; `CURSUS_ERR_OFFSET_REGRESSION` for an offset below the committed one;
  * `CURSUS_ERR_INVALID_ARGUMENT` for a batch of another consumer; `CURSUS_ERR_TIMED_OUT` if the
  * commit timed out before it was sent; `CURSUS_ERR_COMMIT_OUTCOME_UNKNOWN` if it timed out after it
  * was sent.
@@ -1065,8 +1083,9 @@ cursus_error_t *cursus_consumer_commit_all(cursus_consumer_t *consumer,
                                            int64_t timeout_ms);
 
 /**
- * Commit the next offset to read for each partition. May block. Fails like
- * `cursus_consumer_commit`, and also for an offset that was not read.
+ * Commit the given offsets. Each is the next offset to read from its partition. May block. Fails
+ * like `cursus_consumer_commit`, and also for an offset beyond the records that this consumer has
+ * read.
  */
 cursus_error_t *cursus_consumer_commit_offsets(cursus_consumer_t *consumer,
                                                const cursus_partition_t *partitions,
@@ -1077,9 +1096,9 @@ cursus_error_t *cursus_consumer_commit_offsets(cursus_consumer_t *consumer,
  * Start committing a batch without blocking. The batch may be freed immediately. A commit that
  * cannot be sent within `timeout_ms` is cancelled, and close waits for commits in flight.
  *
- * Poll, dispatch or close calls `callback` once with the result. It may be NULL. Errors that are
- * detected locally, such as a revoked partition or a batch of another consumer, are returned
- * immediately, and `callback` is then not called.
+ * Poll, dispatch or close calls `callback` once with the result. `callback` may be NULL. Errors
+ * that are detected locally, such as a revoked partition or a batch of another consumer, are
+ * returned immediately, and `callback` is then not called.
  */
 cursus_error_t *cursus_consumer_commit_async(cursus_consumer_t *consumer,
                                              const cursus_batch_t *batch,
@@ -1093,7 +1112,10 @@ cursus_error_t *cursus_consumer_commit_all_async(cursus_consumer_t *consumer,
                                                  cursus_commit_callback_t callback,
                                                  void *user_data);
 
-/** Start committing offsets. Otherwise like `cursus_consumer_commit_async`. */
+/**
+ * Start committing the given offsets without blocking. Otherwise like
+ * `cursus_consumer_commit_async`.
+ */
 cursus_error_t *cursus_consumer_commit_offsets_async(cursus_consumer_t *consumer,
                                                      const cursus_partition_t *partitions,
                                                      size_t count,
@@ -1102,8 +1124,8 @@ cursus_error_t *cursus_consumer_commit_offsets_async(cursus_consumer_t *consumer
                                                      void *user_data);
 
 /**
- * Create a batch of the records that can still be committed, because their partitions have not been
- * revoked. The caller must free it.
+ * Create a batch of those records of `batch` that can still be committed, because their partitions
+ * have not been revoked. The caller must free it.
  */
 cursus_error_t *cursus_consumer_owned(cursus_consumer_t *consumer,
                                       const cursus_batch_t *batch,
@@ -1125,8 +1147,8 @@ cursus_error_t *cursus_consumer_ack(cursus_consumer_t *consumer,
                                     size_t i);
 
 /**
- * Acknowledge every record of a batch, as `cursus_consumer_ack` does for one. After an error, none
- * is acknowledged.
+ * Acknowledge every record of a batch, as `cursus_consumer_ack` does for one. If this fails, no
+ * record is acknowledged.
  */
 cursus_error_t *cursus_consumer_ack_batch(cursus_consumer_t *consumer,
                                           const cursus_batch_t *batch);
@@ -1135,16 +1157,16 @@ cursus_error_t *cursus_consumer_ack_batch(cursus_consumer_t *consumer,
  * Redeliver the failed record `i` and all later records of the batch that it was polled in, in
  * every partition.
  *
- * Stop processing the batch afterwards. This works in every commit mode. It has no effect on a
- * revoked partition, and cannot undo a commit.
+ * Stop processing the batch afterwards. This function works in every commit mode. It has no effect
+ * on a revoked partition, and cannot undo a commit.
  */
 cursus_error_t *cursus_consumer_nack(cursus_consumer_t *consumer,
                                      const cursus_batch_t *batch,
                                      size_t i);
 
 /**
- * Redeliver a whole batch: each partition restarts at its first record in it. Otherwise like
- * `cursus_consumer_nack`.
+ * Redeliver a whole batch: each partition is rewound to its first record in the batch. Otherwise
+ * like `cursus_consumer_nack`.
  */
 cursus_error_t *cursus_consumer_nack_batch(cursus_consumer_t *consumer,
                                            const cursus_batch_t *batch);
@@ -1154,7 +1176,7 @@ cursus_error_t *cursus_consumer_nack_batch(cursus_consumer_t *consumer,
  * one. `topic` may be NULL if the consumer has one topic.
  *
  * Prefetched records are discarded. After a seek below the committed offset, automatic commits
- * resume once the position passes it. A rebalance resets the position. Fails with
+ * resume once the position passes the committed offset. A rebalance resets the position. Fails with
  * `CURSUS_ERR_INVALID_STATE` if the partition is not assigned, and with `CURSUS_ERR_REBALANCING` if
  * it was just revoked.
  */
@@ -1188,16 +1210,16 @@ cursus_error_t *cursus_consumer_seek_to_end(cursus_consumer_t *consumer,
 /**
  * Stop fetching and delivering records from the partitions until they are resumed.
  *
- * Keep polling to stay in the group. A rebalance resumes all partitions. Fails like
- * `cursus_consumer_seek`, and then pauses nothing.
+ * Keep polling to stay in the group. A rebalance resumes all partitions. Fails for the same reasons
+ * as `cursus_consumer_seek`, in which case no partition is paused.
  */
 cursus_error_t *cursus_consumer_pause(cursus_consumer_t *consumer,
                                       const cursus_partition_t *partitions,
                                       size_t count);
 
 /**
- * Resume paused partitions, ignoring those that are not paused. Fails like `cursus_consumer_seek`,
- * and then resumes nothing.
+ * Resume paused partitions, ignoring those that are not paused. Fails for the same reasons as
+ * `cursus_consumer_seek`, in which case no partition is resumed.
  */
 cursus_error_t *cursus_consumer_resume(cursus_consumer_t *consumer,
                                        const cursus_partition_t *partitions,
@@ -1225,16 +1247,17 @@ cursus_error_t *cursus_consumer_assign(cursus_consumer_t *consumer,
 /**
  * Replace the subscription with the given topics. Requires a group. Does not block.
  *
- * After this returns, no records of removed topics are delivered. Retained topics are not
- * interrupted. Records of a removed topic can be committed until the revocation callback returns,
- * for at most "revocation_timeout_ms". If a topic does not exist, the consumer waits for it and
- * reports this in the statistics. In a single-topic group, a missing topic is a fatal
+ * After this returns, no records of removed topics are delivered. Topics that stay subscribed are
+ * not interrupted. Records of a removed topic can be committed until the revocation callback
+ * returns, for at most "revocation_timeout_ms". If a topic does not exist, the consumer waits for
+ * it and reports this in the statistics. In a single-topic group, a missing topic is a fatal
  * `CURSUS_ERR_UNKNOWN_TOPIC` instead.
  *
- * A multi-topic group accepts only its registered topics. A classic or cooperative group is limited
- * to one topic. For several topics, set "group_template" to name one group per topic. Without it,
- * the first poll fails with `CURSUS_ERR_GROUP_TOPIC_MISMATCH`, or this function fails with
- * `CURSUS_ERR_INVALID_STATE` if the limit is already known.
+ * A group that uses the "multi_topic" protocol accepts only the topics that it was registered with.
+ * A "classic" or "cooperative" group reads one topic, so to subscribe to several, set
+ * "group_template", which names one group per topic. Without a template, the first poll fails with
+ * `CURSUS_ERR_GROUP_TOPIC_MISMATCH`. If the consumer already knows that its group reads only one
+ * topic, this function fails with `CURSUS_ERR_INVALID_STATE` instead.
  */
 cursus_error_t *cursus_consumer_subscribe(cursus_consumer_t *consumer,
                                           const char *const *topics,
@@ -1245,15 +1268,17 @@ cursus_error_t *cursus_consumer_subscribe(cursus_consumer_t *consumer,
  *
  * Existing connections are not affected. If brokers reject a previously valid token, the consumer
  * retries for 30 seconds before it fails with `CURSUS_ERR_AUTHENTICATION`, which leaves time to
- * rotate the token on both sides. Fails with `CURSUS_ERR_INVALID_STATE` without "principal", or
- * with "auth_token_file", which is reloaded automatically.
+ * rotate the token on the brokers and in the application. Fails with `CURSUS_ERR_INVALID_STATE` if
+ * "principal" is not set, or if "auth_token_file" is set, because that file is reloaded
+ * automatically.
  */
 cursus_error_t *cursus_consumer_set_auth_token(cursus_consumer_t *consumer,
                                                const char *token);
 
 /**
- * Subscribe to all topics whose full name matches a pattern, including topics created later.
- * Otherwise like `cursus_consumer_subscribe`; each replaces the other's subscription.
+ * Subscribe to all topics whose full name matches a pattern, including topics created later. In
+ * other respects this behaves like `cursus_consumer_subscribe`. A call of either function replaces
+ * the current subscription.
  *
  * The pattern is a regular expression without lookaround or backreferences. It never matches names
  * that start with "__". Fails with `CURSUS_ERR_INVALID_ARGUMENT` for an invalid pattern.
@@ -1273,8 +1298,8 @@ cursus_error_t *cursus_consumer_assignment(cursus_consumer_t *consumer,
                                            cursus_partitions_t **partitions);
 
 /**
- * Get the next offset to be polled from a partition, or `CURSUS_NO_OFFSET` if it is not assigned.
- * `topic` may be NULL if the consumer has one topic.
+ * Get the next offset to be polled from a partition, or `CURSUS_NO_OFFSET` if the partition is not
+ * assigned. `topic` may be NULL if the consumer has one topic.
  */
 cursus_error_t *cursus_consumer_position(cursus_consumer_t *consumer,
                                          const char *topic,
@@ -1307,9 +1332,9 @@ cursus_error_t *cursus_consumer_begin_offsets(cursus_consumer_t *consumer,
  * Fetch the end offset (the last offset plus one) of each partition. NULL with `count` 0 means all
  * assigned partitions. May block.
  *
- * With "read_committed", this is the last stable offset. If the log ends in a control record, the
- * position never reaches it. Partitions that do not exist are omitted. The caller must free the
- * list.
+ * With "read_committed", this is the last stable offset. If the log ends in a transaction control
+ * record, the consumer's position never reaches the end offset. Partitions that do not exist are
+ * omitted. The caller must free the list.
  */
 cursus_error_t *cursus_consumer_end_offsets(cursus_consumer_t *consumer,
                                             const cursus_partition_t *partitions,
@@ -1321,8 +1346,8 @@ cursus_error_t *cursus_consumer_end_offsets(cursus_consumer_t *consumer,
  * Fetch the lag of each assigned partition: the number of offsets between its position and the log
  * end. The lag is in each entry's `offset` field. May block. The caller must free the list.
  *
- * If the position is past the log end, for example after a topic was recreated, the value is never
- * 0. It is then the number of offsets by which the log must grow before a record is delivered.
+ * If the position is past the log end, for example after a topic was recreated, the lag is never 0.
+ * It is then the number of offsets by which the log must grow before a record is delivered.
  */
 cursus_error_t *cursus_consumer_lag(cursus_consumer_t *consumer,
                                     int64_t timeout_ms,
@@ -1348,8 +1373,8 @@ cursus_error_t *cursus_consumer_group_metadata(cursus_consumer_t *consumer,
                                                cursus_group_metadata_t **metadata);
 
 /**
- * Return the group membership under which a batch was read. The broker rejects it after a
- * rebalance.
+ * Return the group membership under which a batch was read. After a rebalance, the broker rejects a
+ * transactional offset commit that uses this membership.
  *
  * Returns NULL if the batch is empty or was read without a group.
  */
@@ -1368,8 +1393,8 @@ const char *cursus_group_metadata_member(const cursus_group_metadata_t *metadata
 uint64_t cursus_group_metadata_generation(const cursus_group_metadata_t *metadata);
 
 /**
- * Return the partition ownership tokens of a cooperative group, which a transaction needs. NULL in
- * other groups.
+ * Return the tokens that prove that this member of a cooperative group owns its partitions. A
+ * transactional offset commit must include them. Returns NULL in other kinds of group.
  */
 const char *cursus_group_metadata_ownership(const cursus_group_metadata_t *metadata);
 
@@ -1409,8 +1434,9 @@ void cursus_group_free(cursus_group_t *group);
  * close, on the calling thread, after the revocation callback and before any record of the new
  * assignment is returned.
  *
- * Use it to seek or pause. Its run time counts against "max_poll_interval_ms". It replaces the
- * previous callback and receives only later events. NULL removes the callback.
+ * Use the callback to seek or pause. The time that it takes counts against "max_poll_interval_ms".
+ * It replaces the previous callback and receives only assignments that occur after this call. NULL
+ * removes the callback.
  */
 cursus_error_t *cursus_consumer_on_assigned(cursus_consumer_t *consumer,
                                             cursus_rebalance_callback_t callback,
@@ -1418,18 +1444,21 @@ cursus_error_t *cursus_consumer_on_assigned(cursus_consumer_t *consumer,
 
 /**
  * Register a callback for partitions revoked by a rebalance, by close or by a fatal error. It runs
- * like that of `cursus_consumer_on_assigned`.
+ * inside poll, dispatch or close, on the calling thread.
  *
- * The callback can still commit the partitions if `cursus_consumer_subscribe` removed their topic,
- * during `cursus_consumer_stop`, if a cooperative or subscription group moves them, and during
- * close in a cooperative group. Otherwise another member may already own them, and a commit fails.
+ * The callback can still commit offsets of these partitions in four cases:
+ * `cursus_consumer_subscribe` removed their topic; `cursus_consumer_stop` is in progress; a
+ * rebalance under the "cooperative" or "subscription" group protocol moves them; or the consumer is
+ * closing in a "cooperative" group. Otherwise another member may already own them, and a commit
+ * fails.
  */
 cursus_error_t *cursus_consumer_on_revoked(cursus_consumer_t *consumer,
                                            cursus_rebalance_callback_t callback,
                                            void *user_data);
 
 /**
- * Register a callback for lost partitions. Without one, the revocation callback receives them.
+ * Register a callback for lost partitions. If there is none, the revocation callback receives the
+ * lost partitions.
  *
  * Partitions are lost if they are taken away without a chance to commit: in every rebalance of a
  * classic or multi-topic group, and otherwise after an expired session or a timeout.
@@ -1439,8 +1468,8 @@ cursus_error_t *cursus_consumer_on_lost(cursus_consumer_t *consumer,
                                         void *user_data);
 
 /**
- * Run pending callbacks on this thread, without blocking or dequeuing records. Poll and close also
- * run them.
+ * Run pending log, commit and rebalance callbacks on this thread, without blocking or dequeuing
+ * records. Poll and close also run them.
  */
 cursus_error_t *cursus_consumer_dispatch(cursus_consumer_t *consumer);
 
@@ -1449,18 +1478,18 @@ cursus_error_t *cursus_consumer_dispatch(cursus_consumer_t *consumer);
  * `cursus_consumer_poll` has records, an error or a callback to deliver, or the consumer is closed.
  * Starts the consumer.
  *
- * You can wait on it indefinitely, because "max_poll_interval_ms" counts only from when it becomes
- * readable. It stays readable until a poll returns no records. Poll with a timeout of 0 whenever it
- * is readable or, if edge-triggered, until the batch is empty. Do not read, write or close it: the
- * consumer closes it when freed. Every call returns the same descriptor.
+ * You can wait on the descriptor indefinitely, because "max_poll_interval_ms" counts only from when
+ * it becomes readable. It stays readable until a poll returns no records. Poll with a timeout of 0
+ * whenever it is readable or, if edge-triggered, until the batch is empty. Do not read, write or
+ * close it: the consumer closes it when freed. Every call returns the same descriptor.
  */
 cursus_error_t *cursus_consumer_event_fd(cursus_consumer_t *consumer,
                                          int32_t *fd);
 
 /**
- * From inside a callback, make the enclosing poll or iteration step return without records as soon
- * as the callback returns. Inside `cursus_run_work`, a rebalance or commit callback aborts the run
- * with it.
+ * From inside a callback, make the enclosing poll or `cursus_iteration_next_*` call return without
+ * records as soon as the callback returns. If a rebalance or commit callback calls this inside
+ * `cursus_run_work`, the run is aborted.
  *
  * This is for wrappers in languages with exceptions, which must not propagate through C. The
  * wrapper catches the exception, calls this function, and rethrows after the poll, so no records
@@ -1468,14 +1497,17 @@ cursus_error_t *cursus_consumer_event_fd(cursus_consumer_t *consumer,
  */
 void cursus_return_early(void);
 
-/** Create an iteration, without dequeuing any records. The caller must free it. */
+/**
+ * Create an iterator over the consumer's records, without dequeuing any yet. The caller must free
+ * it.
+ */
 cursus_error_t *cursus_iteration_new(cursus_consumer_t *consumer,
                                      cursus_iteration_t **iteration);
 
 /**
- * Like `cursus_iteration_new`, for batches by size or time. `cursus_iteration_next_batch` returns a
- * batch when it has `max_records` records, or `max_wait_ms` after it began to fill, or earlier if
- * the buffer is full.
+ * Like `cursus_iteration_new`, but for batches that are limited by size and time.
+ * `cursus_iteration_next_batch` returns a batch when it has `max_records` records, or `max_wait_ms`
+ * after its first record arrived, or earlier if the consumer's prefetch buffer is full.
  */
 cursus_error_t *cursus_iteration_new_batches(cursus_consumer_t *consumer,
                                              size_t max_records,
@@ -1516,20 +1548,21 @@ void cursus_iteration_free(cursus_iteration_t *iteration);
 cursus_run_options_t *cursus_run_options_new(void);
 
 /**
- * Limit the number of concurrent calls; the default is 16. The number of threads in
+ * Limit the number of concurrent handler calls; the default is 16. The number of threads in
  * `cursus_run_work` also limits it.
  */
 void cursus_run_options_set_concurrency(cursus_run_options_t *options,
                                         size_t value);
 
 /**
- * Choose the records that are handled one at a time and in order: those of a "partition" (the
- * default), those of a partition with the same "key", or "none".
+ * Choose which records are handled one at a time and in offset order: "partition" (the default) for
+ * all records of a partition, "key" for the records of a partition that have the same key, or
+ * "none" for no ordering.
  */
 void cursus_run_options_set_ordering(cursus_run_options_t *options,
                                      const char *value);
 
-/** Set how often a failed call is repeated; the default is 0. */
+/** Set the maximum number of retries after a handler fails; the default is 0. */
 void cursus_run_options_set_max_retries(cursus_run_options_t *options, uint32_t value);
 
 /** Set the delay before the first retry; the default is 100. It doubles with each retry. */
@@ -1539,12 +1572,16 @@ void cursus_run_options_set_retry_backoff_ms(cursus_run_options_t *options, int6
 void cursus_run_options_set_max_retry_backoff_ms(cursus_run_options_t *options,
                                                  int64_t value);
 
-/** Cancel a call after this time and count it as failed; the default is `CURSUS_WAIT_FOREVER`. */
-void cursus_run_options_set_handler_timeout_ms(cursus_run_options_t *options, int64_t value);
+/**
+ * Cancel a handler call after this time and count it as failed; the default is
+ * `CURSUS_WAIT_FOREVER`.
+ */
+void cursus_run_options_set_handler_timeout_ms(cursus_run_options_t *options,
+                                               int64_t value);
 
 /**
- * Limit the records per partition from the first unfinished one on. A stuck record then causes
- * backpressure.
+ * Limit how many records of a partition may be in progress or finished, counting from its first
+ * unfinished record. If that record is stuck, the partition's delivery stops at this limit.
  */
 void cursus_run_options_set_max_pending(cursus_run_options_t *options,
                                         size_t value);
@@ -1563,7 +1600,8 @@ void cursus_run_options_set_max_wait_ms(cursus_run_options_t *options,
 void cursus_run_options_free(cursus_run_options_t *options);
 
 /**
- * Create a run of record handlers, and start the consumer. The caller must free the run.
+ * Create a run that passes each record to `handler`, and start the consumer. Call `cursus_run_work`
+ * to execute it. The caller must free the run.
  *
  * `options` and `on_failure` may be NULL. Both callbacks receive `user_data`, on several threads at
  * once. Fails with `CURSUS_ERR_INVALID_ARGUMENT` if an option is invalid.
@@ -1577,7 +1615,7 @@ cursus_error_t *cursus_run_new(cursus_consumer_t *consumer,
 
 /**
  * Like `cursus_run_new`, with a handler for batches. The options "max_records" and "max_wait_ms"
- * limit them.
+ * limit a batch's size and how long it waits to fill.
  */
 cursus_error_t *cursus_run_new_batches(cursus_consumer_t *consumer,
                                        cursus_run_options_t *options,
@@ -1591,19 +1629,19 @@ cursus_error_t *cursus_run_new_batches(cursus_consumer_t *consumer,
  * number of threads may call it, and all get the same result. Do not call it from a callback.
  *
  * Returns NULL once the consumer has been stopped or closed. Fails with `CURSUS_ERR_HANDLER_FAILED`
- * if a record's last attempt failed and no failure callback accepted it; see
+ * if a record's last attempt failed and `on_failure` is NULL or returned false; see
  * `cursus_error_records`. The consumer then stays open, and the next run or poll delivers that
  * record again.
  *
- * A handler that ignores its cancellation keeps its thread, but the other threads continue and
- * return without it.
+ * A handler that ignores its cancellation blocks only its own thread. The other threads keep
+ * working, and return from this function without waiting for that handler.
  */
 cursus_error_t *cursus_run_work(cursus_run_t *run);
 
 /**
- * End a run immediately and cancel its calls. `cursus_run_work` then fails with
+ * End a run immediately and cancel the handler calls in progress. `cursus_run_work` then fails with
  * `CURSUS_ERR_INVALID_STATE`. The consumer stays open, and the next run or poll starts at the first
- * unfinished records. To finish them instead, use `cursus_consumer_stop`.
+ * unfinished records. To let the handlers finish instead, use `cursus_consumer_stop`.
  */
 void cursus_run_abort(cursus_run_t *run);
 
@@ -1614,14 +1652,14 @@ void cursus_run_abort(cursus_run_t *run);
 void cursus_run_free(cursus_run_t *run);
 
 /**
- * Return the number of this attempt, starting at 1. In a failure callback, this is the number of
- * attempts that were made.
+ * Return the number of this attempt to handle the record or batch, starting at 1. In a failure
+ * callback, this is the number of attempts that were made.
  */
 uint32_t cursus_call_attempt(cursus_call_t *call);
 
 /**
- * Return true if the call should return as soon as possible: it has timed out, its partition was
- * lost, or the consumer is closing. A cancelled call never counts as a success.
+ * Return true if the handler should return as soon as possible: the call has timed out, its
+ * partition was lost, or the consumer is closing. A cancelled call never counts as a success.
  */
 bool cursus_call_is_cancelled(cursus_call_t *call);
 
@@ -1633,8 +1671,9 @@ bool cursus_call_wait_for_cancellation(cursus_call_t *call,
                                        int64_t timeout_ms);
 
 /**
- * Get the call's records as a batch, to keep them or to read their details. The caller must free
- * it. It has group metadata only in a run of batch handlers.
+ * Get the records that are being handled as a batch, to keep them after the handler returns or to
+ * read their optional fields. The caller must free the batch. It has group metadata only if the run
+ * was created with `cursus_run_new_batches`.
  */
 cursus_error_t *cursus_call_batch(cursus_call_t *call,
                                   cursus_batch_t **batch);
@@ -1647,8 +1686,9 @@ bool cursus_call_fail(cursus_call_t *call,
                       const char *message);
 
 /**
- * Like `cursus_call_fail`, and attach your own error object, which `cursus_error_payload` returns
- * from the cause.
+ * Like `cursus_call_fail`, but also attach your own error object as `payload`. To get it back, call
+ * `cursus_error_payload` on the cause that the failure callback receives or that
+ * `cursus_error_cause` returns.
  *
  * Unless `free_payload` is NULL, it is called once, on one of your threads, when the last copy of
  * the cause is freed.
@@ -1665,8 +1705,8 @@ bool cursus_call_fail_with(cursus_call_t *call,
  * for 10 seconds, or an unacknowledged record blocks commits.
  *
  * The callback runs only on application threads, inside poll, dispatch or any blocking function. Up
- * to 1,000 messages are queued until then. The previous callback may still be running on another
- * thread when this returns, so keep its `user_data` valid.
+ * to 1,000 messages are queued between such calls, and further ones are dropped. The previous
+ * callback may still be running on another thread when this returns, so keep its `user_data` valid.
  */
 cursus_error_t *cursus_log(const char *level,
                            cursus_log_callback_t callback,
@@ -1702,7 +1742,8 @@ bool cursus_error_is_fatal(const cursus_error_t *error);
 
 /**
  * Return the revoked partitions and store their number in `count`. Discard any unprocessed records
- * from them. Set only for `CURSUS_ERR_REBALANCING` and `CURSUS_ERR_MAX_POLL_INTERVAL`.
+ * from them. The list is empty for errors other than `CURSUS_ERR_REBALANCING` and
+ * `CURSUS_ERR_MAX_POLL_INTERVAL`.
  */
 const cursus_partition_t *cursus_error_stale(const cursus_error_t *error,
                                               size_t *count);
@@ -1720,7 +1761,10 @@ const cursus_partition_t *cursus_error_owned(const cursus_error_t *error,
  */
 const char *cursus_error_broker_code(const cursus_error_t *error);
 
-/** Return the broker's error class, such as "fencing", or NULL if it sent none. */
+/**
+ * Return the category that the broker gave its error, such as "fencing", or NULL if the broker sent
+ * none.
+ */
 const char *cursus_error_broker_class(const cursus_error_t *error);
 
 /** Return true if the broker marked the error as retryable. */
@@ -1736,23 +1780,28 @@ bool cursus_error_broker_field(const cursus_error_t *error,
                                const char **value);
 
 /**
- * For `CURSUS_ERR_HANDLER_FAILED` from a run, return the failed batch, or the failed record as a
- * batch. Otherwise return NULL.
+ * For `CURSUS_ERR_HANDLER_FAILED` from `cursus_run_work`, return the failed batch, or the failed
+ * record as a batch. Otherwise return NULL.
  */
 const cursus_batch_t *cursus_error_records(const cursus_error_t *error);
 
 /**
- * For `CURSUS_ERR_HANDLER_FAILED` from a run, return the number of attempts. Otherwise return 0.
+ * For `CURSUS_ERR_HANDLER_FAILED` from `cursus_run_work`, return how often the handler was called
+ * with the failed record or batch. Otherwise return 0.
  */
 uint32_t cursus_error_attempts(const cursus_error_t *error);
 
 /**
- * For `CURSUS_ERR_HANDLER_FAILED` from a run, return why the last attempt or the failure callback
- * failed; see `cursus_failure_callback_t`. Otherwise return NULL. Do not free it.
+ * For `CURSUS_ERR_HANDLER_FAILED` from `cursus_run_work`, return the error of the last handler
+ * attempt or of the failure callback; see `cursus_failure_callback_t`. Otherwise return NULL. Do
+ * not free the result, which belongs to `error`.
  */
 const cursus_error_t *cursus_error_cause(const cursus_error_t *error);
 
-/** Return the payload that `cursus_call_fail_with` attached to a cause, or NULL. */
+/**
+ * Return the application's error object that `cursus_call_fail_with` attached, or NULL. `cause` is
+ * the result of `cursus_error_cause`, or the error that a failure callback receives.
+ */
 void *cursus_error_payload(const cursus_error_t *cause);
 
 /**
@@ -1764,13 +1813,17 @@ cursus_error_t *cursus_error_copy(const cursus_error_t *error);
 /** Free an error. NULL is allowed. */
 void cursus_error_free(cursus_error_t *error);
 
-/** Return the partition, with its position in `offset`. Valid until the statistics are freed. */
+/**
+ * Return the partition that these statistics describe, with the consumer's position in its `offset`
+ * field. Valid until the statistics are freed.
+ */
 const cursus_partition_t *cursus_partition_stats_partition(const cursus_partition_stats_t *stats);
 
 /**
- * Get the name and formatted value of statistic `i`, to enumerate all except the per-partition
- * ones. Returns false if `i` is out of range. An absent value is NULL, and a histogram is a JSON
- * object with its count and sum. The strings are valid until the statistics are freed.
+ * Get the name and formatted value of statistic `i`, to enumerate all statistics except the
+ * per-partition ones. Returns false if `i` is out of range. An absent value is NULL, and a
+ * histogram is a JSON object with its count and sum. The strings are valid until the statistics are
+ * freed.
  */
 bool cursus_stats_item(const cursus_stats_t *stats,
                        size_t i,
@@ -1787,7 +1840,8 @@ bool cursus_partition_stats_item(const cursus_partition_stats_t *stats,
 void cursus_stats_free(cursus_stats_t *stats);
 
 /**
- * Take a snapshot of the consumer's statistics. Also works after close. The caller must free it.
+ * Take a snapshot of the consumer's statistics. Also works after close. The caller must free the
+ * snapshot.
  */
 cursus_error_t *cursus_consumer_stats(cursus_consumer_t *consumer,
                                       cursus_stats_t **stats);
@@ -1809,7 +1863,10 @@ const char *cursus_stats_member(const cursus_stats_t *stats);
  */
 bool cursus_stats_generation(const cursus_stats_t *stats, uint64_t *value);
 
-/** A local counter that increases with every assignment. */
+/**
+ * A counter that increases whenever this consumer receives an assignment. Unlike `generation`, it
+ * is kept by the client.
+ */
 uint64_t cursus_stats_local_generation(const cursus_stats_t *stats);
 
 /**
@@ -1867,7 +1924,10 @@ uint64_t cursus_stats_overtaken_commits(const cursus_stats_t *stats);
 /** Bytes fetched and not yet returned by poll. */
 uint64_t cursus_stats_buffered_bytes(const cursus_stats_t *stats);
 
-/** Bytes of frames that the application still holds through batches and records. */
+/**
+ * Bytes of fetch responses that stay in memory because the application still holds batches or
+ * records from them.
+ */
 uint64_t cursus_stats_held_bytes(const cursus_stats_t *stats);
 
 /**
@@ -1885,11 +1945,13 @@ const char *cursus_stats_last_error(const cursus_stats_t *stats);
 bool cursus_stats_failing_seconds(const cursus_stats_t *stats, double *value);
 
 /**
- * The work that close abandoned because of its timeout or a rebalance.
+ * The commits and group leave requests that close could not complete, for example because of its
+ * timeout or a rebalance.
  *
  * Returns entry `i`, or NULL if `i` is out of range. Valid until the statistics are freed.
  */
-const char *cursus_stats_given_up(const cursus_stats_t *stats, size_t i);
+const char *cursus_stats_given_up(const cursus_stats_t *stats,
+                           size_t i);
 
 /**
  * The wire protocol version that the brokers speak, 1 or 2; absent until a handshake has succeeded.
@@ -1942,7 +2004,7 @@ const cursus_histogram_t *cursus_stats_commit_seconds(const cursus_stats_t *stat
 
 /**
  * The duration of handler calls. While calls take less than a millisecond, up to 257 are timed
- * together, and each counts with their mean.
+ * together, and each is recorded as their mean duration.
  *
  * Valid until the statistics are freed.
  */
@@ -1979,8 +2041,8 @@ uint64_t cursus_partition_stats_buffered_bytes(const cursus_partition_stats_t *s
 const char *cursus_partition_stats_leader(const cursus_partition_stats_t *stats);
 
 /**
- * The oldest offset that is delivered but not acknowledged, at which commits stop; absent if there
- * is none or `ack` is not used.
+ * The oldest offset that is delivered but not acknowledged, which commits cannot pass; absent if
+ * there is none or `ack` is not used.
  *
  * Returns false, and leaves `value` unchanged, if absent.
  */
@@ -1989,8 +2051,8 @@ bool cursus_partition_stats_unacknowledged_offset(const cursus_partition_stats_t
 
 /**
  * The last known end of the log. It is requested every `metadata_refresh_ms`, and fetched records
- * raise it. It and the lag are absent until the first response, and while the position is past the
- * end.
+ * raise it. This offset and the lag are absent until the first response, and while the position is
+ * past the end.
  *
  * Returns false, and leaves `value` unchanged, if absent.
  */
@@ -2007,9 +2069,9 @@ bool cursus_partition_stats_lag(const cursus_partition_stats_t *stats,
                                 uint64_t *value);
 
 /**
- * Like `lag`, from the committed offset. Without one, it counts from the start offset or the last
- * seek. It follows the commits of transactions only if commits are manual and the application reads
- * or exports `metrics`.
+ * Like `lag`, but counted from the committed offset, or from the start offset or the last seek if
+ * nothing is committed. Offsets committed by a producer's transaction are reflected only if commits
+ * are manual and the application reads or exports `metrics`.
  *
  * Returns false, and leaves `value` unchanged, if absent.
  */
@@ -2046,8 +2108,8 @@ cursus_error_t *cursus_consumer_health(cursus_consumer_t *consumer,
                                        cursus_health_t **health);
 
 /**
- * Return false after a fatal error or close, and while the application exceeds
- * `max_poll_interval_ms`.
+ * Return whether the consumer is live. It is not after a fatal error or close, or while the
+ * application has not polled for longer than `max_poll_interval_ms`.
  */
 bool cursus_health_live(const cursus_health_t *health);
 
@@ -2057,7 +2119,10 @@ bool cursus_health_live(const cursus_health_t *health);
  */
 bool cursus_health_ready(const cursus_health_t *health);
 
-/** Return why the consumer is not ready, or NULL if it is. Valid until the snapshot is freed. */
+/**
+ * Return why the consumer is not ready, or NULL if it is ready. The string is valid until the
+ * snapshot is freed.
+ */
 const char *cursus_health_reason(const cursus_health_t *health);
 
 /** Free a health snapshot. NULL is allowed. */
@@ -2072,8 +2137,8 @@ cursus_error_t *cursus_metrics_collect(cursus_consumer_t *const *consumers,
                                        cursus_metrics_t **metrics);
 
 /**
- * Return the metrics in the Prometheus text format, to serve as `text/plain; version=0.0.4`. Valid
- * until they are freed.
+ * Return the metrics in the Prometheus text format, to serve as `text/plain; version=0.0.4`. The
+ * string is valid until `metrics` is freed.
  */
 const char *cursus_metrics_text(const cursus_metrics_t *metrics);
 

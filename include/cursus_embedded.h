@@ -11,7 +11,10 @@
 /** The version of this header. */
 #define CURSUS_EMBEDDED_VERSION "0.1.0"
 
-/** Selects all brokers, or automatic partitioning, in the functions that accept it. */
+/**
+ * As a broker argument, selects all brokers. As a partition argument, lets the key or round-robin
+ * choose the partition. Only functions that mention this value accept it.
+ */
 #define CURSUS_EMBEDDED_ALL UINT32_MAX
 
 /**
@@ -56,7 +59,10 @@ typedef struct {
   uint64_t session_timeout_ms;
   /** The interval at which coordinators check for expired members. Default: 5,000. */
   uint64_t expiry_check_ms;
-  /** Use the delays of real brokers as the defaults of the next six fields. Default: false. */
+  /**
+   * Use the delays of real brokers as the defaults of the fields from `leader_election_ms` to
+   * `recovery_ms`. Default: false.
+   */
   bool realistic;
   /** The time until a failed leader is replaced. Default: 500 (realistic: 5,000). */
   uint64_t leader_election_ms;
@@ -75,21 +81,28 @@ typedef struct {
   uint64_t recovery_ms;
   /** The idle time after which a connection is closed. Default: 60,000. */
   uint64_t idle_timeout_ms;
-  /** Enable subscription groups, which no released broker supports. Default: false. */
+  /**
+   * Enable the "subscription" group protocol, in which members can change their topics. No released
+   * broker supports it. Default: false.
+   */
   bool subscription_groups;
-  /** The host that brokers advertise to clients. Default: the same as real brokers. */
+  /**
+   * The host that brokers advertise to clients. Default: the listening address, or "localhost" if
+   * there is only one broker.
+   */
   const char *advertised_host;
 } cursus_embedded_options_t;
 
 /** A numeric option of a cluster, by name. */
 typedef struct {
   /**
-   * "wire_version" (1 by default; 2 for current brokers), "record_version" (3 by default, or 2),
-   * "request_timeout_ms", "transaction_timeout_ms", or a duration of `cursus_embedded_options_t`.
-   * "cooperative_groups" set to 1 enables cooperative groups on Wire v2.
+   * The option's name: "wire_version" (the protocol version: 1 by default, 2 for current brokers),
+   * "record_version" (3 by default, or 2), "request_timeout_ms", "transaction_timeout_ms", or the
+   * name of any `_ms` field of `cursus_embedded_options_t`. Setting "cooperative_groups" to 1
+   * enables cooperative groups if "wire_version" is 2.
    */
   const char *name;
-  /** The value. */
+  /** The option's value. */
   uint64_t value;
 } cursus_embedded_option_t;
 
@@ -153,7 +166,8 @@ cursus_embedded_error_t *cursus_embedded_committed(cursus_embedded_t *cluster,
 
 /**
  * Run any control command listed in docs/embedded.md. `arguments` is a JSON object or NULL. The
- * JSON result is stored in `answer`, which may be NULL. Free it with `cursus_embedded_text_free`.
+ * JSON result is stored in `answer`, which may be NULL. Free the result with
+ * `cursus_embedded_text_free`.
  */
 cursus_embedded_error_t *cursus_embedded_call(cursus_embedded_t *cluster,
                                               const char *command,
@@ -205,7 +219,7 @@ cursus_embedded_error_t *cursus_embedded_resume_broker(cursus_embedded_t *cluste
 cursus_embedded_error_t *cursus_embedded_advance(cursus_embedded_t *cluster, uint64_t by_ms);
 
 /**
- * Delays every reply of one broker, or of all, in order, until set to 0.
+ * Delays every reply of one broker, or of all, keeping their order. A delay of 0 turns this off.
  *
  * `broker` may be `CURSUS_EMBEDDED_ALL`: all brokers.
  */
@@ -309,15 +323,18 @@ cursus_embedded_error_t *cursus_embedded_produce_record(cursus_embedded_t *clust
                                                         const char *fields,
                                                         uint64_t *answer);
 
-/** Appends a transaction's control record, which committed readers skip. Returns the end offset. */
+/**
+ * Appends a transaction's control record, which `read_committed` consumers skip. Returns the end
+ * offset.
+ */
 cursus_embedded_error_t *cursus_embedded_append_marker(cursus_embedded_t *cluster,
                                                        const char *topic,
                                                        uint32_t partition,
                                                        uint64_t *answer);
 
 /**
- * Appends `count` records of `value_size` bytes, round-robin over all partitions, with keys from
- * `0`.
+ * Appends `count` records of `value_size` bytes, round-robin over all partitions, with the keys
+ * `0`, `1` and so on.
  */
 cursus_embedded_error_t *cursus_embedded_fill(cursus_embedded_t *cluster,
                                               const char *topic,
@@ -330,7 +347,7 @@ cursus_embedded_error_t *cursus_embedded_delete_records(cursus_embedded_t *clust
                                                         uint32_t partition,
                                                         uint64_t earliest);
 
-/** Makes another broker a partition's leader, under the next epoch. */
+/** Makes another broker a partition's leader and increments the leader epoch. */
 cursus_embedded_error_t *cursus_embedded_move_leader(cursus_embedded_t *cluster,
                                                      const char *topic,
                                                      uint32_t partition,
@@ -356,6 +373,16 @@ cursus_embedded_error_t *cursus_embedded_coordinator(cursus_embedded_t *cluster,
 cursus_embedded_error_t *cursus_embedded_expire_member(cursus_embedded_t *cluster,
                                                        const char *group,
                                                        const char *member);
+
+/**
+ * Fails the write of a cooperative group's next membership change. `outcome` says whether the
+ * change is `lost` or `stored` despite the error.
+ *
+ * `outcome` may be NULL: lost.
+ */
+cursus_embedded_error_t *cursus_embedded_fail_membership_write(cursus_embedded_t *cluster,
+                                                               const char *group,
+                                                               const char *outcome);
 
 /** Answers the next `times` requests of a command with this error, without executing them. */
 cursus_embedded_error_t *cursus_embedded_fail_next(cursus_embedded_t *cluster,
@@ -384,26 +411,30 @@ cursus_embedded_error_t *cursus_embedded_repeat_reply(cursus_embedded_t *cluster
                                                       const char *command,
                                                       uint32_t times);
 
-/** Cancels all pending request faults except holds. */
+/** Cancels all injected request and write faults that are still pending. Does not undo `hold`. */
 cursus_embedded_error_t *cursus_embedded_clear_faults(cursus_embedded_t *cluster);
 
 /**
- * Holds the next request of a command until `release`. Returns the hold's number on this
- * connection.
+ * Blocks the next request of a command until `release`. Returns an id for this hold, valid on this
+ * control connection.
  */
 cursus_embedded_error_t *cursus_embedded_hold(cursus_embedded_t *cluster,
                                               const char *command,
                                               uint32_t *answer);
 
-/** Releases a held request, or cancels a hold that no request has reached. */
-cursus_embedded_error_t *cursus_embedded_release(cursus_embedded_t *cluster, uint64_t hold);
+/**
+ * Lets the request that a `hold` has blocked continue, or cancels the hold if it has blocked none
+ * yet.
+ */
+cursus_embedded_error_t *cursus_embedded_release(cursus_embedded_t *cluster,
+                                                 uint64_t hold);
 
-/** Whether a request is held. */
+/** Whether this hold has blocked a request yet. */
 cursus_embedded_error_t *cursus_embedded_is_held(cursus_embedded_t *cluster,
                                                  uint64_t hold,
                                                  bool *answer);
 
-/** Waits until a request is held. */
+/** Waits until this hold has blocked a request. */
 cursus_embedded_error_t *cursus_embedded_wait_held(cursus_embedded_t *cluster,
                                                    uint64_t hold,
                                                    uint64_t timeout_ms);
@@ -458,8 +489,8 @@ cursus_embedded_error_t *cursus_embedded_wait_for_connections(cursus_embedded_t 
                                                               uint64_t timeout_ms);
 
 /**
- * Create a writer for a comma-separated list of brokers. Each call retries for up to `timeout_ms`.
- * The caller must free the writer.
+ * Create a writer for a comma-separated list of brokers. Each later call on the writer retries
+ * transient errors for up to `timeout_ms`. The caller must free the writer.
  */
 cursus_embedded_error_t *cursus_embedded_writer_new(const char *brokers,
                                                     const char *transactional_id,
@@ -509,8 +540,9 @@ cursus_embedded_error_t *cursus_embedded_writer_send_offsets(cursus_embedded_wri
                                                              size_t count);
 
 /**
- * Like `cursus_embedded_writer_send_offsets`, also for a cooperative group. `ownership` is the
- * result of `cursus_group_metadata_ownership`, and may be NULL.
+ * Like `cursus_embedded_writer_send_offsets`, but also works for a cooperative group, which
+ * requires proof of partition ownership. `ownership` is the result of
+ * `cursus_group_metadata_ownership`, and may be NULL.
  */
 cursus_embedded_error_t *cursus_embedded_writer_send_offsets_with_ownership(cursus_embedded_writer_t *writer,
                                                                             const char *group,
@@ -523,8 +555,8 @@ cursus_embedded_error_t *cursus_embedded_writer_send_offsets_with_ownership(curs
                                                                             size_t count);
 
 /**
- * Commit the transaction. "ERR_COMMIT_OUTCOME_UNKNOWN" means that no response arrived: call it
- * again to find out the result.
+ * Commit the transaction. "ERR_COMMIT_OUTCOME_UNKNOWN" means that no response arrived: call this
+ * function again to find out the result.
  */
 cursus_embedded_error_t *cursus_embedded_writer_commit(cursus_embedded_writer_t *writer);
 

@@ -56,7 +56,7 @@ export abstract class ClusterCommands {
     await this._call('advance', { by_ms: byMs })
   }
 
-  /** Delays every reply of one broker, or of all, in order, until set to 0. */
+  /** Delays every reply of one broker, or of all, keeping their order. A delay of 0 turns this off. */
   async delay(delayMs: number, broker?: number): Promise<void> {
     await this._call('delay', { delay_ms: delayMs, broker })
   }
@@ -131,12 +131,12 @@ export abstract class ClusterCommands {
     return BigInt((await this._call('produce_record', { topic, partition, value, fields })) as number)
   }
 
-  /** Appends a transaction's control record, which committed readers skip. Returns the end offset. */
+  /** Appends a transaction's control record, which `read_committed` consumers skip. Returns the end offset. */
   async appendMarker(topic: string, partition: number): Promise<bigint> {
     return BigInt((await this._call('append_marker', { topic, partition })) as number)
   }
 
-  /** Appends `count` records of `value_size` bytes, round-robin over all partitions, with keys from `0`. */
+  /** Appends `count` records of `value_size` bytes, round-robin over all partitions, with the keys `0`, `1` and so on. */
   async fill(topic: string, count: number | bigint, valueSize: number): Promise<void> {
     await this._call('fill', { topic, count, value_size: valueSize })
   }
@@ -151,7 +151,7 @@ export abstract class ClusterCommands {
     return offsets(await this._call('end_offsets', { topic }))
   }
 
-  /** Makes another broker a partition's leader, under the next epoch. */
+  /** Makes another broker a partition's leader and increments the leader epoch. */
   async moveLeader(topic: string, partition: number, broker: number): Promise<void> {
     await this._call('move_leader', { topic, partition, broker })
   }
@@ -174,6 +174,11 @@ export abstract class ClusterCommands {
   /** Expires a member now, as if its session had ended. */
   async expireMember(group: string, member: string): Promise<void> {
     await this._call('expire_member', { group, member })
+  }
+
+  /** Fails the write of a cooperative group's next membership change. `outcome` says whether the change is `lost` or `stored` despite the error. */
+  async failMembershipWrite(group: string, outcome?: string): Promise<void> {
+    await this._call('fail_membership_write', { group, outcome })
   }
 
   /** A group's committed offsets in a topic, by partition. */
@@ -206,7 +211,7 @@ export abstract class ClusterCommands {
     await this._call('repeat_reply', { command, times })
   }
 
-  /** Cancels all pending request faults except holds. */
+  /** Cancels all injected request and write faults that are still pending. Does not undo `hold`. */
   async clearFaults(): Promise<void> {
     await this._call('clear_faults', {})
   }
@@ -251,7 +256,7 @@ export abstract class ClusterCommands {
     await this._call('wait_for_connections', { broker, count, timeout_ms: timeoutMs })
   }
 
-  /** Stops all brokers and the control port. The binary exits. */
+  /** Stops all brokers and the control port. A `cursus-embedded` process then exits. */
   async stop(): Promise<void> {
     await this._call('stop', {})
   }

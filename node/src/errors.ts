@@ -95,7 +95,7 @@ export class UnknownTopicError extends CursusError {
   override readonly code = 'ERR_UNKNOWN_TOPIC'
 }
 
-/** The group is registered for another topic, and a group can consume only one. */
+/** The group has other topics or another protocol, or it must exist and does not. */
 export class GroupTopicMismatchError extends CursusError {
   /** @internal */
   static override readonly traits: Traits = { number: 11, fatal: true }

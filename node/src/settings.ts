@@ -17,20 +17,22 @@ export interface ConsumerSettings {
   readonly groupId?: string | null | undefined
   /**
    * The name of each topic's group when reading several topics, such as `{group}.{topic}`. The placeholders stand for `groupId`
-   * and the topic. Each group has its own offsets. The template also applies to a single topic. Not set by default.
+   * and the topic. Each group has its own offsets. If it is set, the template is applied even if the consumer reads only one
+   * topic. Not set by default.
    */
   readonly groupTemplate?: string | null | undefined
   /**
    * The kind of group. `classic`: one topic, and every rebalance revokes all partitions. `cooperative`: one topic, and only moved
-   * partitions are revoked; it converts the group permanently. `multi_topic`: a fixed set of topics; it registers the group
-   * permanently, which blocks deleting them. `subscription`: changing topics; only the embedded cluster has it. `auto` joins an
-   * existing group of any kind, and never converts or registers one. It creates a classic group, or a subscription group if the
-   * brokers offer that and `subscribe` was called before starting. `auto` by default.
+   * partitions are revoked; joining makes the group cooperative permanently. `multi_topic`: a fixed set of topics; joining
+   * registers the group permanently, after which its topics cannot be deleted. `subscription`: topics that can change; only the
+   * embedded test cluster supports it. `auto` joins an existing group of any kind, and never converts or registers one. If the
+   * group does not exist, `auto` creates a classic group, or a subscription group if the brokers offer that and `subscribe` was
+   * called before starting. `auto` by default.
    */
   readonly groupProtocol?: 'auto' | 'classic' | 'subscription' | 'cooperative' | 'multi_topic' | null | undefined
   /**
-   * The prefix of the member id. The consumer appends a random suffix, because the broker's suffix can collide. `consumer` by
-   * default.
+   * The prefix of the member id. The consumer appends a random suffix, because the suffix that the broker adds can be the same
+   * for two members. `consumer` by default.
    */
   readonly consumerId?: string | null | undefined
   /**
@@ -158,10 +160,10 @@ export interface ConsumerSettings {
    */
   readonly wireVersion?: 'auto' | '1' | '2' | 1 | 2 | null | undefined
   /**
-   * How records become committed. `auto`: each poll or loop step marks the previous records as processed. `manual`: only `commit`
-   * commits. `ack`: only records passed to `ack` are ever committed, periodically, at close and by `commit`. If unset,
-   * `enableAutoCommit` decides, and without auto-commit the first `ack` limits `commit()` to acknowledged records. Not set by
-   * default.
+   * How offsets are committed. `auto`: each poll or loop iteration marks the previously returned records as processed. `manual`:
+   * offsets are committed only when the application calls `commit`. `ack`: only records passed to `ack` are ever committed,
+   * periodically, at close and by `commit`. If unset, `enableAutoCommit` decides. If that is false, `commit()` commits only
+   * acknowledged records once `ack` has been called. Not set by default.
    */
   readonly commitMode?: 'auto' | 'manual' | 'ack' | null | undefined
   /**

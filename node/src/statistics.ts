@@ -21,13 +21,13 @@ export interface PartitionStatistics {
   /** The address of the partition's leader; absent while it is unknown. */
   readonly leader: string | undefined
   /**
-   * The oldest offset that is delivered but not acknowledged, at which commits stop; absent if there is none or `ack` is not
+   * The oldest offset that is delivered but not acknowledged, which commits cannot pass; absent if there is none or `ack` is not
    * used.
    */
   readonly unacknowledgedOffset: bigint | undefined
   /**
-   * The last known end of the log. It is requested every `metadataRefreshMs`, and fetched records raise it. It and the lag are
-   * absent until the first response, and while the position is past the end.
+   * The last known end of the log. It is requested every `metadataRefreshMs`, and fetched records raise it. This offset and the
+   * lag are absent until the first response, and while the position is past the end.
    */
   readonly endOffset: bigint | undefined
   /**
@@ -36,8 +36,9 @@ export interface PartitionStatistics {
    */
   readonly lag: bigint | undefined
   /**
-   * Like `lag`, from the committed offset. Without one, it counts from the start offset or the last seek. It follows the commits
-   * of transactions only if commits are manual and the application reads or exports `metrics`.
+   * Like `lag`, but counted from the committed offset, or from the start offset or the last seek if nothing is committed. Offsets
+   * committed by a producer's transaction are reflected only if commits are manual and the application reads or exports
+   * `metrics`.
    */
   readonly committedLag: bigint | undefined
   /** The time since the last successful request for `endOffset`, in seconds. */
@@ -52,7 +53,7 @@ export interface Statistics {
   readonly member: string | undefined
   /** The group's generation, once joined; absent if the consumer is in several groups. */
   readonly generation: number | undefined
-  /** A local counter that increases with every assignment. */
+  /** A counter that increases whenever this consumer receives an assignment. Unlike `generation`, it is kept by the client. */
   readonly localGeneration: number
   /** The coordinator's address, once discovered; absent if the consumer is in several groups. */
   readonly coordinator: string | undefined
@@ -81,13 +82,13 @@ export interface Statistics {
   readonly overtakenCommits: number
   /** Bytes fetched and not yet returned by poll. */
   readonly bufferedBytes: number
-  /** Bytes of frames that the application still holds through batches and records. */
+  /** Bytes of fetch responses that stay in memory because the application still holds batches or records from them. */
   readonly heldBytes: number
   /** The current or most recent error. */
   readonly lastError: string | undefined
   /** How long the current failure has lasted, in seconds; absent after recovery. */
   readonly failingSeconds: number | undefined
-  /** The work that close abandoned because of its timeout or a rebalance. */
+  /** The commits and group leave requests that close could not complete, for example because of its timeout or a rebalance. */
   readonly givenUp: readonly string[]
   /** The wire protocol version that the brokers speak, 1 or 2; absent until a handshake has succeeded. */
   readonly wireVersion: number | undefined
@@ -114,8 +115,8 @@ export interface Statistics {
   /** The duration of commit requests, including failed ones. */
   readonly commitSeconds: Histogram
   /**
-   * The duration of handler calls. While calls take less than a millisecond, up to 257 are timed together, and each counts with
-   * their mean.
+   * The duration of handler calls. While calls take less than a millisecond, up to 257 are timed together, and each is recorded
+   * as their mean duration.
    */
   readonly handlerSeconds: Histogram
   /** The duration of each period in the state `rebalancing`, excluding the first assignment. */

@@ -74,7 +74,7 @@ def _deadline(timeout: Timeout) -> float | None:
 
 
 class _CallbackContext:
-    """The context of a running callback. It identifies the outer poller, so that reentrant polls are rejected."""
+    """Identifies the poll that started a running rebalance callback, so that a poll inside the callback is rejected."""
 
     __slots__ = ("abandoned", "poller")
 
@@ -133,7 +133,7 @@ class AsyncConsumer(BaseConsumer[K, V]):
             batch = await self._drive(poller, poller.next(), _deadline(timeout))
         finally:
             poller.cancel()
-        # None means that a callback is still running. A new poll does not own it, and returns an empty batch.
+        # None means that a rebalance callback outlasted the timeout. A poll with timeout 0 gives an empty batch.
         return await self.poll(0, max_records=max_records) if batch is None else batch
 
     # Mapping keys are invariant, so the result of `next_offsets` needs its own overload.
@@ -193,7 +193,7 @@ class AsyncConsumer(BaseConsumer[K, V]):
         revocation = self._async_calls.revoke_before_close(timeout)
         deadline = _deadline(timeout)
         if revocation is not None:
-            # If this is cancelled, the callback continues, and the engine closes after it.
+            # If `close` is cancelled here, `on_revoked` keeps running, and the engine closes once it returns.
             try:
                 await self._drive(revocation, revocation.next(), deadline, closing=True)
             except Exception as error:
@@ -263,13 +263,14 @@ class AsyncConsumer(BaseConsumer[K, V]):
         *,
         closing: bool = False,
     ) -> _T | None:
-        """Step the poller until it has an item or ends. Nothing is awaited after an item is dequeued."""
+        """Advance a poll until it has a result. Nothing is awaited after that, so cancellation loses no records."""
         if isinstance(step, (AsyncResult, EllipsisType)):
             outer = context.poller if (context := _current_callback.get()) else None
             if outer is not None:
                 poller.nest_in(outer)
             if (outer is not None or _requeue_orphaned_events()) and step is not ...:
-                # Step again: the wait may be for the enclosing callback or an orphaned one, and would never end.
+                # Do not wait yet. The wait would never end if it is for the rebalance callback that made this call, or
+                # for one whose event loop was closed.
                 step = poller.next()
         while True:
             if isinstance(step, AsyncResult):
@@ -281,7 +282,7 @@ class AsyncConsumer(BaseConsumer[K, V]):
                     return None
             else:
                 return step
-            # Close delivers its events first.
+            # Raise the error of an earlier callback. `close` runs its remaining rebalance callbacks first.
             if self._failures and not closing:
                 raise self._failures.pop(0)
             step = poller.next()
@@ -327,7 +328,7 @@ class AsyncConsumer(BaseConsumer[K, V]):
             context.poller = None
             event.done()
         if context.abandoned and getattr(self, "_close_returned", False):
-            # No call is left to deliver the remaining events.
+            # `close` has returned, so the application makes no further call that would run the remaining callbacks.
             closing = asyncio.create_task(self.close(None))
             _closing.add(closing)
             closing.add_done_callback(_closing.discard)
@@ -340,7 +341,7 @@ class AsyncConsumer(BaseConsumer[K, V]):
             else:
                 finish(result)
         except (StopIteration, StopAsyncIteration) as error:
-            # As in PEP 479: it would end the application's loop silently.
+            # Convert the exception as PEP 479 does, because it would end the application's loop silently.
             raise RuntimeError(f"a rebalance callback raised {type(error).__name__}") from error
 
 
@@ -348,7 +349,7 @@ def _requeue_orphaned_events() -> bool:
     """Requeue the events of callbacks whose event loop was closed. Returns True if there were any."""
     dead = [task for task in list(_callbacks) if task.get_loop().is_closed()]
     for task in dead:
-        # Another thread may have requeued it already.
+        # Another thread may have requeued the rebalance event already.
         if event := _callbacks.pop(task, None):
             event.requeue()
     return bool(dead)
@@ -356,7 +357,7 @@ def _requeue_orphaned_events() -> bool:
 
 @final
 class _RunEvents:
-    """The jobs and cancellations of a run. They continue during a rebalance callback."""
+    """Tells `run` which handler tasks to start or cancel, also while a rebalance callback is running."""
 
     def __init__(self, consumer: AsyncConsumer[Any, Any], runner: Runner) -> None:
         self._consumer, self._runner = consumer, runner
@@ -381,7 +382,7 @@ class _RunEvents:
             elif isinstance(step, RebalanceEvent):
                 self._context = _CallbackContext(self._poller)
                 self._callback = self._consumer._start_callback(step, self._context)
-                # Another step of the callback's own poller would count as reentrant.
+                # Continue with a new poller. A call on the old one would be rejected as coming from inside the callback.
                 self._poller = self._consumer._async_calls.run(self._runner)
             elif step is None and self._callback and not self._callback.done():
                 await asyncio.wait([self._callback])

@@ -53,7 +53,10 @@ class ClusterCommands(EmbeddedCluster):
         self._call("advance", by_ms=by_ms)
 
     def delay(self, delay_ms: int, broker: int | None = None) -> None:
-        """Delays every reply of one broker, or of all, in order, until set to 0."""
+        """Delays every reply of one broker, or of all, keeping their order.
+
+        A delay of 0 turns this off.
+        """
         self._call("delay", delay_ms=delay_ms, broker=broker)
 
     def cut_connections(self, broker: int | None = None) -> None:
@@ -129,7 +132,7 @@ class ClusterCommands(EmbeddedCluster):
         return result
 
     def append_marker(self, topic: str, partition: int) -> int:
-        """Appends a transaction's control record, which committed readers skip.
+        """Appends a transaction's control record, which `read_committed` consumers skip.
 
         Returns the end offset.
         """
@@ -137,7 +140,7 @@ class ClusterCommands(EmbeddedCluster):
         return result
 
     def fill(self, topic: str, count: int, value_size: int) -> None:
-        """Appends `count` records of `value_size` bytes, round-robin over all partitions, with keys from `0`."""
+        """Appends `count` records of `value_size` bytes, round-robin over all partitions, with the keys `0`, `1` and so on."""
         self._call("fill", topic=topic, count=count, value_size=value_size)
 
     def delete_records(self, topic: str, partition: int, earliest: int) -> None:
@@ -150,7 +153,7 @@ class ClusterCommands(EmbeddedCluster):
         return {int(partition): offset for partition, offset in result.items()}
 
     def move_leader(self, topic: str, partition: int, broker: int) -> None:
-        """Makes another broker a partition's leader, under the next epoch."""
+        """Makes another broker a partition's leader and increments the leader epoch."""
         self._call("move_leader", topic=topic, partition=partition, broker=broker)
 
     def leader(self, topic: str, partition: int) -> int:
@@ -170,6 +173,13 @@ class ClusterCommands(EmbeddedCluster):
     def expire_member(self, group: str, member: str) -> None:
         """Expires a member now, as if its session had ended."""
         self._call("expire_member", group=group, member=member)
+
+    def fail_membership_write(self, group: str, outcome: str | None = None) -> None:
+        """Fails the write of a cooperative group's next membership change.
+
+        `outcome` says whether the change is `lost` or `stored` despite the error.
+        """
+        self._call("fail_membership_write", group=group, outcome=outcome)
 
     def committed(self, group: str, topic: str) -> dict[int, int]:
         """A group's committed offsets in a topic, by partition."""
@@ -197,7 +207,10 @@ class ClusterCommands(EmbeddedCluster):
         self._call("repeat_reply", command=command, times=times)
 
     def clear_faults(self) -> None:
-        """Cancels all pending request faults except holds."""
+        """Cancels all injected request and write faults that are still pending.
+
+        Does not undo `hold`.
+        """
         self._call("clear_faults")
 
     def clear_requests(self) -> None:

@@ -131,7 +131,7 @@ class Record(Generic[_K, _V]):
 
     @property
     def value(self) -> _V:
-        """The payload."""
+        """The record's payload."""
 
     @property
     def key_bytes(self) -> bytes:
@@ -166,8 +166,8 @@ class Record(Generic[_K, _V]):
 class Batch(Sequence[Record[_K, _V]]):
     """An immutable sequence of records, ordered within each partition. `poll` returns one, which may be empty.
 
-    A slice is also a batch and can be committed. A batch stays readable after a rebalance or close, but can then no
-    longer be committed.
+    A slice such as `batch[:10]` is also a batch and can be committed. A batch stays readable after its partitions are
+    revoked or the consumer is closed, but can then no longer be committed.
 
     `Batch(records)` builds a batch from the records of one consumer, or from records constructed for a test. Committing
     it commits each partition up to its highest offset.
@@ -235,8 +235,8 @@ class Batch(Sequence[Record[_K, _V]]):
     def group_metadata(self) -> GroupMetadata | None:
         """Return the group membership under which these records were read, for a transactional offset commit.
 
-        The broker rejects it after a rebalance. Returns None if the batch is empty, was read without a group, or was
-        built with `Batch(records)`.
+        After a rebalance, the broker rejects a commit with this membership. Returns None if the batch is empty, was
+        read without a group, or was built with `Batch(records)`.
         """
 
     def owned(self) -> Self:
@@ -321,17 +321,18 @@ class BaseConsumer(Generic[_K, _V]):
         """
 
     def nack(self, record: Record[_K, _V] | Collection[Record[_K, _V]]) -> None:
-        """Redeliver a failed record and all later records of its batch, in every partition. Never waits.
+        """Redeliver a failed record and all later records of its batch, in every partition. Does not block.
 
-        Stop processing the batch afterwards. Given a batch or a list, this does the same for each of the records in
-        it. This works in every commit mode. It has no effect on a revoked partition, and cannot undo a commit.
+        Stop processing the batch after this call, because its remaining records are delivered again. Given a batch or a
+        list, this does the same for each of the records in it. This works in every commit mode. It has no effect on a
+        revoked partition, and cannot undo a commit.
         """
 
     def seek(self, partition: TopicPartition | int, offset: int) -> None:
         """Set a partition's position. The next record delivered is the first with this offset or a higher one.
 
-        Prefetched records are discarded. After a seek below the committed offset, automatic commits resume once the
-        position passes it. A rebalance resets the position.
+        Prefetched records are discarded. A committed offset never moves backwards: after a seek below it, automatic
+        commits of the partition stop until the position passes it again. A rebalance resets the position.
 
         Raises `InvalidStateError` if the partition is not assigned, and `RebalancingError` if it was just revoked.
         """
@@ -339,14 +340,14 @@ class BaseConsumer(Generic[_K, _V]):
     def pause(self, partitions: Partitions) -> None:
         """Stop fetching and delivering records from the partitions until they are resumed.
 
-        Keep polling to stay in the group. A rebalance resumes all partitions. Raises the same errors as `seek`, and
-        then pauses nothing.
+        Keep polling to stay in the group. A rebalance resumes all partitions. Raises the same errors as `seek`, in
+        which case no partition is paused.
         """
 
     def resume(self, partitions: Partitions) -> None:
         """Resume paused partitions, ignoring those that are not paused.
 
-        Raises the same errors as `seek`, and then resumes nothing.
+        Raises the same errors as `seek`, in which case no partition is resumed.
         """
 
     def paused(self) -> list[TopicPartition]:
@@ -374,14 +375,15 @@ class BaseConsumer(Generic[_K, _V]):
     def subscribe(self, topics: str | Iterable[str]) -> None:
         """Replace the subscription with the given topics. Requires a group. Does not block.
 
-        After this returns, no records of removed topics are delivered. Retained topics are not interrupted. Records of
-        a removed topic can be committed until the `on_revoked` callback returns, for at most `revocation_timeout_ms`.
-        If a topic does not exist, the consumer waits for it and reports this in `stats`. In a single-topic group, a
-        missing topic is a fatal `UnknownTopicError` instead.
+        After this returns, no records of removed topics are delivered. Topics that stay subscribed are not interrupted.
+        Records of a removed topic can be committed until the `on_revoked` callback returns, for at most
+        `revocation_timeout_ms`. If a topic does not exist, the consumer waits for it and reports this in `stats`. In a
+        single-topic group, a missing topic is a fatal `UnknownTopicError` instead.
 
         A multi-topic group accepts only its registered topics. A classic or cooperative group is limited to one topic.
-        For several topics, set `group_template` to name one group per topic. Without it, the first poll raises
-        `GroupTopicMismatchError`, or this method raises `InvalidStateError` if the limit is already known.
+        To read several topics with such groups, set `group_template`, which names one group per topic. Without that
+        setting, several topics make the first poll raise `GroupTopicMismatchError`, or make this method raise
+        `InvalidStateError` if the consumer already knows that its group is limited to one topic.
         """
 
     def subscribe_pattern(self, pattern: str) -> None:
@@ -408,16 +410,16 @@ class BaseConsumer(Generic[_K, _V]):
         """Register `callback(consumer, partitions)` for new assignments, which may be empty. Returns the callback.
 
         It runs inside `poll` or iteration, on the calling thread, after the `on_revoked` callback and before any record
-        of the new assignment is delivered. Use it to seek or pause. It is not called for an assignment that is still
-        undelivered at close.
+        of the new assignment is delivered. Use it to seek or pause. It is not called if the consumer closes before a
+        poll has reported the assignment.
 
         The callback may call any method, including `close`, except that polling and iterating raise
         `InvalidStateError`. Its run time counts against `max_poll_interval_ms`. If another rebalance has started,
         operations on the partitions raise `RebalancingError`. An exception from the callback propagates from the poll,
         and the next poll delivers any remaining events.
 
-        `Consumer` runs an `async def` callback on a temporary event loop. If the thread already runs a loop, it warns
-        instead: use `AsyncConsumer` there.
+        `Consumer` runs an `async def` callback on a temporary event loop. If the thread already runs a loop, `Consumer`
+        skips the callback and emits a `RuntimeWarning`: use `AsyncConsumer` there.
 
         A new callback replaces the previous one and receives only later events.
         """
@@ -435,8 +437,8 @@ class BaseConsumer(Generic[_K, _V]):
         """Register `callback(consumer, partitions)` for lost partitions. Returns the callback.
 
         Partitions are lost if they are taken away without a chance to commit: in every rebalance of a classic or
-        multi-topic group, and otherwise after an expired session or a timeout.
-        This callback then runs instead of the `on_revoked` callback, which otherwise receives them.
+        multi-topic group, and in other groups after an expired session or a timeout. This callback then runs instead of
+        the `on_revoked` callback. If no `on_lost` callback is registered, `on_revoked` receives lost partitions too.
         """
 
     def position(self, partition: TopicPartition | int) -> int | None:
@@ -463,7 +465,7 @@ class BaseConsumer(Generic[_K, _V]):
     def _start_run(
         self, options: dict[str, object], batching: tuple[int | None, Timeout] | None, has_failure_callback: bool
     ) -> Runner:
-        """Start handlers. `batching` is `(max_records, max_wait)`, or None for single records."""
+        """Start scheduling handler calls. `batching` is `(max_records, max_wait)`, or None for single records."""
 
     @property
     def _async_calls(self) -> AsyncCalls[_K, _V]:
@@ -688,9 +690,9 @@ class AsyncCalls(Generic[_K, _V]):
 
 @final
 class AsyncResult(Generic[_T]):
-    """An operation in progress.
+    """A consumer operation, such as a commit, that runs in the background while asyncio awaits its result.
 
-    Entering `with` returns a file descriptor that becomes readable on completion. Leaving it cancels the wait.
+    Entering `with` returns a file descriptor that becomes readable on completion. Leaving the block cancels the wait.
     """
 
     def __enter__(self) -> int: ...
@@ -710,7 +712,7 @@ class Poller(Generic[_T]):
         """
 
     def lease(self) -> Iterator[_T] | None:
-        """Lease the records after the one that `next` has just returned, if possible."""
+        """Return a fast iterator over the buffered records after the one that `next` has just returned, if there are any."""
 
     def cancel(self) -> None:
         """Cancel the operation."""
@@ -720,13 +722,13 @@ class Poller(Generic[_T]):
 
 @final
 class Runner:
-    """The source of the jobs of one `run` call."""
+    """Hands out the jobs of one `run` call. A job is a sequence of handler calls for one thread or task."""
 
     def next_job(self, consumer: BaseConsumer[Any, Any]) -> Job | None:
-        """Block until there is a job to start, running rebalance callbacks meanwhile. Returns None at the end."""
+        """Block until there is a job to start, running rebalance callbacks meanwhile. Returns None if the run ends."""
 
     def abort(self) -> None:
-        """Cancel all jobs and rewind to the first unfinished records."""
+        """End the run: cancel all jobs, and rewind each partition to its first unfinished record."""
 
 @final
 class Job:
@@ -749,7 +751,7 @@ class Job:
 
     @property
     def timeout_error(self) -> CursusError | None:
-        """The cause of the failure if the last attempt timed out."""
+        """The error to report if the handler's last attempt timed out, otherwise None."""
 
     @property
     def attempt(self) -> int: ...
@@ -780,8 +782,8 @@ class RebalanceEvent:
 class PendingCommit:
     """A commit in progress. It continues even if this object is discarded.
 
-    A failure is raised by `result` or `await`. Otherwise it is logged as a warning when this object is discarded.
-    Uncommitted records are redelivered after a rebalance or a restart.
+    A failure is raised by `result` or `await`. If you use neither, it is logged as a warning when this object is
+    discarded. Uncommitted records are redelivered after a rebalance or a restart.
     """
 
     def done(self) -> bool:
@@ -871,7 +873,7 @@ class EmbeddedCluster:
         """
 
     def hold(self, command: str) -> Hold:
-        """Block the next request with this command until the hold is released."""
+        """Make the brokers block the next request with this command until the returned `Hold` is released."""
 
     def wait_for(self, condition: Callable[[], object], timeout: Timeout = 10.0) -> None:
         """Wait until `condition()` is true. It is called every few milliseconds and may query the cluster.
@@ -887,7 +889,7 @@ class EmbeddedCluster:
 
 @final
 class Hold:
-    """Blocks the next request with a given command. Leaving `with` releases it."""
+    """Makes the brokers block the next request with a given command. Leaving `with` unblocks the request."""
 
     def is_reached(self) -> bool:
         """Return True if a request is currently blocked."""
@@ -993,10 +995,10 @@ class Admin:
         """Return each topic's partition count."""
 
     def partitions(self, topic: str) -> tuple[list[tuple[str | None, int | None, int | None]], str | None]:
-        """Return each partition's leader, first offset and end offset, and the reason if some are missing."""
+        """Return each partition's leader, first offset and end offset, and the reason if offsets are missing."""
 
     def groups(self) -> tuple[list[tuple[str, list[str], int | None]], set[str]]:
-        """Return each group's name, topics and member count, and the failures that occurred."""
+        """Return each group's name, topics and member count, and the errors that may have left the list incomplete."""
 
     def group_topics(self, group: str) -> list[str] | None:
         """Return a group's topics, or None if it does not exist."""
@@ -1011,7 +1013,7 @@ class Admin:
         """Raise an error if the group exists."""
 
     def create_group(self, group: str, topic: str, offsets: dict[int, int]) -> None:
-        """Create a group with these committed offsets. Raise an error if it exists."""
+        """Create a group with these committed offsets. Raise an error if the group already exists."""
 
     def check(self, topic: str | None) -> list[tuple[bool, str, str, str]]:
         """Run the connection check, and return each step's success, name, target and description."""

@@ -23,20 +23,21 @@ class PartitionStatistics(JsonForm):
     leader: str | None = None
     """The address of the partition's leader; absent while it is unknown."""
     unacknowledged_offset: int | None = None
-    """The oldest offset that is delivered but not acknowledged, at which commits stop; absent if there is none or `ack`
-    is not used.
+    """The oldest offset that is delivered but not acknowledged, which commits cannot pass; absent if there is none or
+    `ack` is not used.
     """
     end_offset: int | None = None
-    """The last known end of the log. It is requested every `metadata_refresh_ms`, and fetched records raise it. It and
-    the lag are absent until the first response, and while the position is past the end.
+    """The last known end of the log. It is requested every `metadata_refresh_ms`, and fetched records raise it. This
+    offset and the lag are absent until the first response, and while the position is past the end.
     """
     lag: int | None = None
     """The number of retained offsets between the position and `end_offset`. Control records and aborted records at the
     end of the log stop counting once a fetch has found no record there.
     """
     committed_lag: int | None = None
-    """Like `lag`, from the committed offset. Without one, it counts from the start offset or the last seek. It follows
-    the commits of transactions only if commits are manual and the application reads or exports `metrics`.
+    """Like `lag`, but counted from the committed offset, or from the start offset or the last seek if nothing is
+    committed. Offsets committed by a producer's transaction are reflected only if commits are manual and the
+    application reads or exports `metrics`.
     """
     lag_age_seconds: float | None = None
     """The time since the last successful request for `end_offset`, in seconds."""
@@ -53,7 +54,9 @@ class Statistics(JsonForm):
     generation: int | None = None
     """The group's generation, once joined; absent if the consumer is in several groups."""
     local_generation: int = 0
-    """A local counter that increases with every assignment."""
+    """A counter that increases whenever this consumer receives an assignment. Unlike `generation`, it is kept by the
+    client.
+    """
     coordinator: str | None = None
     """The coordinator's address, once discovered; absent if the consumer is in several groups."""
     coordinator_unreachable_seconds: float | None = None
@@ -81,13 +84,15 @@ class Statistics(JsonForm):
     buffered_bytes: int = 0
     """Bytes fetched and not yet returned by poll."""
     held_bytes: int = 0
-    """Bytes of frames that the application still holds through batches and records."""
+    """Bytes of fetch responses that stay in memory because the application still holds batches or records from them."""
     last_error: str | None = None
     """The current or most recent error."""
     failing_seconds: float | None = None
     """How long the current failure has lasted, in seconds; absent after recovery."""
     given_up: list[str]
-    """The work that close abandoned because of its timeout or a rebalance."""
+    """The commits and group leave requests that close could not complete, for example because of its timeout or a
+    rebalance.
+    """
     wire_version: int | None = None
     """The wire protocol version that the brokers speak, 1 or 2; absent until a handshake has succeeded."""
     oldest_unacknowledged_seconds: float | None = None
@@ -112,7 +117,7 @@ class Statistics(JsonForm):
     """The duration of commit requests, including failed ones."""
     handler_seconds: Histogram = field(default_factory=Histogram)
     """The duration of handler calls. While calls take less than a millisecond, up to 257 are timed together, and each
-    counts with their mean.
+    is recorded as their mean duration.
     """
     rebalance_seconds: Histogram = field(default_factory=Histogram)
     """The duration of each period in the state `rebalancing`, excluding the first assignment."""

@@ -38,7 +38,7 @@ NEEDED: dict[str, Any] = {"brokers": ["127.0.0.1:9000"], "topic": "orders", "gro
         ),
         ({"brokers": "localhost"}, 'brokers has "localhost", which is not host:port'),
         ({"brokers": []}, "missing: brokers"),
-        ({"brokers": ["127.0.0.1:1", 2]}, "a list containing a int is not accepted"),
+        ({"brokers": ["127.0.0.1:1", 2]}, "a list with an item of type int is not accepted"),
         ({"topic": "a\ud800"}, "topic=text with a lone surrogate is not accepted"),
         ({"brokers": ["a\ud800:1"]}, "brokers=a list containing text with a lone surrogate"),
         # These messages must match those in the engine's own settings tests.

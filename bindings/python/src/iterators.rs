@@ -22,16 +22,16 @@ pub(crate) struct Records {
     pub(crate) consumer: Py<PyAny>,
     pub(crate) shared: Arc<Shared>,
     pub(crate) iteration: IteratorState,
-    /// No Python code runs under this lock.
+    /// The buffered records that this iterator can take without a poll. No Python code runs under this lock.
     pub(crate) lease: Mutex<Option<Lease>>,
     pub(crate) pool: RecordPool,
 }
 
 impl Records {
-    /// Takes a record from the buffer, waiting if necessary, and leases the following ones.
+    /// Polls one record, waiting if necessary, and leases the following ones so that they need no poll.
     #[inline(never)]
     fn step<'py>(&self, py: Python<'py>) -> PyResult<Option<Bound<'py, Record>>> {
-        // Free the old frame before a possibly long wait.
+        // Free the previous fetch response before a possibly long wait.
         *lock(&self.lease) = None;
         self.pool.clear(py);
         let next = PollState::record(Caller::this_thread(), &self.iteration);
@@ -62,9 +62,9 @@ impl Records {
     }
 
     fn __next__<'py>(&self, py: Python<'py>) -> PyResult<Option<Bound<'py, Record>>> {
-        // A pending signal would raise after the claim, and the record would be lost.
+        // Run signal handlers first. One that raised after the record was taken would make the loop lose that record.
         py.check_signals()?;
-        // A forked child may have inherited the lock while it was held.
+        // Fail in a forked child before locking `lease`, which another thread may have held during the fork.
         self.shared.client.driver().or_raise(py)?;
         let claimed = lock(&self.lease).as_ref().and_then(|lease| lease.claim(py));
         match claimed {

@@ -21,7 +21,8 @@ use crate::runtime::{enter, wait};
 use crate::shared::Shared;
 use crate::time_slice::TimeSlice;
 
-/// Divides one time slice among the jobs on an event loop, whose handlers may never suspend.
+/// Makes the handler tasks on an event loop yield regularly, even if their handlers never suspend. They share one time
+/// slice.
 #[derive(Default)]
 pub(crate) struct LoopBudget {
     last_job: AtomicU64,
@@ -49,7 +50,7 @@ enum Item {
     Batch(Batch),
     /// A record of the lease that `Active::lease` already shares with Python.
     Leased(Py<SharedLease>, usize),
-    /// The first record of a lease.
+    /// The first record of a lease that has no Python object yet.
     NewLease(Box<driver::Lease>, usize),
 }
 
@@ -58,7 +59,7 @@ struct Active {
     /// True if the iterator has returned an item whose outcome is not reported yet.
     in_call: bool,
     budget: Option<Arc<LoopBudget>>,
-    /// The lease of the current record, if it has one.
+    /// The run of buffered records that the current record was claimed from, if any.
     lease: Option<Py<SharedLease>>,
 }
 
@@ -102,7 +103,7 @@ impl Active {
 
 enum State {
     Active(Box<Active>),
-    /// A thread or task that the handler started may still read these.
+    /// The job has ended. A thread or task that its handler started may still ask for the attempt and the cancellation.
     Released {
         attempt: u32,
         cancelled: bool,
@@ -140,7 +141,8 @@ impl Job {
         }
     }
 
-    /// Returns `None` after the release. `access` runs under a lock, so it must not run Python code.
+    /// Calls `access` with the running job, or returns `None` after `release`. `access` runs under a lock, so it must not
+    /// run Python code.
     #[inline]
     fn with_active<T>(&self, py: Python<'_>, access: impl FnOnce(&mut Active) -> Option<T>) -> PyResult<Option<T>> {
         enter(py, || match &mut *lock(self.state.get()?) {
@@ -163,7 +165,8 @@ impl Job {
         }
     }
 
-    /// Also empties the pool, so that it keeps no earlier fetch response in memory.
+    /// Creates a new Python object for the item. Also empties the pool of reusable records, so that it keeps no earlier
+    /// fetch response in memory.
     #[inline(never)]
     fn wrap_without_pool<'py>(&self, py: Python<'py>, item: Option<Item>) -> PyResult<Option<Bound<'py, PyAny>>> {
         self.pool.clear(py);
@@ -209,7 +212,7 @@ impl Job {
         self.item_if(py, |active| active.job.action() != Action::Exit)
     }
 
-    /// The cause of the failure if the last attempt timed out.
+    /// The error to report if the handler's last attempt timed out, otherwise None.
     #[getter]
     fn timeout_error(&self, py: Python<'_>) -> PyResult<Option<Py<PyBaseException>>> {
         let error = self.with_active(py, |active| active.job.timeout_error())?;

@@ -1,4 +1,5 @@
-//! The fast path of record loops: records that an iterator can claim without locking the consumer's buffer.
+//! The fast path of record loops. A lease is a run of buffered records that an iterator can claim one by one without
+//! locking the consumer's buffer. The engine revokes it before a seek, pause or rebalance takes effect.
 
 use std::sync::Arc;
 
@@ -17,7 +18,7 @@ impl Lease {
         Ok(Self(ForkGuard::new(Py::new(py, SharedLease(lease))?)))
     }
 
-    /// Advances the iteration. Returns `None` if the iterator must take a normal step instead.
+    /// Claims the next record. Returns `None` if the lease is used up or revoked; the iterator must then poll the buffer.
     #[inline(always)]
     pub(crate) fn claim(&self, py: Python<'_>) -> Option<Source> {
         let lease = self.0.get().ok()?;
@@ -25,7 +26,7 @@ impl Lease {
     }
 }
 
-/// The records that `async for` can take without stepping its poller or yielding to the event loop.
+/// The buffered records that `async for` can take without polling the consumer or yielding to the event loop.
 #[pyclass(frozen, module = "cursus_consumer._native")]
 pub(crate) struct LeasedRecords {
     pub(crate) lease: Lease,

@@ -1,4 +1,4 @@
-//! `Poller`: the steps of an operation that an event loop drives.
+//! `Poller`: lets an asyncio task advance a poll, an iteration or a handler run without blocking the event loop.
 
 use std::sync::{Arc, Mutex};
 
@@ -88,7 +88,7 @@ impl Poller {
         }
     }
 
-    /// Lease the records after the one that `next` has just returned, if possible.
+    /// Return a fast iterator over the buffered records after the one that `next` has just returned, if there are any.
     fn lease(&self, py: Python<'_>) -> PyResult<Option<LeasedRecords>> {
         let Operation::Poll(poller) = &self.operation else { return Ok(None) };
         let Some(lease) = lock(poller).lease() else { return Ok(None) };

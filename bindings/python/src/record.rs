@@ -46,11 +46,12 @@ pub(crate) struct Deserialized {
     value: Lazy<PyAny>,
 }
 
-/// A lease as a Python object, so that its records share their frame without atomic operations.
+/// A run of buffered records as a Python object, so that its `Record` objects share the fetch response through Python's
+/// reference count instead of an atomic one.
 #[pyclass(frozen, module = "cursus_consumer._native")]
 pub(crate) struct SharedLease(pub(crate) Lease);
 
-/// The location of a record's data.
+/// Where a record's data is: in an engine record of its own, or at an index of a shared run of records.
 pub(crate) enum Source {
     Owned(cursus_consumer::Record),
     Leased(Py<SharedLease>, usize),
@@ -181,7 +182,7 @@ impl Record {
         ),
         text_signature = "(*, topic, partition, offset, value, key=b'', key_deserializer=None, value_deserializer=None)"
     )]
-    // These are keyword arguments in Python.
+    // The many parameters are keyword arguments in Python.
     #[allow(clippy::too_many_arguments)]
     fn from_fields<'py>(
         py: Python<'py>,
@@ -233,7 +234,7 @@ impl Record {
         self.key.get(py, || Ok(PyBytes::new(py, self.bytes(Part::Key))))
     }
 
-    /// The payload.
+    /// The record's payload.
     #[getter]
     fn value<'py>(&self, py: Python<'py>) -> PyResult<Bound<'py, PyBytes>> {
         self.value.get(py, || Ok(PyBytes::new(py, self.bytes(Part::Value))))

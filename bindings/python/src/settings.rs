@@ -54,7 +54,7 @@ fn convert(object: &Bound<'_, PyAny>) -> PyResult<Value> {
         for entry in object.try_iter()? {
             let entry = entry?;
             let Ok(text) = entry.cast::<PyString>() else {
-                return Ok(Value::Other(format!("a {} containing a {}", type_name(object), type_name(&entry))));
+                return Ok(Value::Other(format!("a {} with an item of type {}", type_name(object), type_name(&entry))));
             };
             let Some(text) = self::text(text) else {
                 return Ok(Value::Other(format!("a list containing {INVALID_TEXT}")));

@@ -80,7 +80,8 @@ fn brokers(text: &str) -> Result<usize, String> {
 
 fn advertise(text: &str) -> Result<(usize, String), String> {
     let (broker, address) = text.split_once('=').ok_or("expected BROKER=HOST:PORT, such as 0=localhost:9000")?;
-    Ok((number(broker, "a broker")?, address.to_owned()))
+    let broker = broker.parse().map_err(|_| format!("{broker:?} is not a broker index, such as 0"))?;
+    Ok((broker, address.to_owned()))
 }
 
 fn topic(text: &str) -> Result<(String, u32), String> {

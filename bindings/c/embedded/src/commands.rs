@@ -89,7 +89,7 @@ pub extern "C" fn cursus_embedded_advance(
     execute(cluster, "advance", arguments![by_ms])
 }
 
-/// Delays every reply of one broker, or of all, in order, until set to 0.
+/// Delays every reply of one broker, or of all, keeping their order. A delay of 0 turns this off.
 ///
 /// `broker` may be `CURSUS_EMBEDDED_ALL`: all brokers.
 #[unsafe(no_mangle)]
@@ -252,7 +252,7 @@ pub extern "C" fn cursus_embedded_produce_record(
     query(cluster, "produce_record", arguments![topic, partition, value, fields], answer)
 }
 
-/// Appends a transaction's control record, which committed readers skip. Returns the end offset.
+/// Appends a transaction's control record, which `read_committed` consumers skip. Returns the end offset.
 #[unsafe(no_mangle)]
 pub extern "C" fn cursus_embedded_append_marker(
     cluster: Option<&cursus_embedded_t>,
@@ -263,7 +263,7 @@ pub extern "C" fn cursus_embedded_append_marker(
     query(cluster, "append_marker", arguments![topic, partition], answer)
 }
 
-/// Appends `count` records of `value_size` bytes, round-robin over all partitions, with keys from `0`.
+/// Appends `count` records of `value_size` bytes, round-robin over all partitions, with the keys `0`, `1` and so on.
 #[unsafe(no_mangle)]
 pub extern "C" fn cursus_embedded_fill(
     cluster: Option<&cursus_embedded_t>,
@@ -285,7 +285,7 @@ pub extern "C" fn cursus_embedded_delete_records(
     execute(cluster, "delete_records", arguments![topic, partition, earliest])
 }
 
-/// Makes another broker a partition's leader, under the next epoch.
+/// Makes another broker a partition's leader and increments the leader epoch.
 #[unsafe(no_mangle)]
 pub extern "C" fn cursus_embedded_move_leader(
     cluster: Option<&cursus_embedded_t>,
@@ -337,8 +337,9 @@ pub extern "C" fn cursus_embedded_expire_member(
     execute(cluster, "expire_member", arguments![group, member])
 }
 
-/// Fails the write of a cooperative group's next membership change. `outcome` is `lost` or `stored`: whether the change
-/// reaches the log anyway. The group is unavailable until its coordinator restarts or moves.
+/// Fails the write of a cooperative group's next membership change. `outcome` says whether the change is `lost` or `stored` despite the error.
+///
+/// `outcome` may be NULL: lost.
 #[unsafe(no_mangle)]
 pub extern "C" fn cursus_embedded_fail_membership_write(
     cluster: Option<&cursus_embedded_t>,
@@ -400,7 +401,7 @@ pub extern "C" fn cursus_embedded_repeat_reply(
     execute(cluster, "repeat_reply", arguments![command, times])
 }
 
-/// Cancels all pending request faults and write faults, but no holds.
+/// Cancels all injected request and write faults that are still pending. Does not undo `hold`.
 #[unsafe(no_mangle)]
 pub extern "C" fn cursus_embedded_clear_faults(
     cluster: Option<&cursus_embedded_t>,
@@ -408,7 +409,7 @@ pub extern "C" fn cursus_embedded_clear_faults(
     execute(cluster, "clear_faults", arguments![])
 }
 
-/// Holds the next request of a command until `release`. Returns the hold's number on this connection.
+/// Blocks the next request of a command until `release`. Returns an id for this hold, valid on this control connection.
 #[unsafe(no_mangle)]
 pub extern "C" fn cursus_embedded_hold(
     cluster: Option<&cursus_embedded_t>,
@@ -418,7 +419,7 @@ pub extern "C" fn cursus_embedded_hold(
     query(cluster, "hold", arguments![command], answer)
 }
 
-/// Releases a held request, or cancels a hold that no request has reached.
+/// Lets the request that a `hold` has blocked continue, or cancels the hold if it has blocked none yet.
 #[unsafe(no_mangle)]
 pub extern "C" fn cursus_embedded_release(
     cluster: Option<&cursus_embedded_t>,
@@ -427,7 +428,7 @@ pub extern "C" fn cursus_embedded_release(
     execute(cluster, "release", arguments![hold])
 }
 
-/// Whether a request is held.
+/// Whether this hold has blocked a request yet.
 #[unsafe(no_mangle)]
 pub extern "C" fn cursus_embedded_is_held(
     cluster: Option<&cursus_embedded_t>,
@@ -437,7 +438,7 @@ pub extern "C" fn cursus_embedded_is_held(
     query(cluster, "is_held", arguments![hold], answer)
 }
 
-/// Waits until a request is held.
+/// Waits until this hold has blocked a request.
 #[unsafe(no_mangle)]
 pub extern "C" fn cursus_embedded_wait_held(
     cluster: Option<&cursus_embedded_t>,

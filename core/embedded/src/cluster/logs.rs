@@ -106,7 +106,7 @@ impl Cluster {
     }
 
     /// Empties a topic as Wire v2's TRUNCATE does: offsets restart at 0, and the topic's `lifecycle_epoch` is
-    /// incremented. The topic's classic groups are deleted, as if their members had expired first.
+    /// incremented. All its groups but subscription groups are deleted, as if their members had expired first.
     ///
     /// # Errors
     ///

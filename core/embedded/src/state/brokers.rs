@@ -21,7 +21,7 @@ pub(crate) struct SharedListener(pub(crate) Arc<dyn Listener>);
 
 impl fmt::Debug for SharedListener {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "Door({:?})", self.0.local_address())
+        write!(f, "SharedListener({:?})", self.0.local_address())
     }
 }
 

@@ -19,10 +19,11 @@ pub enum cursus_code_t {
     CURSUS_ERR_CLOSED = 4,
     /// The partitions were revoked, or a rebalance is in progress. Poll again.
     CURSUS_ERR_REBALANCING = 5,
-    /// The call timed out. A timed-out commit was not sent; a timed-out start continues in the background.
+    /// The call timed out. If it was a commit, the commit was not sent. If it was `start`, the consumer keeps starting
+    /// in the background.
     CURSUS_ERR_TIMED_OUT = 6,
-    /// This commit, or an earlier one of the same offsets, was sent but not confirmed. Any part may have been
-    /// applied.
+    /// This commit, or an earlier one of the same offsets, was sent but not confirmed. The broker may have stored all,
+    /// some or none of the offsets.
     CURSUS_ERR_COMMIT_OUTCOME_UNKNOWN = 7,
     /// An offset is below the committed offset. The commit was rejected.
     CURSUS_ERR_OFFSET_REGRESSION = 8,
@@ -30,7 +31,8 @@ pub enum cursus_code_t {
     CURSUS_ERR_UNREACHABLE = 9,
     /// Every reachable broker reports that the topic does not exist.
     CURSUS_ERR_UNKNOWN_TOPIC = 10,
-    /// The group has other topics or another protocol, or is required to exist and does not.
+    /// The group reads other topics or uses another group protocol than this consumer, or `require_existing_group` is
+    /// set and the group does not exist.
     CURSUS_ERR_GROUP_TOPIC_MISMATCH = 11,
     /// The broker requires credentials, or rejected the configured ones.
     CURSUS_ERR_AUTHENTICATION = 12,

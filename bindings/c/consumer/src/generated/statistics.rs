@@ -28,7 +28,8 @@ pub extern "C" fn cursus_stats_generation(stats: Option<&cursus_stats_t>, value:
     value.put_some(stats.and_then(|stats| stats.integer("generation")))
 }
 
-/// A local counter that increases with every assignment.
+/// A counter that increases whenever this consumer receives an assignment. Unlike `generation`, it is kept by the
+/// client.
 #[unsafe(no_mangle)]
 pub extern "C" fn cursus_stats_local_generation(stats: Option<&cursus_stats_t>) -> u64 {
     stats.map_or(0, |stats| stats.integer("local_generation").unwrap_or_default())
@@ -119,7 +120,7 @@ pub extern "C" fn cursus_stats_buffered_bytes(stats: Option<&cursus_stats_t>) ->
     stats.map_or(0, |stats| stats.integer("buffered_bytes").unwrap_or_default())
 }
 
-/// Bytes of frames that the application still holds through batches and records.
+/// Bytes of fetch responses that stay in memory because the application still holds batches or records from them.
 #[unsafe(no_mangle)]
 pub extern "C" fn cursus_stats_held_bytes(stats: Option<&cursus_stats_t>) -> u64 {
     stats.map_or(0, |stats| stats.integer("held_bytes").unwrap_or_default())
@@ -141,7 +142,8 @@ pub extern "C" fn cursus_stats_failing_seconds(stats: Option<&cursus_stats_t>, v
     value.put_some(stats.and_then(|stats| stats.number("failing_seconds")))
 }
 
-/// The work that close abandoned because of its timeout or a rebalance.
+/// The commits and group leave requests that close could not complete, for example because of its timeout or a
+/// rebalance.
 ///
 /// Returns entry `i`, or NULL if `i` is out of range. Valid until the statistics are freed.
 #[unsafe(no_mangle)]
@@ -216,8 +218,8 @@ pub extern "C" fn cursus_stats_commit_seconds(stats: Option<&cursus_stats_t>) ->
     stats?.histogram("commit_seconds")
 }
 
-/// The duration of handler calls. While calls take less than a millisecond, up to 257 are timed together, and each counts
-/// with their mean.
+/// The duration of handler calls. While calls take less than a millisecond, up to 257 are timed together, and each
+/// is recorded as their mean duration.
 ///
 /// Valid until the statistics are freed.
 #[unsafe(no_mangle)]
@@ -270,7 +272,7 @@ pub extern "C" fn cursus_partition_stats_leader(stats: Option<&cursus_partition_
     stats.map_or(Text::NULL, |stats| stats.text("leader"))
 }
 
-/// The oldest offset that is delivered but not acknowledged, at which commits stop; absent if there is none or
+/// The oldest offset that is delivered but not acknowledged, which commits cannot pass; absent if there is none or
 /// `ack` is not used.
 ///
 /// Returns false, and leaves `value` unchanged, if absent.
@@ -282,8 +284,8 @@ pub extern "C" fn cursus_partition_stats_unacknowledged_offset(
     value.put_some(stats.and_then(|stats| stats.integer("unacknowledged_offset")))
 }
 
-/// The last known end of the log. It is requested every `metadata_refresh_ms`, and fetched records raise it. It and the
-/// lag are absent until the first response, and while the position is past the end.
+/// The last known end of the log. It is requested every `metadata_refresh_ms`, and fetched records raise it. This
+/// offset and the lag are absent until the first response, and while the position is past the end.
 ///
 /// Returns false, and leaves `value` unchanged, if absent.
 #[unsafe(no_mangle)]
@@ -303,8 +305,9 @@ pub extern "C" fn cursus_partition_stats_lag(stats: Option<&cursus_partition_sta
     value.put_some(stats.and_then(|stats| stats.integer("lag")))
 }
 
-/// Like `lag`, from the committed offset. Without one, it counts from the start offset or the last seek.
-/// It follows the commits of transactions only if commits are manual and the application reads or exports `metrics`.
+/// Like `lag`, but counted from the committed offset, or from the start offset or the last seek if nothing is
+/// committed. Offsets committed by a producer's transaction are reflected only if commits are manual and the
+/// application reads or exports `metrics`.
 ///
 /// Returns false, and leaves `value` unchanged, if absent.
 #[unsafe(no_mangle)]
