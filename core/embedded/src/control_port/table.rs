@@ -674,7 +674,10 @@ pub const TABLE: &[Command] = &[
         answer: Answer::Nothing,
         run: Run::Wait(|session, args| {
             let (group, count) = waiting!(args, (args.text("group")?, args.get::<usize>("count")?));
-            session.wait_for(move |cluster| cluster.group(&group).map_or(0, |found| found.members.len()) == count)
+            session.wait_for(move |cluster| {
+                let subscribers = || cluster.subscription_group(&group).map_or(0, |found| found.members.len());
+                cluster.group(&group).map_or_else(subscribers, |found| found.members.len()) == count
+            })
         }),
     },
     Command {

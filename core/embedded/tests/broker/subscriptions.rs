@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use cursus_embedded::control_port::Session;
 use cursus_embedded::{Cluster, Options, SubscriptionGroups};
 use cursus_wire::TextReply;
 use cursus_wire::reply::Subscribed;
@@ -71,6 +72,8 @@ async fn a_member_subscribes_commits_and_leaves() {
     assert_eq!(one.subscribe("clicks", "-").await, "");
     assert_eq!(one.subscribe("clicks", "-").await, "clicks[0, 1, 2]");
     let epoch = one.epoch;
+    let wait = serde_json::from_str(r#"{"group": "g", "count": 1}"#).unwrap();
+    Session::new(cluster.clone()).call("wait_for_members", wait).await.unwrap();
 
     let fetch = format!("FETCH_OFFSET topic=clicks partition=1 group=g member=one generation={epoch}");
     assert_eq!(one.client.call(&fetch).await, "OK offset=0 committed=false");
