@@ -125,7 +125,9 @@ async fn rebalances_do_not_extend_the_poll_interval() {
                 // This fails until the consumer has noticed the previous expiry.
                 drop(cluster.expire_member("g", &metadata.member));
             }
-            received(&cluster, "LEAVE_GROUP") > 0
+            // A member that learns of its expiry just after the timeout has no session to leave.
+            let has_timed_out = consumer.statistics().last_error.is_some_and(|error| error.contains("did not poll"));
+            has_timed_out || received(&cluster, "LEAVE_GROUP") > 0
         })
         .await;
         assert_eq!(within_timeout("the error", consumer.poll(None)).await.unwrap_err().kind(), MaxPollInterval);
