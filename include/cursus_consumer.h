@@ -30,7 +30,7 @@ typedef enum {
   CURSUS_STATE_REBALANCING = 2,
   /** The consumer is flushing commits and leaving its group. */
   CURSUS_STATE_CLOSING = 3,
-  /** All background work has stopped. */
+  /** The consumer has stopped fetching and committing, and its connections are closed. */
   CURSUS_STATE_CLOSED = 4,
 } cursus_state_t;
 
@@ -1568,13 +1568,15 @@ void cursus_run_options_set_max_retries(cursus_run_options_t *options, uint32_t 
 /** Set the delay before the first retry; the default is 100. It doubles with each retry. */
 void cursus_run_options_set_retry_backoff_ms(cursus_run_options_t *options, int64_t value);
 
-/** Limit the delay between retries; the default is 10,000. */
+/**
+ * Limit the delay between retries; the default is 10,000 ms, or the first delay if that is longer.
+ */
 void cursus_run_options_set_max_retry_backoff_ms(cursus_run_options_t *options,
                                                  int64_t value);
 
 /**
- * Cancel a handler call after this time and count it as failed; the default is
- * `CURSUS_WAIT_FOREVER`.
+ * After this time, count a handler call as failed and mark it for `cursus_call_is_cancelled`. The
+ * call is not interrupted. The default is `CURSUS_WAIT_FOREVER`.
  */
 void cursus_run_options_set_handler_timeout_ms(cursus_run_options_t *options,
                                                int64_t value);

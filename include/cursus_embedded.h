@@ -333,8 +333,8 @@ cursus_embedded_error_t *cursus_embedded_append_marker(cursus_embedded_t *cluste
                                                        uint64_t *answer);
 
 /**
- * Appends `count` records of `value_size` bytes, round-robin over all partitions, with the keys
- * `0`, `1` and so on.
+ * Appends `count` records of `value_size` bytes, round-robin over the partitions, with keys from
+ * `0` up.
  */
 cursus_embedded_error_t *cursus_embedded_fill(cursus_embedded_t *cluster,
                                               const char *topic,

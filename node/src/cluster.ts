@@ -136,7 +136,7 @@ export abstract class ClusterCommands {
     return BigInt((await this._call('append_marker', { topic, partition })) as number)
   }
 
-  /** Appends `count` records of `value_size` bytes, round-robin over all partitions, with the keys `0`, `1` and so on. */
+  /** Appends `count` records of `value_size` bytes, round-robin over the partitions, with keys from `0` up. */
   async fill(topic: string, count: number | bigint, valueSize: number): Promise<void> {
     await this._call('fill', { topic, count, value_size: valueSize })
   }

@@ -382,7 +382,7 @@ class _RunEvents:
             elif isinstance(step, RebalanceEvent):
                 self._context = _CallbackContext(self._poller)
                 self._callback = self._consumer._start_callback(step, self._context)
-                # Continue with a new poller. A call on the old one would be rejected as coming from inside the callback.
+                # Use a new poller. A call on the old one would be rejected as coming from inside the callback.
                 self._poller = self._consumer._async_calls.run(self._runner)
             elif step is None and self._callback and not self._callback.done():
                 await asyncio.wait([self._callback])

@@ -140,7 +140,7 @@ class ClusterCommands(EmbeddedCluster):
         return result
 
     def fill(self, topic: str, count: int, value_size: int) -> None:
-        """Appends `count` records of `value_size` bytes, round-robin over all partitions, with the keys `0`, `1` and so on."""
+        """Appends `count` records of `value_size` bytes, round-robin over the partitions, with keys from `0` up."""
         self._call("fill", topic=topic, count=count, value_size=value_size)
 
     def delete_records(self, topic: str, partition: int, earliest: int) -> None:

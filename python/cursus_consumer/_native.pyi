@@ -712,7 +712,7 @@ class Poller(Generic[_T]):
         """
 
     def lease(self) -> Iterator[_T] | None:
-        """Return a fast iterator over the buffered records after the one that `next` has just returned, if there are any."""
+        """Return a fast iterator over any buffered records after the one that `next` has just returned."""
 
     def cancel(self) -> None:
         """Cancel the operation."""

@@ -78,7 +78,7 @@ where
     T: Into<OwnedValue> + Send + 'static,
     E: From<Error> + Into<OwnedValue> + Send + 'static,
 {
-    // Ids stay far below 2^53, so they are exact as JavaScript numbers.
+    // Promise ids stay far below 2^53, so they are exact as JavaScript numbers.
     static NEXT_ID: AtomicU64 = AtomicU64::new(0);
     let promise = NEXT_ID.fetch_add(1, Ordering::Relaxed);
     let settle = Arc::clone(&hooks(env)?.settle);

@@ -21,7 +21,7 @@ use pyo3::types::PyCapsule;
 
 use crate::detail_columns::DetailColumns;
 
-/// How keys and values are exported.
+/// Whether the Arrow export copies keys and values, or refers to them in the fetch responses.
 #[derive(Clone, Copy)]
 pub(crate) enum ExportMode {
     /// Copied into new buffers.

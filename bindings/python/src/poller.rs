@@ -88,7 +88,7 @@ impl Poller {
         }
     }
 
-    /// Return a fast iterator over the buffered records after the one that `next` has just returned, if there are any.
+    /// Return a fast iterator over any buffered records after the one that `next` has just returned.
     fn lease(&self, py: Python<'_>) -> PyResult<Option<LeasedRecords>> {
         let Operation::Poll(poller) = &self.operation else { return Ok(None) };
         let Some(lease) = lock(poller).lease() else { return Ok(None) };

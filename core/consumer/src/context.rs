@@ -11,7 +11,7 @@ pub(crate) struct Context {
     pub(crate) shared: Arc<Shared>,
     pub(crate) pool: Arc<ConnectionPool>,
     pub(crate) negotiator: Arc<Negotiator>,
-    /// Every spawned task, so that `close` can wait for them.
+    /// The fetcher and connection tasks, so that `close` can wait for them.
     pub(crate) tasks: TaskTracker,
 }
 

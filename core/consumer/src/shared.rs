@@ -25,7 +25,7 @@ pub(crate) enum SingleTopic {
     Started,
     /// The brokers do not offer subscription groups.
     Brokers,
-    /// The group already exists as a single-topic group.
+    /// The coordinator rejected a join as a subscription group, usually because the group is a single-topic one.
     Group,
 }
 

@@ -55,5 +55,5 @@ def group_topics(admin: Admin, topic: str) -> list[str]:
     if topic and topics and topic not in topics:
         raise CommandError(f"group {group} reads {', '.join(topics)}, not {topic}")
     if not topic and not topics:
-        raise CommandError(f"the broker does not report the topics of group {group}: name a topic")
+        raise CommandError(f"group {group} exists, but the broker lists no topics for it: name a topic")
     return [topic] if topic else sorted(topics)

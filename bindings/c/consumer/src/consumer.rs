@@ -42,7 +42,7 @@ pub enum cursus_state_t {
     CURSUS_STATE_REBALANCING = 2,
     /// The consumer is flushing commits and leaving its group.
     CURSUS_STATE_CLOSING = 3,
-    /// All background work has stopped.
+    /// The consumer has stopped fetching and committing, and its connections are closed.
     CURSUS_STATE_CLOSED = 4,
 }
 

@@ -96,13 +96,14 @@ pub extern "C" fn cursus_run_options_set_retry_backoff_ms(options: Option<&cursu
     update(options, |values| values.retry_backoff_ms = Some(value));
 }
 
-/// Limit the delay between retries; the default is 10,000.
+/// Limit the delay between retries; the default is 10,000 ms, or the first delay if that is longer.
 #[unsafe(no_mangle)]
 pub extern "C" fn cursus_run_options_set_max_retry_backoff_ms(options: Option<&cursus_run_options_t>, value: i64) {
     update(options, |values| values.max_retry_backoff_ms = Some(value));
 }
 
-/// Cancel a handler call after this time and count it as failed; the default is `CURSUS_WAIT_FOREVER`.
+/// After this time, count a handler call as failed and mark it for `cursus_call_is_cancelled`. The call is not
+/// interrupted. The default is `CURSUS_WAIT_FOREVER`.
 #[unsafe(no_mangle)]
 pub extern "C" fn cursus_run_options_set_handler_timeout_ms(options: Option<&cursus_run_options_t>, value: i64) {
     update(options, |values| values.handler_timeout_ms = Some(value));

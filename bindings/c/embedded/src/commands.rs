@@ -263,7 +263,7 @@ pub extern "C" fn cursus_embedded_append_marker(
     query(cluster, "append_marker", arguments![topic, partition], answer)
 }
 
-/// Appends `count` records of `value_size` bytes, round-robin over all partitions, with the keys `0`, `1` and so on.
+/// Appends `count` records of `value_size` bytes, round-robin over the partitions, with keys from `0` up.
 #[unsafe(no_mangle)]
 pub extern "C" fn cursus_embedded_fill(
     cluster: Option<&cursus_embedded_t>,

@@ -154,7 +154,8 @@ impl Engine {
         }
     }
 
-    /// Advances the work that depends on several sessions: revocations, reconciliation and shutdown.
+    /// Advances the work that spans topics: finishes revocations, moves the members towards the group's target
+    /// assignment, and continues a shutdown.
     fn advance(&mut self) {
         if let Some(members) = self.sessions.values_mut().filter_map(Session::take_rebalanced).max() {
             self.timers.boost(members);

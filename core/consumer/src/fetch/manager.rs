@@ -37,7 +37,7 @@ enum Step {
     LookupFailed(Option<(Member, u64)>, ResetError),
 }
 
-/// An outcome of fetching that the session must pass to another component of the topic.
+/// An outcome of fetching that the topic's `Session` forwards, for example to its group member.
 pub(crate) enum Event {
     /// The coordinator rejected an offset request because this member id and generation are no longer valid.
     Fenced((Member, u64), RequestError),

@@ -110,8 +110,7 @@ impl TlsLoader<'_> {
         match found {
             Ok(found) if !found.is_empty() => Ok(found),
             Ok(_) => {
-                Err(self
-                    .file_error(name, "it has no certificate in PEM, which begins with -----BEGIN CERTIFICATE-----"))
+                Err(self.file_error(name, "it has no certificate in PEM format: no -----BEGIN CERTIFICATE----- line"))
             }
             Err(_) => Err(self.file_error(name, "a certificate in it is damaged or truncated")),
         }

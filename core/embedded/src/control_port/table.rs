@@ -415,7 +415,7 @@ pub const TABLE: &[Command] = &[
     Command {
         name: "fill",
         arguments: &[TOPIC, required("count", Kind::Large), required("value_size", Kind::Number)],
-        about: "Appends `count` records of `value_size` bytes, round-robin over all partitions, with the keys `0`, `1` and so on.",
+        about: "Appends `count` records of `value_size` bytes, round-robin over the partitions, with keys from `0` up.",
         answer: Answer::Nothing,
         run: Run::Later(|session, args| {
             Box::pin(async move {

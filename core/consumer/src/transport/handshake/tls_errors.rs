@@ -145,10 +145,12 @@ fn describe_alert(alert: AlertDescription, settings: &Settings) -> String {
         | AlertDescription::CertificateExpired
         | AlertDescription::CertificateUnknown
         | AlertDescription::UnknownCA
-        | AlertDescription::DecryptError => {
-            let file = settings.tls_cert_file().unwrap_or_default();
-            format!("the broker rejected the client certificate {cert}={file:?}: {alert:?}")
-        }
+        | AlertDescription::DecryptError => match settings.tls_cert_file() {
+            Some(file) => format!("the broker rejected the client certificate {cert}={file:?}: {alert:?}"),
+            None => format!(
+                "the broker aborted the TLS handshake ({alert:?}). It may require a client certificate (set {cert})"
+            ),
+        },
         other => format!("the broker aborted the TLS handshake: {other:?}"),
     }
 }
