@@ -163,7 +163,8 @@ impl Cluster {
 
     /// Advances the brokers' clock, by at most 100 years in total. This affects session expiry, leader election, idle
     /// timeouts, stream keep-alives, the waits of CONSUME and JOIN_GROUP, commit lag and delayed replies. Expiry and
-    /// elections are complete on return. Effects on connections follow shortly; use [`Cluster::wait_for`] for those.
+    /// elections are complete on return, except that a cooperative group then needs `rebalance_lag` to store an expiry.
+    /// Effects on connections follow shortly; use [`Cluster::wait_for`] for those.
     ///
     /// Clients keep their own clock, so advancing by more than the session timeout also expires healthy members. Use
     /// [`Cluster::expire_member`] to expire just one.

@@ -416,8 +416,11 @@ impl Groups {
     pub(crate) fn join(&mut self, group: &str, member: &str, now: Instant) -> Result<(i64, Vec<u32>), Refusal> {
         let lag = self.lag;
         let found = self.find(group)?;
-        if found.cooperative.is_some() || found.pending_ownership().is_some() || found.write_fault.awaits_replay() {
+        if found.cooperative.is_some() || found.pending_ownership().is_some() {
             return Err(Refusal::CooperativeRequired);
+        }
+        if found.write_fault.awaits_replay() {
+            return Err(Refusal::Unavailable);
         }
         found.change(Change::Joins(member.to_owned()), now, lag);
         Ok((found.generation, found.assignments(member).to_vec()))
@@ -556,13 +559,14 @@ impl Groups {
     /// Removes one member as if its session had just ended.
     pub(crate) fn expire_member(&mut self, group: &str, member: &str, now: Instant) -> bool {
         let Some(found) = self.groups.get_mut(group) else { return false };
-        // Resolve a pending or failed change first, because installing it later would bring the member back.
-        if let Some(ownership) = found.write_fault.replay().or_else(|| found.pending_ownership().cloned()) {
+        // Install a pending change first, because installing it later would bring the member back.
+        if let Some(ownership) = found.pending_ownership().cloned() {
             found.pending.clear();
             found.install(ownership, now);
         }
         let gone = found.members.remove(member).is_some();
         if gone {
+            found.write_fault.remove_member(member, &found.reserved);
             found.rebalance(now);
         }
         gone

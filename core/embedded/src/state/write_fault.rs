@@ -3,6 +3,8 @@
 //! After such a failure a real coordinator cannot tell whether the change is in its log. It rejects the group's requests
 //! until it has replayed that log.
 
+use std::collections::BTreeSet;
+
 use serde::Deserialize;
 
 use super::cooperative::Ownership;
@@ -25,6 +27,7 @@ pub enum WriteOutcome {
 pub(crate) struct WriteFault {
     next: Option<WriteOutcome>,
     failed: Option<(WriteOutcome, Ownership)>,
+    failures: u64,
 }
 
 impl WriteFault {
@@ -37,10 +40,21 @@ impl WriteFault {
         self.failed.is_some()
     }
 
+    /// The number of writes that have failed, including those that a replay has resolved.
+    pub(crate) fn failures(&self) -> u64 {
+        self.failures
+    }
+
+    /// Removes a member from the membership of the failed write, so that a replay cannot bring it back.
+    pub(super) fn remove_member(&mut self, member: &str, reserved: &BTreeSet<u32>) {
+        self.failed.iter_mut().for_each(|(_, ownership)| ownership.retain(|id| id != member, reserved));
+    }
+
     /// Simulates the log write of a new membership. Returns that membership, or `None` if an injected failure applies.
     pub(super) fn write(&mut self, ownership: Ownership) -> Option<Ownership> {
         let Some(outcome) = self.next.take() else { return Some(ownership) };
         self.failed = Some((outcome, ownership));
+        self.failures += 1;
         None
     }
 

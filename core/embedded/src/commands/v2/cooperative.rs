@@ -52,12 +52,13 @@ pub(super) async fn membership(context: &Context<'_>, command: &str, arguments: 
     // While an earlier membership change is being stored, a join or leave waits for it, and a heartbeat fails.
     let is_busy = |state: &State| state.groups.get(names.0).is_some_and(Group::has_pending_change);
     while command != "HEARTBEAT" && context.shared.read(is_busy) && wait_until_stored(context).await {}
-    let (reply, has_changed) = context.execute(|state, at| apply(state, at, command, names, arguments)).await?;
+    let failures = |state: &State| state.groups.get(names.0).map_or(0, |group| group.write_fault.failures());
+    let applied = context.execute(|state, at| Ok((failures(state), apply(state, at, command, names, arguments)?)));
+    let (earlier_failures, (reply, has_changed)) = applied.await?;
     if has_changed && context.shared.read(is_busy) && !wait_until_stored(context).await {
         return Err(UNAVAILABLE.into());
     }
-    let has_failed = |state: &State| state.groups.get(names.0).is_some_and(|group| group.write_fault.awaits_replay());
-    if has_changed && context.shared.read(has_failed) {
+    if has_changed && context.shared.read(failures) > earlier_failures {
         return Err(Refused::from("cannot store the membership change").because("coordinator_error"));
     }
     let mut json = serde_json::to_value(&reply)?;

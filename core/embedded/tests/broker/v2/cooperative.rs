@@ -499,3 +499,28 @@ async fn a_write_fault_needs_an_existing_group_and_can_be_cleared() {
     cluster.clear_faults();
     assert_eq!(client.enter("b").await.session, 3);
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_lost_write_is_reported_even_if_the_replay_precedes_the_reply() {
+    let (cluster, mut client) = enabled(Options { rebalance_lag: Duration::from_secs(1), ..piped(3) }).await;
+    client.enter("a").await;
+    cluster.fail_membership_write("g", WriteOutcome::Lost).unwrap();
+    cluster.clear_requests();
+    client.send(&format!("{JOIN} member=b")).await;
+    wait_until(&cluster, "the join", |cluster| !cluster.requests().is_empty()).await;
+    cluster.advance(Duration::from_secs(1));
+    cluster.move_coordinator("g", 0).unwrap();
+    assert_eq!(client.error().await.code, "coordinator_error");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_member_that_is_expired_after_a_failed_write_does_not_return_with_the_replay() {
+    let (cluster, mut client) = enabled(piped(1)).await;
+    client.enter("a").await;
+    cluster.fail_membership_write("g", WriteOutcome::Stored).unwrap();
+    assert_eq!(client.code(&format!("{JOIN} member=b")).await, "coordinator_error");
+    cluster.expire_member("g", "a").unwrap();
+    assert_eq!(client.code(&format!("{JOIN} member=b")).await, UNAVAILABLE);
+    cluster.move_coordinator("g", 0).unwrap();
+    assert_eq!(cluster.group("g").unwrap().members, [("b".to_owned(), Vec::from_iter(0..6))].into());
+}
