@@ -4,6 +4,8 @@ import asyncio
 import random
 from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
+from contextlib import suppress
+from itertools import islice
 from typing import Any
 
 import pytest
@@ -76,6 +78,16 @@ def test_kept_records_do_not_change_and_reused_ones_show_nothing_of_earlier_ones
     for position, record in kept.items():
         assert (record.partition, record.offset) == position
         check(record)
+
+
+def test_a_reassigned_class_does_not_carry_over_to_later_records(consumer: Consumer) -> None:
+    tagged, classes = type("Tagged", (Record,), {"__slots__": ()}), set()
+    for record in islice(consumer, 200):
+        classes.add(type(record))
+        # Some builds make the class immutable.
+        with suppress(TypeError):
+            record.__class__ = tagged
+    assert classes == {Record}
 
 
 def test_threads_that_share_an_iterator_get_distinct_records(consumer: Consumer) -> None:

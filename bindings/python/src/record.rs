@@ -37,8 +37,8 @@ pub(crate) struct Record {
     value: Lazy<PyBytes>,
 }
 
-/// A record with deserializers. A deserialized value may refer back to its record, so this subclass supports garbage
-/// collection. Plain records avoid that overhead.
+/// A record with deserializers. A deserialized value may refer back to its record, so this subclass shows its
+/// references to the garbage collector.
 #[pyclass(frozen, generic, extends = Record, name = "Record", module = "cursus_consumer")]
 pub(crate) struct Deserialized {
     deserializers: DeserializersRef,

@@ -41,7 +41,7 @@ impl RecordPool {
             return Record::wrap(py, source, deserializers);
         }
         let older = self.older.replace(self.newer.take()).map(|record| record.into_bound(py));
-        let record = match older.filter(is_unshared) {
+        let record = match older.filter(is_reusable) {
             Some(record) => {
                 // SAFETY: `record` is the only reference, and `Record::replace` runs no Python code, so the garbage
                 // collector cannot create another one.
@@ -62,11 +62,13 @@ impl RecordPool {
     }
 }
 
-/// Whether this is the only reference to the record. Records do not support weak references.
+/// Whether this is the only reference to the record, and the application has not assigned its `__class__`. Records have
+/// no other mutable attribute, and do not support weak references.
 #[inline]
-fn is_unshared(record: &Bound<'_, Record>) -> bool {
+fn is_reusable(record: &Bound<'_, Record>) -> bool {
     // SAFETY: `record` keeps the object alive.
-    unsafe { Py_REFCNT(record.as_ptr()) == 1 }
+    let references = unsafe { Py_REFCNT(record.as_ptr()) };
+    references == 1 && record.is_exact_instance_of::<Record>()
 }
 
 /// Returns a writable pointer to the `Record` inside its Python object. One cast from `&Record` would not permit writes.
