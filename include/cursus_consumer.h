@@ -415,7 +415,7 @@ void cursus_settings_set_group_template(cursus_settings_t *settings,
  * The kind of group. `classic`: one topic, and every rebalance revokes all partitions.
  * `cooperative`: one topic, and only moved partitions are revoked; joining makes the group
  * cooperative permanently. `multi_topic`: a fixed set of topics; joining registers the group
- * permanently, after which its topics cannot be deleted. `subscription`: topics that can change;
+ * permanently, which can block the deletion of its topics. `subscription`: topics that can change;
  * only the embedded test cluster supports it. `auto` joins an existing group of any kind, and never
  * converts or registers one. If the group does not exist, `auto` creates a classic group, or a
  * subscription group if the brokers offer that and `subscribe` was called before starting.

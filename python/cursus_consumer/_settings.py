@@ -26,10 +26,10 @@ class OptionalSettings(TypedDict, total=False):
     group_protocol: Literal["auto", "classic", "subscription", "cooperative", "multi_topic"] | None
     """The kind of group. `classic`: one topic, and every rebalance revokes all partitions. `cooperative`: one topic,
     and only moved partitions are revoked; joining makes the group cooperative permanently. `multi_topic`: a fixed set
-    of topics; joining registers the group permanently, after which its topics cannot be deleted. `subscription`: topics
-    that can change; only the embedded test cluster supports it. `auto` joins an existing group of any kind, and never
-    converts or registers one. If the group does not exist, `auto` creates a classic group, or a subscription group if
-    the brokers offer that and `subscribe` was called before starting.
+    of topics; joining registers the group permanently, which can block the deletion of its topics. `subscription`:
+    topics that can change; only the embedded test cluster supports it. `auto` joins an existing group of any kind, and
+    never converts or registers one. If the group does not exist, `auto` creates a classic group, or a subscription
+    group if the brokers offer that and `subscribe` was called before starting.
     `auto` by default.
     """
     consumer_id: str | None

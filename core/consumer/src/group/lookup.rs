@@ -1,7 +1,7 @@
 //! Looks a group up with GROUP_STATUS before a join. An unchecked single-topic join would create a missing group, or
 //! take partitions away from the members of a multi-topic group.
 
-use cursus_wire::{Meaning, Member, extended::MultiTopicSync, reply::GroupStatus};
+use cursus_wire::{Meaning, reply::GroupStatus};
 use tokio::time::{Duration, Instant, sleep};
 
 use super::member::Kind;
@@ -50,7 +50,12 @@ pub(super) async fn lookup(
                 continue;
             }
             Meaning::GroupNotFound | Meaning::Unsupported if !must_exist => return Ok(None),
-            _ if is_optional && !is_multi_topic(cx, coordinator).await? => return Ok(None),
+            _ if is_optional
+                && !(cx.negotiator.protocol().has_group_kinds() && coordinator.is_multi_topic().await?) =>
+            {
+                check_not_closing(cx)?;
+                return Ok(None);
+            }
             Meaning::GroupNotFound if started.elapsed() < timeout => {
                 sleep(backoff.next().min(timeout)).await;
                 continue;
@@ -70,21 +75,6 @@ pub(super) async fn lookup(
             _ => return Err(RequestError::Broker(error).into()),
         };
         return Err(JoinError::Fatal(Error::from_broker(kind, message, error)));
-    }
-}
-
-/// Identifies a multi-topic group without GROUP_STATUS, by a SYNC_GROUP that names no topic and no actual member. The
-/// coordinator looks for the member only in a multi-topic group. For any other group it reports the missing topic.
-async fn is_multi_topic(cx: &Context, coordinator: &Coordinator) -> Result<bool, RequestError> {
-    if !cx.negotiator.protocol().has_group_kinds() {
-        return Ok(false);
-    }
-    let member = Member::new("probe").expect("the name is valid");
-    match coordinator.probe(&MultiTopicSync { group: coordinator.group().clone(), member, generation: 0 }).await {
-        Err(RequestError::Broker(error)) if !is_retryable(&error.meaning()) => {
-            Ok(error.meaning() == Meaning::MemberNotFound)
-        }
-        result => result.map(|_| true),
     }
 }
 

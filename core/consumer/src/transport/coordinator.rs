@@ -5,11 +5,11 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use cursus_wire::command::{FindCoordinator, GroupStatus};
-use cursus_wire::extended::AnyRequest;
-use cursus_wire::{Group, Meaning, reply};
+use cursus_wire::extended::{AnyRequest, MultiTopicSync};
+use cursus_wire::{Group, Meaning, Member, reply};
 use tokio::time::{Instant, timeout};
 
-use super::error::RequestError;
+use super::error::{RequestError, is_retryable};
 use super::hedge::first_response;
 use super::pool::{ConnectionPool, Purpose};
 use super::request::{Conditions, Precondition};
@@ -67,8 +67,20 @@ impl Coordinator {
         self.probe(&GroupStatus { group: self.group.clone() }).await
     }
 
+    /// Identifies a multi-topic group on Wire v2 without GROUP_STATUS, by a SYNC_GROUP that names no topic and no actual
+    /// member. The coordinator looks for the member only in a multi-topic group, and otherwise reports the missing topic.
+    pub(crate) async fn is_multi_topic(&self) -> Result<bool, RequestError> {
+        let member = Member::new("probe").expect("the name is valid");
+        match self.probe(&MultiTopicSync { group: self.group.clone(), member, generation: 0 }).await {
+            Err(RequestError::Broker(error)) if !is_retryable(&error.meaning()) => {
+                Ok(error.meaning() == Meaning::MemberNotFound)
+            }
+            result => result.map(|_| true),
+        }
+    }
+
     /// Sends a request whose error responses are expected, so they do not count as failures of the coordinator.
-    pub(crate) async fn probe<R: AnyRequest>(&self, request: &R) -> Result<R::Reply, RequestError> {
+    async fn probe<R: AnyRequest>(&self, request: &R) -> Result<R::Reply, RequestError> {
         let result = self.call_unreported(Purpose::General, request, None).await;
         if let Err(RequestError::Unsent(reason) | RequestError::Lost(reason)) = &result {
             self.health.unreachable(Operation::Coordinator(self.group.clone()), reason);

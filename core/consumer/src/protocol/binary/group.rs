@@ -73,18 +73,19 @@ pub(super) async fn reject_multi_topic_group(
     coordinator: &Coordinator,
     group: &Group,
 ) -> Result<Result<(), Error>, RequestError> {
-    let status = match coordinator.status().await {
-        // Skip the check if the broker refuses to describe the group: a member without partitions must also work with
-        // credentials that lack that permission.
-        Err(RequestError::Broker(error)) if !is_retryable(&error.meaning()) => return Ok(Ok(())),
-        result => result?,
+    let topics = match coordinator.status().await {
+        // A member without partitions must also work if the broker refuses to describe the group.
+        Err(RequestError::Broker(error)) if !is_retryable(&error.meaning()) => {
+            coordinator.is_multi_topic().await?.then(String::new)
+        }
+        result => Some(result?)
+            .filter(|status| !status.topics.is_empty() && status.members.iter().all(|it| it.assignments.is_empty()))
+            .map(|status| format!(" (of {:?})", cut(&status.topics.join(", ")))),
     };
-    if status.topics.is_empty() || status.members.iter().any(|member| !member.assignments.is_empty()) {
-        return Ok(Ok(()));
-    }
-    let (group, topics) = (group.as_str(), cut(&status.topics.join(", ")));
+    let Some(topics) = topics else { return Ok(Ok(())) };
     let message = format!(
-        "group {group:?} is a multi-topic group (of {topics:?}), which the lookup before the join did not show: restart the consumer"
+        "group {:?} is a multi-topic group{topics}, which the lookup before the join did not show: restart the consumer",
+        group.as_str()
     );
     Ok(Err(Error::new(ErrorKind::Unsupported, message)))
 }

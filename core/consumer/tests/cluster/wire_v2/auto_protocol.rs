@@ -1,6 +1,7 @@
 //! How `group_protocol=auto` reacts to failed lookups and to a group that changes its kind.
 
 use cursus_consumer::ErrorKind::{Authorization, Unsupported};
+use cursus_consumer::State;
 use cursus_embedded::Cluster;
 
 use super::support::*;
@@ -61,6 +62,21 @@ async fn a_multi_topic_group_is_joined_as_one_after_many_failed_lookups() {
     assert_eq!(offsets(&consumer, 1).await, [0]);
     assert_eq!(received(&cluster, "JOIN_GROUP"), 1);
     finish(&cluster, &[consumer]).await;
+}
+
+#[tokio::test]
+async fn a_close_during_the_check_for_a_multi_topic_group_creates_no_group() {
+    let cluster = start(options(), 1, 1).await;
+    cluster.fail_next("GROUP_STATUS", 1_000, "NOT_AUTHORIZED_FOR_OPERATION").unwrap();
+    let (hold, consumer) = (cluster.hold("SYNC_GROUP"), consumer(&cluster));
+    consumer.start_nowait().unwrap();
+    within_timeout("the check", hold.reached()).await;
+    tokio::join!(closed(&consumer), async {
+        wait_until("the close", &consumer, |it| matches!(it.state(), State::Closing | State::Closed)).await;
+        hold.release();
+    });
+    assert_eq!((received(&cluster, "JOIN_GROUP"), cluster.group("g")), (0, None));
+    cluster.stop().await;
 }
 
 #[tokio::test]

@@ -46,15 +46,18 @@ async fn a_failed_commit_is_unknown_only_if_it_may_have_been_appended() {
 
 #[tokio::test]
 async fn a_classic_member_leaves_a_multi_topic_group_that_was_registered_during_its_join() {
-    let cluster = start(options(), 1, 1).await;
-    let (join, consumer) = (cluster.hold("JOIN_GROUP"), consumer(&cluster));
-    consumer.start_nowait().unwrap();
-    within_timeout("the join", join.reached()).await;
-    send(&cluster, "REGISTER_GROUP group=g topics=t").await;
-    join.release();
-    assert_fatal(&consumer, ErrorKind::Unsupported, "multi-topic group").await;
-    assert!(cluster.group("g").unwrap().members.is_empty());
-    cluster.stop().await;
+    for denied_lookups in [0, 1_000] {
+        let cluster = start(options(), 1, 1).await;
+        cluster.fail_next("GROUP_STATUS", denied_lookups, "NOT_AUTHORIZED_FOR_OPERATION").unwrap();
+        let (join, consumer) = (cluster.hold("JOIN_GROUP"), consumer(&cluster));
+        consumer.start_nowait().unwrap();
+        within_timeout("the join", join.reached()).await;
+        send(&cluster, "REGISTER_GROUP group=g topics=t").await;
+        join.release();
+        assert_fatal(&consumer, ErrorKind::Unsupported, "multi-topic group").await;
+        assert!(cluster.group("g").unwrap().members.is_empty());
+        cluster.stop().await;
+    }
 }
 
 #[tokio::test]
