@@ -27,7 +27,7 @@ impl Environment {
         Self { runtime, network: Arc::new(Tcp), randomness: Arc::new(SystemRandomness) }
     }
 
-    /// Replaces DNS and TCP.
+    /// Uses `network` to resolve host names and open connections, instead of the system's DNS and TCP.
     #[must_use]
     pub fn with_network(self, network: Arc<dyn Network>) -> Self {
         Self { network, ..self }

@@ -20,7 +20,7 @@ impl From<InvalidName> for Error {
 #[derive(Debug, Clone, Copy)]
 #[non_exhaustive]
 pub struct ErrorRow {
-    /// The Rust variant.
+    /// The `ErrorKind` variant that this row defines.
     pub kind: ErrorKind,
     /// The stable numeric code. Codes are never reused.
     pub number: u32,
@@ -43,7 +43,7 @@ macro_rules! errors {
         #[non_exhaustive]
         pub enum ErrorKind { $($(#[doc = $doc])+ $kind,)* }
 
-        /// The table of errors, by number.
+        /// The definitions of all error kinds, ordered by their numeric codes.
         pub const ERRORS: &[ErrorRow] = &[$(ErrorRow {
             kind: ErrorKind::$kind,
             number: $number,
@@ -115,7 +115,7 @@ errors! {
 }
 
 impl ErrorKind {
-    /// The kind's row in the table.
+    /// Returns this kind's definition in `ERRORS`: its code, names and properties.
     pub fn row(self) -> &'static ErrorRow {
         ERRORS.iter().find(|row| row.kind == self).expect("every kind has its row")
     }

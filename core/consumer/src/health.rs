@@ -12,7 +12,7 @@ use crate::histogram::Histogram;
 use crate::outage::Outage;
 use crate::types::TopicPartition;
 
-/// An operation whose failures are tracked separately.
+/// Identifies an activity of the consumer that can fail. The health status keeps one ongoing failure for each.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Operation {
     /// Any request to the group's coordinator.
@@ -24,7 +24,8 @@ pub(crate) enum Operation {
     /// Listing topics for a pattern.
     Topics,
     Partition(TopicPartition),
-    /// A position beyond the end of the log.
+    /// Reading a partition whose position is invalid: beyond the end of the log, or reset to below the committed
+    /// offset.
     Position(TopicPartition),
     Commits(Topic),
     /// Resolving start offsets in a subscription group.
@@ -174,7 +175,7 @@ impl Health {
             .insert(operation, OngoingFailure { reason: reason.to_owned(), since, unreachable, unreachable_since });
     }
 
-    /// Records that a failing operation got a response, even if it was an error.
+    /// Records that the broker is reachable for a failing operation, because it responded, even if with an error.
     pub(crate) fn reached(&self, operation: &Operation) {
         if let Some(failure) = self.status().failures.get_mut(operation) {
             (failure.unreachable, failure.unreachable_since) = (false, None);
@@ -187,7 +188,7 @@ impl Health {
         }
     }
 
-    /// Removes the entries of a group that the consumer has left.
+    /// Removes the member id, coordinator address and ongoing failures of a group that the consumer has left.
     pub(crate) fn forget_group(&self, group: &Group) {
         self.status().members.remove(group);
         self.status().coordinators.remove(group);

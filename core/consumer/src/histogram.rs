@@ -3,14 +3,14 @@
 use std::fmt;
 use std::time::Duration;
 
-/// The inclusive upper bounds in seconds.
+/// The inclusive upper bound of each bucket, in seconds.
 const BOUNDS: [f64; 17] =
     [0.0001, 0.0005, 0.001, 0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1.0, 2.5, 5.0, 10.0, 30.0, 60.0, 300.0];
 
 /// The distribution of a duration since the consumer was created.
 #[derive(Clone, Default, PartialEq)]
 pub struct Histogram {
-    /// The last entry counts the durations above every bound.
+    /// The number of durations in each bucket. The last entry counts those above the highest bound.
     counts: [u64; BOUNDS.len() + 1],
     sum: f64,
 }

@@ -152,7 +152,8 @@ impl Shared {
         }
     }
 
-    /// A member of a multi-topic group gets partitions of all its topics, so it must subscribe to exactly those.
+    /// Fails unless the subscription is exactly the topics that the multi-topic group is registered with, because its
+    /// members get partitions of all those topics. `subscribed` is `None` for a pattern.
     pub(crate) fn check_registered(
         &self,
         registered: &BTreeSet<Topic>,

@@ -35,9 +35,9 @@ pub struct Statistic {
     pub name: &'static str,
     /// The type of the value.
     pub kind: Kind,
-    /// Whether the statistic can have no value.
+    /// Whether the statistic's value may be absent.
     pub optional: bool,
-    /// The description.
+    /// The statistic's documentation text.
     pub doc: &'static str,
 }
 
@@ -141,7 +141,7 @@ statistics! {
     partitions: BTreeMap<TopicPartition, PartitionStatistics> = Partitions;
     /// The number of rebalances, excluding the first assignment.
     rebalances: u64 = Integer;
-    /// The number of connections that were lost or abandoned.
+    /// The number of connections that could not be opened, failed while in use or returned a malformed response.
     reconnects: u64 = Integer;
     /// The number of responses with a wrong checksum, length or encoding. Each closed its connection.
     corrupt_frames: u64 = Integer;
@@ -162,7 +162,7 @@ statistics! {
     held_bytes: u64 = Integer;
     /// The current or most recent error.
     last_error: Option<String> = Text;
-    /// How long the current failure has lasted, in seconds; absent after recovery.
+    /// How long the oldest ongoing failure has lasted, in seconds; absent while nothing is failing.
     failing_seconds: Option<f64> = Number;
     /// The commits and group leave requests that close could not complete, for example because of its timeout or a
     /// rebalance.

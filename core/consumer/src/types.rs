@@ -6,7 +6,7 @@ use cursus_wire::Topic;
 
 pub(crate) type OffsetMap = BTreeMap<TopicPartition, u64>;
 
-/// Removes and returns the entries of one topic.
+/// Removes the entries of one topic's partitions from `map`, and returns them.
 pub(crate) fn take_topic<V>(map: &mut BTreeMap<TopicPartition, V>, topic: &Topic) -> BTreeMap<TopicPartition, V> {
     map.extract_if(TopicPartition::all_of(topic), |_, _| true).collect()
 }

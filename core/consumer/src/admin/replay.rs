@@ -13,7 +13,7 @@ use crate::transport::{Precondition, RequestError};
 use crate::{offsets::QueryClient, protocol::Fencing};
 
 impl Admin {
-    /// Fails if the group exists.
+    /// Checks that `group` can be created: fails if a group of that name already exists.
     pub async fn check_new_group(&self, group: &str) -> Result<()> {
         if self.find_group(group).await?.is_none() {
             return Ok(());

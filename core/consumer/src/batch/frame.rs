@@ -15,7 +15,7 @@ use crate::types::TopicPartition;
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Default)]
 pub(crate) struct AssignmentEpoch(pub(crate) u64);
 
-/// Offsets to commit, each with the epoch under which its records were fetched.
+/// Offsets to commit, each with the assignment epoch under which its records were fetched.
 pub(crate) type FencedOffsets = BTreeMap<TopicPartition, (AssignmentEpoch, u64)>;
 
 /// The records of one fetch response, with an index of their positions. Once any of them is delivered, the whole frame
@@ -105,7 +105,8 @@ impl Slice {
         Arc::ptr_eq(&self.frame, &other.frame) && (self.epoch, self.seek_epoch) == (other.epoch, other.seek_epoch)
     }
 
-    /// Whether `other` covers the same records in the same epochs, possibly as a copy.
+    /// Whether `other` covers the same records under the same assignment and seek epochs, even if it holds a copy of
+    /// them.
     pub(crate) fn is_same(&self, other: &Self) -> bool {
         let place = |slice: &Self| (slice.epoch, slice.seek_epoch, slice.first_offset(), slice.next_offset());
         self.partition == other.partition && place(self) == place(other)

@@ -35,12 +35,12 @@ pub struct Batch {
     pub(crate) consumer: u64,
     member: Option<Arc<MemberInfo>>,
     slices: Vec<Slice>,
-    /// The batch index of each slice's first record.
+    /// For each entry of `slices`, the index of its first record within the batch.
     starts: Vec<usize>,
     len: usize,
 }
 
-/// The membership that a batch was read under.
+/// The group metadata and, in a cooperative group, the ownership tokens that a batch was read under.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct MemberInfo {
     pub(crate) metadata: GroupMetadata,

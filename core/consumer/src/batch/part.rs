@@ -98,7 +98,8 @@ impl FramePart {
         found.then(|| record.index - self.slice.records.start)
     }
 
-    /// Returns the origin, which is needed to commit copies of these records.
+    /// Returns the identity of the consumer and assignment that these records were read under, which is needed to
+    /// commit copies of them.
     pub fn origin(&self) -> Origin {
         Origin { consumer: self.consumer, epoch: self.slice.epoch, seek_epoch: self.slice.seek_epoch }
     }

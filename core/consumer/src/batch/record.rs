@@ -137,7 +137,7 @@ impl Record {
         Self { consumer, slice, index }
     }
 
-    /// A slice with only this record.
+    /// Returns a `Slice` (a range of a fetch response's records) that holds only this record.
     pub(crate) fn to_slice(&self) -> Slice {
         Slice { records: self.index..self.index + 1, ..self.slice.clone() }
     }

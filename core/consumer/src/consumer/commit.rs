@@ -22,7 +22,7 @@ pub enum Commit<'a> {
     All,
     /// All records of a batch.
     Batch(&'a Batch),
-    /// All records of a partition up to and including this one.
+    /// This record and all earlier records of its partition.
     Record(&'a Record),
     /// The next offset to read in each partition. It must not exceed the partition's position.
     Offsets(&'a BTreeMap<TopicPartition, u64>),

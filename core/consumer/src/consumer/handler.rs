@@ -106,9 +106,9 @@ pub enum HandlerError<E> {
     Failed {
         /// The failed batch, or a batch with the failed record.
         records: Batch,
-        /// The number of times that the handler was called with them.
+        /// The number of times that the handler was called with these records.
         attempts: u32,
-        /// The last failure.
+        /// Why the last call of the handler or the failure callback failed.
         cause: Cause<E>,
     },
     /// The consumer failed or could not run handlers.

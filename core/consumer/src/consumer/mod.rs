@@ -228,7 +228,8 @@ impl Consumer {
                 let kind = if failure.unreachable { ErrorKind::Unreachable } else { ErrorKind::TimedOut };
                 Error::new(kind, format!("{waited} from {brokers}: {}. Still trying", failure.reason))
             }
-            // Only in a subscription group does a member wait for other members.
+            // The member has joined and nothing is failing. In a subscription group, its assignment can still be
+            // delayed by other members that have not released their partitions.
             None if !status.members.is_empty() && !self.0.shared.is_single_topic() => {
                 let message = format!("{waited}: other members may not release their partitions until they poll again");
                 Error::new(ErrorKind::TimedOut, message)
@@ -397,7 +398,7 @@ fn deadline(timeout: Option<Duration>) -> Option<Instant> {
     timeout.and_then(|timeout| Instant::now().checked_add(timeout))
 }
 
-/// Waits for `changed`. Returns false if the deadline passes first.
+/// Waits for the future `changed` to complete. Returns false if the deadline passes first.
 async fn wait(changed: impl Future<Output = ()>, deadline: Option<Instant>) -> bool {
     match deadline {
         Some(deadline) => timeout_at(deadline, changed).await.is_ok(),

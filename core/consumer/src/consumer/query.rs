@@ -250,7 +250,7 @@ impl Consumer {
     }
 }
 
-/// Returns the map's value if it has exactly one.
+/// Returns the only group's value, or `None` if the map has no group or several.
 fn only_value<T>(all: &BTreeMap<Group, T>) -> Option<&T> {
     all.values().next().filter(|_| all.len() == 1)
 }

@@ -25,9 +25,9 @@ pub type Worker = Pin<Box<dyn Future<Output = ()> + Send>>;
 pub enum RunError<E> {
     /// A handler failed. The record is delivered again, unless the application seeks in its partition.
     Handler {
-        /// The record's partition.
+        /// The partition of the record on which the handler failed.
         partition: TopicPartition,
-        /// The record's offset.
+        /// The offset of the record on which the handler failed.
         offset: u64,
         /// The error that the handler returned.
         error: E,

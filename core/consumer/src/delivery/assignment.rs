@@ -30,13 +30,15 @@ impl Assignment {
             return;
         }
         if inner.topics.local_generation() == 1 || is_incremental && !inner.topics.has_had_partitions {
-            // The poll interval starts when there is something to poll. Later rebalances must not extend it.
+            // Start the `max_poll_interval_ms` timer once there is something to poll. Later rebalances must not restart
+            // it.
             inner.polls.restart_timer();
         }
         inner.topics.has_had_partitions |= !starts.is_empty();
         starts.iter().for_each(|(partition, start)| inner.buffer.insert(partition, *start));
         if inner.stop_deadline.is_some() {
-            // The application will get no records of these partitions, so it needs neither callback.
+            // The consumer is stopping and will deliver no records of these partitions, so skip both their assignment
+            // callback and their revocation callback.
             starts.keys().for_each(|partition| _ = inner.buffer.get_mut(partition).map(PartitionState::report));
         } else if !(is_incremental && starts.is_empty()) {
             inner.events.push(Rebalance::Assigned(starts.keys().cloned().collect()));

@@ -62,7 +62,8 @@ impl Flow {
         let state = inner.buffer.current(partition, epoch);
         let Some(state) = state.filter(|state| state.fetch_epoch == fetch_epoch) else { return false };
         if offset >= state.fetched {
-            // Buffered and delivered records stay valid. The new fetch epoch rejects a late duplicate of this reset.
+            // A reset forwards keeps the buffered and delivered records valid. Advancing the fetch epoch makes the
+            // check above reject a late duplicate of this reset.
             state.fetched = offset;
             state.fetch_epoch += 1;
             if state.buffered == 0 {
@@ -88,7 +89,8 @@ fn check_assigned(inner: &mut Inner, partitions: &[TopicPartition], action: &str
         return Ok(());
     }
     let problem = format!("cannot {action} {}", listed(&missing));
-    // A call that races with a rebalance is not a usage error.
+    // If a rebalance has just removed a partition, the caller is not at fault: return the rebalancing error instead of
+    // `InvalidState`.
     if missing.iter().any(|name| inner.topics.awaits_reassignment(&name.topic) || inner.events.stale().contains(name)) {
         inner.events.mark_urgent();
         let message = format!("{problem}: a rebalance ended the assignment. Poll to continue");

@@ -27,7 +27,8 @@ impl Handlers {
             inner.offsets.requeue_item(&mut inner.buffer);
             inner.polls.set_handlers(true);
             for (_, state) in inner.buffer.iter_mut(None) {
-                // In `ack` mode the handlers start at the first unacknowledged record, since their commits would cover it.
+                // In `ack` mode the handlers start at the first unacknowledged record. Otherwise, committing the later
+                // records that they handle would commit that record too, unprocessed.
                 let unacknowledged = state.acks.oldest().filter(|_| self.0.config.commit_mode == CommitMode::Ack);
                 state.acks = Acks::at(unacknowledged.map_or(state.position, |(offset, _)| offset.min(state.position)));
             }
@@ -105,8 +106,8 @@ impl HandlerView<'_> {
     pub(crate) fn skip_poll_errors(&mut self) {
         if self.inner.events.take_timeout().is_some() {
             self.requests.rejoin = true;
-            // Without this, a handler that ignores its cancellation would exceed the poll interval again right after
-            // the rejoin.
+            // Restart the poll-interval timer, or a handler that ignores its cancellation would exceed the interval
+            // again right after the rejoin.
             self.inner.polls.restart_timer();
             self.inner.activity.have_handlers_stalled = true;
             let setting = self.config.spelling.spell("max_poll_interval_ms");
@@ -149,7 +150,8 @@ impl HandlerView<'_> {
         self.inner.buffer.deliverable().map(|state| (state.epoch, state.seek_epoch)).collect()
     }
 
-    /// Dequeues records of one frame within both limits. The first record is returned whatever its size.
+    /// Dequeues a partition's next records from one fetch response: at most `records` of them, and at most `bytes` in
+    /// total. The first record is returned whatever its size.
     pub(crate) fn dequeue(&mut self, partition: &TopicPartition, records: usize, bytes: usize) -> Option<Slice> {
         let buffer = &mut self.inner.buffer;
         let count = buffer.select(partition).then(|| buffer.count_within(bytes))??.clamp(1, records);
@@ -213,7 +215,8 @@ impl HandlerView<'_> {
     }
 }
 
-/// Unthrottles every partition and moves it back to its first unfinished record.
+/// Resumes the partitions that were throttled for slow handlers, and moves every partition back to its first unfinished
+/// record. Returns the partitions whose fetchers must restart.
 fn rewind(inner: &mut Inner) -> Refetch {
     let mut moved: Refetch = inner.buffer.iter().map(|(name, state)| (name.clone(), state.epoch)).collect();
     moved.retain(|(name, _)| {

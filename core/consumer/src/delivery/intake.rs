@@ -35,7 +35,7 @@ impl Intake {
             resumed.await;
         };
         if let Some(granted) = queued {
-            // The sender is dropped when the consumer closes.
+            // The wait fails if the consumer closes, because that drops the channel's sender.
             (&mut Queued { monitor, estimate, granted }.granted).await.map_err(|_| Stale)?;
         }
         Ok(Reservation(Arc::new(Reserved { monitor: monitor.clone(), bytes: estimate.into(), arriving: 0.into() })))
@@ -106,7 +106,8 @@ impl Arrival {
     fn try_admit(&self, length: u64) -> Option<OwnedNotified> {
         let Reserved { monitor, bytes, arriving } = &*self.reserved;
         let buffer = &mut monitor.lock().buffer;
-        // Growing the reservation first keeps new fetches from taking the memory that becomes free.
+        // Grow the reservation to the response's actual size before waiting, so that new fetches cannot take the memory
+        // that becomes free.
         buffer.budget.grow(length.saturating_sub(bytes.fetch_max(length, Relaxed)));
         while !buffer.budget.admit(length, arriving.load(Relaxed)) {
             if !buffer.evict_parked() {

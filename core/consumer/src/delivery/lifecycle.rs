@@ -47,7 +47,7 @@ impl Lifecycle {
         self.0.update(|inner| _ = inner.fatal.get_or_insert(error));
     }
 
-    /// Stops delivery. Stored offsets can still be committed.
+    /// Enters `Closing` and stops delivery. The offsets of processed records can still be committed.
     pub(crate) fn seal(&self) {
         self.enter(State::Closing);
         self.0.update(|inner| inner.buffer.seal());

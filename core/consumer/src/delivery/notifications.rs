@@ -43,7 +43,7 @@ impl Notifications {
 /// front of the queue.
 pub struct RebalanceEvent {
     monitor: Arc<Monitor>,
-    /// `None` only during [`done`](Self::done).
+    /// The assignment change. It is `None` only after [`done`](Self::done) has taken it.
     rebalance: Option<Rebalance>,
     is_lost: bool,
 }
@@ -119,7 +119,7 @@ impl WakeUp {
         }
     }
 
-    /// Whether a call has been requested and not yet triggered.
+    /// Whether `arm` has requested a call of the wake-up function that has not been triggered yet.
     pub fn is_armed(&self) -> bool {
         self.monitor.lock().wakers.get(self.key).is_some_and(|waker| waker.is_armed)
     }

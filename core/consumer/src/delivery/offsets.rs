@@ -52,7 +52,8 @@ impl Offsets {
                     format!("{partition} can't be committed at {offset}: it was read only up to {}", state.position);
                 return Err(Error::new(ErrorKind::InvalidArgument, message));
             }
-            // If nothing is unacknowledged, the offset may also cover records that a seek has skipped.
+            // Cap the offset only while a delivered record is unacknowledged. Otherwise the application may also commit
+            // past records that a seek has skipped.
             let limit = state.acks.oldest().map_or(u64::MAX, |_| self.commit_limit(&inner, state));
             if let Some(offset) = capped(state, *offset, limit) {
                 fenced.insert(partition.clone(), (state.epoch, offset));
@@ -144,7 +145,8 @@ impl Offsets {
         let buffer = &mut self.0.lock().buffer;
         let Some(state) = buffer.current(partition, epoch) else { return false };
         if state.has_seeked && state.own_commit < Some(offset) {
-            // Another member's commit does not cover the records that this consumer is replaying.
+            // Another member committed this offset. It must not mark the records that this consumer is reading again
+            // after its seek as processed.
             state.submitted_at_seek = state.submitted_at_seek.max(offset);
         }
         state.commit(offset);

@@ -109,7 +109,8 @@ impl Polls {
         })
     }
 
-    /// Returns a task to spawn if the iterator must be woken when its batch is due.
+    /// Returns a timer task for the caller to spawn, which wakes the iterator when its incomplete batch must be
+    /// delivered. Returns `None` if no new timer is needed.
     pub(crate) fn batch_wake_up(&self, iterator: &IteratorState) -> Option<impl Future<Output = ()> + use<>> {
         let (due, monitor) = (iterator.batch_timer()?.next_wake_up()?, Arc::downgrade(&self.0));
         Some(async move {
@@ -188,8 +189,8 @@ impl Polls {
             Err(_) => return Ok(if inner.state == State::Closed { Iteration::End } else { Iteration::Wait }),
         }
         let now = inner.polls.restart_timer();
-        // Iterators discard the rebalancing error. An assignment callback may be waiting for that, so waiters are woken
-        // below.
+        // Iterators discard the rebalancing error instead of returning it. An assignment callback cannot start while
+        // that error is pending, so `notify_if` below wakes the task that runs the callback.
         let skipped_error = !inner.events.take_stale().is_empty();
         let may_deliver = may_deliver(&mut inner)?;
         let was_awaited = inner.polls.on_poll();
@@ -220,14 +221,14 @@ fn take_poll_error(inner: &mut Inner) -> Error {
             "a rebalance ended the assignment of {}: records already polled from these partitions can no longer be committed. Poll to continue",
             listed(&stale)
         );
-        // A partition that was revoked and assigned again is not listed as owned, because its earlier records cannot be
-        // committed.
+        // The error's list of partitions that are still assigned omits those that were revoked and assigned again,
+        // because their earlier records cannot be committed.
         let owned = inner.buffer.keys().filter(|partition| !stale.contains(partition)).cloned().collect();
         Error::rebalancing(message, stale.into_iter().collect(), owned)
     })
 }
 
-/// Suspends the poll-interval timer until it is dropped.
+/// Suspends the `max_poll_interval_ms` timer until this guard is dropped.
 pub(crate) struct PollGuard {
     monitor: Arc<Monitor>,
     is_exclusive: bool,

@@ -28,7 +28,8 @@ impl Progress {
         }
     }
 
-    /// Records that the leader had no record from `offset` on, at some time after `since`.
+    /// Records that a fetch found no record from `offset` on. `since` is the earliest time at which the leader may have
+    /// looked.
     pub(crate) fn on_caught_up(&self, partition: &TopicPartition, offset: u64, since: Instant) {
         if let Some(state) = self.0.lock_keeping_leases().buffer.get_mut(partition) {
             state.log_end.on_caught_up(offset, since);
@@ -41,7 +42,8 @@ impl Progress {
         }
     }
 
-    /// The statistics of the partitions that are not being revoked, without their leaders and unacknowledged offsets.
+    /// The statistics of the partitions that are not being revoked. The fields `leader` and `unacknowledged_offset` are
+    /// left as `None`.
     pub(crate) fn partitions(&self) -> BTreeMap<TopicPartition, PartitionStatistics> {
         let inner = self.0.lock();
         let partitions = inner.buffer.iter().filter(|(_, state)| !state.revoking).map(|(partition, state)| {

@@ -22,7 +22,8 @@ use crate::{protocol::Negotiator, shared::Shared, types::State};
 pub(crate) use requests::{CommitRequest, Message, Query, Responder};
 use {requests::Sessions, session::Session, shutdown::Shutdown, timers::Timers};
 
-/// How many responses are handled before the next pass over all sessions, whose cost grows with the number of topics.
+/// How many responses the engine handles before its next pass over the sessions of all topics. Responses are batched
+/// because the cost of that pass grows with the number of topics.
 const RESPONSE_BATCH: usize = 512;
 
 /// The close timeout after a fatal error.
@@ -44,7 +45,7 @@ pub(crate) struct Engine {
     /// Cancels the connection tasks.
     cancelled: CancellationToken,
     messages: UnboundedReceiver<Message>,
-    /// See [`TransportContext::late_errors`].
+    /// Error responses to cancelled requests. See [`TransportContext::late_errors`].
     late_errors: UnboundedReceiver<BrokerError>,
     handshake_errors: UnboundedReceiver<Error>,
     scheduler: Scheduler<Response>,

@@ -136,7 +136,7 @@ impl Query {
                 respond(cx, responder, async { Ok(queries.await?.into_iter().flatten().collect()) })
             }
             Self::Partitions(topic, responder) => {
-                // The topic need not be subscribed to.
+                // Use a temporary client, because the application may ask about a topic that it has not subscribed to.
                 let client = Identity::new(cx, None).queries(cx, &topic);
                 respond(cx, responder, async move { client.retry("the partitions", || client.partitions()).await })
             }

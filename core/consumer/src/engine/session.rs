@@ -135,7 +135,8 @@ impl Session {
             Some(Event::Accepted(sender)) => self.member.on_result(sender, Ok(())),
             Some(Event::Failed(sender, error)) => self.member.on_result(sender, Err(error)),
             Some(Event::NotOwner((member, generation))) => {
-                // Sync again at the same generation to learn the real assignment.
+                // Treat this as a mismatch at the same generation, so that the member checks its real assignment with
+                // the coordinator.
                 let failure = Failure::GenerationMismatch { current: generation };
                 self.member.handle(Input::Fenced { member, generation, failure });
             }

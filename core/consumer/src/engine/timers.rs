@@ -9,10 +9,11 @@ use crate::settings::Settings;
 /// How long the timers run faster after a rebalance. A rolling restart causes several rebalances in a row.
 const BOOST_DURATION: Duration = Duration::from_secs(30);
 
-/// Faster heartbeats reveal the next rebalance sooner.
+/// How many times more often heartbeats are sent for a while after a rebalance, to notice the next one sooner.
 const HEARTBEAT_SPEEDUP: u32 = 6;
 
-/// Faster commits leave fewer records to be redelivered after the next rebalance.
+/// How many times more often automatic commits are sent for a while after a rebalance, so that fewer records are
+/// redelivered after the next one.
 const COMMIT_SPEEDUP: u32 = 50;
 
 /// Lower bounds for a timer period that is shortened after a rebalance. The per-member bound limits the whole group to

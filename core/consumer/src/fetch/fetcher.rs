@@ -76,12 +76,13 @@ pub(super) struct Fetcher {
     pub(crate) sizer: FetchSizer,
     /// Stop with [`End::Restart`] after the first successful fetch.
     pub(crate) once: bool,
-    /// From this time on, stop if the other fetch mode is better: with [`End::CaughtUp`] or [`End::Backlog`].
+    /// From this time on, the fetcher stops if it should switch modes: with [`End::CaughtUp`] to go from fetch requests
+    /// to a stream, or with [`End::Backlog`] to go back. With `None` it never switches.
     pub(crate) switch_after: Option<Instant>,
     /// The previous connection for fetch requests, kept until the stream's first frame in case the stream cannot be
     /// opened.
     pub(crate) fallback: Option<Fallback>,
-    /// Called on the first response.
+    /// Called on the fetcher's first successful response, to clear the partition's failures. `None` afterwards.
     pub(crate) on_success: Option<Box<dyn FnOnce() + Send>>,
 }
 
@@ -101,7 +102,8 @@ impl Fetcher {
         }
     }
 
-    /// Records that the leader had no further record at some time after `since`.
+    /// Records that the leader has no record from this fetcher's position on. `since` is the earliest time at which the
+    /// leader may have looked.
     pub(super) fn on_caught_up(&self, since: Instant) {
         self.delivery.progress.on_caught_up(&self.partition, self.position, since);
     }

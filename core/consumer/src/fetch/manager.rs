@@ -227,7 +227,7 @@ impl FetchManager {
                 }
                 Retry::Now
             }
-            // The application has seeked in the meantime.
+            // The application has seeked since the offset reset was requested, so drop the reset.
             Step::Reset { fetch_epoch, .. } if fetch_epoch != state.fetch_epoch => Retry::Now,
             Step::Reset { offset, .. } if offset == state.fetched => Retry::AfterBackoff,
             Step::Reset { fetch_epoch, offset } => {

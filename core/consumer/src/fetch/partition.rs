@@ -27,7 +27,7 @@ const BEYOND_END_RETRIES: u32 = 5;
 /// the delay is long and doubles.
 const STREAM_RETRY: Duration = Duration::from_secs(60);
 
-/// The minimum time between restarts caused by seeks, since each restart opens a connection.
+/// The minimum time between fetcher restarts caused by seeks, since each restart opens a connection.
 const RESTART_INTERVAL: Duration = Duration::from_millis(10);
 
 /// How to continue after a fetcher has stopped.
@@ -79,7 +79,8 @@ struct Mode {
     /// stream (`lost_streams`) is taken to mean the same.
     was_replaced: bool,
     lost_streams: u32,
-    /// A fetch under the group's name failed because of its committed offset.
+    /// Stop fetching with the group's ownership token, because such a fetch depends on the group's committed offset.
+    /// Set after an out-of-range error, or an error because a transaction is committing that offset.
     avoids_group: bool,
 }
 

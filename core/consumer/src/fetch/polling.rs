@@ -23,8 +23,8 @@ const SHORT_POLL_INTERVAL: Duration = Duration::from_millis(200);
 
 pub(super) async fn run(fetcher: &mut Fetcher, mut lease: Lease) -> End {
     let mut delay = FIRST_DELAY;
-    // The broker keeps a read offset per connection, which this tracks. It starts below the fetch position if the
-    // broker has not seen the last commit.
+    // `cursor` tracks the read offset that the broker keeps for this connection. That offset starts below the fetch
+    // position if the broker has not seen the last commit.
     let mut cursor = 0;
     loop {
         fetcher.sizer.sync_with_topic();
@@ -88,7 +88,8 @@ pub(super) async fn run(fetcher: &mut Fetcher, mut lease: Lease) -> End {
         }
         drop(permit);
         if fetcher.once && is_empty {
-            // The pause keeps a stream that always fails from being reopened in a tight loop.
+            // This fetch stood in for a failed stream. Sleep, so that a stream that always fails is not reopened in a
+            // tight loop.
             sleep(SHORT_POLL_INTERVAL).await;
             return End::Restart;
         }
@@ -129,7 +130,8 @@ async fn hedged_fetch(
             }
             return result;
         }
-        // Add the long-poll time to the delay, because an earlier request on this connection may be a long poll.
+        // Before duplicating the fetch, also wait for the long-poll time, because an earlier request on this connection
+        // may be a long poll.
         hedge = lease.hedge(&fetcher.partition, sent, fetcher.hedge_delay + fetcher.wait) => hedge,
     };
     let group = fetcher.scratch_group.clone();

@@ -14,7 +14,7 @@ pub(crate) struct FetchSizer {
     max_records: u32,
     /// The size of the largest response that the broker sends.
     max_response: u64,
-    /// The target size of a response in bytes, and its upper bound.
+    /// The target size of a response in bytes. It adapts, but never exceeds `max_target`.
     target: u64,
     max_target: u64,
     next: u32,
@@ -39,15 +39,16 @@ const MIN_TARGET_BYTES: u64 = 64 << 10;
 /// The number of records in the first fetch while the record size is unknown.
 const FIRST_RECORDS: u32 = 8;
 
-/// The number of records that the first fetches of all partitions share. Each still requests at least one.
+/// While the record size is unknown, the most records that the first fetches of all partitions request in total. Each
+/// fetch still requests at least one.
 const FIRST_RECORDS_IN_TOTAL: usize = 128;
 
 /// The assumed size of a record until one has been seen.
 const UNKNOWN_RECORD: u64 = 64 << 10;
 
 impl FetchSizer {
-    /// Starts small if the record size is unknown, so that the first fetches of many partitions fit into the buffer
-    /// together.
+    /// Creates a sizer. If the record size is unknown it requests few records at first, so that the first fetches of
+    /// many partitions fit into the buffer together.
     pub(crate) fn new(max_records: u64, max_buffered: u64, topic: Arc<AtomicU64>) -> Self {
         let max_records = u32::try_from(max_records).unwrap_or(u32::MAX).max(1);
         let target = TARGET_BYTES.min(max_buffered / 4).max(1);

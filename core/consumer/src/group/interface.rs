@@ -41,7 +41,7 @@ pub(crate) struct Registration {
 
 /// A change that the caller must make after a group protocol has handled a response.
 pub(crate) enum Change {
-    /// The coordinator rejects this protocol for the group.
+    /// The coordinator has rejected this group protocol, in general or for this group.
     Unsupported(BrokerError),
     /// The group protocol or its set of topics has changed, so the member of every topic must be recreated.
     Protocol,
@@ -111,7 +111,8 @@ pub(crate) trait GroupProtocol: Send {
         Ok(())
     }
 
-    /// Replaces [`reconcile`](Self::reconcile) during a close. Returns false while final commits wait for a rebalance.
+    /// Called instead of [`reconcile`](Self::reconcile) during a close. Returns false while the final commits cannot be
+    /// sent until a rebalance has finished.
     fn flush(&mut self, _: &mut Members) -> bool {
         true
     }

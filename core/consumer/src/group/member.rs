@@ -238,12 +238,13 @@ impl TopicMember {
         })
     }
 
-    /// Updates the group metadata that batches carry.
+    /// Updates the member id, generation and ownership tokens that are attached to the batches that polls return.
     pub(super) fn publish_metadata(&self) {
         self.info().into_iter().for_each(|info| self.cx.delivery.assignment.update_member(&self.topic, info));
     }
 
-    /// Restarts the member with another kind of membership (classic or cooperative). It must have no partitions.
+    /// Restarts the member with another kind of membership (classic or cooperative). The member must have no
+    /// partitions.
     pub(super) fn switch(&mut self, fencing: Fencing) {
         self.cx.delivery.assignment.clear(&self.topic);
         (self.identity, self.progress) = (self.identity.clone().with(fencing), Progress::default());

@@ -49,8 +49,9 @@ impl Revocations {
         self.scheduler.spawn(timeout_at(deadline, drained).map(move |_| Drained(id)));
     }
 
-    /// Records that a revocation's records are finished. Returns true if it is still pending, in which case the caller
-    /// should commit the stored offsets.
+    /// Notes that the application has finished the records of a revocation's partitions, or that its deadline has
+    /// passed. Returns true if the revocation is still pending, in which case the caller should commit the processed
+    /// offsets.
     pub(crate) fn on_drained(&mut self, Drained(id): Drained) -> bool {
         self.pending.get_mut(&id).map(|revocation| revocation.is_drained = true).is_some()
     }

@@ -79,7 +79,7 @@ pub(super) struct Lanes {
     /// The lanes and retries that can start, by first offset. The lowest goes first, which lets the committed offset
     /// advance.
     ready: BTreeMap<u64, Ready>,
-    /// The lanes that wait for a full batch, by deadline.
+    /// The ids of the lanes whose batch is not full yet, ordered by the time at which it must be delivered anyway.
     filling: BTreeSet<(Instant, u64)>,
     /// The failed records or batches that wait for a retry, by retry time and offset.
     retries: BTreeMap<(Instant, u64), Item>,
@@ -185,8 +185,8 @@ impl Lanes {
         self.retries.keys().map(|(_, offset)| *offset).min()
     }
 
-    /// Makes the retries and incomplete batches that are due ready to start. With `flushes`, every incomplete batch is
-    /// due.
+    /// Marks the retries whose backoff has ended, and the incomplete batches whose wait has ended, as ready to start.
+    /// With `flushes`, all incomplete batches become ready.
     pub(super) fn expire(&mut self, now: Instant, flushes: bool) {
         while let Some(due) = self.retries.first_entry().filter(|retry| retry.key().0 <= now) {
             let item = due.remove();

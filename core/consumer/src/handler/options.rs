@@ -110,9 +110,9 @@ pub(crate) struct Policy {
     pub(super) batching: Option<Batching>,
     pub(super) has_failure_callback: bool,
     pub(super) max_pending: usize,
-    /// Selects the behaviour of `Consumer::run` and `run_on`. Each task handles only one partition, is awaited
-    /// indefinitely after a cancellation, and still handles its queued records after a pause. A handler failure ends
-    /// the run even after a seek, and a new assignment waits for all cancelled tasks.
+    /// True for `Consumer::run` and `run_on`, which have one task per partition. Such a task is awaited indefinitely
+    /// after a cancellation, and still handles its queued records after a pause. A handler failure ends the run even
+    /// after a seek, and a new assignment waits for all cancelled tasks.
     pub(super) has_partition_workers: bool,
 }
 

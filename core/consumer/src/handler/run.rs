@@ -31,7 +31,8 @@ impl RunState {
         result
     }
 
-    /// Applies timers and rebalances, even if all of the application's threads are busy.
+    /// The background task of a run. It lets the scheduler react to expired timers and to rebalances, even if all of
+    /// the application's threads are busy in handlers.
     async fn supervise(self: Arc<Self>) {
         let _wait_guard = self.shared.delivery.polls.begin_wait();
         loop {

@@ -68,8 +68,8 @@ pub(super) struct Work {
     pub(super) item: Item,
     pub(super) member: Option<Arc<MemberInfo>>,
     pub(super) lease: Option<Lease>,
-    /// How many records the job has taken from `lease` after `item`. The outcome that it reports applies to the last of
-    /// them.
+    /// How many records the job has taken from `lease` after `item`. The success or failure that the job reports
+    /// applies to the last of those records.
     pub(super) claimed: usize,
     /// When the job yielded to its executor while taking records from `lease`. The wait that follows does not count as
     /// handler time.
@@ -93,7 +93,7 @@ pub(super) enum Event {
 pub(super) struct Scheduler {
     shared: Arc<Shared>,
     policy: Policy,
-    /// The time of the current critical section.
+    /// The current time, read once in `enter` and used for the whole operation.
     now: Instant,
     /// The delivery state's version when `reconcile` last updated the queues. `None` forces another update.
     version: Option<(u64, bool, bool)>,
@@ -134,7 +134,8 @@ impl Scheduler {
         }
     }
 
-    /// Runs an operation on state that reflects every seek, pause and rebalance so far, then publishes its effects.
+    /// Updates the scheduler with every seek, pause and rebalance so far, runs `operation`, and then passes the
+    /// resulting changes on to the delivery state.
     pub(super) fn enter<T>(
         &mut self,
         view: &mut HandlerView<'_>,
@@ -398,7 +399,8 @@ impl Scheduler {
                 self.put_back(item, None);
             }
             (Outcome::Failed, _) => match self.on_failure(&mut item, false) {
-                // Only this job has the handler's error, so it runs the failure callback or fails the run.
+                // No retry is left. This same job must run the failure callback or fail the run, because only it holds
+                // the handler's error.
                 None if item.action == Action::Report || self.result.is_none() => {
                     return Some(self.start(job, cancellation, item, 0, view));
                 }
@@ -428,8 +430,8 @@ impl Scheduler {
     fn put_back(&mut self, item: Item, retry_at: Option<Instant>) {
         match self.queues.get_mut(&queue_of(&item)) {
             Some(queue) => queue.put_back(item, retry_at),
-            // The item predates a seek or rebalance, and its call may have blocked the partition's new queue. Force a
-            // `reconcile`.
+            // A seek or rebalance has removed the queue of this record or batch. The partition's new queue may be
+            // waiting for its handler call to end, so force a `reconcile`, which unblocks that queue.
             None => self.version = None,
         }
     }

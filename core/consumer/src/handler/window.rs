@@ -10,7 +10,8 @@ const MAX_STEP: usize = 250;
 
 #[derive(Default)]
 pub(super) struct Window {
-    /// The next offset, record count and size of each dequeued slice.
+    /// For each group of records taken from the buffer, oldest first: the offset after it, its number of records and
+    /// its size in bytes.
     steps: VecDeque<(u64, usize, usize)>,
     records: usize,
     bytes: usize,

@@ -28,7 +28,7 @@ pub(crate) struct LogClient {
     pub(crate) negotiator: Arc<Negotiator>,
 }
 
-/// A partition's first and last offsets, and the leader that reported them.
+/// A partition's start and end offsets, and the leader that reported them.
 #[derive(Debug, Clone)]
 pub(crate) struct Watermarks {
     pub(crate) leader: Address,

@@ -15,7 +15,8 @@ const PROBES_PER_REFRESH: u32 = 3;
 const MIN_PROBE_INTERVAL: Duration = Duration::from_millis(100);
 
 pub(crate) enum Response {
-    /// The result of the metadata request for idle streams, or `None` if records arrived and no request was sent.
+    /// The result of the metadata request that checks whether a topic with idle streams still exists. `None` if records
+    /// arrived, so that no request was sent.
     Probe(Option<Result<MetadataSnapshot, MetadataError>>),
     Check(Result<Report, MetadataError>),
 }

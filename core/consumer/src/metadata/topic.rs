@@ -30,7 +30,7 @@ pub(crate) struct TopicMetadata {
     scheduler: Scheduler<Response>,
     client: LogClient,
     pub(crate) leaders: Leaders,
-    /// Shared by metadata retries and fetch retries, which usually have the same cause.
+    /// The backoff of both metadata retries and fetch retries, because their failures usually have the same cause.
     pub(crate) backoff: Backoff,
     lifecycle: Lifecycle,
     is_refreshing: bool,

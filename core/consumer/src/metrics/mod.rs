@@ -22,7 +22,7 @@ const PARTITION_LABELS: &[&str] = &["consumer", "group", "partition", "topic"];
 pub enum MetricKind {
     /// A number that never decreases.
     Counter,
-    /// A current value.
+    /// A number that can go up and down.
     Gauge,
     /// A distribution of durations.
     Histogram,
@@ -48,7 +48,7 @@ pub struct Metric {
     pub otel_name: &'static str,
     /// The unit, in OpenTelemetry's notation.
     pub unit: &'static str,
-    /// The description.
+    /// The description that exporters publish with the metric.
     pub help: &'static str,
     source: Source,
 }

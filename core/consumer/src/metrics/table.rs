@@ -35,7 +35,7 @@ metrics! {
     skipped_offsets_total, "cursus.consumer.skipped_offsets", "{offset}" = Counter(|it| it.skipped_offsets);
     /// Handler calls that repeated a failed call.
     handler_retries_total, "cursus.consumer.handler.retries", "{call}" = Counter(|it| it.handler_retries);
-    /// Connections that were lost or abandoned.
+    /// Connections that could not be opened, failed while in use or returned a malformed response.
     reconnects_total, "cursus.consumer.reconnects", "{connection}" = Counter(|it| it.reconnects);
     /// Responses with a wrong checksum, length or encoding.
     corrupt_frames_total, "cursus.consumer.corrupt_frames", "{frame}" = Counter(|it| it.corrupt_frames);
@@ -48,9 +48,9 @@ metrics! {
     assigned_partitions, "cursus.consumer.assigned_partitions", "{partition}" = Gauge(|it| it.partitions.len() as f64);
     /// Bytes fetched and not yet delivered.
     buffered_bytes, "cursus.consumer.buffered", "By" = Gauge(|it| it.buffered_bytes as f64);
-    /// Bytes of frames that the application still holds.
+    /// Bytes of fetch responses kept in memory by batches or records that the application still holds.
     held_bytes, "cursus.consumer.held", "By" = Gauge(|it| it.held_bytes as f64);
-    /// Duration of the current failure, or 0.
+    /// How long the oldest ongoing failure has lasted, or 0 if nothing is failing.
     failing_seconds, "cursus.consumer.failing", "s" = Gauge(|it| it.failing_seconds.unwrap_or(0.0));
     /// Age of the oldest unacknowledged record, or 0.
     oldest_unacknowledged_seconds, "cursus.consumer.oldest_unacknowledged", "s" =
@@ -60,7 +60,7 @@ metrics! {
     lag, "cursus.consumer.lag", "{offset}" = Partition(|it| Some(it.lag? as f64));
     /// Offsets between the committed offset and the end of the log.
     committed_lag, "cursus.consumer.committed_lag", "{offset}" = Partition(|it| Some(it.committed_lag? as f64));
-    /// Age of the end offset from which lag is computed.
+    /// Time since the last successful request for the end offset from which lag is computed.
     lag_age_seconds, "cursus.consumer.lag_age", "s" = Partition(|it| it.lag_age_seconds);
     /// The next offset to deliver.
     position, "cursus.consumer.position", "{offset}" = Partition(|it| Some(it.position as f64));

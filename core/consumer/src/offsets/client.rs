@@ -10,7 +10,8 @@ use crate::protocol::{Fencing, Protocol};
 use crate::transport::{Coordinator, Precondition, RequestError};
 use crate::{context::Context, settings::CommitMode};
 
-/// Fetches and commits single offsets as one member at one generation.
+/// A client that fetches and commits the group's offsets one partition at a time, under a fixed member id and
+/// generation.
 #[derive(Clone)]
 pub(crate) struct GroupOffsets {
     pub(crate) protocol: Arc<dyn Protocol>,

@@ -97,14 +97,14 @@ impl Pending {
 /// One commit request to the coordinator, which merges any number of queued commits.
 #[derive(Default)]
 pub(crate) struct Sent {
-    /// The highest offset per partition.
+    /// The offsets in the request: per partition, the highest one of the merged commits.
     pub(super) offsets: FencedOffsets,
     commits: Vec<u64>,
 }
 
 type CommitId = u64;
 
-/// Whether committing `offsets` also commits the given offset.
+/// Whether `offsets` has an equal or higher offset for this partition under the same assignment epoch.
 fn covers(offsets: &FencedOffsets, (partition, epoch, offset): &(TopicPartition, AssignmentEpoch, u64)) -> bool {
     offsets.get(partition).is_some_and(|(of, highest)| of == epoch && highest >= offset)
 }
@@ -122,7 +122,7 @@ pub(super) struct CommitQueue {
     /// The requests in flight, by request number.
     sent: BTreeMap<u64, Sent>,
     requests: u64,
-    /// The number of the request in flight that must finish before the next is sent.
+    /// The key in `sent` of the request that must finish before the next one is sent.
     blocking: Option<u64>,
     deadlines: BTreeSet<(Instant, CommitId)>,
     /// An index of the pending offsets by partition.
@@ -253,12 +253,13 @@ impl CommitQueue {
         }
     }
 
-    /// Removes the commits of a request.
+    /// Removes from the queue, and returns, the commits that were merged into the request `sent`.
     pub(super) fn take(&mut self, sent: &Sent) -> Vec<Pending> {
         sent.commits.iter().filter_map(|id| self.remove(*id)).collect()
     }
 
-    /// The commits with at least one offset that `offsets` covers.
+    /// The commits with at least one offset that is at or below the one in `offsets` for the same partition and
+    /// assignment epoch.
     fn covered_by(&self, offsets: &FencedOffsets) -> BTreeSet<CommitId> {
         let index = offsets.iter().filter_map(|(partition, entry)| Some((self.index.get(partition)?, entry)));
         index

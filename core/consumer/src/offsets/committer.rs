@@ -31,7 +31,8 @@ pub(crate) enum Event {
     Failed((Member, u64), RequestError),
     /// The coordinator rejected the commit because this member does not own one of its partitions.
     NotOwner((Member, u64)),
-    /// Like `NotOwner`, but it may concern only one partition of an incremental assignment.
+    /// The coordinator reported that this member does not own one of the commit's partitions, in a group that
+    /// rebalances incrementally. The commit is retried, and a heartbeat must show which partition was lost.
     OwnershipUnclear,
     /// The committed offsets that this consumer knows are outdated: call [`Committer::refresh`].
     Outdated,
@@ -130,8 +131,9 @@ impl Committer {
         Ok(offsets)
     }
 
-    /// Fails the commits in `fenced` and sends the next request. Call it after the group member has handled the
-    /// `Event`s from `on_response`. `member` returns `None` while the member cannot commit.
+    /// Fails the commits that were rejected as outdated (`fenced`), and sends the next commit request. Call it after
+    /// the group member has handled the `Event`s from `on_response`. `member` returns `None` while the member cannot
+    /// commit.
     pub(crate) fn flush(&mut self, member: impl FnOnce() -> Option<GroupOffsets>) {
         for pending in self.fenced.drain(..) {
             let stale: Vec<_> = pending.offsets().into_keys().collect();
@@ -215,7 +217,8 @@ impl Committer {
             Err(RequestError::Broker(error)) if error.meaning() != Meaning::GroupNotFound => {
                 return self.on_rejection(&sent, sender, error, is_incremental);
             }
-            // The membership decides whether the coordinator or the group is really gone.
+            // The coordinator is unreachable or does not know the group. Retry, and report the error to the group
+            // member, which decides whether the membership has ended.
             Err(error) => {
                 self.retry_later(&sent);
                 return Some(Event::Failed(sender, error));
@@ -339,8 +342,8 @@ impl Committer {
         }
     }
 
-    /// Call it after revoked partitions were removed, to fail their waiting commits. Earlier rejections no longer
-    /// matter if no offset is left to commit.
+    /// Fails the waiting commits of revoked partitions. Call it after those partitions were removed. It also resets the
+    /// count of rejected automatic commits if no offset is left to commit.
     pub(crate) fn on_released(&mut self) {
         if self.rejections > 0 && self.cx.delivery.offsets.uncommitted(&self.topic).is_empty() {
             self.rejections = 0;
@@ -383,7 +386,7 @@ impl Committer {
         self.queue.expire(now);
     }
 
-    /// Fails all commits. Returns their highest offsets.
+    /// Fails all pending commits. Returns, per partition, the highest offset that they would have committed.
     pub(crate) fn abandon(&mut self) -> OffsetMap {
         let mut highest = OffsetMap::new();
         for mut pending in self.queue.take_all() {

@@ -77,7 +77,7 @@ impl QueryClient {
         let (topic, group) = (self.logs.topic.clone(), self.group.clone());
         let request = FetchOffset { topic, partition, group, member: None, generation: None };
         match self.coordinator.call(&request).await {
-            // The wire version may be unknown until this response has arrived.
+            // Get the protocol adapter only now, because the wire version may be unknown until a response has arrived.
             Ok(reply) => Ok(self.logs.negotiator.protocol().committed(reply)),
             Err(error) if self.may_be_missing && error.means(&Meaning::GroupNotFound) => Ok(None),
             Err(error) => Err(error),
@@ -108,7 +108,8 @@ impl QueryClient {
         &self,
         positions: &BTreeMap<TopicPartition, Position>,
     ) -> Result<BTreeMap<TopicPartition, u64>, RequestError> {
-        // Lag counts up to the high watermark, which saves the request for each partition's last stable offset.
+        // Request the offsets as `read_uncommitted`, which saves one request per partition for its last stable offset.
+        // The lag therefore counts up to the high watermark.
         let raw = LogClient { isolation: Isolation::ReadUncommitted, ..self.logs.clone() };
         let logs = raw.watermarks(&positions.keys().map(|partition| partition.partition).collect()).await?;
         let mut lags = BTreeMap::new();
@@ -116,7 +117,8 @@ impl QueryClient {
         for (name, position) in positions {
             let Some(log) = logs.get(&name.partition) else { continue };
             if position.offset > log.bounds.log_end {
-                // Nothing is delivered until the log reaches the position, so a lag of 0 would hide the problem.
+                // The position is past the end of the log, and nothing is delivered until the log reaches it. Report
+                // the distance as lag, because 0 would hide the problem.
                 lags.insert(name.clone(), position.offset - log.bounds.log_end);
                 continue;
             }

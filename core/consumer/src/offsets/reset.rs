@@ -61,12 +61,13 @@ pub(crate) struct OffsetResolver {
     pub(crate) reset: Reset,
     pub(crate) spelling: Spelling,
     pub(crate) logs: LogClient,
-    /// `None` for a manual assignment.
+    /// The client for the group's committed offsets. `None` for a manual assignment.
     pub(crate) offsets: Option<GroupOffsets>,
 }
 
 impl OffsetResolver {
-    /// Chooses the start of partitions without a committed offset. Also returns those whose leader is unavailable.
+    /// Chooses the start offsets of partitions without a committed offset. Also returns the partitions that got none
+    /// because their leader is unavailable.
     pub(crate) async fn initial(&self, partitions: &BTreeSet<u32>) -> Result<(Starts, BTreeSet<u32>), ResetError> {
         if partitions.is_empty() {
             return Ok(<_>::default());
@@ -151,7 +152,8 @@ impl OffsetResolver {
         let end = self.logs.end(&log.bounds);
         // In an empty log, "never committed" and "committed 0" are the same position.
         if let Some(offsets) = self.offsets.as_ref().filter(|_| has_missed_commit || end == 0) {
-            // With `latest`, committing 0 keeps the next owner from skipping the records written until then.
+            // With `latest`, commit offset 0 now. Otherwise the partition's next owner would start at the end of the
+            // log, and skip the records written in the meantime.
             let committed = match self.reset {
                 Reset::Latest => Some(self.pin(offsets, partition, 0).await?).filter(|offset| *offset > 0),
                 _ => offsets.fetch(partition).await?,
@@ -211,7 +213,8 @@ impl OffsetResolver {
             (Reset::Latest, None) => Ok(end),
             (Reset::Latest, Some(offsets)) => {
                 let committed = self.pin(offsets, partition, end).await?;
-                // A commit beyond the end refers to a deleted log. It cannot be undone, and must not hide new records.
+                // A committed offset beyond the log end is left over from a deleted log, and cannot be lowered. Start
+                // at the end instead, so that new records are not skipped.
                 Ok(if committed > end { end } else { committed.max(earliest) })
             }
         }

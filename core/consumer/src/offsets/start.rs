@@ -101,7 +101,7 @@ impl StartLookup {
                 Ok(()) => Ok(Some((partition.clone(), *offset))),
                 Err(error) if is_fencing(&error) => Err(error.into()),
                 Err(RequestError::Broker(error)) if error.is_unstable_offset() || !is_retryable(&error.meaning()) => {
-                    // At worst, the records are delivered again.
+                    // Give up on this commit. At worst, the records that it would have covered are delivered again.
                     tracing::debug!(target: "cursus_consumer::group", %partition, offset, %error, "could not commit an offset from before the rebalance");
                     Ok(None)
                 }

@@ -14,7 +14,7 @@ use super::prober::Prober;
 use crate::error::Error;
 use crate::transport::{Coordinator, Dialer, FramedSocket, HandshakeError, Precondition, RequestError};
 
-/// An operation that sends requests to a broker.
+/// The future that a `Protocol` method returns if it may send requests to a broker.
 pub(super) type Call<'a, T> = BoxFuture<'a, Result<T, RequestError>>;
 
 /// The adapter for one wire version. It is called per request or per fetcher, never per record.
@@ -59,8 +59,8 @@ pub(crate) trait Protocol: Send + Sync {
     /// Waits until every broker reflects the commits that have been acknowledged so far.
     fn commits_visible(&self) -> BoxFuture<'static, ()>;
 
-    /// Returns the partitions in which the prober's group has a committed offset although [`committed`](Self::committed)
-    /// returned `None`. `ends` has the end offset of each partition to check.
+    /// Returns the partitions in which the group that `prober` fetches under has a committed offset, although
+    /// [`committed`](Self::committed) returned `None`. `ends` has the end offset of each partition to check.
     fn missed_commits<'a>(&'a self, prober: Prober<'a>, ends: BTreeMap<u32, u64>) -> Call<'a, Vec<u32>>;
 
     /// Returns, for each partition in a LIST_OFFSETS reply, bounds that are safe to start from or to commit. With
@@ -71,7 +71,8 @@ pub(crate) trait Protocol: Send + Sync {
         reported: &'a [Bounds],
     ) -> BoxFuture<'a, Vec<Result<Bounds, RequestError>>>;
 
-    /// Returns the partitions whose range holds no record that a fetch would deliver, so that their lag is zero.
+    /// Returns the partitions whose offset range in `ranges` holds no record that a fetch would deliver, so that their
+    /// lag is zero.
     fn without_visible_records<'a>(
         &'a self,
         prober: Prober<'a>,

@@ -27,7 +27,7 @@ pub(crate) struct Negotiator {
     pinned: Option<WireVersion>,
     /// The name of the `wire_version` setting in the application's language.
     setting: Cow<'static, str>,
-    /// Stores the detected wire version, because the statistics report it too.
+    /// The detected wire version is stored in the health status, because the statistics report it too.
     health: Arc<Health>,
     /// Whether the last handshake timed out, as a v2 handshake with an early v1 broker does. If so, detection starts
     /// again with v1.

@@ -10,7 +10,7 @@ use crate::error::{Error, ErrorKind, Result};
 
 const MAX_TOKEN_FILE: u64 = 8 << 10;
 
-/// The error for an unusable file.
+/// Returns the error for a setting, `name`, that refers to a file that cannot be used.
 pub(super) fn file_error(settings: &Settings, name: &'static str, path: &str, reason: &str) -> Error {
     Error::new(ErrorKind::InvalidSetting, format!("{}{path} can't be used: {reason}", settings.spelled(name)))
 }

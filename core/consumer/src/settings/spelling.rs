@@ -11,7 +11,7 @@ pub enum Spelling {
     /// `group_id`, as in Rust and Python.
     #[default]
     Snake,
-    /// `groupId`.
+    /// `groupId`, as in JavaScript.
     Camel,
 }
 

@@ -122,7 +122,7 @@ impl Context {
         Err(Error::new(ErrorKind::InvalidSetting, format!("{name}={shown} is not accepted: {accepted}{hint}")))
     }
 
-    /// Requires a string value.
+    /// Returns the string in `value`, or the setting's error if it has another type.
     fn text(self, value: Value) -> Result<String> {
         match value {
             Value::Text(text) => Ok(text),
@@ -130,7 +130,7 @@ impl Context {
         }
     }
 
-    /// Requires a list value.
+    /// Returns the list in `value`, or the setting's error if it has another type.
     fn list(self, value: Value) -> Result<Vec<String>> {
         match value {
             Value::List(list) => Ok(list),
@@ -161,7 +161,8 @@ pub(super) trait Field: Sized {
 
     fn from_value(context: Context, value: Value) -> Result<Self>;
 
-    /// Parses the default. The builder has already checked that required settings are present.
+    /// Parses the setting's default value. The builder has already checked that the settings without a default were
+    /// given.
     fn from_default(context: Context) -> Result<Self> {
         Self::from_value(context, context.row.normalize(context.row.default.into()))
     }
@@ -365,7 +366,7 @@ impl Field for FilePath {
     }
 }
 
-/// Names of the protocol's features.
+/// The value of `required_features`: the names of the features that the brokers must support.
 #[derive(Debug, Clone, PartialEq)]
 pub(super) struct Features {
     written: Vec<String>,

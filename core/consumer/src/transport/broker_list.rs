@@ -13,7 +13,7 @@ const DEMOTION: Duration = Duration::from_secs(5);
 /// How many brokers are kept after they disappear from METADATA, which lists only leaders.
 const MAX_SPARE: usize = 8;
 
-/// Bounds the memory that a faulty or hostile broker can make the list use.
+/// The most brokers in the list. It bounds the memory use if a faulty or hostile broker advertises very many.
 const MAX_BROKERS: usize = 1000;
 
 /// The known brokers, with the one that responded most recently first.

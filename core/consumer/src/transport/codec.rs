@@ -22,11 +22,11 @@ pub(super) fn parse<R: Reply>(response: Response) -> Result<R, ReplyError> {
 /// Which request a frame answers.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Correlation {
-    /// The oldest request in flight.
+    /// The frame answers the oldest request in flight.
     InOrder,
-    /// The request with this id.
+    /// The frame answers the request with this id.
     Request(u64),
-    /// A request that already has its response. The connection skips the frame.
+    /// The frame belongs to a request that already has its response. The connection skips it.
     Finished,
 }
 

@@ -31,7 +31,7 @@ pub(crate) struct Connection {
     calls: mpsc::UnboundedSender<QueuedRequest>,
     dead: Arc<AtomicBool>,
     liveness: Arc<Liveness>,
-    /// Cancelled when the handshake has succeeded or failed.
+    /// Signals, by being cancelled, that the handshake has finished, whether it succeeded or failed.
     ready: CancellationToken,
     context: Arc<TransportContext>,
 }

@@ -204,7 +204,8 @@ impl Coordinator {
         for _ in 0..MAX_REDIRECTS {
             let address = match self.known() {
                 Some(address) => address,
-                // A failed lookup makes the coordinator unreachable, even if another broker responded.
+                // Record the coordinator as unreachable if its lookup fails, even if the broker that was asked did
+                // respond.
                 None => self.find().await.inspect_err(|error| {
                     self.health.unreachable(Operation::Coordinator(self.group.clone()), &error.to_string());
                 })?,

@@ -35,7 +35,7 @@ impl Layer {
     }
 }
 
-/// A layer and a description of its result.
+/// A connection layer, such as TCP or TLS, and a description of how its check succeeded or failed.
 type Finding = (Layer, String);
 
 /// The layers that work, and the first one that does not.

@@ -101,7 +101,7 @@ impl FramedSocket {
     /// Writes a whole frame.
     pub(super) async fn write(&mut self, frame: &[u8]) -> io::Result<()> {
         self.socket.write_all(frame).await?;
-        // TLS buffers its output.
+        // Flush, because a TLS stream buffers what is written to it.
         self.socket.flush().await
     }
 

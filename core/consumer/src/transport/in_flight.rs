@@ -104,7 +104,7 @@ enum Admission {
 }
 
 enum End {
-    /// All handles were dropped.
+    /// All handles to the connection were dropped.
     Unused,
     /// The broker closed the connection while a fetch response waited for memory.
     Backpressure,
@@ -213,7 +213,8 @@ impl RequestQueue {
                             },
                             () = sleep_until(late.unwrap_or_else(Instant::now)), if late.is_some() => {
                                 let oldest = self.pending.front().and_then(|oldest| connection.deadline(oldest.written, oldest.timeout));
-                                // The deadline moves while bytes arrive or backpressure applies.
+                                // Check the oldest request's deadline again, because arriving bytes or backpressure may
+                                // have postponed it since this timer was set.
                                 if oldest.is_some_and(|late| late <= Instant::now()) {
                                     return End::Failed("timed out waiting for a response".to_owned());
                                 }

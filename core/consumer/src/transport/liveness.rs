@@ -33,7 +33,8 @@ impl Liveness {
         (activity.last, activity.is_paused) = (now, false);
     }
 
-    /// Ignores silence until the next activity.
+    /// Records that backpressure has stopped the reading. Until the next activity, the connection does not count as
+    /// silent.
     pub(super) fn pause(&self) {
         self.activity().is_paused = true;
     }

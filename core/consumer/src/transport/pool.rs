@@ -36,7 +36,7 @@ pub(crate) struct ConnectionPool {
     cancelled: CancellationToken,
     max_fetching: usize,
     max_streams: usize,
-    /// See [`StreamPermit`].
+    /// Whether streams get extra time for their first frame. All streams share this flag; see [`StreamPermit`].
     slow_start: Arc<AtomicBool>,
     state: Mutex<PoolState>,
 }
@@ -47,7 +47,7 @@ pub(crate) struct ConnectionPool {
 pub(crate) enum Purpose {
     /// Join, sync, heartbeat and leave.
     Membership,
-    /// Commits, offsets, metadata.
+    /// All other requests, such as commits, offset lookups and metadata requests.
     General,
 }
 
@@ -216,7 +216,7 @@ impl ConnectionPool {
         match state.control.get(&key) {
             Some(connection) if !connection.is_dead() && !connection.is_suspect() => connection.clone(),
             _ => {
-                // Also drop dead connections, and those to brokers that are no longer known.
+                // While adding a connection, also drop the dead ones and those to brokers that are no longer known.
                 let PoolState { brokers, control, .. } = &mut *state;
                 control.retain(|(other, _), connection| {
                     !connection.is_dead() && (other == address || brokers.contains(other))

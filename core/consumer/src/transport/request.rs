@@ -47,7 +47,7 @@ pub(crate) struct Conditions {
 /// repeated on a second connection, both copies share the check.
 pub(crate) struct Precondition {
     holds: Box<dyn Fn() -> bool + Send + Sync>,
-    /// The number of copies that were written and have no response.
+    /// How many copies of the request have been written and have no response yet.
     in_flight: AtomicUsize,
 }
 

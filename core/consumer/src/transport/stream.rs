@@ -139,7 +139,7 @@ impl Stream {
         })
     }
 
-    /// Counts a malformed frame. Returns the broker's address.
+    /// Counts a malformed frame in the statistics. Returns the broker's address, for the caller's error message.
     pub(crate) fn poison(&self) -> &Address {
         self.context.health.corrupt_frame();
         &self.address

@@ -12,15 +12,15 @@ pub(crate) struct AckLoops {
     running: BTreeMap<u64, Vec<Slice>>,
     /// The last record or batch of each loop that has ended, kept until it is requeued.
     ended: Vec<Slice>,
-    /// A loop may have left earlier records unacknowledged too. Those are no longer in memory, and must be fetched
-    /// again.
+    /// A loop has ended or may be abandoned, so the next poll or iterator call must look for records that it left
+    /// unacknowledged. Those before its last record or batch are not in memory, and must be fetched again.
     pub(crate) needs_rewind: bool,
 }
 
 impl AckLoops {
     pub(crate) fn begin(&mut self, iterator: u64) {
-        // A loop that is waiting for a record may already be abandoned: a failed stream pipeline cannot end its
-        // iterator during that wait. So check for unacknowledged records as if that loop had ended.
+        // Another loop that is waiting for a record may already be abandoned: a binding's stream adapter that fails
+        // during that wait cannot end its iterator. So check for unacknowledged records as if that loop had ended.
         self.needs_rewind |= self.is_any_waiting();
         self.running.insert(iterator, Vec::new());
     }

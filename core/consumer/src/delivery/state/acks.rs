@@ -30,7 +30,8 @@ impl Acks {
         Self { done: position, delivered: position, ..Self::default() }
     }
 
-    /// Records the delivery of `first..=last`. `offsets` lists the records, and may be empty if the range has no gaps.
+    /// Records the delivery of the offsets `first..=last`. `offsets` lists those that hold a record, and may be empty
+    /// if all of them do.
     pub(crate) fn deliver(&mut self, first: u64, last: u64, offsets: impl IntoIterator<Item = u64>) {
         self.skip_to(first);
         let mut next = first;
@@ -69,7 +70,7 @@ impl Acks {
         offset < self.done || self.ahead.range(..=offset).next_back().is_some_and(|(_, end)| offset < *end)
     }
 
-    /// Counts the undelivered offsets below `offset` as acknowledged.
+    /// Skips ahead to `offset`: the offsets between the last delivered record and `offset` count as acknowledged.
     pub(crate) fn skip_to(&mut self, offset: u64) {
         self.add(self.delivered, offset);
         self.delivered = self.delivered.max(offset);

@@ -35,7 +35,8 @@ impl Span {
     }
 }
 
-/// The composition of recent batches. A record does not refer to its batch, because bindings copy and pickle records.
+/// Which records were delivered together in each recent batch. This is kept here because a record cannot refer to its
+/// batch: bindings copy and pickle records.
 #[derive(Default)]
 pub(crate) struct BatchHistory {
     spans: VecDeque<Span>,
@@ -64,13 +65,15 @@ impl BatchHistory {
         }
         let mut spans: Vec<_> = spans.into_values().collect();
         if is_unknown && self.is_incomplete {
-            // The batch may have been forgotten, so any unprocessed record may belong to it.
+            // A record's batch was not found and may have been dropped from the history. Any unprocessed record may
+            // have been in that batch, so include them all.
             spans.extend(buffer.values().filter_map(Span::unprocessed));
         }
         spans
     }
 
-    /// Returns the spans that follow a record in its batch, or `None` if no remembered batch contains the record.
+    /// Returns the offset ranges that follow the one with `record` in its batch, or `None` if no remembered batch
+    /// contains the record.
     fn after(&self, record: &Span) -> Option<impl Iterator<Item = Span>> {
         let contains = |span: &Span| {
             (span.epoch, span.seek_epoch) == (record.epoch, record.seek_epoch)

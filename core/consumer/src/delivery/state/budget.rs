@@ -144,7 +144,8 @@ impl Budget {
         true
     }
 
-    /// Returns the queue with the oldest waiter that is not blocked by the prefetch limit.
+    /// Returns the queue, `starved` or `prefetching`, whose first fetcher has waited longest. Returns `starved` if
+    /// `may_prefetch` rejects the first fetcher in `prefetching`.
     fn next_queue(&mut self) -> &mut VecDeque<Waiter> {
         for queue in [&mut self.starved, &mut self.prefetching] {
             while queue.front().is_some_and(|waiter| waiter.granted.is_closed()) {
@@ -157,7 +158,8 @@ impl Budget {
         if is_full || is_older { &mut self.starved } else { &mut self.prefetching }
     }
 
-    /// Exempts a waiting fetcher from the prefetch limit, because its partition's queue has become empty.
+    /// Moves a partition's waiting fetcher to `starved`, because the partition has no buffered records left. The
+    /// fetcher may then use the whole buffer, not only the share that `may_prefetch` allows.
     pub(super) fn mark_starved(&mut self, partition: &TopicPartition) {
         while let Some(index) = self.prefetching.iter().position(|waiter| waiter.partition == *partition) {
             let Some(waiter) = self.prefetching.remove(index) else { break };

@@ -32,7 +32,8 @@ pub(crate) struct Counts {
 pub(crate) struct Buffer {
     partitions: BTreeMap<TopicPartition, PartitionState>,
     last_epoch: u64,
-    /// Increases when a partition is added, removed, revoked, moved, paused or resumed.
+    /// A change counter, which tells the handler scheduler when to look at the partitions again. It increases when a
+    /// partition is added, removed, revoked, repositioned, paused or resumed.
     version: u64,
     order: RoundRobin,
     pub(crate) budget: Budget,
@@ -41,7 +42,7 @@ pub(crate) struct Buffer {
     held: Arc<AtomicU64>,
 }
 
-/// Read access to the partitions.
+/// Gives read-only access to the map of assigned partitions.
 impl std::ops::Deref for Buffer {
     type Target = BTreeMap<TopicPartition, PartitionState>;
     fn deref(&self) -> &Self::Target {
@@ -144,8 +145,8 @@ impl Buffer {
         state.map(|_| self.order.put_first(partition)).is_some()
     }
 
-    /// Up to `max` of the records that [`pop`](Self::pop) would return. Excludes the last record of a frame, whose dequeue may
-    /// have to start a fetch.
+    /// Returns up to `max` of the records that [`pop`](Self::pop) would return, without removing them. Excludes the
+    /// last record of a fetch response, because dequeuing that one may have to start the next fetch.
     pub(crate) fn peek(&mut self, max: usize) -> Option<Slice> {
         let (partition, limit) = self.order.next()?;
         let front = self.partitions.get(partition)?.queue.front()?;
@@ -190,7 +191,7 @@ impl Buffer {
         Some(front.frame.batch.count_within(front.records.clone(), bytes))
     }
 
-    /// Dequeues up to `max` records of one frame.
+    /// Dequeues up to `max` records, all from one fetch response, of the partition whose turn it is.
     pub(crate) fn pop(&mut self, max: usize, tracks_acks: bool, now: Instant) -> Option<Slice> {
         let (partition, limit) = self.order.next()?;
         let state = self.partitions.get_mut(partition)?;
@@ -230,7 +231,8 @@ impl Buffer {
         let state = self.partitions.get_mut(&slice.partition);
         let Some(state) = state.filter(|state| state.is_source_of(slice)) else { return };
         let (first, next) = (slice.first_offset(), slice.next_offset());
-        // Another thread may have requeued earlier records, or these.
+        // Another thread may have requeued records too. Keep the queue in offset order, and do nothing if it already
+        // has any of these records.
         let at = state.queue.partition_point(|other| other.next_offset() <= first);
         if state.queue.get(at).is_some_and(|other| other.first_offset() < next) {
             return;
@@ -240,7 +242,7 @@ impl Buffer {
         state.returned = Some(state.position).filter(|position| *position > state.start);
         self.counts.records -= slice.records.len() as u64;
         if state.revoking {
-            // The next owner will fetch them.
+            // The partition is being revoked, so do not buffer the records again: its next owner will fetch them.
             return;
         }
         state.queue.insert(at, slice.clone());
@@ -360,7 +362,8 @@ fn clear_queue(state: &mut PartitionState, budget: &mut Budget) {
     state.queue.clear();
 }
 
-/// Clears the queue and invalidates the fetch in flight.
+/// Discards a partition's buffered records and invalidates its fetch in flight, so that fetching restarts at its
+/// position.
 fn discard_prefetched(state: &mut PartitionState, budget: &mut Budget) {
     clear_queue(state, budget);
     state.fetched = state.position;

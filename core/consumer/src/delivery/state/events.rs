@@ -12,7 +12,8 @@ pub(crate) struct PendingEvents {
     is_urgent: bool,
     /// The error for an exceeded `max_poll_interval_ms`.
     timeout: Option<Error>,
-    /// No record is delivered until these have been passed to the callbacks.
+    /// The assignments and revocations that wait for their callbacks. No record is delivered until the callbacks have
+    /// been given all of them.
     rebalances: VecDeque<Rebalance>,
     /// The partitions that were removed before their revocation callback started.
     lost: BTreeSet<TopicPartition>,
@@ -134,7 +135,8 @@ impl PendingEvents {
         !revoked.is_empty() && (self.is_in_callback || self.rebalances.iter().any(overlaps))
     }
 
-    /// Drops the assignments that no callback has seen, together with their revocations.
+    /// Drops the queued assignment events, and removes their partitions from later revocation events, because no
+    /// callback has seen those partitions assigned.
     pub(crate) fn drop_unseen_assignments(&mut self) {
         let mut unseen = BTreeSet::new();
         self.rebalances.retain_mut(|rebalance| match rebalance {

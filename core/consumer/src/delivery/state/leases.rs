@@ -29,7 +29,7 @@ impl Lease {
         (index < self.part.len()).then_some(index)
     }
 
-    /// Returns the leased records. Only claimed ones count as delivered.
+    /// Returns all records of the lease. A record counts as delivered only once `claim` has returned its index.
     #[inline]
     pub fn part(&self) -> &FramePart {
         &self.part

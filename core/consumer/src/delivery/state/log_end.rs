@@ -37,7 +37,8 @@ impl LogEnd {
         (self.fetched, self.empty) = (next, 0..0);
     }
 
-    /// Records that the leader had no record from `offset` on, at some time after `since`.
+    /// Records that a fetch found no record from `offset` on, so that the offsets up to the reported log end do not
+    /// count as lag. Does nothing if that end became known after `since`, because the fetch may predate it.
     pub(crate) fn on_caught_up(&mut self, offset: u64, since: Instant) {
         if let Some(report) = self.report.as_ref().filter(|report| report.known_since <= since) {
             self.empty = offset..report.bounds.end;

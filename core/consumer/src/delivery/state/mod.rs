@@ -1,4 +1,5 @@
-//! The components under the delivery lock, and the rules that span several of them.
+//! The delivery state, which one lock protects: the record buffer, offsets, topics and pending events. This file has
+//! the lock, and the rules that involve several of those parts.
 
 mod ack_loops;
 mod acks;
@@ -135,7 +136,7 @@ impl Monitor {
         let callbacks = inner.wakers.fire(state, is_ready);
         callbacks.iter().for_each(|_| inner.polls.end_wait());
         self.armed.fetch_sub(callbacks.len(), Ordering::Release);
-        // A callback may call back into the consumer.
+        // Release the lock first, because a wake-up callback may call into the consumer.
         drop(inner);
         callbacks.iter().for_each(wakers::run);
     }
@@ -228,8 +229,8 @@ impl Inner {
         }
     }
 
-    /// Returns a partition's snapshot. If an ended iterator left records unprocessed, the position is that of the first
-    /// one.
+    /// Returns a copy of a partition's offsets and flags. If an iterator has ended and left records unprocessed, the
+    /// position in the copy is the offset of the first such record.
     pub(super) fn snapshot(&self, partition: &TopicPartition, state: &PartitionState) -> PartitionSnapshot {
         let position = self.offsets.first_abandoned(partition, state).unwrap_or(state.position);
         PartitionSnapshot { position, ..state.snapshot }
@@ -291,7 +292,8 @@ impl Inner {
             || !self.buffer.iter().any(|(name, state)| state.revoking && self.topics.is_active(&name.topic))
     }
 
-    /// Whether a poll or a rebalance callback could proceed. While closing, only state changes wake the application.
+    /// Whether a poll would return records or an error, or a rebalance event is queued. It is false during a rebalance
+    /// callback, and during a close without a fatal error, when only a lifecycle change wakes the application.
     pub(super) fn is_ready(&self) -> bool {
         if self.state == State::Closing && self.fatal.is_none() || self.events.is_in_callback() {
             return false;

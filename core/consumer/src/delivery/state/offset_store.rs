@@ -36,9 +36,9 @@ pub(crate) struct OffsetStore {
     pub(crate) is_auto: bool,
     /// The application acknowledges records, so only acknowledged ones count as processed.
     pub(crate) uses_acks: bool,
-    /// Handlers complete the records of a partition out of order.
+    /// True if handlers may complete the records of a partition out of order.
     pub(crate) is_unordered: bool,
-    /// The offsets after the records of the last poll.
+    /// Per partition, the offset after the last record that the last poll returned.
     polled: FencedOffsets,
     /// The record or batch that an iterator last returned. It is redelivered if another iterator or a poll takes over.
     item: Vec<Slice>,

@@ -18,7 +18,8 @@ pub(crate) struct PartitionSnapshot {
     pub(crate) fetched: u64,
     /// The group's last known committed offset.
     pub(crate) committed: Option<u64>,
-    /// The offset that this consumer committed, or that was committed when the assignment began.
+    /// The highest offset that this consumer has committed, or else the group's committed offset when the assignment
+    /// began.
     pub(crate) own_commit: Option<u64>,
     /// A seek or a backwards reset has moved the partition during this assignment.
     pub(crate) has_seeked: bool,
@@ -34,7 +35,7 @@ pub(crate) struct PartitionSnapshot {
     pub(crate) revoking: bool,
 }
 
-/// A partition's snapshot, buffered records and acknowledgements.
+/// The state of an assigned partition: its offsets and flags (`snapshot`), buffered records and acknowledgements.
 #[derive(Debug, Default)]
 pub(crate) struct PartitionState {
     pub(crate) snapshot: PartitionSnapshot,
@@ -50,10 +51,11 @@ pub(crate) struct PartitionState {
     pub(crate) start: u64,
     /// The highest offset that was committed or submitted for a commit.
     pub(crate) submitted: u64,
-    /// The value of `submitted` at the last seek. A commit up to this offset does not cover the records delivered
-    /// since.
+    /// The value of `submitted` at the last seek, or a higher offset that another member has committed since. A commit
+    /// up to this offset does not mark the records delivered after the seek as processed.
     pub(crate) submitted_at_seek: u64,
-    /// The seek epoch after each recent `nack`, and the offset that it rewound to. Both increase.
+    /// For each recent `nack`, the partition's seek epoch after it and the offset that it rewound to. The entries are
+    /// in ascending order of both values.
     pub(crate) nacked: Vec<(u64, u64)>,
     /// The offset named in the last warning about a long-unacknowledged record, so that the warning is not repeated.
     pub(crate) reported_stall: Option<u64>,
@@ -120,7 +122,8 @@ impl PartitionState {
         }
     }
 
-    /// The records of a slice that no commit since the last seek has covered.
+    /// Returns the indices of the records in `slice` that are not committed yet. Commits from before the last seek do
+    /// not count.
     pub(crate) fn unfinished(&self, slice: &Slice) -> Range<usize> {
         let finished = self.committed.filter(|committed| *committed > self.submitted_at_seek).unwrap_or(0);
         slice.records.start.max(slice.frame.batch.position_of(finished))..slice.records.end

@@ -16,7 +16,7 @@ pub(crate) struct PollState {
     waiting: u32,
     /// The number of running handlers. While it is above 0, the poll-interval timer runs regardless of `waiting`.
     handling: usize,
-    /// The last poll has returned no records yet.
+    /// No record has been delivered since the last poll began, so a revocation need not wait for the next poll.
     is_idle: bool,
     /// The partitions whose revocation waits for the next poll, because the application may still be processing their
     /// records.

@@ -52,7 +52,7 @@ impl RoundRobin {
         self.partitions.push_back(partition.clone());
     }
 
-    /// Moves a partition to the front.
+    /// Makes a partition the next to deliver, with a full turn.
     pub(super) fn put_first(&mut self, partition: &TopicPartition) {
         if self.partitions.front() != Some(partition) {
             self.remove(partition);

@@ -11,7 +11,7 @@ use crate::batch::MemberInfo;
 #[derive(Default)]
 pub(crate) struct Topics {
     topics: BTreeMap<Topic, TopicState>,
-    /// Topics that were subscribed to earlier.
+    /// Topics that the consumer has unsubscribed from at some time.
     former: BTreeSet<Topic>,
     /// The subscribed pattern, and whether it has been matched against the cluster's topics.
     pub(crate) pattern: Option<(Pattern, bool)>,
@@ -32,7 +32,7 @@ struct TopicState {
     is_resubscribed: bool,
     /// The topic does not exist, and the other topics run without it.
     is_missing: bool,
-    /// The last assignment came from a group.
+    /// The topic's last assignment came from a group, as opposed to a manual assignment.
     is_grouped: bool,
     member: Option<Arc<MemberInfo>>,
 }

@@ -45,7 +45,8 @@ pub(crate) struct Waker {
 }
 
 impl Waker {
-    /// Disarms the waker and returns its callback if a poll would return something or the lifecycle state has changed.
+    /// If a poll would return something (`is_ready`) or the consumer's lifecycle state has changed, disarms the waker
+    /// and returns its callback.
     pub(crate) fn fire(&mut self, state: State, is_ready: bool) -> Option<Callback> {
         (is_ready || self.reported != state).then(|| {
             (self.is_armed, self.reported) = (false, state);

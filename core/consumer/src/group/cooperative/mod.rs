@@ -56,8 +56,8 @@ impl Cooperative {
             return false;
         }
         let Some(session) = self.sessions.get_mut(&id) else {
-            // Join only once the topic is known to exist. The member installs an empty assignment when it has found the
-            // topic.
+            // Join only once the topic is known to exist. `is_assigned` shows that, because the member starts with an
+            // empty assignment as soon as it has found the topic.
             if state.is_assigned() && !member.is_unsubscribed {
                 self.sessions.insert(
                     id,

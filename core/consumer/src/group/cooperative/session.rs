@@ -49,8 +49,8 @@ pub(super) struct GroupSession {
     /// When to send the next request, apart from periodic heartbeats.
     due: Option<Instant>,
     is_in_flight: bool,
-    /// The group revision and the number of released partitions at the last check. A change of either triggers an
-    /// immediate heartbeat if there are releases to acknowledge.
+    /// The group revision, and the number of revocations that were ready to be acknowledged, when they were last
+    /// compared. If either changes and that number is above 0, a heartbeat is sent immediately.
     acknowledged: (u64, usize),
     leave_attempts: u32,
     backoff: Backoff,

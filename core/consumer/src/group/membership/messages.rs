@@ -8,7 +8,7 @@ use crate::error::Error;
 /// The effect of a failed request on the membership.
 #[derive(Debug, Clone)]
 pub(crate) enum Failure {
-    /// The coordinator is unreachable, or its error is unknown.
+    /// The coordinator is unreachable, or returned an error for which this client has no specific handling.
     Retryable,
     /// The coordinator is recovering or moving, which takes seconds.
     InTransition,
@@ -29,7 +29,7 @@ pub(crate) enum Event {
     Synced(Assignment),
     /// The lookup of the assigned partitions' start offsets has finished.
     Prepared,
-    /// The current request failed.
+    /// The request of the current phase, such as JOIN_GROUP or SYNC_GROUP, failed.
     Failed(Failure),
     /// The previous assignment's fetchers have stopped.
     Stopped,
@@ -83,7 +83,7 @@ pub(crate) enum Action {
     },
     /// End the assignment with a rebalancing error, stop its fetchers, then report [`Event::Stopped`].
     LoseAssignment,
-    /// Like `LoseAssignment`, without an error.
+    /// Like `LoseAssignment`, but the application gets no rebalancing error.
     ClearAssignment,
     /// Like `LoseAssignment`, with the poll-timeout error.
     TimeOut,

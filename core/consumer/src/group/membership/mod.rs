@@ -51,7 +51,7 @@ pub(crate) enum Phase {
 enum Assigner {
     /// A classic group, which this machine joins itself.
     Classic,
-    /// The application.
+    /// The application, which assigns partitions manually.
     Manual,
     /// A cooperative, multi-topic or subscription group. Its protocol joins and leaves without this machine, and adds
     /// and removes individual partitions.
@@ -114,8 +114,8 @@ impl Membership {
         Self { assigner: Assigner::Incremental, identity: Some((member, 0)), ..Self::new() }
     }
 
-    /// Replaces this machine with `next`. The ticket keeps counting up, so that responses to the old machine's requests
-    /// are ignored.
+    /// Replaces this state machine with `next`. The request sequence number (`ticket`) keeps counting up, so that
+    /// responses to the old machine's requests are ignored.
     pub(crate) fn replace(&mut self, next: Self) {
         *self = Self { ticket: self.ticket + 1, ..next };
     }
@@ -278,8 +278,8 @@ impl Membership {
             {
                 actions.push(Action::Confirmed);
             }
-            // Ignore responses for an earlier identity. The member id matters too, because a restarted broker reuses
-            // generations.
+            // Ignore a failure that was reported for an earlier member id or generation. Comparing the generation alone
+            // is not enough, because a restarted broker reuses generation numbers.
             Event::Fenced { member, generation, failure } if self.is_current(&member, generation) => {
                 self.fenced(failure, &mut actions);
             }
@@ -369,7 +369,8 @@ impl Membership {
             Failure::Retryable | Failure::InTransition => {
                 self.request(Action::BackOff, actions);
             }
-            // Only the group protocol can repair the membership. Tell it, and retry the request after a backoff.
+            // Outside a classic group, this state machine does not join by itself. Pass the failure to the group
+            // protocol, which does, and retry the request after a backoff.
             Failure::GenerationMismatch { .. } | Failure::UnknownMember if !self.is_classic() => {
                 self.escalate(&failure, actions);
                 self.request(Action::BackOff, actions);
@@ -386,11 +387,11 @@ impl Membership {
     fn retry(&mut self, actions: &mut Vec<Action>) {
         match self.phase {
             Phase::Locating => self.locate(actions),
-            // Resuming also discovers a new coordinator.
+            // Retrying the JOIN_GROUP that resumes a membership also finds the coordinator if it has moved.
             Phase::Joining | Phase::Resuming => self.join(actions),
             Phase::Syncing => {
-                // Lower the count so that one more generation mismatch, which is likely after a backoff, is retried
-                // immediately.
+                // Lower `generation_retries`, so that the next generation mismatch, which is likely after a backoff, is
+                // retried immediately instead of causing another backoff.
                 self.generation_retries = self.generation_retries.min(2);
                 self.sync(actions);
             }
@@ -421,7 +422,8 @@ impl Membership {
         }
     }
 
-    /// Drops the assignment and syncs with the new generation.
+    /// Handles a generation mismatch in which the coordinator reported generation `current`. Unless that is outdated,
+    /// drops the assignment and sends SYNC_GROUP at that generation.
     fn on_new_generation(&mut self, current: u64, actions: &mut Vec<Action>) {
         if self.is_stale_generation(current) {
             // Generations only increase, so a lower one means that the coordinator is still replaying its log. Keep the
@@ -496,7 +498,7 @@ impl Membership {
         match self.phase {
             Phase::New => self.locate(actions),
             Phase::Preparing => self.prepare(actions),
-            // The current partitions keep running.
+            // Look up the start offsets of the added partitions, while fetching continues for those already assigned.
             Phase::Stable if !self.is_manual() => self.prepare(actions),
             Phase::Stable => {
                 self.is_assigned = false;
@@ -513,7 +515,7 @@ impl Membership {
     /// reported the lost partitions to the application.
     fn evicted(&mut self, actions: &mut Vec<Action>) {
         self.partitions.clear();
-        // Requests of the ended membership carry a generation above 0, so their responses will not match and are
+        // Reset the generation to 0. Requests of the ended membership carry a higher one, so their responses are
         // ignored.
         self.set_generation(0);
         if !matches!(self.phase, Phase::Preparing | Phase::Stable) {
@@ -628,8 +630,8 @@ impl Membership {
         }
     }
 
-    /// Adopts the current generation for the next LEAVE_GROUP. Returns false after too many generation mismatches,
-    /// which are counted separately from failed attempts.
+    /// Adopts the coordinator's generation, `current`, for the next LEAVE_GROUP. Returns false after too many
+    /// generation mismatches. A mismatch does not count towards `leave_attempts`.
     fn may_leave_at(&mut self, current: u64) -> bool {
         self.set_generation(current);
         self.generation_retries += 1;

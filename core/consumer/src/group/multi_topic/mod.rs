@@ -214,7 +214,7 @@ impl MultiTopic {
         }
     }
 
-    /// Gives each member its part of a new assignment.
+    /// Passes each topic's partitions in the group's new assignment to that topic's `TopicMember`.
     fn distribute_assignment(&mut self, members: &mut Members) {
         let machine = &self.identity.machine;
         if let Some((id, generation)) = machine.identity().filter(|_| machine.is_assigned())

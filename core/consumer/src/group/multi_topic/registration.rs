@@ -41,7 +41,8 @@ pub(super) async fn verify(cx: &Context, coordinator: &Coordinator) -> Result<Re
     if status.is_none() && may_register {
         status = Some(match register(cx, coordinator).await {
             Ok(()) => coordinator.status().await?,
-            // Another member may have registered the same topics first, when they had fewer partitions.
+            // The registration conflicts with an existing one. Another member may have registered the same topics
+            // first, when the topics had fewer partitions, so look the group up and check its topics below.
             Err(JoinError::Fatal(error)) if error.kind() == ErrorKind::GroupTopicMismatch => {
                 lookup(cx, coordinator, Purpose::MultiTopic).await?.ok_or(JoinError::Fatal(error))?
             }
@@ -83,7 +84,7 @@ async fn fetch_epoch(coordinator: &Coordinator, topics: &BTreeSet<Topic>) -> Res
                 .await
             {
                 Err(RequestError::Broker(error)) if error.is_unstable_offset() => {}
-                // The topic may have no such partition.
+                // The partition number may be past the topic's last partition, so try the next topic.
                 Err(error) if partition > 0 && error.means(&Meaning::Permanent) => break,
                 result => return result.map(|epoch| epoch.0),
             }

@@ -50,7 +50,7 @@ pub(super) struct SubscriptionGroup {
     next_heartbeat: Instant,
     /// The subscription or the owned partitions have changed since the last heartbeat.
     has_update: bool,
-    /// The coordinator has reported that the assignment is complete.
+    /// The coordinator has reported that this member has its whole assignment, with no partitions still to come.
     is_settled: bool,
     needs_reconciling: bool,
     revocation_timeout: Duration,
@@ -123,7 +123,8 @@ impl SubscriptionGroup {
             self.cx.health.failed(operation, &error.to_string());
             return Ok(None);
         };
-        // Brokers answer an unknown command without a topic with `malformed_input`.
+        // A broker without subscription groups may answer `malformed_input`, as it does for any unknown command that
+        // names no topic.
         if matches!(error.meaning(), Meaning::Unsupported | Meaning::OtherProtocol) || error.code == "malformed_input" {
             // Report the protocol as unsupported only before the first successful join. After it, the error can only
             // come from an outdated broker, so the heartbeat is retried.
@@ -172,7 +173,7 @@ impl SubscriptionGroup {
             loop {
                 match coordinator.call_as_member(&request).await {
                     Err(RequestError::Broker(error)) if is_retryable(&error.meaning()) => {}
-                    // Any other error means that the member is already gone.
+                    // A broker error that is not retryable is taken to mean that the member is no longer in the group.
                     Ok(_) | Err(RequestError::Broker(_)) => return Response::Left(Ok(())),
                     Err(error) if retries == MAX_LEAVE_RETRIES => return Response::Left(Err(error.to_string())),
                     Err(_) => retries += 1,

@@ -21,7 +21,7 @@ const MAX_CONTROL_RESPONSE: usize = 16 << 20;
 const MAX_FINISHED: usize = 16;
 
 pub(super) struct BinaryCodec {
-    /// Set by the negotiation response.
+    /// The connection's compression, which the broker selects in its negotiation response.
     compression: Compression,
     in_flight: BTreeMap<u64, Envelope>,
     /// The ids of answered requests that may get one more frame.

@@ -23,8 +23,8 @@ pub(super) async fn connect(settings: &Settings, dialer: &Dialer<'_>) -> Result<
     if !settings.required().is_empty() {
         match connection.request(Help {}).await? {
             Ok(capabilities) => handshake.check_features(|feature| has_feature(&capabilities, feature))?,
-            // Skip the feature check. The first request after the handshake fails in the same way, and reports the
-            // missing credentials.
+            // HELP was rejected for lack of credentials, so skip the feature check. The first request after the
+            // handshake is rejected too, and reports the missing credentials.
             Err(ReplyError::Broker(error)) if error.meaning() == Meaning::Unauthenticated => {}
             Err(error) => return Err(handshake.describe_reply(error).into()),
         }

@@ -65,8 +65,8 @@ async fn verify_empty(prober: Prober<'_>, connection: &Connection, partition: u3
     let prober = Prober { isolation: Isolation::ReadCommitted, ..prober };
     let has_records = match prober.fetch(connection, partition, 0).await {
         Ok(probe) => probe != Probe::Empty,
-        // Accept the reported bounds. Even if they are wrong, credentials that cannot fetch cannot re-read the log from
-        // offset 0.
+        // The client may not fetch, so accept the bounds that LIST_OFFSETS reports. A wrong start at offset 0 does no
+        // harm here, because this client cannot read the records anyway.
         Err(RequestError::Broker(error)) if error.meaning() == Meaning::Unauthorized => false,
         Err(error) => return Err(not_ready(&error.to_string())),
     };
@@ -114,7 +114,8 @@ async fn browse(
         from_offset: range.start,
         to_offset: Some(range.end),
         max_records: Some(1),
-        // Every record exceeds one byte, so the broker reports the first one as an error instead of sending it.
+        // A limit of one byte avoids transferring a record: if the range has one, the broker reports it as too large
+        // instead of sending it.
         max_bytes: Some(1),
     };
     connection.call(&request, Duration::ZERO).await

@@ -56,8 +56,9 @@ impl Protocol for TextProtocol {
         false
     }
 
-    /// Prefers the consumer's real group, because a new owner's stream then replaces the previous owner's stream. That
-    /// is safe because the committed offset overrides only the first fetch on a connection.
+    /// Fetches under the consumer's real group if it is given, because the stream of a partition's new owner then
+    /// replaces the previous owner's. That is safe because the group's committed offset overrides the requested offset
+    /// only in the first fetch on a connection.
     fn fetch_group<'a>(&self, group: Option<&'a Group>, scratch: &'a Group) -> &'a Group {
         group.unwrap_or(scratch)
     }
@@ -102,8 +103,8 @@ impl Protocol for TextProtocol {
         Box::pin(ready(reported.iter().copied().map(Ok).collect()))
     }
 
-    /// One single-record fetch per partition is conclusive, because a v1 fetch skips any number of aborted and control
-    /// records.
+    /// Checks each offset range for visible records with one single-record fetch. That is conclusive, because a v1
+    /// fetch skips any number of aborted and control records.
     fn without_visible_records<'a>(
         &'a self,
         prober: Prober<'a>,
@@ -118,7 +119,8 @@ impl Protocol for TextProtocol {
         })
     }
 
-    /// Needs no check: a v1 broker rejects the join if the group uses another group protocol.
+    /// Accepts every empty assignment as genuine, because a v1 broker rejects the join if the group uses another group
+    /// protocol.
     fn check_empty_assignment<'a>(&'a self, _: &'a Coordinator, _: &'a Group) -> Call<'a, Result<(), Error>> {
         Box::pin(ready(Ok(Ok(()))))
     }

@@ -13,7 +13,7 @@ pub(crate) enum HandshakeError {
     TimedOut(String),
     /// The failure will repeat until the configuration of the client or of this broker changes.
     Settings(Error),
-    /// The failure would repeat with every broker.
+    /// The failure would repeat with every broker, so it closes the consumer without trying the others.
     Fatal(Error),
 }
 

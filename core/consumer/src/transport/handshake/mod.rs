@@ -32,8 +32,8 @@ use tls::Tls;
 /// exists because a rotated token does not reach clients and brokers at the same time.
 const ROTATION_GRACE: Duration = Duration::from_secs(30);
 
-/// The fields of a broker error that the client acts on, such as a redirect address. They are exempt from redaction if
-/// that would change the error's meaning.
+/// The fields of a broker error that the client acts on, such as a redirect address. If removing the auth token from an
+/// error would change the error's meaning, these fields are left as they are.
 const ROUTING_FIELDS: [&str; 7] = ["host", "port", "leader", "current", "earliest", "latest", "expected"];
 
 pub(crate) struct Handshake {
@@ -41,7 +41,8 @@ pub(crate) struct Handshake {
     tls: Option<Arc<Tls>>,
     credentials: Option<Arc<Credentials>>,
     state: Mutex<HandshakeState>,
-    /// Set at the start and after a failed handshake. While it is clear, a successful request need not lock `state`.
+    /// True initially and after a failed handshake. For a consumer without credentials, the next successful request
+    /// then resets `state`. The flag saves all other requests from locking `state`.
     has_failed: AtomicBool,
     /// Reports the fatal error to the engine.
     fatal: mpsc::UnboundedSender<Error>,
@@ -117,8 +118,8 @@ impl Handshake {
         self.credentials.as_ref().map_or_else(|| text.to_owned(), |credentials| credentials.redact(text))
     }
 
-    /// Describes a failed reply. With credentials, a malformed reply is not quoted, because the quote is truncated and
-    /// a partial token would escape redaction.
+    /// Describes an error reply or a malformed reply without revealing the auth token. With credentials, a malformed
+    /// reply is not quoted, because the quote is truncated and a partial token would escape redaction.
     pub(crate) fn describe_reply(&self, error: ReplyError) -> String {
         match error {
             ReplyError::Broker(error) => self.without_token(error).to_string(),

@@ -96,7 +96,7 @@ impl Tls {
     fn load(&self) -> Result<Arc<ClientConfig>> {
         let loader = TlsLoader { settings: &self.settings };
         let files = loader.read()?;
-        // Reusing the configuration allows session resumption.
+        // Reuse the configuration if the files are unchanged, because it holds the cache for TLS session resumption.
         if let Some(loaded) = self.loaded().as_ref().filter(|loaded| loaded.files == files && !loaded.is_stale) {
             return Ok(Arc::clone(&loaded.config));
         }

@@ -109,7 +109,7 @@ fn certificate(error: &CertificateError, settings: &Settings) -> String {
             )
         }
         CertificateError::Other(other) => match other.0.downcast_ref() {
-            // Usually a self-signed certificate.
+            // This error usually means that the broker has a self-signed certificate.
             Some(webpki::Error::CaUsedAsEndEntity) => format!(
                 "the broker's certificate is a CA certificate (CA:TRUE): add it to {ca}, or reissue it as a server certificate"
             ),
