@@ -22,7 +22,7 @@ pub enum Compression {
     Lz4,
 }
 
-/// The magic number of xerial framing. Two version fields complete the header.
+/// The magic number of snappy-java's (xerial) block framing. Two version fields complete the header.
 const XERIAL: &[u8] = b"\x82SNAPPY\0";
 const XERIAL_HEADER: usize = 16;
 
@@ -104,7 +104,8 @@ fn too_long(limit: usize) -> io::Error {
 
 fn read_all(mut from: impl Read, limit: usize, body: &mut Vec<u8>) -> io::Result<()> {
     from.by_ref().take(limit as u64).read_to_end(body)?;
-    // Reading past the limit also makes the decoder verify its trailer.
+    // At the limit, try to read one more byte. That detects an oversized body, and makes the decoder verify the
+    // checksum at the end of a body that fits exactly.
     if body.len() == limit && from.read(&mut [0])? > 0 { Err(too_long(limit)) } else { Ok(()) }
 }
 
@@ -115,7 +116,7 @@ fn smaller_lz4_header(frame: &[u8], length: usize) -> Option<[u8; 7]> {
     const OPTIONAL_FIELDS: u8 = 0b1001;
     let checksum = |descriptor: [u8; 2]| (twox_hash::XxHash32::oneshot(0, &descriptor) >> 8) as u8;
     let mut header @ [.., flags, declared, sum] = *frame.first_chunk::<7>()?;
-    // Codes 4 to 7 stand for 64 KiB, 256 KiB, 1 MiB and 4 MiB.
+    // LZ4's block size codes 4 to 7 stand for 64 KiB, 256 KiB, 1 MiB and 4 MiB.
     let block_size = (4..(declared >> 4) & 7).find(|code| length <= 1 << (8 + 2 * code))? << 4;
     header[5..].copy_from_slice(&[block_size, checksum([flags, block_size])]);
     (flags & OPTIONAL_FIELDS == 0 && sum == checksum([flags, declared])).then_some(header)

@@ -12,7 +12,8 @@ pub const FEATURE: &str = "consumer_cooperative_v1";
 /// The maximum number of partitions in one cooperative BATCH_COMMIT.
 pub const MAX_COMMIT_PARTITIONS: usize = 64;
 
-/// Identifies a partition. Truncating a topic restarts its offsets at 0, so its partitions then get new identities.
+/// Identifies a partition between two truncations of its topic. Truncating restarts the offsets at 0, so the partition
+/// then gets a different `PartitionId`.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct PartitionId {
     /// The topic.
@@ -53,7 +54,8 @@ impl Grant {
 pub struct Token {
     /// A counter that changes when the group is recreated.
     pub registration_epoch: u64,
-    /// The partition's assignment to the member, without any later `revoke_revision`.
+    /// The partition's assignment to the member. Its `revoke_revision` is left unset, so that the token stays the same
+    /// when a revocation starts.
     pub grant: Grant,
 }
 

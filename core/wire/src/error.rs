@@ -170,12 +170,13 @@ const UNDECIDED: [&str; 3] = ["raft_apply_failed", "raft_batch_apply_failed", "o
 const INVALID_REQUEST: [&str; 5] =
     ["invalid_batch", "fetch_batch_too_large", "invalid_wait_ms", "fetch_wait_too_large", "invalid_subscription"];
 
-/// The reasons that make a `coordinator_error` retryable, although the broker flags it as permanent.
+/// A `coordinator_error` whose `reason` contains one of these two texts is retryable, although the broker flags it as
+/// permanent.
 const MEMBERSHIP_CHANGING: &str = "lifecycle update in progress";
 const APPEND_FAILED: &str = "consumer offset append failed";
 
-/// The maximum number of words kept after the code. Brokers send fewer than ten; the limit bounds the memory that a
-/// malicious reply can use.
+/// The maximum number of words (bare words and `key=value` fields) kept after an error's code. Brokers send fewer than
+/// ten; the limit bounds the memory that a malicious reply can use.
 pub(crate) const MAX_WORDS: usize = 64;
 
 /// The maximum number of bytes kept per word of an error. It exceeds `MAX_DISPLAY_LENGTH`, so that a credential that
@@ -188,7 +189,7 @@ const MAX_DISPLAY_LENGTH: usize = 4 << 10;
 const SECRETS: [&str; 4] = ["internal_token", "ownership", "ownerships", "cooperative"];
 pub(crate) const HIDDEN: &str = "<secret>";
 
-/// Truncates and redacts a word for storage.
+/// Truncates part of a received error and redacts the secret fields in it, before it is stored in a `BrokerError`.
 pub(crate) fn sanitize(word: &str) -> String {
     redact_tokens(&word[..word.floor_char_boundary(MAX_WORD_LENGTH)])
 }
@@ -266,7 +267,7 @@ impl BrokerError {
         Ok(error)
     }
 
-    /// Adds a field that came from a broker: truncated, and without tokens.
+    /// Adds a field that came from a broker, after truncating it and redacting any secret values.
     pub(crate) fn push_received(&mut self, key: &str, value: &str) {
         self.fields.push((sanitize(key), if SECRETS.contains(&key) { HIDDEN.to_owned() } else { sanitize(value) }));
     }
@@ -299,7 +300,8 @@ impl BrokerError {
         may_be_stored && self.meaning() == Meaning::Transient
     }
 
-    /// Whether a retry is certain to fail. [`Meaning::Permanent`] also covers unknown codes, which may be temporary.
+    /// Whether the error is known to mean that the request itself is invalid, so that a retry is certain to fail. This
+    /// is narrower than [`Meaning::Permanent`], which also covers unknown codes that may be temporary.
     pub fn is_invalid_request(&self) -> bool {
         INVALID_REQUEST.iter().any(|code| self.is_or_wraps(code))
             || self.code == "register_group_failed" && self.reason().contains("mismatch")
@@ -347,8 +349,8 @@ impl BrokerError {
         self.leaf_meaning()
     }
 
-    /// Classifies a producer epoch mismatch. It is retryable if the broker's epoch is older, as it is just after a
-    /// restart.
+    /// Classifies a producer epoch mismatch. The producer is fenced, unless the broker's epoch is lower than the
+    /// request's: that happens just after a broker restart, and is retryable.
     fn fenced(reason: &str) -> Meaning {
         let epoch = |key| reason.split(' ').find_map(|word| word.strip_prefix(key)?.parse::<i64>().ok());
         match (epoch("current_epoch="), epoch("requested_epoch=")) {
@@ -357,7 +359,7 @@ impl BrokerError {
         }
     }
 
-    /// Classifies the code itself, without unwrapping a nested error.
+    /// Classifies this error without looking for another broker's error nested in its `reason`.
     fn leaf_meaning(&self) -> Meaning {
         let reason = self.reason();
         match self.code.as_str() {

@@ -50,7 +50,7 @@ impl<R: Request> From<Fenced<R>> for AnyCommand {
 }
 
 impl AnyCommand {
-    /// Returns the command from the [`command`](crate::command) module, if this is or wraps one.
+    /// Returns the wrapped [`command`](crate::command) for `Base` and `Fenced`, and `None` for the other variants.
     pub fn base(&self) -> Option<&Command> {
         if let Self::Base(command) | Self::Fenced(command, _) = self { Some(command) } else { None }
     }
@@ -232,7 +232,7 @@ requests! {
     FetchRegistrationEpoch = "FETCH_OFFSET" + "include_found=true include_epoch=true" -> reply::RegistrationEpoch {
         /// Any of the group's topics.
         topic: Topic,
-        /// Any partition for which no transaction is currently committing an offset.
+        /// Any partition of `topic`. The request fails while a transaction is committing that partition's offset.
         partition: u32,
         /// The group.
         group: Group,

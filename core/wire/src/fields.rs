@@ -30,7 +30,7 @@ pub enum FieldError {
     /// A quote or a bracket is opened and never closed.
     #[error("the {what} opened at byte {at} is never closed")]
     Unclosed {
-        /// `quote` or `bracket`.
+        /// What was left open: `quote` or `bracket`.
         what: &'static str,
         /// The byte position of the opening character.
         at: usize,
@@ -40,7 +40,7 @@ pub enum FieldError {
     TooMany {
         /// The field's name.
         name: &'static str,
-        /// The limit.
+        /// The maximum number of entries.
         most: usize,
     },
     /// The JSON is invalid or has the wrong shape. The message includes the line and column.
@@ -141,7 +141,7 @@ pub(crate) fn invalid(name: &str, value: &str, expected: &'static str) -> FieldE
     FieldError::Invalid { name: name.to_owned(), value: excerpt(value), expected }
 }
 
-/// Truncates text to a length that suits an error message, and redacts its tokens.
+/// Truncates text to a length that suits an error message, and redacts the values of secret fields in it.
 pub(crate) fn excerpt(text: &str) -> String {
     const LONGEST: usize = 120;
     if text.len() <= LONGEST {
@@ -174,7 +174,8 @@ fn unquote(quoted: &str) -> Option<(String, usize)> {
                 for _ in 0..digits {
                     code = (code << 4) | characters.next()?.1.to_digit(16)?;
                 }
-                // Go writes a byte that is not UTF-8 as \xff.
+                // The broker's Go quoting writes a byte that is not valid UTF-8 as `\x80` to `\xff`. Decode it as
+                // U+FFFD.
                 let code = if digits == 2 && code > 0x7f { None } else { char::from_u32(code) };
                 out.push(code.unwrap_or(char::REPLACEMENT_CHARACTER));
             }
@@ -184,7 +185,7 @@ fn unquote(quoted: &str) -> Option<(String, usize)> {
     None
 }
 
-/// Go's one-letter escapes.
+/// The one-letter escapes in the broker's Go-quoted strings, each with the control character that it stands for.
 const CONTROLS: [(char, char); 7] =
     [('a', '\x07'), ('b', '\x08'), ('f', '\x0c'), ('n', '\n'), ('r', '\r'), ('t', '\t'), ('v', '\x0b')];
 

@@ -14,7 +14,7 @@ pub const HEADER: usize = 4;
 /// The error for an invalid Wire v1 frame.
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
 pub enum FrameError {
-    /// The length prefix names more than [`MAX_BODY`] bytes.
+    /// The frame's body is longer than [`MAX_BODY`] bytes.
     #[error("a frame of {0} bytes is over the limit of {MAX_BODY}")]
     TooLong(usize),
     /// A command's body is too short for the topic length that it declares.

@@ -29,9 +29,9 @@ pub struct RecordDetails<'a> {
     pub transactional_id: Option<&'a [u8]>,
     /// The state of the transaction when the record was stored: `open`, `committed` or `aborted`.
     pub transaction_state: Option<&'a [u8]>,
-    /// Control records: `commit` or `abort`.
+    /// In a control record, the transaction's outcome: `commit` or `abort`.
     pub transaction_marker: Option<&'a [u8]>,
-    /// Control records: `transaction`.
+    /// In a control record, its type. The only known value is `transaction`.
     pub control_type: Option<&'a [u8]>,
     /// Control records: the version of the control key and value.
     pub control_version: Option<i16>,

@@ -11,7 +11,7 @@ pub struct Head<'a> {
     pub topic: &'a str,
     /// The partition's number.
     pub partition: u32,
-    /// The producer's acknowledgement level. Fetched batches always have `1`.
+    /// The producer's `acks` setting. In a fetched batch it is always `1`.
     pub acks: &'a str,
     /// Whether the producer wants idempotence.
     pub idempotent: bool,

@@ -194,14 +194,14 @@ impl RecordBatch {
         }
     }
 
-    /// The protocol version whose layout the batch has.
+    /// The wire version in which the batch is encoded.
     pub fn layout(&self) -> WireVersion {
         self.layout
     }
 
     /// The topic's name.
     pub fn topic(&self) -> &str {
-        // `scan` has validated the name, so the fallback is unreachable.
+        // `scan` has checked that the topic name is UTF-8, so the empty default is never used.
         std::str::from_utf8(&self.frame[self.topic.clone()]).unwrap_or_default()
     }
 
@@ -296,7 +296,8 @@ impl RecordBatch {
         self.marked_payload(i).payload
     }
 
-    /// Like [`payload`](Self::payload), but keeps Wire v2's control flag.
+    /// Like [`payload`](Self::payload), and also reports whether Wire v2's fields mark the record as a transaction's
+    /// control record.
     #[inline(always)]
     pub fn marked_payload(&self, i: usize) -> MarkedPayload<'_> {
         if self.layout == WireVersion::V2 {
@@ -386,7 +387,7 @@ fn short(bytes: &[u8]) -> (&[u8], &[u8]) {
     bytes[2..].split_at(usize::from(u16::from_be_bytes([bytes[0], bytes[1]])))
 }
 
-/// Like `short`, with a 32-bit length prefix.
+/// Splits off a field with a 32-bit length prefix. Returns the field and the remaining bytes.
 #[inline]
 fn long(bytes: &[u8]) -> (&[u8], &[u8]) {
     bytes[4..].split_at(be_u32(bytes, 0) as usize)

@@ -80,9 +80,9 @@ fn index(frame: &Bytes, is_fetched: bool, location: &mut CorruptBatch) -> Result
     reader.bytes(16)?;
     let count = reader.u32()? as usize;
     let prefix = Indexed::prefix_length(topic.len());
-    // The remaining bytes, not the declared count, bound the size of the index.
+    // The declared record count is untrusted, so check it against the remaining bytes before allocating the index.
     let limit = MAX_RECORDS.min(reader.0.len() / (prefix + 8 + 4));
-    ensure!(count <= limit, "the count is {count}, but at most {limit} records fit");
+    ensure!(count <= limit, "the record count is {count}, but at most {limit} records fit in the batch");
 
     let mut index = Vec::with_capacity(count);
     let (mut next_offset, mut largest) = (0, 0);
@@ -128,8 +128,9 @@ struct Run<'a> {
 }
 
 impl Run<'_> {
-    /// Indexes records until one has a different prefix or is invalid; the caller's slow path handles that record.
-    /// Returns the unread bytes, the lowest valid next offset and the size of the largest record.
+    /// Indexes records until one is invalid or differs in version, presence bits, topic or partition; the caller's slow
+    /// path handles that record. Returns the unread bytes, the lowest valid next offset and the size of the largest
+    /// record.
     #[inline(never)]
     fn index<'a>(
         &self,

@@ -46,7 +46,7 @@ pub enum Status {
     Ok = 1,
     /// A structured [`error`](super::error).
     Error = 2,
-    /// The text that closes a stream.
+    /// The payload is the text with which the broker closes a stream.
     StreamEnd = 3,
 }
 
@@ -59,19 +59,19 @@ pub struct Envelope {
     pub compression: Compression,
     /// The command, which responses echo.
     pub command: CommandId,
-    /// How to read the payload.
+    /// Whether the frame's payload is a request, a successful response, an error or the end of a stream.
     pub status: Status,
     /// Chosen by the client and echoed by responses. Zero is valid only during negotiation.
     pub request_id: u64,
 }
 
 impl Envelope {
-    /// The envelope of a request.
+    /// Returns the header fields for a request frame.
     pub fn request(command: CommandId, request_id: u64, compression: Compression) -> Self {
         Self { kind: Kind::Request, compression, command, status: Status::None, request_id }
     }
 
-    /// The envelope of a response to this request.
+    /// Returns the header fields for a response to this request.
     #[must_use]
     pub fn response(self, status: Status) -> Self {
         let kind = match self.command {
@@ -203,7 +203,8 @@ impl Header {
         Ok(self.decode_into(&sent, Vec::with_capacity)?.map_or(sent, Bytes::from))
     }
 
-    /// Like [`decode`](Self::decode), into an empty buffer from `allocate`. Returns `None` for an uncompressed payload.
+    /// Like [`decode`](Self::decode), but decompresses into an empty buffer that `allocate` provides. Returns `None` if
+    /// the payload is not compressed, in which case the caller uses `sent` as it is.
     ///
     /// # Errors
     /// As for [`decode`](Self::decode).

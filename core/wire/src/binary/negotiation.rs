@@ -12,7 +12,7 @@ use super::primitives::{Reader, ensure};
 use super::{CodecError, CommandId, VERSION};
 use crate::compression::Compression;
 
-/// The envelope of a negotiation request.
+/// The frame header fields of a negotiation request.
 pub const REQUEST: Envelope = Envelope {
     kind: Kind::NegotiationRequest,
     compression: Compression::None,

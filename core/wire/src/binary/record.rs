@@ -15,7 +15,7 @@ use crate::batch::{MarkedPayload, Payload, RecordDetails};
 pub enum RecordVersion {
     /// Written by early Wire v2 brokers.
     V2 = 2,
-    /// Adds the event id and the payload digest.
+    /// The layout of version 2, plus the optional event id and payload digest.
     #[default]
     V3 = 3,
 }
@@ -68,7 +68,7 @@ macro_rules! fields_after_key {
             })
         }
 
-        /// Returns the presence bits of the fields written.
+        /// Writes the optional fields that follow the key. Returns a mask with the presence bit of each field written.
         fn put_after_key(out: &mut BytesMut, version: RecordVersion, details: &RecordDetails<'_>) -> u64 {
             let mut bits = 0;
             $(if let Some(value) = details.$name.filter(|_| version.known_bits() & (1 << $bit) != 0) {
@@ -143,7 +143,8 @@ fn read_through_key<'a>(bits: u64, reader: &mut Reader<'a>) -> Result<Entry<'a>,
         details.sequence = Some(reader.u64()?);
         details.producer_epoch = Some(reader.i64()?);
     }
-    // An absent key still points into the frame, because bindings compute its position from its address.
+    // An absent key is an empty slice inside the frame, because the language bindings compute a key's position in the
+    // frame from its address.
     let key = if bits & KEY == 0 { &value[..0] } else { reader.str()? };
     Ok(Entry { offset, key, value, details })
 }
@@ -153,8 +154,8 @@ fn read_through_key<'a>(bits: u64, reader: &mut Reader<'a>) -> Result<Entry<'a>,
 pub(super) fn skip(bits: u64, reader: &mut Reader<'_>) -> Result<u64, Truncated> {
     let offset = read_through_key(bits, reader)?.offset;
     if bits > TIMESTAMP | PRODUCER | KEY {
-        // Use a copy of the reader for these rare fields, so that the compiler can keep `reader` in registers on the
-        // common path.
+        // The fields after the key are rare. Read them with a copy of the reader, so that the compiler can keep
+        // `reader` in registers on the common path.
         let mut rest = Reader(reader.0);
         read_after_key(bits, &mut rest)?;
         reader.0 = rest.0;
@@ -162,7 +163,7 @@ pub(super) fn skip(bits: u64, reader: &mut Reader<'_>) -> Result<u64, Truncated>
     Ok(offset)
 }
 
-/// A record that has been validated.
+/// A view of one encoded record in a batch that has already been validated.
 pub(crate) struct Indexed<'a> {
     bits: u64,
     from_offset: &'a [u8],

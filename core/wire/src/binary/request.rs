@@ -29,12 +29,12 @@ const MAX_ARGUMENTS: usize = 1_024;
 pub struct Arguments<'a> {
     /// Arguments without a name.
     pub positionals: Vec<&'a [u8]>,
-    /// Names and values, in order.
+    /// The named arguments as pairs of name and value, in order.
     pub fields: Vec<(&'a [u8], &'a [u8])>,
 }
 
 impl<'a> Arguments<'a> {
-    /// Splits a command line into its command and arguments, unchanged.
+    /// Splits a text command line into its command id and its arguments, without validating or rewriting them.
     ///
     /// # Errors
     /// Wire v2 has no such command.
@@ -70,7 +70,8 @@ impl<'a> Arguments<'a> {
     pub fn encode(&self) -> Result<Zeroizing<Vec<u8>>, CodecError> {
         self.validate()?;
         let fields = self.fields.iter().flat_map(|(name, value)| [name, value]);
-        // Sized exactly, because growing would leave a copy of a token in freed memory.
+        // Allocate the exact size, because growing the buffer would leave a copy of an authentication token in freed
+        // memory.
         let size: usize = self.positionals.iter().chain(fields.clone()).map(|part| 4 + part.len()).sum();
         let mut out = Vec::with_capacity(10 + size);
         out.put_slice(&MAGIC);

@@ -148,7 +148,7 @@ impl Argument for Message {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Escaped(pub String);
 
-/// The separators to escape. Non-ASCII characters are always escaped.
+/// The ASCII characters to percent-encode. Non-ASCII characters are always encoded.
 const SPECIAL: AsciiSet =
     CONTROLS.add(b' ').add(b'%').add(b'=').add(b'"').add(b'\'').add(b'`').add(b',').add(b'[').add(b']');
 

@@ -67,7 +67,7 @@ pub trait Request: Into<Command> + Clone + Send + 'static {
     ///
     /// The command exceeds the frame limit.
     fn frame(&self) -> Result<Bytes, FrameError> {
-        // Zeroize the text, because it may contain a token.
+        // Zeroize the text, because it may contain an authentication token.
         frame::encode_text(&Zeroizing::new(self.text()))
     }
 }
@@ -78,7 +78,7 @@ pub enum Isolation {
     /// Hides open and aborted transactions, and control records.
     #[default]
     ReadCommitted,
-    /// The raw log, control records included.
+    /// Returns every record, including those of open and aborted transactions, and control records.
     ReadUncommitted,
 }
 
@@ -111,7 +111,7 @@ impl Outcome {
     }
 }
 
-/// The placeholder key of the positional offset pairs at the end of a command.
+/// The empty key that the command table uses for the `P<partition>:<offset>` list, which has no key on the wire.
 const PAIRS: &str = "";
 
 /// The arguments of a command. Each lookup rescans the text, so nothing is copied.

@@ -6,8 +6,8 @@ use crate::fields::excerpt;
 use crate::name::{Group, Member, Principal, Secret, Text, Topic};
 use crate::reply;
 
-/// Generates a type per command, and the [`Command`] enum. If two commands share a name, mark one `with` the argument
-/// that only it has, and list that one first: the parser takes the first match.
+/// Generates a type per command, and the [`Command`] enum. If two commands share a name on the wire, add `with "key"`
+/// to one, naming an argument that only it has, and list that one first: the parser takes the first match.
 macro_rules! commands {
     ($($(#[$doc:meta])* $name:ident = $word:literal $(with $with:literal)? -> $reply:ty { $($(#[$fdoc:meta])* $field:ident: $type:ty = $key:expr,)* })*) => {
         $(
@@ -63,7 +63,7 @@ macro_rules! commands {
                 })
             }
 
-            /// The first words of all commands.
+            /// The names of all commands, such as `CONSUME`.
             pub const NAMES: &'static [&'static str] = &[$($word,)*];
         }
     };
@@ -311,7 +311,7 @@ commands! {
         /// The id that identifies the producer across restarts.
         transactional_id: Text = "transactional_id",
     }
-    /// Opens a transaction, once per epoch.
+    /// Opens a transaction. A producer epoch allows only one, so each needs its own INIT_PRODUCER_ID first.
     BeginTxn = "BEGIN_TXN" -> reply::TransactionBegun {
         /// The transactional id.
         transactional_id: Text = "transactional_id",

@@ -30,7 +30,7 @@ impl CoordinatorKind {
 /// The coordinator of a group or a transactional id.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Coordinator {
-    /// The role that was looked up.
+    /// Whether this broker coordinates a group or a transactional id.
     pub kind: CoordinatorKind,
     /// The broker's id, or `standalone` for a single broker.
     pub id: String,
@@ -187,7 +187,7 @@ pub struct AssignedTopic {
 }
 
 impl Subscribed {
-    /// Creates a reply.
+    /// Creates a successful reply to SUBSCRIBE.
     pub fn new(
         epoch: u64,
         [heartbeat_ms, session_timeout_ms, revocation_timeout_ms]: [u64; 3],

@@ -70,8 +70,8 @@ impl<'de, T: Deserialize<'de>> Visitor<'de> for Entries<T> {
             }
             list.push(entry);
         }
-        // A reply can have one list per member, and without shrinking each would keep capacity for at least four
-        // entries.
+        // A vector reserves at least four entries when it first grows. That adds up in a reply with one short list per
+        // member, so free the spare capacity.
         list.shrink_to_fit();
         Ok(list)
     }

@@ -48,7 +48,7 @@ impl TextReply for BatchCommitted {
     }
 }
 
-/// A plain `OK`.
+/// A successful reply that carries no data: `OK`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Done;
 

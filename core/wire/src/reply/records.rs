@@ -111,11 +111,11 @@ pub struct Published {
     pub producer_epoch: i64,
     /// The producer id.
     pub producer_id: String,
-    /// The first sequence number.
+    /// The producer sequence number of the first published record.
     pub seq_start: u64,
-    /// The last sequence number.
+    /// The producer sequence number of the last published record.
     pub seq_end: u64,
-    /// The leader's Raft address, in a cluster.
+    /// In a cluster, the Raft leader's address for inter-broker traffic.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub leader: Option<String>,
 }

@@ -28,8 +28,8 @@ pub struct Grants {
 }
 
 impl Grants {
-    /// Returns the fencing token for an assigned partition. It omits `revoke_revision`, because brokers store the read
-    /// position under the token, so the token must not change when a revocation starts.
+    /// Returns the fencing token for an assigned partition. The token omits `revoke_revision` so that it does not
+    /// change when a revocation starts: brokers use it as the key of the connection's read position.
     pub fn token(&self, grant: &Grant) -> Token {
         Token { registration_epoch: self.registration_epoch, grant: Grant { revoke_revision: None, ..grant.clone() } }
     }

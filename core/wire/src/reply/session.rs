@@ -54,7 +54,7 @@ pub struct ProtocolInfo {
     pub min_version: u32,
     /// The newest protocol version that the broker supports.
     pub max_version: u32,
-    /// The version used without NEGOTIATE.
+    /// The protocol version of a connection that does not send NEGOTIATE.
     pub default_version: u32,
     /// Features that NEGOTIATE can switch on.
     pub features: Vec<String>,

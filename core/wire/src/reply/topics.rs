@@ -8,7 +8,7 @@ use crate::address::endpoint;
 use crate::fields::{FieldError, invalid, number};
 use crate::name::Topic;
 
-/// The default topic policy, which ends the replies to CREATE and METADATA.
+/// The fields of the default topic policy, which are appended to encoded CREATE and METADATA replies.
 const POLICY: &str = "cleanup_policy=delete partitioner=hash_key auth_policy=open read_acl= write_acl= retention_hours=0 retention_bytes=0";
 
 /// The reply to CREATE. The topic may have existed already.
@@ -130,7 +130,7 @@ impl TextReply for Metadata {
     }
 }
 
-/// The bounds of one partition's log.
+/// The start and end offsets of one partition's log.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Bounds {
     /// The partition.
@@ -146,12 +146,12 @@ pub struct Bounds {
     pub high_watermark: u64,
 }
 
-/// The bounds of a topic's partitions.
+/// The reply to LIST_OFFSETS: the start and end offsets of a topic's partitions.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Offsets {
     /// The topic.
     pub topic: Topic,
-    /// The bounds of each partition.
+    /// The start and end offsets of each partition.
     pub partitions: Vec<Bounds>,
 }
 

@@ -4,7 +4,7 @@ use super::{TextReply, name, ok};
 use crate::fields::{FieldError, Fields, invalid};
 use crate::name::{Text, Topic};
 
-/// A new epoch of a transactional producer.
+/// The reply to INIT_PRODUCER_ID: a transactional producer's id and its new epoch.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ProducerEpoch {
     /// The transactional id.
@@ -113,9 +113,9 @@ pub enum TransactionEnded {
     Committed {
         /// The transactional id.
         transactional_id: Text,
-        /// The number of records, including duplicates.
+        /// The number of records that were added to the transaction. A record that was sent twice counts twice.
         messages: usize,
-        /// The number of offsets.
+        /// The number of consumer offsets that the transaction committed.
         offsets: usize,
     },
     /// The transaction was aborted.
@@ -200,7 +200,7 @@ pub struct TransactionStatus {
     pub state: TransactionState,
     /// The number of records in the transaction.
     pub messages: usize,
-    /// The number of offsets in the transaction.
+    /// The number of consumer offsets that were added to the transaction.
     pub offsets: usize,
 }
 
