@@ -8,8 +8,8 @@ pub trait Randomness: Send + Sync + 'static {
 
     /// Returns a number in `0..bound`, or 0 if `bound` is 0.
     fn below(&self, bound: u64) -> u64 {
-        // Scale by multiplying and shifting instead of taking a remainder. The bias is below 2^-32 for every bound that
-        // this project uses.
+        // Map the 64 random bits to `0..bound` with a multiplication and a shift instead of a remainder. The result's
+        // deviation from uniform is below 2^-32 for every bound that this project uses.
         ((u128::from(self.next_u64()) * u128::from(bound)) >> 64) as u64
     }
 }

@@ -51,8 +51,8 @@ fn bind_idle(address: SocketAddr) -> io::Result<TcpSocket> {
     Ok(socket)
 }
 
-/// Shuts a socket down on drop, so that it closes even if a forked child holds a copy of the descriptor. Dropping the
-/// child's copy does not shut it down.
+/// Shuts a socket down on drop, so that it closes even if a forked child holds a copy of the descriptor. A drop in the
+/// child does not shut it down, so that the parent can keep using it.
 struct ShutdownOnDrop<T: AsSocket> {
     socket: T,
     process: u32,
@@ -173,7 +173,8 @@ fn send(stream: &TcpStream, buffers: &[IoSlice<'_>]) -> io::Result<usize> {
     Ok(sendmsg(stream, buffers, &mut SendAncillaryBuffer::default(), SendFlags::NOSIGNAL)?)
 }
 
-/// Writes only the first non-empty buffer, because a plain write never raises SIGPIPE on these platforms.
+/// Writes only the first non-empty buffer. On these platforms a vectored write could raise SIGPIPE, but a plain write
+/// cannot.
 #[cfg(not(any(target_os = "linux", target_os = "android", target_os = "freebsd", target_os = "netbsd")))]
 fn send(stream: &TcpStream, buffers: &[IoSlice<'_>]) -> io::Result<usize> {
     stream.try_write(buffers.iter().find(|buffer| !buffer.is_empty()).map_or(&[], |buffer| buffer))
