@@ -59,7 +59,7 @@ pub struct Reconciliation<'a> {
     pub owned: Option<&'a BTreeSet<Partition>>,
     /// Whether a partition cannot be given to this member yet, usually because another member still owns it.
     pub is_taken: &'a dyn Fn(Partition) -> bool,
-    /// Whether to check the assignment against the subscription even if the member has reached its target.
+    /// Whether to revoke the partitions of unsubscribed topics even if the member has reached its target.
     pub force_subscription_consistency: bool,
 }
 
@@ -121,7 +121,8 @@ impl Reconciliation<'_> {
         if self.owns_any(&next.pending_revocation) {
             next.state = MemberState::UnrevokedPartitions;
         } else {
-            // The member does not own these partitions, so no acknowledgement is needed.
+            // The member reports that it owns none of the revoked partitions, so it need not acknowledge releasing
+            // them.
             next.pending_revocation.clear();
         }
         Some(next)
@@ -134,7 +135,8 @@ impl Reconciliation<'_> {
         }
     }
 
-    /// Returns a subscription check that caches the last topic, so sorted partitions need one lookup per topic.
+    /// Returns a function that tests whether the member subscribes to a topic. It caches its last answer, so sorted
+    /// partitions need one lookup per topic.
     fn is_subscribed(&self) -> impl FnMut(TopicId) -> bool {
         let mut last = None;
         move |topic| match last {

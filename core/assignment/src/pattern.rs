@@ -42,7 +42,8 @@ impl Pattern {
         // parentheses.
         Regex::new(pattern).map_err(|error| refuse(&error))?;
         let whole = Regex::new(&format!(r"\A(?:{pattern})\z"))
-            // With `(?x)`, a trailing comment would swallow the closing parenthesis, so end the line first.
+            // In verbose mode (`(?x)`), a trailing `#` comment in the pattern would swallow the closing parenthesis, so
+            // retry with a newline before it.
             .or_else(|_| Regex::new(&format!("\\A(?:{pattern}\n)\\z")))
             .map_err(|error| refuse(&error))?;
         Ok(Self { source: pattern.into(), regex: whole })

@@ -47,9 +47,10 @@ pub enum UnresolvedPattern {
 /// The topics that a subscription currently covers.
 #[derive(Clone, Copy, Debug)]
 pub enum Subscribed<'a> {
-    /// All topics, including deleted ones. Used if the pattern is unresolved or consistency checks are off.
+    /// All topics, including deleted ones. Used while a pattern has not been matched against the topic names yet (with
+    /// `UnresolvedPattern::KeepAll`), and if assignments are not checked against subscriptions.
     Everything,
-    /// The named and matched topics that exist.
+    /// The existing topics that the subscription names or that its pattern matches.
     Topics {
         /// The metadata that maps topic ids to names.
         topics: &'a Topics,

@@ -46,7 +46,7 @@ fn run() -> Result<(), String> {
         Some(other) => return Err(format!("unknown option {other:?}; the only option is --without-rules")),
     };
     let cases: Vec<Case> = serde_json::from_reader(io::stdin().lock())
-        .map_err(|error| format!("standard input is not a list of {{\"name\", \"world\"}}: {error}"))?;
+        .map_err(|error| format!("standard input is not a JSON list of scenarios {{\"name\", \"world\"}}: {error}"))?;
     let outcomes = cases.into_iter().map(|Case { name, world }| match world.outcome(with_rules) {
         Ok(outcome) => Ok(Named { name, outcome }),
         Err(error) => Err(format!("{name}: {error}")),

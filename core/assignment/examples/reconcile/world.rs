@@ -9,7 +9,7 @@ use cursus_assignment::{
 };
 use serde::{Deserialize, Serialize};
 
-/// Partition numbers by topic, each with an epoch.
+/// For each topic, its partition numbers, each with the member epoch in which the partition was assigned.
 type Epochs = BTreeMap<String, BTreeMap<u32, Epoch>>;
 /// Partition numbers by topic.
 type Numbers = BTreeMap<String, BTreeSet<u32>>;
@@ -29,7 +29,7 @@ pub(crate) struct World {
     /// The partitions that other members own.
     #[serde(default)]
     partition_epochs: Epochs,
-    /// Whether to check the subscription even if the member has reached its target.
+    /// Whether to revoke the partitions of unsubscribed topics even if the member has reached its target assignment.
     #[serde(default)]
     force: bool,
     #[serde(default)]
@@ -128,7 +128,8 @@ impl Ids {
 }
 
 impl World {
-    /// Computes the member's next assignment. `with_rules` enables subscription consistency.
+    /// Computes the member's next assignment. With `with_rules`, it is limited to the topics that the member currently
+    /// subscribes to; otherwise the subscription is ignored.
     pub(crate) fn outcome(&self, with_rules: bool) -> Result<Outcome, String> {
         let mut ids = Ids::default();
         let mut topics = Topics::default();

@@ -33,7 +33,8 @@ pub enum Refusal {
     /// The member's state contradicts the coordinator's. It must drop its partitions and rejoin.
     #[error("the member's epoch is fenced: its epoch or partitions differ from the coordinator's, so it must rejoin")]
     FencedEpoch,
-    /// The heartbeat was superseded by a later one, or the partition was revoked.
+    /// A heartbeat arrived after a later one from the same member, or a commit or offset fetch is for a partition that
+    /// was revoked from the member.
     #[error("the member's epoch is stale: a later heartbeat superseded the request, or the partition was revoked")]
     StaleEpoch,
 }

@@ -14,7 +14,8 @@ pub struct Member {
     pub(crate) sequence: u64,
     /// How many times the coordinator has started revoking partitions from this member.
     pub(super) revocations: u64,
-    /// The group's metadata version (`facts`) when the assignment was last checked against the subscription.
+    /// The value of `Group::facts` (a counter of changes to topics and pattern matches) when this member's assignment
+    /// was last checked for topics outside its subscription.
     pub(super) consistent_at: Option<u64>,
 }
 
@@ -34,8 +35,8 @@ impl Member {
         self.confirmed_epoch
     }
 
-    /// Returns a counter that increases when a revocation starts after the previous one completed. Restart the
-    /// revocation timeout when it changes.
+    /// Returns how many times the coordinator has started revoking partitions from this member. Adding partitions to a
+    /// pending revocation does not count. Restart the revocation timeout when the number changes.
     pub fn revocations(&self) -> u64 {
         self.revocations
     }

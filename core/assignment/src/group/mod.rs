@@ -53,16 +53,17 @@ pub struct Group {
     members: BTreeMap<MemberId, Member>,
     /// The topic names that each resolved pattern matches.
     resolved: BTreeMap<Arc<str>, BTreeSet<Arc<str>>>,
-    /// Whether patterns need resolving, because one is new or the topics have changed.
+    /// Whether the members' patterns must be matched against the topic names, because one is new or the topics have
+    /// changed.
     resolution_due: bool,
     epoch: Epoch,
     target_epoch: Epoch,
     target: TargetAssignment,
     /// Each partition's owner. A member remains the owner of a revoked partition until it has released it.
     holders: BTreeMap<Partition, MemberId>,
-    /// Partitions that a member released during the current target epoch. They are not assigned again before the next
-    /// target epoch: if the member got one back in the same epoch, a delayed commit from before the release would be
-    /// accepted.
+    /// Partitions that a member released after it had reached the epoch of the current target assignment. They are not
+    /// assigned again before the next target: if the member got one back in the same epoch, a delayed commit from
+    /// before the release would be accepted.
     spent: BTreeSet<Partition>,
     /// The metadata version, incremented when topics or pattern matches change.
     facts: u64,
@@ -77,7 +78,8 @@ impl Group {
             members: BTreeMap::new(),
             resolved: BTreeMap::new(),
             resolution_due: false,
-            // Start at 1 with an empty target, because epoch 0 means that a member has not joined.
+            // The group epoch starts at 1, with an empty target assignment, because epoch 0 means that a member has not
+            // joined.
             epoch: 1,
             target_epoch: 1,
             target: TargetAssignment::new(),
@@ -205,7 +207,8 @@ impl Group {
         self.resolved.contains_key(pattern.as_str())
     }
 
-    /// Drops the matches of a pattern that no member uses, since they would not be refreshed when topics change.
+    /// Forgets which topics a pattern matches once no member uses it, since that list would not be refreshed when
+    /// topics change.
     fn forget_unless_used(&mut self, pattern: Option<&Pattern>) {
         if let Some(pattern) = pattern
             && !self.members.values().any(|member| member.subscription.pattern.as_ref() == Some(pattern))
