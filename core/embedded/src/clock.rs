@@ -5,7 +5,7 @@ use std::time::Duration;
 use crate::watch;
 use tokio::time::{Instant, sleep_until};
 
-/// The limit on the total advance: 100 years, so that adding a timeout cannot overflow.
+/// How far tests can advance the clock in total: 100 years, so that adding a timeout cannot overflow.
 const MAX_ADVANCE: Duration = Duration::from_secs(100 * 365 * 86_400);
 
 /// The brokers' clock: Tokio's time plus the total by which the test has advanced it.

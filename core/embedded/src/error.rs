@@ -90,7 +90,7 @@ pub enum ControlError {
     BrokerState {
         /// The broker.
         broker: usize,
-        /// `running`, `paused` or `down`.
+        /// The broker's state: `running`, `paused` or `down`.
         state: &'static str,
     },
     /// The operation needs a running broker, but the broker is down.
@@ -113,7 +113,7 @@ pub enum ControlError {
         /// Why the address is invalid.
         problem: String,
     },
-    /// The stream close reason is invalid.
+    /// The reason given to `close_streams` is not a single word.
     #[error("invalid close reason {reason:?}: use one word, such as timeout, stopped, removed or error")]
     InvalidReason {
         /// The rejected close reason.
@@ -126,7 +126,7 @@ pub enum ControlError {
         broker: usize,
         /// The address that the broker tried to bind.
         address: String,
-        /// The cause.
+        /// The error from binding the address.
         source: io::Error,
     },
     /// The TLS certificates could not be generated or written.
@@ -134,7 +134,7 @@ pub enum ControlError {
     Certificates {
         /// The output folder.
         folder: String,
-        /// The cause.
+        /// The error from generating or writing the certificates.
         source: io::Error,
     },
     /// The cluster was stopped.

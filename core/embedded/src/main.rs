@@ -53,7 +53,7 @@ struct Arguments {
     /// The interval between checks for expired members.
     #[arg(long, default_value_t = 5_000, value_name = "MS")]
     expiry_check_ms: u64,
-    /// The time to replace a failed leader. Default: 500, or 5000 with --realistic.
+    /// The time to replace a failed partition leader or Raft leader. Default: 500, or 5000 with --realistic.
     #[arg(long, value_name = "MS")]
     leader_election_ms: Option<u64>,
     /// Use the election, recovery and replication delays of real brokers.
@@ -107,7 +107,8 @@ fn main() -> ExitCode {
     match tokio::runtime::Builder::new_multi_thread().enable_all().build() {
         Ok(runtime) => {
             let code = runtime.block_on(run(arguments));
-            // A thread may still be reading the standard input, which can't be interrupted.
+            // Do not wait for the runtime's threads: one may be blocked reading standard input, and cannot be
+            // interrupted.
             runtime.shutdown_background();
             code
         }

@@ -93,11 +93,11 @@ pub struct SubscriptionGroups {
     pub assignor: Assignor,
     /// The time to compute an assignment or resolve a pattern. Default: 0.
     pub assignor_delay: Duration,
-    /// How the coordinator treats a subscription pattern until it has computed the matching topics. Default: it matches
-    /// all topics, so nothing is revoked prematurely.
+    /// How the coordinator treats a subscription pattern until it has computed the matching topics. Default: the
+    /// pattern is assumed to match all topics, so that no partition is revoked prematurely.
     pub unresolved_pattern: UnresolvedPattern,
-    /// Whether every assignment stays within the member's subscription. Turn it off to test a client against a
-    /// coordinator that is only eventually consistent. Default: true.
+    /// Whether a member is only ever assigned topics that it currently subscribes to. If false, its assignment follows
+    /// a subscription change only once a new target assignment is computed; use that to test a client. Default: true.
     pub subscription_consistency: bool,
     /// How long a member has to release revoked partitions before it is removed from the group. Default: 30 s.
     pub revocation_timeout: Duration,
@@ -234,7 +234,7 @@ impl DerefMut for ClusterConfig {
 }
 
 impl ClusterConfig {
-    /// Like [`Options::times`], including the Wire v2 timeouts.
+    /// Returns each duration option with its name: those of [`Options::times`], and the Wire v2 timeouts.
     pub fn times(&mut self) -> Vec<(&'static str, &mut Duration)> {
         let mut times = Vec::from(self.options.times());
         times.push(("request_timeout_ms", &mut self.request_timeout));
@@ -242,7 +242,8 @@ impl ClusterConfig {
         times
     }
 
-    /// Like [`Options::set_time`], including the Wire v2 timeouts.
+    /// Sets a duration option by name, in milliseconds. Returns false if the name is unknown. Unlike
+    /// [`Options::set_time`], it also accepts the Wire v2 timeouts.
     pub fn set_time(&mut self, name: &str, ms: u64) -> bool {
         let found = self.times().into_iter().find(|(known, _)| *known == name);
         found.map(|(_, time)| *time = Duration::from_millis(ms)).is_some()

@@ -96,8 +96,8 @@ impl Cluster {
         })
     }
 
-    /// Cancels all injected request and membership write faults that have not happened yet. Requests blocked with
-    /// `hold` stay blocked.
+    /// Cancels all injected faults that have not happened yet, both for requests and from `fail_membership_write`.
+    /// Requests blocked with `hold` stay blocked.
     pub fn clear_faults(&self) {
         self.shared().change(|state| {
             state.faults.clear();

@@ -19,7 +19,7 @@ pub struct GroupView {
     /// The generation, or 0 before the first join. In a cooperative group, the revision, which counts changes of
     /// membership and partition ownership.
     pub generation: u64,
-    /// `Stable` with members, `Dead` without.
+    /// The group's state: `Stable` if it has members, otherwise `Dead`.
     pub state: String,
     /// The members' partitions by member id. A cooperative member owns a revoked partition until it releases it. A
     /// multi-topic group numbers the partitions of its topics consecutively.

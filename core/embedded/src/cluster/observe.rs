@@ -25,7 +25,7 @@ impl Cluster {
         let mut wait = Wait { cluster: self, what, over: false };
         let mut changes = self.shared().watch();
         loop {
-            // Mark the current version as seen before checking, so that no change is missed.
+            // Mark all state changes so far as seen before checking the condition, so that no later one is missed.
             drop(changes.borrow_and_update());
             if condition(self) {
                 wait.over = true;
@@ -33,14 +33,14 @@ impl Cluster {
             }
             // This cannot fail, because the cluster owns the sender.
             let _ = changes.changed().await;
-            // Without this yield, a condition that changes the cluster would starve other tasks, including the caller's
-            // timeout.
+            // A `condition` that itself changes the cluster wakes this loop at once. Yield, so that it cannot starve
+            // other tasks or the caller's timeout.
             tokio::task::yield_now().await;
         }
     }
 }
 
-/// Records the description of a wait that is dropped before it completes.
+/// If a `wait_for` call is dropped before it completes, saves its description for the cluster's `Debug` output.
 struct Wait<'a> {
     cluster: &'a Cluster,
     what: &'a str,

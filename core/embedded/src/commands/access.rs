@@ -9,7 +9,7 @@ const WRITE: &str = "topic.write";
 const GROUP: &str = "group";
 const TRANSACTION: &str = "transaction";
 
-/// The commands that are checked against the topic's policy even if authentication is off.
+/// The commands that are checked against the topic's allowed readers and writers even if authentication is off.
 const ALWAYS_CHECKED: [&str; 4] = ["CONSUME", "PUBLISH", "STREAM", "TXN_PUBLISH"];
 
 /// Returns the permissions that a command requires.

@@ -10,12 +10,13 @@ use std::collections::BTreeMap;
 #[derive(Debug, Default)]
 pub(crate) struct Arguments {
     pairs: BTreeMap<String, String>,
-    /// The trimmed bytes after the first `message=`. They need not be UTF-8.
+    /// The record value: the trimmed bytes after the first `message=`. They need not be UTF-8.
     message: Option<Vec<u8>>,
     last_word: String,
 }
 
-/// Everything after this key is the message, even if the key is only the end of a longer one, such as `xmessage=`.
+/// The key that introduces a record's value, which is the rest of the command. It also matches the end of a longer key,
+/// such as `xmessage=`.
 const MESSAGE: &[u8] = b"message=";
 
 impl Arguments {

@@ -67,7 +67,8 @@ impl<'a> FetchArguments<'a> {
         context.shared.read(|state| {
             let number = u32::try_from(self.partition).ok();
             if state.is_cluster() {
-                // For an unknown topic, an invalid partition or a pattern, the broker redirects to itself.
+                // For an unknown topic, an invalid partition or a topic pattern, the broker replies NOT_LEADER and
+                // names itself as the leader.
                 let found = state.topic(self.topic, context.at()).zip(number);
                 let partition = found.and_then(|(topic, number)| topic.partition(number));
                 let leader = partition.map_or(context.broker, |partition| partition.leader);
@@ -174,8 +175,8 @@ async fn try_consume(context: &Context<'_>, session: &mut Session, arguments: &A
     }
 }
 
-/// Reads up to one batch in total from these partitions. The connection's read position in each partition advances even
-/// if the reply later fails to be sent.
+/// Reads at most `wanted.batch` records in total from these partitions. The connection's read position in each
+/// partition advances even if the reply later fails to be sent.
 fn read_all(
     context: &Context<'_>,
     session: &mut Session,

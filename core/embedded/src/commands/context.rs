@@ -28,7 +28,7 @@ pub(crate) struct Refused {
 }
 
 impl Refused {
-    /// Replaces the error text with `text` applied to it, for example to add a prefix.
+    /// Rewrites the error's text with the function `text`, for example to add a prefix.
     pub(super) fn within(self, text: impl FnOnce(&str) -> String) -> Self {
         Self { text: text(&self.text), ..self }
     }
@@ -101,8 +101,8 @@ pub(super) fn check_coordinator(state: &State, at: At, group: &str) -> Result<()
     if !state.is_cluster() {
         return Ok(());
     }
-    // In the second half of its recovery, a broker reports a classic group as not found instead of returning this
-    // error; see `check_group`.
+    // In the first half of its recovery after a restart, a broker returns this error for every group. In the second
+    // half it does so only for subscription groups; `check_group` reports the others as not found.
     if state.is_starting(at) || state.is_recovering(at) && state.subscriptions.has(group) {
         return Err("coordinator_not_available".to_owned());
     }
@@ -140,15 +140,15 @@ impl Context<'_> {
         At { broker: self.broker, now: self.shared.clock.now() }
     }
 
-    /// Runs a handler on the state. If it needs a paused broker, retries when that broker resumes, for up to the leader
-    /// election time.
+    /// Runs a command handler on the cluster's state. If the handler fails because a broker that it needs is paused,
+    /// waits up to `leader_election` for that broker to resume, and then runs the handler again.
     pub(super) async fn execute<T>(
         &self,
         mut act: impl FnMut(&mut State, At) -> Result<T, Refused>,
     ) -> Result<T, Refused> {
         let until = self.shared.clock.now() + self.shared.options.leader_election;
         loop {
-            // Subscribe before running the handler, so that no change is missed.
+            // Start watching for state changes before running the handler, so that none is missed.
             let mut changes = self.shared.watch();
             let done = self.shared.change(|state| act(state, self.at()));
             let Err(Refused { awaits: Some(broker), .. }) = done else { return done };

@@ -78,7 +78,7 @@ pub(super) fn register(state: &mut State, at: At, arguments: &Arguments) -> Text
     Ok(format!("OK group={group} topic={topic} registered=true"))
 }
 
-/// Rejects a subscription group. A group's protocol never changes.
+/// Fails if the group is a subscription group, which never accepts the classic group commands.
 fn check_classic(state: &State, group: &str) -> Result<(), String> {
     if state.subscriptions.has(group) {
         return Err(format!("group_protocol_mismatch group={group} expected={SUBSCRIPTION_GROUPS} actual=classic"));
@@ -156,7 +156,8 @@ pub(super) fn member_id(state: &State, name: &str) -> String {
     format!("{name}-{:04}", state.options.randomness.below(10_000))
 }
 
-/// Builds the error for a missing topic, in which the coordinator wraps the Raft leader's error.
+/// Builds the error for joining a group whose topic does not exist, in a cluster. It nests the Raft leader's error in
+/// the coordinator's.
 fn missing_in_cluster(topic: &str) -> String {
     let inner = format!("topic '{topic}' not found during group join");
     let outer = format!("leader raft apply: ERROR: raft_apply_failed reason={}", quote(&inner));
@@ -255,8 +256,8 @@ pub(super) fn status(state: &State, at: At, arguments: &Arguments) -> TextResult
 }
 
 pub(super) fn list(state: &State, at: At) -> String {
-    // Only the broker that executed the first CREATE lists `default-group`, which that CREATE registered. In a cluster,
-    // that is the Raft leader.
+    // A Wire v1 broker registers `default-group` when it executes its first CREATE, and other brokers do not list that
+    // group. In a cluster, the Raft leader executes CREATE.
     let knows = !state.is_cluster() || state.raft_leader() == Ok(at.broker);
     let groups = state.groups.names().filter(|name| knows || *name != DEFAULT_GROUP);
     let groups = groups.chain(state.subscriptions.names()).filter(|_| !state.is_recovering(at));

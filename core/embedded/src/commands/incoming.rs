@@ -69,11 +69,13 @@ const V2_ONLY: [&str; 2] = ["BROWSE_MESSAGES", "TRUNCATE"];
 
 /// The name that fault injection and the request log use for a producer's record batch.
 pub(crate) const BATCH: &str = "BATCH";
-/// The name used for a request that has a valid topic prefix but no known command after it.
+/// The name that fault injection and the request log use for a request that starts with a length-prefixed topic name,
+/// but has no known command after it.
 pub(crate) const MALFORMED: &str = "MALFORMED";
-/// The name used for a request that has neither a known command nor a valid topic prefix.
+/// The name that fault injection and the request log use for a request that starts with neither a known command nor a
+/// length-prefixed topic name.
 pub(crate) const UNDECODABLE: &str = "UNDECODABLE";
-/// The name used for a request that has a known command name but invalid syntax.
+/// The name that fault injection and the request log use for a known command with invalid syntax.
 pub(crate) const UNKNOWN: &str = "UNKNOWN";
 
 /// The commands that are valid without arguments. Of these, only LIST_OFFSETS and NEGOTIATE also accept arguments.
@@ -89,9 +91,11 @@ pub(crate) enum Incoming<'a> {
     Command(&'static str, &'a [u8]),
     /// A known command with invalid syntax, which the broker reports as unknown. The connection stays open.
     Unknown(&'a [u8]),
-    /// A valid topic prefix that no known command follows. The broker replies with an error and closes the connection.
+    /// A length-prefixed topic name that no known command follows. The broker replies with an error and closes the
+    /// connection.
     Malformed,
-    /// Neither a known command nor a valid topic prefix. The broker replies with this reason and keeps the connection.
+    /// A request that starts with neither a known command nor a length-prefixed topic name. The broker replies with
+    /// this reason and keeps the connection open.
     Undecodable(&'static str),
 }
 

@@ -84,7 +84,8 @@ pub(super) async fn text(context: &Context<'_>, arguments: &Arguments) -> TextRe
             if ["transactional_id", "transaction_state", "transaction_marker"].iter().any(|key| arguments.has(key)) {
                 return Err("transaction_metadata_forbidden command=PUBLISH".into());
             }
-            // The real broker drops the key when it forwards a record to the partition it has chosen.
+            // If the request names no partition and the chosen one is led by another broker, the real broker forwards
+            // the record without its key.
             if cluster && partition.is_none() && target.leader != context.broker {
                 key = "";
             }
@@ -112,8 +113,8 @@ pub(super) async fn text(context: &Context<'_>, arguments: &Arguments) -> TextRe
     if acks == "0" && !cluster {
         return Ok("OK".to_owned());
     }
-    // Like the real one, a standalone broker reports a last offset that is one too high for PUBLISH, though not for a
-    // batch.
+    // Like a real standalone broker, report a last offset that is one too high. Only the PUBLISH command has this
+    // defect; the reply to a binary batch is correct.
     let last = if cluster { end - 1 } else { end };
     Ok(Published::new(last, producer, epoch, (sequence, sequence), leader).to_text())
 }

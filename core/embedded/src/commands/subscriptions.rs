@@ -86,7 +86,7 @@ fn unsubscribe(state: &mut State, at: At, Unsubscribe { group, member }: Unsubsc
     Ok(Left { group, member }.to_text())
 }
 
-/// Formats the error text that follows `ERROR: `.
+/// Converts the coordinator's rejection of a member's request into the error text that follows `ERROR: `.
 fn refused(refusal: Refusal, (group, member): (&str, &str), epoch: u64) -> String {
     let code = match refusal {
         Refusal::UnknownMember => return format!("member_not_found member={member} group={group}"),

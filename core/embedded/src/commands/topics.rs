@@ -51,7 +51,8 @@ pub(super) fn create(state: &mut State, at: At, arguments: &Arguments) -> TextRe
     let reply = format!("OK topic={name} partitions={partitions} {}", topic.policy);
     if !state.default_group_made && !state.options.is_v2() {
         state.default_group_made = true;
-        // Like the real broker, ignore the error if the group already exists for another topic.
+        // The first CREATE also registers `default-group` for its topic. Like the real broker, ignore the error if that
+        // group already exists for another topic.
         if !state.subscriptions.has(DEFAULT_GROUP) {
             let _ = state.groups.register(DEFAULT_GROUP, name, partitions);
         }
@@ -167,7 +168,8 @@ pub(super) fn format_offsets(
     Ok(format!("OK topic={name} partitions={} offsets={}", entries.len(), entries.join(",")))
 }
 
-/// ELECT_LEADER. Every broker is a replica here. As on a real cluster, even one that is down can be elected.
+/// Executes ELECT_LEADER, which makes the named broker a partition's leader. Any broker qualifies, because all count as
+/// replicas. As on a real cluster, even one that is down can be elected.
 pub(super) fn elect_leader(state: &mut State, arguments: &Arguments) -> TextResult {
     if !state.is_cluster() {
         return Err("distribution_required command=ELECT_LEADER".to_owned().into());

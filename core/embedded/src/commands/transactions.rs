@@ -201,12 +201,12 @@ pub(super) fn stage_offsets(
     let generation = generation.ok_or("invalid_generation command=SEND_OFFSETS_TO_TXN")?;
     state.groups.check_topic(group, topic)?;
     let offsets = offsets.map_err(|reason| Refused::from(reason).because("invalid_txn_offsets"))?;
-    // A topic pattern resolves to the group's topic.
+    // If the request's topic is a wildcard pattern, use the topic that the group reads.
     let of_group = state.groups.get(group).map(|found| &found.topic).filter(|_| patterns::is_pattern(topic));
     let topic = of_group.map_or(topic, String::as_str).to_owned();
     let scope = Scope { topic, group: group.to_owned(), member: member.to_owned(), generation };
     match reach_coordinator(state, at, group) {
-        // The real broker omits the `ERROR: ` prefix here.
+        // If the group's coordinator is down, the real broker sends the error text without the `ERROR: ` prefix.
         Err(Refused { text, awaits: None }) => return Ok(text),
         reached => reached?,
     }
@@ -378,7 +378,8 @@ fn write(state: &mut State, at: At, id: &str, transaction: &Transaction) -> Resu
     Ok(())
 }
 
-/// Appends a transaction's record or marker, unless it was appended before.
+/// Appends a transaction's record or control record to a partition, unless its sequence number shows that it is a
+/// duplicate.
 pub(super) fn append(
     state: &State,
     (topic, number): (&str, u32),

@@ -69,7 +69,7 @@ impl Argument {
         !self.otherwise.is_empty()
     }
 
-    /// Returns the default if it is a number.
+    /// Returns the argument's default value, if it has one and that is a number.
     pub fn default(&self) -> Option<u64> {
         self.otherwise.parse().ok()
     }

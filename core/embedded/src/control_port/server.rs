@@ -110,6 +110,6 @@ fn read(line: &[u8]) -> (Value, ParsedRequest) {
     let id = fields.remove("id").unwrap_or_default();
     match fields.remove("do") {
         Some(Value::String(name)) => (id, Ok((name, fields))),
-        _ => (id, bad(&"\"do\" must be the name of a command")),
+        _ => (id, bad(&"the request needs a \"do\" field with the name of a command")),
     }
 }

@@ -52,7 +52,8 @@ impl Session {
 
     pub(super) fn hold(&self, args: &Arguments) -> Outcome {
         let command = args.text("command")?;
-        // Validate the command name, which `Cluster::hold` does not do. Injecting zero failures has no other effect.
+        // `Cluster::hold` does not validate the command name. `fail_next` does, and with a count of 0 it does nothing
+        // else.
         self.cluster.fail_next(&command, 0, "")?;
         let mut holds = self.holds();
         holds.made += 1;
@@ -64,7 +65,8 @@ impl Session {
     pub(super) fn release(&self, args: &Arguments) -> Outcome {
         let hold = self.held(args)?;
         self.holds().open.remove(&args.get("hold")?);
-        // Release explicitly, because a concurrent `wait_held` may keep the hold from being dropped.
+        // Unblock the request explicitly. Dropping the `Hold` would do that too, but a concurrent `wait_held` may still
+        // have a reference to it.
         hold.open();
         Ok(Value::Bool(true))
     }
@@ -83,7 +85,8 @@ impl Session {
         mut condition: impl FnMut(&Cluster) -> bool + Send + 'a,
     ) -> BoxFuture<'a, Outcome> {
         Box::pin(async move {
-            // Pass no description for the cluster's `Debug` output, because the control port reports timeouts itself.
+            // The description is empty so that a timed-out wait is not listed in the cluster's `Debug` output. The
+            // control port reports the timeout to its client instead.
             self.cluster.wait_for("", &mut condition).await;
             Ok(Value::Bool(true))
         })

@@ -87,7 +87,8 @@ impl Request {
         }
     }
 
-    /// Whether this is a PUBLISH that gets no reply, even if it fails.
+    /// Whether this request publishes records without asking for an acknowledgement, and so gets no reply even if it
+    /// fails.
     fn is_unacknowledged(&self) -> bool {
         match self.incoming() {
             Incoming::Batch => RecordBatch::parse_published(self.body.clone())
@@ -120,7 +121,7 @@ pub(super) async fn serve(connection: &Connection, reader: Reader) -> io::Result
             next = handled => next?,
             () = input.broken(), if can_cancel => Next::Close,
         };
-        // A running stream does not count as a request in progress.
+        // Release the permit first, so that a stream does not count against the broker's limit on concurrent requests.
         drop(permit);
         match next {
             Next::Request => {}

@@ -80,7 +80,7 @@ pub(crate) fn take_down(shared: &Shared, broker: usize) -> Option<Running> {
         let leaders_at_shutdown = state.topics.iter().map(|(name, topic)| (name.clone(), topic.leaders())).collect();
         let found = state.brokers.get_mut(broker)?;
         found.leaders_at_shutdown = leaders_at_shutdown;
-        // A paused broker has been unavailable since the pause began.
+        // If the broker is paused, keep the start of the pause as the time at which it became unavailable.
         if !found.is_unavailable() {
             found.unavailable_since = shared.clock.now();
         }
@@ -127,7 +127,7 @@ async fn accept(shared: Arc<Shared>, mut acceptor: watch::Receiver<SharedListene
     }
 }
 
-/// Keeps a connection registered with its broker until it is dropped.
+/// Keeps a connection in its broker's list of open connections until this value is dropped.
 struct Registration {
     shared: Arc<Shared>,
     broker: usize,
@@ -187,7 +187,7 @@ async fn serve(listed: Registration, running: Running, socket: Box<dyn Socket>) 
             connection.run(Box::pin(text::serve(&connection, reader))).await
         }
     };
-    // A graceful shutdown does not wait for frozen connections.
+    // A graceful shutdown does not wait for connections that a test has frozen (made unresponsive).
     let frozen_at_the_end = async {
         // This cannot fail, because the registration keeps the sender alive.
         let _ = frozen.wait_for(|frozen| *frozen).await.is_ok();

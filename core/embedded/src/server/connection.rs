@@ -20,7 +20,7 @@ use crate::state::Running;
 use crate::state::faults::{Fault, ReplyFault};
 use crate::watch;
 
-/// The free space in the input buffer before each read.
+/// How many bytes to reserve in the input buffer before each read.
 pub(super) const READ: usize = 64 << 10;
 
 pub(super) type Reader = ReadHalf<Box<dyn Socket>>;

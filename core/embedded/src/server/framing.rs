@@ -31,7 +31,8 @@ pub(super) enum Framing {
 }
 
 impl Framing {
-    /// Returns the parts of the frame. A corrupt frame has an undecodable body in Wire v1, and a wrong checksum in Wire v2.
+    /// Encodes a message as a frame, in a list of buffers. With `corrupt`, the frame gets an undecodable body in Wire
+    /// v1, and a wrong checksum in Wire v2.
     pub(super) fn encode(self, message: Message, corrupt: bool) -> io::Result<Vec<Bytes>> {
         match self {
             Self::Text { structured } => text_frame(structured, message, corrupt),

@@ -25,7 +25,8 @@ struct DelayedReply {
     frame: Vec<Bytes>,
 }
 
-/// The write half of a connection. [`Outbox::deliver`] must run concurrently with any writer.
+/// The write half of a connection. Delayed replies are sent only while [`Outbox::deliver`] is running, so run it
+/// concurrently with any code that writes.
 pub(crate) struct Outbox {
     shared: Arc<Shared>,
     delay: watch::Receiver<Duration>,
@@ -39,7 +40,7 @@ impl Outbox {
         Self { shared, delay, half: Mutex::new(half), delayed: watch::Sender::default() }
     }
 
-    /// Writes a frame without joining its parts first.
+    /// Writes a frame, given as a list of buffers, or queues it if replies are being delayed.
     pub(crate) async fn write(&self, frame: Vec<Bytes>) -> io::Result<()> {
         let delay = *self.delay.borrow();
         if delay.is_zero() && self.delayed.borrow().is_empty() {

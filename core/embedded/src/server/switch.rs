@@ -29,7 +29,7 @@ pub(crate) async fn run_unless_suspended<T, const N: usize>(
         }
         for switch in &mut switches {
             if switch.wait_for(|on| !*on).await.is_err() {
-                // The sender was dropped with the switch on, so the future stays suspended.
+                // The switch's sender was dropped while the switch was on, so nothing can resume the future.
                 std::future::pending::<()>().await;
             }
         }

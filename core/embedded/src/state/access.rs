@@ -13,7 +13,7 @@ use super::topics::Policy;
 #[derive(Clone)]
 pub(crate) struct User {
     pub(crate) token: String,
-    /// An empty list grants all permissions.
+    /// The principal's permissions. An empty list grants all of them.
     pub(crate) permissions: Vec<String>,
 }
 
@@ -25,9 +25,9 @@ impl fmt::Debug for User {
 
 #[derive(Debug, Default)]
 pub(crate) struct Access {
-    /// `None` if authentication is off.
+    /// The principals by name, or `None` if authentication is off.
     pub(crate) users: Option<BTreeMap<String, User>>,
-    /// `None` if TLS is off.
+    /// The brokers' TLS configuration, or `None` if TLS is off.
     pub(crate) tls: Option<Arc<ServerConfig>>,
     pub(crate) compression: Compression,
 }

@@ -34,7 +34,7 @@ pub(crate) struct Running {
     pub(crate) drain: CancellationToken,
     /// Suspends the broker while true.
     pub(crate) paused: watch::Sender<bool>,
-    /// One permit per connection being served.
+    /// Enforces the broker's connection limit: each connection being served holds one permit.
     pub(crate) slots: Arc<Semaphore>,
     /// Wire v2: one permit for each request in progress.
     pub(crate) requests: Arc<Semaphore>,
@@ -52,7 +52,7 @@ pub(crate) struct ConnectionHandle {
 /// The state of a paused broker.
 #[derive(Debug, Default)]
 pub(crate) struct Pause {
-    /// Whether a member expiry check came due during the pause.
+    /// Whether the periodic check for expired group members came due during the pause.
     pub(crate) missed_check: bool,
 }
 
@@ -116,7 +116,8 @@ pub(crate) struct Broker {
     pub(crate) paused: Option<Pause>,
     /// When the broker went down or was paused.
     pub(crate) unavailable_since: Instant,
-    /// The start and end of the recovery after the last restart.
+    /// The start and end of the period after the last restart in which the broker is still restoring its topics and
+    /// groups.
     pub(crate) recovery: Option<(Instant, Instant)>,
     /// Each topic's leaders and leader epochs at the time the broker went down.
     pub(crate) leaders_at_shutdown: BTreeMap<String, Vec<(usize, u64)>>,

@@ -39,8 +39,8 @@ impl Ownership {
             && self.members.get(member).is_some_and(|found| found.session == session)
     }
 
-    /// Whether an ownership token matches the partition's current grant. `revoke_revision` is not compared, so a token
-    /// stays valid while its partition is being revoked.
+    /// Whether an ownership token matches the partition's current assignment to a member (its grant). `revoke_revision`
+    /// is not compared, so a token stays valid while its partition is being revoked.
     pub(crate) fn is_valid(&self, Token { registration_epoch, grant }: &Token) -> bool {
         let matches = |current: &Grant| *current == Grant { revoke_revision: current.revoke_revision, ..grant.clone() };
         *registration_epoch == self.registration_epoch
@@ -64,7 +64,7 @@ impl Ownership {
         })
     }
 
-    /// Adopts partitions that were added to the topic.
+    /// Updates the list of the topic's partitions, and rebalances if it has changed.
     pub(crate) fn set_partitions(&mut self, partitions: Vec<PartitionId>, reserved: &BTreeSet<u32>) {
         if self.partitions != partitions {
             self.partitions = partitions;

@@ -8,7 +8,7 @@ use crate::watch;
 /// The faults that apply to one request.
 #[derive(Debug, Default)]
 pub(crate) struct Fault {
-    /// Blocks the request until the gate is released.
+    /// Blocks the request until the test releases its `Hold`.
     pub(crate) hold: Option<Arc<Gate>>,
     /// Replies with this error instead of executing the request.
     pub(crate) error: Option<String>,
@@ -83,14 +83,15 @@ impl Faults {
         self.holds.entry(command).or_default().push_back(gate);
     }
 
-    /// Removes all pending faults except holds.
+    /// Removes all pending faults. Each `Hold`, which blocks a request, stays in effect.
     pub(crate) fn clear(&mut self) {
         let holds = std::mem::take(&mut self.holds);
         *self = Self { holds, ..Self::default() };
     }
 
-    /// Dequeues the faults for an incoming request. Besides a hold, at most one applies, in this order: error before
-    /// execution, error after execution, lost reply, corrupt reply, repeated reply.
+    /// Dequeues the faults for an incoming request. A `Hold` may block the request, and at most one other fault
+    /// applies, in this order: error before execution, error after execution, lost reply, corrupt reply, repeated
+    /// reply.
     pub(crate) fn next(&mut self, command: &str) -> Fault {
         let mut fault = Fault::default();
         if let Some(gates) = self.holds.get_mut(command) {
@@ -120,7 +121,7 @@ pub(crate) struct Gate {
 }
 
 impl Gate {
-    /// Signals that a request has reached the hold.
+    /// Records that a request has been blocked, and wakes a test that is waiting for that.
     pub(crate) fn reach(&self) {
         self.reached.send_replace(true);
     }
@@ -158,7 +159,7 @@ impl Hold {
 
     /// Releases the held request, or cancels the hold if no request has reached it.
     pub fn release(self) {
-        // `Drop` opens the gate.
+        // Dropping `self` releases the request.
     }
 
     pub(crate) fn open(&self) {

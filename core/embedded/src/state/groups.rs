@@ -80,7 +80,8 @@ pub(crate) struct Commit {
     offset: u64,
     /// Offsets that are not visible yet, with the time at which each becomes visible.
     pending: Vec<(Instant, u64)>,
-    /// The offset that readers see until the first `pending` one becomes visible, if any.
+    /// The committed offset that readers see until the first `pending` one becomes visible. `None` if no commit has
+    /// become visible before those.
     seen: Option<u64>,
 }
 
@@ -198,7 +199,7 @@ impl Group {
         (self.cooperative, self.rebalanced) = (Some(ownership), Some(now));
     }
 
-    /// The cooperative change that is being stored, if any.
+    /// The partition ownership that a cooperative group will have once its pending change is stored, if there is one.
     fn pending_ownership(&self) -> Option<&Ownership> {
         if let (_, Change::Ownership(ownership)) = self.pending.last()? { Some(ownership) } else { None }
     }
@@ -213,7 +214,7 @@ impl Group {
         self.registration.as_ref().map_or(partition, |found| found.slot(topic, partition).unwrap_or(u32::MAX))
     }
 
-    /// A member's partitions as single-topic commands see them: none in a multi-topic group.
+    /// A member's partitions for replies that list plain partition numbers. Empty in a multi-topic group.
     pub(crate) fn assignments(&self, member: &str) -> &[u32] {
         self.members.get(member).filter(|_| self.registration.is_none()).map_or(&[], |found| &found.partitions)
     }
@@ -229,7 +230,7 @@ impl Group {
         !self.pending.is_empty()
     }
 
-    /// `Stable` with members, `Dead` without.
+    /// Returns the group's state name: `Stable` if it has members, otherwise `Dead`.
     pub(crate) fn state(&self) -> &'static str {
         if self.members.is_empty() { "Dead" } else { "Stable" }
     }
@@ -269,7 +270,7 @@ impl Group {
         if !self.members.contains_key(member) {
             return Err(Refusal::MemberNotFound { member: member.to_owned(), group: group.to_owned() });
         }
-        // Like the real broker, skip this check for a negative generation.
+        // Like the real broker, accept any negative generation without comparing it to the group's.
         if requested >= 0 && requested != self.generation {
             let (group, member) = (group.to_owned(), member.to_owned());
             return Err(Refusal::Generation { current: self.generation, requested, group, member });
@@ -506,7 +507,8 @@ impl Groups {
         Ok(Ok(()))
     }
 
-    /// Atomically stores offsets whose ownership has been checked.
+    /// Commits all of the offsets, or none if one is rejected. The caller has checked that the member owns the
+    /// partitions.
     pub(crate) fn commit(
         &mut self,
         group: &str,
@@ -572,8 +574,8 @@ impl Groups {
         gone
     }
 
-    /// Handles a coordinator change for the selected groups: none of their members expires for `timeout`. The new
-    /// coordinator replays its log, which resolves a failed membership write.
+    /// Handles a coordinator change for the selected groups: none of their members expires for `timeout`. A membership
+    /// change whose write was made to fail is applied if it reached the log, and discarded otherwise.
     pub(crate) fn on_coordinator_change(&mut self, now: Instant, timeout: Duration, which: impl Fn(&str) -> bool) {
         for (_, group) in self.groups.iter_mut().filter(|(name, _)| which(name)) {
             group.grace_until = Some(now + timeout);
@@ -581,7 +583,7 @@ impl Groups {
         }
     }
 
-    /// Cancels the injected write failures that have not happened yet.
+    /// Cancels the failures injected with `fail_membership_write` that have not happened yet.
     pub(crate) fn clear_write_faults(&mut self) {
         self.groups.values_mut().for_each(|group| group.write_fault.set_next(None));
     }

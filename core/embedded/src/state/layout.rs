@@ -40,7 +40,8 @@ impl Layout {
 
     /// Encodes the header of a batch of these records. Fails if the batch exceeds the frame limit.
     pub(crate) fn batch_head(self, topic: &str, partition: u32, slices: &Slices) -> Result<BytesMut, String> {
-        // Truncate the topic, because a topic pattern may not fit the header's 16-bit length field.
+        // The header repeats the request's topic, which may be a pattern too long for the 16-bit length field, so
+        // truncate it.
         let topic = topic.get(..topic.len().min(usize::from(u16::MAX))).unwrap_or_default();
         let (sequences, count) = (slices.sequences, slices.count);
         let head = Head { topic, partition, acks: "1", idempotent: false, sequences, count };

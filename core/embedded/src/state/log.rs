@@ -75,8 +75,8 @@ impl Log {
         self.undecided.values().filter_map(|offsets| offsets.first().copied()).min().unwrap_or(self.end())
     }
 
-    /// Returns the earliest and end offsets if a read cannot start at `start`. A `read_committed` read may start past
-    /// the end.
+    /// Fails with the earliest and end offsets if `start` is out of range. A `read_committed` read may start past the
+    /// end.
     pub(crate) fn check_range(&self, start: u64, isolation: Isolation) -> Result<(), (u64, u64)> {
         let beyond = start > self.end() && isolation == Isolation::ReadUncommitted;
         if start < self.earliest || beyond { Err((self.earliest, self.end())) } else { Ok(()) }
@@ -149,8 +149,9 @@ impl Log {
         self.read_visible(from.max(self.earliest), self.last_stable_offset(), limit)
     }
 
-    /// Reads at most `limit` records of `range`, scanning at most `max_bytes` but at least one record. The result's
-    /// `next` also skips any control records and aborted records at the end of the scanned range.
+    /// Reads at most `limit` records from the offsets in `range`. It looks at no more than `max_bytes` of the log,
+    /// except that it always looks at the first record. With `read_committed`, if fewer than `limit` records are found,
+    /// the result's `next` offset is past any trailing control records and aborted records.
     pub(crate) fn page(&self, range: Range<u64>, limit: u32, max_bytes: usize, isolation: Isolation) -> Slices {
         let from = range.start;
         let end = range.end.min(self.end_within(from, max_bytes).max(from.saturating_add(1)));
@@ -182,7 +183,7 @@ impl Log {
         if from >= end {
             return all;
         }
-        // Read the runs of visible records between the hidden offsets.
+        // Read each stretch of consecutive records between the hidden (control or aborted) ones.
         let mut start = from;
         for hidden in self.hidden.range(from..end).copied().chain([end]) {
             let wanted = limit - all.count;

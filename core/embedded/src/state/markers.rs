@@ -20,7 +20,8 @@ pub(crate) fn marker(producer: &str, epoch: i64) -> Record<'_> {
     Record { sequence: 1, producer_id, epoch, value: b"__cursus_txn_control_marker__", ..Record::default() }
 }
 
-/// Appends a transaction's control record, and reveals or hides the transaction's records.
+/// Appends a transaction's control record. `read_committed` consumers then see the transaction's records if it
+/// committed, and skip them if it aborted.
 pub(crate) fn append_marker(log: &mut Log, transaction: &TransactionKey, outcome: Outcome) {
     let ((id, epoch), name) = (transaction, outcome.name());
     let producer = match log.layout() {

@@ -175,8 +175,8 @@ impl State {
         self.topics.get(name).filter(is_visible).filter(|_| !self.is_recovering(at))
     }
 
-    /// Returns a topic and its leaders as this broker sees them. A recovering broker reports the leaders from before it
-    /// went down.
+    /// Returns a topic and its partitions' leaders as this broker sees them. In the second half of its recovery after a
+    /// restart, a broker reports the leaders from before it went down.
     pub(crate) fn led_topic(&self, name: &str, at: At) -> Option<(&Topic, Vec<(usize, u64)>)> {
         if self.is_recovering(at) && !self.is_starting(at) {
             return Some((self.topics.get(name)?, self.brokers.get(at.broker)?.leaders_at_shutdown.get(name)?.clone()));
@@ -193,7 +193,8 @@ impl State {
         self.recovered(at.broker).is_some_and(|until| at.now < until)
     }
 
-    /// Whether the broker is in the first half of its recovery, when it does not know its peers yet.
+    /// Whether a restarted broker is in the first half of its recovery time, when it does not know the other brokers
+    /// yet.
     pub(crate) fn is_starting(&self, at: At) -> bool {
         let recovery = self.brokers.get(at.broker).and_then(|broker| broker.recovery);
         recovery.is_some_and(|(from, until)| at.now < from + (until - from) / 2)
@@ -208,8 +209,9 @@ impl State {
         self.brokers.get(broker).is_some_and(|broker| broker.paused.is_some())
     }
 
-    /// The broker that coordinates a group, unless a test moved it: on Wire v2 the leader of the group's partition of
-    /// the offsets topic, and on Wire v1 a fixed broker, even while it is down.
+    /// Returns the broker that coordinates a group. Unless a test chose one with `move_coordinator`, the group name's
+    /// hash decides: on Wire v2 it selects a partition of the offsets topic, whose leader coordinates; on Wire v1 it
+    /// selects a broker, even one that is down.
     pub(crate) fn coordinator(&self, group: &str) -> usize {
         if let Some(moved) = self.moved.get(group) {
             return *moved;
@@ -247,7 +249,7 @@ impl State {
     }
 }
 
-/// Returns the default advertised host.
+/// Returns the host that brokers report to clients, unless a broker has its own advertised address.
 fn advertised_host(options: &ClusterConfig) -> String {
     match &options.advertised_host {
         Some(host) => host.clone(),

@@ -1,4 +1,5 @@
-//! Topic wildcards. A standalone broker accepts them in CONSUME, and all brokers in the commands of an existing group.
+//! Topic patterns with the wildcards `*` and `?`. A standalone broker accepts one as the topic of CONSUME. Any broker
+//! accepts one in a command for an existing group, if it matches that group's topic.
 
 /// Whether a topic is a pattern rather than a name.
 pub(crate) fn is_pattern(topic: &str) -> bool {

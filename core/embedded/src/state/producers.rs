@@ -11,7 +11,7 @@ impl Producers {
     pub(crate) fn accept(&mut self, producer: &[u8], epoch: i64, sequence: u64) -> Result<bool, String> {
         let name = String::from_utf8_lossy(producer);
         let known = self.0.get(producer).copied();
-        // Sequence 0 is not checked, and resets the expected sequence to 1.
+        // A record with sequence number 0 is always accepted, and the producer's next record must then have number 1.
         if sequence == 0 {
             if let Some((_, last)) = self.0.get_mut(producer) {
                 *last = 0;

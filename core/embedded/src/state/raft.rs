@@ -48,7 +48,8 @@ impl State {
         }
     }
 
-    /// Returns the leader address for publish replies: empty if there is no leader, and `None` on a standalone broker.
+    /// Returns the Raft leader's Raft address, for publish replies: empty if there is no leader, and `None` on a
+    /// standalone broker.
     pub(crate) fn raft_leader_address(&self) -> Option<String> {
         let address = || self.raft.leader.map_or_else(String::new, |leader| self.raft_address(leader));
         self.is_cluster().then(address)

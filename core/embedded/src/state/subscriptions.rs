@@ -40,7 +40,8 @@ pub struct SubscriptionGroupView {
 pub struct SubscriptionMemberView {
     /// The epoch of the target assignment that the member has reached.
     pub epoch: u64,
-    /// `Stable`, `UnrevokedPartitions` or `UnreleasedPartitions`.
+    /// `Stable`, `UnrevokedPartitions` (the member must still release revoked partitions) or `UnreleasedPartitions` (it
+    /// is waiting for other members to release theirs).
     pub state: String,
     /// The assigned partitions, by topic.
     pub assigned: BTreeMap<String, Vec<u32>>,
@@ -52,7 +53,8 @@ pub struct SubscriptionMemberView {
 #[derive(Debug, Clone, Copy)]
 struct Session {
     last_seen: Instant,
-    /// The sequence number and start time of the pending revocation.
+    /// While the member has revoked partitions to release: its `revocations()` count, which identifies this revocation,
+    /// and the time at which the revocation started.
     revoking: Option<(u64, Instant)>,
 }
 
@@ -61,15 +63,16 @@ struct Session {
 pub(crate) struct SubscriptionGroup {
     group: Group,
     sessions: BTreeMap<MemberId, Session>,
-    /// The pattern resolution and (below) the target assignment that are being computed, each with the time at which
-    /// its result takes effect.
+    /// The topics that the members' patterns match, already computed but withheld until the given time to simulate a
+    /// slow coordinator. `assignment` does the same for the next target assignment.
     resolution: Option<(Instant, ComputedResolution)>,
     assignment: Option<(Instant, ComputedAssignment)>,
     commits: BTreeMap<Partition, Commit>,
 }
 
 impl SubscriptionGroup {
-    /// Applies elapsed timers and topic changes. Returns whether a member was removed or the target assignment changed.
+    /// Applies topic changes, removes members that missed their session or revocation timeout, and advances the
+    /// computation of the target assignment. Returns whether a member was removed or the target changed.
     fn catch_up(&mut self, topics: &Arc<Topics>, now: Instant, options: &Options) -> bool {
         let (settings, session_timeout) = (options.subscription_groups.unwrap_or_default(), options.session_timeout);
         self.group.set_topics(topics.clone());
@@ -117,8 +120,8 @@ impl SubscriptionGroup {
         }
     }
 
-    /// Handles a heartbeat, moving the member towards the current target. A new target is computed only if `can_coordinate` is
-    /// true.
+    /// Handles a heartbeat, moving the member towards the current target assignment. A new target is computed only if
+    /// `can_coordinate` is true (the coordinator is running and there is a Raft leader).
     fn heartbeat(
         &mut self,
         id: &str,
@@ -148,7 +151,8 @@ impl SubscriptionGroup {
 pub(crate) struct HeartbeatResult {
     pub(crate) epoch: u64,
     pub(crate) assigned: Held,
-    /// Whether no further assignment change is pending.
+    /// Whether the member owns exactly its target partitions for the current group epoch, and no pattern is being
+    /// matched against the topics.
     pub(crate) is_settled: bool,
 }
 
@@ -175,7 +179,8 @@ impl Subscriptions {
         self.groups.keys()
     }
 
-    /// Applies elapsed timers and topic changes to a group.
+    /// Brings a group up to date: applies topic changes, removes timed-out members, and applies a target assignment
+    /// whose simulated computation time has passed.
     pub(crate) fn catch_up(&mut self, group: &str, topics: &Arc<Topics>, now: Instant, options: &Options) {
         if let Some(found) = self.groups.get_mut(group) {
             found.catch_up(topics, now, options);
@@ -263,7 +268,8 @@ impl Subscriptions {
         commits.filter(|(at, _)| at.topic == topic).map(|(at, commit)| (at.number, commit.offset())).collect()
     }
 
-    /// Applies elapsed timers to the selected groups. Returns whether anything changed.
+    /// Removes timed-out members from the selected groups, and applies the target assignments whose simulated
+    /// computation time has passed. Returns whether a member was removed or a target assignment changed.
     pub(crate) fn expire(
         &mut self,
         topics: &Arc<Topics>,

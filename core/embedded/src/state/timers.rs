@@ -49,8 +49,8 @@ impl State {
         }
     }
 
-    /// Expires overdue members in the groups whose coordinator `is_active` selects. No member expires without a Raft
-    /// leader.
+    /// Removes timed-out members from the groups for whose coordinator `is_active` returns true. No member expires
+    /// without a Raft leader.
     pub(crate) fn expire(&mut self, now: Instant, is_active: impl Fn(&Self, usize) -> bool) -> bool {
         if self.raft_leader().is_err() {
             return false;
@@ -124,9 +124,9 @@ impl State {
         elected
     }
 
-    /// Handles the groups whose coordinator is `gone`: their members get one session timeout to find the new one. A
-    /// group that a test had moved goes to `successor`; any other follows the leader of its partition of the offsets
-    /// topic. Returns whether a group that a test had moved was affected.
+    /// Handles the groups whose coordinator has failed (`gone`, by broker index): their members get one session timeout
+    /// to find the new one. A coordinator that was set with `move_coordinator` is replaced by `successor`, and the
+    /// result says whether there was one. Other groups follow the leader of their partition of the offsets topic.
     fn fail_over_groups(&mut self, gone: &[bool], successor: usize, now: Instant) -> bool {
         let affected: BTreeSet<String> =
             self.groups.names().filter(|name| gone[self.coordinator(name)]).cloned().collect();

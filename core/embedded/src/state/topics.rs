@@ -119,7 +119,7 @@ pub(crate) struct Topic {
     pub(crate) idempotent: bool,
     /// The `event_sourcing` flag of CREATE. It has no effect, because event sourcing is not implemented.
     pub(crate) event_sourcing: bool,
-    /// The time at which all brokers know the topic.
+    /// The time from which all brokers know the topic. Before then, only the Raft leader does.
     pub(crate) known_from: Instant,
     /// The round-robin counter for records without a key or partition.
     round_robin: u64,

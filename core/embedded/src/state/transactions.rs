@@ -115,7 +115,7 @@ impl Transaction {
         self.staged.iter().map(|staged| staged.offsets.len()).sum()
     }
 
-    /// Wire v2: whether the outcome is decided but the markers are not all written.
+    /// Wire v2: whether the outcome is decided, but the transaction's control records or offsets are not all written.
     pub(crate) fn is_prepared(&self) -> bool {
         matches!(self.state, TransactionState::PrepareCommit | TransactionState::PrepareAbort)
     }
@@ -153,7 +153,7 @@ fn fenced(what: &str, owner: Owner<'_>, current: i64) -> String {
 /// Why BEGIN_TXN is refused.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum BeginError {
-    /// This epoch has already had a transaction.
+    /// The producer has already begun a transaction in this epoch, and needs a new epoch for the next one.
     Used,
     /// Any other failure, with the broker's reason.
     Refused(String),
@@ -168,8 +168,8 @@ impl Transactions {
         self.0.iter()
     }
 
-    /// Fails while a transaction that includes the group's offset for this partition is decided but not completely
-    /// committed.
+    /// Fails if a transaction is in the middle of committing the group's offset for this partition (state
+    /// `PrepareCommit`).
     pub(crate) fn check_unreserved(&self, group: &str, topic: &str, partition: u32) -> Result<(), String> {
         let reserving = self.iter().find(|(_, found)| {
             found.state == TransactionState::PrepareCommit
@@ -214,7 +214,8 @@ impl Transactions {
         Ok(())
     }
 
-    /// Returns the open transaction. Like the real broker, it checks the state before the owner.
+    /// Returns the open transaction. Like the real broker, it checks that the transaction is open before it checks the
+    /// request's producer id and epoch.
     pub(crate) fn open(&mut self, owner: Owner<'_>) -> Result<&mut Transaction, String> {
         let id = owner.id;
         let found = self.0.get_mut(id).ok_or_else(|| format!("transaction {id} not found"))?;

@@ -21,8 +21,8 @@ pub enum WriteOutcome {
     Stored,
 }
 
-/// One group's injected write failures: `next` applies to the next write, and `failed` has happened and awaits a log
-/// replay.
+/// The injected failures of one group's membership writes. `next` is the failure for the next write. `failed` is a
+/// write that has failed, kept until the coordinator replays its log.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct WriteFault {
     next: Option<WriteOutcome>,

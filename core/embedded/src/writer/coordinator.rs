@@ -14,7 +14,8 @@ use super::request::Encode;
 /// How long to retry `topic_not_found`, since a new topic takes time to propagate.
 const NEW_TOPIC: Duration = Duration::from_secs(1);
 
-/// How long to retry an unknown transaction, since a restarted broker takes time to recover its state.
+/// How long to retry while the broker reports the transaction as unknown, since a restarted broker takes time to
+/// recover its state.
 const CATCHING_UP: Duration = Duration::from_secs(5);
 
 /// The pause before the next attempt, doubled each time up to [`MAX_BACKOFF`].
@@ -127,7 +128,8 @@ impl TransactionCoordinator {
             let last = match self.attempt(request, deadline).await {
                 Ok(reply) => return Ok(reply),
                 Err(Failure::Refused(error)) if is_retryable(&error, begun, lost) => {
-                    // The request may be partly applied, unless the error reports that the transaction is still open.
+                    // After a `transaction_*` error the request may be partly applied, unless the transaction is
+                    // reported as still open.
                     lost |= error.code.starts_with("transaction_") && error.field("state") != Some("open")
                         || error.field("outcome") == Some("unknown");
                     error.to_string()
@@ -148,15 +150,16 @@ impl TransactionCoordinator {
     }
 }
 
-/// Whether to retry after an error. `lost` means that an earlier attempt may have been applied.
+/// Whether to retry after an error. `lost` means that an earlier attempt of the same request may have been applied, for
+/// example because its reply was lost.
 fn is_retryable(error: &BrokerError, begun: Instant, lost: bool) -> bool {
     let reason = error.field("reason").unwrap_or_default();
     match (error.meaning(), error.code.as_str()) {
         (Meaning::Transient | Meaning::NotCoordinator(_), _) => true,
         (Meaning::TopicNotFound, _) => begun.elapsed() < NEW_TOPIC,
         (Meaning::ProducerFenced, _) => false,
-        // The writer knows that the transaction exists, or that it sent a commit, so these errors suggest a recovering
-        // broker.
+        // The writer has begun this transaction, and may have committed it. A broker that reports it as unknown or
+        // aborted is probably still recovering its state after a restart.
         (_, "transaction_not_found") => begun.elapsed() < CATCHING_UP,
         (_, "transaction_aborted") => lost && begun.elapsed() < CATCHING_UP,
         // Another commit is in progress, possibly from this program's previous run.

@@ -25,7 +25,7 @@ pub enum WriterError {
     /// The broker returned an error that is not retryable.
     #[error("{command} was rejected: {error}")]
     Refused {
-        /// The command.
+        /// The name of the command that the broker rejected.
         command: &'static str,
         /// The broker's error.
         error: BrokerError,
@@ -33,7 +33,7 @@ pub enum WriterError {
     /// The request did not succeed within the timeout. A later call may succeed.
     #[error("{command} did not succeed within {} s: {last}", .within.as_secs_f64())]
     Unavailable {
-        /// The command.
+        /// The name of the command that timed out.
         command: &'static str,
         /// The timeout.
         within: Duration,

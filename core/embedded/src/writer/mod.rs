@@ -45,7 +45,7 @@ enum Stage {
     Open,
     /// A request got no reply, so the transaction's contents are unknown and it must not be committed.
     Indeterminate,
-    /// A commit was requested. If `lost` is set, it may have been applied.
+    /// A commit was requested but not confirmed. If `lost` is set, the broker may have applied it.
     Committing { lost: bool },
     /// Another writer has taken over.
     Fenced,
@@ -85,8 +85,8 @@ pub struct TransactionalWriter {
     stage: Stage,
     /// The producer id and epoch, once initialized.
     identity: Option<ProducerEpoch>,
-    /// The number of requests sent before the first INIT_PRODUCER_ID that got no reply. Each request since then may
-    /// have started a producer epoch that this writer has not learned of.
+    /// The coordinator client's request count (`sent`) just before the first unanswered INIT_PRODUCER_ID. Each request
+    /// since then may have started a producer epoch that this writer has not learned of.
     unanswered_from: Option<u64>,
     /// The last sequence number in each partition, in this epoch.
     sequences: BTreeMap<(Topic, u32), u64>,
@@ -229,7 +229,8 @@ impl TransactionalWriter {
         let partition = match partition {
             Some(partition) => partition,
             None => {
-                // If the future is dropped during the lookup, the transaction lacks this record and must not be committed.
+                // If the caller drops this future while the partition is being chosen, the transaction lacks this
+                // record and must not be committed.
                 self.stage = Stage::Indeterminate;
                 let chosen = self.choose(&topic, key.as_ref().map_or("", Text::as_str).as_bytes(), deadline).await;
                 self.stage = Stage::Open;
@@ -336,7 +337,7 @@ impl TransactionalWriter {
                 SendOffsetsToTxn { transactional_id, producer_id, epoch, topic, group, member, generation, offsets };
             let request = Fenced(request, tokens.by_ref().take(limit).collect());
             let staged = self.stage(&request, deadline).await;
-            // A transaction with only some of the offsets must not be committed.
+            // If an earlier chunk was accepted, the transaction has only some of the offsets and must not be committed.
             if staged.is_err() && index > 0 && self.stage == Stage::Open {
                 self.stage = Stage::Indeterminate;
             }
@@ -416,7 +417,7 @@ impl TransactionalWriter {
         self.stage = Stage::Indeterminate;
         match self.end(Outcome::Abort, self.deadline()).await {
             Ok(_) => {}
-            // The broker has already discarded the transaction.
+            // The broker does not know the transaction, so there is nothing left to abort.
             Err(CallError::Refused { error, .. })
                 if error.code == "transaction_not_found" && error.meaning() != Meaning::ProducerFenced => {}
             Err(failure) => return Err(self.failed(EndTxn::NAME, failure)),

@@ -141,8 +141,9 @@ async fn try_consume(context: &Context<'_>, session: &mut Session, arguments: &A
     };
     let deadline = context.at().now + wait.min(context.shared.options.request_timeout);
     let mut appended = log_handle.watch_end();
-    // The requested offset can override a lower committed offset only if the fetch has a cooperative group's ownership
-    // token.
+    // Start at the connection's read position or the committed offset, whichever is higher, and use the requested
+    // offset only if there is neither. With a cooperative group's ownership token, the requested offset stands in for a
+    // missing read position, so it can skip ahead of the committed offset.
     let requested = token.as_ref().and(wanted.offset);
     let slices = loop {
         let committed = committed(context, &group, token.as_ref(), topic, partition).await?;

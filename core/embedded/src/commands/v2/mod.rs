@@ -20,7 +20,7 @@ use cursus_wire::cooperative::FEATURE;
 use super::arguments::Arguments;
 use super::context::{Answer, Context, Session};
 
-/// The commands that a broker refuses while it replays the offsets topic.
+/// The commands that a restarted broker refuses while it restores its groups from the internal offsets topic.
 const NEED_GROUP_STATE: [&str; 12] = [
     "BATCH_COMMIT",
     "COMMIT_OFFSET",
@@ -42,7 +42,8 @@ const HELP: &str = "OK commands=AUTH,CREATE,DELETE,TRUNCATE,LIST,LIST_CLUSTER,CL
     GROUP_STATUS,FETCH_OFFSET,LIST_GROUPS,LIST_OFFSETS,DESCRIBE,INIT_PRODUCER_ID,BEGIN_TXN,TXN_PUBLISH,\
     SEND_OFFSETS_TO_TXN,END_TXN,TXN_STATUS,FIND_COORDINATOR,METADATA,BROWSE_MESSAGES";
 
-/// Executes a command, or returns `None` if the handler shared with Wire v1 applies.
+/// Executes a command that Wire v2 handles differently. Returns `None` if the caller should use the handler that both
+/// wire versions share.
 pub(super) async fn execute(
     context: &Context<'_>,
     session: &mut Session,

@@ -89,7 +89,7 @@ fn assignment(state: &State, group: &str, member: &str) -> Option<String> {
     Some(format!("OK generation={} member={member} topic_assignments={}", group.generation, entries.join(",")))
 }
 
-/// BATCH_COMMIT with `topic_offsets=`. Every topic is validated before the first is stored.
+/// Executes BATCH_COMMIT with `topic_offsets=`. The offsets of all topics are validated before any are stored.
 pub(super) fn commit(state: &mut State, at: At, arguments: &Arguments) -> TextResult {
     const NAME: &str = "BATCH_COMMIT";
     let (group, member) = (arguments.require("group", NAME)?, arguments.require("member", NAME)?);

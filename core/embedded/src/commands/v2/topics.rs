@@ -36,7 +36,8 @@ pub(super) fn metadata(state: &State, at: At, arguments: &Arguments) -> TextResu
     Ok(format!("{reply} {}", versions(state.topics.get(name).ok_or_else(|| not_found(name))?)))
 }
 
-/// A restarted broker that knows the topic but has not recovered its partitions reports zeros, not an error.
+/// Executes LIST_OFFSETS. A restarted broker that knows the topic but has not recovered its partitions reports all
+/// offsets as 0 instead of an error.
 pub(super) fn list_offsets(state: &State, at: At, arguments: &Arguments) -> TextResult {
     let name = arguments.require("topic", "LIST_OFFSETS")?;
     match state.led_topic(name, at).filter(|_| state.is_recovering(at)) {
