@@ -19,7 +19,7 @@ use crate::fork::ForkGuard;
 #[derive(Debug, Clone)]
 pub struct Caller {
     id: u64,
-    /// The caller whose callback made this call, if any.
+    /// For a call made from inside a rebalance callback, the caller that is running that callback.
     outer: Option<Arc<Self>>,
 }
 
@@ -38,7 +38,7 @@ impl Caller {
         Self { outer: Some(Arc::new(self)), ..Self::new() }
     }
 
-    /// Returns true if this caller or an enclosing one has the given id.
+    /// Returns true if `id` is this caller's, or that of a caller from whose callback this call was made, at any depth.
     fn is_inside(&self, id: u64) -> bool {
         let each = std::iter::successors(Some(self), |caller| caller.outer.as_deref());
         each.into_iter().any(|caller| caller.id == id)
@@ -68,7 +68,7 @@ struct DispatcherState {
 /// The result of `CallbackDispatcher::next`: the dequeued value, or the reason why records cannot be dequeued yet.
 #[derive(Debug)]
 pub enum Dispatch<T> {
-    /// No callback was pending. Holds the result of the dequeue.
+    /// No callback was pending or running. Holds the result of dequeuing records.
     Ready(T),
     /// Run the callback for this event, then retry. Other callers wait meanwhile.
     Callback(RebalanceEvent),
@@ -92,7 +92,7 @@ struct ActiveCallback {
 impl RebalanceEvent {
     /// Returns the rebalance, or [`ErrorKind::Forked`](cursus_consumer::ErrorKind::Forked) in a forked child.
     pub fn rebalance(&self) -> Result<&Rebalance> {
-        self.0.get().map(|active| active.event.as_ref().expect("the event is not completed yet").rebalance())
+        self.0.get().map(|active| active.event.as_ref().expect("only `done` and `drop` take the event").rebalance())
     }
 
     /// Returns true for a revocation whose partitions can no longer be committed.
@@ -119,8 +119,8 @@ impl Drop for ActiveCallback {
 impl CallbackDispatcher {
     /// Makes the consumer queue rebalance events, and makes `next` return them. Call it when a callback is registered.
     pub fn listen(&self, driver: &Driver) {
-        // Set the flag first. A queued event blocks record delivery, and a poll that saw the flag unset would never
-        // dispatch that event.
+        // Set `listening` before the engine queues events. A queued event blocks record delivery, and a poll that saw
+        // `listening` unset would never dispatch that event.
         self.0.listening.store(true, Ordering::Release);
         driver.listen();
     }

@@ -81,7 +81,7 @@ thread_local! {
 struct UndeliveredEntry {
     client: u64,
     item: Undelivered,
-    /// The entry of the enclosing `interruptible` call, if a signal handler polled and was itself interrupted.
+    /// The entry that this one replaced, if a signal handler polled and so caused a nested `interruptible` call.
     outer: Option<Box<UndeliveredEntry>>,
 }
 
@@ -96,7 +96,7 @@ pub struct Client {
     /// The `topic` setting.
     topic: Option<Topic>,
     group: Option<String>,
-    /// Identifies this client in [`UNDELIVERED`].
+    /// A unique id, which tells this client's entries in [`UNDELIVERED`] from those of other clients.
     id: u64,
 }
 
@@ -189,9 +189,9 @@ impl Client {
         guard(|| self.consumer().map(|consumer| consumer.stop(Some(timeout.or_forever()))))
     }
 
-    /// In a cooperative group with callbacks, queues the final revocation while commits still succeed, and returns
-    /// true. Call this before [`close`](Self::close). If it returns true, run the pending rebalance callbacks before
-    /// closing.
+    /// In a cooperative group with rebalance callbacks, queues the revocation of all partitions before the consumer
+    /// closes, so that the callback can still commit them, and returns true. Call this before [`close`](Self::close).
+    /// If it returns true, run the pending rebalance callbacks before closing.
     pub fn revoke_before_close(&self, timeout: Timeout) -> Result<bool> {
         guard(|| Ok(self.driver()?.revoke_before_close(Some(timeout.or_forever()))))
     }

@@ -10,7 +10,7 @@ pub struct Field {
     pub name: &'static str,
     /// The field's description, which becomes its doc comment in the generated code of each language.
     pub doc: &'static str,
-    /// The type, and the function that reads the field.
+    /// The function that reads this field from a record. Its variant gives the field's type.
     pub getter: Getter,
 }
 

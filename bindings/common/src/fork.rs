@@ -24,8 +24,8 @@ fn init() -> u32 {
     #[cfg(unix)]
     // SAFETY: the handler is async-signal-safe: it only calls `getpid` and stores an atomic.
     if unsafe { libc::pthread_atfork(None, None, Some(after_fork)) } != 0 {
-        // `pthread_atfork` ran out of memory. Without the handler a cached id would be stale after a fork, so do not
-        // cache it.
+        // `pthread_atfork` ran out of memory. Without the fork handler, a cached process id would be stale in a child,
+        // so do not cache it.
         return process::id();
     }
     PROCESS_ID.store(process::id(), Ordering::Relaxed);
@@ -49,7 +49,7 @@ pub struct ForkGuard<T> {
 }
 
 impl<T> ForkGuard<T> {
-    /// Ties a value to the current process.
+    /// Wraps a value so that it can be used only in the current process, not in a forked child.
     pub fn new(value: T) -> Self {
         Self { process: process_id(), value: Some(value) }
     }

@@ -23,7 +23,8 @@ const LEVELS: [(&str, Level); 4] =
 pub struct LogMessage {
     /// The severity: `error`, `warn`, `info` or `debug`.
     pub level: &'static str,
-    /// The log target: `cursus_consumer::brokers`, `group`, `reading`, `outage` or `stalled`. These names are stable.
+    /// The log target: `cursus_consumer::` followed by `brokers`, `group`, `reading`, `outage` or `stalled`. These
+    /// names are stable.
     pub target: &'static str,
     /// The message, followed by its fields and those of the enclosing spans.
     pub text: String,
@@ -106,8 +107,9 @@ thread_local! {
 }
 
 impl ThreadExit {
-    /// Creates this thread's detector. Call this after using the span registry: thread-local values are destroyed in
-    /// the reverse order of their creation, so the detector is then dropped before the registry's values.
+    /// Creates this thread's `ThreadExit`, whose destructor sets `IS_EXITING`. Call this after using the span registry:
+    /// thread-local values are destroyed in the reverse order of their creation, so the flag is then set before the
+    /// registry's values are gone.
     fn watch() {
         thread_local!(static GUARD: ThreadExit = const { ThreadExit });
         let _ = GUARD.try_with(|_| ());
@@ -128,7 +130,8 @@ struct SpanFields(String);
 
 impl<S: Subscriber + for<'a> LookupSpan<'a>> Layer<S> for ForwardingLayer {
     fn register_callsite(&self, metadata: &'static Metadata<'static>) -> Interest {
-        // Listeners change at run time and events are rare, so `enabled` is checked for each event.
+        // Make `tracing` call `enabled` for each event instead of caching the answer, because listeners change at run
+        // time. Events are rare, so this costs little.
         let is_ours = metadata.target().starts_with("cursus_consumer");
         if is_ours { Interest::sometimes() } else { Interest::never() }
     }

@@ -63,7 +63,7 @@ impl Timeout {
 pub struct Deadline(Option<Instant>);
 
 impl Deadline {
-    /// Returns the remaining time, capped at `slice`.
+    /// Returns the time until the deadline or `slice`, whichever is shorter.
     pub fn slice(self, slice: Duration) -> Duration {
         self.remaining().map_or(slice, |remaining| remaining.min(slice))
     }

@@ -93,7 +93,7 @@ mod parker {
     impl Wake for Parker {
         fn wake(self: Arc<Self>) {
             if self.0.swap(WOKEN, Ordering::AcqRel) == ASLEEP {
-                // This does nothing if no thread is waiting.
+                // The futex wake is harmless if the thread has already stopped waiting.
                 let _ = futex::wake(&self.0, Flags::PRIVATE, 1);
             }
         }

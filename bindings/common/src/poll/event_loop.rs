@@ -32,7 +32,7 @@ pub enum PollEvent {
     Record(Record),
     /// Run the rebalance callback, then step again.
     Callback(RebalanceEvent),
-    /// Wait for the future or the deadline, then step again.
+    /// Wait until this future resolves or the deadline passes, then step again.
     Wait(WaitFuture, Deadline),
 }
 
@@ -122,7 +122,8 @@ impl Poller {
         self.caller.clone()
     }
 
-    /// Marks this operation as started from inside a callback that `outer` is running.
+    /// Marks this poll or iteration as started from inside a rebalance callback that the caller `outer` is running, so
+    /// that it does not deadlock by waiting for that callback.
     pub fn nest_in(&mut self, outer: Caller) {
         self.caller = outer.nested();
         match &mut self.source {

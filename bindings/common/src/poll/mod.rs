@@ -24,11 +24,11 @@ use source::{NextBatch, NextRecord, PollCall, PollSource};
 /// The action that a binding must take next.
 #[derive(Debug)]
 pub enum Step<T> {
-    /// Return this value to the application. If that fails, call [`Client::requeue`].
+    /// Return this value to the application. If an interrupt prevents that, pass it to [`Client::requeue`].
     Done(T),
     /// Run the application's rebalance callback, call [`RebalanceEvent::done`], then step again.
     Callback(RebalanceEvent),
-    /// Wait for the future or the deadline, then step again.
+    /// Wait until this future resolves or the poll's deadline passes, then step again.
     Wait(WaitFuture),
 }
 
@@ -39,11 +39,12 @@ pub struct WaitFuture(ForkGuard<WaitFor>);
 
 #[derive(Debug)]
 enum WaitFor {
-    /// The arrival of records, or another change in the consumer. The guard suspends the `max_poll_interval_ms` timer.
+    /// Anything that may change the result of a poll, such as the arrival of records. The guard suspends the
+    /// `max_poll_interval_ms` timer.
     Change(Changed, #[allow(dead_code)] Option<WaitGuard>),
     /// The end of a callback that another caller is running.
     CallbackFinished(Pin<Box<OwnedNotified>>),
-    /// A change in the consumer or the end of another caller's callback, whichever comes first.
+    /// Whichever of `Change` and `CallbackFinished` comes first.
     Either(Changed, Pin<Box<OwnedNotified>>),
 }
 
@@ -63,8 +64,8 @@ impl Future for WaitFuture {
 }
 
 impl WaitFuture {
-    /// Waits for a change in the consumer or, if `finished` is given, for the end of a running callback, whichever
-    /// comes first.
+    /// Waits until the result of a poll may have changed or, if `finished` is given, until another caller's rebalance
+    /// callback ends, whichever comes first.
     pub(crate) fn either(changed: Changed, finished: Option<Pin<Box<OwnedNotified>>>) -> Self {
         Self(ForkGuard::new(match finished {
             Some(finished) => WaitFor::Either(changed, finished),
@@ -72,7 +73,7 @@ impl WaitFuture {
         }))
     }
 
-    /// Waits no longer than the deadline.
+    /// Waits until this future resolves or the deadline passes.
     pub async fn until(self, deadline: Deadline) {
         match deadline.remaining() {
             Some(remaining) => drop(tokio::time::timeout(remaining, self).await),
@@ -111,7 +112,8 @@ impl<S> PollState<S> {
         Self { deadline: timeout.deadline(), ..self }
     }
 
-    /// Replaces the caller identity, for languages that learn it after the operation has started.
+    /// Replaces the caller's identity. An event-loop binding may find out only after starting a poll that it was called
+    /// from inside a rebalance callback.
     pub fn set_caller(&mut self, caller: Caller) {
         self.caller = caller;
     }
@@ -160,7 +162,8 @@ impl Client {
                     (None, Some(_)) if deadline.has_passed() => return Ok(Step::Done(S::Item::default())),
                     (None, Some(changed)) => return Ok(Step::Wait(changed)),
                 },
-                // The caller of `close` runs the remaining callbacks. Other callers return without waiting for them.
+                // The consumer is closed, and the caller of `close` runs the remaining callbacks. Do not run or wait
+                // for them here.
                 Dispatch::Callback(_) | Dispatch::Wait(_) if !*ran_callback && self.was_closed()? => {
                     return guard(|| source.try_next(driver)).map(|found| Step::Done(found.unwrap_or_default()));
                 }

@@ -35,7 +35,8 @@ pub trait PollSource {
 
     /// Dequeues the next record or batch without blocking. Returns `None` if the caller must wait.
     fn try_next(&mut self, driver: &Driver) -> Result<Option<Self::Item>>;
-    /// Ends the wait for records before a callback runs, because callbacks count against `max_poll_interval_ms`.
+    /// Called before a rebalance callback is run or awaited. Ends the wait for records, because the time in a callback
+    /// counts against `max_poll_interval_ms`.
     fn before_callback(&mut self, driver: &Driver);
     /// Returns a guard that suspends the `max_poll_interval_ms` timer during a wait for records, or `None` if this
     /// source suspends the timer itself.
@@ -102,8 +103,8 @@ impl<I: Deref<Target = IteratorState>> PollSource for NextRecord<I> {
         driver.try_next_record(&self.0).map(into_item)
     }
 
-    /// Marks the previous record or batch as processed, even if the callback then fails, because the application has
-    /// asked for the next one.
+    /// Marks the record that the iteration returned last as processed, because the application has asked for the next
+    /// one. This holds even if the rebalance callback then fails.
     fn before_callback(&mut self, driver: &Driver) {
         driver.advance(&self.0);
     }
@@ -133,8 +134,8 @@ impl<I: Deref<Target = IteratorState>> PollSource for NextBatch<I> {
         driver.try_next_batch(&self.0).map(into_item)
     }
 
-    /// Marks the previous record or batch as processed, even if the callback then fails, because the application has
-    /// asked for the next one.
+    /// Marks the batch that the iteration returned last as processed, because the application has asked for the next
+    /// one. This holds even if the rebalance callback then fails.
     fn before_callback(&mut self, driver: &Driver) {
         driver.advance(&self.0);
     }
