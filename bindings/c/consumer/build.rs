@@ -3,7 +3,8 @@
 use std::env;
 
 fn main() {
-    // The ABI only grows, so this does not follow the package version. c/cmake/common.cmake has the same value.
+    // The soname's version does not follow the package version, because releases only add to the ABI.
+    // c/cmake/common.cmake has the same value.
     let version = "0.1";
     match env::var("CARGO_CFG_TARGET_OS").as_deref() {
         Ok("linux" | "freebsd" | "netbsd" | "openbsd" | "dragonfly") => {

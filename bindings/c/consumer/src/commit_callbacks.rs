@@ -40,13 +40,13 @@ struct CompletedCommit {
 }
 
 thread_local! {
-    /// The queue whose callback this thread is running, or null.
+    /// While this thread runs a commit callback, the `CommitCallbacks` that it belongs to. Otherwise null.
     static RUNNING: Cell<*const CommitCallbacks> = const { Cell::new(ptr::null()) };
 }
 
 impl CommitCallbacks {
-    /// Creates an empty queue. Each completed commit signals the descriptor in `event`, if the application has
-    /// requested one.
+    /// Creates an empty queue. Each commit result that is queued makes `event` readable, if the application has created
+    /// that descriptor with `cursus_consumer_event_fd`.
     pub(crate) fn new(event: Arc<OnceLock<EventFd>>) -> Self {
         Self { queue: Mutex::default(), in_flight: AtomicUsize::new(0), completed: Notify::new(), event }
     }

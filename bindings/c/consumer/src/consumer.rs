@@ -187,7 +187,8 @@ fn poll(
     match &polled {
         Ok(polled) if polled.is_empty() => shared.rearm(),
         Ok(_) => {}
-        // Records may be buffered after the error. Signal again, so that an edge-triggered event loop polls for them.
+        // Records may still be buffered although the poll failed. Signal the event descriptor again, so that an
+        // edge-triggered event loop polls for them.
         Err(_) => shared.signal(),
     }
     batch.put(Some(Box::new(polled?.into())));

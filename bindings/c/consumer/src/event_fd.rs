@@ -11,7 +11,7 @@ use rustix::io::{read, write};
 pub(crate) struct EventFd {
     process: u32,
     pub(crate) read: OwnedFd,
-    /// The write end of a pipe, or `None` for an eventfd.
+    /// The write end if the descriptor is a pipe. `None` if it is an eventfd, which is written through `read` too.
     write: Option<OwnedFd>,
 }
 

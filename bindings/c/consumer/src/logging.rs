@@ -26,9 +26,9 @@ const MAX_QUEUED: usize = 1000;
 /// A registered log callback and its message queue.
 pub(crate) struct Log {
     process: u32,
-    /// Identifies this registration, so that it does not receive messages from the listener it replaced.
+    /// Identifies this registration of a log callback, so that it receives no messages meant for the one it replaced.
     id: usize,
-    /// Keeps the listener registered.
+    /// Keeps the engine's log messages flowing to this queue. Dropping the last reference unregisters the listener.
     listening: Arc<ListenerGuard>,
     callback: extern "C" fn(Text<'_>, Text<'_>, UserData),
     user_data: UserData,
@@ -126,7 +126,7 @@ impl Log {
                 self.count.fetch_sub(1, Ordering::AcqRel);
                 (self.callback)(Text::new(&text(level)), Text::new(&text(&message)), self.user_data);
             }
-            // Other threads skipped delivery while the flag was set, so the outer loop checks the queue again.
+            // Other threads skipped delivery while `flushing` was set, so the outer loop checks the queue again.
             self.flushing.store(false, Ordering::Release);
         }
     }

@@ -30,7 +30,7 @@ pub struct cursus_record_t {
 #[derive(Clone)]
 pub struct cursus_batch_t {
     batch: Batch,
-    /// The C view of the records, shared between copies of the batch.
+    /// The records as a C array, which is built on first use. Later clones of the batch share it.
     records: OnceLock<Arc<Vec<cursus_record_t>>>,
 }
 

@@ -90,7 +90,7 @@ pub extern "C" fn cursus_run_options_set_max_retries(options: Option<&cursus_run
     update(options, |values| values.max_retries = Some(value));
 }
 
-/// Set the delay before the first retry; the default is 100. It doubles with each retry.
+/// Set the delay before the first retry; the default is 100 ms. It doubles with each retry.
 #[unsafe(no_mangle)]
 pub extern "C" fn cursus_run_options_set_retry_backoff_ms(options: Option<&cursus_run_options_t>, value: i64) {
     update(options, |values| values.retry_backoff_ms = Some(value));
@@ -109,8 +109,8 @@ pub extern "C" fn cursus_run_options_set_handler_timeout_ms(options: Option<&cur
     update(options, |values| values.handler_timeout_ms = Some(value));
 }
 
-/// Limit how many records of a partition may be in progress or finished, counting from its first unfinished record. If
-/// that record is stuck, the partition's delivery stops at this limit.
+/// Limit how far handlers may run ahead of a partition's first unfinished record, as a number of records that includes
+/// later ones that have finished. If that record is stuck, the partition's delivery stops at this limit.
 #[unsafe(no_mangle)]
 pub extern "C" fn cursus_run_options_set_max_pending(options: Option<&cursus_run_options_t>, value: usize) {
     update(options, |values| values.max_pending = Some(value));

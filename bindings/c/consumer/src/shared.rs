@@ -28,7 +28,7 @@ pub(crate) struct Shared {
     pub(crate) commit_callbacks: Arc<CommitCallbacks>,
     /// The descriptor that `cursus_consumer_event_fd` returns, created on the first call of that function.
     event: Arc<OnceLock<EventFd>>,
-    /// Signals `event` when a poll would make progress.
+    /// Makes the `event` descriptor readable when a poll would make progress, for example because records have arrived.
     wake_up: OnceLock<ForkGuard<WakeUp>>,
 }
 
@@ -151,7 +151,8 @@ impl Shared {
         };
         event.clear();
         wake_up.arm();
-        // Clearing may have erased the signal of a callback that was queued just before, so signal again.
+        // A commit callback or log message may have been queued just before `clear`, which erased its signal. If so,
+        // make the descriptor readable again.
         if !self.commit_callbacks.is_empty() || logging::current().is_some_and(|log| log.has_pending()) {
             event.signal();
         }

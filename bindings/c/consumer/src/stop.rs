@@ -42,7 +42,7 @@ pub(crate) struct StopSignal {
     /// The number of `request` calls in progress. `drop` waits for them, because the stop can make another thread free
     /// the consumer before they have returned.
     callers: AtomicUsize,
-    /// `None` only during the drop.
+    /// The background task that passes stop requests to the engine. `None` only while this struct is being dropped.
     task: Option<JoinHandle<()>>,
 }
 
@@ -50,7 +50,7 @@ impl StopSignal {
     pub(crate) fn new(client: &Arc<Client>) -> Result<Self> {
         let timeouts = Arc::new(Timeouts { requested: NOT_REQUESTED.into(), applied: NOT_REQUESTED.into() });
         let event = EventFd::new()?;
-        // The registration needs the runtime's context.
+        // Registering the descriptor with Tokio must happen inside the runtime, so do it in a future.
         let register = async { Receiver::from_owned_fd_unchecked(event.read.try_clone()?) };
         let receiver =
             block_until(register, Timeout::NEVER.deadline()).expect("there is no deadline").map_err(|error| {
