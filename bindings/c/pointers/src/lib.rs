@@ -182,7 +182,8 @@ impl<'a, T> Out<'a, T> {
 }
 
 impl<T> Out<'_, T> {
-    /// Writes the value if there is one and the pointer is valid. Returns true if there was a value.
+    /// Writes `value` to the output parameter, unless it is `None` or the pointer is null or misaligned. Returns true
+    /// if `value` is `Some`, even if it was not written.
     pub fn put_some(self, value: Option<T>) -> bool {
         let is_present = value.is_some();
         if let (Some(value), Ok(out)) = (value, self.required("")) {
@@ -204,7 +205,8 @@ pub trait Nullable {
     const NULL: Self;
 }
 
-/// Requires `Send`, because C may pass an owned object to another thread.
+/// An owned object that is returned to C, with `None` as NULL. `T` must be `Send`, because C may pass the object to
+/// another thread.
 impl<T: Send> Nullable for Option<Box<T>> {
     const NULL: Self = None;
 }
