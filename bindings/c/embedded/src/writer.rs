@@ -92,7 +92,8 @@ pub extern "C" fn cursus_embedded_writer_send(
 /// Add a group's offsets to the transaction: the next offset to read from each partition. Take `group`, `topic`,
 /// `member` and `generation` from a `cursus_group_metadata_t`.
 #[unsafe(no_mangle)]
-// The fields are passed separately, because this library does not depend on the consumer library's types.
+// The fields of `cursus_group_metadata_t` are separate arguments, because this library does not depend on the consumer
+// library's types.
 #[allow(clippy::too_many_arguments)]
 pub extern "C" fn cursus_embedded_writer_send_offsets(
     writer: Option<&cursus_embedded_writer_t>,
