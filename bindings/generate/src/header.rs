@@ -7,7 +7,7 @@ use cbindgen::{Builder, Config, DocumentationStyle, Language, Style};
 
 pub(crate) fn consumer(root: &Path) -> String {
     let about = "A consumer for the Cursus message broker, with consumer groups or manual partition assignment.";
-    // This is the order of the declarations in the header.
+    // The header declares the items of these source files in this order.
     let files = [
         "version",
         "settings",
@@ -99,7 +99,7 @@ fn to_idiomatic_c(mut header: String) -> String {
     // For an array of pointers, inlining the typedefs yields `const const T **`. Move the `const` to the pointer.
     let header = header.replace("const const char **", "const char *const *");
     let header = header.replace("const const cursus_consumer_t **", "cursus_consumer_t *const *");
-    // Parenthesize the negative macro, so that it cannot parse as a subtraction.
+    // Put the -1 of `CURSUS_WAIT_FOREVER` in parentheses, so that it cannot parse as a subtraction.
     let header = header.replace("_FOREVER -1", "_FOREVER (-1)");
     let header =
         SHARED.iter().fold(header, |header, name| header.replace(&format!("const {name} *"), &format!("{name} *")));

@@ -3,7 +3,7 @@
 //!
 //! `make generate` writes the files. This crate's test fails if one is out of date.
 #![forbid(unsafe_code)]
-// The program prints the names of the files that it changed.
+// Printing is intended: the program lists the files that it changed.
 #![allow(clippy::print_stdout)]
 
 mod c;
@@ -21,7 +21,7 @@ use std::{fs, io};
 /// The notice at the top of every generated file.
 const NOTICE: &str = "Generated from the core's tables by `make generate`. Do not edit.";
 
-/// Returns a file's contents, given the repository root.
+/// A function that returns the contents of one generated file, given the repository root.
 type Generator = fn(&Path) -> String;
 
 const FILES: [(&str, Generator); 20] = [
