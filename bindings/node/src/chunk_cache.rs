@@ -15,8 +15,8 @@ use slab::Slab;
 
 use crate::records::{self, MAX_CHUNK_BYTES, READ_AHEAD};
 
-/// A cached fetch response is evicted if none of its records is delivered while this many bytes of other records are,
-/// because its partition may have been paused or revoked.
+/// The number of bytes of records that are delivered between two sweeps of the cache. A sweep evicts each fetch
+/// response that was unused since the previous sweep, because its partition may have been paused or revoked.
 const SWEEP_BYTES: usize = 16 << 20;
 
 /// Identifies a cached record: its chunk's array index times [`READ_AHEAD`], plus the record's index in that chunk.
@@ -32,7 +32,8 @@ pub(crate) struct ChunkCache {
 
 struct CachedFrame {
     part: FramePart,
-    /// The number of leading records of `part` that this entry covers. Another entry covers the rest.
+    /// How many records from the start of `part` this entry covers. Any later ones were cached earlier, in an entry of
+    /// their own.
     len: usize,
     undelivered: usize,
     mean_record_bytes: usize,
@@ -116,7 +117,8 @@ impl ChunkCache {
         let len = part.len() - covered;
         let bytes = part.encoded(len - 1).as_ptr_range().end.addr() - part.encoded(0).as_ptr().addr();
         let mean_record_bytes = bytes / len;
-        // Aim for chunks of half of `MAX_CHUNK_BYTES`, because record sizes vary.
+        // Aim for only half of `MAX_CHUNK_BYTES`, so that a window of larger than average records still fits in a
+        // chunk.
         let window_len = (MAX_CHUNK_BYTES / 2 / mean_record_bytes).clamp(1, READ_AHEAD);
         let slots = vec![None; len.div_ceil(window_len)];
         let frame =
@@ -124,8 +126,8 @@ impl ChunkCache {
         self.frames.insert(address(record), frame);
     }
 
-    /// Evicts the fetch responses that have been unused for `SWEEP_BYTES`, and those of the partition of `current` that
-    /// were fetched under another assignment or seek.
+    /// Evicts the fetch responses of the partition of `current` that were fetched under another assignment or seek.
+    /// Once per `SWEEP_BYTES` of delivered records, also evicts those that were unused during that interval.
     fn evict(&mut self, current: &FramePart) {
         let sweep = self.bytes_since_sweep >= SWEEP_BYTES;
         self.bytes_since_sweep %= SWEEP_BYTES;

@@ -96,7 +96,7 @@ impl Consumer {
         enter(env, || Ok(self.client.consumer()?.settings().commit_mode().map(str::to_owned)))
     }
 
-    /// Throws if the consumer is closed, unless a graceful stop closed it.
+    /// Checks that an iteration may start: throws if the consumer is closing or closed, unless `stop` was called.
     #[napi]
     pub fn check_iterable(&self, env: &Env) -> napi::Result<()> {
         enter(env, || self.client.check_iterable())
@@ -125,7 +125,8 @@ impl Consumer {
         enter(env, || self.client.revoke_before_close(Timeout::from_milliseconds(timeout_ms)?))
     }
 
-    /// Closes the consumer. The poller that `closing` returns then delivers the remaining rebalance events.
+    /// Starts closing the consumer and returns a promise id. Afterwards, deliver the remaining rebalance events with
+    /// the poller that the method `closing` returns.
     #[napi]
     pub fn close(&self, env: &Env, timeout_ms: Option<f64>) -> napi::Result<f64> {
         self.spawn(env, |client| Ok(client.close(timeout(timeout_ms)?)?.map(Ok)))

@@ -86,7 +86,8 @@ where
     let (cancel, cancelled) = oneshot::channel();
     running().insert(promise, cancel);
     runtime.spawn(async move {
-        // `select` polls the future first, so even a `start` that is cancelled at once starts the consumer.
+        // `select` polls `future` before `cancelled`, so the operation always begins. For example, `Consumer.start`
+        // starts the consumer even if its signal aborts at once.
         let future = pin!(guard_async(future));
         let Either::Left((result, _)) = select(future, cancelled).await else { return };
         running().remove(&promise);

@@ -6,7 +6,7 @@
 
 // `pub` items are exported only to the TypeScript layer, through `native.d.cts`.
 #![allow(missing_docs, unreachable_pub)]
-// napi registers no exports in test builds.
+// napi registers no exports in test builds, so the exported items look unused there.
 #![cfg_attr(test, allow(dead_code))]
 // napi requires owned arguments.
 #![allow(clippy::needless_pass_by_value)]

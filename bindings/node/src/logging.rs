@@ -14,7 +14,8 @@ use crate::hooks::enter;
 #[napi]
 pub struct LogListener(Option<(ListenerGuard, Registration)>);
 
-/// The listeners of all worker threads, oldest first, as `(is_default, id)`. Each receives the lines of the whole process.
+/// The log listeners of all worker threads, oldest first, as `(is_default, id)`. A default listener stands in on a
+/// thread that has set no logger. Each listener receives the log messages of the whole process.
 fn listeners() -> MutexGuard<'static, Vec<(bool, u64)>> {
     static LISTENERS: Mutex<Vec<(bool, u64)>> = Mutex::new(Vec::new());
     LISTENERS.lock().unwrap_or_else(PoisonError::into_inner)

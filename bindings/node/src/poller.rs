@@ -22,8 +22,8 @@ use crate::value::OwnedValue;
 pub struct Poller {
     poller: CommonPoller,
     step: StepState,
-    /// When iterating record by record: the records from which the last chunk was copied to JavaScript, and how many of
-    /// them it contains.
+    /// When iterating record by record: the fetched records, starting with the first one in the chunk that was last
+    /// copied to JavaScript, and how many of them that chunk contains.
     last_chunk: Option<(FramePart, usize)>,
     lease: Rc<RefCell<Option<ChunkLease>>>,
 }
@@ -32,8 +32,8 @@ pub struct Poller {
 /// in the last chunk. Any other use of the consumer revokes it.
 struct ChunkLease {
     lease: Lease,
-    /// The indexes in the chunk of the records that `claim` returns next. The lease may cover further records, but
-    /// those are not in the chunk and are never claimed through it.
+    /// The positions in the last chunk of the records that `claim` has yet to return. `lease` may extend past the
+    /// chunk, but `claim` stops at the chunk's end.
     indexes: Range<usize>,
 }
 
@@ -70,7 +70,8 @@ impl Poller {
     /// `wait` to call `wait`, or `end` to finish.
     #[napi(catch_unwind, ts_return_type = "number | 'records' | 'rebalance' | 'wait' | 'end'")]
     pub fn next(&mut self, env: &Env) -> napi::Result<Either<u32, &'static str>> {
-        // Drop any unconsumed result first, so that a rebalance event in it is requeued for this step.
+        // If the previous result is a rebalance event that was never delivered, dropping it requeues it. Do that first,
+        // so that this step returns the event again.
         self.step.result = None;
         self.lease.take();
         let result = enter(env, || self.poller.step())?;
@@ -95,7 +96,7 @@ impl Poller {
     /// record by record, the chunk starts with the dequeued record and includes those likely to follow.
     #[napi(catch_unwind)]
     pub fn take<'env>(&mut self, env: &'env Env) -> napi::Result<Vec<BufferSlice<'env>>> {
-        // Get the driver first, to requeue the records if copying them fails.
+        // Get the driver before taking the records, because it is needed to requeue them if copying fails.
         let driver = enter(env, || self.poller.client().driver())?;
         match self.step.result.take() {
             Some(PollEvent::Batch(batch)) => records::buffers(env, &batch).inspect_err(|_| driver.requeue(&batch)),
@@ -131,13 +132,14 @@ impl Poller {
         Caller(self.poller.caller())
     }
 
-    /// Marks this operation as started from inside a listener that `outer` is running.
+    /// Marks this poll or iteration as started from inside a rebalance listener that `outer` is running, so that it
+    /// does not deadlock by waiting for that listener.
     #[napi]
     pub fn nest_in(&mut self, outer: &Caller) {
         self.poller.nest_in(outer.0.clone());
     }
 
-    /// Throws the error that a poll would get from inside the listener that this poller is running.
+    /// Throws the "not allowed inside a callback" error if this poller is running a rebalance listener.
     #[napi]
     pub fn reject_reentrant(&self, env: &Env) -> napi::Result<()> {
         enter(env, || self.poller.reject_reentrant())

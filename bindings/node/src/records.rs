@@ -47,7 +47,7 @@ const PART: usize = 32;
 const RECORD: usize = 32;
 const CONTROL: u32 = 1 << 31;
 
-/// A chunk under construction.
+/// A chunk under construction: records of one topic, to be passed to JavaScript as an index and a data buffer.
 #[derive(Default)]
 struct Chunk {
     index: Vec<u8>,
@@ -60,8 +60,8 @@ struct Chunk {
 }
 
 impl Chunk {
-    /// Appends up to `limit` records of `part`, starting at index `from`, and returns their number. Returns 0 if the
-    /// chunk is full or has another topic or wire version.
+    /// Appends up to `limit` records of `part`, starting at index `from`, and returns how many it appended. Returns 0
+    /// if the chunk is full or has another topic or wire version.
     fn add(&mut self, part: &FramePart, from: usize, limit: usize) -> usize {
         if self.topic.as_ref().is_some_and(|partition| {
             partition.topic != part.partition().topic || self.wire_version != part.wire_version()
@@ -74,7 +74,7 @@ impl Chunk {
         let mut i = from;
         self.records.reserve(RECORD * (end - from));
         let end_of = |i: usize| part.encoded(i).as_ptr_range().end.addr() - memory.as_ptr().addr();
-        // Everything before this position in the frame has been copied.
+        // The position in the fetch response up to which the records have been copied.
         let mut copied = end_of(from) - part.encoded(from).len();
         self.bytes.reserve((end_of(end - 1) - copied).min(MAX_CHUNK_BYTES));
         // `tail` is the number of encoded bytes after the previous record's value. They are adjacent to the bytes
@@ -156,7 +156,7 @@ fn into_buffer<'env>(env: &'env Env, bytes: &mut Vec<u8>) -> napi::Result<Buffer
 }
 
 thread_local! {
-    /// A chunk whose allocations are reused between calls.
+    /// An empty chunk that each conversion of records on this thread reuses, to avoid allocations.
     static SCRATCH: Cell<Chunk> = Cell::default();
 }
 
@@ -193,7 +193,7 @@ pub(crate) fn chunk<'env>(
     Ok((buffers.into(), count))
 }
 
-/// A reference to a record: its chunk's index buffer and its position in it.
+/// A reference to a record: the index buffer of its chunk, and the record's position in that chunk.
 #[napi(object, object_to_js = false)]
 pub struct RecordRef {
     pub index: Buffer,

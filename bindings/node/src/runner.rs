@@ -36,11 +36,11 @@ const FAIL: i32 = -5;
 
 #[napi]
 pub struct Runner {
-    /// `None` once the run is cancelled.
+    /// The engine's side of the run. `None` after `cancel`.
     runner: Option<CommonRunner>,
     caller: callbacks::Caller,
-    /// The identity of the rebalance listeners that were started last, used to detect calls from inside them. The run
-    /// continues while they execute, so it takes a new identity in `caller`.
+    /// The caller identity under which the latest rebalance listeners were started, used to detect calls from inside
+    /// them. The run continues meanwhile under a new identity in `caller`, so that its own steps are not rejected.
     listener: callbacks::Caller,
     step: StepState,
     jobs: Rc<RefCell<Jobs>>,
@@ -64,7 +64,8 @@ impl Jobs {
             _ => job.action(),
         };
         match action {
-            // A retry gets its own copy, because the failed attempt may have written to the record.
+            // A retry gets a new copy of the record, because the failed attempt may have modified the cached one's
+            // buffers.
             Action::Handle if self.has_batches || job.attempt() > 1 => HANDLE,
             Action::Handle => self.cache.deliver(&job.record()).map_or(LOAD, |location| location as i32),
             Action::Report => REPORT,
@@ -190,7 +191,8 @@ impl Runner {
         Caller(self.listener.clone())
     }
 
-    /// Marks this run as started from inside a listener that `outer` is running.
+    /// Marks this run as started from inside a rebalance listener that `outer` is running, so that it does not deadlock
+    /// by waiting for that listener.
     #[napi]
     pub fn nest_in(&mut self, outer: &Caller) {
         self.caller = outer.0.clone().nested();

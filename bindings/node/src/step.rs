@@ -25,7 +25,7 @@ pub(crate) struct StepState {
     pub(crate) result: Option<PollEvent>,
     /// The rebalance event whose listeners are running.
     event: Option<RebalanceEvent>,
-    /// Dropping this ends the current wait.
+    /// Dropping this sender resolves the promise that `wait` returned.
     waiting: Option<oneshot::Sender<()>>,
 }
 

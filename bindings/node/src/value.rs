@@ -185,7 +185,7 @@ fn statistics<'a>(rows: &[Statistic], measures: impl Iterator<Item = (&'static s
                 .iter()
                 .map(|(partition, measures)| (partition, statistics(PARTITION_STATISTICS, measures.values())))
                 .collect(),
-            // `Absent`, or a variant added to the non-exhaustive enum.
+            // The statistic has no value (`Measure::Absent`), or is of a kind that was added to the enum later.
             _ => OwnedValue::Undefined,
         };
         (Spelling::Camel.spell(name).into_owned(), value)
