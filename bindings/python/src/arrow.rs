@@ -24,7 +24,7 @@ use crate::detail_columns::DetailColumns;
 /// Whether the Arrow export copies keys and values, or refers to them in the fetch responses.
 #[derive(Clone, Copy)]
 pub(crate) enum ExportMode {
-    /// Copied into new buffers.
+    /// Keys and values are copied into new buffers.
     Copied,
     /// Exported without copying, as views into the fetch responses, which stay in memory while the views exist.
     Viewed,
@@ -160,7 +160,7 @@ impl Column {
     #[inline]
     fn push(&mut self, bytes: &[u8]) {
         self.bytes.extend_from_slice(bytes);
-        // `finish` checks for overflow.
+        // The cast may overflow. `finish` then fails, because it checks the total length.
         self.ends.push(self.bytes.len() as i32);
     }
 
@@ -179,7 +179,7 @@ impl Column {
 /// Copies offsets, keys and values in a single pass, because cache misses dominate the cost.
 fn copied(parts: &[FramePart], records: usize) -> Result<(Vec<i64>, ArrayRef, ArrayRef), ArrowError> {
     // Estimates the total size of the keys and values in a part (consecutive records of one fetch response), assuming
-    // that each of its records has as many other bytes as the first one.
+    // that each record has the same encoding overhead as the first one.
     let estimate = |part: &FramePart| {
         let (first, last, layout) = (part.encoded(0), part.encoded(part.len() - 1), part.layout(0));
         let overhead = first.len() - layout.key.len() - layout.value.len();

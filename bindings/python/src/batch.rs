@@ -154,7 +154,7 @@ impl Batch {
         start: Option<Bound<'_, PyAny>>,
         stop: Option<Bound<'_, PyAny>>,
     ) -> PyResult<usize> {
-        // A slice clamps arbitrarily large bounds, as `list.index` does.
+        // Convert `start` and `stop` through a Python `slice`, which clamps arbitrarily large bounds like `list.index`.
         let slice = value.py().get_type::<PySlice>().call1((start, stop))?.cast_into::<PySlice>()?;
         let range = slice.indices(self.batch.len().cast_signed())?;
         let range = range.start..range.stop;

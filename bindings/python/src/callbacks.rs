@@ -42,7 +42,7 @@ impl Callback {
     pub(crate) fn traverse(&self, visit: &PyVisit<'_>) -> Result<(), PyTraverseError> {
         match self.0.try_lock() {
             Ok(callback) => callback.as_ref().map_or(Ok(()), |callback| visit.call(callback)),
-            // Another thread holds the lock, so the callback is still reachable.
+            // Another thread is using this slot, so the callback is not garbage and need not be reported.
             Err(_) => Ok(()),
         }
     }

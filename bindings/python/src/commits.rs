@@ -137,7 +137,7 @@ impl PendingCommit {
         Ok(Self(ForkGuard::new(SharedFuture::spawn(outcome)?)))
     }
 
-    /// Prepares an asyncio wait for the commit that `begin` returns.
+    /// Calls `begin` to get a `PendingCommit`, and returns an `AsyncResult` through which asyncio awaits it.
     pub(crate) fn awaitable<P: Borrow<Self>>(
         py: Python<'_>,
         begin: impl FnOnce() -> Result<P>,

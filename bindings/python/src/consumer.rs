@@ -340,7 +340,8 @@ impl BaseConsumer {
             if self.entered.swap(true, Ordering::Relaxed) {
                 return Err(Error::new(ErrorKind::InvalidState, "the consumer is already in a `with` block"));
             }
-            // Without a subscription, the consumer waits for `subscribe` or `assign` inside the block.
+            // Do not start without a group and a subscription: the application may call `subscribe` or `assign` inside
+            // the block.
             let is_subscribed = self.client().group().is_some() && !consumer.subscription().is_empty();
             if is_subscribed { consumer.start_nowait() } else { Ok(()) }
         })

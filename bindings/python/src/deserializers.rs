@@ -51,7 +51,7 @@ impl DeserializersRef {
         self.0.is_none()
     }
 
-    /// Returns true if both refer to the same functions.
+    /// Returns true if `other` has the same key deserializer and the same value deserializer.
     pub(crate) fn is_same(&self, other: &Self) -> bool {
         let same = |part| match (self.get(part), other.get(part)) {
             (Some(here), Some(there)) => here.is(there),
@@ -93,7 +93,7 @@ impl DeserializersRef {
         }
     }
 
-    /// Reports the reference to the garbage collector.
+    /// Reports the `Deserializers` object, if any, to Python's garbage collector.
     pub(crate) fn traverse(&self, visit: &PyVisit<'_>) -> Result<(), PyTraverseError> {
         self.0.as_ref().map_or(Ok(()), |all| visit.call(all))
     }

@@ -41,8 +41,8 @@ impl CallGuard {
             ACTIVE_CALLS.fetch_add(1, Ordering::SeqCst);
             if SHUTTING_DOWN.load(Ordering::SeqCst) {
                 ACTIVE_CALLS.fetch_sub(1, Ordering::SeqCst);
-                // Delay the call. The process normally exits during this sleep. The sleep is finite because an exit
-                // handler may be waiting for this thread, and the call must then proceed.
+                // The interpreter is shutting down, so delay the call into Python. The process normally exits during
+                // this sleep. The sleep is finite because an exit handler may be waiting for this thread.
                 Python::attach(|py| py.detach(|| thread::sleep(SHUTDOWN_TIMEOUT)));
                 ACTIVE_CALLS.fetch_add(1, Ordering::SeqCst);
             }
@@ -117,7 +117,7 @@ pub(crate) fn prepare() {
 #[pyfunction]
 #[pyo3(name = "_shutdown")]
 pub(crate) fn shutdown(py: Python<'_>) {
-    // Later exit handlers on this thread may still call into Python.
+    // Keep this thread's `DEPTH` above 0, so that later exit handlers can call into Python without being delayed.
     DEPTH.set(DEPTH.get() + 1);
     SHUTTING_DOWN.store(true, Ordering::SeqCst);
     if PROCESS.load(Ordering::Relaxed) != fork::process_id() {

@@ -28,7 +28,8 @@ pub(crate) struct Records {
 }
 
 impl Records {
-    /// Polls one record, waiting if necessary, and leases the following ones so that they need no poll.
+    /// Polls one record, waiting if necessary. Also takes a lease on the buffered records after it, which lets
+    /// `__next__` return those without a poll.
     #[inline(never)]
     fn step<'py>(&self, py: Python<'py>) -> PyResult<Option<Bound<'py, Record>>> {
         // Free the previous fetch response before a possibly long wait.
@@ -56,7 +57,8 @@ impl Records {
         slf
     }
 
-    /// Callbacks often refer to the iterator that runs them. The consumer's `__clear__` breaks that cycle.
+    /// Reports the consumer to the garbage collector, because its rebalance callbacks often refer back to this
+    /// iterator. The consumer's `__clear__` breaks that cycle.
     fn __traverse__(&self, visit: PyVisit<'_>) -> Result<(), PyTraverseError> {
         visit.call(&self.consumer)
     }
@@ -94,7 +96,8 @@ impl Batches {
         slf
     }
 
-    /// Callbacks often refer to the iterator that runs them. The consumer's `__clear__` breaks that cycle.
+    /// Reports the consumer to the garbage collector, because its rebalance callbacks often refer back to this
+    /// iterator. The consumer's `__clear__` breaks that cycle.
     fn __traverse__(&self, visit: PyVisit<'_>) -> Result<(), PyTraverseError> {
         visit.call(&self.consumer)
     }

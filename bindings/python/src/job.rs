@@ -31,12 +31,13 @@ pub(crate) struct LoopBudget {
 
 impl LoopBudget {
     fn must_yield(self: &Arc<Self>, job: u64) -> bool {
-        // If another job has run in between, this job's handler was suspended.
+        // If another job has run since this one's last check, this job's handler has yielded to the event loop, so
+        // start a new time slice.
         if self.last_job.load(Relaxed) != job {
             self.last_job.store(job, Relaxed);
             self.slice.reset();
         }
-        // The run and each live job hold one reference.
+        // Divide the slice among the live jobs. Each holds one reference to this budget, and the run holds one more.
         let must_yield = self.slice.is_exhausted(Arc::strong_count(self) - 1);
         if must_yield {
             self.slice.reset();
@@ -48,9 +49,9 @@ impl LoopBudget {
 enum Item {
     Record(Record),
     Batch(Batch),
-    /// A record of the lease that `Active::lease` already shares with Python.
+    /// A record at an index of the lease (a range of buffered records) that `Active::lease` already holds.
     Leased(Py<SharedLease>, usize),
-    /// The first record of a lease that has no Python object yet.
+    /// A record at an index of a new lease, which has yet to be wrapped in a `SharedLease` Python object.
     NewLease(Box<driver::Lease>, usize),
 }
 
@@ -59,7 +60,7 @@ struct Active {
     /// True if the iterator has returned an item whose outcome is not reported yet.
     in_call: bool,
     budget: Option<Arc<LoopBudget>>,
-    /// The run of buffered records that the current record was claimed from, if any.
+    /// The lease (a range of buffered records) that contains the current record, if any.
     lease: Option<Py<SharedLease>>,
 }
 
@@ -85,7 +86,8 @@ impl Active {
         self.job.finish(succeeded);
     }
 
-    /// Returns true if the handler is to be called now.
+    /// Reports the previous handler call as successful, if one is unreported, and moves to the job's next
+    /// action. Returns true if that is a handler call and the task need not yield to the event loop first.
     fn advance(&mut self) -> bool {
         if self.in_call {
             self.finish(true);
@@ -103,7 +105,8 @@ impl Active {
 
 enum State {
     Active(Box<Active>),
-    /// The job has ended. A thread or task that its handler started may still ask for the attempt and the cancellation.
+    /// The job has ended. These values are kept, because a thread or task that its handler started may still
+    /// read them through `handler_context()`.
     Released {
         attempt: u32,
         cancelled: bool,
@@ -195,7 +198,8 @@ impl Job {
         self.item_if(py, Active::advance)
     }
 
-    /// The next action: yield to the event loop, call `on_failure`, record the run's failure, or exit.
+    /// Why the iteration ended, and so what to do next: `yield` to the event loop, `report` the failure to
+    /// `on_failure`, `fail` the run, or `exit` the job.
     #[getter]
     fn action(&self, py: Python<'_>) -> PyResult<&'static str> {
         Ok(match self.with_active(py, |active| Some(active.job.action()))? {
@@ -242,7 +246,7 @@ impl Job {
         Ok(self.cancelled())
     }
 
-    /// Report the outcome of the current call or action.
+    /// Report whether the current handler or `on_failure` call succeeded, or complete the `fail` action.
     fn finish(&self, py: Python<'_>, succeeded: bool) -> PyResult<()> {
         let finish = |active: &mut Active| {
             active.finish(succeeded);

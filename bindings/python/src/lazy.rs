@@ -1,7 +1,7 @@
 //! `Lazy`: a Python object that is created on first access and then cached.
 #![allow(unsafe_code)]
 
-// With the GIL, the cache needs none of `OnceLock`'s atomic operations, which a record loop would pay for every record.
+// With the GIL, a plain `OnceCell` suffices. It avoids the atomic operations of `OnceLock` on every record.
 #[cfg(not(Py_GIL_DISABLED))]
 use std::cell::OnceCell;
 #[cfg(Py_GIL_DISABLED)]

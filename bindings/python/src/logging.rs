@@ -33,8 +33,8 @@ pub(crate) fn start(py: Python<'_>) -> PyResult<()> {
         return Ok(());
     }
     let (sender, lines) = sync_channel(MAX_QUEUED);
-    // A forked child inherits the listener but not the receiving thread, so the guard makes the child drop its
-    // messages.
+    // A forked child inherits the log listener but not the thread that empties the channel. `ForkGuard` makes the
+    // listener discard messages there.
     let sender = ForkGuard::new(sender);
     let enqueue = move |line| {
         if let Ok(sender) = sender.get() {
@@ -44,7 +44,7 @@ pub(crate) fn start(py: Python<'_>) -> PyResult<()> {
     // If no thread can be spawned, continue without logging.
     let worker = thread::Builder::new().name("cursus-logs".to_owned()).spawn(|| forward(lines));
     let Ok(worker) = worker else { return Ok(()) };
-    // Stay attached to the interpreter, so that no other Python thread can fork during registration.
+    // Keep the GIL while registering the listener, so that no other Python thread can fork in the meantime.
     let listening = enter(py, || listen("debug", enqueue))?;
     let before = FORWARDER.lock().unwrap_or_else(PoisonError::into_inner).replace(ForkGuard::new((listening, worker)));
     drop(before);
@@ -72,7 +72,7 @@ fn emit(py: Python<'_>, line: &LogMessage) -> PyResult<()> {
     if !line.is_shown_by_default() && !modules.contains("logging")? {
         return Ok(());
     }
-    // This waits if another thread is still importing the module.
+    // Import `logging` even if it is in `sys.modules`: the import waits if another thread is still initializing it.
     let logging = py.import("logging")?;
     let level = match line.level {
         "error" => 40,

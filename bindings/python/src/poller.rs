@@ -107,9 +107,9 @@ impl Poller {
         }
     }
 
-    /// Mark this operation as started from inside a callback that `outer` is running.
+    /// Mark this operation as started from inside a rebalance callback that the poller `outer` is running.
     fn nest_in(&self, outer: &Bound<'_, Self>) {
-        // Take one lock at a time, because two pollers may be nested in each other.
+        // Release `outer`'s lock before taking this poller's, so that two pollers nested in each other cannot deadlock.
         let outer = match &outer.get().operation {
             Operation::Poll(poller) => lock(poller).caller(),
             Operation::Run { caller, .. } => lock(caller).clone(),

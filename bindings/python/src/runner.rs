@@ -92,7 +92,7 @@ impl Runner {
         loop {
             match enter(py, || self.runner.step(&Caller::this_thread()))? {
                 Step::Done(RunEvent::Start(job)) => return Ok(Some(self.job(job, None))),
-                // A thread cannot be interrupted, so there is nothing to do. The handler can check
+                // A cancelled job needs no action here, because a thread cannot be interrupted. Its handler can check
                 // `handler_context().cancelled`.
                 Step::Done(RunEvent::Cancel(_)) => {}
                 Step::Done(RunEvent::End) => return Ok(None),

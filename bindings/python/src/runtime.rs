@@ -30,7 +30,7 @@ thread_local! {
     static HANDLES_SIGNALS: Cell<Option<(u32, bool)>> = const { Cell::new(None) };
 }
 
-/// Caches the interpreter functions above when the module is imported.
+/// Looks up and caches `_signal.signal` and `sys.is_finalizing`. Called when the module is imported.
 pub(crate) fn prepare(py: Python<'_>) -> PyResult<()> {
     // The values are already set if the module is imported a second time.
     let _ = SET_HANDLER.set(py, py.import("_signal")?.getattr("signal")?.unbind());

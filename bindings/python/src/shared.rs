@@ -112,7 +112,7 @@ impl Shared {
             }
             Rebalance::Revoked(partitions) => (self.on_revoked.get(py), partitions),
             Rebalance::Assigned(partitions) => (self.on_assigned.get(py), partitions),
-            // `Rebalance` is non-exhaustive.
+            // Ignore any kind of event that is added to the non-exhaustive `Rebalance` enum later.
             _ => return Ok(None),
         };
         Ok(callback.map(|callback| (callback, partitions.as_slice())))

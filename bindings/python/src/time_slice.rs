@@ -6,23 +6,24 @@ use std::time::Instant;
 
 const SLICE_MICROS: u64 = 2000;
 
-/// Reading the clock is a large part of an empty loop's cost. If two readings are less than this apart, the next
-/// [`SKIPPED_READINGS`] are skipped.
+/// If two readings of the clock are less than this many microseconds apart, the next [`SKIPPED_READINGS`]
+/// are skipped, because they would be a large part of such a fast loop's cost.
 const FAST_LOOP_MICROS: u64 = 20;
 const SKIPPED_READINGS: u64 = 15;
 
-/// The time since a task last yielded. Races between threads only move a yield, so the fields are not synchronized.
+/// Measures how long a task has run since it last yielded to the event loop. The fields are not updated
+/// together, because a race between threads only makes a yield early or late.
 #[derive(Default)]
 pub(crate) struct TimeSlice {
-    /// 0 after a reset.
+    /// When the time slice started, in microseconds since the first clock reading. 0 if it has not started.
     started: AtomicU64,
     last_reading: AtomicU64,
     skip: AtomicU64,
 }
 
 impl TimeSlice {
-    /// Returns true if the task has used its share of a slice that is divided among `tasks`. The first call after a
-    /// reset starts the slice and returns false.
+    /// Returns true if the task must yield, because it has run for `SLICE_MICROS` divided by the number of
+    /// `tasks`. The first call after a reset starts the slice and returns false.
     #[inline]
     pub(crate) fn is_exhausted(&self, tasks: usize) -> bool {
         let Some(skip) = self.skip.load(Relaxed).checked_sub(1) else { return self.read_clock(tasks) };
