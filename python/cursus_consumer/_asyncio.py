@@ -113,7 +113,7 @@ class AsyncConsumer(BaseConsumer[K, V]):
 
     @property
     def _failures(self) -> list[Exception]:
-        """Errors of callbacks whose call was cancelled or timed out. The next call raises them."""
+        """Errors of rebalance callbacks that no call has raised yet, for example because their poll had timed out."""
         try:
             return self._late_errors
         except AttributeError:
@@ -136,7 +136,8 @@ class AsyncConsumer(BaseConsumer[K, V]):
         # None means that a rebalance callback outlasted the timeout. A poll with timeout 0 gives an empty batch.
         return await self.poll(0, max_records=max_records) if batch is None else batch
 
-    # Mapping keys are invariant, so the result of `next_offsets` needs its own overload.
+    # The key type of `Mapping` is invariant, so type checkers reject the result of `Batch.next_offsets` for
+    # `Mapping[TopicPartition | int, int]`. The second overload accepts it.
     @overload
     async def commit(
         self,
@@ -263,14 +264,14 @@ class AsyncConsumer(BaseConsumer[K, V]):
         *,
         closing: bool = False,
     ) -> _T | None:
-        """Advance a poll until it has a result. Nothing is awaited after that, so cancellation loses no records."""
+        """Advance a poll and return its result without a further await, so that a cancellation loses no records."""
         if isinstance(step, (AsyncResult, EllipsisType)):
             outer = context.poller if (context := _current_callback.get()) else None
             if outer is not None:
                 poller.nest_in(outer)
             if (outer is not None or _requeue_orphaned_events()) and step is not ...:
-                # Do not wait yet. The wait would never end if it is for the rebalance callback that made this call, or
-                # for one whose event loop was closed.
+                # Step again instead of waiting, because `step` may be a wait for a rebalance callback that cannot
+                # finish: the one that made this call, or one whose event loop was closed.
                 step = poller.next()
         while True:
             if isinstance(step, AsyncResult):
@@ -311,7 +312,7 @@ class AsyncConsumer(BaseConsumer[K, V]):
         return True
 
     async def _callback_task(self, event: RebalanceEvent, context: _CallbackContext) -> None:
-        """Run a callback. This is its own task, so the context variable affects only calls made by the callback."""
+        """Run a rebalance callback in its own task, so that only the callback's calls see `_current_callback`."""
         _current_callback.set(context)
         try:
             await self._run_callback(event)
@@ -324,11 +325,12 @@ class AsyncConsumer(BaseConsumer[K, V]):
             event.requeue()
             raise
         finally:
-            # Background tasks that the callback started no longer count as reentrant.
+            # The callback has ended, so let tasks that it started poll without being rejected as inside a callback.
             context.poller = None
             event.done()
         if context.abandoned and getattr(self, "_close_returned", False):
-            # `close` has returned, so the application makes no further call that would run the remaining callbacks.
+            # `close` timed out and returned while this callback ran, so no call of the application will run the
+            # remaining rebalance callbacks. Close again in the background to run them.
             closing = asyncio.create_task(self.close(None))
             _closing.add(closing)
             closing.add_done_callback(_closing.discard)
@@ -341,12 +343,13 @@ class AsyncConsumer(BaseConsumer[K, V]):
             else:
                 finish(result)
         except (StopIteration, StopAsyncIteration) as error:
-            # Convert the exception as PEP 479 does, because it would end the application's loop silently.
+            # Raise `RuntimeError` instead, as PEP 479 does for generators. The original exception could silently end
+            # the application's loop over the records.
             raise RuntimeError(f"a rebalance callback raised {type(error).__name__}") from error
 
 
 def _requeue_orphaned_events() -> bool:
-    """Requeue the events of callbacks whose event loop was closed. Returns True if there were any."""
+    """Requeue the rebalance events whose callback's event loop was closed. Return True if there were any."""
     dead = [task for task in list(_callbacks) if task.get_loop().is_closed()]
     for task in dead:
         # Another thread may have requeued the rebalance event already.
@@ -382,7 +385,8 @@ class _RunEvents:
             elif isinstance(step, RebalanceEvent):
                 self._context = _CallbackContext(self._poller)
                 self._callback = self._consumer._start_callback(step, self._context)
-                # Use a new poller. A call on the old one would be rejected as coming from inside the callback.
+                # Continue the run with a new poller. The old one identifies the running callback, so its next step
+                # would be rejected as a call from inside that callback.
                 self._poller = self._consumer._async_calls.run(self._runner)
             elif step is None and self._callback and not self._callback.done():
                 await asyncio.wait([self._callback])
@@ -408,7 +412,7 @@ class _Iterator(Generic[_T]):
         return self
 
     async def __anext__(self) -> _T:
-        # Unlike a native awaitable, a coroutine returns its result without raising StopIteration.
+        # This is a coroutine instead of a native awaitable, which would have to raise StopIteration for every result.
         if (record := next(self._leased, None)) is not None:
             return record
         self._leased = _NO_LEASE

@@ -18,7 +18,7 @@ if TYPE_CHECKING:
     K = TypeVar("K", default=bytes)
     V = TypeVar("V", default=bytes)
 else:
-    # Defaults matter only to type checkers, so avoid a runtime dependency on typing_extensions.
+    # A TypeVar's default matters only to type checkers, so omit it at run time, where it needs typing_extensions.
     from typing import TypeVar
 
     K, V = TypeVar("K"), TypeVar("V")

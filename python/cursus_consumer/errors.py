@@ -82,7 +82,7 @@ class InvalidSettingError(CursusError, ValueError):
 
 
 class InvalidArgumentError(CursusError, ValueError):
-    """An argument is invalid, such as a negative timeout, another consumer's batch or an offset past the position."""
+    """An argument is invalid, such as a negative timeout, another consumer's batch, or a commit of unread offsets."""
 
     code = "ERR_INVALID_ARGUMENT"
     number = 2
@@ -180,7 +180,7 @@ class UnknownTopicError(CursusError):
 
 
 class GroupTopicMismatchError(CursusError):
-    """The group has other topics or another protocol than this consumer, or is required to exist and does not."""
+    """The group's topics or protocol differ from this consumer's, or `require_existing_group` found no such group."""
 
     code = "ERR_GROUP_TOPIC_MISMATCH"
     number = 11

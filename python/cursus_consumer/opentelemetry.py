@@ -36,7 +36,7 @@ def _attributes(labels: Mapping[str, str]) -> dict[str, str | int]:
 
 
 class _Instruments:
-    """The instruments shared by all consumers of a meter provider, which ignores duplicate instrument names."""
+    """The instruments of one meter provider. Consumers share them, because a provider ignores a duplicate name."""
 
     def __init__(self, meter: Meter, families: list[MetricFamily], is_global: bool) -> None:
         self.consumers = ConsumerSet()

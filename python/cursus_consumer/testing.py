@@ -71,7 +71,7 @@ class SubscriptionMember:
     epoch: int
     """The epoch of the last target assignment that the member has reached."""
     state: str
-    """`Stable`, `UnrevokedPartitions` or `UnreleasedPartitions`."""
+    """`Stable`, `UnrevokedPartitions` (it must release partitions) or `UnreleasedPartitions` (others must)."""
     assigned: dict[str, list[int]]
     """The member's current partitions, by topic."""
     pending_revocation: dict[str, list[int]]
@@ -99,7 +99,7 @@ class Request:
     """A request that a broker received."""
 
     broker: int
-    """The broker that received it."""
+    """The index of the broker that received the request."""
     connection: int
     """The id of the connection, which is unique within the cluster."""
     command: str

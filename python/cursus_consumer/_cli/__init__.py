@@ -46,7 +46,7 @@ def main() -> int:
     if isinstance(sys.stdout, TextIOWrapper):
         # Escape characters that the terminal's encoding cannot represent.
         sys.stdout.reconfigure(errors="backslashreplace")
-    # Exit cleanly on SIGTERM, so that the printed records are committed.
+    # Turn SIGTERM into SystemExit, so that the consumer closes normally and the printed records are committed.
     signal.signal(signal.SIGTERM, lambda *_: sys.exit(128 + signal.SIGTERM))
     try:
         run(args)
@@ -55,7 +55,7 @@ def main() -> int:
     except KeyboardInterrupt:
         return 128 + signal.SIGINT
     except BrokenPipeError:
-        # The reader, such as `head`, has exited. Redirect the output, or Python would report the error again at exit.
+        # The reader, such as `head`, has exited. Send stdout to /dev/null, or Python's flush at exit would fail too.
         os.dup2(os.open(os.devnull, os.O_WRONLY), sys.stdout.fileno())
         # For --check, status 0 means that the check passed, so do not return it if the output was cut off.
         return 128 + signal.SIGPIPE if args.check else 0

@@ -63,7 +63,7 @@ def partition_ranges(text: str) -> list[range]:
 
 
 def seconds(text: str) -> float:
-    """Parse a positive duration."""
+    """Parse a positive number of seconds."""
     if not 0 < float(text) <= MAX_SECONDS:
         raise ArgumentTypeError(f"{text} is out of range: use more than 0 and at most {MAX_SECONDS} seconds")
     return float(text)
@@ -134,7 +134,7 @@ def build_parser() -> ArgumentParser:
     action("--list-groups", action="store_true", help="list the groups, or those that read TOPIC")
     action("--lag", action="store_true", help="print the lag of --group per partition, without joining the group")
     action("--check", action="store_true", help="test each step of connecting to the brokers, without joining a group")
-    action("--replay", metavar="NEW_GROUP", help="create a group at --from, or at --group's committed offsets")
+    action("--replay", metavar="NEW_GROUP", help="create NEW_GROUP, starting at --from or at --group's offsets")
 
     # For backward compatibility, accept these abbreviations of --count and --lag. argparse would reject them as
     # ambiguous, because they also match --check and --list-topics.
@@ -207,7 +207,7 @@ def read_names(args: Arguments) -> None:
         if explicit and name in args.overrides:
             raise ValueError(f"{name} is given twice: by --set, and as {explicit}")
     if args.overrides.get("commit_mode", "").strip().lower() not in ("", "manual"):
-        raise ValueError("commit_mode can only be manual here: the command commits each batch after printing it")
+        raise ValueError("commit_mode can only be manual: this command commits each batch after printing it")
     args.topic = args.overrides.pop("topic", args.topic)
     args.group = args.overrides.pop("group_id", args.group)
 
@@ -229,7 +229,7 @@ def read_start(args: Arguments) -> None:
 
 
 def check_combination(args: Arguments) -> None:
-    """Reject missing options, and options that the action would ignore."""
+    """Reject a command line that lacks a required option, or has one that the selected action would ignore."""
     inspects = args.check or args.list_topics or args.list_groups
     replays = args.replay is not None
     consumes = not (inspects or replays or args.lag)
@@ -244,8 +244,8 @@ def check_combination(args: Arguments) -> None:
         (args.count is not None and args.count < 1, "--count must be 1 or more"),
         (
             joins and args.start not in ("", "earliest", "latest"),
-            "with --group, --from must be beginning or end: it applies only if no offset is committed. "
-            "--replay creates a group at any offset",
+            "with --group, --from must be beginning or end: it applies only to partitions without a committed offset. "
+            "To start at another offset, create a new group with --replay",
         ),
         (joins and args.partitions, "a group assigns its own partitions: leave out --partition or --group"),
         (args.replay == "", "--replay requires a name for the new group"),
@@ -255,7 +255,7 @@ def check_combination(args: Arguments) -> None:
         (args.interval and not (args.lag and args.watch), "--interval requires --lag --watch"),
         (
             (inspects or replays) and (args.follow or args.count),
-            "--follow, --watch and --count apply only to records and --lag",
+            "--follow, --watch and --count apply only to printing records and to --lag",
         ),
         (inspects and (args.start or args.partitions), "--from and --partition do not apply to --check or listings"),
         (inspects and args.group and not args.check, "--group does not apply to listings: use --lag"),

@@ -6,7 +6,7 @@ from cursus_consumer._cli.output import CommandError, table
 
 
 def run(args: Arguments) -> None:
-    """Print one row per step, and fail with the name of the first step that failed."""
+    """Run the connection check and print one row per step. Raise an error that names the first failed step."""
     topic = settings(args, args.group).get("topic")
     results = open_admin(args, args.group).check(topic)
     rows: list[tuple[str | None, ...]] = [("ok" if passed else "FAILED", *rest) for passed, *rest in results]

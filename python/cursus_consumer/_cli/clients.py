@@ -15,13 +15,14 @@ GROUP_SETTINGS = ("group_id", "group_template", "group_protocol", "require_exist
 def settings(args: Arguments, group: str) -> dict[str, Any]:
     """Merge the settings. The command line overrides the environment, which overrides the file."""
     found: dict[str, Any] = {"auto_offset_reset": "earliest", **load_settings(args.settings)}
-    # The command commits each batch after printing it.
+    # Turn off automatic commits, because the command itself commits each batch after printing it.
     found |= {"enable_auto_commit": False, "commit_mode": None}
     if args.start in ("earliest", "latest"):
         found["auto_offset_reset"] = args.start
     found |= {name: _read_setting(name, value) for name, value in args.overrides.items()}
     if not group:
-        # Joining an application's group by accident would take records from it. Only the command line can name a group.
+        # Ignore a group that the settings file or the environment names: joining an application's group by accident
+        # would take records from it.
         found = {name: value for name, value in found.items() if name not in GROUP_SETTINGS}
     explicit = {"topic": args.topic, "brokers": args.brokers, "group_id": group}
     return found | {name: value for name, value in explicit.items() if value}

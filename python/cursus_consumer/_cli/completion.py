@@ -35,7 +35,7 @@ class Completion:
         self.remaining()
 
     def remaining(self) -> int:
-        """Return the number of offsets left in the current assignment."""
+        """Return how many offsets the assigned partitions still have to advance to reach their recorded ends."""
         assigned = set(self.consumer.assignment())
         if assigned != self.assigned:
             if added := assigned - self.ends.keys():
@@ -67,8 +67,9 @@ class Completion:
         except (InvalidStateError, UnsupportedError):
             member = None
         if member is None or member.ownership is None:
-            # The group is not cooperative. An eager group calls `on_assigned` even for an empty assignment. A
-            # subscription group does not, and does not support `describe_group`, so wait for the timeout.
+            # The group is not cooperative. In an eager (classic or multi-topic) group, `on_assigned` shows that the
+            # assignment has arrived, even if it is empty. A subscription group reports no empty assignment and does not
+            # support `describe_group`, so a member without partitions can only wait for `--timeout`.
             return self.was_assigned or self._has_timed_out()
         if time.monotonic() < self.next_description:
             return False

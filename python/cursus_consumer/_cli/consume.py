@@ -33,7 +33,7 @@ def explain_ignored_start(args: Arguments) -> None:
     with suppress(BrokerResponseError):
         if any(admin.committed(group, args.topic)):
             report(f"group {group} resumes at its committed offsets: --from applies only to partitions without one.")
-            report("Brokers cannot rewind a group. Leave out --group, or create one with the same connection options:")
+            report("Brokers cannot rewind a group. Leave out --group, or run this with the same connection options:")
             report(f"  cursus-consumer {shlex.quote(args.topic)} --replay NEW_GROUP --from {args.start}")
 
 

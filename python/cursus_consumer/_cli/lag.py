@@ -26,7 +26,7 @@ class Snapshot:
 
     @property
     def total(self) -> int:
-        """The lag of all partitions."""
+        """The sum of the partitions' lags. An unknown lag counts as 0."""
         return sum(found.lag or 0 for found in self.partitions.values())
 
 
@@ -58,7 +58,7 @@ def measure(admin: Admin, args: Arguments) -> Snapshot:
 
 
 def show(current: Snapshot, previous: Snapshot | None, args: Arguments) -> None:
-    """Print one table. On a terminal, a live table replaces the previous one."""
+    """Print one lag table. With `--watch` and text output on a terminal, it replaces the previous table."""
     columns = ("partition", "committed", "lag", "member")
     rows = [(partition, found.committed, found.lag, found.member) for partition, found in current.partitions.items()]
     if args.format == "json":

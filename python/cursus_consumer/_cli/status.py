@@ -7,7 +7,7 @@ from cursus_consumer import Consumer
 from cursus_consumer._cli.output import ERASE_LINE, report
 
 OUTAGE_SECONDS = 2.0
-"""The seconds for which a failure must last to be reported. Shorter ones, such as a reconnect, are not."""
+"""How many seconds a failure must last to be reported as an outage, so that a quick reconnect is not."""
 
 
 class Outage:

@@ -23,7 +23,7 @@ CANCELLATION_TIMEOUT = 1.0
 
 CallScope = Callable[[Any], AbstractContextManager[None]]
 call_scopes: "WeakKeyDictionary[BaseConsumer[Any, Any], CallScope]" = WeakKeyDictionary()
-"""For each traced consumer, a function from a record or batch to the context manager around its handler call."""
+"""For each consumer with tracing, a function that creates the context manager (the span) for one handler call."""
 
 # The iterators that do their work only when consumed, so that a handler must not return one. Other iterators are
 # allowed: `lambda record: cursor.execute(…)` returns one after doing its work.
@@ -149,7 +149,7 @@ class BaseRun:
             self.fail(job, error)
 
     def interrupt(self, job: Job, error: BaseException) -> None:
-        """Store an error for `run` to raise, without retrying the handler, after `job.release()`."""
+        """Store an error, such as `SystemExit`, for `run` to raise once `job.release()` has ended the run."""
         if self._interrupt is None and not job.cancelled:
             self._interrupt = TypeError(*error.args) if isinstance(error, DeferredWork) else error
 
@@ -171,5 +171,5 @@ class BaseRun:
 def cause_of(job: Job, error: Exception | None) -> Exception:
     """Return why the job's current record or batch failed: a timeout, or else `error`, the handler's last exception."""
     cause = job.timeout_error or error
-    assert cause is not None, "an attempt fails by raising or by timing out"
+    assert cause is not None, "a failed handler call must have raised an exception or timed out"
     return cause

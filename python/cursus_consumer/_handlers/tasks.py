@@ -98,7 +98,7 @@ async def _complete(result: object) -> None:
     """Await a function's result, and any awaitable that this returns in turn."""
     while isawaitable(result):
         awaited, result = result, await result
-        # Awaiting some database connections and cursors returns the same object, which would loop forever.
+        # Some database connections and cursors return themselves when awaited. Stop there, or this loop never ends.
         if result is awaited:
             return
     reject_deferred(result)

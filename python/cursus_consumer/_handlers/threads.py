@@ -35,7 +35,8 @@ class ThreadRun(BaseRun):
                         workers[-1].start()
                     queue.put(job)
         finally:
-            # Do not wait for handler calls that are already cancelled, because the engine has waited for those.
+            # Below, wait only for the handler calls that `abort` cancels. The engine has already waited for calls that
+            # were cancelled earlier.
             awaited = [worker for worker in workers if worker.is_alive() and not worker.is_cancelled()]
             self.runner.abort()
             for _ in workers:
