@@ -20,7 +20,7 @@ export interface BrokerFailure {
 export interface CursusErrorOptions {
   /** The broker's error response, if one caused this error. */
   readonly broker?: BrokerFailure | undefined
-  /** The underlying cause. `broker` takes precedence if both are set. */
+  /** The error's `cause`. Ignored if `broker` is set, which then becomes the cause. */
   readonly cause?: unknown
 }
 
@@ -43,7 +43,7 @@ export class CursusError extends Error {
   constructor(message?: string, options: CursusErrorOptions = {}) {
     const cause = options.broker ?? options.cause
     super(message, cause === undefined ? undefined : { cause })
-    // Not enumerable, because the same value is already printed as `cause`.
+    // `broker` is not enumerable, because Node already prints the same value as `cause`.
     Object.defineProperty(this, 'broker', { value: options.broker, enumerable: false })
     // Make `name` a writable own property, because test runners and loggers copy own properties, and some assign it.
     Object.defineProperty(this, 'name', { value: this.name, writable: true, configurable: true })
@@ -76,7 +76,7 @@ export class InvalidSettingError extends CursusError {
   override readonly code = 'ERR_INVALID_SETTING'
 }
 
-/** An argument is invalid, such as a negative timeout, another consumer's batch or an offset past the position. */
+/** An argument is invalid, such as a negative timeout, another consumer's batch, or a commit of unread offsets. */
 export class InvalidArgumentError extends CursusError {
   /** @internal */
   static override readonly traits: Traits = { number: 2 }

@@ -85,7 +85,7 @@ export interface ConsumerEvents {
   state: [state: State]
 }
 
-/** An event listener. Except for `state`, its return value is awaited. */
+/** An event listener. Its return value is awaited, unless it listens for the `state` event. */
 export type ConsumerListener<E extends keyof ConsumerEvents> = (...args: ConsumerEvents[E]) => unknown
 
 /** A record, a batch or an array of records, with any deserializers. */

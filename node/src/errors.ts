@@ -95,7 +95,7 @@ export class UnknownTopicError extends CursusError {
   override readonly code = 'ERR_UNKNOWN_TOPIC'
 }
 
-/** The group has other topics or another protocol, or it must exist and does not. */
+/** The group's topics or protocol differ from this consumer's, or `requireExistingGroup` found no such group. */
 export class GroupTopicMismatchError extends CursusError {
   /** @internal */
   static override readonly traits: Traits = { number: 11, fatal: true }
@@ -123,7 +123,7 @@ export class RecordTooLargeError extends CursusError {
   override readonly code = 'ERR_RECORD_TOO_LARGE'
 }
 
-/** The broker returned an error that has no more specific class, or rejected a query. */
+/** The broker returned an error that no other error class covers, or rejected a lookup such as `committed`. */
 export class BrokerResponseError extends CursusError {
   /** @internal */
   static override readonly traits: Traits = { number: 15 }
@@ -200,7 +200,7 @@ export interface HandlerFailedErrorOptions extends CursusErrorOptions {
   readonly record?: Record<unknown, unknown> | undefined
   /** The failed batch. */
   readonly batch?: Batch<unknown, unknown> | undefined
-  /** The number of handler calls. */
+  /** The number of times that the handler was called with the failed record or batch. */
   readonly attempts?: number | undefined
 }
 

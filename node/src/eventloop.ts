@@ -11,7 +11,7 @@ import { awaitNative, native } from './engine.js'
 import { TimedOutError } from './errors.js'
 import { checkWait } from './options.js'
 
-// Not the globals, which a test runner may have replaced with fake timers before this module was loaded.
+// Take the timer functions from `node:timers`, because a test runner may have replaced the global ones with fakes.
 const { clearInterval, clearTimeout, setImmediate, setInterval, setTimeout } = timers
 const now = performance.now.bind(performance)
 
@@ -40,7 +40,7 @@ export class KeepAlive {
     this.#timer = undefined
   }
 
-  /** If false, the process may exit regardless of the count. */
+  /** If set to false, this object does not keep the process alive, whatever its reference count. */
   set enabled(enabled: boolean) {
     this.#enabled = enabled
     if (enabled) this.#timer?.ref()
@@ -120,8 +120,8 @@ const TIME_SLICE_MS = 2
 let sliceStart: number | undefined
 
 /**
- * Reading the clock is costly in a fast loop. While reads are less than this many milliseconds apart, `shouldYield`
- * skips one more read each time.
+ * Reading the clock is costly in a fast loop. Each time that two reads are less than this many milliseconds apart,
+ * `shouldYield` increases by one the number of its calls that skip the read.
  */
 const FAST_LOOP_MS = 0.05
 /** The most clock reads skipped in a row. It bounds how late a fast loop yields if it suddenly becomes slow. */

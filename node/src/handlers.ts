@@ -58,8 +58,8 @@ export interface RunOptions<T> extends StopOptions {
    */
   readonly handlerTimeoutMs?: number | undefined
   /**
-   * How many records of a partition may be in progress or finished, counting from its first unfinished record. At most
-   * 50,000.
+   * How far handlers may run ahead of a partition's first unfinished record, as a number of records that includes later
+   * ones that have finished. At most 50,000.
    */
   readonly maxPending?: number | undefined
   /**

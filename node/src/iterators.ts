@@ -11,7 +11,7 @@ import type { PollDriver } from './poll.js'
 
 /** Like an async generator, this iterator serializes concurrent calls to `next` and ends after an error. */
 abstract class PollIterator<T> implements AsyncIterableIterator<T> {
-  /** The last queued call to `next`, while any is pending. */
+  /** The promise of the most recently queued `next` call, or `undefined` if no call is pending. */
   #last: Promise<unknown> | undefined
   #pending = 0
   #done = false

@@ -14,7 +14,10 @@ export type LogLevel = (typeof LEVELS)[number]
 /** Any object with a method per level, such as `console` or the logger of most libraries. */
 export type Logger = Readonly<Record<LogLevel, (message: string) => void>>
 
-/** The listener is kept on the addon, so that a second copy of these modules replaces it instead of adding another. */
+/**
+ * The addon property that holds the log listener. If a test runner reloads these modules, the new copy then replaces
+ * the listener instead of adding another.
+ */
 const LISTENER = Symbol.for('cursus-consumer.log-listener')
 const shared = native as { [LISTENER]?: native.LogListener }
 

@@ -14,7 +14,7 @@ import { partitions, type TopicPartition } from './partition.js'
 import { Batch, type BatchOwner, Chunk } from './records.js'
 import type { State } from './state.js'
 
-/** The members of the consumer that the poll loop uses. */
+/** The properties and methods of `Consumer` that the poll loop uses. */
 interface Consumer extends BatchOwner {
   readonly state: State
   rawListeners(event: 'assigned' | 'revoked' | 'lost'): unknown[]
@@ -95,7 +95,8 @@ export class PollDriver {
     try {
       for (;;) {
         signal?.throwIfAborted()
-        // A closed consumer delivers its remaining events first; `close` then throws the error.
+        // Once the consumer is closed, deliver its remaining rebalance events first. `close` throws any deferred
+        // listener error afterwards.
         if (this.#consumer.state !== 'closed') this.#throwLateError()
         const found = poller.next()
         this.#begin()
@@ -166,7 +167,10 @@ export class PollDriver {
     if (this.#lateErrors.length > 0) throw this.#lateErrors.shift()
   }
 
-  /** Calls the listeners and returns whether they finished by the deadline. Their errors after an abort are dropped. */
+  /**
+   * Calls the rebalance listeners and returns whether they finished by the deadline. If `signal` aborts first, they
+   * continue in the background and their errors are discarded.
+   */
   async #dispatchUntil(poller: native.Poller, signal: AbortSignal | undefined, deadline: number): Promise<boolean> {
     const listeners = this.#dispatch(poller)
     if (await settlesBy(listeners, deadline, signal)) {
@@ -193,7 +197,10 @@ export class PollDriver {
     }
   }
 
-  /** Calls the listeners for a rebalance, and waits for them. `onError` runs before the engine can deliver records again. */
+  /**
+   * Calls the listeners for a rebalance, and waits for them. A listener's error is thrown or, if `onError` is given,
+   * passed to it before the engine can deliver records again.
+   */
   async #dispatch(poller: Operation, onError?: (error: unknown) => void): Promise<void> {
     const [kind, entries] = poller.rebalance()
     const event = kind === 'lost' && this.#consumer.rawListeners(kind).length === 0 ? 'revoked' : kind
@@ -209,7 +216,7 @@ export class PollDriver {
       if (onError === undefined) throw error
       onError(error)
     } finally {
-      // Background work that a listener started no longer counts as reentrant.
+      // The listeners have ended, so let background work that they started poll without being rejected as reentrant.
       call.poller = undefined
       poller.rebalanceDone()
       // Async context tracking slows every promise in the process, so enable it only while listeners run.

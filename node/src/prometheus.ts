@@ -14,7 +14,7 @@ const registries = new WeakMap<Registry<RegistryContentType>, { consumers: Consu
 
 /** A metric that reads the engine's values. prom-client's own histogram cannot take existing bucket counts. */
 class SnapshotMetric {
-  /** An OpenMetrics registry removes `_total` from this name. */
+  /** The metric's name. It is writable, because an OpenMetrics registry removes a counter's `_total` suffix from it. */
   name: string
   readonly type: string
   readonly help: string

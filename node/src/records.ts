@@ -19,13 +19,14 @@ import { withJson } from './json.js'
 import { warnOfUnknownFields } from './options.js'
 import { offset as checkedOffset, type Offset, TopicPartition, typeName } from './partition.js'
 
-// The sizes of the index's sections in 32-bit words, and the flag of a control record.
+// The sizes, in 32-bit words, of the index buffer's header, of one part entry and of one record entry. `CONTROL` is the
+// bit that marks a control record in its entry.
 const HEAD = 8
 const PART = 8
 const RECORD = 8
 const CONTROL = 2 ** 31
 
-/** The constructor of derived buffers. Unlike `Buffer.from`, it does not inspect its arguments first. */
+/** The class that `Buffer` uses for views such as `subarray`. Faster than `Buffer.from`, which checks its arguments. */
 const BufferView = Reflect.get(Buffer, Symbol.species) as new (
   memory: ArrayBufferLike,
   start: number,
@@ -54,7 +55,7 @@ export class Chunk {
     readonly bytes: Buffer,
     readonly deserializers: Deserializers<unknown, unknown> | undefined,
   ) {
-    // A pooled buffer may be misaligned for 64-bit access.
+    // `BigUint64Array` needs 8-byte alignment, which a buffer from Node's pool may lack. Copy the index in that case.
     if (index.byteOffset % 8 !== 0) this.index = index = Buffer.from(new Uint8Array(index).buffer)
     this.words = new Uint32Array(index.buffer, index.byteOffset, index.length >> 2)
     this.longs = new BigUint64Array(index.buffer, index.byteOffset, index.length >> 3)
@@ -158,7 +159,7 @@ function chunkOf(fields: RecordFields<unknown, unknown>): Chunk {
  * cannot be committed.
  */
 export class Record<K = Buffer, V = Buffer> {
-  // Private, so that a spread or a structured clone does not carry the neighbouring records along.
+  // Private, so that a spread or a structured clone does not copy the whole chunk, which holds other records too.
   readonly #chunk: Chunk
   readonly #i: number
   #deserialized: { key?: unknown; value?: unknown } | undefined
@@ -324,7 +325,7 @@ function contentTag(type: string, records: Iterable<Record<unknown, unknown>>): 
   return `${type} ${hash.digest('base64url')}`
 }
 
-/** The consumer method that a batch calls. @internal */
+/** The part of `Consumer` that `Batch.owned` calls. @internal */
 export interface BatchOwner {
   owned(batch: Batch<unknown, unknown>): Batch<unknown, unknown>
 }
@@ -439,7 +440,7 @@ export class Batch<K = Buffer, V = Buffer> implements Iterable<Record<K, V>> {
     return this.#spans.flatMap(({ chunk, from, to }) => {
       const parts: Span[] = []
       for (let i = from; i < to;) {
-        // Word 7 of a part's index entry is the index after its last record.
+        // Word 7 of a part's entry in the index buffer is the number of the first record after that part.
         const end = Math.min(chunk.words[chunk.part(i) + 7]!, to)
         parts.push({ chunk, from: i, to: end })
         i = end

@@ -12,7 +12,10 @@ import { types } from 'node:util'
  */
 export class DeferredWorkError extends TypeError {}
 
-/** A set or map with more entries than this is searched only if its first value is a promise or lazy iterator. */
+/**
+ * A set or map that a handler returns is searched for promises and lazy iterators only if it has at most this many
+ * entries, or its first value is one of those.
+ */
 const SMALL_COLLECTION = 32
 
 function isThenable(value: unknown): value is PromiseLike<unknown> {

@@ -72,7 +72,8 @@ export class RecordStream<K = Buffer, V = Buffer> extends Readable {
         else this.push(result.value)
       })
       .catch((error: unknown) => {
-        // After a stop the stream must end normally, so that its later stages flush.
+        // After a graceful stop, leave the error for `close` to throw. The stream must end normally, so that the later
+        // stages of the pipeline flush.
         if (this.#ended || this.#source.stopping.aborted) this.#source.deferError(error)
         else this.destroy(error as Error)
       })

@@ -60,11 +60,17 @@ export interface ClusterOptions {
   readonly sessionTimeoutMs?: number
   /** The interval at which coordinators check for expired members. 5,000 by default. */
   readonly expiryCheckMs?: number
-  /** Use the delays of real brokers as the defaults of `leaderElectionMs` to `recoveryMs`. `false` by default. */
+  /**
+   * Make the options that simulate delays, such as `leaderElectionMs`, default to those of real brokers. `false` by
+   * default.
+   */
   readonly realistic?: boolean
   /** The time until a failed leader is replaced. 500 by default, or 5,000 if `realistic`. */
   readonly leaderElectionMs?: number
-  /** The time until an acknowledged commit is visible. 0 by default, or 100 if `realistic`. */
+  /**
+   * With `wireVersion: 1`, how long brokers may still report the old offset after they acknowledge a commit. 0 by
+   * default, or 100 if `realistic`.
+   */
   readonly coordinatorCommitLagMs?: number
   /** The time until the coordinator sees a join or leave. 0 by default, or 85 if `realistic`. */
   readonly rebalanceLagMs?: number
@@ -169,7 +175,10 @@ export interface SubscriptionGroup {
 export interface SubscriptionMember {
   /** The epoch of the last target assignment that the member has reached. */
   readonly epoch: number
-  /** `Stable`, `UnrevokedPartitions` or `UnreleasedPartitions`. */
+  /**
+   * `Stable`, `UnrevokedPartitions` (this member must still release partitions) or `UnreleasedPartitions` (it waits for
+   * other members to release partitions).
+   */
   readonly state: string
   /** The member's current partitions, by topic. */
   readonly assigned: Readonly<Record<string, readonly number[]>>
@@ -179,7 +188,7 @@ export interface SubscriptionMember {
 
 /** A request that a broker received. */
 export interface Request {
-  /** The broker that received it. */
+  /** The index of the broker that received the request. */
   readonly broker: number
   /** The id of the connection, which is unique within the cluster. */
   readonly connection: number
@@ -297,7 +306,7 @@ export class EmbeddedCluster extends ClusterCommands implements AsyncDisposable 
       while (!isEnded && !(await condition())) await sleep(5)
     }
     try {
-      // Time out around the whole loop, because an async condition may never resolve.
+      // Apply the timeout to the whole loop instead of between checks, because an async condition may never resolve.
       await withTimeout(holds(), { timeoutMs }, `timed out after ${timeoutMs} ms waiting for ${String(condition)}`)
     } finally {
       isEnded = true
