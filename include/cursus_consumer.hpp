@@ -113,7 +113,10 @@ public:
   /** Iterates over batches until the consumer is closed. */
   iteration<batch> batches() &;
   iteration<batch> batches() && = delete;
-  /** Iterates over batches. Each is returned at `max_records` records, or `max_wait` after its first record arrived. */
+  /**
+   * Iterates over batches. A batch is returned once it has `max_records` records, or `max_wait` after its first record
+   * arrived.
+   */
   iteration<batch> batches(std::size_t max_records, timeout max_wait = std::chrono::seconds(0)) &;
 
   /**
@@ -341,7 +344,7 @@ private:
   template <class Call>
   static void start_commit(outcome on_done, Call call) {
     if (!on_done) return check(call(nullptr, nullptr));
-    // The callback frees this object, possibly on another thread before `call` returns.
+    // The C callback frees `stored`, possibly on another thread before `call` returns.
     auto *stored = new outcome(std::move(on_done));
     cursus_error_t *failure = call(
         [](const cursus_error_t *error, void *data) {
@@ -359,7 +362,7 @@ private:
 
   template <class Set>
   void listen(Set set, hook hooks::*which, rebalance call) {
-    // A moved-from consumer has no hooks. Let the C function report the null handle.
+    // A moved-from consumer has no callback storage. Call the C function with null, so that it reports the error.
     if (!hooks_) return check(set(nullptr, nullptr, nullptr));
     hook &place = *hooks_.*which;
     place.set(std::move(call));
@@ -380,7 +383,7 @@ private:
         [&](auto out) { return cursus_consumer_end_offsets(get(), source, count, limit.milliseconds(), out); });
   }
 
-  // Declared first, so that the hooks outlive the consumer.
+  // Declared before `consumer_`, so that the rebalance callbacks are destroyed after the C consumer that calls them.
   std::unique_ptr<hooks> hooks_;
   handle consumer_;
 };

@@ -177,7 +177,8 @@ inline std::exception_ptr &pending_exception() noexcept {
 
 template <class Call>
 void catch_exception(Call call) noexcept {
-  // Set aside an earlier callback's exception, so that the outer call rethrows it, not a call made by this callback.
+  // Set aside an exception that an earlier callback left pending. Otherwise a consumer method that this callback calls
+  // would rethrow it, instead of the method that ran both callbacks.
   const std::exception_ptr before = std::exchange(pending_exception(), nullptr);
   try {
     call();

@@ -171,7 +171,7 @@ public:
     if (detail::pending_exception()) {
       cursus_error_free(error);
       const std::lock_guard lock(mutex_);
-      // Store the callback's exception, overriding any error that other threads got because it aborted the run.
+      // The callback's exception aborted the run, so it replaces any "aborted" error that another thread has stored.
       exception_ = detail::pending_exception();
       detail::rethrow();
     }
@@ -200,8 +200,8 @@ private:
   }
 
   /**
-   * Calls `work` on `count` new threads and on this one. That is one more than the concurrency, so that one thread is
-   * always free for callbacks.
+   * Calls `work` on `count` new threads and on this one. `count` is the limit on concurrent handler calls, so one
+   * thread is always free for rebalance and commit callbacks.
    */
   void work_on_threads(std::size_t count) {
     std::vector<std::thread> threads;
@@ -220,7 +220,7 @@ private:
     } catch (...) {
       const std::lock_guard lock(mutex_);
       if (!exception_) exception_ = std::current_exception();
-      // If the exception came from starting a thread, the run has not ended yet, and the join would block.
+      // End the run, or joining the other threads would block if the exception came from starting a thread.
       abort();
     }
   }
@@ -249,7 +249,7 @@ private:
   handler<Item> handle_;
   failure_callback<Item> on_failure_;
   std::mutex mutex_;
-  /** The exception that `work_on_threads` throws. */
+  /** The exception from any of the threads, which `work_on_threads` rethrows after joining them. */
   std::exception_ptr exception_;
   unique<cursus_run_t, cursus_run_free> run_;
 };
