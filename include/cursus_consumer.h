@@ -1565,7 +1565,7 @@ void cursus_run_options_set_ordering(cursus_run_options_t *options,
 /** Set the maximum number of retries after a handler fails; the default is 0. */
 void cursus_run_options_set_max_retries(cursus_run_options_t *options, uint32_t value);
 
-/** Set the delay before the first retry; the default is 100. It doubles with each retry. */
+/** Set the delay before the first retry; the default is 100 ms. It doubles with each retry. */
 void cursus_run_options_set_retry_backoff_ms(cursus_run_options_t *options, int64_t value);
 
 /**
@@ -1582,8 +1582,9 @@ void cursus_run_options_set_handler_timeout_ms(cursus_run_options_t *options,
                                                int64_t value);
 
 /**
- * Limit how many records of a partition may be in progress or finished, counting from its first
- * unfinished record. If that record is stuck, the partition's delivery stops at this limit.
+ * Limit how far handlers may run ahead of a partition's first unfinished record, as a number of
+ * records that includes later ones that have finished. If that record is stuck, the partition's
+ * delivery stops at this limit.
  */
 void cursus_run_options_set_max_pending(cursus_run_options_t *options,
                                         size_t value);
@@ -1897,7 +1898,10 @@ const cursus_partition_stats_t *cursus_stats_partition(const cursus_stats_t *sta
 /** The number of rebalances, excluding the first assignment. */
 uint64_t cursus_stats_rebalances(const cursus_stats_t *stats);
 
-/** The number of connections that were lost or abandoned. */
+/**
+ * The number of connections that could not be opened, failed while in use or returned a malformed
+ * response.
+ */
 uint64_t cursus_stats_reconnects(const cursus_stats_t *stats);
 
 /**
@@ -1940,7 +1944,7 @@ uint64_t cursus_stats_held_bytes(const cursus_stats_t *stats);
 const char *cursus_stats_last_error(const cursus_stats_t *stats);
 
 /**
- * How long the current failure has lasted, in seconds; absent after recovery.
+ * How long the oldest ongoing failure has lasted, in seconds; absent while nothing is failing.
  *
  * Returns false, and leaves `value` unchanged, if absent.
  */

@@ -68,7 +68,7 @@ export interface PartitionArg {
 export function typeName(value: unknown): string {
   if (value === null || value === undefined) return String(value)
   if (typeof value !== 'object') return `a ${typeof value}`
-  return `an object of ${(value.constructor as { name?: string } | undefined)?.name ?? 'no class'}`
+  return `an instance of ${(value.constructor as { name?: string } | undefined)?.name ?? 'no class'}`
 }
 
 /** @internal */

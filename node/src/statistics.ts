@@ -63,7 +63,7 @@ export interface Statistics {
   readonly partitions: ReadonlyMap<TopicPartition, PartitionStatistics>
   /** The number of rebalances, excluding the first assignment. */
   readonly rebalances: number
-  /** The number of connections that were lost or abandoned. */
+  /** The number of connections that could not be opened, failed while in use or returned a malformed response. */
   readonly reconnects: number
   /** The number of responses with a wrong checksum, length or encoding. Each closed its connection. */
   readonly corruptFrames: number
@@ -86,7 +86,7 @@ export interface Statistics {
   readonly heldBytes: number
   /** The current or most recent error. */
   readonly lastError: string | undefined
-  /** How long the current failure has lasted, in seconds; absent after recovery. */
+  /** How long the oldest ongoing failure has lasted, in seconds; absent while nothing is failing. */
   readonly failingSeconds: number | undefined
   /** The commits and group leave requests that close could not complete, for example because of its timeout or a rebalance. */
   readonly givenUp: readonly string[]

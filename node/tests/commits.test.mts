@@ -31,7 +31,7 @@ void test('a commit takes a batch, a record, offsets in any shape, or all', asyn
   for (const [wrong, expected] of [
     [null, /omit the argument/],
     ['t', /not a string/],
-    [[1], /not an object of Array/],
+    [[1], /not an instance of Array/],
     [{ a: 1 }, /invalid offsets key "a"/],
     [{ 0: 'x' }, /an offset must be a bigint, a number/],
   ] as [Offsets, RegExp][]) {

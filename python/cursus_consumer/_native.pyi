@@ -718,7 +718,7 @@ class Poller(Generic[_T]):
         """Cancel the operation."""
 
     def nest_in(self, outer: Poller[Any]) -> None:
-        """Mark this operation as started from inside a callback that `outer` is running."""
+        """Mark this operation as started from inside a rebalance callback that the poller `outer` is running."""
 
 @final
 class Runner:
@@ -743,7 +743,9 @@ class Job:
     def id(self) -> int: ...
     @property
     def action(self) -> Literal["yield", "report", "fail", "exit"]:
-        """The next action: yield to the event loop, call `on_failure`, record the run's failure, or exit."""
+        """Why the iteration ended, and so what to do next: `yield` to the event loop, `report` the failure to
+        `on_failure`, `fail` the run, or `exit` the job.
+        """
 
     @property
     def item(self) -> Any:
@@ -759,7 +761,7 @@ class Job:
     def cancelled(self) -> bool: ...
     def wait_cancelled(self, timeout: Timeout) -> bool: ...
     def finish(self, succeeded: bool) -> None:
-        """Report the outcome of the current call or action."""
+        """Report whether the current handler or `on_failure` call succeeded, or complete the `fail` action."""
 
     def release(self) -> None:
         """Free the job's records. If the job has neither exited nor been cancelled, this ends the run with an error."""

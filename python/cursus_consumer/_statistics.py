@@ -66,7 +66,7 @@ class Statistics(JsonForm):
     rebalances: int = 0
     """The number of rebalances, excluding the first assignment."""
     reconnects: int = 0
-    """The number of connections that were lost or abandoned."""
+    """The number of connections that could not be opened, failed while in use or returned a malformed response."""
     corrupt_frames: int = 0
     """The number of responses with a wrong checksum, length or encoding. Each closed its connection."""
     records: int = 0
@@ -88,7 +88,7 @@ class Statistics(JsonForm):
     last_error: str | None = None
     """The current or most recent error."""
     failing_seconds: float | None = None
-    """How long the current failure has lasted, in seconds; absent after recovery."""
+    """How long the oldest ongoing failure has lasted, in seconds; absent while nothing is failing."""
     given_up: list[str]
     """The commits and group leave requests that close could not complete, for example because of its timeout or a
     rebalance.

@@ -1,4 +1,4 @@
-//! `Record`: a view into a fetched frame. The key and value are copied on first access.
+//! `Record`: a view into a fetch response. The key and value are copied on first access.
 
 use std::borrow::Cow;
 use std::hash::{Hash, Hasher};
@@ -46,12 +46,12 @@ pub(crate) struct Deserialized {
     value: Lazy<PyAny>,
 }
 
-/// A run of buffered records as a Python object, so that its `Record` objects share the fetch response through Python's
-/// reference count instead of an atomic one.
+/// A lease (a range of buffered records) as a Python object. Its `Record` objects keep the fetch response alive through
+/// Python's reference count, which is cheaper than an atomic one.
 #[pyclass(frozen, module = "cursus_consumer._native")]
 pub(crate) struct SharedLease(pub(crate) Lease);
 
-/// Where a record's data is: in an engine record of its own, or at an index of a shared run of records.
+/// Where a record's data is: in an engine record of its own, or at an index of a `SharedLease`.
 pub(crate) enum Source {
     Owned(cursus_consumer::Record),
     Leased(Py<SharedLease>, usize),
@@ -68,7 +68,7 @@ impl Record {
         Self { source: source.into(), key: Lazy::empty(), value: Lazy::empty() }
     }
 
-    /// Turns this object into another record. Runs no Python code: the objects it frees are `bytes` and a lease.
+    /// Reuses this object for another record. Runs no Python code, because it frees only `bytes` and a `SharedLease`.
     #[inline(always)]
     pub(crate) fn replace(&mut self, py: Python<'_>, source: Source) {
         // Unlike a plain drop, `drop_ref` needs no thread-local lookup.
@@ -313,7 +313,8 @@ impl Deserialized {
         this.value.get(py, || this.deserializers.apply(py, Part::Value, record.bytes(Part::Value)))
     }
 
-    /// There is no `__clear__`, because the record is immutable. The other objects in a cycle break it.
+    /// Reports the deserializers and their results to the garbage collector. There is no `__clear__`, because the
+    /// record is immutable: a cycle is broken at one of its other objects.
     fn __traverse__(&self, visit: PyVisit<'_>) -> Result<(), PyTraverseError> {
         self.deserializers.traverse(&visit)?;
         self.key.traverse(&visit)?;

@@ -54,7 +54,7 @@ impl RecordPool {
         Ok(record)
     }
 
-    /// Releases the records, which keep their fetch response in memory.
+    /// Drops the pooled records, so that they do not keep their fetch response in memory.
     pub(crate) fn clear(&self, _: Python<'_>) {
         if CAN_REUSE {
             drop((self.older.take(), self.newer.take()));
@@ -71,7 +71,8 @@ fn is_reusable(record: &Bound<'_, Record>) -> bool {
     references == 1 && record.is_exact_instance_of::<Record>()
 }
 
-/// Returns a writable pointer to the `Record` inside its Python object. One cast from `&Record` would not permit writes.
+/// Returns a writable pointer to the `Record` inside its Python object. It is derived from the object's pointer,
+/// because a pointer cast from `&Record` must not be written through.
 #[inline]
 fn contents(record: &Bound<'_, Record>) -> *mut Record {
     record.as_ptr().cast::<Record>().with_addr(std::ptr::from_ref(record.get()).addr())

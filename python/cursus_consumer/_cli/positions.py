@@ -14,7 +14,9 @@ def select(partitions: Collection[TopicPartition], ranges: list[range]) -> list[
     """Return the partitions whose numbers are in `ranges`, or all partitions if `ranges` is empty."""
     for numbers in ranges:
         if numbers[-1] >= len(partitions):
-            raise CommandError(f"there is no partition {numbers[-1]}: the topic has 0 to {len(partitions) - 1}")
+            raise CommandError(
+                f"there is no partition {numbers[-1]}: the topic has partitions 0 to {len(partitions) - 1}"
+            )
     return sorted(each for each in partitions if not ranges or any(each.partition in numbers for numbers in ranges))
 
 
@@ -34,7 +36,9 @@ def start_offsets(consumer: Consumer, args: Arguments, position: str) -> Offsets
     starts = {partition: args.offsets[partition.partition] for partition in ends}
     for partition, offset in starts.items():
         if not begins[partition] <= offset <= ends[partition]:
-            raise CommandError(f"offset {offset} is outside {partition}: use {begins[partition]} to {ends[partition]}")
+            raise CommandError(
+                f"offset {offset} is outside the log of {partition}: use {begins[partition]} to {ends[partition]}"
+            )
     return starts
 
 

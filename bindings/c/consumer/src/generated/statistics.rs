@@ -71,7 +71,7 @@ pub extern "C" fn cursus_stats_rebalances(stats: Option<&cursus_stats_t>) -> u64
     stats.map_or(0, |stats| stats.integer("rebalances").unwrap_or_default())
 }
 
-/// The number of connections that were lost or abandoned.
+/// The number of connections that could not be opened, failed while in use or returned a malformed response.
 #[unsafe(no_mangle)]
 pub extern "C" fn cursus_stats_reconnects(stats: Option<&cursus_stats_t>) -> u64 {
     stats.map_or(0, |stats| stats.integer("reconnects").unwrap_or_default())
@@ -134,7 +134,7 @@ pub extern "C" fn cursus_stats_last_error(stats: Option<&cursus_stats_t>) -> Tex
     stats.map_or(Text::NULL, |stats| stats.text("last_error"))
 }
 
-/// How long the current failure has lasted, in seconds; absent after recovery.
+/// How long the oldest ongoing failure has lasted, in seconds; absent while nothing is failing.
 ///
 /// Returns false, and leaves `value` unchanged, if absent.
 #[unsafe(no_mangle)]
