@@ -743,8 +743,9 @@ class Job:
     def id(self) -> int: ...
     @property
     def action(self) -> Literal["yield", "report", "fail", "exit"]:
-        """Why the iteration ended, and so what to do next: `yield` to the event loop, `report` the failure to
-        `on_failure`, `fail` the run, or `exit` the job.
+        """What the caller must do now that the iteration has ended.
+
+        `yield` to the event loop, `report` the failure to `on_failure`, `fail` the run, or `exit` the job.
         """
 
     @property

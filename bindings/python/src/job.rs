@@ -198,8 +198,9 @@ impl Job {
         self.item_if(py, Active::advance)
     }
 
-    /// Why the iteration ended, and so what to do next: `yield` to the event loop, `report` the failure to
-    /// `on_failure`, `fail` the run, or `exit` the job.
+    /// What the caller must do now that the iteration has ended.
+    ///
+    /// `yield` to the event loop, `report` the failure to `on_failure`, `fail` the run, or `exit` the job.
     #[getter]
     fn action(&self, py: Python<'_>) -> PyResult<&'static str> {
         Ok(match self.with_active(py, |active| Some(active.job.action()))? {
