@@ -181,8 +181,9 @@ impl Lanes {
         }
     }
 
-    pub(super) fn first_in_backoff(&self) -> Option<u64> {
-        self.retries.keys().map(|(_, offset)| *offset).min()
+    /// The retry time and the first offset of each record or batch that waits for a retry, earliest time first.
+    pub(super) fn retries(&self) -> impl Iterator<Item = (Instant, u64)> {
+        self.retries.keys().copied()
     }
 
     /// Marks the retries whose backoff has ended, and the incomplete batches whose wait has ended, as ready to start.

@@ -24,6 +24,10 @@ pub(super) struct PartitionQueue {
     running: usize,
     /// The offset after the highest record that was started.
     started: u64,
+    /// The offset after the highest record that was finished.
+    finished: u64,
+    /// The offset of the first unfinished record, as of the last finished call.
+    first_unfinished: u64,
     /// No handler call may start for a record at this offset or a higher one.
     limit: u64,
     /// Set during a revocation or stop: the time until which queued records below `started` may still be handled. Later
@@ -47,6 +51,8 @@ impl PartitionQueue {
             is_blocked: false,
             running: 0,
             started: 0,
+            finished: 0,
+            first_unfinished: 0,
             limit: u64::MAX,
             drain_until: None,
             is_listed: false,
@@ -59,12 +65,31 @@ impl PartitionQueue {
     }
 
     pub(super) fn drain(&mut self, until: Instant) {
-        self.drain_until = Some(self.drain_until.map_or(until, |earlier| earlier.min(until)));
-        self.limit = self.limit.min(self.started).min(self.lanes.first_in_backoff().unwrap_or(u64::MAX));
+        let until = self.drain_until.map_or(until, |earlier| earlier.min(until));
+        let too_late = self.lanes.retries().filter(|(due, _)| *due >= until).map(|(_, offset)| offset);
+        (self.drain_until, self.limit) = (Some(until), too_late.fold(self.limit.min(self.started), u64::min));
     }
 
     pub(super) fn is_drained(&self) -> bool {
-        self.drain_until.is_some() && self.running == 0 && !self.is_blocked && !self.has_ready()
+        self.drain_until.is_some() && self.running == 0 && !self.is_blocked && !self.has_ready() && !self.awaits_retry()
+    }
+
+    /// Whether a stop or revocation should wait for a retry, because later records have finished and cannot be
+    /// committed without it.
+    fn awaits_retry(&self) -> bool {
+        !self.is_paused && self.lanes.retries().any(|(_, offset)| offset < self.limit.min(self.finished))
+    }
+
+    /// Logs the finished records that a stop or revocation leaves uncommitted, because they will be handled again.
+    pub(super) fn report_repeats(&self) {
+        if self.first_unfinished < self.finished {
+            let (partition, first, last) = (&self.name, self.first_unfinished, self.finished - 1);
+            tracing::info!(
+                target: "cursus_consumer::group",
+                "offset {first} of {partition} was unfinished when the handlers released the partition, so the finished \
+                 records after it, up to offset {last}, will be redelivered too"
+            );
+        }
     }
 
     pub(super) fn has_ready(&self) -> bool {
@@ -84,7 +109,11 @@ impl PartitionQueue {
 
     pub(super) fn complete(&mut self, item: &Item, view: &mut HandlerView<'_>, now: Instant) {
         self.running -= 1;
-        item.slices.iter().filter_map(|slice| view.complete(slice)).for_each(|prefix| self.window.advance(prefix));
+        for slice in item.slices.iter() {
+            let Some(first_unfinished) = view.complete(slice) else { continue };
+            (self.finished, self.first_unfinished) = (self.finished.max(slice.next_offset()), first_unfinished);
+            self.window.advance(first_unfinished);
+        }
         self.lanes.complete(item, now);
     }
 
@@ -102,11 +131,11 @@ impl PartitionQueue {
         self.put_back(item, None);
     }
 
-    /// Requeues an unfinished record or batch, to be retried at `retry_at` if that is given. A revocation or stop does
-    /// not wait for the retry, and starts no later records, because they could not be committed.
+    /// Requeues an unfinished record or batch, to be retried at `retry_at` if that is given. If that is too late for
+    /// a revocation or stop in progress, no later records start, because they could not be committed.
     pub(super) fn put_back(&mut self, item: Item, retry_at: Option<Instant>) {
         self.running -= 1;
-        if retry_at.is_some() && self.drain_until.is_some() {
+        if retry_at.zip(self.drain_until).is_some_and(|(due, until)| due >= until) {
             self.limit = self.limit.min(item.offset());
         }
         self.lanes.put_back(item, retry_at);
@@ -118,7 +147,7 @@ impl PartitionQueue {
         if let Some(until) = self.drain_until {
             self.limit = if now < until { self.limit } else { 0 };
             self.lanes.expire(now, true);
-            return (now < until).then_some(until);
+            return (now < until).then(|| self.lanes.next_deadline().map_or(until, |due| due.min(until)));
         }
         let throttle_at = self.refill(view, now);
         // Deliver incomplete batches if the pending limit is reached and no call is running or ready, because they

@@ -22,7 +22,7 @@ const CANCEL_GRACE: Duration = Duration::from_secs(1);
 /// thread.
 const MAX_ABANDONED: usize = 1_000;
 
-/// How long a stop or revocation may keep starting queued records that precede already started ones. The commit can
+/// How long a stop or revocation may keep starting queued records and retries that precede already started ones. The commit can
 /// cover the started records only if those finish.
 const MAX_GAP_FILLING: Duration = Duration::from_secs(5);
 
@@ -200,6 +200,7 @@ impl Scheduler {
         let Some(queue) = self.queues.get_mut(&id) else { return };
         let deadline = queue.advance(view, self.now);
         if queue.is_drained() {
+            queue.report_repeats();
             view.release(&queue.name);
             return drop(self.queues.remove(&id));
         }

@@ -104,6 +104,41 @@ fn stops_and_cooperative_revocations_repeat_no_record() {
 }
 
 #[test]
+fn a_stop_waits_for_a_retry_only_if_it_is_due_soon_and_lets_finished_records_be_committed() {
+    // The failing offset, its failures, the backoff in seconds, then the committed offset and whether the stop waits.
+    let cases = [(5, 1, 2, 100, true), (5, 9, 1, 100, true), (5, 1, 60, 5, false), (99, 1, 2, 99, false)];
+    for (failing, failures, backoff, expected, waits) in cases {
+        play(Options::default(), async |scene| {
+            fill(scene, 1, 100, 100);
+            let (consumer, calls) = (scene.consumer(&[]), Arc::new(Mutex::new(Vec::new())));
+            let seen = calls.clone();
+            let handler = Handler::records(move |record| {
+                let mut calls = seen.lock().unwrap();
+                calls.push(record.offset());
+                let fails = record.offset() == failing && calls.iter().filter(|it| **it == failing).count() <= failures;
+                std::future::ready(if fails { Err(()) } else { Ok(()) })
+            });
+            let options = by_key().max_retries(2).retry_backoff(backoff * SECOND);
+            let stop = async {
+                while calls.lock().unwrap().len() < 100 {
+                    sleep(Duration::from_millis(1)).await;
+                }
+                consumer.stop(None);
+                Instant::now()
+            };
+            let handler = handler.on_failure(|_, _| std::future::ready(Ok(())));
+            let (result, began) = tokio::join!(consumer.run_with(options, handler), stop);
+            result.unwrap();
+            assert_eq!(
+                (committed(scene), began.elapsed() > SECOND / 2),
+                (vec![expected], waits),
+                "{failing} {backoff}"
+            );
+        });
+    }
+}
+
+#[test]
 fn a_retry_waits_for_its_backoff_without_occupying_a_slot() {
     play(Options::default(), async |scene| {
         fill(scene, 1, 4, 2);
