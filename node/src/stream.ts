@@ -16,7 +16,7 @@ export interface StreamSource<K, V> {
   /** Aborts when a graceful stop begins. */
   readonly stopping: AbortSignal
   ack(records: Record<unknown, unknown> | Iterable<Record<unknown, unknown>>): void
-  /** Keeps an error that occurs after a stop or the end of the stream, for `close` to throw. */
+  /** Keeps an error that occurs during a graceful stop or after the stream's end, for the next poll or `close`. */
   deferError(error: unknown): void
 }
 

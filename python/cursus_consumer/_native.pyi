@@ -1028,7 +1028,7 @@ def _stop_logging() -> None:
     """Flush queued log messages and stop the logging thread."""
 
 def _error_table() -> list[tuple[int, str, str, bool, bool]]:
-    """Return the table of errors: number, code, class, retryable, fatal. For the package's tests."""
+    """Return each error kind as (number, code string, exception name, retryable, fatal), for the package's tests."""
 
 def _raise_error(number: int, message: str) -> None:
     """Raise the error with the given number, or panic if there is none. For the package's tests."""

@@ -55,7 +55,7 @@ def test_pause_affects_only_the_given_partitions(cluster: EmbeddedCluster, consu
 def test_pause_is_atomic(consumer: Consumer) -> None:
     consumer.start(timeout=10.0)
     consumer.pause([])
-    with pytest.raises(InvalidStateError, match=r"cannot pause orders-7, orders-9: not assigned .* It owns orders-0"):
+    with pytest.raises(InvalidStateError, match=r"cannot pause orders-7, orders-9: not assigned .* owns orders-0"):
         consumer.pause([0, 7, 9])
     assert consumer.paused() == []
     consumer.pause([0, 1])
@@ -68,7 +68,7 @@ def test_pause_is_atomic(consumer: Consumer) -> None:
 def test_seek_and_pause_fail_before_the_assignment(
     cluster: EmbeddedCluster, consumer: Consumer, move: Callable[[Consumer, int], object]
 ) -> None:
-    with pytest.raises(InvalidStateError, match=r"cannot .* orders-0: not assigned to this consumer now. It owns none"):
+    with pytest.raises(InvalidStateError, match=r"cannot .* orders-0: not assigned to this consumer .* owns none"):
         move(consumer, 0)
     assert consumer.state == "new", "the call does not start the consumer"
     with cluster.hold("JOIN_GROUP") as hold:

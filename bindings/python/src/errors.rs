@@ -89,7 +89,7 @@ fn broker_failure<'py>(module: &Bound<'py, PyModule>, broker: &BrokerError) -> P
     module.getattr("BrokerFailure")?.call1((&broker.code, class, broker.retryable, fields))
 }
 
-/// Return the table of errors: number, code, class, retryable, fatal. For the package's tests.
+/// Return each error kind as (number, code string, exception name, retryable, fatal), for the package's tests.
 #[pyfunction]
 #[pyo3(name = "_error_table")]
 pub(crate) fn error_table() -> Vec<(u32, &'static str, &'static str, bool, bool)> {

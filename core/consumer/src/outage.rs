@@ -90,7 +90,7 @@ impl Outage {
         drop(state);
         tracing::warn!(
             target: "cursus_consumer::outage",
-            "no usable broker for {seconds} s: {cause}. Check that the brokers are running and reachable; the consumer keeps retrying"
+            "no usable broker for {seconds} s: {cause}. Check that the brokers are reachable and healthy; the consumer keeps retrying"
         );
     }
 }

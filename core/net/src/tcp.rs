@@ -14,7 +14,8 @@ use crate::network::{BoxFuture, Listener, Network, PortReservation, Socket};
 #[derive(Debug, Default, Clone, Copy)]
 pub struct Tcp;
 
-// This is the only file in the core that may use tokio's sockets.
+// Outside tests, only this file may use tokio's sockets. Other code goes through `Network`, so that the simulation can
+// replace them.
 #[allow(clippy::disallowed_methods)]
 impl Network for Tcp {
     fn resolve<'a>(&'a self, host: &'a str, port: u16) -> BoxFuture<'a, io::Result<Vec<SocketAddr>>> {

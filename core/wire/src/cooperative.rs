@@ -54,8 +54,8 @@ impl Grant {
 pub struct Token {
     /// A counter that changes when the group is recreated.
     pub registration_epoch: u64,
-    /// The partition's assignment to the member. Its `revoke_revision` is left unset, so that the token stays the same
-    /// when a revocation starts.
+    /// The grant that assigned the partition to the member, with `revoke_revision` unset so that this token does not
+    /// change when a revocation starts.
     pub grant: Grant,
 }
 

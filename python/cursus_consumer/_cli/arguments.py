@@ -122,7 +122,7 @@ def build_parser() -> ArgumentParser:
         "--format",
         choices=["text", "json", "hex"],
         default="text",
-        help="text prints only values; json and hex add the partition, offset and key (default: text)",
+        help="text prints only values; json and hex (for binary data) add the position and key (default: text)",
     )
     add("-J", dest="format", action="store_const", const="json", help="the same as --format json")
     add("--interval", type=seconds, metavar="SECONDS", help="the time between tables of --lag --watch (default: 2)")

@@ -35,7 +35,8 @@ impl Admin {
         };
         let (topic, member) = (client.logs.topic.clone(), client.logs.member.clone());
         let request = JoinGroup { topic, group: client.group.clone(), member, generation: None };
-        // A join is not retried: if the first one took effect, its member would hold some of the partitions.
+        // Do not retry the join: if the first one took effect, the group would have two members, and the second could
+        // not commit every partition.
         let joined = client.coordinator.join(&request).await;
         let joined = joined
             .map_err(|error| incomplete(Error::new(ErrorKind::Broker, format!("cannot join the group: {error}"))))?;

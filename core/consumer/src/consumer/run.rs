@@ -214,7 +214,7 @@ async fn run_on_workers(consumer: &Consumer, spawn: impl Fn(Worker), mut tasks: 
 }
 
 fn current_runtime() -> Result<Handle> {
-    let message = "run needs a tokio runtime: await it inside one, or use run_on with another executor";
+    let message = "run and run_with need a tokio runtime: await them inside one, or use run_on with another executor";
     Handle::try_current().map_err(|_| Error::new(ErrorKind::InvalidState, message))
 }
 

@@ -98,6 +98,6 @@ fn check_assigned(inner: &mut Inner, partitions: &[TopicPartition], action: &str
     }
     let owned = listed(inner.buffer.keys());
     let message =
-        format!("{problem}: not assigned to this consumer now. It owns {owned}; start() waits for the assignment");
+        format!("{problem}: not assigned to this consumer now, which owns {owned}; start() waits for the assignment");
     Err(Error::new(ErrorKind::InvalidState, message))
 }

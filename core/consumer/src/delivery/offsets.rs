@@ -44,7 +44,8 @@ impl Offsets {
             let Some(state) = inner.buffer.get(partition) else {
                 let (owned, stale) = offsets.keys().cloned().partition(|name| inner.buffer.contains_key(name));
                 let (names, all) = (listed(&stale), listed(inner.buffer.keys()));
-                let message = format!("{names} can't be committed: not assigned to this consumer now. It owns {all}");
+                let message =
+                    format!("{names} can't be committed: not assigned to this consumer now, which owns {all}");
                 return Err(Error::rebalancing(message, stale, owned));
             };
             if *offset > state.position {

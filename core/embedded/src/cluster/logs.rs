@@ -1,4 +1,4 @@
-//! Manages topics and writes records directly to their logs.
+//! Test controls for topics, their records and their partition leaders.
 
 use std::collections::BTreeMap;
 use std::ops::Range;

@@ -19,7 +19,7 @@ pub struct Request {
     pub connection: u64,
     /// The command name, `BATCH` for a record batch, or `MALFORMED`, `UNDECODABLE` or `UNKNOWN` for an invalid request.
     pub command: String,
-    /// The command's text, cut off after 2,000 bytes; empty for a batch.
+    /// The command's text, cut off after 2,000 bytes; empty for a record batch.
     pub text: String,
 }
 

@@ -221,8 +221,8 @@ impl Subscriptions {
         self.groups.get(group)?.commits.get(&partition)?.seen(now)
     }
 
-    /// Checks that a member with this epoch may fetch a partition's committed offset, as it does before it starts to
-    /// read.
+    /// Checks that a member may fetch a partition's committed offset: its epoch must be valid, and the partition must
+    /// be assigned to it and not be under revocation.
     pub(crate) fn check_fetch(
         &self,
         group: &str,

@@ -80,7 +80,7 @@ impl Budget {
         backlog == 0 || backlog.saturating_add(estimate) <= self.limit - self.limit / 4
     }
 
-    /// Reserves memory now, or returns a channel that reports when it has been reserved.
+    /// Reserves memory now and returns `None`, or returns a channel that fires once the memory has been reserved.
     pub(crate) fn reserve(
         &mut self,
         partition: &TopicPartition,

@@ -268,8 +268,8 @@ impl GroupProtocol for MultiTopic {
         if let Some(error) = self.identity.machine.error() {
             return Err(error.clone());
         }
-        // With `topic_glob`, the topics are known only after the first join. Subscribe to them, and have their members
-        // created.
+        // With `topic_glob`, the topics are known only after the first join. Subscribe to them, and return
+        // `Change::Protocol` so that the engine creates a `TopicMember` for each.
         let expansion =
             self.registration.as_ref().filter(|_| members.is_empty() && self.cx.settings.topic_glob().is_some());
         Ok(expansion

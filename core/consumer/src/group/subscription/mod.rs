@@ -48,7 +48,8 @@ pub(super) struct SubscriptionGroup {
     /// The sequence number of the one heartbeat in flight.
     in_flight: Option<u64>,
     next_heartbeat: Instant,
-    /// The subscription or the owned partitions have changed since the last heartbeat.
+    /// An immediate heartbeat has been requested since the last one was sent, for example because the subscription or
+    /// the owned partitions changed.
     has_update: bool,
     /// The coordinator has reported that this member has its whole assignment, with no partitions still to come.
     is_settled: bool,

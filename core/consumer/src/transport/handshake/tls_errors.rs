@@ -85,7 +85,9 @@ fn certificate(error: &CertificateError, settings: &Settings) -> String {
             format!("the broker's certificate is valid only in {wait}: is this machine's clock right?")
         }
         CertificateError::UnknownIssuer => match settings.tls_ca_file() {
-            Some(file) => format!("the broker's certificate isn't signed by an authority in {ca}={file:?}"),
+            Some(file) => format!(
+                "the broker's certificate isn't signed by an authority in {ca}={file:?}: add the broker's CA certificate to that file"
+            ),
             None => format!(
                 "the broker's certificate isn't signed by an authority that this system trusts: set {ca} to its CA certificate"
             ),
