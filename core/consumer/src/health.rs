@@ -28,7 +28,7 @@ pub(crate) enum Operation {
     /// offset.
     Position(TopicPartition),
     Commits(Topic),
-    /// Resolving start offsets in a subscription group.
+    /// Looking up start offsets in a cooperative, multi-topic or subscription group.
     StartOffsets(Topic),
     /// An offset or group query by the application.
     Query,
@@ -118,8 +118,8 @@ impl Health {
         self.status().last_disconnect = Some(Instant::now());
     }
 
-    /// Returns the later of `start` and the last lost connection. A restarted broker reports existing topics as missing
-    /// for a few seconds, so a disconnect restarts the missing-topic timeout.
+    /// Returns the later of `start` and the time at which a connection was last lost. A restarted broker reports
+    /// existing topics as missing for a few seconds, so a disconnect restarts the missing-topic timeout.
     pub(crate) fn since_last_disconnect(&self, start: Instant) -> Instant {
         self.status().last_disconnect.map_or(start, |last_disconnect| last_disconnect.max(start))
     }

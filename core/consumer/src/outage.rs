@@ -14,13 +14,14 @@ pub(crate) struct Outage(Mutex<State>);
 #[derive(Default)]
 struct State {
     last_progress: Option<Instant>,
-    /// The start of the outage: when the first request that failed since `last_progress` was sent.
+    /// The start of the outage: when the first request that failed since `last_progress` was sent, but no earlier than
+    /// `last_progress`.
     since: Option<Instant>,
     cause: String,
     /// Whether any broker has responded since the outage started.
     has_response: bool,
     is_reported: bool,
-    /// The error of a request that failed on every broker, until any broker responds.
+    /// The error of the last request that no broker responded to. It is cleared when any broker responds.
     unreachable: Option<String>,
 }
 
@@ -74,8 +75,8 @@ impl Outage {
         self.state().deadline()
     }
 
-    /// Logs the warning once the deadline has passed. `is_failing` says whether any operation is still being retried. If none
-    /// is, and a broker has responded, the consumer is merely idle.
+    /// Logs the warning once the deadline has passed. `is_failing` says whether any operation is still being retried.
+    /// If none is, and a broker has responded, the consumer is merely idle, so the outage ends without a warning.
     pub(crate) fn warn_if_due(&self, is_failing: bool) {
         let mut state = self.state();
         if state.deadline().is_none_or(|deadline| deadline > Instant::now()) {

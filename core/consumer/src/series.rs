@@ -2,7 +2,8 @@
 
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 
-/// Keeps a consumer's time series distinct and its counters monotonic.
+/// The state that keeps a consumer's metrics apart from those of other consumers, and keeps its exported record count
+/// from decreasing.
 pub(crate) struct SeriesState {
     /// A number that is unique to this consumer within the process. It is the value of the `consumer` label.
     pub(crate) number: u64,

@@ -39,7 +39,7 @@ impl Admin {
         }
     }
 
-    /// Returns the broker's name for the configured group, after applying `group_template` to the configured topic.
+    /// Returns the group name that requests use: `group_id`, or `group_template` expanded for the configured topic.
     pub fn configured_group(&self) -> Option<Group> {
         let settings = &self.cx.settings;
         settings.topic().map_or_else(|| settings.group().cloned(), |topic| settings.group_of(topic).ok().flatten())
@@ -62,8 +62,8 @@ impl Admin {
             Some(error) = async { self.handshake_errors.lock().await.recv().await } => return Err(error),
             result = timeout(limit, operation) => result,
         };
-        // If the brokers rejected the settings, the operation may have failed first. Prefer the handshake error,
-        // because it includes the remedy.
+        // If the brokers rejected the settings, the operation may have failed before the handshake error arrived.
+        // Prefer the handshake error, because it includes the remedy.
         if let Some(error) = self.handshake_errors.try_lock().ok().and_then(|mut errors| errors.try_recv().ok()) {
             return Err(error);
         }

@@ -102,7 +102,7 @@ pub(super) async fn committed(client: &QueryClient) -> Result<Vec<Option<u64>>, 
     try_join_all((0..count).map(|partition| client.committed(partition))).await
 }
 
-/// Looks a group up once.
+/// Looks a group up once, without retrying. Returns `None` if the coordinator does not know the group.
 pub(super) async fn summary(coordinator: &Coordinator) -> Result<Option<GroupSummary>, RequestError> {
     match coordinator.status().await {
         Ok(status) => {

@@ -31,7 +31,8 @@ impl Frame {
         Self { batch, held, counted: AtomicU64::new(0) }
     }
 
-    /// Wraps a copy of some of this frame's records, sharing the `held_bytes` counter.
+    /// Builds a frame from `batch`, a copy of some of this frame's records. Both frames count towards the same
+    /// `held_bytes` statistic.
     pub(super) fn with_batch(&self, batch: RecordBatch) -> Self {
         Self::new(batch, Arc::clone(&self.held))
     }

@@ -103,7 +103,7 @@ fn pack(consumer: u64, member: Option<&MemberInfo>, slices: &[Slice]) -> Vec<u8>
 }
 
 fn put_part(packed: &mut Vec<u8>, part: &[u8]) {
-    // Frames and names are far smaller than 4 GiB.
+    // A part is a frame or a name, both far smaller than 4 GiB, so its length fits into a `u32`.
     packed.put_u32(u32::try_from(part.len()).unwrap_or(u32::MAX));
     packed.put_slice(part);
 }

@@ -128,8 +128,8 @@ impl FramePart {
         self.slice.records.len()
     }
 
-    /// Returns the bytes of the whole fetch response. It may contain undelivered records, so bindings must expose it as
-    /// read-only.
+    /// Returns the bytes of the whole fetch response. Bindings must expose them as read-only, because they may include
+    /// records that have not been delivered yet.
     #[inline]
     pub fn memory(&self) -> &[u8] {
         self.slice.frame.batch.frame()

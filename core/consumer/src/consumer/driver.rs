@@ -123,9 +123,9 @@ impl Driver {
 
     /// Returns the next assignment change since [`listen`](Self::listen), in order and one at a time.
     ///
-    /// After an unsubscribe, or in a subscription group, revoked partitions can be committed until their event is done.
-    /// Otherwise they are already lost. A new assignment is reported only after a poll has returned the rebalancing
-    /// error for the previous one, or an iterator has moved past it.
+    /// After an unsubscribe, or in a cooperative or subscription group, revoked partitions can be committed until the
+    /// application marks their event as done. Otherwise they are already lost. A new assignment is reported only after
+    /// a poll has returned the rebalancing error for the previous one, or an iterator has skipped that error.
     pub fn next_rebalance(&self) -> Option<RebalanceEvent> {
         self.0.0.shared.delivery.notifications.next_rebalance()
     }
@@ -200,9 +200,9 @@ impl Driver {
         self.0.0.shared.delivery.stop.deadline().is_some()
     }
 
-    /// Prepares a close in a cooperative group with callbacks: ends delivery and queues the revocation event while commits still
-    /// succeed. Returns false, and does nothing, in other groups. The consumer closes within `timeout` even if the event is never
-    /// handled.
+    /// Prepares a close in a cooperative group with rebalance callbacks: ends delivery and queues the revocation event
+    /// while commits still succeed. Returns false, and does nothing, in other groups. The consumer closes within
+    /// `timeout` even if the event is never handled.
     pub fn revoke_before_close(&self, timeout: Option<Duration>) -> bool {
         let applies = self.0.0.shared.delivery.stop.has_cooperative_callback();
         if applies {
@@ -228,7 +228,8 @@ impl Driver {
         self.0.refetch(self.0.0.shared.delivery.redelivery.restart_after_loop(iteration));
     }
 
-    /// Starts the consumer. A closed consumer ends the iteration normally, while a failed one returns its error.
+    /// Starts the consumer for an iterator. Returns the error of a failed consumer, but `Ok` for a closed one, so that
+    /// the iteration ends normally.
     fn begin_iteration(&self) -> Result<()> {
         match self.0.start_nowait() {
             Err(error) if error.kind() != ErrorKind::Closed => Err(error),

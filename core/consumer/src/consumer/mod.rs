@@ -331,7 +331,8 @@ impl Consumer {
         let deadline = self.0.shared.delivery.stop.deadline().into_iter().fold(close_deadline(timeout), Instant::min);
         self.begin_close(deadline);
         self.until_closed().await;
-        // Handlers are cancelled at their next await. The deadline bounds the wait for one that never yields.
+        // Wait for the handlers, which are cancelled at their next await. The deadline bounds the wait for one that
+        // never yields.
         while self.0.shared.delivery.handlers.are_attached() {
             let changed = self.0.shared.delivery.lifecycle.changed();
             if !self.0.shared.delivery.handlers.are_attached() || timeout_at(deadline, changed).await.is_err() {

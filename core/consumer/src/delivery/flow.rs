@@ -62,8 +62,8 @@ impl Flow {
         let state = inner.buffer.current(partition, epoch);
         let Some(state) = state.filter(|state| state.fetch_epoch == fetch_epoch) else { return false };
         if offset >= state.fetched {
-            // A reset forwards keeps the buffered and delivered records valid. Advancing the fetch epoch makes the
-            // check above reject a late duplicate of this reset.
+            // A reset to a later offset leaves the buffered and delivered records valid, so only the fetcher skips
+            // ahead. Advancing the fetch epoch makes the check above reject a late duplicate of this reset.
             state.fetched = offset;
             state.fetch_epoch += 1;
             if state.buffered == 0 {

@@ -102,7 +102,8 @@ impl HandlerView<'_> {
         self.inner.has_runnable_callback()
     }
 
-    /// Discards the errors that a poll would return, and rejoins after a poll timeout.
+    /// Discards the rebalancing and poll-timeout errors, because no poll runs to return them while handlers consume.
+    /// After a poll timeout, it also asks the engine to rejoin the group.
     pub(crate) fn skip_poll_errors(&mut self) {
         if self.inner.events.take_timeout().is_some() {
             self.requests.rejoin = true;
@@ -193,7 +194,8 @@ impl HandlerView<'_> {
         &mut self.inner.activity
     }
 
-    /// Stops or resumes fetching a partition, independently of `pause`. Its buffered records can be evicted meanwhile.
+    /// Stops or resumes fetching a partition, independently of `pause`. While it is stopped, its buffered records may
+    /// be evicted to free memory for other partitions.
     pub(crate) fn set_throttled(&mut self, partition: &TopicPartition, throttled: bool) {
         let evicted = self.inner.buffer.set_flag(partition, |state| state.throttled = throttled);
         self.requests.refetch.extend(evicted.map(|epoch| (partition.clone(), epoch)));

@@ -121,8 +121,8 @@ impl Arrival {
     /// Releases the memory of a response whose connection failed.
     pub(crate) fn lost(&self) {
         let buffer = &mut self.reserved.monitor.lock().buffer;
-        // If the duplicate fetch on another connection has finished first, pushing its records released this memory
-        // too.
+        // If the duplicate fetch on another connection has finished first, adding its records to the buffer has already
+        // released this memory. `min` prevents releasing it twice.
         let length = self.length.swap(0, Relaxed).min(self.reserved.arriving.load(Relaxed));
         self.reserved.arriving.fetch_sub(length, Relaxed);
         buffer.budget.release(0, length);

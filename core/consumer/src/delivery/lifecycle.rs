@@ -37,7 +37,8 @@ impl Lifecycle {
         });
     }
 
-    /// Moves to `Running` if no assignment is outstanding, as with an empty subscription.
+    /// Switches between `Rebalancing` and `Running` according to the topics' assignments. With an empty subscription no
+    /// assignment will arrive, so this call is what enters `Running`.
     pub(crate) fn update_state(&self) {
         self.0.update(|inner| inner.update_state());
     }

@@ -63,7 +63,7 @@ impl Offsets {
         Ok(fenced)
     }
 
-    /// The offsets that a commit of these records stores. Fails if any of them is from an earlier assignment.
+    /// Returns the offsets to commit for these records. Fails if any record was read under an earlier assignment.
     pub(crate) fn of_records(&self, slices: &[Slice]) -> Result<FencedOffsets> {
         let inner = self.0.lock();
         check_slices(&inner, slices)?;
@@ -219,8 +219,8 @@ impl Offsets {
     }
 }
 
-/// Caps an offset at `limit`. Returns `None` if the cap lowers it to 0, or below an offset already submitted for a
-/// commit.
+/// Caps an offset at `limit`. Returns `None`, so that the partition is left out of the commit, if the cap lowers it to
+/// 0, or below an offset already submitted for a commit.
 fn capped(state: &PartitionState, offset: u64, limit: u64) -> Option<u64> {
     if offset <= limit { Some(offset) } else { (limit >= state.submitted && limit > 0).then_some(limit) }
 }

@@ -189,8 +189,8 @@ impl Polls {
             Err(_) => return Ok(if inner.state == State::Closed { Iteration::End } else { Iteration::Wait }),
         }
         let now = inner.polls.restart_timer();
-        // Iterators discard the rebalancing error instead of returning it. An assignment callback cannot start while
-        // that error is pending, so `notify_if` below wakes the task that runs the callback.
+        // Iterators discard the rebalancing error instead of returning it. An assignment callback may have been waiting
+        // for that error to be taken, so `notify_if` below wakes the task that runs the callback.
         let skipped_error = !inner.events.take_stale().is_empty();
         let may_deliver = may_deliver(&mut inner)?;
         let was_awaited = inner.polls.on_poll();

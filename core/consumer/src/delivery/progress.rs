@@ -11,8 +11,8 @@ use crate::types::{State, TopicPartition};
 pub(crate) struct Progress(pub(super) Arc<Monitor>);
 
 impl Progress {
-    /// Stores a partition's start and end offsets, or forgets them if `bounds` is `None`. `fetched` is the fetch
-    /// position at the time `requested`, when the leader was asked for them.
+    /// Stores a partition's start and end offsets, or forgets them if `bounds` is `None`. `requested` is when the
+    /// leader was asked for the offsets, and `fetched` was the fetch position at that time.
     pub(crate) fn set_bounds(
         &self,
         partition: &TopicPartition,
@@ -29,7 +29,7 @@ impl Progress {
     }
 
     /// Records that a fetch found no record from `offset` on. `since` is the earliest time at which the leader may have
-    /// looked.
+    /// read its log for that fetch.
     pub(crate) fn on_caught_up(&self, partition: &TopicPartition, offset: u64, since: Instant) {
         if let Some(state) = self.0.lock_keeping_leases().buffer.get_mut(partition) {
             state.log_end.on_caught_up(offset, since);

@@ -48,7 +48,8 @@ fn rewind(inner: &mut Inner, mut spans: Vec<Span>) -> Refetch {
     spans.sort_by_key(|span| (span.epoch, span.offsets.start));
     spans.dedup_by_key(|span| span.epoch);
     let mut targets = Vec::new();
-    // A revoked partition is not found here. Its next owner starts at the committed offset anyway.
+    // A span of a revoked partition matches no entry here, and is ignored. The partition's next owner starts at the
+    // committed offset, and so reads those records anyway.
     for (partition, state) in inner.buffer.iter() {
         let Ok(index) = spans.binary_search_by_key(&state.epoch, |span| span.epoch) else { continue };
         let (offset, has_moved) = (spans[index].offsets.start, spans[index].seek_epoch != state.seek_epoch);

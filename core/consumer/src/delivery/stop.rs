@@ -10,7 +10,8 @@ use crate::types::Rebalance;
 pub(crate) struct Stop(pub(super) Arc<Monitor>);
 
 impl Stop {
-    /// Ends delivery permanently. Returns false if the consumer is closing, or stopping with an earlier deadline.
+    /// Begins a graceful stop, which ends delivery permanently. Returns false, and does nothing, if the consumer is
+    /// closing, or is already stopping with the same or an earlier deadline.
     pub(crate) fn begin(&self, deadline: Instant) -> bool {
         self.0.update(|inner| {
             if inner.is_closing() || inner.stop_deadline.is_some_and(|earlier| earlier <= deadline) {

@@ -22,8 +22,8 @@ use crate::{protocol::Negotiator, shared::Shared, types::State};
 pub(crate) use requests::{CommitRequest, Message, Query, Responder};
 use {requests::Sessions, session::Session, shutdown::Shutdown, timers::Timers};
 
-/// How many responses the engine handles before its next pass over the sessions of all topics. Responses are batched
-/// because the cost of that pass grows with the number of topics.
+/// The most responses that the engine handles before its next pass over the per-topic `Session`s. Handling many per
+/// pass saves time, because the cost of a pass grows with the number of topics.
 const RESPONSE_BATCH: usize = 512;
 
 /// The close timeout after a fatal error.
@@ -147,16 +147,16 @@ impl Engine {
             let Some(Some(response)) = self.running.next().now_or_never() else { break };
             self.on_response(response);
         }
-        // Handle messages after responses. If the application commits just before it finishes with revoked partitions,
-        // that commit is then queued before `advance` releases them.
+        // Handle the application's messages after the responses. If the application commits just before it finishes
+        // with revoked partitions, that commit is then queued before `advance` releases the partitions.
         for _ in 0..self.messages.len() {
             let Ok(message) = self.messages.try_recv() else { break };
             self.on_message(message);
         }
     }
 
-    /// Advances the work that spans topics: finishes revocations, moves the members towards the group's target
-    /// assignment, and continues a shutdown.
+    /// Advances the work that spans topics: finishes revocations, lets the group protocol apply the coordinator's
+    /// assignment to each topic, and continues a shutdown.
     fn advance(&mut self) {
         if let Some(members) = self.sessions.values_mut().filter_map(Session::take_rebalanced).max() {
             self.timers.boost(members);
@@ -258,8 +258,8 @@ impl Engine {
         }
     }
 
-    /// Ends the sessions of unsubscribed topics and creates those of new ones. A resubscribed topic waits for its old
-    /// session to end.
+    /// Starts to end the `Session` of each unsubscribed topic, and creates one for each new topic. A topic that was
+    /// subscribed to again gets its new `Session` only after the old one has ended.
     fn sync_sessions(&mut self) {
         self.check(self.group.check_subscription());
         if self.shutdown.is_some() {
@@ -370,8 +370,8 @@ impl Engine {
         cx.tasks.wait().await;
         cx.delivery.lifecycle.clear();
         cx.health.status().members.clear();
-        // `Consumer::close` enters `Closed` itself if it finds this channel closed, so keep it open until all tasks
-        // have ended.
+        // `Consumer::close` enters `Closed` itself if it finds the message channel closed, so keep the channel open
+        // until all tasks have ended.
         drop(self.messages);
         cx.delivery.lifecycle.enter(State::Closed);
     }

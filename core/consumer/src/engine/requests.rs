@@ -1,4 +1,4 @@
-//! The application's requests to the engine, and their fan-out to the sessions of several topics.
+//! The application's requests to the engine, and their fan-out to the per-topic `Session`s.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -30,7 +30,7 @@ pub(crate) enum Message {
     Assign(BTreeMap<TopicPartition, Option<u64>>),
     /// A partition's position has changed, so its fetcher must restart.
     Moved(TopicPartition, AssignmentEpoch),
-    /// The subscription in the delivery component has changed.
+    /// The application has changed the subscription. The engine reads the new one from the delivery state.
     Subscribed,
     /// The application polls again after a poll timeout.
     Rejoin,
@@ -85,7 +85,8 @@ impl CommitRequest {
 }
 
 /// Combines the results of several topics' commits into the first error, if any. `TimedOut` promises that nothing was
-/// sent, so it is returned only if every topic timed out.
+/// sent, so it is returned only if every topic timed out. A mix of timeouts and successes becomes
+/// `CommitOutcomeUnknown`.
 fn combine(results: &[Result<()>]) -> Result<()> {
     let errors: Vec<_> = results.iter().filter_map(|result| result.as_ref().err()).collect();
     match errors.iter().min_by_key(|error| error.kind() == ErrorKind::TimedOut) {

@@ -135,8 +135,8 @@ impl Session {
             Some(Event::Accepted(sender)) => self.member.on_result(sender, Ok(())),
             Some(Event::Failed(sender, error)) => self.member.on_result(sender, Err(error)),
             Some(Event::NotOwner((member, generation))) => {
-                // Treat this as a mismatch at the same generation, so that the member checks its real assignment with
-                // the coordinator.
+                // Report this as a generation mismatch that names the commit's own generation, so that the
+                // `TopicMember` checks its real assignment with the coordinator.
                 let failure = Failure::GenerationMismatch { current: generation };
                 self.member.handle(Input::Fenced { member, generation, failure });
             }
@@ -309,8 +309,8 @@ impl Session {
         std::mem::take(&mut self.has_rebalanced).then(|| self.group_size())
     }
 
-    /// Whether the group rebalances eagerly and seems to have other members, whose commits would fail if this member
-    /// left.
+    /// Whether the group rebalances eagerly and seems to have other members, whose commits would fail in the rebalance
+    /// that this member causes by leaving.
     pub(super) fn has_eager_peers(&self) -> bool {
         self.member.state().identity().is_some()
             && !self.member.state().is_manual()
@@ -318,7 +318,7 @@ impl Session {
             && self.group_size() > 1
     }
 
-    /// Estimates the number of members from this one's share of the partitions.
+    /// Estimates the number of consumers in the group from this consumer's share of the topic's partitions.
     fn group_size(&self) -> u32 {
         let share = self.cx.delivery.assignment.of_topic(&self.member.topic).len().max(1);
         u32::try_from(self.metadata.leaders.count().div_ceil(share)).unwrap_or(u32::MAX)

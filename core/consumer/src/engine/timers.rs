@@ -16,8 +16,8 @@ const HEARTBEAT_SPEEDUP: u32 = 6;
 /// redelivered after the next one.
 const COMMIT_SPEEDUP: u32 = 50;
 
-/// Lower bounds for a timer period that is shortened after a rebalance. The per-member bound limits the whole group to
-/// 100 requests per second for each timer.
+/// Lower bounds for a timer period that is shortened after a rebalance. `MIN_PERIOD_PER_MEMBER` is multiplied by the
+/// estimated group size, which limits the whole group to 100 requests per second for each timer.
 const MIN_PERIOD: Duration = Duration::from_millis(50);
 const MIN_PERIOD_PER_MEMBER: Duration = Duration::from_millis(10);
 

@@ -16,7 +16,8 @@ use crate::{batch::AssignmentEpoch, health::Health, transport::Lease, types::Top
 pub(crate) enum End {
     /// The partition was revoked or repositioned, or its buffered records were discarded.
     Stale,
-    /// The fetcher needs a new connection or batch size. This is not a failure.
+    /// The fetcher must be started again, for example with a new connection or another number of records per stream
+    /// frame. This is not a failure.
     Restart,
     /// The fetcher reached the end of the log, so a stream can take over.
     CaughtUp(Fallback),
@@ -103,7 +104,7 @@ impl Fetcher {
     }
 
     /// Records that the leader has no record from this fetcher's position on. `since` is the earliest time at which the
-    /// leader may have looked.
+    /// leader may have read its log to find that out.
     pub(super) fn on_caught_up(&self, since: Instant) {
         self.delivery.progress.on_caught_up(&self.partition, self.position, since);
     }

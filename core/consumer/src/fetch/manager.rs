@@ -37,7 +37,7 @@ enum Step {
     LookupFailed(Option<(Member, u64)>, ResetError),
 }
 
-/// An outcome of fetching that the topic's `Session` forwards, for example to its group member.
+/// An outcome of fetching that the topic's `Session` passes to another component, such as the `TopicMember`.
 pub(crate) enum Event {
     /// The coordinator rejected an offset request because this member id and generation are no longer valid.
     Fenced((Member, u64), RequestError),

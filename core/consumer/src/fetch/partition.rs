@@ -36,8 +36,8 @@ pub(super) enum Retry {
     AfterBackoff,
     AfterMetadata,
     Redirect(Address),
-    /// Look up the committed offset first. The broker may start a fetch there instead of at the position, so it
-    /// determines whether the next fetch can use the group's name.
+    /// Look up the group's committed offset before retrying. The broker may start a fetch at that offset instead of at
+    /// the position, so the offset determines whether the next fetch can use the group's name.
     AfterCommittedOffset,
     /// Apply `auto_offset_reset` after this delay.
     Reset(Duration),
@@ -79,8 +79,9 @@ struct Mode {
     /// stream (`lost_streams`) is taken to mean the same.
     was_replaced: bool,
     lost_streams: u32,
-    /// Stop fetching with the group's ownership token, because such a fetch depends on the group's committed offset.
-    /// Set after an out-of-range error, or an error because a transaction is committing that offset.
+    /// Fetch under the scratch group (a group name that never commits) instead of with the cooperative group's
+    /// ownership token, because a fetch with the token depends on the group's committed offset. Set after an
+    /// out-of-range error, or after a fetch failed because a transaction is committing that offset.
     avoids_group: bool,
 }
 
@@ -123,7 +124,8 @@ impl PartitionFetch {
         self.leader.as_ref().filter(|_| self.mode.is_stream && self.is_running())
     }
 
-    /// Whether the stream sends only keep-alives, as opposed to a large record that takes long to arrive.
+    /// Whether a stream is open and has sent at least two keep-alives since its last record. A stream that is still
+    /// sending a large record does not count as idle.
     pub(super) fn is_idle_stream(&self) -> bool {
         self.stream_source().is_some() && self.mode.keep_alives.load(Relaxed) > 1
     }
@@ -171,8 +173,8 @@ impl PartitionFetch {
             true => settings.is_streaming().then(|| no_stream_until.unwrap_or(now + STREAM_RETRY)),
             false => settings.is_catching_up().then_some(now),
         };
-        // Fetching under the group's name is safe only if its committed offset equals the position. After a seek that
-        // is not assumed, because a transaction may have committed further than this consumer knows.
+        // Fetching under the group's name is safe only if its committed offset equals the position. After a seek, never
+        // assume that they are equal, because a transaction may have committed further than this consumer knows.
         let at_committed = state.seek_epoch == 0 && state.fetched == state.committed.unwrap_or(0);
         let is_contested = mode.is_stream && (mode.was_replaced || mode.lost_streams > 1);
         let scratch_group = scratch_group(group, member);

@@ -24,13 +24,14 @@ const SHORT_POLL_INTERVAL: Duration = Duration::from_millis(200);
 pub(super) async fn run(fetcher: &mut Fetcher, mut lease: Lease) -> End {
     let mut delay = FIRST_DELAY;
     // `cursor` tracks the read offset that the broker keeps for this connection. That offset starts below the fetch
-    // position if the broker has not seen the last commit.
+    // position if the broker has not seen the last commit. A response that advances `cursor` is therefore progress and
+    // needs no backoff, even if all its records are discarded.
     let mut cursor = 0;
     loop {
         fetcher.sizer.sync_with_topic();
         let Ok(reservation) = fetcher.reserve(fetcher.sizer.estimate()).await else { return End::Stale };
-        // A closed connection is a failure only if it never returned a response. The broker may close an idle one
-        // while the buffer is full.
+        // A closed connection is a failure only if this fetcher has had no response yet (`on_success` is still set).
+        // Later, the broker may just have closed an idle connection while the buffer was full.
         if lease.connection.is_dead() && fetcher.on_success.is_some() {
             return End::Lost(format!("{}: no connection to fetch from", lease.connection.address()));
         }

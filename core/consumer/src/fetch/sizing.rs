@@ -141,7 +141,8 @@ impl FetchSizer {
         self.resize(self.next);
     }
 
-    /// Whether a stream with this batch size should be reopened with a much larger one.
+    /// Whether a stream that was opened for `records` records per frame should be reopened, because over eight times as
+    /// many would fit the target size.
     pub(super) fn outgrew(&mut self, records: u32) -> bool {
         self.resize(self.max_records);
         self.next / 8 > records

@@ -39,7 +39,8 @@ async fn read(fetcher: &mut Fetcher, permit: &StreamPermit) -> Result<End, Reque
         batch: Some(records),
         offset: Some(fetcher.position),
     };
-    // A broker at its connection limit stays silent, so fall back to fetch requests quickly.
+    // A broker at its connection limit leaves new connections unanswered. So if the connection for fetch requests was
+    // kept (`fallback`), wait only briefly for the stream before going back to it.
     let time = if fetcher.fallback.is_some() { fetcher.hedge_delay } else { Duration::MAX };
     let mut stream = match timeout(time, permit.open(&Fenced(request, fetcher.tokens.clone()))).await {
         Ok(stream) => stream?,

@@ -1,4 +1,5 @@
-//! Classic groups: one group per topic, with eager rebalancing. Each member's state machine joins and leaves by itself.
+//! Classic groups: one group per topic, with eager rebalancing. Each `TopicMember`'s state machine joins and leaves by
+//! itself.
 
 use std::sync::Arc;
 

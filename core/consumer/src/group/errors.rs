@@ -53,8 +53,8 @@ pub(super) fn classify(error: RequestError, group: &Group, topic: &Topic, protoc
         Meaning::Unauthorized => {
             fatal(ErrorKind::Authorization, format!("not allowed to use group {:?}: {error}", group.as_str()))
         }
-        // The handshake handles authentication errors, and the metadata component handles a missing topic. An unknown
-        // code is retried and logged instead of closing the consumer.
+        // Retry all other errors. If an authentication error or a missing topic persists, the handshake or the metadata
+        // component closes the consumer. An unknown code is only logged.
         _ => Failure::Retryable,
     }
 }

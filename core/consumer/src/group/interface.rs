@@ -9,10 +9,10 @@ use super::lookup::JoinError;
 use super::member::{Identity, TopicMember};
 use crate::{error::Result, transport::RequestError, types::TopicPartition};
 
-/// The consumer's group members, one per subscribed topic.
+/// The consumer's `TopicMember`s, one per subscribed topic.
 pub(crate) type Members<'a> = [&'a mut TopicMember];
 
-/// The response to a request that a group protocol sent itself, rather than through one topic's member.
+/// The response to a request that a group protocol sent itself, rather than through a `TopicMember`.
 pub(crate) enum Response {
     Subscribed(u64, Result<reply::Subscribed, RequestError>),
     Left(Result<(), String>),
@@ -39,14 +39,15 @@ pub(crate) struct Registration {
     pub(super) epoch: Option<u64>,
 }
 
-/// A change that the caller must make after a group protocol has handled a response.
+/// A change that a group protocol asks its caller (the `Selector` or the engine) to act on.
 pub(crate) enum Change {
     /// The coordinator has rejected this group protocol, in general or for this group.
     Unsupported(BrokerError),
-    /// The group protocol or its set of topics has changed, so the member of every topic must be recreated.
+    /// The group protocol or its set of topics has changed, so the engine must recreate every topic's `Session` and
+    /// `TopicMember`.
     Protocol,
-    /// The coordinator has assigned a topic that the consumer's own resolution of the subscription pattern has not
-    /// found yet.
+    /// The coordinator has assigned a topic that this consumer has not yet found to match the subscription pattern, so
+    /// the engine must list the cluster's topics again.
     UnknownTopic,
 }
 
@@ -74,7 +75,8 @@ pub(crate) trait GroupProtocol: Send {
         Ok(None)
     }
 
-    /// Moves the members towards the target assignment. Called after every batch of events.
+    /// Assigns and revokes partitions, so that each `TopicMember` comes to hold what the coordinator has assigned. The
+    /// engine calls it after each round of events, except during a close.
     fn reconcile(&mut self, _: &mut Members) -> Result<()> {
         Ok(())
     }
@@ -117,8 +119,8 @@ pub(crate) trait GroupProtocol: Send {
         true
     }
 
-    /// Leaves the group at close, if the protocol keeps the membership itself rather than in each topic's member. Those
-    /// members have already been closed.
+    /// Leaves the group at close, if the protocol keeps one membership itself instead of one in each `TopicMember`. The
+    /// `TopicMember`s have already been closed.
     fn leave(&mut self, _: &mut Members) {}
 
     fn has_left(&self) -> bool {

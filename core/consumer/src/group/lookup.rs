@@ -10,8 +10,8 @@ pub(super) use crate::offsets::ResetError as JoinError;
 use crate::transport::{Coordinator, RequestError, is_retryable};
 use crate::{context::Context, types::State};
 
-/// The maximum number of attempts at a lookup that the join can do without, if the coordinator rejects it with an
-/// unknown error.
+/// The maximum number of GROUP_STATUS attempts before a single-topic join that does not need the result, if the
+/// coordinator rejects them with an error that this client has no specific handling for.
 const MAX_OPTIONAL_ATTEMPTS: u32 = 5;
 
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -23,9 +23,9 @@ pub(super) enum Purpose {
     MultiTopic,
 }
 
-/// Returns the group's status. Returns `None` if the group does not exist, or if an optional lookup of a single-topic
-/// group fails permanently. With `require_existing_group` a missing group is fatal, once it has been missing for as
-/// long as a restarted broker may need to recover.
+/// Returns the group's status. Returns `None` if the group does not exist, or if the lookup fails permanently before a
+/// single-topic join, which can do without it. With `require_existing_group` a missing group is fatal, once it has been
+/// missing for as long as a restarted broker may need to recover.
 pub(super) async fn lookup(
     cx: &Context,
     coordinator: &Coordinator,

@@ -22,9 +22,9 @@ use crate::transport::{Coordinator, RequestError};
 use crate::types::{OffsetMap, TopicPartition, listed};
 use crate::{backoff::Backoff, batch::MemberInfo, health::Operation, metadata::LogClient};
 
-/// How long "group not found" is retried, because a restarted coordinator reports it while it replays its log. This is
-/// twice the longest replay observed.
-/// Joining during a replay would leave a stale member and end a valid assignment.
+/// How long "group not found" is retried before the consumer joins as a new member. A restarted coordinator reports
+/// that error while it replays its log, and joining then would end a valid assignment and leave the old member id in
+/// the group. The value is twice the longest replay observed.
 const GROUP_MISSING_GRACE: Duration = Duration::from_secs(30);
 
 /// How long "group not found" is retried if the coordinator has a distinct error for its recovery. Such a coordinator
@@ -44,7 +44,7 @@ pub(crate) enum Response {
     FinalCommitsEnded,
 }
 
-/// A notification from a member to the topic's other components, which fetch, commit and look up metadata.
+/// A notification from a `TopicMember` to the topic's other components, which fetch, commit and look up metadata.
 pub(crate) enum Event {
     /// Check that the topic exists, then call [`TopicMember::on_located`] with this ticket.
     Locate(u64),
@@ -121,7 +121,7 @@ pub(super) enum Kind {
     MultiTopic,
 }
 
-/// The state of a topic's member that the cooperative, multi-topic and subscription protocols read to decide their next
+/// The state of a `TopicMember` that the cooperative, multi-topic and subscription protocols read to decide their next
 /// step.
 #[derive(Default)]
 pub(super) struct Progress {
@@ -130,7 +130,8 @@ pub(super) struct Progress {
     /// Partitions have been added to the assignment or released since the protocol last checked.
     pub(super) has_changed: bool,
     pub(super) needs_heartbeat: bool,
-    /// A classic join has found a group of another kind, which `group_protocol=auto` can join instead.
+    /// Set if a classic join has found that the group is cooperative or multi-topic. With `group_protocol=auto`, the
+    /// consumer then switches to that protocol.
     pub(super) actual_kind: Option<Kind>,
     /// Set if a broker has rejected the member as unknown or outdated. Holds the uncommitted offsets of the partitions
     /// that were lost as a result.
@@ -147,7 +148,8 @@ pub(crate) struct TopicMember {
     pub(crate) is_unsubscribed: bool,
     /// Offsets to commit just before leaving.
     pub(super) final_offsets: OffsetMap,
-    /// The number of unfinished `commit_final_offsets` calls of a cooperative member whose topic was unsubscribed.
+    /// The number of unfinished `commit_final_offsets` calls that `on_released` has started, which it does in a
+    /// cooperative group after the topic was unsubscribed.
     final_commits_in_flight: usize,
     /// The backoff of the last cooperative session, so that the delay keeps growing if the member switches back and
     /// forth between the classic and the cooperative protocol.
@@ -156,8 +158,8 @@ pub(crate) struct TopicMember {
     /// The start offsets that were looked up, and the partitions that have none yet. Kept until the assignment takes
     /// effect.
     prepared: (Starts, BTreeSet<u32>),
-    /// The current member id and generation, with a token that is cancelled when either changes, which withdraws unsent
-    /// commits.
+    /// The current member id and generation, and a token that is cancelled when either changes. Cancelling the token
+    /// withdraws the commits that have not been sent.
     tenure: (Option<(Member, u64)>, CancellationToken),
     backoff: Backoff,
     locate_delay: Duration,
@@ -243,7 +245,7 @@ impl TopicMember {
         self.info().into_iter().for_each(|info| self.cx.delivery.assignment.update_member(&self.topic, info));
     }
 
-    /// Restarts the member with another kind of membership (classic or cooperative). The member must have no
+    /// Restarts this `TopicMember` with another kind of membership (classic or cooperative). It must have no
     /// partitions.
     pub(super) fn switch(&mut self, fencing: Fencing) {
         self.cx.delivery.assignment.clear(&self.topic);
@@ -353,8 +355,8 @@ impl TopicMember {
     }
 
     /// Handles the error response to a cancelled request. Only a generation mismatch that names a newer generation is
-    /// acted on: a former coordinator reports every member as unknown, and joining again because of that would leave a
-    /// stale member.
+    /// acted on: a former coordinator reports every member as unknown, and joining again because of that would leave
+    /// the old member id in the group, holding partitions.
     pub(crate) fn on_late_error(&mut self, error: &BrokerError) {
         let Some((member, generation)) = self.state().identity() else { return };
         if is_superseded(self.group(), member, generation, error) {
@@ -377,8 +379,8 @@ impl TopicMember {
     pub(crate) fn on_released(&mut self, uncommitted: OffsetMap) {
         self.final_offsets.extend(uncommitted.into_iter().filter(|_| self.is_unsubscribed));
         self.progress.has_changed = true;
-        // A classic member commits these offsets just before its LEAVE_GROUP. A cooperative member must commit them
-        // here, because its session leaves the group only after this member has been removed.
+        // In a classic group, these offsets are committed just before LEAVE_GROUP. In a cooperative group they must be
+        // committed here, because the `GroupSession` leaves the group only after this `TopicMember` has been removed.
         if !self.final_offsets.is_empty() && matches!(self.fencing(), Fencing::Tokens(_)) {
             let commits = self.commit_final_offsets();
             self.final_commits_in_flight += 1;
@@ -406,7 +408,8 @@ impl TopicMember {
         self.handover.take_carried()
     }
 
-    /// Whether the topic has been unsubscribed, and the protocol needs nothing more from this member.
+    /// Whether this `TopicMember` can be removed: its topic was unsubscribed, and the group protocol needs nothing more
+    /// from it.
     pub(crate) fn is_finished(&self) -> bool {
         self.is_unsubscribed && self.state().has_ended() && self.progress.fenced.is_none() && !self.has_final_commits()
     }

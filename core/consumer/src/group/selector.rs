@@ -48,7 +48,7 @@ impl Selector {
         Self { backoff: cx.backoff(), cx, scheduler, protocol, is_started: false }
     }
 
-    /// Whether the protocol has been chosen, so that new members can start immediately.
+    /// Whether the group protocol has been chosen, so that the `TopicMember` of a new topic can start immediately.
     pub(crate) fn is_started(&self) -> bool {
         self.is_started
     }
@@ -91,8 +91,8 @@ impl Selector {
         self.scheduler.spawn(async move { Response::Discovered(discover(&cx).await) });
     }
 
-    /// Lets the group protocol react to changes in the topics' members. Switches to the multi-topic protocol instead if
-    /// a member has found that the group is of that kind.
+    /// Lets the group protocol react to changes in the `TopicMember`s. If one of them has found that the group is a
+    /// multi-topic group, switches to that protocol instead, and returns the `Change` that the engine must apply.
     pub(crate) fn reconcile(&mut self, members: &mut Members) -> Result<Option<Change>> {
         if members.iter().any(|member| member.progress.actual_kind == Some(Kind::MultiTopic)) {
             return self.on_discovered(Ok(Choice::MultiTopic), members);

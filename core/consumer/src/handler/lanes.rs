@@ -17,8 +17,8 @@ pub enum Action {
     Handle,
     /// The last attempt failed. Call the failure callback.
     Report,
-    /// The record or batch has failed permanently, which ends the run. Keep it and the cause, to report them in the
-    /// run's error.
+    /// The record or batch has failed permanently, which ends the run. The caller must keep the records and the cause
+    /// of the failure, to report them in the run's error.
     Fail,
     /// The job has ended.
     Exit,
@@ -72,12 +72,12 @@ enum Ready {
 pub(super) struct Lanes {
     ordering: Ordering,
     batching: Batching,
-    /// The number of lanes (ordered queues) that keys are hashed into. It is small with batching, because a single key
-    /// would rarely fill a batch.
+    /// The number of lanes (ordered queues) that keys are hashed into. It is small with batching: a batch comes from
+    /// one lane, and a lane with a single key would rarely fill one.
     lane_count: u64,
     lanes: BTreeMap<u64, Lane>,
-    /// The lanes and retries that can start, by first offset. The lowest goes first, which lets the committed offset
-    /// advance.
+    /// The lanes and retries that can start, by the offset of their first record. The lowest offset goes first, which
+    /// lets the committed offset advance.
     ready: BTreeMap<u64, Ready>,
     /// The ids of the lanes whose batch is not full yet, ordered by the time at which it must be delivered anyway.
     filling: BTreeSet<(Instant, u64)>,

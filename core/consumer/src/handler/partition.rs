@@ -131,8 +131,9 @@ impl PartitionQueue {
         self.put_back(item, None);
     }
 
-    /// Requeues an unfinished record or batch, to be retried at `retry_at` if that is given. If that is too late for
-    /// a revocation or stop in progress, no later records start, because they could not be committed.
+    /// Requeues an unfinished record or batch, to be retried at `retry_at` if that is given. If a revocation or stop in
+    /// progress will not wait until then (`drain_until`), no call starts for later records, because they could not be
+    /// committed.
     pub(super) fn put_back(&mut self, item: Item, retry_at: Option<Instant>) {
         self.running -= 1;
         if retry_at.zip(self.drain_until).is_some_and(|(due, until)| due >= until) {
@@ -150,8 +151,8 @@ impl PartitionQueue {
             return (now < until).then(|| self.lanes.next_deadline().map_or(until, |due| due.min(until)));
         }
         let throttle_at = self.refill(view, now);
-        // Deliver incomplete batches if the pending limit is reached and no call is running or ready, because they
-        // cannot grow.
+        // If `max_pending` or its byte limit is reached and no call is running or ready, the incomplete batches cannot
+        // grow, so deliver them now.
         let flushes = self.full_since.is_some() && self.running == 0 && self.lanes.first_ready().is_none();
         self.lanes.expire(now, flushes);
         self.lanes.next_deadline().into_iter().chain(throttle_at).min()

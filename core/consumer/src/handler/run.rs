@@ -17,7 +17,7 @@ use crate::shared::Shared;
 /// The state shared by a `Run`, its `Job`s and its timer task.
 struct RunState {
     shared: Arc<Shared>,
-    /// Locked only under the delivery lock.
+    /// Lock this only while holding the delivery lock.
     scheduler: Mutex<Scheduler>,
     send: Box<dyn Fn(EngineRequests) + Send + Sync>,
     handler_timeout: Option<Duration>,
@@ -57,7 +57,7 @@ pub enum RunEvent {
     End,
 }
 
-/// One session of consuming with handlers, which yields the jobs to execute. See
+/// One use of handlers to consume records, from its start to its end. It yields the jobs to execute. See
 /// [`Driver::run`](crate::driver::Driver::run). Dropping it [aborts](Self::abort) it.
 pub struct Run(Arc<RunState>);
 
@@ -96,7 +96,8 @@ impl Run {
         event.transpose()
     }
 
-    /// Like [`try_next`](Self::try_next), but returns only the id of a [`RunEvent::Cancel`].
+    /// Like [`try_next`](Self::try_next), but returns only the job id of the next [`RunEvent::Cancel`], and leaves all
+    /// other events pending.
     pub fn next_cancellation(&self) -> Option<u64> {
         self.0.with(|scheduler, _| scheduler.next_cancellation())
     }
@@ -193,8 +194,8 @@ impl Job {
         }
     }
 
-    /// Returns the current record as an index into a lease, if the job claimed it from one. A binding can then share the
-    /// lease among its record objects. It must not claim records from the lease itself.
+    /// Returns the current record as an index into a lease, if the job claimed it from one. A binding can then share
+    /// the lease among its record objects. The binding must not claim records from the lease itself.
     #[inline]
     pub fn leased(&self) -> Option<(&Lease, usize)> {
         self.work.lease.as_ref().zip(self.work.claimed.checked_sub(1))
@@ -213,8 +214,8 @@ impl Job {
         self.work.item.attempt
     }
 
-    /// Returns the cause for [`Action::Report`] or [`Action::Fail`] if the last attempt timed out. Otherwise the cause is the
-    /// error of this job's previous call.
+    /// Returns the cause for [`Action::Report`] or [`Action::Fail`] if the last attempt timed out. Otherwise returns
+    /// `None`, and the cause is the error that this job's previous call returned.
     pub fn timeout_error(&self) -> Option<Error> {
         let timeout = self.run.handler_timeout.filter(|_| self.work.item.timed_out)?;
         let name = super::options::timeout_name(&self.run.shared.settings);

@@ -22,8 +22,8 @@ const CANCEL_GRACE: Duration = Duration::from_secs(1);
 /// thread.
 const MAX_ABANDONED: usize = 1_000;
 
-/// How long a stop or revocation may keep starting queued records and retries that precede already started ones. The commit can
-/// cover the started records only if those finish.
+/// How long, during a stop or revocation, the scheduler keeps starting the queued records and retries whose offsets are
+/// below an already started record. A commit can cover that record only if all earlier ones finish.
 const MAX_GAP_FILLING: Duration = Duration::from_secs(5);
 
 /// A handler task that returns to the scheduler within this time gets a longer lease: more records to take without
@@ -194,8 +194,9 @@ impl Scheduler {
         }
     }
 
-    /// Refills a partition's queue and lists it as runnable, or releases the partition if it has drained. Call it after
-    /// any change to the queue.
+    /// Refills a partition's queue from the buffer, and adds it to `runnable` if a call can start. If a revocation or
+    /// stop has nothing left to wait for in the queue, removes it and releases the partition instead. Call it after any
+    /// change to the queue.
     fn advance(&mut self, id: QueueId, view: &mut HandlerView<'_>) {
         let Some(queue) = self.queues.get_mut(&id) else { return };
         let deadline = queue.advance(view, self.now);
@@ -217,8 +218,8 @@ impl Scheduler {
         }
     }
 
-    /// Takes newly fetched records and applies expired timers. Returns `None` if the run has ended, and otherwise the
-    /// time of the next timer, if there is one.
+    /// Takes newly fetched records and applies expired timers. Returns `None` if the run has ended, `Some(None)` if no
+    /// timer is pending, and otherwise the time of the next timer.
     pub(super) fn tick(&mut self, view: &mut HandlerView<'_>) -> Option<Option<Instant>> {
         if self.is_detached {
             return None;
@@ -315,12 +316,14 @@ impl Scheduler {
         Some(Event::Start(job, cancellation, work))
     }
 
-    /// Stops the handler timeout of a job that is not in a call.
+    /// Stops the handler timeout of a job while it is between handler calls. A cancelled job keeps its deadline.
     pub(super) fn suspend(&mut self, job: u64) {
         self.slots.get_mut(&job).filter(|slot| !slot.is_cancelled).into_iter().for_each(|slot| slot.deadline = None);
     }
 
-    /// Takes a ready record or batch from the partition queue `only`, or else from the next queue in round-robin order.
+    /// Takes a ready record or batch from the partition queue `only` if that is given, and otherwise from the next
+    /// queue in round-robin order. Returns `None` if none is ready, the concurrency limit is reached or the run is
+    /// ending.
     fn take(&mut self, only: Option<QueueId>) -> Option<Item> {
         if !self.has_free_slot() {
             return None;

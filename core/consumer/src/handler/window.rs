@@ -20,8 +20,8 @@ pub(super) struct Window {
 }
 
 impl Window {
-    /// The most records and bytes to take from the buffer next, or `None` if the window is full. The amounts are
-    /// constant, because taking exactly the free space would produce ever smaller slices.
+    /// The most records and bytes to take from the buffer next, or `None` if too many records or bytes are pending. The
+    /// amounts are constant, because taking exactly the free space would produce ever smaller slices.
     pub(super) fn next_step(&self) -> Option<(usize, usize)> {
         let records = (self.max_records / 8).clamp(1, MAX_STEP);
         (self.records + records <= self.max_records && self.bytes <= self.max_bytes)

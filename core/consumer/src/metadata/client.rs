@@ -90,8 +90,8 @@ impl LogClient {
         problem.map_or(Ok(logs), Err)
     }
 
-    /// Returns the watermarks that were confirmed as safe to start from or to commit, and an error if those of any
-    /// partition were not.
+    /// Returns the watermarks that were confirmed as safe to start from or to commit, by partition. The error is set if
+    /// the lookup or the check failed for any partition.
     pub(crate) async fn verified(
         &self,
         metadata: &MetadataSnapshot,

@@ -23,8 +23,8 @@ pub(crate) enum Response {
 
 pub(crate) struct Report {
     metadata: MetadataSnapshot,
-    /// The fetch positions from before the requests were sent. Positions read later could legitimately exceed the
-    /// reported watermarks.
+    /// The fetch positions from before the requests were sent. Positions read later could exceed the reported
+    /// watermarks, and be mistaken for positions past the log end.
     positions: OffsetMap,
     requested: Instant,
     watermarks: BTreeMap<u32, Watermarks>,
@@ -60,8 +60,8 @@ impl LogMonitor {
         Self { cx, scheduler, client, group, is_checking: false, is_probing: false, off_end, resets }
     }
 
-    /// Requests the leaders, the watermarks and, given a coordinator, the group's partition count. `before_watermarks` runs first,
-    /// so that the offsets it fetches cannot exceed the watermarks.
+    /// Requests the leaders, the watermarks and, given a coordinator, the group's partition count. `before_watermarks`
+    /// runs first, so that the committed offsets that it fetches are older than the watermarks, and cannot exceed them.
     pub(crate) fn check(
         &mut self,
         coordinator: Option<Arc<Coordinator>>,

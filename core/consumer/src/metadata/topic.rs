@@ -87,7 +87,8 @@ impl TopicMetadata {
         self.is_refreshing = false;
     }
 
-    /// Repeats a failed refresh if fetchers wait for it, or if the topic of an open stream is missing.
+    /// Handles a failed metadata refresh: repeats it if fetchers wait for it (`is_awaited`), or if the topic is missing
+    /// while a stream is open (`is_streamed`). Otherwise clears the failure.
     pub(crate) fn retry(&mut self, is_awaited: bool, is_streamed: bool) {
         self.end_refresh();
         if is_awaited || is_streamed && self.missing_since.is_some() { self.refresh() } else { self.clear_failure() }
@@ -107,8 +108,8 @@ impl TopicMetadata {
     }
 
     /// Records a failed metadata request. Once the topic has been missing for `topic_missing_timeout_ms`, this returns
-    /// a fatal error. If the consumer has a pattern or several topics, or `is_optional` is set, it continues without
-    /// the topic instead.
+    /// a fatal error. If the consumer has a pattern or several topics, or `is_optional` is set, the consumer continues
+    /// without the topic instead.
     pub(crate) fn on_error(
         &mut self,
         MetadataError { requested, error }: &MetadataError,

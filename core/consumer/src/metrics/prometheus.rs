@@ -21,7 +21,8 @@ use crate::consumer::{Consumer, weak::WeakConsumer};
 /// # Ok(()) }
 /// ```
 pub fn register(consumer: &Consumer, registry: &Registry) -> Result<Box<dyn Collector>> {
-    // A registry distinguishes collectors by their constant labels.
+    // Make `consumer` a constant label: a registry distinguishes collectors by those, so several consumers can register
+    // the same metrics.
     let constant = ("consumer".to_owned(), Labels::new(consumer).consumer);
     let describe = |metric: &Metric| {
         let variable = metric.label_names().iter().map(ToString::to_string).filter(|name| *name != constant.0);

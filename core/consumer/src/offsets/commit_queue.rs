@@ -13,7 +13,7 @@ use crate::types::{TopicPartition, listed};
 pub(crate) struct Pending {
     offsets: Vec<(TopicPartition, AssignmentEpoch, u64)>,
     deadline: Option<Instant>,
-    /// `None` for automatic commits, and after a timeout has been reported.
+    /// Sends the result to the application. `None` for automatic commits, and after a timeout has been reported.
     responder: Option<oneshot::Sender<Result<()>>>,
     automatic: bool,
     /// The broker may have stored some of this commit's offsets, so the commit must not be reported as having had no
@@ -127,8 +127,8 @@ pub(super) struct CommitQueue {
     deadlines: BTreeSet<(Instant, CommitId)>,
     /// An index of the pending offsets by partition.
     index: BTreeMap<TopicPartition, BTreeSet<(AssignmentEpoch, u64, CommitId)>>,
-    /// The highest offsets of requests with an unknown outcome. A later commit of the same offsets inherits that
-    /// uncertainty.
+    /// Per partition, the highest offset of the requests whose outcome is unknown. A later commit of the same offsets
+    /// must not be reported as having had no effect either.
     uncertain: FencedOffsets,
     /// The latest automatic commit.
     automatic: Option<CommitId>,
@@ -227,7 +227,8 @@ impl CommitQueue {
         Some((self.requests, offsets))
     }
 
-    /// Lets the next request be sent although one is still in flight. Returns false if no request was blocking it.
+    /// Lets the next request be sent without waiting for the one in flight. Returns false if there was no request to
+    /// wait for.
     pub(super) fn unblock(&mut self) -> bool {
         self.blocking.take().is_some()
     }

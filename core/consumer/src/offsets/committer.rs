@@ -24,8 +24,8 @@ pub(crate) enum Response {
     RetryDue,
 }
 
-/// An outcome of a commit that the session must pass to another component. `(Member, u64)` is the member id and
-/// generation that sent the commit.
+/// An outcome of a commit that the topic's `Session` must pass to another component. `(Member, u64)` is the member id
+/// and generation that sent the commit.
 pub(crate) enum Event {
     Accepted((Member, u64)),
     Failed((Member, u64), RequestError),
@@ -46,15 +46,15 @@ pub(crate) struct Committer {
     topic: Topic,
     queue: CommitQueue,
     /// Commits that the coordinator rejected because the membership or assignment is outdated. They are failed only
-    /// after the assignment has been removed, so that the caller cannot poll another of its records after seeing the
-    /// error.
+    /// after the assignment has been removed, so that the caller cannot poll another record of that assignment after
+    /// seeing the error.
     fenced: Vec<Pending>,
     backoff: Backoff,
     is_backing_off: bool,
     is_failing: bool,
     partial_responses: u32,
-    /// Consecutive rejections of automatic commits, which no caller sees. From the second on, commits count as failing even
-    /// while none is queued.
+    /// The number of consecutive rejections of automatic commits, whose errors no caller sees. From the second on, the
+    /// health status keeps reporting commits as failing even while none is queued.
     rejections: u32,
 }
 
@@ -90,8 +90,8 @@ impl Committer {
     }
 
     /// Queues a commit of the processed offsets, replacing an automatic commit that is still waiting. It omits offsets
-    /// that a pending commit already covers. During a revocation or close only automatic commits count for that,
-    /// because an explicit one may time out.
+    /// that a pending commit already covers. During a revocation or close it omits only those that an automatic commit
+    /// covers, because an explicit commit may time out without being sent.
     pub(crate) fn auto_commit(&mut self) {
         self.queue.withdraw_automatic();
         let mut offsets = self.cx.delivery.offsets.uncommitted(&self.topic);
@@ -132,7 +132,7 @@ impl Committer {
     }
 
     /// Fails the commits that were rejected as outdated (`fenced`), and sends the next commit request. Call it after
-    /// the group member has handled the `Event`s from `on_response`. `member` returns `None` while the member cannot
+    /// the `TopicMember` has handled the `Event`s from `on_response`. `member` returns `None` while the member cannot
     /// commit.
     pub(crate) fn flush(&mut self, member: impl FnOnce() -> Option<GroupOffsets>) {
         for pending in self.fenced.drain(..) {
@@ -266,8 +266,9 @@ impl Committer {
         }
     }
 
-    /// Handles a request that stored nothing because one of its offsets is below the group's committed offset. That
-    /// offset counts as committed unless the application has seeked, and the other offsets are retried.
+    /// Handles a request that stored nothing because one of its offsets is below the group's committed offset. The
+    /// lower offset counts as committed, except that after a seek the application's commits that contain it fail. The
+    /// request's other offsets are retried.
     fn on_regression(&mut self, sent: &Sent, error: &BrokerError, handover: &mut Handover) -> Event {
         let cause = error.regression().and_then(|(number, current)| {
             let (partition, (epoch, offset)) = sent.offsets.iter().find(|(name, _)| name.partition == number)?;
@@ -351,8 +352,8 @@ impl Committer {
         self.fail_stale();
     }
 
-    /// Fails the waiting commits of an assignment that has ended. Returns true if one of its requests is still in
-    /// flight; new commits do not wait for that request.
+    /// Fails the waiting commits of an assignment that has ended. Returns true if a commit request of that assignment
+    /// is still in flight; new commits do not wait for that request.
     pub(crate) fn end_assignment(&mut self) -> bool {
         self.rejections = 0;
         self.fail_stale();

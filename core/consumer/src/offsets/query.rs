@@ -58,7 +58,9 @@ impl QueryClient {
         }
     }
 
-    /// Returns the broker's error if a retry cannot help. A restarted broker briefly reports topics and groups as missing.
+    /// Returns the broker's error if a retry cannot help, and `None` otherwise. A restarted broker briefly reports
+    /// topics and groups as missing, so a missing group is always retried, and a missing topic for
+    /// `topic_missing_timeout_ms`.
     async fn permanent(&self, error: RequestError, missing_since: &mut Option<Instant>) -> Option<BrokerError> {
         let since = missing_since.take();
         let RequestError::Broker(error) = error else { return None };
@@ -122,7 +124,7 @@ impl QueryClient {
                 lags.insert(name.clone(), position.offset - log.bounds.log_end);
                 continue;
             }
-            // Records that retention has deleted do not count.
+            // Records that retention has deleted do not count as lag.
             let from = position.offset.max(log.bounds.earliest);
             let lag = self.logs.end(&log.bounds).saturating_sub(from);
             if lag > 0 && !position.more {

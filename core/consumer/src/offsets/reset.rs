@@ -105,7 +105,8 @@ impl OffsetResolver {
         Ok((starts, unresolved))
     }
 
-    /// Starts partitions at their earliest retained offset, or at 0 if their leader does not report it in time.
+    /// Returns a start at the earliest retained offset for each partition, or at 0 if its leader does not report that
+    /// offset in time.
     pub(crate) async fn earliest(&self, partitions: &BTreeSet<u32>, committed: Option<u64>) -> Starts {
         if partitions.is_empty() {
             return Starts::new();
@@ -184,7 +185,7 @@ impl OffsetResolver {
     async fn pin(&self, offsets: &GroupOffsets, partition: u32, offset: u64) -> Result<u64, RequestError> {
         match offsets.commit(partition, offset).await {
             Ok(()) => Ok(offset),
-            // Another member committed first.
+            // Another member has already committed a higher offset, so use that one.
             Err(RequestError::Broker(error)) if error.meaning() == Meaning::OffsetRegression => {
                 Ok(offsets.fetch(partition).await?.unwrap_or(0))
             }

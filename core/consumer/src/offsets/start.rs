@@ -93,7 +93,7 @@ impl StartLookup {
 
     /// Commits the offsets that were processed under the previous assignment, for the partitions that were assigned
     /// again. Each offset has its own request, because another member may have committed further, which would fail a
-    /// combined request.
+    /// combined request. Returns the offsets that were committed.
     async fn commit_carried(&self, offsets: &GroupOffsets) -> Result<BTreeMap<TopicPartition, u64>, ResetError> {
         let ours = self.carried.iter().filter(|(partition, _)| self.partitions.contains(&partition.partition));
         let commits = ours.map(|(partition, offset)| async move {

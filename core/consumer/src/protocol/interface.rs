@@ -27,8 +27,8 @@ pub(crate) trait Protocol: Send + Sync {
     /// Whether a restarted coordinator reports that it is recovering, instead of reporting its groups as missing.
     fn reports_recovery(&self) -> bool;
 
-    /// Whether deleting or truncating a topic deletes its groups that have no members. An expired member then cannot know
-    /// whether its offsets still refer to the same log.
+    /// Whether deleting or truncating a topic deletes its groups that have no members. A consumer whose membership has
+    /// ended must then discard its uncommitted offsets, because they may refer to a deleted log.
     fn deletes_empty_groups(&self) -> bool;
 
     /// Whether brokers may have cooperative and multi-topic groups.
@@ -137,8 +137,8 @@ impl StreamEnd {
 pub(crate) fn scratch_group(group: &Group, member: &Member) -> Group {
     let suffix = format!("~{member}");
     let end = group.as_str().floor_char_boundary(cursus_wire::name::MAX_NAME.saturating_sub(suffix.len()));
-    // The group name and member id are valid names and `~` is allowed, so this fails only for a member id of the
-    // maximum length.
+    // The group name and member id are valid names and `~` is allowed, so the combined name is invalid only if the
+    // member id has the maximum length. The real group is used then.
     Group::new(format!("{}{suffix}", &group.as_str()[..end])).unwrap_or_else(|_| group.clone())
 }
 

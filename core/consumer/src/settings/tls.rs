@@ -82,7 +82,8 @@ impl TlsLoader<'_> {
         })
     }
 
-    /// Returns the trust roots and the certificates of the CA file.
+    /// Returns the trust roots, and the certificates of the CA file. Without a CA file, the roots come from the
+    /// system's trust store, and the list of certificates is empty.
     fn trusted(&self, files: &TlsFiles) -> Result<(RootCertStore, Vec<CertificateDer<'static>>)> {
         let mut roots = RootCertStore::empty();
         let Some(ca) = &files.ca else {

@@ -141,7 +141,8 @@ impl Context {
         }
     }
 
-    /// Requires a string that `check` accepts as a name in a command, such as a topic or group name.
+    /// Parses a string setting with `check`, which accepts only names that are valid in a broker request, such as a
+    /// topic or group name.
     fn name<T>(self, value: Value, check: impl FnOnce(&str) -> Result<T, InvalidName>) -> Result<T> {
         let text = self.text(value)?;
         check(&text).map_err(|problem| {

@@ -21,7 +21,8 @@ pub(super) struct BrokerList(Vec<Broker>);
 
 struct Broker {
     address: Address,
-    /// Bootstrap brokers are never removed, because their host name may later resolve to another broker.
+    /// Whether this is a bootstrap broker. Those are never removed from the list, because their host name may later
+    /// resolve to another broker.
     bootstrap: bool,
     /// Listed in the last METADATA response.
     listed: bool,

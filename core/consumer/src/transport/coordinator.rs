@@ -67,8 +67,9 @@ impl Coordinator {
         self.probe(&GroupStatus { group: self.group.clone() }).await
     }
 
-    /// Identifies a multi-topic group on Wire v2 without GROUP_STATUS, by a SYNC_GROUP that names no topic and no actual
-    /// member. The coordinator looks for the member only in a multi-topic group, and otherwise reports the missing topic.
+    /// Identifies a multi-topic group on Wire v2 without GROUP_STATUS, by a SYNC_GROUP that names no topic and a
+    /// made-up member. The coordinator answers "member not found" only for a multi-topic group; for other groups it
+    /// reports the missing topic.
     pub(crate) async fn is_multi_topic(&self) -> Result<bool, RequestError> {
         let member = Member::new("probe").expect("the name is valid");
         match self.probe(&MultiTopicSync { group: self.group.clone(), member, generation: 0 }).await {

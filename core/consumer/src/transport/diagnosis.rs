@@ -102,7 +102,8 @@ async fn resolve(address: &Address, context: &TransportContext) -> Result<Vec<So
     Err(format!("cannot resolve the host name: check its spelling ({cause})"))
 }
 
-/// Succeeds if TCP and TLS work at any address. Otherwise returns the failure of the highest layer.
+/// Succeeds if TCP and TLS work at any address. Otherwise returns the failure of the attempt that got furthest (TLS
+/// rather than TCP).
 async fn open_any(address: &Address, candidates: &[SocketAddr], context: &TransportContext) -> Result<(), Finding> {
     let mut highest = None;
     for candidate in candidates {

@@ -61,7 +61,8 @@ pub(super) async fn drive(
             (error.clone(), error)
         }
         End::Failed(reason) => {
-            // An idle connection that the broker closed has lost nothing.
+            // Count the failure only if requests were affected: an idle connection that the broker closed has lost
+            // nothing.
             if queue.pending.len() + queue.waiting.len() > 0 && !is_poisoned {
                 context.health.reconnect();
             }
@@ -223,8 +224,8 @@ impl RequestQueue {
         }
     }
 
-    /// Whether the last requests in flight were all cancelled before the broker answered. Further requests then wait here
-    /// instead of in the socket, where they could no longer be cancelled.
+    /// Whether the last `MAX_CANCELLED` requests in flight were all cancelled before the broker answered. Further
+    /// requests then stay in the `waiting` queue, because they could no longer be cancelled once written to the socket.
     fn is_stalled(&self) -> bool {
         let is_cancelled = |pending: &&InFlight| pending.responder.as_ref().is_some_and(Responder::is_closed);
         self.open && self.pending.iter().rev().take_while(is_cancelled).nth(MAX_CANCELLED - 1).is_some()

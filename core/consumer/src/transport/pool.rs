@@ -121,7 +121,8 @@ impl Lease {
                 .pool
                 .lease_on(self.connection.address(), partition, |connection| connection.is_active_since(silent));
             if !other.connection.is_ready().await {
-                // The other connection failed too, so the broker itself is unreachable. Wait before trying again.
+                // The other connection could not be opened, so the broker itself is unreachable. Wait before trying
+                // again.
                 tokio::time::sleep(duration).await;
             } else if self.connection.is_suspect() {
                 self.pool.suspect_all(silent);
@@ -389,7 +390,7 @@ impl ConnectionPool {
     }
 }
 
-/// Ranks errors by how much they reveal about the cluster.
+/// Ranks an error by how much it reveals about the cluster. `call_any` returns the error with the highest rank.
 fn weight(error: &RequestError) -> u32 {
     match error {
         RequestError::Unsent(_) | RequestError::Withdrawn(_) | RequestError::Lost(_) => 0,

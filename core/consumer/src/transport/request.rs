@@ -19,7 +19,7 @@ pub(super) struct QueuedRequest {
     pub(super) timeout: Duration,
     pub(super) since: Instant,
     pub(super) conditions: Conditions,
-    /// `None` for a fire-and-forget request.
+    /// Sends the response to the caller. `None` for a fire-and-forget request.
     pub(super) responder: Option<Responder>,
 }
 

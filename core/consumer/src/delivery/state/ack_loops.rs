@@ -13,7 +13,7 @@ pub(crate) struct AckLoops {
     /// The last record or batch of each loop that has ended, kept until it is requeued.
     ended: Vec<Slice>,
     /// A loop has ended or may be abandoned, so the next poll or iterator call must look for records that it left
-    /// unacknowledged. Those before its last record or batch are not in memory, and must be fetched again.
+    /// unacknowledged. Only the loop's last record or batch is kept in memory, so earlier ones must be fetched again.
     pub(crate) needs_rewind: bool,
 }
 
@@ -26,7 +26,8 @@ impl AckLoops {
     }
 
     /// Records the end of a loop. Returns true if another loop is waiting for records, and should get the ended loop's
-    /// last record or batch now. Otherwise the application can still acknowledge that before its next loop or poll.
+    /// last record or batch now. Otherwise the application can still acknowledge that record or batch before its next
+    /// loop or poll.
     pub(crate) fn end(&mut self, iterator: u64) -> bool {
         let Some(current) = self.running.remove(&iterator) else { return false };
         self.ended.extend(current);
@@ -49,8 +50,8 @@ impl AckLoops {
     }
 
     /// Returns the offsets to deliver again, from the partition's first unacknowledged record on, if some
-    /// unacknowledged record is neither buffered nor being processed by a running loop. Returns `None` if a seek has
-    /// skipped that first record.
+    /// unacknowledged record is neither buffered nor being processed by a running loop. Returns `None` otherwise, or if
+    /// a seek has skipped that first record.
     pub(crate) fn abandoned(&self, state: &PartitionState) -> Option<Span> {
         let (oldest, _) = state.acks.oldest().filter(|(oldest, _)| *oldest >= state.start)?;
         let current = self.running.values().flatten().filter(|slice| state.is_source_of(slice));

@@ -72,8 +72,8 @@ impl BatchHistory {
         spans
     }
 
-    /// Returns the offset ranges that follow the one with `record` in its batch, or `None` if no remembered batch
-    /// contains the record.
+    /// Returns the spans (ranges of consecutive records) that were delivered in the same batch as `record`, after the
+    /// span that contains it. Returns `None` if no remembered batch contains the record.
     fn after(&self, record: &Span) -> Option<impl Iterator<Item = Span>> {
         let contains = |span: &Span| {
             (span.epoch, span.seek_epoch) == (record.epoch, record.seek_epoch)

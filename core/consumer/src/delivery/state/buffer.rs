@@ -128,7 +128,8 @@ impl Buffer {
         self.version
     }
 
-    /// Marks all partitions as no longer held by handlers, so that running calls are cancelled instead of awaited.
+    /// Marks all partitions as no longer held by handlers, so that the scheduler cancels the running handler calls
+    /// instead of waiting for them.
     pub(crate) fn release_from_handlers(&mut self) {
         self.version += 1;
         self.partitions.values_mut().for_each(|state| state.is_held = false);
@@ -284,7 +285,7 @@ impl Buffer {
     }
 
     /// Sets a partition's position and discards its buffered records. With `reset_acks`, unacknowledged records that
-    /// were delivered earlier no longer block commits.
+    /// were delivered earlier no longer block commits. Returns `None` if the partition is not assigned.
     pub(crate) fn reposition(
         &mut self,
         partition: &TopicPartition,
@@ -306,7 +307,8 @@ impl Buffer {
         Some(state)
     }
 
-    /// Discards the records below `offset`. Returns true if the fetcher must restart there.
+    /// Moves a partition's position forward to `offset`, and discards the buffered records below it. Returns true if
+    /// `offset` is beyond the fetched records, so that the fetcher must restart there.
     pub(crate) fn skip_to(&mut self, partition: &TopicPartition, offset: u64) -> bool {
         let Some(state) = self.partitions.get_mut(partition).filter(|state| state.position < offset) else {
             return false;

@@ -13,7 +13,8 @@ const RESOLUTION: Duration = Duration::from_millis(10);
 pub(super) struct DeliveryTimes(VecDeque<(u64, Instant)>);
 
 impl DeliveryTimes {
-    /// Records a delivery that starts at `offset`, and forgets those below `acknowledged`.
+    /// Records the time of a delivery that starts at `offset`, and forgets the times of the records below
+    /// `acknowledged`.
     pub(super) fn record(&mut self, offset: u64, acknowledged: u64, now: Instant) {
         if acknowledged >= offset {
             self.0.clear();

@@ -10,12 +10,12 @@ pub(crate) struct PendingEvents {
     /// The partitions whose assignment has ended, to be named in the next rebalancing error.
     stale: BTreeSet<TopicPartition>,
     is_urgent: bool,
-    /// The error for an exceeded `max_poll_interval_ms`.
+    /// The error for an exceeded `max_poll_interval_ms`, which the next poll returns.
     timeout: Option<Error>,
     /// The assignments and revocations that wait for their callbacks. No record is delivered until the callbacks have
     /// been given all of them.
     rebalances: VecDeque<Rebalance>,
-    /// The partitions that were removed before their revocation callback started.
+    /// The partitions that were removed before their revocation callback started. That callback reports them as lost.
     lost: BTreeSet<TopicPartition>,
     has_callbacks: bool,
     is_in_callback: bool,
@@ -114,7 +114,8 @@ impl PendingEvents {
         self.is_in_callback
     }
 
-    /// Queues an event if callbacks are enabled. Merges it into the previous event of the same kind.
+    /// Queues an event if rebalance callbacks are enabled. If the last queued event is of the same kind, the two are
+    /// merged.
     pub(crate) fn push(&mut self, rebalance: Rebalance) {
         if !self.has_callbacks {
             return;

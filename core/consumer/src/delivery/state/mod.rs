@@ -239,7 +239,8 @@ impl Inner {
     /// Sets a partition's position. Records from `offset` on no longer count as processed.
     pub(super) fn seek(&mut self, partition: &TopicPartition, offset: u64) {
         self.offsets.forget(|other| other == partition);
-        // Unordered handlers may have left earlier records unfinished, which a seek backwards must not skip.
+        // Unordered handlers may have left records before `offset` unfinished. A seek backwards must not skip those, so
+        // it goes back to the first of them.
         let state = self.buffer.get(partition).filter(|state| self.offsets.is_unordered && offset <= state.position);
         let offset = state.map_or(offset, |state| offset.min(state.acks.first_open()));
         if let Some(state) = self.buffer.reposition(partition, offset, self.polls.has_handlers()) {
@@ -262,7 +263,8 @@ impl Inner {
         revoked
     }
 
-    /// Removes partitions, and queues the revocation callback for those that have not had one.
+    /// Removes and returns the partitions that `which` selects. Queues the revocation callback for those that have not
+    /// had one.
     pub(super) fn remove(
         &mut self,
         which: impl Fn(&TopicPartition, &PartitionState) -> bool,
@@ -293,7 +295,8 @@ impl Inner {
     }
 
     /// Whether a poll would return records or an error, or a rebalance event is queued. It is false during a rebalance
-    /// callback, and during a close without a fatal error, when only a lifecycle change wakes the application.
+    /// callback. It is also false during a close without a fatal error, so that the application is not woken again
+    /// until the lifecycle state changes.
     pub(super) fn is_ready(&self) -> bool {
         if self.state == State::Closing && self.fatal.is_none() || self.events.is_in_callback() {
             return false;

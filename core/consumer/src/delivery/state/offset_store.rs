@@ -73,8 +73,9 @@ impl OffsetStore {
         self.item.extend_from_slice(slices);
     }
 
-    /// Whether this iterator may take records without the lock, which requires that [`on_claimed`](Self::on_claimed)
-    /// can do all their bookkeeping afterwards.
+    /// Whether this iterator may take records through a lease, without the delivery lock. That is so for the active
+    /// iterator with auto-commit, and otherwise unless the application acknowledges records, because
+    /// [`on_claimed`](Self::on_claimed) must be able to do all the bookkeeping afterwards.
     pub(crate) fn allows_lease(&self, iterator: &IteratorState) -> bool {
         if self.is_auto { self.iterator != 0 && self.iterator == iterator.id() } else { !self.uses_acks }
     }

@@ -21,7 +21,8 @@ pub(crate) struct PartitionSnapshot {
     /// The highest offset that this consumer has committed, or else the group's committed offset when the assignment
     /// began.
     pub(crate) own_commit: Option<u64>,
-    /// A seek or a backwards reset has moved the partition during this assignment.
+    /// During this assignment, a seek or a backwards offset reset has moved the position, or a redelivery (such as a
+    /// `nack`) has rewound it to below an offset already submitted for a commit.
     pub(crate) has_seeked: bool,
     /// The stored offset: records below it are processed and may be committed.
     pub(crate) processed: Option<u64>,
@@ -54,8 +55,8 @@ pub(crate) struct PartitionState {
     /// The value of `submitted` at the last seek, or a higher offset that another member has committed since. A commit
     /// up to this offset does not mark the records delivered after the seek as processed.
     pub(crate) submitted_at_seek: u64,
-    /// For each recent `nack`, the partition's seek epoch after it and the offset that it rewound to. The entries are
-    /// in ascending order of both values.
+    /// For each recent `nack`: the partition's seek epoch after the `nack`, and the offset that the `nack` rewound to.
+    /// The entries are in ascending order of both values.
     pub(crate) nacked: Vec<(u64, u64)>,
     /// The offset named in the last warning about a long-unacknowledged record, so that the warning is not repeated.
     pub(crate) reported_stall: Option<u64>,

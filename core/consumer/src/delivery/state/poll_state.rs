@@ -9,7 +9,7 @@ use crate::settings::Spelling;
 use crate::types::TopicPartition;
 
 pub(crate) struct PollState {
-    /// A poll with auto-commit is in progress.
+    /// A poll with auto-commit is in progress, so a concurrent poll fails.
     pub(crate) is_exclusive: bool,
     has_handlers: bool,
     /// The number of polls, iterators and armed wake-ups that wait for records. They suspend the poll-interval timer.

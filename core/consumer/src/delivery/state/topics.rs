@@ -134,7 +134,7 @@ impl Topics {
     pub(crate) fn any_member(&self) -> Option<Arc<MemberInfo>> {
         let mut members =
             self.topics.values().filter(|state| !state.is_dropped).filter_map(|state| state.member.as_ref());
-        // A member that has left a subscription group is at generation 0 until it joins again.
+        // Skip generation 0, which means that the consumer has left its subscription group and has not joined again.
         members.find(|member| member.metadata.generation > 0).cloned()
     }
 }

@@ -11,7 +11,8 @@ use crate::group::lookup::{JoinError, Purpose, check_not_closing, lookup, unsupp
 use crate::group::member::Kind;
 use crate::transport::{Coordinator, RequestError, is_retryable};
 
-/// Checks whether a member that is outside the group may send a join. Without `may_convert`, the group must exist.
+/// Checks whether a member that is outside the group may send a join. Without `may_convert` (permission to create or
+/// convert the group), the group must exist.
 pub(super) async fn may_join(cx: &Context, coordinator: &Coordinator, may_convert: bool) -> Result<(), JoinError> {
     // Report a failed check as `Unsent`. The join itself has not been sent, so the caller must not conclude from a lost
     // response that the member may have joined.

@@ -1,8 +1,8 @@
 //! Cooperative groups: one group per topic, in which only the partitions that move are revoked.
 //!
 //! A cooperative join permanently converts an empty classic group into a cooperative one. With `group_protocol=auto`,
-//! each member therefore starts as a classic one, and switches only after the coordinator has reported that its group
-//! is cooperative already.
+//! each `TopicMember` therefore starts with the classic protocol, and switches only after the coordinator has reported
+//! that its group is cooperative already.
 
 mod checks;
 mod ownership;
@@ -23,11 +23,11 @@ use session::GroupSession;
 pub(super) struct Cooperative {
     cx: Arc<Context>,
     scheduler: Scheduler<Response>,
-    /// Handles the topics whose member currently uses the classic protocol.
+    /// Handles the topics whose `TopicMember` currently uses the classic protocol.
     classic: Classic,
     may_convert: bool,
-    /// The sessions with the coordinator, by member id. After a topic is unsubscribed, its session stays here until it
-    /// has left the group.
+    /// The `GroupSession` of each topic's group, by member id. After a topic is unsubscribed, its session stays here
+    /// until the consumer has left that group.
     sessions: BTreeMap<Member, GroupSession>,
 }
 
@@ -44,8 +44,8 @@ impl Cooperative {
         }
     }
 
-    /// Switches a member between the classic and the cooperative protocol if needed, and starts or advances its
-    /// session. Returns true while the member's assignment is changing.
+    /// Switches a `TopicMember` between the classic and the cooperative protocol if needed, and starts or advances its
+    /// `GroupSession`. Returns true while the topic's cooperative assignment is changing.
     fn reconcile_member(&mut self, member: &mut TopicMember) -> bool {
         let (state, id) = (member.state(), member.identity.id.clone());
         let may_switch = !state.is_stopping() && !member.is_unsubscribed;
@@ -56,8 +56,8 @@ impl Cooperative {
             return false;
         }
         let Some(session) = self.sessions.get_mut(&id) else {
-            // Join only once the topic is known to exist. `is_assigned` shows that, because the member starts with an
-            // empty assignment as soon as it has found the topic.
+            // Join only once the topic is known to exist. `is_assigned` shows that, because a `TopicMember` starts with
+            // an empty assignment as soon as it has found the topic.
             if state.is_assigned() && !member.is_unsubscribed {
                 self.sessions.insert(
                     id,

@@ -49,8 +49,8 @@ pub(super) struct GroupSession {
     /// When to send the next request, apart from periodic heartbeats.
     due: Option<Instant>,
     is_in_flight: bool,
-    /// The group revision, and the number of revocations that were ready to be acknowledged, when they were last
-    /// compared. If either changes and that number is above 0, a heartbeat is sent immediately.
+    /// The group revision, and the number of revocations that were ready to be acknowledged, as `reconcile` last saw
+    /// them. If either has changed and any revocation is ready, a heartbeat is sent immediately to acknowledge it.
     acknowledged: (u64, usize),
     leave_attempts: u32,
     backoff: Backoff,
@@ -247,7 +247,8 @@ impl GroupSession {
         Err(Error::from_broker(ErrorKind::GroupTopicMismatch, message, error.clone()))
     }
 
-    /// Ends the session, and joins again if the application still wants to be a member.
+    /// Ends the group session and drops its partitions as lost. If the consumer should still be in the group, it joins
+    /// again after a backoff or, without `may_convert`, goes back to the classic protocol.
     pub(super) fn on_fenced(&mut self, member: Option<&mut TopicMember>) {
         if let Some(member) = member.filter(|_| self.goal == Goal::Member) {
             self.lose(member);

@@ -23,7 +23,7 @@ pub(crate) enum Failure {
 #[derive(Debug, Clone)]
 pub(crate) enum Event {
     Start,
-    /// The topic exists.
+    /// The check requested by `Action::Locate` has found that the topic exists.
     Located,
     Joined(Assignment),
     Synced(Assignment),
@@ -95,8 +95,8 @@ pub(crate) enum Action {
     Install,
     /// Fetch the committed offsets again.
     Refresh,
-    /// A request failed with a generation mismatch: ask the group protocol that keeps the membership to check it with
-    /// the coordinator immediately.
+    /// A request failed with a generation mismatch: ask the group protocol that keeps the membership to check the
+    /// membership with the coordinator immediately.
     Revalidate,
     /// The coordinator does not know this member: end the assignments of all topics that share the membership, and let
     /// the group protocol join again.

@@ -46,7 +46,7 @@ pub(crate) enum Phase {
     Ended,
 }
 
-/// The source of the assignment.
+/// Who assigns this member's partitions.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Assigner {
     /// A classic group, which this machine joins itself.
@@ -73,7 +73,7 @@ pub(crate) struct Membership {
     closing: bool,
     /// Consecutive generation mismatches of SYNC_GROUP or LEAVE_GROUP.
     generation_retries: u32,
-    /// Consecutive responses with a generation below this member's.
+    /// The number of consecutive responses in which the coordinator reported a generation below this member's.
     stale_responses: u32,
     /// Whether the member has received an assignment since the coordinator last reported it as unknown.
     was_assigned: bool,
@@ -140,7 +140,8 @@ impl Membership {
         self.stopping
     }
 
-    /// Whether this member is about to get its next assignment.
+    /// Whether this member is in the group and on the way to its next assignment: resuming its membership, syncing,
+    /// stopping the old fetchers or looking up start offsets.
     pub(crate) fn is_rebalancing(&self) -> bool {
         matches!(self.phase, Phase::Resuming | Phase::Syncing | Phase::Stopping | Phase::Preparing)
     }
@@ -415,15 +416,15 @@ impl Membership {
             _ if !self.is_classic() => self.escalate(&failure, actions),
             Failure::GenerationMismatch { current } => self.on_new_generation(current, actions),
             Failure::UnknownMember => self.on_unknown_member(actions),
-            // Send a JOIN_GROUP with the current member id and generation, while fetching continues. In other phases, a
-            // request or retry is already pending.
+            // Resume the membership by a JOIN_GROUP with the current member id and generation, while fetching
+            // continues. In phases other than `Stable`, a request or retry is already pending.
             Failure::Retryable | Failure::InTransition if self.phase == Phase::Stable => self.join(actions),
             Failure::Retryable | Failure::InTransition => {}
         }
     }
 
-    /// Handles a generation mismatch in which the coordinator reported generation `current`. Unless that is outdated,
-    /// drops the assignment and sends SYNC_GROUP at that generation.
+    /// Handles a generation mismatch in which the coordinator reported generation `current`. Unless
+    /// `is_stale_generation` says to ignore it, drops the assignment and sends SYNC_GROUP at that generation.
     fn on_new_generation(&mut self, current: u64, actions: &mut Vec<Action>) {
         if self.is_stale_generation(current) {
             // Generations only increase, so a lower one means that the coordinator is still replaying its log. Keep the
@@ -464,8 +465,8 @@ impl Membership {
         if std::mem::take(&mut self.was_assigned) {
             self.join(actions);
         } else {
-            // The member never got an assignment, so back off: joining again immediately could create stale members in
-            // a tight loop.
+            // The member got no assignment since it last joined as a new one, so back off: joining again immediately
+            // could repeat in a tight loop, and leave an unused member id in the group each time.
             self.join_later(actions);
         }
     }

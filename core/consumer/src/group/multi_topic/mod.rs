@@ -1,5 +1,5 @@
-//! Multi-topic groups: one eager membership for a fixed set of topics. The classic state machine runs once for the group, and
-//! its assignment is split among the topics' members.
+//! Multi-topic groups: one eager membership for a fixed set of topics. The classic state machine runs once for the
+//! group, and its assignment is split among the `TopicMember`s, one per topic.
 
 mod registration;
 
@@ -26,7 +26,7 @@ pub(super) struct MultiTopic {
     scheduler: Scheduler<Response>,
     identity: Identity,
     registration: Option<Registration>,
-    /// The assignment from the last SYNC_GROUP, kept until it has been passed on to the topics' members.
+    /// The assignment from the last SYNC_GROUP, kept until it has been passed on to the `TopicMember`s.
     target: Option<BTreeMap<Topic, Vec<u32>>>,
     must_check_subscription: bool,
     final_commits: Vec<BoxFuture<'static, ()>>,
@@ -73,8 +73,9 @@ impl MultiTopic {
         let immediate: Vec<_> = actions.into_iter().filter_map(|action| self.perform(action, members)).collect();
         immediate.into_iter().for_each(|event| self.handle(event, members));
         if self.identity.machine.identity().is_none() {
-            // Outside the group, report the uncommitted offsets instead of keeping them. An empty group with only one
-            // topic is deleted with that topic, and committing them to a recreated topic would skip records.
+            // Outside the group, give up the uncommitted offsets (`Event::Uncommitted`) instead of keeping them for the
+            // next assignment. An empty group with only one topic is deleted with that topic, and committing the
+            // offsets to a recreated topic would skip records.
             for member in members.iter_mut() {
                 let uncommitted = member.handover.take_carried();
                 member.emit(super::member::Event::Uncommitted(uncommitted));
@@ -94,8 +95,8 @@ impl MultiTopic {
     }
 
     /// Performs an action of the group's state machine. Returns the resulting event if the action completes
-    /// immediately. That is so for finding topics, stopping fetchers and looking up start offsets, which each topic's
-    /// member does itself.
+    /// immediately. Checking that the topics exist, stopping fetchers and looking up start offsets complete immediately
+    /// here, because each `TopicMember` does them for its own topic.
     fn perform(&mut self, action: Action, members: &mut Members) -> Option<Event> {
         let (Identity { group, id, coordinator, .. }, cx, topic) =
             (self.identity.clone(), self.cx.clone(), self.any_topic());
@@ -199,7 +200,8 @@ impl MultiTopic {
         }
     }
 
-    /// Ends the assignment and syncs again. The response reveals the current generation, or that the member has expired.
+    /// Ends the assignment and sends SYNC_GROUP again. The response reveals the current generation, or that the member
+    /// has expired.
     fn resync(&mut self, members: &mut Members) {
         if let Some((id, generation)) = self.identity.machine.identity() {
             let failure = Failure::GenerationMismatch { current: generation };
@@ -302,8 +304,8 @@ impl GroupProtocol for MultiTopic {
         if !members.iter().any(|member| member.handover.is_carrying()) {
             return true;
         }
-        // Offsets from before the rebalance are still uncommitted. Each topic's member commits them when it looks up
-        // the start offsets of its new assignment.
+        // Offsets from before the rebalance are still uncommitted. Each `TopicMember` commits them when it looks up the
+        // start offsets of its new assignment, so pass that assignment on even during the close.
         self.distribute_assignment(members);
         !self.identity.machine.is_rebalancing()
     }

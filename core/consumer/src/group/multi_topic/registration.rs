@@ -17,8 +17,8 @@ use crate::{context::Context, settings::GroupProtocol};
 const MAX_EPOCH_PARTITIONS: u32 = 64;
 
 /// Returns the group's registered topics and epoch, after checking them against the subscription. Runs before every
-/// join as a new member. Its lookup also finds the current coordinator, which the join cannot do: a former coordinator
-/// rejects it with `missing_topic` instead of a redirect.
+/// join as a new member. Its GROUP_STATUS request also finds the current coordinator, which the join cannot do: a
+/// former coordinator rejects a join with `missing_topic` instead of a redirect.
 pub(super) async fn verify(cx: &Context, coordinator: &Coordinator) -> Result<Registration, JoinError> {
     let mut status = match lookup(cx, coordinator, Purpose::MultiTopic).await {
         // Check for Wire v2 after the lookup, because the wire version is known only once a broker has responded.

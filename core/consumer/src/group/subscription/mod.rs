@@ -32,7 +32,8 @@ enum Phase {
     Departing { rejoin: bool },
     /// Outside the group until the next poll.
     Away,
-    /// Leaving at close. `retry` is set if the request in flight is from before the close, so its failure is not final.
+    /// Leaving at close. `retry` is set if the leave request in flight was sent for a poll timeout before the close. If
+    /// that request fails, another is sent.
     Leaving { retry: bool },
     /// The consumer has closed, and sends no more requests to the group.
     Ended,
@@ -132,7 +133,8 @@ impl SubscriptionGroup {
             return Ok((!self.has_joined).then_some(Change::Unsupported(error)));
         }
         match error.meaning() {
-            // The coordinator has already seen a later heartbeat of this member, so this error is harmless.
+            // For a heartbeat, this error means that the coordinator has already seen a later one from this member, so
+            // it is harmless.
             Meaning::NotOwner => {}
             Meaning::MemberNotFound | Meaning::GroupNotFound if self.has_joined => {
                 self.on_fenced(self.cx.delivery.assignment.lose(None), members);

@@ -1,6 +1,5 @@
-//! Revokes and assigns partitions until each topic's member holds what the coordinator has assigned. Every pass
-//! compares the held partitions with the target assignment instead of applying individual changes, so no change can be
-//! missed.
+//! Revokes and assigns partitions until each `TopicMember` holds what the coordinator has assigned. Every pass compares
+//! the held partitions with the target assignment instead of applying individual changes, so no change can be missed.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -16,7 +15,7 @@ use crate::types::{OffsetMap, TopicPartition};
 #[derive(Default)]
 pub(super) struct Reconciler {
     pub(super) topics: BTreeMap<TopicId, Topic>,
-    /// The partitions that the topics' members hold, each with its topic id. A partition of a recreated topic is not
+    /// The partitions that the `TopicMember`s hold, each with its topic id. A partition of a recreated topic is not
     /// assigned until the deleted topic's partition of the same name and number has been released.
     held: BTreeMap<TopicPartition, Partition>,
     /// The uncommitted offsets of a lost membership, in case their partitions are assigned again.
@@ -53,7 +52,7 @@ impl Reconciler {
         members.iter_mut().for_each(|member| member.revoke(&unwanted, &stopped, deadline));
     }
 
-    /// Returns the revoked partitions that no member holds any more.
+    /// Returns the partitions that the coordinator is revoking and that no `TopicMember` holds any more.
     pub(super) fn released(&mut self, cx: &Context, target: &Subscriber, members: &Members) -> BTreeSet<Partition> {
         let members: BTreeMap<_, _> = members.iter().map(|member| (&member.topic, member)).collect();
         self.held.retain(|name, _| {
@@ -64,7 +63,7 @@ impl Reconciler {
         target.revoking().difference(&self.held.values().copied().collect()).copied().collect()
     }
 
-    /// Assigns each partition of the target assignment that is not held yet to its topic's member.
+    /// Passes each partition that the coordinator has assigned, and that is not held yet, to its topic's `TopicMember`.
     pub(super) fn assign(&mut self, target: &Subscriber, members: &mut Members) {
         let added = target.reading().iter().filter_map(|partition| Some((self.name(partition)?, *partition)));
         let added: BTreeMap<_, _> = added.filter(|(name, _)| !self.held.contains_key(name)).collect();
@@ -73,7 +72,8 @@ impl Reconciler {
             for (name, partition) in added.clone() {
                 self.held.insert(name.clone(), *partition);
 
-                // The key includes the topic id, so a recreated topic inherits no offset.
+                // `carried` is keyed by topic id, so a recreated topic inherits no uncommitted offset of the deleted
+                // one.
                 member.handover.set_carried(name.clone(), self.carried.remove(partition));
             }
             let added: Vec<_> = added.map(|(name, _)| name.partition).collect();

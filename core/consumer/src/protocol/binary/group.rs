@@ -74,7 +74,8 @@ pub(super) async fn reject_multi_topic_group(
     group: &Group,
 ) -> Result<Result<(), Error>, RequestError> {
     let topics = match coordinator.status().await {
-        // A member without partitions must also work if the broker refuses to describe the group.
+        // The broker refuses to describe the group. That must not fail a member that simply has no partitions, so find
+        // out the group's kind with another request.
         Err(RequestError::Broker(error)) if !is_retryable(&error.meaning()) => {
             coordinator.is_multi_topic().await?.then(String::new)
         }

@@ -65,12 +65,12 @@ async fn verify_empty(prober: Prober<'_>, connection: &Connection, partition: u3
     let prober = Prober { isolation: Isolation::ReadCommitted, ..prober };
     let has_records = match prober.fetch(connection, partition, 0).await {
         Ok(probe) => probe != Probe::Empty,
-        // The client may not fetch, so accept the bounds that LIST_OFFSETS reports. A wrong start at offset 0 does no
-        // harm here, because this client cannot read the records anyway.
+        // The client is not authorized to fetch, so accept the bounds that LIST_OFFSETS reports. A wrong start at
+        // offset 0 does no harm here, because this client cannot read the records anyway.
         Err(RequestError::Broker(error)) if error.meaning() == Meaning::Unauthorized => false,
         Err(error) => return Err(not_ready(&error.to_string())),
     };
-    // The partition serves fetches, so it has recovered by now.
+    // The partition serves fetches, so it has recovered by now: ask for its bounds again.
     let request = ListOffsets { topic: prober.topic.clone(), partition: Some(partition) };
     let reply = connection.call(&request, Duration::ZERO).await?;
     let is_plausible = |bounds: &Bounds| bounds.partition == partition && (bounds.log_end > 0 || !has_records);

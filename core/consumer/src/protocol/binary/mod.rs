@@ -64,8 +64,8 @@ impl Protocol for BinaryProtocol {
         true
     }
 
-    /// Always uses the throwaway group. A fetch that names the consumer's real group would jump ahead if the committed
-    /// offset is higher, and would fail while a transaction commits offsets.
+    /// Always returns `scratch`, the group name that never commits. A fetch that names the consumer's real group would
+    /// jump ahead if the committed offset is higher, and would fail while a transaction commits offsets.
     fn fetch_group<'a>(&self, _: Option<&'a Group>, scratch: &'a Group) -> &'a Group {
         scratch
     }
@@ -91,8 +91,8 @@ impl Protocol for BinaryProtocol {
         reply.committed.unwrap_or(reply.offset > 0).then_some(reply.offset)
     }
 
-    /// Needs no wait: the coordinator updates its state before it acknowledges a commit, and partition leaders get
-    /// committed offsets from the coordinator.
+    /// Completes immediately, because an acknowledged commit is already visible on all brokers: the coordinator updates
+    /// its state before it acknowledges a commit, and partition leaders get committed offsets from the coordinator.
     fn commits_visible(&self) -> BoxFuture<'static, ()> {
         Box::pin(ready(()))
     }

@@ -58,7 +58,7 @@ impl Protocol for TextProtocol {
 
     /// Fetches under the consumer's real group if it is given, because the stream of a partition's new owner then
     /// replaces the previous owner's. That is safe because the group's committed offset overrides the requested offset
-    /// only in the first fetch on a connection.
+    /// only in the first fetch on a connection, and `group` is given only if the two offsets are equal.
     fn fetch_group<'a>(&self, group: Option<&'a Group>, scratch: &'a Group) -> &'a Group {
         group.unwrap_or(scratch)
     }

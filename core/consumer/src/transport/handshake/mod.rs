@@ -42,7 +42,8 @@ pub(crate) struct Handshake {
     credentials: Option<Arc<Credentials>>,
     state: Mutex<HandshakeState>,
     /// True initially and after a failed handshake. For a consumer without credentials, the next successful request
-    /// then resets `state`. The flag saves all other requests from locking `state`.
+    /// then clears this flag and the failures recorded in `state`. While the flag is false, requests need not lock
+    /// `state`.
     has_failed: AtomicBool,
     /// Reports the fatal error to the engine.
     fatal: mpsc::UnboundedSender<Error>,

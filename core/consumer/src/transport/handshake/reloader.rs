@@ -13,7 +13,7 @@ const READ_TIMEOUT: Duration = Duration::from_secs(3);
 #[derive(Default)]
 pub(super) struct FileReloader {
     lock: Arc<tokio::sync::Mutex<()>>,
-    /// The last warning, which is not repeated for every connection.
+    /// The last warning that was logged, kept so that it is not repeated for every connection.
     last_warning: Mutex<String>,
 }
 
