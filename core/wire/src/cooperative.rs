@@ -31,7 +31,8 @@ pub struct Grant {
     pub partition: PartitionId,
     /// The owner's member id.
     pub member: String,
-    /// The id of the owner's session: the group revision at which the owner joined.
+    /// The owner's session id, which tells its current membership from earlier ones: the group revision at which it
+    /// joined.
     pub session: u64,
     /// The group revision (a counter of changes to the group) at which the partition was assigned.
     pub epoch: u64,

@@ -339,7 +339,8 @@ impl BrokerError {
             return Self::fenced(reason);
         }
         // A transaction coordinator puts errors from other brokers in its `reason`. Classify that inner error, unless
-        // the transaction is already committing or aborting, in which case a retry completes it.
+        // the transaction is already committing or aborting: a retry then completes the transaction, whatever the inner
+        // error.
         if self.code.starts_with("transaction_")
             && !matches!(self.field("state"), Some("committing" | "prepare_commit" | "prepare_abort"))
             && let Some(Ok(inner)) = Self::parse(reason)
@@ -385,8 +386,9 @@ impl BrokerError {
             }
             "NOT_OWNER" | "STALE_EPOCH" => Meaning::NotOwner,
             "producer_fenced" | "stale_producer_epoch" => Meaning::ProducerFenced,
-            // A failed commit that left the transaction open is retryable only if forwarding it failed. An
-            // "idempotency" reason means wrong sequence numbers, which block the transaction permanently.
+            // A failed transaction commit is retryable if it could not be forwarded to another broker. Otherwise it is
+            // permanent if the transaction is still open, or if the reason mentions "idempotency": its records then
+            // have wrong sequence numbers, which no retry can fix.
             "transaction_commit_failed" if reason.starts_with("failed to forward request") => Meaning::Transient,
             "transaction_commit_failed" if self.field("state") == Some("open") || reason.contains("idempotency") => {
                 Meaning::Permanent
@@ -447,7 +449,8 @@ impl fmt::Display for BrokerError {
             write!(f, " {}", printable(word))?;
         }
         for (key, value) in &self.fields {
-            // The broker always quotes `entry`, the rejected pair of a batch commit.
+            // Like the broker, always quote `entry`, the field with the rejected `P<partition>:<offset>` of a batch
+            // commit.
             let value = if key == "entry" { quote(cut(value)).into() } else { word(cut(value)) };
             write!(f, " {}={value}", printable(key))?;
         }

@@ -110,7 +110,7 @@ macro_rules! requests {
         pub enum AnyCommand {
             /// A command from the [`command`](crate::command) module.
             Base(Command),
-            /// A `Base` command with the fencing tokens of a cooperative group. See [`Fenced`].
+            /// A command from the `command` module, with the fencing tokens of a cooperative group. See [`Fenced`].
             Fenced(Command, Vec<Token>),
             $($(#[$doc])* $name($name),)*
         }
@@ -149,8 +149,8 @@ requests! {
         /// The topic.
         topic: Topic,
     }
-    /// Joins a cooperative group, or returns the current session if the member has already joined. A new or empty group
-    /// becomes a cooperative group permanently.
+    /// Joins a cooperative group. A member that has already joined keeps its session id and partitions. A new or empty
+    /// group becomes a cooperative group permanently.
     CooperativeJoin = "JOIN_GROUP" + "protocol=cooperative" -> reply::Grants {
         /// The topic.
         topic: Topic,
@@ -159,7 +159,7 @@ requests! {
         /// The member id.
         member: Member,
     }
-    /// Keeps a cooperative session alive, and acknowledges revocations.
+    /// Keeps a membership of a cooperative group alive, and acknowledges revocations.
     CooperativeHeartbeat = "HEARTBEAT" + "protocol=cooperative" -> reply::Grants {
         /// The topic.
         topic: Topic,
@@ -174,7 +174,7 @@ requests! {
         /// The acknowledgements of the revoked partitions that the member has released.
         revoked: Option<Json<Vec<Acknowledgement>>>,
     }
-    /// Ends a cooperative session and releases the member's partitions.
+    /// Leaves a cooperative group and releases the member's partitions.
     CooperativeLeave = "LEAVE_GROUP" + "protocol=cooperative" -> reply::Grants {
         /// The topic.
         topic: Topic,
@@ -187,7 +187,8 @@ requests! {
         /// The id of the member's session, copied from the last join or heartbeat reply.
         session: u64,
     }
-    /// Registers a multi-topic group permanently. Its topics can then no longer be deleted or truncated.
+    /// Registers a multi-topic group permanently. If it has a pattern or more than one topic, brokers then refuse to
+    /// delete or truncate its topics.
     RegisterGroup = "REGISTER_GROUP" -> reply::Done {
         /// The group.
         group: Group,

@@ -1,5 +1,5 @@
-//! Parses and formats the `key=value` fields of replies and errors. Commands share only the value parsers and the error
-//! type.
+//! Parses and formats the `key=value` fields of replies and errors. Command arguments have no quoting and are split
+//! elsewhere; their parser uses only this module's value parsers and error type.
 
 use std::borrow::Cow;
 use std::str::FromStr;

@@ -171,7 +171,8 @@ impl RecordBatch {
         Self::scan(frame, false)
     }
 
-    /// Builds a batch from a header and records that are already [`encoded`](Self::encoded) in `layout`.
+    /// Builds a batch from a header and the concatenated bytes of its records, as [`encoded`](Self::encoded) returns
+    /// them. `layout` is the wire version in which the records are encoded.
     ///
     /// # Errors
     ///

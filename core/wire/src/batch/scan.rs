@@ -66,8 +66,8 @@ impl<'a> Cursor<'a> {
         self.bytes(8, "its epoch")?;
         let length = u32::from_be_bytes(self.array("its value")?) as usize;
         self.bytes(length, "its value")?;
-        // The next record's position depends on all lengths in this one. Most records have no event type or metadata,
-        // so this predictable branch lets the CPU start on the next record without waiting for those two lengths.
+        // Fast path for a record without event type and metadata, which is the usual case. The branch is predictable,
+        // so the CPU can start on the next record before it has loaded the lengths of those two fields.
         if let Some([0, 0, .., 0, 0]) = self.frame[self.at..].first_chunk::<NO_EVENT>() {
             self.at += NO_EVENT;
             return Ok(());

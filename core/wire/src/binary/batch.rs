@@ -53,8 +53,9 @@ pub fn encode(
     out.freeze()
 }
 
-/// Validates and indexes a batch that starts with [`MAGIC`]. A fetched batch must have rising offsets. A published one has
-/// no offsets yet, and must use only the transaction states that brokers accept.
+/// Validates and indexes a batch that starts with [`MAGIC`]. A fetched batch must have strictly increasing offsets. A
+/// producer's batch (`is_fetched` is false) has no offsets yet, and its records may have only the transaction states,
+/// markers and control types that brokers accept.
 pub(crate) fn scan(frame: &Bytes, is_fetched: bool) -> Result<RecordBatch, CorruptBatch> {
     let mut location = CorruptBatch { at: 0, length: frame.len(), problem: String::new() };
     index(frame, is_fetched, &mut location).map_err(|CodecError(problem)| CorruptBatch { problem, ..location })
@@ -155,8 +156,8 @@ impl Run<'_> {
         let mut reader = Reader(bytes);
         let mut fields = Reader(reader.str().ok()?);
         let prefix = fields.bytes(self.prefix.len()).ok()?;
-        // Comparing the first and last 16 bytes covers a prefix of up to 32 bytes (a short topic name) without a call
-        // to memcmp.
+        // The prefix is the record's version, presence bits, topic and partition. With a short topic name it has at
+        // most 32 bytes, so comparing its first and last 16 bytes is enough and avoids a call to memcmp.
         let ends_match = prefix.first_chunk::<16>()? == self.prefix.first_chunk::<16>()?
             && prefix.last_chunk::<16>()? == self.prefix.last_chunk::<16>()?;
         if !ends_match || prefix.len() > 32 && prefix != self.prefix {

@@ -12,7 +12,7 @@ use super::CodecError;
 use super::primitives::{Reader, ensure, put_str};
 use crate::error::{BrokerError, ErrorClass, MAX_WORD_LENGTH, MAX_WORDS, sanitize};
 
-/// The classes in id order, starting at 1.
+/// The error classes in the order of their ids on the wire. The first has id 1.
 const CLASSES: [ErrorClass; 8] = [
     ErrorClass::Validation,
     ErrorClass::Authorization,

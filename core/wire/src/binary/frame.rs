@@ -42,7 +42,7 @@ pub enum Kind {
 pub enum Status {
     /// The frame is a request.
     None = 0,
-    /// Success text, a batch, or an empty keep-alive.
+    /// The payload is a successful reply's text, a batch of records, or empty for a stream's keep-alive.
     Ok = 1,
     /// A structured [`error`](super::error).
     Error = 2,
@@ -61,7 +61,7 @@ pub struct Envelope {
     pub command: CommandId,
     /// Whether the frame's payload is a request, a successful response, an error or the end of a stream.
     pub status: Status,
-    /// Chosen by the client and echoed by responses. Zero is valid only during negotiation.
+    /// The request id, which the client chooses and responses echo. Zero is valid only during negotiation.
     pub request_id: u64,
 }
 

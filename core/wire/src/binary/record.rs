@@ -129,8 +129,8 @@ pub fn put(out: &mut BytesMut, version: RecordVersion, topic: &str, partition: u
     prefix.put_u64(bits);
 }
 
-/// Reads a record's fields from the offset up to and including the key. Always inlined, so that callers pay only for
-/// the fields they use.
+/// Reads a record's fields from its offset field up to and including its key. Always inlined, so that the compiler can
+/// skip decoding the fields that a caller does not use.
 #[inline(always)]
 fn read_through_key<'a>(bits: u64, reader: &mut Reader<'a>) -> Result<Entry<'a>, Truncated> {
     let (offset, value) = (reader.u64()?, reader.str()?);

@@ -205,8 +205,8 @@ impl Argument for Commits {
             let (partition, offset) = entry.strip_prefix('P')?.split_once(':')?;
             Some((number("partition", partition).ok()?, number("offset", offset).ok()?))
         };
-        // Like the broker, read only the last space-separated word. If the list contains a space, the pairs before it
-        // are ignored.
+        // Like the broker, take the pairs from the command's last space-separated word, so `P0:1, P1:2` yields only
+        // `P1:2`.
         let word = words.and_then(|words| words.split_whitespace().next_back()).unwrap_or_default();
         // Wire v2 sends the pairs in the named field `offsets`.
         let named = words.and_then(|words| words.split_whitespace().find_map(|word| word.strip_prefix("offsets=")));

@@ -80,8 +80,8 @@ impl TextReply for Assignment {
     const OF: &'static str = "JOIN_GROUP or SYNC_GROUP";
     fn from_text(text: &str) -> Result<Self, FieldError> {
         let fields = ok(text)?;
-        // A multi-topic group lists its partitions in `topic_assignments` instead. Treat that as an empty assignment;
-        // the caller detects such a group with GROUP_STATUS.
+        // The reply for a multi-topic group has `topic_assignments` instead of `assignments`. Parse it as an empty
+        // assignment; the caller can recognise such a group with GROUP_STATUS.
         let assignments = fields
             .require("assignments")
             .or_else(|missing| fields.get("topic_assignments").map(|_| "[]".into()).ok_or(missing))?;
@@ -272,7 +272,7 @@ pub struct MemberStatus {
 }
 
 impl GroupStatus {
-    /// The status of a group with these members.
+    /// Creates the GROUP_STATUS reply for a single-topic group with these members.
     pub fn new(
         group: &Group,
         topic: &Topic,

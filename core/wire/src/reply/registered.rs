@@ -19,7 +19,8 @@ pub struct Grants {
     pub revision: u64,
     /// The member id.
     pub member: String,
-    /// The id of the member's session: the group revision at which it joined, or 0 after it has left.
+    /// The member's session id, which tells its current membership from earlier ones: the group revision at which it
+    /// joined, or 0 after it has left.
     pub session: u64,
     /// All partitions that the member owns, including those being revoked. Brokers send `null` instead of an empty
     /// list.
@@ -28,8 +29,9 @@ pub struct Grants {
 }
 
 impl Grants {
-    /// Returns the fencing token for an assigned partition. The token omits `revoke_revision` so that it does not
-    /// change when a revocation starts: brokers use it as the key of the connection's read position.
+    /// Returns the fencing token for an assigned partition. The token omits `revoke_revision`: brokers key a
+    /// connection's read position by the token, so a token that changed when a revocation starts would lose that
+    /// position.
     pub fn token(&self, grant: &Grant) -> Token {
         Token { registration_epoch: self.registration_epoch, grant: Grant { revoke_revision: None, ..grant.clone() } }
     }
