@@ -64,7 +64,7 @@ pub struct Reconciliation<'a> {
 }
 
 impl Reconciliation<'_> {
-    /// Returns the member's next assignment, or `None` if no step is needed.
+    /// Returns the member's assignment after one step towards its target, or `None` if the member keeps `current`.
     pub fn next(&self, current: &CurrentAssignment) -> Option<CurrentAssignment> {
         match current.state {
             MemberState::Stable if current.epoch != self.target_epoch => Some(self.compute_next_assignment(current)),

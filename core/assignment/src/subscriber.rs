@@ -107,7 +107,7 @@ impl Subscriber {
     /// Handles an unknown-member or fenced-epoch error. Returns the partitions to release before rejoining.
     pub fn fenced(&mut self) -> BTreeSet<Partition> {
         self.epoch = 0;
-        // Invalidate any in-flight response, which belongs to the old membership.
+        // Skip a sequence number, so that the response to a heartbeat sent before the fencing is ignored.
         self.sequence += 1;
         self.stop(self.reading.clone())
     }

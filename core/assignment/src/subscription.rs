@@ -39,16 +39,16 @@ pub enum UnresolvedPattern {
     /// Assume that the pattern matches every topic, so that no partition is revoked prematurely.
     #[default]
     KeepAll,
-    /// Assume that the pattern matches no topic. Partitions of topics that it does match are revoked, and assigned
-    /// again once it is resolved.
+    /// Assume that the pattern matches no topic. Partitions that only the pattern covers are revoked, and can be
+    /// assigned again once it has been matched against the topic names.
     MatchNone,
 }
 
 /// The topics that a subscription currently covers.
 #[derive(Clone, Copy, Debug)]
 pub enum Subscribed<'a> {
-    /// All topics, including deleted ones. Used while a pattern has not been matched against the topic names yet (with
-    /// `UnresolvedPattern::KeepAll`), and if assignments are not checked against subscriptions.
+    /// All topics, including deleted ones. Used in two cases: a pattern has not been matched against the topic names
+    /// yet (with `UnresolvedPattern::KeepAll`), or `subscription_consistency` is off.
     Everything,
     /// The existing topics that the subscription names or that its pattern matches.
     Topics {

@@ -25,7 +25,7 @@ struct Balancer<'a> {
     shares: Vec<BTreeSet<Partition>>,
 }
 
-/// The transfer of one partition from a member.
+/// One link in a chain of transfers: the member with index `from` passes `partition` to the next member.
 #[derive(Clone, Copy)]
 struct Transfer {
     partition: Partition,

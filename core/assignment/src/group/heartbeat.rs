@@ -69,8 +69,9 @@ impl Group {
         Ok(self.members.entry(id).or_insert(member))
     }
 
-    /// Updates a member's subscription. If it has a new pattern that has not been matched against the topics yet, the
-    /// group epoch increases only once that is done.
+    /// Updates a member's subscription, and increments the group epoch if the subscription changed. For a join, the
+    /// caller has already incremented it. For a new pattern that has not been matched against the topics yet,
+    /// `Group::resolved` increments it later.
     fn subscribe(&mut self, member: &mut Member, subscription: Subscription, is_join: bool) {
         if member.subscription == subscription {
             return;
@@ -124,15 +125,15 @@ impl Group {
 }
 
 impl Member {
-    /// Checks a heartbeat's sequence number, epoch and owned partitions. The epoch of the member's previous heartbeat
-    /// is accepted too, because the response that announced a newer epoch may have been lost.
+    /// Checks a heartbeat's sequence number, epoch and owned partitions. The epoch must be the member's current one, or
+    /// the one in its previous heartbeat, because the response that announced a newer epoch may have been lost.
     fn check(&self, heartbeat: &Heartbeat) -> Result<(), Refusal> {
         if heartbeat.sequence <= self.sequence {
             return Err(Refusal::StaleEpoch);
         }
         let is_known = heartbeat.epoch == self.current.epoch || heartbeat.epoch == self.confirmed_epoch;
-        // A delayed join request can recreate an expired member while the client still believes that it owns its old
-        // partitions, so check the reported partitions too.
+        // A delayed join request can recreate an expired member, without its old partitions, while the client still
+        // reads them. So also fence a member that reports a partition that it does not own.
         let mut owned = heartbeat.owned.iter().flatten();
         let is_known = is_known && owned.all(|partition| self.current.held_since(*partition).is_some());
         if is_known { Ok(()) } else { Err(Refusal::FencedEpoch) }

@@ -229,7 +229,7 @@ impl Group {
         member.consistent_at == Some(self.facts)
     }
 
-    /// Returns the state that does not belong to any member, for hashing.
+    /// Returns the pattern matches, `resolution_due` and `spent`, which the model checker includes in a state's hash.
     pub(crate) fn common(&self) -> impl std::hash::Hash + '_ {
         (&self.resolved, self.resolution_due, &self.spent)
     }
