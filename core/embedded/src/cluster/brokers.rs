@@ -80,8 +80,8 @@ impl Cluster {
             state.elect_raft_leader(shared.clock.now());
             Ok(switch)
         })?;
-        // Turn on the pause switch outside the state lock: `send_replace` blocks while a connection's task is being
-        // polled, and that task may need the lock.
+        // Set the broker's `paused` flag outside the state lock, to avoid a deadlock: `send_replace` blocks while a
+        // connection's task is being polled, and that task may need the lock.
         if let Some(switch) = switch {
             switch.send_replace(true);
         }

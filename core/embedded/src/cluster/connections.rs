@@ -36,8 +36,8 @@ impl Cluster {
             let links = chosen(state, broker)?.flat_map(|broker| broker.connections.values());
             Ok(links.map(|link| link.freeze.clone()).collect())
         })?;
-        // Turn on the freeze switches outside the state lock: `send_replace` blocks while a connection's task is being
-        // polled, and that task may need the lock.
+        // Set the connections' `freeze` flags outside the state lock, to avoid a deadlock: `send_replace` blocks while
+        // a connection's task is being polled, and that task may need the lock.
         for switch in switches {
             switch.send_replace(true);
         }

@@ -67,7 +67,7 @@ impl Arguments {
         self.get(key).ok_or_else(|| format!("missing_{code} command={command}"))
     }
 
-    /// Returns the message, unless it is missing or empty.
+    /// Returns the record value that follows `message=`, unless it is missing or empty.
     pub(crate) fn message(&self) -> Option<&[u8]> {
         self.message.as_deref().filter(|message| !message.is_empty())
     }

@@ -105,8 +105,8 @@ impl<'a> FetchArguments<'a> {
         }
     }
 
-    /// Resolves the logs again, since a topic may be deleted or recreated during a long poll. Leadership is not
-    /// rechecked.
+    /// Looks up the partition logs in `found` again, since a topic may be deleted or recreated during a long poll. It
+    /// does not check that this broker still leads the partitions.
     fn find_again(
         &self,
         context: &Context<'_>,

@@ -87,8 +87,8 @@ impl From<TextResult> for Answer {
 /// Per-connection state.
 #[derive(Debug, Default)]
 pub(crate) struct Session {
-    /// The offset at which this connection's next CONSUME continues. Keyed by topic and partition, and on Wire v2 also
-    /// by group and by either member and generation or ownership token.
+    /// The offset at which this connection's next CONSUME continues, per topic and partition. On Wire v2 the key also
+    /// has the group, and either the member and generation or, in a cooperative group, the ownership token.
     pub(super) cursors: BTreeMap<String, u64>,
     /// Whether the client negotiated structured errors, which have the `class=` and `retryable=` fields.
     pub(crate) structured: bool,
@@ -101,8 +101,8 @@ pub(super) fn check_coordinator(state: &State, at: At, group: &str) -> Result<()
     if !state.is_cluster() {
         return Ok(());
     }
-    // In the first half of its recovery after a restart, a broker returns this error for every group. In the second
-    // half it does so only for subscription groups; `check_group` reports the others as not found.
+    // In the first half of its recovery after a restart, a broker returns `coordinator_not_available` for every group.
+    // In the second half it does so only for subscription groups; `check_group` reports other groups as not found.
     if state.is_starting(at) || state.is_recovering(at) && state.subscriptions.has(group) {
         return Err("coordinator_not_available".to_owned());
     }

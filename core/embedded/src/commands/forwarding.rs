@@ -3,8 +3,8 @@
 use super::context::Refused;
 use crate::state::{Leaderless, State};
 
-/// Checks that another broker is reachable. If it is paused, the error names it in `awaits`, so that the request waits
-/// for it to resume and fails only after a timeout.
+/// Checks that another broker is reachable. If that broker is paused, the error has its index in `awaits`, which makes
+/// `Context::execute` wait for it to resume before failing the request.
 pub(super) fn reach(state: &State, broker: usize) -> Result<(), Refused> {
     if state.is_running(broker) {
         return Ok(());

@@ -116,8 +116,8 @@ pub(super) async fn join(context: &Context<'_>, arguments: &Arguments) -> TextRe
     if !partitions.is_empty() || !context.shared.options.is_cluster() {
         return Ok(membership(generation, &member, &partitions));
     }
-    // In a cluster, the broker checks ten times at 50 ms intervals for a non-empty assignment, and replies with the
-    // generation in which it finds one.
+    // In a cluster, the join may not have taken effect yet. Check up to ten times, 50 ms apart, whether the member has
+    // partitions, and reply with them and the generation at that time.
     for _ in 0..10 {
         if !context.pause(Duration::from_millis(50)).await {
             break;
@@ -185,7 +185,8 @@ pub(super) fn heartbeat(state: &mut State, at: At, arguments: &Arguments) -> Tex
 pub(super) fn leave(state: &mut State, at: At, arguments: &Arguments) -> TextResult {
     const NAME: &str = "LEAVE_GROUP";
     let named = MemberArguments::read(arguments, NAME)?;
-    // Unlike the other commands, LEAVE_GROUP parses the generation before it checks the group.
+    // Unlike SYNC_GROUP and HEARTBEAT, LEAVE_GROUP parses the generation before it checks the group, so an invalid
+    // generation is reported even by a broker that is not the coordinator.
     let generation = generation(arguments, NAME)?;
     check_group(state, at, named.group, named.topic)?;
     state.groups.check_generation(named.caller(generation))?;
@@ -256,8 +257,8 @@ pub(super) fn status(state: &State, at: At, arguments: &Arguments) -> TextResult
 }
 
 pub(super) fn list(state: &State, at: At) -> String {
-    // A Wire v1 broker registers `default-group` when it executes its first CREATE, and other brokers do not list that
-    // group. In a cluster, the Raft leader executes CREATE.
+    // On Wire v1, only the broker that executed the first CREATE, and so registered `default-group`, lists that group.
+    // In a cluster, the current Raft leader is taken to be that broker.
     let knows = !state.is_cluster() || state.raft_leader() == Ok(at.broker);
     let groups = state.groups.names().filter(|name| knows || *name != DEFAULT_GROUP);
     let groups = groups.chain(state.subscriptions.names()).filter(|_| !state.is_recovering(at));

@@ -96,7 +96,8 @@ pub(super) fn commit_batch(state: &mut State, at: At, arguments: &Arguments) -> 
     match done {
         Ok(()) => Ok(BatchCommitted { count: offsets.len() }.to_text()),
         Err(Regression { partition, current, attempted }) => {
-            // A cluster detects the regression only when Raft applies the commit.
+            // A cluster detects an offset below the committed one only when Raft applies the commit, so it reports a
+            // Raft error.
             let code = if state.is_cluster() { "raft_apply_failed" } else { "offset_regression" };
             Err(format!(
                 "{code} reason=\"offset regression for group={group} topic={topic} partition={partition}: \

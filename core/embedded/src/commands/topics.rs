@@ -112,8 +112,8 @@ pub(super) fn delete(state: &mut State, arguments: &Arguments) -> TextResult {
     }
 }
 
-/// LIST, which works only on the Raft leader. Other brokers append the inter-broker token when they forward it, and the
-/// leader rejects a LIST that has arguments.
+/// Executes LIST. In a cluster it fails on every broker but the Raft leader: a real broker appends the inter-broker
+/// token when it forwards LIST to the leader, which rejects a LIST that has arguments.
 pub(super) fn list(state: &State, at: At, principal: Option<&str>) -> TextResult {
     check_raft_leader(state)?;
     if state.is_cluster() && state.raft_leader() != Ok(at.broker) {

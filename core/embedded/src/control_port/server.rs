@@ -95,7 +95,7 @@ fn reply(id: &Value, outcome: Outcome) -> String {
 /// A command's name and its arguments.
 type ParsedRequest = Result<(String, Map<String, Value>), Failure>;
 
-/// Parses a line into the request's id, command and arguments.
+/// Parses a request line. Returns its `id` (null if there is none), and its command and arguments or the parse error.
 fn read(line: &[u8]) -> (Value, ParsedRequest) {
     let bad = |message: &dyn Display| {
         let message =

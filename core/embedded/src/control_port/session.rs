@@ -30,12 +30,13 @@ struct Holds {
 }
 
 impl Session {
-    /// Creates a session, which keeps the cluster alive.
+    /// Creates an executor of control commands for `cluster`. It holds a handle, so the cluster is not dropped before
+    /// it.
     pub fn new(cluster: Cluster) -> Self {
         Self { cluster, holds: Mutex::default() }
     }
 
-    /// Returns the cluster that this session controls.
+    /// Returns the cluster on which the control commands act.
     pub fn cluster(&self) -> &Cluster {
         &self.cluster
     }

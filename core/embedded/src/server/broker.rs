@@ -138,8 +138,8 @@ struct Registration {
 }
 
 impl Registration {
-    /// Registers a connection with the broker that now has the listener's address, which `Cluster::swap_addresses` may
-    /// just have changed.
+    /// Adds a new connection to the broker that now has the listener's address. The broker is looked up each time,
+    /// because `Cluster::swap_addresses` moves listeners between brokers. Returns `None` if it is down.
     fn enter(shared: &Arc<Shared>, listener: &dyn Listener) -> Option<(Self, Running)> {
         let address = listener.local_address().ok()?;
         shared.change(|state| {
@@ -189,7 +189,7 @@ async fn serve(listed: Registration, running: Running, socket: Box<dyn Socket>) 
     };
     // A graceful shutdown does not wait for connections that a test has frozen (made unresponsive).
     let frozen_at_the_end = async {
-        // This cannot fail, because the registration keeps the sender alive.
+        // This cannot fail, because the broker's list of open connections holds the sender until this connection ends.
         let _ = frozen.wait_for(|frozen| *frozen).await.is_ok();
         shutdown_signal.cancelled().await;
     };

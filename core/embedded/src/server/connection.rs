@@ -42,7 +42,7 @@ pub(super) enum Next {
 }
 
 impl Connection {
-    /// Returns the connection and the read half of its socket.
+    /// Creates a connection that writes to `socket`. Returns it with the socket's read half.
     pub(super) fn new(
         shared: Arc<Shared>,
         broker: usize,

@@ -17,7 +17,8 @@ const KEEPALIVE: Duration = Duration::from_secs(5);
 /// this time, and an idle Wire v2 stream looks up the committed offset at this interval.
 const TICK: Duration = Duration::from_millis(100);
 
-/// Runs a stream until it ends. A second one of the same topic, partition and group on this broker replaces the first.
+/// Runs a stream until it ends. If this broker already has a stream of the same topic, partition and group, that older
+/// stream is closed with the reason `replaced`.
 pub(super) async fn run(
     connection: &Connection,
     reader: Reader,

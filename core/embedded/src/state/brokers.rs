@@ -15,7 +15,7 @@ use tokio_util::task::TaskTracker;
 use crate::error::ControlError;
 use crate::watch;
 
-/// A broker's listener. It is shared so that two brokers can swap theirs.
+/// A broker's listener. It is reference-counted so that `Cluster::swap_addresses` can move it to another broker.
 #[derive(Clone)]
 pub(crate) struct SharedListener(pub(crate) Arc<dyn Listener>);
 

@@ -72,7 +72,7 @@ impl Ownership {
         }
     }
 
-    /// Adds a member and rebalances. Does nothing if the member is already in the group, so it keeps its session.
+    /// Adds a member and rebalances. Does nothing if the member is already in the group, so its session id stays valid.
     pub(crate) fn join(&mut self, member: &str, reserved: &BTreeSet<u32>) {
         if !self.members.contains_key(member) {
             self.members.insert(member.to_owned(), Member { session: self.revision + 1, target: Vec::new() });
@@ -89,7 +89,8 @@ impl Ownership {
 
     /// Releases the revoked partitions that the member acknowledges, and grants free partitions to their new owners. An
     /// acknowledgement that does not match a current grant exactly is ignored. Returns false, and changes nothing, if
-    /// one has impossible values or a partition is listed twice.
+    /// an acknowledgement is invalid (its `revoke_revision` is in the future, for example) or a partition is listed
+    /// twice.
     pub(crate) fn acknowledge(&mut self, member: &str, all: &[Acknowledgement], reserved: &BTreeSet<u32>) -> bool {
         let mut listed = BTreeSet::new();
         for Acknowledgement { partition, grant_epoch, revoke_revision } in all {

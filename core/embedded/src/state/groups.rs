@@ -80,8 +80,8 @@ pub(crate) struct Commit {
     offset: u64,
     /// Offsets that are not visible yet, with the time at which each becomes visible.
     pending: Vec<(Instant, u64)>,
-    /// The committed offset that readers see until the first `pending` one becomes visible. `None` if no commit has
-    /// become visible before those.
+    /// The committed offset that readers see until the first offset in `pending` becomes visible. `None` if they see no
+    /// committed offset yet.
     seen: Option<u64>,
 }
 
@@ -124,7 +124,8 @@ pub(crate) struct Group {
     pub(crate) registration: Option<Registration>,
     /// The partition ownership of a cooperative group, from which `members` is then derived. `None` in any other group.
     pub(crate) cooperative: Option<Ownership>,
-    /// The partitions that a cooperative group may not grant, because a transaction is committing their offsets.
+    /// The partitions whose offsets a transaction is committing. A cooperative group does not assign them to a new
+    /// owner until that is complete.
     pub(crate) reserved: BTreeSet<u32>,
     is_sticky: bool,
     pub(crate) members: BTreeMap<String, Member>,
@@ -199,7 +200,8 @@ impl Group {
         (self.cooperative, self.rebalanced) = (Some(ownership), Some(now));
     }
 
-    /// The partition ownership that a cooperative group will have once its pending change is stored, if there is one.
+    /// Returns the partition ownership that a cooperative group will have once its pending change is stored, or `None`
+    /// if no such change is pending.
     fn pending_ownership(&self) -> Option<&Ownership> {
         if let (_, Change::Ownership(ownership)) = self.pending.last()? { Some(ownership) } else { None }
     }
@@ -236,7 +238,8 @@ impl Group {
     }
 
     /// Increments the generation and reassigns the partitions. Members get contiguous ranges in id order, and the first
-    /// members get any remainder. A sticky group uses [`sticky::assign`] instead.
+    /// members get any remainder. With `is_sticky` (Wire v2), [`sticky::assign`] assigns them instead. A cooperative
+    /// group only rebalances its `Ownership`, and keeps its generation.
     fn rebalance(&mut self, now: Instant) {
         if let Some(mut ownership) = self.cooperative.take() {
             ownership.retain(|id| self.members.contains_key(id), &self.reserved);
@@ -412,8 +415,8 @@ impl Groups {
         }
     }
 
-    /// Adds a member to a registered group, replacing any member with the same id. If the join is delayed, the returned
-    /// assignment is empty.
+    /// Adds a member to an existing group, or only renews its session if the id is already a member. Returns the
+    /// group's generation and the member's partitions; if `rebalance_lag` delays the join, both are from before it.
     pub(crate) fn join(&mut self, group: &str, member: &str, now: Instant) -> Result<(i64, Vec<u32>), Refusal> {
         let lag = self.lag;
         let found = self.find(group)?;
@@ -529,9 +532,9 @@ impl Groups {
         self.groups.get(group).filter(|found| found.reads(topic))?.seen(topic, partition, now)
     }
 
-    /// Removes the members that were silent for longer than `timeout` from the groups that `selected` selects, with
-    /// one rebalance per group. A cooperative group first stores the removal, like any other membership change. Returns
-    /// whether any member timed out.
+    /// Removes the members that were silent for longer than `timeout` from the groups that `selected` selects, with one
+    /// rebalance per group. In a cooperative group the removal takes effect only after `rebalance_lag`, like any other
+    /// membership change. Returns whether any member timed out.
     pub(crate) fn expire(&mut self, now: Instant, timeout: Duration, selected: impl Fn(&str) -> bool) -> bool {
         let mut changed = false;
         for (name, group) in &mut self.groups {
@@ -561,7 +564,8 @@ impl Groups {
     /// Removes one member as if its session had just ended.
     pub(crate) fn expire_member(&mut self, group: &str, member: &str, now: Instant) -> bool {
         let Some(found) = self.groups.get_mut(group) else { return false };
-        // Install a pending change first, because installing it later would bring the member back.
+        // Apply a cooperative group's pending ownership change first. It may still list the member, so applying it
+        // later would bring the member back.
         if let Some(ownership) = found.pending_ownership().cloned() {
             found.pending.clear();
             found.install(ownership, now);
@@ -574,8 +578,9 @@ impl Groups {
         gone
     }
 
-    /// Handles a coordinator change for the selected groups: none of their members expires for `timeout`. A membership
-    /// change whose write was made to fail is applied if it reached the log, and discarded otherwise.
+    /// Handles a coordinator change for the selected groups: none of their members expires for `timeout`. The new
+    /// coordinator replays its log, so a membership change that `fail_membership_write` failed is applied if it reached
+    /// the log, and discarded otherwise.
     pub(crate) fn on_coordinator_change(&mut self, now: Instant, timeout: Duration, which: impl Fn(&str) -> bool) {
         for (_, group) in self.groups.iter_mut().filter(|(name, _)| which(name)) {
             group.grace_until = Some(now + timeout);

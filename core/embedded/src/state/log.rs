@@ -33,8 +33,8 @@ impl Index {
         self.base + self.starts.len() as u64
     }
 
-    /// Returns the byte range of the records with offsets `from..to`. Both must be within this chunk, which is `length`
-    /// bytes long.
+    /// Returns the byte range of the records with offsets `from..to` in this chunk, which is `length` bytes long. The
+    /// chunk must contain all of those records.
     fn range(&self, from: u64, to: u64, length: usize) -> Range<usize> {
         let at = |offset: u64| self.starts.get((offset - self.base) as usize).map_or(length, |start| *start as usize);
         at(from)..at(to)
@@ -127,7 +127,7 @@ impl Log {
         self.hidden.insert(offset);
     }
 
-    /// Makes a committed transaction's records visible.
+    /// Marks a transaction as committed, so that `read_committed` reads do not stop at its records.
     pub(crate) fn decide(&mut self, transaction: &TransactionKey) {
         self.undecided.remove(transaction);
     }
@@ -163,7 +163,7 @@ impl Log {
         if slices.count < limit { Slices { next: end.max(from), ..slices } } else { slices }
     }
 
-    /// The offset after the last record that fits into `bytes`, counting from offset `from`.
+    /// Returns the end offset (exclusive) of the records from offset `from` on that together fit into `bytes`.
     fn end_within(&self, from: u64, mut bytes: usize) -> u64 {
         let first = self.closed.partition_point(|(index, _)| index.end() <= from);
         let closed = self.closed[first..].iter().map(|(index, chunk)| (index, chunk.len()));

@@ -87,8 +87,8 @@ impl State {
             if let Ok(group) = self.groups.find(&scope.group) {
                 group.reserved.retain(|number| !staged.offsets.contains_key(number));
             }
-            // The offsets were validated and other commits to their partitions have been rejected since, so this fails
-            // only if a test deleted the group.
+            // The error can be ignored: the offsets were validated before the transaction was prepared, and other
+            // commits to their partitions have been rejected since, so this fails only if a test deleted the group.
             let _ = self.groups.commit(&scope.group, &scope.topic, &staged.pairs(), now, Duration::ZERO);
         }
         self.transactions.set_state(id, final_state(outcome));

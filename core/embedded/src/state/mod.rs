@@ -79,7 +79,7 @@ pub(crate) struct State {
     pub(crate) moved: BTreeMap<String, usize>,
     pub(crate) faults: Faults,
     pub(crate) journal: Journal,
-    /// The open streams of each broker by `topic:partition:group`.
+    /// The open streams, by broker index and `topic:partition:group`.
     pub(crate) streams: BTreeMap<(usize, String), OpenStream>,
     pub(crate) next_connection: u64,
     pub(crate) default_group_made: bool,
@@ -175,8 +175,8 @@ impl State {
         self.topics.get(name).filter(is_visible).filter(|_| !self.is_recovering(at))
     }
 
-    /// Returns a topic and its partitions' leaders as this broker sees them. In the second half of its recovery after a
-    /// restart, a broker reports the leaders from before it went down.
+    /// Returns a topic with each partition's leader (a broker index) and leader epoch, as this broker sees them. In the
+    /// second half of its recovery after a restart, a broker reports the leaders from before it went down.
     pub(crate) fn led_topic(&self, name: &str, at: At) -> Option<(&Topic, Vec<(usize, u64)>)> {
         if self.is_recovering(at) && !self.is_starting(at) {
             return Some((self.topics.get(name)?, self.brokers.get(at.broker)?.leaders_at_shutdown.get(name)?.clone()));
@@ -231,7 +231,7 @@ impl State {
         self.topics.remove(name)
     }
 
-    /// Empties a topic and deletes its groups.
+    /// Empties a topic, and deletes the groups that read it, except subscription groups.
     pub(crate) fn truncate_topic(&mut self, name: &str) {
         self.groups.remove_for_topic(name);
         self.topics.truncate(name);

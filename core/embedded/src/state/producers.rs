@@ -11,7 +11,8 @@ impl Producers {
     pub(crate) fn accept(&mut self, producer: &[u8], epoch: i64, sequence: u64) -> Result<bool, String> {
         let name = String::from_utf8_lossy(producer);
         let known = self.0.get(producer).copied();
-        // A record with sequence number 0 is always accepted, and the producer's next record must then have number 1.
+        // A record with sequence number 0 is always accepted. It resets the producer's sequence, so that the next
+        // number expected is 1.
         if sequence == 0 {
             if let Some((_, last)) = self.0.get_mut(producer) {
                 *last = 0;

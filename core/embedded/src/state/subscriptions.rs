@@ -53,8 +53,8 @@ pub struct SubscriptionMemberView {
 #[derive(Debug, Clone, Copy)]
 struct Session {
     last_seen: Instant,
-    /// While the member has revoked partitions to release: its `revocations()` count, which identifies this revocation,
-    /// and the time at which the revocation started.
+    /// Set while the member has revoked partitions to release. Holds the value of `Member::revocations`, which tells
+    /// this revocation from the next one, and the time at which the revocation timeout started.
     revoking: Option<(u64, Instant)>,
 }
 
@@ -91,8 +91,9 @@ impl SubscriptionGroup {
         !gone.is_empty() || self.group.target_epoch() != before
     }
 
-    /// Applies the pattern resolution and the target assignment once their `delay` has passed, and starts new ones if
-    /// needed. At most one of each is in progress at a time.
+    /// Starts the two computations that the group may need: matching patterns against the topics, and computing a
+    /// target assignment. Each result is applied `delay` after its start. At most one of each kind is in progress at a
+    /// time.
     fn compute(&mut self, now: Instant, delay: Duration) {
         loop {
             if let Some((_, done)) = self.resolution.take_if(|(at, _)| *at <= now) {
@@ -301,7 +302,8 @@ impl Subscriptions {
         }
     }
 
-    /// Describes a group with its elapsed timers applied, without modifying it.
+    /// Describes a group without modifying it. If `now` is given, the description includes the member expiries and
+    /// target assignments that are due by then.
     pub(crate) fn view(
         &self,
         group: &str,

@@ -85,7 +85,8 @@ impl State {
         )
     }
 
-    /// Returns the time of the next partition leader election. There is none without a Raft leader.
+    /// Returns the next time at which an unavailable broker is replaced as a partition leader or, on Wire v2, as a
+    /// coordinator set with `move_coordinator`. `None` if no broker needs replacing or there is no Raft leader.
     fn next_election(&self) -> Option<Instant> {
         self.raft_leader().ok()?;
         let leads = |index: usize| self.topics.iter().any(|(_, t)| t.partitions.iter().any(|p| p.leader == index));
@@ -98,8 +99,8 @@ impl State {
         away.map(|(_, broker)| broker.unavailable_since + self.options.leader_election).min()
     }
 
-    /// Moves the partitions of brokers that have been unavailable for `leader_election` to the Raft leader. Returns
-    /// whether any moved.
+    /// Makes the Raft leader the leader of every partition whose leader has been unavailable for `leader_election`. On
+    /// Wire v2, groups fail over too. Returns whether a leader or coordinator changed.
     ///
     /// Real brokers never readmit a replica that was down, so killing three in turn leaves a partition permanently
     /// leaderless. Here all brokers share one log, so any running broker can lead.
@@ -124,9 +125,9 @@ impl State {
         elected
     }
 
-    /// Handles the groups whose coordinator has failed (`gone`, by broker index): their members get one session timeout
-    /// to find the new one. A coordinator that was set with `move_coordinator` is replaced by `successor`, and the
-    /// result says whether there was one. Other groups follow the leader of their partition of the offsets topic.
+    /// Gives the members of each group whose coordinator has failed (`gone`, by broker index) one session timeout to
+    /// find the new one. A failed coordinator that was set with `move_coordinator` is replaced by `successor`; other
+    /// groups follow the leader of their partition of the offsets topic. Returns whether `successor` replaced any.
     fn fail_over_groups(&mut self, gone: &[bool], successor: usize, now: Instant) -> bool {
         let affected: BTreeSet<String> =
             self.groups.names().filter(|name| gone[self.coordinator(name)]).cloned().collect();

@@ -140,7 +140,8 @@ impl Topic {
         self.partitions.iter().map(|partition| (partition.leader, partition.epoch)).collect()
     }
 
-    /// Chooses a record's partition by key hash, or else round-robin.
+    /// Chooses a record's partition: by key hash if it has a key and the topic's partitioner is `hash_key`, otherwise
+    /// round-robin.
     pub(crate) fn choose(&mut self, key: &[u8]) -> u32 {
         let count = u64::from(self.count()).max(1);
         if self.policy.partitioner == "hash_key" && !key.is_empty() {

@@ -45,12 +45,14 @@ impl WriteFault {
         self.failures
     }
 
-    /// Removes a member from the membership of the failed write, so that a replay cannot bring it back.
+    /// Removes a member from the group state that the failed write tried to store, so that a log replay cannot bring
+    /// the member back.
     pub(super) fn remove_member(&mut self, member: &str, reserved: &BTreeSet<u32>) {
         self.failed.iter_mut().for_each(|(_, ownership)| ownership.retain(|id| id != member, reserved));
     }
 
-    /// Simulates the log write of a new membership. Returns that membership, or `None` if an injected failure applies.
+    /// Simulates writing a group's new members and partition owners to the coordinator's log. Returns `ownership` for
+    /// the caller to apply, or `None` if an injected failure made the write fail.
     pub(super) fn write(&mut self, ownership: Ownership) -> Option<Ownership> {
         let Some(outcome) = self.next.take() else { return Some(ownership) };
         self.failed = Some((outcome, ownership));
@@ -58,8 +60,8 @@ impl WriteFault {
         None
     }
 
-    /// Simulates the log replay that clears a failed write. Returns the membership of the failed write if that write
-    /// had reached the log.
+    /// Simulates the coordinator's log replay, which clears a failed write. If that write had reached the log, returns
+    /// the members and partition owners that it stored, for the caller to apply.
     pub(super) fn replay(&mut self) -> Option<Ownership> {
         self.failed.take().filter(|(outcome, _)| *outcome == WriteOutcome::Stored).map(|(_, ownership)| ownership)
     }

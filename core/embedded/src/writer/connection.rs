@@ -42,8 +42,9 @@ impl Address {
             || self.host.parse::<std::net::IpAddr>().is_ok_and(|address| address.is_loopback())
     }
 
-    /// Replaces a loopback host with the host of the broker that reported it. A broker without an advertised host calls
-    /// itself `localhost`, which is wrong if it is remote, and may resolve only to IPv4 if it listens on IPv6.
+    /// If this address is a loopback address, replaces its host with that of `reporter`, the broker that reported it,
+    /// where necessary. A broker without an advertised host calls itself `localhost`, which is wrong if the broker is
+    /// remote, and may resolve only to IPv4 although the broker listens on IPv6.
     pub(super) fn seen_from(self, reporter: &Self) -> Self {
         let elsewhere = !reporter.is_loopback() || (self.host == "localhost" && reporter.host.contains(':'));
         if self.is_loopback() && elsewhere { Self { host: reporter.host.clone(), ..self } } else { self }

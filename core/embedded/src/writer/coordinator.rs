@@ -25,7 +25,8 @@ const MAX_BACKOFF: Duration = Duration::from_millis(500);
 /// The final failure of a request, after any retries.
 #[derive(Debug)]
 pub(super) enum CallError {
-    /// The broker rejected the request. If `lost` is set, an earlier attempt may have been applied.
+    /// The broker rejected the request. `lost` means that an earlier attempt may nevertheless have been applied, for
+    /// example because its reply was lost.
     Refused { error: BrokerError, lost: bool },
     /// The deadline passed.
     TimedOut { last: String, lost: bool },
@@ -162,7 +163,8 @@ fn is_retryable(error: &BrokerError, begun: Instant, lost: bool) -> bool {
         // aborted is probably still recovering its state after a restart.
         (_, "transaction_not_found") => begun.elapsed() < CATCHING_UP,
         (_, "transaction_aborted") => lost && begun.elapsed() < CATCHING_UP,
-        // Another commit is in progress, possibly from this program's previous run.
+        // The coordinator is still committing an earlier transaction with this transactional id, possibly from this
+        // program's previous run. INIT_PRODUCER_ID can succeed once that is complete.
         (_, "init_producer_failed") => reason.contains("is committing"),
         _ => {
             let denied = reason.ends_with(" not found") || reason.contains("is not initialized");

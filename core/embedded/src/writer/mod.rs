@@ -167,8 +167,7 @@ impl TransactionalWriter {
             Stage::Committing { .. } => return Err(invalid(HALF_COMMITTED)),
         }
         let deadline = self.deadline();
-        // Check first whether a newer writer has taken over the transactional id, because INIT_PRODUCER_ID would fence
-        // it.
+        // INIT_PRODUCER_ID would fence a newer writer that has taken over the transactional id, so check for one first.
         self.check_epoch(deadline).await?;
         loop {
             let request = InitProducerId { transactional_id: self.coordinator.id.clone() };
@@ -318,7 +317,7 @@ impl TransactionalWriter {
         offsets: impl IntoIterator<Item = (u32, u64)>,
         ownership: Option<&str>,
     ) -> Result<(), WriterError> {
-        // Wire v2 refuses a partition that is listed twice; in Wire v1 the last entry wins.
+        // Keep only the last offset of each partition, as a Wire v1 broker does. Wire v2 refuses duplicates.
         let offsets = Vec::from_iter(BTreeMap::from_iter(offsets));
         let (topic, group) =
             (Topic::new(&metadata.topic).map_err(invalid_name)?, Group::new(&metadata.group).map_err(invalid_name)?);
@@ -388,7 +387,8 @@ impl TransactionalWriter {
         let Some(error) = error else { return Err(self.unknown(last)) };
         if error.meaning() == Meaning::ProducerFenced {
             let fenced = self.fence();
-            // An earlier attempt may have committed before this writer was fenced.
+            // If a reply was lost, that attempt may have committed before this writer was fenced, so the outcome is
+            // unknown.
             return Err(if lost { self.unknown(last) } else { fenced });
         }
         self.stage = match error.code.as_str() {
@@ -442,8 +442,8 @@ impl TransactionalWriter {
             reason.starts_with("transaction ") && !reason.starts_with("transaction offset")
         };
         match &failure {
-            // The broker checks the transaction's state before its epoch, so this error can hide that the writer is
-            // fenced.
+            // The broker checks the transaction's state before the producer epoch, so an error about the state can hide
+            // that this writer is fenced. Check the epoch separately.
             CallError::Refused { error, .. } if gone(error) => self.check_epoch(deadline).await?,
             CallError::Refused { lost: false, .. } | CallError::TimedOut { lost: false, .. } => {
                 self.stage = Stage::Open;
@@ -463,7 +463,8 @@ impl TransactionalWriter {
             Err(CallError::Refused { error, .. }) if error.meaning() == Meaning::ProducerFenced => {
                 let reason = error.field("reason").unwrap_or_default();
                 let current = reason.split(' ').find_map(|word| word.strip_prefix("current_epoch=")?.parse().ok());
-                // The newer epoch may come from this writer's own unanswered INIT_PRODUCER_ID.
+                // The broker's newer epoch may come from this writer's own unanswered INIT_PRODUCER_ID, in which case
+                // no other writer has taken over.
                 let own = self.unanswered_from.is_some() && current.is_some_and(|epoch| self.may_be_own(epoch));
                 if own { Ok(()) } else { Err(self.fence()) }
             }
@@ -472,8 +473,8 @@ impl TransactionalWriter {
         }
     }
 
-    /// Whether one of this writer's own INIT_PRODUCER_ID requests may have started `epoch`. Lower epochs count too,
-    /// since a broker that lost its state restarts at 0.
+    /// Whether one of this writer's own INIT_PRODUCER_ID requests may have started `epoch`, rather than another
+    /// writer's. Also true for an epoch below this writer's last one, since a broker that lost its state restarts at 0.
     fn may_be_own(&self, epoch: i64) -> bool {
         let own = self.unanswered_from.map_or(0, |from| self.coordinator.sent - from);
         let before = self.identity.as_ref().map(|identity| identity.epoch);

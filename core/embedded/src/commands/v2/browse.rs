@@ -13,7 +13,8 @@ use crate::state::layout::MAX_PAGE_BYTES;
 /// The bytes that the broker counts against `max_bytes` for each record, in addition to its fields.
 const RECORD_OVERHEAD: usize = 64;
 
-/// Replies with a JSON summary and a batch. An error is a single JSON frame with the frame status OK.
+/// Replies with two frames: a JSON summary and a batch of records. A failure is reported as JSON too, in a single
+/// success frame rather than an error frame.
 pub(super) fn browse(context: &Context<'_>, arguments: &Arguments) -> Answer {
     try_browse(context, arguments)
         .unwrap_or_else(|error| Answer::Text(json!({ "status": "ERROR", "error": error }).to_string()))
@@ -59,7 +60,8 @@ fn try_browse(context: &Context<'_>, arguments: &Arguments) -> Result<Answer, St
     })
 }
 
-/// The index of the first record that exceeds `max_bytes`, if any. It is an error if no record fits.
+/// Returns the index of the first record at which the total size exceeds `max_bytes`, or `None` if all records fit.
+/// Fails if even the first record does not fit.
 fn first_over_limit(batch: &RecordBatch, max_bytes: usize) -> Result<Option<u32>, String> {
     let mut size = 0;
     for (index, record) in (0..).zip(batch.iter()) {

@@ -87,8 +87,8 @@ impl<'a> Fetch<'a> {
     }
 }
 
-/// Asks the group's coordinator to check the ownership token of a cooperative member and to return the committed
-/// offset. An unknown group has no offset.
+/// Asks the group's coordinator to check a cooperative member's ownership token and to return the committed offset.
+/// Returns `None` if nothing is committed or the group is unknown.
 async fn committed(
     context: &Context<'_>,
     group: &str,

@@ -68,8 +68,8 @@ pub(super) async fn membership(context: &Context<'_>, command: &str, arguments: 
     Ok(format!("OK cooperative={}", cooperative::encode(&json)))
 }
 
-/// Applies a membership command. Returns the partitions granted to the member afterwards, and whether the group has
-/// changed.
+/// Executes JOIN_GROUP, HEARTBEAT or LEAVE_GROUP without waiting for the change to be stored. Returns the reply, with
+/// the partitions that the member will own, and whether there is a change to store.
 fn apply(
     state: &mut State,
     at: At,

@@ -7,8 +7,8 @@ use crate::commands::classes;
 /// The error in a reply, with its class and retryable flag; `None` if the reply is not an error.
 pub(crate) fn structured_error(reply: &str) -> Option<BrokerError> {
     let line = reply.strip_prefix(BrokerError::PREFIX)?.trim();
-    // An error that a test injected may be a Wire v1 redirect, which is converted, or text that cannot be parsed, which
-    // becomes the `reason` of `command_failed`.
+    // A test can inject any error text. Rewrite a Wire v1 leader redirect in its Wire v2 form, and report text that
+    // cannot be parsed as the `reason` of a `command_failed` error.
     let mut error = BrokerError::parse(&reply.replacen("NOT_LEADER LEADER_IS ", "NOT_LEADER leader=", 1))?
         .unwrap_or_else(|_| BrokerError::new("command_failed").with("reason", line));
     let class = class_of(&error.code);

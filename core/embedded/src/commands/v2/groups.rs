@@ -23,7 +23,7 @@ pub(super) fn partition_count(state: &State, at: At, topic: &str) -> Result<u32,
     Ok(state.topic(topic, at).ok_or_else(|| format!("topic_materialization_pending topic={topic}"))?.count())
 }
 
-/// Joins as a new member.
+/// Executes a JOIN_GROUP without a generation: adds a new member, and replies once the join has been stored.
 pub(super) async fn join(context: &Context<'_>, arguments: &Arguments) -> TextResult {
     let named = MemberArguments::read(arguments, "JOIN_GROUP")?;
     let entered = context.execute(|state, at| {

@@ -49,8 +49,8 @@ pub(super) fn register(state: &mut State, at: At, arguments: &Arguments) -> Text
     Ok(format!("OK group={group} topics={} pattern={} registered=true", names.join(","), pattern.unwrap_or_default()))
 }
 
-/// Fails with `missing_topic` unless this broker coordinates the group and it is a multi-topic group. A real broker
-/// that does not know the group also returns that error instead of a redirect.
+/// Fails with `missing_topic` unless the group is a multi-topic group and this broker coordinates it. There is no
+/// redirect to the coordinator, because a real broker that does not know the group sends none either.
 fn check_registered(state: &State, at: At, group: &str, command: &str) -> Result<(), String> {
     let found = state.groups.get(group).filter(|_| state.coordinator(group) == at.broker);
     found

@@ -111,8 +111,8 @@ pub(super) fn commit_with_tokens(state: &mut State, at: At, arguments: &Argument
     Ok(format!("OK batched={}", offsets.len()))
 }
 
-/// Checks that offsets can be committed, apart from whether the member owns the partitions. If `code` is given, it is
-/// the error code for two failures: a join or leave is still being stored, or an offset is below the committed one.
+/// Checks that offsets can be committed, but not that the member owns the partitions. `code`, if given, replaces the
+/// error codes `coordinator_error` (a join or leave is still being stored) and `offset_regression`.
 pub(super) fn check_storable(
     state: &State,
     group: &str,

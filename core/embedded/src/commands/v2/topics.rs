@@ -18,7 +18,7 @@ fn versions(topic: &Topic) -> String {
     format!("revision={} lifecycle_epoch={}", topic.revision, topic.lifecycle_epoch)
 }
 
-/// On an existing topic, CREATE changes only the fields that it names.
+/// Executes CREATE. On an existing topic, the settings that the request omits keep their values.
 pub(super) fn create(state: &mut State, at: At, arguments: &Arguments) -> TextResult {
     let definition = |topic: &Topic| format!("partitions={} {}", topic.count(), topic.policy);
     let name = arguments.get("topic").unwrap_or_default();

@@ -62,7 +62,8 @@ pub(super) fn end(state: &mut State, at: At, arguments: &Arguments) -> TextResul
         check_quorum(state, REPLICATION_FAILED)?;
     }
     state.end_transaction(id, outcome, at.now);
-    // The transaction's outcome is decided at this point, so the Wire v1 handler only builds the reply from its state.
+    // The transaction is not open any more, so the Wire v1 handler writes nothing and only turns its state into a
+    // reply.
     transactions::end(state, at, arguments)
 }
 
