@@ -24,15 +24,15 @@ pub struct Caller {
 }
 
 impl Caller {
-    /// Creates a unique identity.
+    /// Creates a caller with a unique id, for a call that is not made from inside a rebalance callback.
     #[allow(clippy::new_without_default)]
     pub fn new() -> Self {
         static NEXT_ID: AtomicU64 = AtomicU64::new(0);
         Self { id: NEXT_ID.fetch_add(1, Ordering::Relaxed), outer: None }
     }
 
-    /// Creates the identity for a call made from inside this caller's callback. Such a call counts as reentrant only
-    /// while that callback, or an enclosing one, is still running.
+    /// Creates the identity for a call made from inside a rebalance callback that this caller is running. Such a call
+    /// counts as reentrant only while that callback, or an enclosing one, is still running.
     #[must_use]
     pub fn nested(self) -> Self {
         Self { outer: Some(Arc::new(self)), ..Self::new() }
@@ -74,7 +74,8 @@ pub enum Dispatch<T> {
     Callback(RebalanceEvent),
     /// Another caller is running a callback. Wait for it, then retry.
     Wait(Pin<Box<OwnedNotified>>),
-    /// The call came from inside a running callback and must fail.
+    /// The call to dequeue records came from inside the running rebalance callback. It must fail, because waiting for
+    /// that callback would deadlock.
     Reentrant,
 }
 

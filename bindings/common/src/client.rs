@@ -93,7 +93,7 @@ struct UndeliveredEntry {
 pub struct Client {
     driver: ForkGuard<Driver>,
     dispatcher: CallbackDispatcher,
-    /// The `topic` setting.
+    /// The `topic` setting, kept for display in a forked child, which cannot ask the consumer for its subscription.
     topic: Option<Topic>,
     group: Option<String>,
     /// A unique id, which tells this client's entries in [`UNDELIVERED`] from those of other clients.
@@ -189,15 +189,15 @@ impl Client {
         guard(|| self.consumer().map(|consumer| consumer.stop(Some(timeout.or_forever()))))
     }
 
-    /// In a cooperative group with rebalance callbacks, queues the revocation of all partitions before the consumer
-    /// closes, so that the callback can still commit them, and returns true. Call this before [`close`](Self::close).
-    /// If it returns true, run the pending rebalance callbacks before closing.
+    /// In a cooperative group with rebalance callbacks, queues the revocation of all partitions, so that the callback
+    /// can still commit their offsets, and returns true. Otherwise does nothing and returns false. Call this before
+    /// [`close`](Self::close) and, if it returns true, run the pending rebalance callbacks in between.
     pub fn revoke_before_close(&self, timeout: Timeout) -> Result<bool> {
         guard(|| Ok(self.driver()?.revoke_before_close(Some(timeout.or_forever()))))
     }
 
-    /// Checks that an iteration may start. Fails like [`open`](Self::open), except after `stop`: an iteration that
-    /// starts then ends normally instead of failing.
+    /// Checks that an iteration may start. Fails like [`open`](Self::open), except after `stop`: an iteration that is
+    /// started after `stop` ends normally instead of failing.
     pub fn check_iterable(&self) -> Result<()> {
         self.open().map(drop).or_else(|error| if self.driver()?.was_stopped() { Ok(()) } else { Err(error) })
     }
@@ -216,9 +216,9 @@ impl Client {
     }
 
     /// Calls `handle_signals`, which runs the language's signal handlers, after [`Client::step`] has dequeued `item` (a
-    /// record or batch) and before the application receives it. A handler may commit and then raise an exception, so
-    /// that the application never sees `item`. A commit of all polled records during this call therefore excludes
-    /// `item`.
+    /// record or batch) and before the application receives it. A signal handler may commit and then raise an
+    /// exception, so that the application never sees `item`. A commit of all polled records during this call therefore
+    /// excludes `item`. Returns `item` and the result of `handle_signals`.
     pub fn interruptible<S: PollSource, T>(&self, item: S::Item, handle_signals: impl FnOnce() -> T) -> (S::Item, T) {
         // This runs for every record, so the item is moved instead of cloned.
         UNDELIVERED.with(|undelivered| {
@@ -235,7 +235,7 @@ impl Client {
 
     /// Returns the records that this thread has dequeued from this consumer but not yet delivered.
     fn undelivered(&self) -> Vec<FramePart> {
-        // The thread-local is unavailable while the thread exits.
+        // The thread-local is unavailable while the thread exits, so report no records then.
         let Ok(all) = UNDELIVERED.try_with(Cell::take) else { return Vec::new() };
         let each = std::iter::successors(all.as_ref(), |undelivered| undelivered.outer.as_deref());
         let own = each
@@ -453,5 +453,5 @@ impl Client {
     }
 }
 
-/// An offset or a record count per partition.
+/// An offset per partition or, as the result of `lag`, the lag per partition.
 pub type Offsets = BTreeMap<TopicPartition, u64>;

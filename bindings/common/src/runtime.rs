@@ -45,7 +45,7 @@ pub fn handle() -> Result<Handle> {
     }
 }
 
-/// Returns a consumer environment that uses the real network and the shared runtime.
+/// Returns the `Environment` to create a consumer with: it uses the real network and the shared Tokio runtime.
 pub fn environment() -> Result<Environment> {
     Ok(Environment::on(handle()?))
 }

@@ -26,7 +26,7 @@ pub const DEFAULT_TIMEOUT: Timeout = Timeout::from_duration(Duration::from_secs(
 pub enum ClusterError {
     /// An error that the binding reports like any consumer error, by its `ErrorKind`.
     Consumer(Error),
-    /// A consumer error and the broker's error response that caused it.
+    /// Like `Consumer`, together with the broker's error response that caused the error.
     Broker(Error, BrokerError),
     /// An operating system error.
     System(io::Error),
@@ -162,7 +162,8 @@ impl TestCluster {
         partition: Option<u32>,
     ) -> Result<BTreeMap<u32, u64>, ClusterError> {
         let cluster = self.cluster()?;
-        // For an unknown topic, `cluster.produce` below returns the error.
+        // An unknown topic has no partitions. Count 1 to avoid a division by zero; `cluster.produce` below then returns
+        // the error.
         let count = cluster.end_offsets(topic).len().max(1);
         let mut round_robin = self.round_robin.lock().unwrap_or_else(PoisonError::into_inner);
         let counter = round_robin.entry(topic.to_owned()).or_default();

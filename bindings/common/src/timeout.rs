@@ -63,7 +63,7 @@ impl Timeout {
 pub struct Deadline(Option<Instant>);
 
 impl Deadline {
-    /// Returns the time until the deadline or `slice`, whichever is shorter.
+    /// Returns the shorter of two durations: `slice`, and the time that remains until the deadline.
     pub fn slice(self, slice: Duration) -> Duration {
         self.remaining().map_or(slice, |remaining| remaining.min(slice))
     }

@@ -24,7 +24,8 @@ enum Operation {
 /// The result of [`Poller::step`].
 #[derive(Debug)]
 pub enum PollEvent {
-    /// The operation has ended, or the consumer is closed.
+    /// No further step is needed: the iteration has ended, the poller was cancelled, or a close has no more rebalance
+    /// callbacks to run.
     End,
     /// The next batch. It is empty if a poll timed out.
     Batch(Batch),
@@ -167,8 +168,8 @@ impl Drop for Poller {
     }
 }
 
-/// Advances the poll in `state`, or starts one with `begin`. When the poll completes, its state is dropped, which
-/// restarts the `max_poll_interval_ms` timer.
+/// Advances the poll in `state`, or starts one with `begin`. When the poll completes, `found` converts its result to
+/// the event to return, and the poll's state is dropped, which restarts the `max_poll_interval_ms` timer.
 fn advance<S: PollSource>(
     client: &Client,
     state: &mut Option<PollState<S>>,

@@ -1,7 +1,8 @@
 //! The non-blocking state machine behind poll and iteration in every binding.
 //!
 //! A binding calls [`Client::step`] in a loop. Each step returns a result, a rebalance callback to run, or a future to
-//! wait for. None of these borrows the client, and each can be dropped to cancel the operation.
+//! wait for. None of these borrows the client. The callback's event and the future can be dropped to cancel the
+//! operation, whereas records that cannot be returned must be passed to `Client::requeue`.
 
 pub mod event_loop;
 pub mod source;
@@ -42,7 +43,7 @@ enum WaitFor {
     /// Anything that may change the result of a poll, such as the arrival of records. The guard suspends the
     /// `max_poll_interval_ms` timer.
     Change(Changed, #[allow(dead_code)] Option<WaitGuard>),
-    /// The end of a callback that another caller is running.
+    /// The end of a rebalance callback that another thread or task is running.
     CallbackFinished(Pin<Box<OwnedNotified>>),
     /// Whichever of `Change` and `CallbackFinished` comes first.
     Either(Changed, Pin<Box<OwnedNotified>>),
@@ -91,8 +92,8 @@ pub struct PollState<S> {
     /// The future to wait for if there are no records. It is created when the buffer is first found empty, and the
     /// buffer is then checked again, so that a record that arrives in between is not missed.
     changed: Option<WaitFuture>,
-    /// True once this operation has run a callback. If that callback closed the consumer, this operation also runs the
-    /// remaining ones.
+    /// True once this operation has run a rebalance callback. If that callback closed the consumer, this operation also
+    /// runs the callbacks that are still pending, because a `close` inside a callback cannot run them.
     ran_callback: bool,
 }
 
@@ -112,8 +113,8 @@ impl<S> PollState<S> {
         Self { deadline: timeout.deadline(), ..self }
     }
 
-    /// Replaces the caller's identity. An event-loop binding may find out only after starting a poll that it was called
-    /// from inside a rebalance callback.
+    /// Replaces the identity of this poll's caller, which is used to detect reentrant calls. An event-loop binding may
+    /// find out only after starting a poll that the poll was called from inside a rebalance callback.
     pub fn set_caller(&mut self, caller: Caller) {
         self.caller = caller;
     }

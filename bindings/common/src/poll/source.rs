@@ -103,8 +103,8 @@ impl<I: Deref<Target = IteratorState>> PollSource for NextRecord<I> {
         driver.try_next_record(&self.0).map(into_item)
     }
 
-    /// Marks the record that the iteration returned last as processed, because the application has asked for the next
-    /// one. This holds even if the rebalance callback then fails.
+    /// With auto-commit, marks the record that the iteration returned last as processed, because the application has
+    /// asked for the next one. The record stays marked even if the rebalance callback then fails.
     fn before_callback(&mut self, driver: &Driver) {
         driver.advance(&self.0);
     }
@@ -134,8 +134,8 @@ impl<I: Deref<Target = IteratorState>> PollSource for NextBatch<I> {
         driver.try_next_batch(&self.0).map(into_item)
     }
 
-    /// Marks the batch that the iteration returned last as processed, because the application has asked for the next
-    /// one. This holds even if the rebalance callback then fails.
+    /// With auto-commit, marks the batch that the iteration returned last as processed, because the application has
+    /// asked for the next one. The batch stays marked even if the rebalance callback then fails.
     fn before_callback(&mut self, driver: &Driver) {
         driver.advance(&self.0);
     }
