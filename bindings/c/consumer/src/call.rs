@@ -32,7 +32,8 @@ impl cursus_call_t {
         self.cause.get_mut().unwrap_or_else(PoisonError::into_inner).take()
     }
 
-    /// Removes and returns the reason why the last handler or failure callback failed. A timeout takes precedence.
+    /// Removes and returns the reason why the last handler or failure callback failed: the timeout error if the handler
+    /// timed out, else the cause given to `cursus_call_fail`, else a generic error.
     pub(crate) fn take_cause(&mut self) -> Result<cursus_error_t> {
         let given = self.clear_cause().map(|cause| *cause);
         let cause = self.job.get()?.timeout_error().map(Into::into).or(given);

@@ -16,7 +16,7 @@ fn commit(consumer: Option<&cursus_consumer_t>, target: Result<CommitTarget<'_>>
     block_on(consumer.client().commit(target?, timeout)?)
 }
 
-/// Starts a commit and queues the callback when it completes.
+/// Starts a commit. When it completes, `callback` is queued for a later poll, dispatch or close to run.
 fn commit_async(
     consumer: Option<&cursus_consumer_t>,
     target: Result<CommitTarget<'_>>,

@@ -65,7 +65,7 @@ impl CommitCallbacks {
         self.completed.notified()
     }
 
-    /// Queues `callback` when the commit completes. The commit proceeds even without a callback.
+    /// Queues `callback` when `commit` completes. Does nothing if `callback` is NULL; the commit proceeds regardless.
     pub(crate) fn on_completion(
         self: &Arc<Self>,
         commit: impl Future<Output = Result<()>> + Send + 'static,

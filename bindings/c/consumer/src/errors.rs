@@ -188,7 +188,7 @@ pub extern "C" fn cursus_error_records(error: Option<&cursus_error_t>) -> Option
     Some(&error?.failure.as_ref()?.records)
 }
 
-/// For `CURSUS_ERR_HANDLER_FAILED` from `cursus_run_work`, return how often the handler was called with the failed
+/// For `CURSUS_ERR_HANDLER_FAILED` from `cursus_run_work`, return how many times the handler was called with the failed
 /// record or batch. Otherwise return 0.
 #[unsafe(no_mangle)]
 pub extern "C" fn cursus_error_attempts(error: Option<&cursus_error_t>) -> u32 {

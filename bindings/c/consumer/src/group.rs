@@ -121,7 +121,8 @@ pub struct cursus_group_t {
     generation: u64,
     members: Vec<cursus_group_member_t>,
     partitions: Vec<cursus_group_partition_t>,
-    /// This field and the next own the memory that `members` and `partitions` point to.
+    /// `_names` and `_assigned` own the member ids and partition lists that the entries of `members` and `partitions`
+    /// point to.
     _names: Vec<CString>,
     _assigned: Vec<Vec<cursus_partition_t<'static>>>,
 }

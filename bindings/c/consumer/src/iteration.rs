@@ -73,7 +73,8 @@ impl cursus_iteration_t {
         Ok(Box::new(Self { shared, state, last: Mutex::default() }))
     }
 
-    /// Converts a timeout to an error, because C callers take NULL to mean the end of the iteration.
+    /// Returns `next`, or a timeout error if it is `None` because the deadline has passed. C callers would take a NULL
+    /// result to mean the end of the iteration.
     fn check_timeout<T>(&self, next: Option<T>, deadline: Deadline) -> Result<Option<T>> {
         let is_timed_out =
             next.is_none() && deadline.has_passed() && self.shared.client.consumer()?.state() != State::Closed;

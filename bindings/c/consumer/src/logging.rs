@@ -26,7 +26,8 @@ const MAX_QUEUED: usize = 1000;
 /// A registered log callback and its message queue.
 pub(crate) struct Log {
     process: u32,
-    /// Identifies this registration of a log callback, so that it receives no messages meant for the one it replaced.
+    /// Identifies this registration of a log callback, so that a new callback receives no messages meant for the
+    /// callback that it replaced.
     id: usize,
     /// Keeps the engine's log messages flowing to this queue. Dropping the last reference unregisters the listener.
     listening: Arc<ListenerGuard>,
@@ -48,7 +49,7 @@ static IS_ENABLED: AtomicBool = AtomicBool::new(false);
 /// The event descriptors to signal when a message is queued.
 static EVENTS: ArcSwapOption<Vec<Weak<OnceLock<EventFd>>>> = ArcSwapOption::const_empty();
 
-/// Whether the application has called `cursus_log`, which replaces the default output.
+/// Whether the application has called `cursus_log`, which turns off the default warnings on stderr.
 static IS_CONFIGURED: AtomicBool = AtomicBool::new(false);
 
 /// Writes warnings about outages and stalled commits to stderr until the application configures the log.
@@ -126,7 +127,8 @@ impl Log {
                 self.count.fetch_sub(1, Ordering::AcqRel);
                 (self.callback)(Text::new(&text(level)), Text::new(&text(&message)), self.user_data);
             }
-            // Other threads skipped delivery while `flushing` was set, so the outer loop checks the queue again.
+            // Another thread may have queued a message just now and left it undelivered, because `flushing` was set.
+            // The outer loop therefore checks the queue again.
             self.flushing.store(false, Ordering::Release);
         }
     }

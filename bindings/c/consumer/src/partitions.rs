@@ -36,7 +36,7 @@ impl cursus_partition_t<'static> {
         partitions.iter().map(|partition| Self::new(partition, CURSUS_NO_OFFSET)).collect()
     }
 
-    /// Like [`array()`], treating `None` as empty.
+    /// Returns the partitions as a C array and writes their number to `count`. `None` counts as an empty list.
     pub(crate) fn array(source: Option<&[Self]>, count: Out<'_, usize>) -> Address<Self> {
         array(source.unwrap_or_default(), count)
     }

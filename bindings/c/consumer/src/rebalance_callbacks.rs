@@ -32,7 +32,7 @@ impl RebalanceCallbacks {
             Rebalance::Revoked(partitions) if is_lost => (get(&self.lost).or_else(|| get(&self.revoked)), partitions),
             Rebalance::Revoked(partitions) => (get(&self.revoked), partitions),
             Rebalance::Assigned(partitions) => (get(&self.assigned), partitions),
-            // `Rebalance` is non-exhaustive.
+            // Ignore any kind of event that is added to the non-exhaustive `Rebalance` enum later.
             _ => return,
         };
         if let Some((Some(callback), user_data)) = set {

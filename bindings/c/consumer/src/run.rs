@@ -26,7 +26,8 @@ use crate::shared::{Shared, returns_early};
 pub type cursus_record_handler_t =
     Option<extern "C" fn(record: &cursus_record_t, call: &cursus_call_t, user_data: UserData) -> bool>;
 
-/// Like `cursus_record_handler_t`, for a batch of one partition. The batch succeeds or fails as a whole.
+/// Like `cursus_record_handler_t`, for a batch of records from a single partition. The batch succeeds or fails as a
+/// whole.
 pub type cursus_batch_handler_t =
     Option<extern "C" fn(batch: &cursus_batch_t, call: &cursus_call_t, user_data: UserData) -> bool>;
 

@@ -71,7 +71,7 @@ impl cursus_settings_t {
         }
     }
 
-    /// Returns the validated settings, or the first deferred error.
+    /// Returns the validated settings. Fails with the first error that a typed setter has stored, if there is one.
     pub(crate) fn build(&self) -> Result<Settings> {
         let builder = self.lock();
         builder.errors.first().map_or_else(|| builder.settings.clone().build(), |(_, error)| Err(error.clone()))

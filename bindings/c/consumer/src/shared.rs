@@ -20,7 +20,8 @@ use crate::logging;
 use crate::rebalance_callbacks::RebalanceCallbacks;
 use crate::stop::StopSignal;
 
-/// The client, with the application's callbacks and event descriptor.
+/// The state that a consumer shares with its iterators and runs: the `Client`, the application's callbacks and the
+/// event descriptor.
 pub(crate) struct Shared {
     pub(crate) client: Arc<Client>,
     pub(crate) stop: StopSignal,
@@ -73,7 +74,8 @@ impl Shared {
         self.stop.apply(&self.client)
     }
 
-    /// Runs the log and commit callbacks, until one calls [`cursus_return_early`].
+    /// Delivers the queued log messages, then runs the queued commit callbacks. Leaves the remaining commit callbacks
+    /// queued once a callback has called [`cursus_return_early`].
     pub(crate) fn run_queued_callbacks(&self) {
         if let Some(log) = logging::current() {
             log.flush();
@@ -126,7 +128,7 @@ impl Shared {
     pub(crate) fn event(&self) -> Result<&EventFd> {
         self.client.open()?.start_nowait()?;
         if self.event.get().is_none() {
-            // If two threads race, the loser's descriptor is closed.
+            // If two threads get here at once, only one stores its descriptor. The other's is dropped, which closes it.
             if self.event.set(EventFd::new()?).is_ok() {
                 logging::register_event(&self.event);
                 let event = Arc::clone(&self.event);
@@ -143,8 +145,8 @@ impl Shared {
         self.event.get().into_iter().for_each(EventFd::signal);
     }
 
-    /// Clears the event descriptor after an empty poll, and has the engine signal it again when a poll would make
-    /// progress.
+    /// Makes the event descriptor unreadable, and asks the engine to make it readable again when a poll would make
+    /// progress. Called after an empty poll or a dispatch, and when the descriptor is created.
     pub(crate) fn rearm(&self) {
         let (Some(event), Some(Ok(wake_up))) = (self.event.get(), self.wake_up.get().map(ForkGuard::get)) else {
             return;

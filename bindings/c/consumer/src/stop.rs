@@ -68,8 +68,9 @@ impl StopSignal {
         Ok(Self { process: fork::process_id(), timeouts, event, callers: AtomicUsize::new(0), task: Some(task) })
     }
 
-    /// Records a stop request and wakes the task. Returns false in a forked child. This must stay async-signal-safe:
-    /// only atomics and one `write`. The descriptor is never full, so the write cannot fail and change `errno`.
+    /// Records a stop request and wakes the background task that passes it to the engine. Returns false in a forked
+    /// child. This must stay async-signal-safe: only atomics and one `write`. The descriptor is never full, so the
+    /// write cannot fail and change `errno`.
     pub(crate) fn request(&self, timeout_ms: u64) -> bool {
         if self.process != fork::process_id() {
             return false;
