@@ -9,7 +9,8 @@ use crate::NOTICE;
 
 const ABOUT: &str = "The optional fields of a record.";
 
-/// The type of a field in Python, TypeScript, the C library's Rust, and C++.
+/// Returns the type of a record's optional field in four languages: Python, TypeScript, Rust (for the C library) and
+/// C++.
 fn types(getter: Getter) -> [&'static str; 4] {
     match getter {
         Getter::Text(_) => ["str", "string", "cursus_bytes_t", "std::string_view"],

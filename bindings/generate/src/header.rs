@@ -162,8 +162,8 @@ fn inline_typedef(text: &str, name: &str, pointer: &str) -> String {
     all + rest
 }
 
-/// Finds the first typedef that defines one of the wrappers in [`POINTERS`], such as `Text` or `Out_bool`. Returns
-/// `(start, end, name, C pointer type)`; the range includes the typedef's comment.
+/// Finds the first typedef whose name is one of the wrappers in [`POINTERS`] or an instance of one, such as `Text` or
+/// `Out_bool`. Returns `(start, end, name, C pointer type)`; the byte range includes the typedef's comment.
 fn typedef(header: &str) -> Option<(usize, usize, String, String)> {
     header.match_indices("typedef ").find_map(|(at, word)| {
         let (definition, _) = header[at + word.len()..].split_once(";\n")?;
