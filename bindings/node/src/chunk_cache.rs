@@ -32,8 +32,8 @@ pub(crate) struct ChunkCache {
 
 struct CachedFrame {
     part: FramePart,
-    /// How many records from the start of `part` this entry covers. Any later ones were cached earlier, in an entry of
-    /// their own.
+    /// How many records from the start of `part` this entry covers. If `part` has more records, another entry already
+    /// covered those when this one was created.
     len: usize,
     undelivered: usize,
     mean_record_bytes: usize,
@@ -65,7 +65,8 @@ fn find<'a>(
 }
 
 impl ChunkCache {
-    /// Returns the location of a record that is already in a chunk, and counts it as delivered.
+    /// Returns the location of a record and counts it as delivered to a handler, or returns `None` if no chunk contains
+    /// it. A chunk's slot is freed once all records of its window are delivered.
     pub(crate) fn deliver(&mut self, record: &Record) -> Option<Location> {
         let (key, frame, index) = find(&mut self.frames, record)?;
         let (window, index) = (index / frame.window_len, index % frame.window_len);
@@ -126,8 +127,9 @@ impl ChunkCache {
         self.frames.insert(address(record), frame);
     }
 
-    /// Evicts the fetch responses of the partition of `current` that were fetched under another assignment or seek.
-    /// Once per `SWEEP_BYTES` of delivered records, also evicts those that were unused during that interval.
+    /// Evicts the cached fetch responses that belong to the same partition as `current`, but to a different assignment
+    /// or seek. Once per `SWEEP_BYTES` of delivered records, also evicts the fetch responses of any partition that were
+    /// unused during that interval.
     fn evict(&mut self, current: &FramePart) {
         let sweep = self.bytes_since_sweep >= SWEEP_BYTES;
         self.bytes_since_sweep %= SWEEP_BYTES;

@@ -75,7 +75,8 @@ impl Consumer {
         })
     }
 
-    /// Describes the fatal error that closed the consumer, if any.
+    /// Returns the fatal error that closed the consumer, if any, as a plain object for the TypeScript layer's
+    /// `toError`.
     #[napi(getter, ts_return_type = "any")]
     pub fn fatal_error(&self, env: &Env) -> napi::Result<OwnedValue> {
         enter(env, || Ok(self.client.consumer()?.fatal_error().into()))
@@ -139,7 +140,7 @@ impl Consumer {
 
     #[napi]
     pub fn poll(&self, env: &Env, timeout_ms: Option<f64>, max_records: Option<f64>) -> napi::Result<Poller> {
-        // The cast saturates, so `Infinity` means no limit.
+        // The cast turns `Infinity` into `usize::MAX`, so that only the `max_poll_records` setting limits the batch.
         let max_records = max_records.map(|limit| limit as usize);
         enter(env, || Ok(CommonPoller::poll(&self.client, max_records, timeout(timeout_ms)?).into()))
     }

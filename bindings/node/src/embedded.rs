@@ -14,7 +14,7 @@ use napi_derive::napi;
 use crate::hooks::{enter, promise};
 use crate::value::OwnedValue;
 
-/// A cluster handle, which is empty until `start` completes.
+/// A handle to an embedded test cluster. It holds no cluster until `start` completes.
 #[napi]
 #[derive(Default)]
 pub struct Cluster(Arc<OnceLock<TestCluster>>);

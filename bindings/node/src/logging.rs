@@ -60,8 +60,9 @@ impl LogListener {
         let registration = Registration::new(level.is_none());
         let entry @ (is_default, _) = registration.0;
         let callback = move |line: LogMessage| {
-            // Every worker thread receives each line. To avoid duplicates, only the oldest default listener emits a
-            // default warning, and only if no thread has set a logger.
+            // Every worker thread's listener receives each message, but a thread without a logger has only a default
+            // listener. To avoid duplicates, only the oldest default listener emits the warnings that are shown by
+            // default, and only if no thread has set a logger.
             if is_default && (!line.is_shown_by_default() || listeners().iter().min() != Some(&entry)) {
                 return;
             }

@@ -22,8 +22,8 @@ use crate::value::OwnedValue;
 pub struct Poller {
     poller: CommonPoller,
     step: StepState,
-    /// When iterating record by record: the fetched records, starting with the first one in the chunk that was last
-    /// copied to JavaScript, and how many of them that chunk contains.
+    /// When iterating record by record: the records of a fetch response from the start of the last chunk (the group of
+    /// records that was last copied to JavaScript), and how many of them that chunk contains.
     last_chunk: Option<(FramePart, usize)>,
     lease: Rc<RefCell<Option<ChunkLease>>>,
 }
@@ -51,7 +51,8 @@ impl From<CommonPoller> for Poller {
 }
 
 impl Poller {
-    /// If the last chunk contains `record`, returns the index range from that record to the end of the chunk.
+    /// If `record` is in the chunk that was last copied to JavaScript, returns the index range from that record to the
+    /// end of the chunk.
     fn indexes_from(&self, record: &Record) -> Option<Range<usize>> {
         let (part, count) = self.last_chunk.as_ref()?;
         Some(part.find(record)?..*count).filter(|indexes| !indexes.is_empty())
@@ -84,19 +85,20 @@ impl Poller {
         Ok(Either::B(self.step.store(result)))
     }
 
-    /// Creates the fast path of `next`: a function that dequeues a record and returns its index in the last chunk, or
-    /// returns -1 if the iterator must call `next`.
+    /// Creates the fast path of `next`: a function that dequeues a record and returns its index in the chunk that was
+    /// last copied to JavaScript, or returns -1 if the iterator must call `next`.
     #[napi(ts_return_type = "() => number")]
     pub fn claim_function<'env>(&self, env: &'env Env) -> napi::Result<FastFunction<'env>> {
         let lease = Rc::clone(&self.lease);
         fast_function(env, move |_| lease.borrow_mut().as_mut().and_then(ChunkLease::claim).map_or(-1, |i| i as i32))
     }
 
-    /// Copies the dequeued records to JavaScript, as chunks of an index buffer and a data buffer each. When iterating
-    /// record by record, the chunk starts with the dequeued record and includes those likely to follow.
+    /// Copies the dequeued records to JavaScript in chunks, and returns each chunk's index buffer and data buffer. When
+    /// iterating record by record, there is one chunk: the dequeued record, and the records after it in the same fetch
+    /// response, up to `READ_AHEAD` in total.
     #[napi(catch_unwind)]
     pub fn take<'env>(&mut self, env: &'env Env) -> napi::Result<Vec<BufferSlice<'env>>> {
-        // Get the driver before taking the records, because it is needed to requeue them if copying fails.
+        // Get the driver, which can fail, before taking the records. It is needed to requeue them if copying fails.
         let driver = enter(env, || self.poller.client().driver())?;
         match self.step.result.take() {
             Some(PollEvent::Batch(batch)) => records::buffers(env, &batch).inspect_err(|_| driver.requeue(&batch)),

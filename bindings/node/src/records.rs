@@ -38,8 +38,9 @@ use crate::hooks::enter;
 /// memory.
 pub(crate) const MAX_CHUNK_BYTES: usize = 1 << 20;
 
-/// The number of records transferred at a time when they are delivered one by one. It is about as many as the engine
-/// delivers before it switches partitions. `INDEX_BITS` in `node/src/runner.ts` depends on it.
+/// The maximum number of records that are copied to JavaScript at a time when they are delivered one by one. It is
+/// about as many as the engine delivers before it switches partitions. It must equal 2 to the power of `INDEX_BITS` in
+/// `node/src/runner.ts`.
 pub(crate) const READ_AHEAD: usize = 256;
 
 const HEAD: usize = 32;
@@ -77,8 +78,8 @@ impl Chunk {
         // The position in the fetch response up to which the records have been copied.
         let mut copied = end_of(from) - part.encoded(from).len();
         self.bytes.reserve((end_of(end - 1) - copied).min(MAX_CHUNK_BYTES));
-        // `tail` is the number of encoded bytes after the previous record's value. They are adjacent to the bytes
-        // before the next record's value, so both are copied together.
+        // `tail` is the number of encoded bytes after the previous record's value. They are not in `envelopes` yet,
+        // because they are copied together with the adjacent bytes before the next record's value.
         let mut tail = 0;
         while i < end && self.bytes.len() + self.envelopes.len() + tail < MAX_CHUNK_BYTES {
             let RecordLayout { offset, key, value, is_control, .. } = part.layout(i);
@@ -261,7 +262,8 @@ pub(crate) fn position(index: &[u8], i: u32) -> Result<Record> {
     Record::of(origin, partition, offset, &[], &[])
 }
 
-/// Rebuilds record `i` with all its fields, using the current contents of its key and value buffers.
+/// Rebuilds record `i` of a chunk as an engine record with all its fields. `key` and `value` are its JavaScript
+/// buffers, which the application may have modified.
 fn record(index: &[u8], i: u32, key: &[u8], value: &[u8]) -> Result<Record> {
     let entry = Entry::read(index, i)?;
     let decode =

@@ -124,8 +124,9 @@ impl Runner {
         Ok(Either::B(self.step.store(result)))
     }
 
-    /// Creates the function `advance(slot << 2 | outcome)`, which reports the outcome of a job's last handler call. It
-    /// returns the cache location of the next record to handle, or a negative action.
+    /// Creates the function `advance(slot << 2 | outcome)`, which reports the outcome of the last handler call of the
+    /// job in `slot`. It returns the location of the job's next record in the chunk cache, or a negative number for
+    /// another action, such as `EXIT`.
     #[napi(ts_return_type = "(slotAndOutcome: number) => number")]
     pub fn advance_function<'env>(&self, env: &'env Env) -> napi::Result<FastFunction<'env>> {
         let jobs = Rc::clone(&self.jobs);
@@ -141,8 +142,9 @@ impl Runner {
         }
     }
 
-    /// Copies the record that a job handles next, and its neighbours, to a cached chunk. Returns the chunk's index in
-    /// the cache and its buffers, or `null` if their chunk already exists but was too full for this record.
+    /// Copies the record that a job handles next, and its neighbours, to a new chunk in the cache. Returns the chunk's
+    /// index in the cache and its buffers. Returns `null` if the neighbours already have a chunk, which reached its
+    /// size limit before this record; the caller must then use `copy`.
     #[napi(catch_unwind)]
     pub fn load<'env>(&self, env: &'env Env, slot: u32) -> napi::Result<Option<(u32, Vec<BufferSlice<'env>>)>> {
         let Jobs { running, cache, .. } = &mut *self.jobs.borrow_mut();
@@ -165,7 +167,8 @@ impl Runner {
         self.jobs.borrow().running[slot as usize].attempt()
     }
 
-    /// Describes the timeout error if the job's last handler call timed out. Otherwise returns `undefined`.
+    /// If the job's last handler call timed out, returns the error as a plain object for the TypeScript layer's
+    /// `toError`. Otherwise returns `undefined`.
     #[napi(catch_unwind, ts_return_type = "any")]
     pub fn timeout_error(&self, slot: u32) -> OwnedValue {
         self.jobs.borrow().running[slot as usize].timeout_error().into()

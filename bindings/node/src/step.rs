@@ -51,7 +51,7 @@ impl StepState {
             Rebalance::Assigned(partitions) => ("assigned", partitions),
             Rebalance::Revoked(partitions) if event.is_lost() => ("lost", partitions),
             Rebalance::Revoked(partitions) => ("revoked", partitions),
-            // `Rebalance` is non-exhaustive.
+            // Ignore any kind of event that is added to the non-exhaustive `Rebalance` enum later.
             _ => return Ok(OwnedValue::Undefined),
         };
         Ok(OwnedValue::list([name.into(), OwnedValue::list(partitions)]))
@@ -77,8 +77,8 @@ impl StepState {
         })
     }
 
-    /// Ends the current wait and discards the last result. A rebalance event whose listeners are running is kept until
-    /// `rebalance_done`.
+    /// Resolves the promise that `wait` returned, and discards the result of the last step. A rebalance event whose
+    /// listeners are running is kept until `rebalance_done`.
     pub(crate) fn cancel(&mut self) {
         self.waiting = None;
         self.result = None;
