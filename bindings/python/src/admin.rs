@@ -1,4 +1,4 @@
-//! The command line's administrative requests.
+//! The administrative requests of the `cursus-consumer` command, such as listing topics and groups.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -42,7 +42,9 @@ impl Admin {
         wait(py, self.0.topics())
     }
 
-    /// Return each partition's leader, first offset and end offset, and the reason if offsets are missing.
+    /// Return `(rows, problem)`, with a row `(leader, first offset, end offset)` per partition.
+    ///
+    /// Unknown values are None. `problem` says why offsets are missing, if any are.
     fn partitions(&self, py: Python<'_>, topic: &str) -> PyResult<(Vec<PartitionRow>, Option<String>)> {
         let (partitions, problem) = wait(py, self.0.partitions(topic))?;
         let rows = partitions.into_iter().map(|partition| {
@@ -52,7 +54,9 @@ impl Admin {
         Ok((rows.collect(), problem))
     }
 
-    /// Return each group's name, topics and member count, and the errors that may have left the list incomplete.
+    /// Return `(rows, problems)`, with a row `(name, topics, member count)` per group.
+    ///
+    /// `problems` has the messages of the failed requests that may have left the rows incomplete.
     fn groups(&self, py: Python<'_>) -> PyResult<(Vec<GroupRow>, BTreeSet<String>)> {
         let listing = wait(py, self.0.groups())?;
         let rows = listing.groups.into_iter().map(|(name, group)| (name, group.topics, group.members));
@@ -84,7 +88,9 @@ impl Admin {
         wait(py, self.0.create_group(group, topic, &offsets.extract()?))
     }
 
-    /// Run the connection check, and return each step's success, name, target and description.
+    /// Test each step of connecting, and return a row `(succeeded, step, target, description)` for each.
+    ///
+    /// `target` is the address, group or topic that the step checked.
     fn check(&self, py: Python<'_>, topic: Option<&str>) -> PyResult<Vec<CheckRow>> {
         let rows = wait(py, self.0.check(topic))?.into_iter().map(|result| {
             (result.outcome.is_ok(), result.step, result.target, result.outcome.unwrap_or_else(|reason| reason))

@@ -1,4 +1,5 @@
-//! Argument conversions with stricter checks than PyO3's: `bool` is rejected, and timeouts must not be negative.
+//! Argument conversions with stricter checks than PyO3's: a `bool` is not accepted as a number, and timeouts must not
+//! be negative.
 
 use std::sync::OnceLock;
 use std::time::Duration;
@@ -11,7 +12,8 @@ use pyo3::types::{PyBool, PyDelta, PyFloat, PyInt, PyType};
 use crate::errors::{OrRaise, invalid_argument};
 use crate::interpreter::type_name;
 
-/// The class `BaseConsumer`, registered on import so that argument conversions need not depend on its module.
+/// The class `BaseConsumer`, for `is_consumer`. It is stored here when the extension is imported, so that
+/// this module need not depend on the `consumer` module.
 pub(crate) static CONSUMER_TYPE: OnceLock<Py<PyType>> = OnceLock::new();
 
 /// Returns true if the value is a consumer. Arguments that take an iterable reject one, because reading it into a list
@@ -99,7 +101,7 @@ impl<'py, T: TryFrom<u64>> FromPyObject<'_, 'py> for Unsigned<T> {
     }
 }
 
-/// The `max_records` argument. A value above `usize::MAX` means no limit.
+/// The `max_records` argument: an int of at least 1. A value above `usize::MAX` becomes `usize::MAX`.
 #[derive(Clone, Copy)]
 pub(crate) struct MaxRecords(pub(crate) usize);
 

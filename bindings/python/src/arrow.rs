@@ -160,7 +160,7 @@ impl Column {
     #[inline]
     fn push(&mut self, bytes: &[u8]) {
         self.bytes.extend_from_slice(bytes);
-        // The cast may overflow. `finish` then fails, because it checks the total length.
+        // The cast overflows for a column of 2 GiB or more. That is harmless, because `finish` rejects such a column.
         self.ends.push(self.bytes.len() as i32);
     }
 

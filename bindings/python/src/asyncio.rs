@@ -99,13 +99,16 @@ impl AsyncCalls {
     /// Return a poller for the rebalance callbacks that must run before `close`, if there are any.
     fn revoke_before_close(&self, py: Python<'_>, timeout: Seconds) -> PyResult<Option<Poller>> {
         let is_revoking = self.0.client.revoke_before_close(timeout.0).or_raise(py)?;
-        // Restart the time slice, so that the task does not yield to the event loop before the callback starts. If the
-        // task were cancelled during that yield, the callback would be skipped.
+        // Restart the time slice (how long a task may run without yielding), so that the closing task does not yield to
+        // the event loop before `on_revoked` starts. If the task were cancelled during that yield, the callback would
+        // be skipped.
         self.0.time_slice.reset();
         Ok(is_revoking.then(|| Poller::new(&self.0, CommonPoller::closing(&self.0.client, timeout.0.deadline()))))
     }
 
-    /// Start closing. Return the result to await and a poller for the remaining rebalance callbacks.
+    /// Start closing the consumer, and return an `AsyncResult` and a `Poller`.
+    ///
+    /// Await the result, then advance the poller to run the remaining rebalance callbacks.
     #[pyo3(signature = (timeout=CLOSE), text_signature = "($self, timeout=10.0)")]
     fn close(&self, py: Python<'_>, timeout: Seconds) -> PyResult<(AsyncResult, Poller)> {
         let poller = CommonPoller::closing(&self.0.client, timeout.0.deadline());

@@ -56,7 +56,8 @@ fn block_on<T: Send>(py: Python<'_>, call: impl Future<Output = Result<T>> + Sen
     wait_forever(py, call)?.or_raise(py)
 }
 
-/// Runs handlers on the Python package's thread pool.
+/// Implements `run` and `run_batches` with the Python package's `ThreadRun`, which calls the handler on its
+/// threads. Blocks until the run ends.
 fn run_on_threads<'py>(
     consumer: &Bound<'py, Consumer>,
     handler: &Bound<'py, PyAny>,
@@ -153,8 +154,8 @@ impl Consumer {
 
     /// Fetch the end offset (the last offset plus one) of the given partitions, or of all assigned ones.
     ///
-    /// With `read_committed`, this is the last stable offset. If the log ends in a control record, the position never
-    /// reaches it. Partitions that do not exist are omitted.
+    /// With `read_committed`, this is the last stable offset. If the log ends in a transaction control record,
+    /// the consumer's position never reaches the end offset. Partitions that do not exist are omitted.
     #[pyo3(
         signature = (partitions=None, timeout=Seconds::NEVER),
         text_signature = "($self, partitions=None, timeout=None)"

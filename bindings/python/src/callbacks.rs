@@ -42,7 +42,8 @@ impl Callback {
     pub(crate) fn traverse(&self, visit: &PyVisit<'_>) -> Result<(), PyTraverseError> {
         match self.0.try_lock() {
             Ok(callback) => callback.as_ref().map_or(Ok(()), |callback| visit.call(callback)),
-            // Another thread is using this slot, so the callback is not garbage and need not be reported.
+            // Another thread holds the lock, so it still refers to the consumer. The callback is then not garbage, and
+            // need not be reported.
             Err(_) => Ok(()),
         }
     }

@@ -102,8 +102,9 @@ impl<'py> FromPyObject<'_, 'py> for CommitArg<'py> {
     }
 }
 
-/// A commit's result. When dropped, it logs a failure that the application never retrieved, because the application
-/// discarded the `PendingCommit`, or its `commit` call was cancelled or interrupted.
+/// A commit's result. When dropped, it logs the commit's failure unless the application has retrieved it. A
+/// failure goes unretrieved if the application discards the `PendingCommit`, or its `commit` call is
+/// cancelled or interrupted.
 struct Outcome {
     result: ForkGuard<Result<()>>,
     retrieved: AtomicBool,

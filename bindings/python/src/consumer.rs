@@ -282,10 +282,10 @@ impl BaseConsumer {
 
     /// Register `callback(consumer, partitions)` for revoked partitions, also on close. Returns the callback.
     ///
-    /// It runs like the `on_assigned` callback, before the poll raises `RebalancingError` or `MaxPollIntervalError`,
-    /// and inside `close`. It can still commit the partitions if `subscribe` removed their topic, or in a cooperative
-    /// group (or with the embedded cluster's `subscription_groups`). Otherwise another member may already own them,
-    /// and a commit fails.
+    /// The callback runs like the `on_assigned` callback, before the poll raises `RebalancingError` or
+    /// `MaxPollIntervalError`, and inside `close`. It can still commit the partitions' offsets in a cooperative
+    /// group, in a subscription group (embedded cluster only), or if `subscribe` removed their topic. Otherwise
+    /// another member may already own the partitions, and a commit fails.
     fn on_revoked<'py>(&self, callback: Bound<'py, PyAny>) -> PyResult<Bound<'py, PyAny>> {
         self.set_callback(&self.shared.on_revoked, callback)
     }
@@ -340,14 +340,16 @@ impl BaseConsumer {
             if self.entered.swap(true, Ordering::Relaxed) {
                 return Err(Error::new(ErrorKind::InvalidState, "the consumer is already in a `with` block"));
             }
-            // Do not start without a group and a subscription: the application may call `subscribe` or `assign` inside
-            // the block.
+            // Start only if there is both a group and a subscription. Otherwise the application may still call
+            // `subscribe` or `assign` inside the block.
             let is_subscribed = self.client().group().is_some() && !consumer.subscription().is_empty();
             if is_subscribed { consumer.start_nowait() } else { Ok(()) }
         })
     }
 
-    /// Start scheduling handler calls. `batching` is `(max_records, max_wait)`, or None for single records.
+    /// Start scheduling the handler calls of `run` or `run_batches`.
+    ///
+    /// `batching` is `(max_records, max_wait)` for `run_batches`, and None for `run`.
     #[pyo3(name = "_start_run")]
     fn start_run(
         &self,
@@ -358,7 +360,7 @@ impl BaseConsumer {
         Runner::new(Arc::clone(&self.shared), options, batching, has_failure_callback)
     }
 
-    /// The native calls that `AsyncConsumer` awaits.
+    /// The non-blocking forms of the methods that wait, on which `AsyncConsumer` is built.
     #[getter(_async_calls)]
     fn async_calls(&self) -> AsyncCalls {
         AsyncCalls(Arc::clone(&self.shared))

@@ -83,7 +83,8 @@ impl DeserializersRef {
             .map_err(|error| replace_stop_iteration(py, "a deserializer", error))
     }
 
-    /// Builds the pickle arguments: the packed records, followed by the deserializers if there are any.
+    /// Builds the arguments with which `pickle` restores a record or batch: the serialized records in `packed`,
+    /// followed by the key and value deserializers if either is set.
     pub(crate) fn pickled<'py>(&self, packed: Bound<'py, PyBytes>) -> PyResult<Bound<'py, PyTuple>> {
         let py = packed.py();
         if self.0.is_none() {

@@ -60,7 +60,8 @@ fn build<'py>(py: Python<'py>, error: &Error, broker: Option<&BrokerError>) -> P
         more.set_item("owned", partitions(py, error.still_owned())?)?;
     }
     let object = module.getattr(error.kind().row().class)?.call((error.to_string(),), Some(&more))?;
-    // The interpreter does not chain exceptions raised from here, so set `__context__` explicitly.
+    // Python does not link an exception that is raised from Rust to the exception that is being handled, so set
+    // `__context__` explicitly.
     let handled = py.import("sys")?.call_method0("exc_info")?.get_item(1)?;
     if !handled.is_none() {
         object.setattr("__context__", handled)?;

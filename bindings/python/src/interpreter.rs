@@ -31,7 +31,8 @@ thread_local! {
     static DEPTH: Cell<usize> = const { Cell::new(0) };
 }
 
-/// Counts the current thread as being inside a call into Python.
+/// While it exists, counts the current thread in `ACTIVE_CALLS`, so that `shutdown` waits for its call into
+/// Python.
 struct CallGuard;
 
 impl CallGuard {
@@ -69,11 +70,11 @@ fn park_forever() {
     }
 }
 
-/// Calls Python code. If the interpreter terminates the thread during the call, the thread is parked instead of
-/// unwinding further.
+/// Calls Python code. If the interpreter terminates the thread during the call, the thread is parked instead
+/// of unwinding further.
 ///
-/// Build the arguments of a long-running call outside `call`. In an unoptimized build, unwinding drops the objects that
-/// `call` owns, without the GIL.
+/// Build the Python arguments of a long-running call outside the closure `call`. Otherwise, in an
+/// unoptimized build, unwinding would drop those objects without holding the GIL.
 pub(crate) fn call_python<T>(call: impl FnOnce() -> T) -> T {
     struct ParkOnUnwind;
 

@@ -64,7 +64,7 @@ impl Records {
     }
 
     fn __next__<'py>(&self, py: Python<'py>) -> PyResult<Option<Bound<'py, Record>>> {
-        // Run signal handlers first. One that raised after the record was taken would make the loop lose that record.
+        // Run signal handlers before taking a record. If a handler raised afterwards, the loop would lose that record.
         py.check_signals()?;
         // Fail in a forked child before locking `lease`, which another thread may have held during the fork.
         self.shared.client.driver().or_raise(py)?;

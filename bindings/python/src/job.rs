@@ -21,8 +21,8 @@ use crate::runtime::{enter, wait};
 use crate::shared::Shared;
 use crate::time_slice::TimeSlice;
 
-/// Makes the handler tasks on an event loop yield regularly, even if their handlers never suspend. They share one time
-/// slice.
+/// Makes the asyncio tasks of one run yield to the event loop regularly, even if their handlers never
+/// suspend. The tasks divide one time slice (the time that they may run without yielding) among themselves.
 #[derive(Default)]
 pub(crate) struct LoopBudget {
     last_job: AtomicU64,
@@ -31,13 +31,14 @@ pub(crate) struct LoopBudget {
 
 impl LoopBudget {
     fn must_yield(self: &Arc<Self>, job: u64) -> bool {
-        // If another job has run since this one's last check, this job's handler has yielded to the event loop, so
-        // start a new time slice.
+        // If another job has called `must_yield` since this job last did, this job's handler must have yielded to the
+        // event loop in between, so start a new time slice.
         if self.last_job.load(Relaxed) != job {
             self.last_job.store(job, Relaxed);
             self.slice.reset();
         }
-        // Divide the slice among the live jobs. Each holds one reference to this budget, and the run holds one more.
+        // Divide the time slice by the number of live jobs. That is the reference count minus one, because each job and
+        // the `Runner` hold one reference to this budget.
         let must_yield = self.slice.is_exhausted(Arc::strong_count(self) - 1);
         if must_yield {
             self.slice.reset();
@@ -51,7 +52,8 @@ enum Item {
     Batch(Batch),
     /// A record at an index of the lease (a range of buffered records) that `Active::lease` already holds.
     Leased(Py<SharedLease>, usize),
-    /// A record at an index of a new lease, which has yet to be wrapped in a `SharedLease` Python object.
+    /// A record at an index of a lease (a range of buffered records) that `Active::lease` does not hold yet. The
+    /// lease must first be wrapped in a `SharedLease` Python object.
     NewLease(Box<driver::Lease>, usize),
 }
 
@@ -86,8 +88,9 @@ impl Active {
         self.job.finish(succeeded);
     }
 
-    /// Reports the previous handler call as successful, if one is unreported, and moves to the job's next
-    /// action. Returns true if that is a handler call and the task need not yield to the event loop first.
+    /// Reports the previous handler call as successful, if its outcome is unreported, and moves to the job's
+    /// next action. Returns true if the next action is a handler call and the task need not yield to the event
+    /// loop first.
     fn advance(&mut self) -> bool {
         if self.in_call {
             self.finish(true);
@@ -105,17 +108,18 @@ impl Active {
 
 enum State {
     Active(Box<Active>),
-    /// The job has ended. These values are kept, because a thread or task that its handler started may still
-    /// read them through `handler_context()`.
+    /// The job has ended. Its attempt number and cancellation flag are kept, because a thread or task that the
+    /// handler started may still read them through `handler_context()`.
     Released {
         attempt: u32,
         cancelled: bool,
     },
 }
 
-/// An iterator over the items to pass to a handler. Requesting the next item reports that the last call succeeded.
+/// An iterator over the records or batches that one thread or task passes to the handler.
 ///
-/// When the iteration ends, `action` has the reason, and iterating again continues the job.
+/// Requesting the next item reports that the last handler call succeeded. When the iteration ends, `action`
+/// says what the caller must do. Unless that is `exit`, iterating again then continues the job.
 #[pyclass(frozen, module = "cursus_consumer._native")]
 pub(crate) struct Job {
     #[pyo3(get)]
@@ -168,8 +172,8 @@ impl Job {
         }
     }
 
-    /// Creates a new Python object for the item. Also empties the pool of reusable records, so that it keeps no earlier
-    /// fetch response in memory.
+    /// Creates a new Python object for the record or batch. Also empties the pool of reusable `Record` objects,
+    /// so that the pool keeps no earlier fetch response in memory.
     #[inline(never)]
     fn wrap_without_pool<'py>(&self, py: Python<'py>, item: Option<Item>) -> PyResult<Option<Bound<'py, PyAny>>> {
         self.pool.clear(py);
@@ -247,7 +251,9 @@ impl Job {
         Ok(self.cancelled())
     }
 
-    /// Report whether the current handler or `on_failure` call succeeded, or complete the `fail` action.
+    /// Report whether the current handler or `on_failure` call succeeded.
+    ///
+    /// If `action` is `fail`, calling this ends the run with `HandlerFailedError`.
     fn finish(&self, py: Python<'_>, succeeded: bool) -> PyResult<()> {
         let finish = |active: &mut Active| {
             active.finish(succeeded);
@@ -256,7 +262,9 @@ impl Job {
         self.with_active(py, finish).map(drop)
     }
 
-    /// Free the job's records. If the job has neither exited nor been cancelled, this ends the run with an error.
+    /// Free the job's records.
+    ///
+    /// If the job is not cancelled and its `action` is not yet `exit`, this ends the run with an error.
     fn release(&self, py: Python<'_>) {
         self.pool.clear(py);
         let Ok(mut state) = self.state.get().map(lock) else { return };

@@ -26,7 +26,9 @@ impl Lease {
     }
 }
 
-/// The buffered records that `async for` can take without polling the consumer or yielding to the event loop.
+/// An iterator over buffered records that `async for` can take without polling the consumer.
+///
+/// It also ends when the task must yield to the event loop.
 #[pyclass(frozen, module = "cursus_consumer._native")]
 pub(crate) struct LeasedRecords {
     pub(crate) lease: Lease,

@@ -82,7 +82,8 @@ mod _native {
         crate::runtime::prepare(module.py())?;
         crate::interpreter::prepare();
         let _ = crate::arguments::CONSUMER_TYPE.set(module.py().get_type::<BaseConsumer>().unbind());
-        // Exit handlers run in reverse order, so the application's run before this one.
+        // `atexit` handlers run in reverse order of registration, so those that the application registers after this
+        // import run before `_shutdown`.
         module.py().import("atexit")?.call_method1("register", (module.getattr("_shutdown")?,))?;
         // PyO3 caches this type under a lock. Initialize it now, so that a fork cannot inherit the lock while it is
         // held.

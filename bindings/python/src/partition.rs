@@ -148,7 +148,7 @@ impl<'py> FromPyObject<'_, 'py> for TopicsArg {
             PyTypeError::new_err(message)
         };
         let entries = match value.try_iter() {
-            // Report the type `bytes`, not that of the ints it yields.
+            // Reject `bytes` before iterating, or the error would name `int`, the type of its items.
             Ok(_) if value.is_instance_of::<PyBytes>() => return Err(rejection(&value)),
             Err(error) if error.is_instance_of::<PyTypeError>(value.py()) => return Err(rejection(&value)),
             other => other?,

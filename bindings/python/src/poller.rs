@@ -21,7 +21,9 @@ enum Operation {
     Run { runner: Py<Runner>, caller: Mutex<Caller> },
 }
 
-/// Drives a poll, an iteration, handlers, or the callbacks of a close, without blocking.
+/// Advances one operation without blocking the event loop.
+///
+/// The operation is a poll, an iteration, a handler run, or the rebalance callbacks that `close` runs.
 #[pyclass(frozen, generic, module = "cursus_consumer._native")]
 pub(crate) struct Poller {
     shared: Arc<Shared>,
@@ -88,7 +90,9 @@ impl Poller {
         }
     }
 
-    /// Return a fast iterator over any buffered records after the one that `next` has just returned.
+    /// Return a fast iterator over the buffered records after the one that `next` has just returned.
+    ///
+    /// Returns None if the next record requires a call of `next`.
     fn lease(&self, py: Python<'_>) -> PyResult<Option<LeasedRecords>> {
         let Operation::Poll(poller) = &self.operation else { return Ok(None) };
         let Some(lease) = lock(poller).lease() else { return Ok(None) };
@@ -133,7 +137,7 @@ pub(crate) struct RebalanceEvent {
 
 #[pymethods]
 impl RebalanceEvent {
-    /// Deliver the event again later, because the callback was cancelled.
+    /// Put the event back after its callback was cancelled, so that a later poll runs the callback again.
     fn requeue(&self) {
         let event = lock(&self.event).take();
         drop(event);

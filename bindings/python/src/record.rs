@@ -37,8 +37,10 @@ pub(crate) struct Record {
     value: Lazy<PyBytes>,
 }
 
-/// A record with deserializers. A deserialized value may refer back to its record, so this subclass shows its
-/// references to the garbage collector.
+/// A record with deserializers.
+///
+/// A deserialized value may refer back to its record, so this subclass of `Record` takes part in garbage
+/// collection, which can then free that cycle.
 #[pyclass(frozen, generic, extends = Record, name = "Record", module = "cursus_consumer")]
 pub(crate) struct Deserialized {
     deserializers: DeserializersRef,
@@ -46,8 +48,10 @@ pub(crate) struct Deserialized {
     value: Lazy<PyAny>,
 }
 
-/// A lease (a range of buffered records) as a Python object. Its `Record` objects keep the fetch response alive through
-/// Python's reference count, which is cheaper than an atomic one.
+/// A lease (a range of buffered records) as a Python object.
+///
+/// Each `Record` from the lease refers to this object, which keeps the fetch response alive. Python's
+/// reference count is cheaper than the atomic one of an engine record.
 #[pyclass(frozen, module = "cursus_consumer._native")]
 pub(crate) struct SharedLease(pub(crate) Lease);
 
@@ -71,7 +75,7 @@ impl Record {
     /// Reuses this object for another record. Runs no Python code, because it frees only `bytes` and a `SharedLease`.
     #[inline(always)]
     pub(crate) fn replace(&mut self, py: Python<'_>, source: Source) {
-        // Unlike a plain drop, `drop_ref` needs no thread-local lookup.
+        // Use `drop_ref`, because a plain drop would look up in a thread-local whether this thread holds the GIL.
         if let Source::Leased(lease, _) = std::mem::replace(&mut self.source, source) {
             lease.drop_ref(py);
         }
@@ -182,7 +186,7 @@ impl Record {
         ),
         text_signature = "(*, topic, partition, offset, value, key=b'', key_deserializer=None, value_deserializer=None)"
     )]
-    // The many parameters are keyword arguments in Python.
+    // The parameters are not grouped in a struct, because each is a keyword argument in Python.
     #[allow(clippy::too_many_arguments)]
     fn from_fields<'py>(
         py: Python<'py>,

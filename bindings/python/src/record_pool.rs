@@ -36,7 +36,8 @@ impl RecordPool {
         source: Source,
         deserializers: &DeserializersRef,
     ) -> PyResult<Bound<'py, Record>> {
-        // A deserialized value is the application's object, so the pool must not delay its destruction.
+        // Do not pool records with deserializers. They cache the application's deserialized objects, whose destruction
+        // the pool would delay.
         if !CAN_REUSE || !deserializers.is_none() {
             return Record::wrap(py, source, deserializers);
         }

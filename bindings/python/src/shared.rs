@@ -20,7 +20,8 @@ use crate::record::{Record, Source};
 use crate::runtime::wait;
 use crate::time_slice::TimeSlice;
 
-/// The client, with the application's callbacks and deserializers.
+/// The state that a consumer shares with its iterators and pollers: the `Client`, and the application's
+/// callbacks and deserializers.
 pub(crate) struct Shared {
     pub(crate) client: Arc<Client>,
     pub(crate) on_assigned: Callback,

@@ -11,8 +11,8 @@ const SLICE_MICROS: u64 = 2000;
 const FAST_LOOP_MICROS: u64 = 20;
 const SKIPPED_READINGS: u64 = 15;
 
-/// Measures how long a task has run since it last yielded to the event loop. The fields are not updated
-/// together, because a race between threads only makes a yield early or late.
+/// Measures how long a task has run since it last yielded to the event loop. The fields are separate atomics
+/// without a lock, because a race between threads only makes a yield early or late.
 #[derive(Default)]
 pub(crate) struct TimeSlice {
     /// When the time slice started, in microseconds since the first clock reading. 0 if it has not started.
