@@ -127,7 +127,7 @@ public:
   void run(handler<record> process, const run_options &options = {}, failure_callback<record> on_failure = nullptr) {
     runner<record>(*this, std::move(process), options, std::move(on_failure)).work_on_threads(options.concurrency);
   }
-  /** Like `run`, for batches of one partition. */
+  /** Like `run`, but the handler receives batches, each with the records of a single partition. */
   void run_batches(handler<batch> process, const run_options &options = {},
                    failure_callback<batch> on_failure = nullptr) {
     runner<batch>(*this, std::move(process), options, std::move(on_failure)).work_on_threads(options.concurrency);
@@ -344,7 +344,8 @@ private:
   template <class Call>
   static void start_commit(outcome on_done, Call call) {
     if (!on_done) return check(call(nullptr, nullptr));
-    // The C callback frees `stored`, possibly on another thread before `call` returns.
+    // The lambda below frees `stored`, possibly on another thread before `call` returns. After `call`, use `stored`
+    // only if the commit failed to start.
     auto *stored = new outcome(std::move(on_done));
     cursus_error_t *failure = call(
         [](const cursus_error_t *error, void *data) {

@@ -133,7 +133,7 @@ namespace detail {
 
 using partition_list = unique<cursus_partitions_t, cursus_partitions_free>;
 
-/** Calls a C function and takes ownership of its output parameter. */
+/** Passes an output pointer to `call`, throws if that fails, and returns the object in the smart pointer `Owned`. */
 template <class Owned, class Call>
 Owned take_output(Call call) {
   typename Owned::pointer object = nullptr;
@@ -177,8 +177,8 @@ inline std::exception_ptr &pending_exception() noexcept {
 
 template <class Call>
 void catch_exception(Call call) noexcept {
-  // Set aside an exception that an earlier callback left pending. Otherwise a consumer method that this callback calls
-  // would rethrow it, instead of the method that ran both callbacks.
+  // Set aside an exception that an earlier callback left pending. It must propagate from the method, such as `poll`,
+  // that runs both callbacks, not from a consumer method that this callback calls.
   const std::exception_ptr before = std::exchange(pending_exception(), nullptr);
   try {
     call();

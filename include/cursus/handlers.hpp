@@ -171,7 +171,8 @@ public:
     if (detail::pending_exception()) {
       cursus_error_free(error);
       const std::lock_guard lock(mutex_);
-      // The callback's exception aborted the run, so it replaces any "aborted" error that another thread has stored.
+      // A rebalance or commit callback threw, which aborted the run. Its exception is the cause, so it replaces any
+      // "aborted" error that another thread has stored.
       exception_ = detail::pending_exception();
       detail::rethrow();
     }
@@ -220,7 +221,8 @@ private:
     } catch (...) {
       const std::lock_guard lock(mutex_);
       if (!exception_) exception_ = std::current_exception();
-      // End the run, or joining the other threads would block if the exception came from starting a thread.
+      // If the exception came from starting a thread, the run is still going. End it, or joining the threads that did
+      // start would block.
       abort();
     }
   }
