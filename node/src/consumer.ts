@@ -129,7 +129,7 @@ export class Consumer<K = Buffer, V = Buffer>
   /** Keeps the process alive from the first call until close, and while any call is pending. */
   readonly #keepAlive = new KeepAlive()
   readonly #driver: PollDriver
-  /** Notifies streams of a graceful stop. */
+  /** Aborted when a graceful stop begins, which makes each `RecordStream` end. */
   readonly #stopping = new AbortController()
   /** Resolves after the `closed` state has been emitted. */
   #watched: Promise<void> | undefined

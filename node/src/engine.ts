@@ -38,7 +38,8 @@ export function registerError(name: string, error: ErrorClass): void {
     value(this: ErrorClass, value: unknown): boolean {
       if (Function.prototype[Symbol.hasInstance].call(this, value)) return true
       const brand = (Object.getPrototypeOf(Object(value)) as { [BRAND]?: string } | null)?.[BRAND]
-      // An application's subclass inherits this method, but must not match errors of its parent class by name.
+      // An application's subclass inherits this method. Skip the match by name for it (`this !== error`), or every
+      // error of the parent class would count as an instance of the subclass.
       return this === error && brand !== undefined && (brand === name || error === errors.CursusError)
     },
   })
@@ -46,7 +47,10 @@ export function registerError(name: string, error: ErrorClass): void {
 
 for (const [name, error] of Object.entries(errors)) if (typeof error === 'function') registerError(name, error)
 
-/** Builds an error from its description. Call it at the throw site, so that the stack trace shows the caller. */
+/**
+ * Builds an error from the plain object that the addon uses to describe it. Call this at the throw site, so that the
+ * stack trace shows the caller.
+ */
 export function toError({ class: name, message, broker, stale, owned }: ErrorDescription): errors.CursusError {
   const errorClass = classes.get(name) ?? errors.CursusError
   const error = new errorClass(message, {

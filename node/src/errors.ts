@@ -154,7 +154,7 @@ export class InternalError extends CursusError {
 /**
  * The application did not poll within `maxPollIntervalMs`, so the consumer left its group.
  *
- * It is thrown once, by `poll` or an iteration. Poll again to rejoin.
+ * This error is thrown once, by `poll` or an iteration. Poll again to rejoin.
  */
 export class MaxPollIntervalError extends CursusError {
   /** @internal */

@@ -120,8 +120,8 @@ const TIME_SLICE_MS = 2
 let sliceStart: number | undefined
 
 /**
- * Reading the clock is costly in a fast loop. Each time that two reads are less than this many milliseconds apart,
- * `shouldYield` increases by one the number of its calls that skip the read.
+ * Reading the clock is costly in a fast loop, so `shouldYield` skips it for some calls after each read. Whenever two
+ * reads are less than this many milliseconds apart, the number of skipped calls grows by one.
  */
 const FAST_LOOP_MS = 0.05
 /** The most clock reads skipped in a row. It bounds how late a fast loop yields if it suddenly becomes slow. */

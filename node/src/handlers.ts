@@ -22,8 +22,9 @@ export interface HandlerContext {
   /** The number of this attempt, from 1. */
   readonly attempt: number
   /**
-   * Aborts if the call times out, its partition is lost or the consumer closes. The call then no longer counts as a
-   * success. A graceful stop aborts it only near its deadline. Pass the signal on to `fetch` and similar functions.
+   * Aborts if the handler call times out, its partition is lost or the consumer closes. The call then no longer counts
+   * as a success. During a graceful stop, the signal aborts only shortly before the stop's timeout. Pass it on to
+   * `fetch` and similar functions.
    */
   readonly signal: AbortSignal
 }

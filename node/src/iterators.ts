@@ -56,7 +56,8 @@ abstract class PollIterator<T> implements AsyncIterableIterator<T> {
       this.#cancel()
       throw error
     } finally {
-      // Clear `#last` before this call resolves, so that the caller's next call can take the fast path.
+      // If no other call is queued, clear `#last` before this one resolves, so that the next call of `next` can dequeue
+      // synchronously.
       if (--this.#pending === 0) this.#last = undefined
     }
   }

@@ -139,7 +139,12 @@ export function offset(input: unknown): bigint {
   return BigInt(input)
 }
 
-/** Converts a `Map` or an object of offsets, or returns `undefined`. `optional` allows missing offsets. @internal */
+/**
+ * Converts a `Map` or an object literal of offsets by partition. Returns `undefined` for any other input. With
+ * `optional`, an offset may be `undefined` or `null`.
+ *
+ * @internal
+ */
 export function offsets(input: unknown, optional = false): PartitionArg[] | undefined {
   if (typeof input !== 'object' || input === null) return undefined
   const start = (target: PartitionArg, at: unknown): PartitionArg =>

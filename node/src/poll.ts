@@ -44,7 +44,10 @@ export class PollDriver {
   readonly #begin: () => void
   /** Errors of rebalance listeners that failed after their poll had timed out. Later polls or `close` throw them. */
   readonly #lateErrors: unknown[] = []
-  /** Creates a poller for the rebalance events that are still undelivered. Set once `close` has returned. */
+  /**
+   * Creates a poller for the rebalance events that `close` did not deliver before its timeout. Undefined until `close`
+   * has returned.
+   */
   #remainingEvents: (() => native.Poller) | undefined
   /** A weak reference to the consumer for its batches, which must not keep it from being garbage collected. */
   readonly weak: WeakRef<Consumer>
@@ -67,12 +70,15 @@ export class PollDriver {
     return Batch.fromChunks(Chunk.all(buffers, this.#deserializers), this.weak)
   }
 
-  /** Wraps the addon's buffers in one chunk of this consumer. */
+  /** Wraps the addon's index buffer and data buffer in a `Chunk` that uses this consumer's deserializers. */
   chunk(buffers: readonly Buffer[]): Chunk {
     return new Chunk(buffers[0]!, buffers[1]!, this.#deserializers)
   }
 
-  /** Returns the next record or batch if it is available without waiting or running listeners. */
+  /**
+   * Returns the next record or batch, or `undefined` if that requires waiting, running rebalance listeners or throwing
+   * a deferred error. Call `next` in that case.
+   */
   tryNext<T>(poller: native.Poller, build: Build<T>): IteratorYieldResult<T> | undefined {
     if (this.#lateErrors.length > 0) return undefined
     const found = poller.next()
@@ -95,8 +101,8 @@ export class PollDriver {
     try {
       for (;;) {
         signal?.throwIfAborted()
-        // Once the consumer is closed, deliver its remaining rebalance events first. `close` throws any deferred
-        // listener error afterwards.
+        // Throw the deferred error of an earlier listener, unless the consumer is closed. A closed consumer must first
+        // deliver its remaining rebalance events, and `close` throws the error afterwards.
         if (this.#consumer.state !== 'closed') this.#throwLateError()
         const found = poller.next()
         this.#begin()
@@ -122,7 +128,8 @@ export class PollDriver {
     this.#begin()
     this.#throwLateError()
     for (;;) {
-      // Let finished handlers report their outcome first, because the next handler may block the thread.
+      // Let finished handlers report their outcome to the engine before another job starts. Its handler may block the
+      // thread, which would delay those reports.
       await Promise.resolve()
       while (shouldYield()) await yieldToEventLoop()
       const found = runner.next()

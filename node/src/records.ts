@@ -39,12 +39,17 @@ export interface RecordRef {
   record: number
 }
 
-/** Records of one topic that share an index buffer and a data buffer. @internal */
+/**
+ * A group of records of one topic, as copied from the addon: an index buffer with their metadata, and a data buffer
+ * with their keys and values.
+ *
+ * @internal
+ */
 export class Chunk {
   readonly words: Uint32Array
   readonly longs: BigUint64Array
   readonly length: number
-  /** The position of the first record entry in `words`. */
+  /** The position of the first record's entry in `words`, which is the index buffer as 32-bit words. */
   readonly first: number
   readonly topic: string
   readonly #memory: ArrayBufferLike
@@ -59,9 +64,9 @@ export class Chunk {
     if (index.byteOffset % 8 !== 0) this.index = index = Buffer.from(new Uint8Array(index).buffer)
     this.words = new Uint32Array(index.buffer, index.byteOffset, index.length >> 2)
     this.longs = new BigUint64Array(index.buffer, index.byteOffset, index.length >> 3)
-    // Transferring one value's `ArrayBuffer` to another thread would detach the other records that share it, so forbid
-    // that. External buffers are already untransferable. Marking one again gives it a detach key, which makes Node 24
-    // and later abort when they detach the buffer at exit.
+    // Transferring one value's `ArrayBuffer` to another thread would empty the other records that share it, so mark it
+    // as untransferable. Skip external buffers (memory that the addon allocated), which are untransferable already.
+    // Marking one gives it a detach key, which makes Node 24 and later abort when they detach the buffer at exit.
     const isExternal = (this.words[5]! & 1) === 1
     if (!isExternal) markAsUntransferable(bytes.buffer)
     this.#memory = bytes.buffer
@@ -440,7 +445,7 @@ export class Batch<K = Buffer, V = Buffer> implements Iterable<Record<K, V>> {
     return this.#spans.flatMap(({ chunk, from, to }) => {
       const parts: Span[] = []
       for (let i = from; i < to;) {
-        // Word 7 of a part's entry in the index buffer is the number of the first record after that part.
+        // Word 7 of a part's entry in the index buffer is its end: the index of its last record in the chunk, plus one.
         const end = Math.min(chunk.words[chunk.part(i) + 7]!, to)
         parts.push({ chunk, from: i, to: end })
         i = end
@@ -523,7 +528,7 @@ export class Batch<K = Buffer, V = Buffer> implements Iterable<Record<K, V>> {
     return withJson(new Map([...all].map(([partition, spans]) => [partition, new Batch(spans, this.#consumer)])))
   }
 
-  /** The last record of each range from {@link Batch._parts}, which is all that a commit needs. @internal */
+  /** The last record of each range from {@link Batch._parts}. A commit needs only these records' offsets. @internal */
   _last(): RecordRef[] {
     return this._parts().map(({ chunk, to }) => ({ index: chunk.index, record: to - 1 }))
   }

@@ -38,7 +38,7 @@ const INDEX_BITS = 8
 
 type Item = Record<unknown, unknown> | Batch<unknown, unknown>
 
-/** Adds behaviour, such as a span, to every call of a handler. */
+/** Wraps a handler in another one, for example to create a tracing span for every call. */
 export type HandlerWrapper = <T extends Item>(handler: Handler<T>) => Handler<T>
 
 /** The handler wrapper of each consumer that `instrument` traces. A run looks it up once, when it starts. */

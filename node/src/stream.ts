@@ -80,11 +80,12 @@ export class RecordStream<K = Buffer, V = Buffer> extends Readable {
   }
 
   /**
-   * Ends the stream before the consumer closes, so that a stage that collects records can flush and acknowledge them.
-   * It then reads from the iterator once more, because the `revoked` listeners run inside that call.
+   * Ends the stream when a graceful stop begins, so that a pipeline stage that collects records can flush and
+   * acknowledge them before the consumer closes. Then calls the record iterator's `next` once more, because the
+   * `revoked` listeners run inside `next`.
    */
   async #drain(): Promise<void> {
-    // Yield first, so that a record that was already dequeued is pushed before the stream ends.
+    // Yield to the event loop first, so that a record that was already dequeued is pushed before the stream ends.
     await yieldToEventLoop()
     this.#end()
     this._read()

@@ -52,7 +52,10 @@ export interface ClusterOptions {
   readonly wireVersion?: 1 | 2
   /** With `wireVersion: 2`, the version of the record format. 3 by default. */
   readonly recordVersion?: 2 | 3
-  /** With `wireVersion: 2`, the brokers' time limit for a request. 30,000 by default. */
+  /**
+   * With `wireVersion: 2`, how long a broker works on a request before it responds with a timeout error. 30,000 by
+   * default.
+   */
   readonly requestTimeoutMs?: number
   /** With `wireVersion: 2`, the time after which an open transaction is aborted. 60,000 by default. */
   readonly transactionTimeoutMs?: number
