@@ -133,7 +133,8 @@ class AsyncConsumer(BaseConsumer[K, V]):
             batch = await self._drive(poller, poller.next(), _deadline(timeout))
         finally:
             poller.cancel()
-        # None means that a rebalance callback outlasted the timeout. A poll with timeout 0 gives an empty batch.
+        # None means that a rebalance callback outlasted the timeout. Poll again without waiting, only to get a `Batch`
+        # to return, which is empty while the callback runs.
         return await self.poll(0, max_records=max_records) if batch is None else batch
 
     # The key type of `Mapping` is invariant, so type checkers reject the result of `Batch.next_offsets` for
@@ -194,7 +195,8 @@ class AsyncConsumer(BaseConsumer[K, V]):
         revocation = self._async_calls.revoke_before_close(timeout)
         deadline = _deadline(timeout)
         if revocation is not None:
-            # If `close` is cancelled here, `on_revoked` keeps running, and the engine closes once it returns.
+            # If `close` is cancelled here, `on_revoked` keeps running, and the engine closes the consumer once that
+            # callback returns or the timeout passes.
             try:
                 await self._drive(revocation, revocation.next(), deadline, closing=True)
             except Exception as error:
@@ -264,13 +266,17 @@ class AsyncConsumer(BaseConsumer[K, V]):
         *,
         closing: bool = False,
     ) -> _T | None:
-        """Advance a poll and return its result without a further await, so that a cancellation loses no records."""
+        """Advance `poller` from its first result `step` until it has a record or batch, and return that.
+
+        Returns None if the operation ends or a rebalance callback outlasts the deadline. Nothing is awaited between
+        dequeuing records and returning them, so a cancellation loses none.
+        """
         if isinstance(step, (AsyncResult, EllipsisType)):
             outer = context.poller if (context := _current_callback.get()) else None
             if outer is not None:
                 poller.nest_in(outer)
             if (outer is not None or _requeue_orphaned_events()) and step is not ...:
-                # Step again instead of waiting, because `step` may be a wait for a rebalance callback that cannot
+                # Call `next` again instead of awaiting `step`, which may wait for a rebalance callback that cannot
                 # finish: the one that made this call, or one whose event loop was closed.
                 step = poller.next()
         while True:
@@ -283,7 +289,8 @@ class AsyncConsumer(BaseConsumer[K, V]):
                     return None
             else:
                 return step
-            # Raise the error of an earlier callback. `close` runs its remaining rebalance callbacks first.
+            # Raise the stored error of an earlier rebalance callback. `close` raises it only after running the
+            # remaining callbacks.
             if self._failures and not closing:
                 raise self._failures.pop(0)
             step = poller.next()
@@ -343,13 +350,16 @@ class AsyncConsumer(BaseConsumer[K, V]):
             else:
                 finish(result)
         except (StopIteration, StopAsyncIteration) as error:
-            # Raise `RuntimeError` instead, as PEP 479 does for generators. The original exception could silently end
-            # the application's loop over the records.
+            # Raise `RuntimeError` instead, as PEP 479 does for generators. `StopIteration` or `StopAsyncIteration`
+            # could silently end the application's loop over the records.
             raise RuntimeError(f"a rebalance callback raised {type(error).__name__}") from error
 
 
 def _requeue_orphaned_events() -> bool:
-    """Requeue the rebalance events whose callback's event loop was closed. Return True if there were any."""
+    """Requeue each rebalance event whose callback cannot finish, because its event loop was closed.
+
+    Returns True if there were any.
+    """
     dead = [task for task in list(_callbacks) if task.get_loop().is_closed()]
     for task in dead:
         # Another thread may have requeued the rebalance event already.
@@ -385,8 +395,8 @@ class _RunEvents:
             elif isinstance(step, RebalanceEvent):
                 self._context = _CallbackContext(self._poller)
                 self._callback = self._consumer._start_callback(step, self._context)
-                # Continue the run with a new poller. The old one identifies the running callback, so its next step
-                # would be rejected as a call from inside that callback.
+                # Continue the run with a new poller. The old poller is registered as running the callback, so its next
+                # step would be rejected as a call from inside that callback.
                 self._poller = self._consumer._async_calls.run(self._runner)
             elif step is None and self._callback and not self._callback.done():
                 await asyncio.wait([self._callback])
@@ -412,7 +422,8 @@ class _Iterator(Generic[_T]):
         return self
 
     async def __anext__(self) -> _T:
-        # This is a coroutine instead of a native awaitable, which would have to raise StopIteration for every result.
+        # This method is not written in Rust, because a native awaitable would have to raise StopIteration to return
+        # each result.
         if (record := next(self._leased, None)) is not None:
             return record
         self._leased = _NO_LEASE

@@ -243,7 +243,7 @@ class InternalError(CursusError):
 class MaxPollIntervalError(CursusError):
     """The application did not poll within `max_poll_interval_ms`, so the consumer left its group.
 
-    It is raised once, by `poll` or an iteration. Poll again to rejoin.
+    This error is raised once, by `poll` or an iteration. Poll again to rejoin.
     """
 
     code = "ERR_MAX_POLL_INTERVAL"

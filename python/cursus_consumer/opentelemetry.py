@@ -73,8 +73,8 @@ _lock = Lock()
 def _instruments_of(provider: MeterProvider, families: list[MetricFamily]) -> _Instruments:
     if provider not in _instruments:
         is_global = provider is get_meter_provider()
-        # When the application sets the global provider, it takes over the instruments of the default proxy provider.
-        # Reuse those instead of creating duplicates.
+        # Until the application sets a global provider, OpenTelemetry uses a proxy, whose instruments the real provider
+        # then takes over. Reuse those instruments instead of creating duplicates.
         inherited = next((it for it in _instruments.values() if is_global and it.is_global), None)
         _instruments[provider] = inherited or _Instruments(provider.get_meter(_SCOPE, __version__), families, is_global)
     return _instruments[provider]

@@ -71,7 +71,11 @@ class SubscriptionMember:
     epoch: int
     """The epoch of the last target assignment that the member has reached."""
     state: str
-    """`Stable`, `UnrevokedPartitions` (it must release partitions) or `UnreleasedPartitions` (others must)."""
+    """`Stable`, `UnrevokedPartitions` or `UnreleasedPartitions`.
+
+    With `UnrevokedPartitions`, this member must still release partitions. With `UnreleasedPartitions`, it waits for
+    other members to release partitions.
+    """
     assigned: dict[str, list[int]]
     """The member's current partitions, by topic."""
     pending_revocation: dict[str, list[int]]

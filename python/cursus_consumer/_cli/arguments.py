@@ -187,7 +187,9 @@ def check_stray_words(args: Arguments, words: Sequence[str], unknown: list[str])
     Such an argument may be an authentication token, so the error messages show only the names of long options.
     """
     if any(word.endswith("auth_token=") and not after.startswith("-") for word, after in pairwise(words)):
-        raise ValueError("auth_token= is followed by a separate value: remove the space, or put the topic first")
+        raise ValueError(
+            "auth_token= is followed by a separate value: remove the space or, if the value is the topic, put it first"
+        )
     if unknown:
         options = [match[1] for word in unknown if (match := re.match(r"(--[a-z][a-z_-]*)(=|$)", word))]
         count = f"{len(unknown)} unrecognized argument{'s' if len(unknown) > 1 else ''}"
@@ -258,7 +260,7 @@ def check_combination(args: Arguments) -> None:
             "--follow, --watch and --count apply only to printing records and to --lag",
         ),
         (inspects and (args.start or args.partitions), "--from and --partition do not apply to --check or listings"),
-        (inspects and args.group and not args.check, "--group does not apply to listings: use --lag"),
+        (inspects and args.group and not args.check, "--group does not apply to listings: use --lag to show a group"),
     ]
     for is_broken, message in rules:
         if is_broken:

@@ -35,7 +35,10 @@ class Completion:
         self.remaining()
 
     def remaining(self) -> int:
-        """Return how many offsets the assigned partitions still have to advance to reach their recorded ends."""
+        """Return the total distance, in offsets, from the assigned partitions' positions to their ends.
+
+        A partition's end offset is fetched once, when this method first finds the partition assigned.
+        """
         assigned = set(self.consumer.assignment())
         if assigned != self.assigned:
             if added := assigned - self.ends.keys():
@@ -48,12 +51,14 @@ class Completion:
         if self.remaining() and not is_idle:
             return False
         before = self._running_assignment()
-        # If a log ends in a transaction marker, the position never reaches the end offset, so check the lag too.
+        # If a log ends in a transaction marker, the position never reaches the end offset. A lag of 0 in every
+        # partition therefore also counts as the end.
         if self.remaining() and any(self.consumer.lag(self.args.timeout).values()):
             return False
         if before is None or before[1] != self.assigned or (self.args.group and not self._has_full_share()):
             return False
-        # During a rebalance, the checks above miss partitions. Trust them only if the assignment has not changed.
+        # A rebalance during the checks above could have hidden partitions from them, so report the end only if the
+        # assignment has not changed since.
         return self._running_assignment() == before
 
     def _running_assignment(self) -> tuple[int, set[TopicPartition]] | None:
@@ -80,7 +85,8 @@ class Completion:
             return self._has_timed_out()
         owners = [each.member for each in group.partitions.values()]
         granted = {partition for partition, each in group.partitions.items() if each.member == member.member}
-        # Once a cooperative rebalance is complete, the members' partition counts differ by at most one.
+        # Once a cooperative rebalance is complete, the members' partition counts differ by at most one. If another
+        # member has at least two more than this one, this member may still receive partitions.
         is_balanced = all(len(each.partitions) <= len(granted) + 1 for each in group.members)
         if not is_balanced and not self.has_reported:
             self.has_reported = True

@@ -49,7 +49,8 @@ def read(consumer: Consumer, args: Arguments, position: str) -> None:
     try:
         while args.count is None or printed < args.count:
             progress.update(printed, completion.remaining() if completion else None)
-            # Ignore rebalances: the new owner of a revoked partition reads and commits its uncommitted records.
+            # Ignore `RebalancingError`: the new owner of a revoked partition reads and commits the records that this
+            # command has not committed.
             with suppress(RebalancingError):
                 batch = consumer.poll(0.5, max_records=None if args.count is None else args.count - printed)
                 if batch:

@@ -21,7 +21,7 @@ def select(partitions: Collection[TopicPartition], ranges: list[range]) -> list[
 
 
 def start_offsets(consumer: Consumer, args: Arguments, position: str) -> Offsets:
-    """Return the start offset of each selected partition."""
+    """Return the offset at which to start reading each selected partition. `position` is a `--from` value."""
     partitions = select(consumer.partitions_for(args.topic, args.timeout), args.partitions)
     begins = consumer.begin_offsets(partitions, args.timeout)
     if position == "earliest":

@@ -27,7 +27,11 @@ class RunOptions(TypedDict, total=False):
     handler_timeout: Timeout
     """The time after which a call is cancelled and fails with `TimedOutError`. Default: no limit."""
     max_pending: int
-    """How many records handlers may run ahead in a partition, counted from its first unfinished record."""
+    """How many records handlers may run ahead in a partition, counted from its first unfinished record.
+
+    Later records that have finished count too. At most 50,000. Default: 1,000 with partition ordering and 10,000
+    otherwise, or more if the batch size or the concurrency needs it.
+    """
 
 
 @final

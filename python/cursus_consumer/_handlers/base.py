@@ -65,7 +65,8 @@ def _find_work(result: Any) -> list[Any]:
                 items.extend(item.values())
         elif isinstance(item, _DEFERRED_ITEMS) or hasattr(type(item), "add_done_callback"):
             found.append(item)
-            # Check a future's result too: if an executor ran an `async def` function, that is an unawaited coroutine.
+            # Check a future's result too: if an executor ran an `async def` function, the result is a coroutine that
+            # was never awaited.
             if isinstance(item, Future) and item.done() and not item.cancelled() and item.exception() is None:
                 items.append(item.result())
     return found
@@ -155,7 +156,11 @@ class BaseRun:
 
     @contextmanager
     def worker_errors(self) -> Generator[None]:
-        """Add the details stored by `fail` to a `HandlerFailedError`, or raise the error stored by `interrupt`."""
+        """Wrap a run's main loop, so that it raises what the handler threads or tasks have stored.
+
+        A `HandlerFailedError` gets the details stored by `fail`. An error stored by `interrupt` is raised instead of
+        any `CursusError`.
+        """
         try:
             yield
         except CursusError as error:

@@ -20,7 +20,10 @@ class TaskRun(BaseRun):
     """One `run` or `run_batches` call of `AsyncConsumer`. Each job (a sequence of handler calls) gets its own task."""
 
     async def run(self, next_event: Callable[[], Awaitable[Job | int | None]]) -> None:
-        """Start and cancel tasks until the run ends. An event is a job to start or the id of one to cancel."""
+        """Start and cancel handler tasks until the run ends.
+
+        `next_event` returns a job to start, the id of a job to cancel, or None at the end.
+        """
         uncancelled: dict[int, asyncio.Task[None]] = {}
 
         def on_done(job: Job, task: "asyncio.Task[None]") -> None:

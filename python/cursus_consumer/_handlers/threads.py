@@ -35,8 +35,8 @@ class ThreadRun(BaseRun):
                         workers[-1].start()
                     queue.put(job)
         finally:
-            # Below, wait only for the handler calls that `abort` cancels. The engine has already waited for calls that
-            # were cancelled earlier.
+            # Note which workers are not cancelled yet, and wait only for those after `abort` has cancelled them. The
+            # engine has already waited for handler calls that were cancelled earlier.
             awaited = [worker for worker in workers if worker.is_alive() and not worker.is_cancelled()]
             self.runner.abort()
             for _ in workers:
