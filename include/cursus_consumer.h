@@ -330,8 +330,8 @@ typedef bool (*cursus_failure_callback_t)(const cursus_batch_t *records,
                                           void *user_data);
 
 /**
- * Like `cursus_record_handler_t`, for a batch of one partition. The batch succeeds or fails as a
- * whole.
+ * Like `cursus_record_handler_t`, for a batch of records from a single partition. The batch
+ * succeeds or fails as a whole.
  */
 typedef bool (*cursus_batch_handler_t)(const cursus_batch_t *batch,
                                        cursus_call_t *call,
@@ -1789,8 +1789,8 @@ bool cursus_error_broker_field(const cursus_error_t *error,
 const cursus_batch_t *cursus_error_records(const cursus_error_t *error);
 
 /**
- * For `CURSUS_ERR_HANDLER_FAILED` from `cursus_run_work`, return how often the handler was called
- * with the failed record or batch. Otherwise return 0.
+ * For `CURSUS_ERR_HANDLER_FAILED` from `cursus_run_work`, return how many times the handler was
+ * called with the failed record or batch. Otherwise return 0.
  */
 uint32_t cursus_error_attempts(const cursus_error_t *error);
 

@@ -427,10 +427,10 @@ class BaseConsumer(Generic[_K, _V]):
     def on_revoked(self, callback: _Callback) -> _Callback:
         """Register `callback(consumer, partitions)` for revoked partitions, also on close. Returns the callback.
 
-        It runs like the `on_assigned` callback, before the poll raises `RebalancingError` or `MaxPollIntervalError`,
-        and inside `close`. It can still commit the partitions if `subscribe` removed their topic, or in a cooperative
-        group (or with the embedded cluster's `subscription_groups`). Otherwise another member may already own them,
-        and a commit fails.
+        The callback runs like the `on_assigned` callback, before the poll raises `RebalancingError` or
+        `MaxPollIntervalError`, and inside `close`. It can still commit the partitions' offsets in a cooperative
+        group, in a subscription group (embedded cluster only), or if `subscribe` removed their topic. Otherwise
+        another member may already own the partitions, and a commit fails.
         """
 
     def on_lost(self, callback: _Callback) -> _Callback:
@@ -465,11 +465,14 @@ class BaseConsumer(Generic[_K, _V]):
     def _start_run(
         self, options: dict[str, object], batching: tuple[int | None, Timeout] | None, has_failure_callback: bool
     ) -> Runner:
-        """Start scheduling handler calls. `batching` is `(max_records, max_wait)`, or None for single records."""
+        """Start scheduling the handler calls of `run` or `run_batches`.
+
+        `batching` is `(max_records, max_wait)` for `run_batches`, and None for `run`.
+        """
 
     @property
     def _async_calls(self) -> AsyncCalls[_K, _V]:
-        """The native calls that `AsyncConsumer` awaits."""
+        """The non-blocking forms of the methods that wait, on which `AsyncConsumer` is built."""
 
 @final
 class Consumer(BaseConsumer[_K, _V]):
@@ -544,8 +547,8 @@ class Consumer(BaseConsumer[_K, _V]):
     def end_offsets(self, partitions: Partitions | None = None, timeout: Timeout = None) -> dict[TopicPartition, int]:
         """Fetch the end offset (the last offset plus one) of the given partitions, or of all assigned ones.
 
-        With `read_committed`, this is the last stable offset. If the log ends in a control record, the position never
-        reaches it. Partitions that do not exist are omitted.
+        With `read_committed`, this is the last stable offset. If the log ends in a transaction control record,
+        the consumer's position never reaches the end offset. Partitions that do not exist are omitted.
         """
 
     def seek_to_beginning(self, partitions: Partitions | None = None, timeout: Timeout = None) -> None:
@@ -681,7 +684,10 @@ class AsyncCalls(Generic[_K, _V]):
         """Return a poller for the rebalance callbacks that must run before `close`, if there are any."""
 
     def close(self, timeout: Timeout = 10.0) -> tuple[AsyncResult[None], Poller[None]]:
-        """Start closing. Return the result to await and a poller for the remaining rebalance callbacks."""
+        """Start closing the consumer, and return an `AsyncResult` and a `Poller`.
+
+        Await the result, then advance the poller to run the remaining rebalance callbacks.
+        """
 
     def poll(self, timeout: Timeout, max_records: int | None) -> Poller[Batch[_K, _V]]: ...
     def records(self) -> Poller[Record[_K, _V]]: ...
@@ -702,7 +708,10 @@ class AsyncResult(Generic[_T]):
 
 @final
 class Poller(Generic[_T]):
-    """Drives a poll, an iteration, handlers, or the callbacks of a close, without blocking."""
+    """Advances one operation without blocking the event loop.
+
+    The operation is a poll, an iteration, a handler run, or the rebalance callbacks that `close` runs.
+    """
 
     def next(self) -> _T | RebalanceEvent | AsyncResult[None] | EllipsisType | None:
         """Advance the operation.
@@ -712,7 +721,10 @@ class Poller(Generic[_T]):
         """
 
     def lease(self) -> Iterator[_T] | None:
-        """Return a fast iterator over any buffered records after the one that `next` has just returned."""
+        """Return a fast iterator over the buffered records after the one that `next` has just returned.
+
+        Returns None if the next record requires a call of `next`.
+        """
 
     def cancel(self) -> None:
         """Cancel the operation."""
@@ -732,9 +744,10 @@ class Runner:
 
 @final
 class Job:
-    """An iterator over the items to pass to a handler. Requesting the next item reports that the last call succeeded.
+    """An iterator over the records or batches that one thread or task passes to the handler.
 
-    When the iteration ends, `action` has the reason, and iterating again continues the job.
+    Requesting the next item reports that the last handler call succeeded. When the iteration ends, `action`
+    says what the caller must do. Unless that is `exit`, iterating again then continues the job.
     """
 
     def __iter__(self) -> Self: ...
@@ -762,10 +775,16 @@ class Job:
     def cancelled(self) -> bool: ...
     def wait_cancelled(self, timeout: Timeout) -> bool: ...
     def finish(self, succeeded: bool) -> None:
-        """Report whether the current handler or `on_failure` call succeeded, or complete the `fail` action."""
+        """Report whether the current handler or `on_failure` call succeeded.
+
+        If `action` is `fail`, calling this ends the run with `HandlerFailedError`.
+        """
 
     def release(self) -> None:
-        """Free the job's records. If the job has neither exited nor been cancelled, this ends the run with an error."""
+        """Free the job's records.
+
+        If the job is not cancelled and its `action` is not yet `exit`, this ends the run with an error.
+        """
 
 @final
 class RebalanceEvent:
@@ -776,7 +795,7 @@ class RebalanceEvent:
     @property
     def partitions(self) -> list[TopicPartition]: ...
     def requeue(self) -> None:
-        """Deliver the event again later, because the callback was cancelled."""
+        """Put the event back after its callback was cancelled, so that a later poll runs the callback again."""
 
     def done(self) -> None:
         """Mark the event as delivered. Call this even if the callback failed."""
@@ -998,10 +1017,16 @@ class Admin:
         """Return each topic's partition count."""
 
     def partitions(self, topic: str) -> tuple[list[tuple[str | None, int | None, int | None]], str | None]:
-        """Return each partition's leader, first offset and end offset, and the reason if offsets are missing."""
+        """Return `(rows, problem)`, with a row `(leader, first offset, end offset)` per partition.
+
+        Unknown values are None. `problem` says why offsets are missing, if any are.
+        """
 
     def groups(self) -> tuple[list[tuple[str, list[str], int | None]], set[str]]:
-        """Return each group's name, topics and member count, and the errors that may have left the list incomplete."""
+        """Return `(rows, problems)`, with a row `(name, topics, member count)` per group.
+
+        `problems` has the messages of the failed requests that may have left the rows incomplete.
+        """
 
     def group_topics(self, group: str) -> list[str] | None:
         """Return a group's topics, or None if it does not exist."""
@@ -1019,7 +1044,10 @@ class Admin:
         """Create a group with these committed offsets. Raise an error if the group already exists."""
 
     def check(self, topic: str | None) -> list[tuple[bool, str, str, str]]:
-        """Run the connection check, and return each step's success, name, target and description."""
+        """Test each step of connecting, and return a row `(succeeded, step, target, description)` for each.
+
+        `target` is the address, group or topic that the step checked.
+        """
 
 def _shutdown() -> None:
     """Prepare for interpreter shutdown: wait for other threads' calls into Python, and delay new ones."""
