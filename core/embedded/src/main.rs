@@ -1,4 +1,5 @@
-//! A Cursus cluster as a process: `cursus-embedded --brokers 3 --topic orders:6 --produce orders:100000:100`.
+//! A Cursus cluster as a process: `cursus-embedded --brokers 3 --topic orders:6 --produce orders:100000:100`
+//! starts three brokers with a topic of six partitions that holds 100,000 records of 100 bytes.
 #![forbid(unsafe_code)]
 // A command-line program has to print to standard output and standard error.
 #![allow(clippy::print_stdout, clippy::print_stderr)]

@@ -105,7 +105,7 @@ pub(super) fn delete(state: &mut State, arguments: &Arguments) -> TextResult {
         return Err(format!("delete_topic_failed topic={name} reason={}", quote(reason)).into());
     }
     check_raft_leader(state)?;
-    // The topic's groups keep their members and committed offsets.
+    // In Wire v1, the groups of a deleted topic keep their members and committed offsets.
     match state.topics.remove(name) {
         true => Ok(format!("OK topic={name} deleted=true")),
         false => Err(format!("topic_not_found topic={name}").into()),
