@@ -92,10 +92,10 @@ impl HandlerView<'_> {
         self.inner.stop_deadline
     }
 
-    /// A value that changes whenever a stop begins or the result of [`hold_partitions`](Self::hold_partitions) may
-    /// differ.
-    pub(crate) fn version(&self) -> (u64, bool, bool) {
-        (self.inner.buffer.version(), self.inner.events.has_callback(), self.inner.stop_deadline.is_some())
+    /// A value that changes whenever a stop begins or is shortened, or the result of
+    /// [`hold_partitions`](Self::hold_partitions) may differ.
+    pub(crate) fn version(&self) -> (u64, bool, Option<Instant>) {
+        (self.inner.buffer.version(), self.inner.events.has_callback(), self.inner.stop_deadline)
     }
 
     pub(crate) fn has_runnable_callback(&self) -> bool {

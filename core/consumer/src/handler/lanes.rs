@@ -32,6 +32,8 @@ pub(super) struct Item {
     pub(super) action: Action,
     pub(super) attempt: u32,
     pub(super) timed_out: bool,
+    /// This is the retry of a call that timed out. It may hang again, so a stop or revocation does not start it.
+    pub(super) follows_timeout: bool,
 }
 
 impl Item {
@@ -152,7 +154,7 @@ impl Lanes {
         if self.ordering == Ordering::None {
             self.schedule(id, now);
         }
-        Some(Item { lane: id, slices, action: Action::Handle, attempt: 1, timed_out: false })
+        Some(Item { lane: id, slices, action: Action::Handle, attempt: 1, timed_out: false, follows_timeout: false })
     }
 
     /// Up to `max` of the records that are queued after `item` in the same lane, without removing them.
@@ -181,9 +183,9 @@ impl Lanes {
         }
     }
 
-    /// The retry time and the first offset of each record or batch that waits for a retry, earliest time first.
-    pub(super) fn retries(&self) -> impl Iterator<Item = (Instant, u64)> {
-        self.retries.keys().copied()
+    /// The records and batches that wait for a retry, each with the time of that retry.
+    pub(super) fn retries(&self) -> impl Iterator<Item = (Instant, &Item)> {
+        self.retries.iter().map(|((due, _), item)| (*due, item))
     }
 
     /// Marks the retries whose backoff has ended, and the incomplete batches whose wait has ended, as ready to start.

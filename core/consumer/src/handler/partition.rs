@@ -66,8 +66,9 @@ impl PartitionQueue {
 
     pub(super) fn drain(&mut self, until: Instant) {
         let until = self.drain_until.map_or(until, |earlier| earlier.min(until));
-        let too_late = self.lanes.retries().filter(|(due, _)| *due >= until).map(|(_, offset)| offset);
-        (self.drain_until, self.limit) = (Some(until), too_late.fold(self.limit.min(self.started), u64::min));
+        let skipped = self.lanes.retries().filter(|(due, item)| !fits_drain(item, *due, until));
+        self.limit = skipped.map(|(_, item)| item.offset()).fold(self.limit.min(self.started), u64::min);
+        self.drain_until = Some(until);
     }
 
     pub(super) fn is_drained(&self) -> bool {
@@ -77,7 +78,7 @@ impl PartitionQueue {
     /// Whether a stop or revocation should wait for a retry, because later records have finished and cannot be
     /// committed without it.
     fn awaits_retry(&self) -> bool {
-        !self.is_paused && self.lanes.retries().any(|(_, offset)| offset < self.limit.min(self.finished))
+        !self.is_paused && self.lanes.retries().any(|(_, item)| item.offset() < self.limit.min(self.finished))
     }
 
     /// Logs the finished records that a stop or revocation leaves uncommitted, because they will be handled again.
@@ -124,19 +125,20 @@ impl PartitionQueue {
     /// Requeues a record or batch whose handler was never called. A revocation or stop waits for it only if a later
     /// record was started.
     pub(super) fn put_back_unstarted(&mut self, item: Item) {
-        if item.slices.last().is_some_and(|last| last.next_offset() == self.started) {
-            self.started = item.offset();
+        if item.attempt == 1 && item.slices.last().is_some_and(|last| last.next_offset() == self.started) {
+            self.started = item.offset().max(self.finished);
             self.drain_until.into_iter().for_each(|until| self.drain(until));
         }
         self.put_back(item, None);
     }
 
-    /// Requeues an unfinished record or batch, to be retried at `retry_at` if that is given. If a revocation or stop in
-    /// progress will not wait until then (`drain_until`), no call starts for later records, because they could not be
-    /// committed.
+    /// Requeues an unfinished record or batch, to be retried at `retry_at` if that is given. A stop or revocation in
+    /// progress skips a retry that no later record depends on or that does not fit its time. It then starts no later
+    /// records either, because they could not be committed.
     pub(super) fn put_back(&mut self, item: Item, retry_at: Option<Instant>) {
         self.running -= 1;
-        if retry_at.zip(self.drain_until).is_some_and(|(due, until)| due >= until) {
+        let is_last = self.running == 0 && self.finished <= item.offset();
+        if retry_at.zip(self.drain_until).is_some_and(|(due, until)| is_last || !fits_drain(&item, due, until)) {
             self.limit = self.limit.min(item.offset());
         }
         self.lanes.put_back(item, retry_at);
@@ -174,4 +176,9 @@ impl PartitionQueue {
         }
         (!self.is_throttled).then_some(throttle_at)
     }
+}
+
+/// Whether a stop or revocation that starts records until `until` may run the retry that is due at `due`.
+fn fits_drain(item: &Item, due: Instant, until: Instant) -> bool {
+    due < until && !item.follows_timeout
 }

@@ -96,7 +96,7 @@ pub(super) struct Scheduler {
     /// The current time, read once in `enter` and used for the whole operation.
     now: Instant,
     /// The delivery state's version when `reconcile` last updated the queues. `None` forces another update.
-    version: Option<(u64, bool, bool)>,
+    version: Option<(u64, bool, Option<Instant>)>,
     queues: BTreeMap<QueueId, PartitionQueue>,
     /// The partition queues that may have a record or batch ready to start, in round-robin order.
     runnable: VecDeque<QueueId>,
@@ -448,7 +448,7 @@ impl Scheduler {
             let longest = options.max_retry_backoff.unwrap_or(DEFAULT_MAX_BACKOFF.max(options.retry_backoff));
             let random = &*self.shared.environment.randomness;
             let delay = backoff::delay(options.retry_backoff, longest, item.attempt - 1, random);
-            item.attempt = item.attempt.saturating_add(1);
+            (item.attempt, item.follows_timeout) = (item.attempt.saturating_add(1), timed_out);
             return Some(self.now + delay);
         }
         item.action = if was_handler && self.policy.has_failure_callback { Action::Report } else { Action::Fail };

@@ -139,6 +139,65 @@ fn a_stop_waits_for_a_retry_only_if_it_is_due_soon_and_lets_finished_records_be_
 }
 
 #[test]
+fn a_stop_runs_the_retry_of_a_batch_that_surrounds_finished_ones() {
+    play(Options::default(), async |scene| {
+        fill(scene, 1, 99, 14);
+        let consumer = scene.consumer(&[]);
+        let (options, batching) =
+            (by_key().concurrency(2).max_retries(1).retry_backoff(2 * SECOND), Batching::new(99, SECOND));
+        let run = consumer.driver().run(&options, Some(batching.unwrap()), false).unwrap();
+        let mut jobs = [next_job(&consumer, &run).await, next_job(&consumer, &run).await];
+        // Offsets 0 and 98 have the same key, so the first batch has both.
+        assert_eq!(jobs.each_mut().map(Job::begin), [Action::Handle; 2]);
+        assert_eq!((jobs[1].finish(true), jobs[0].finish(false)), (Action::Exit, Action::Exit));
+        consumer.stop(None);
+        let mut retry = next_job(&consumer, &run).await;
+        assert_eq!((retry.begin(), retry.attempt(), retry.finish(true)), (Action::Handle, 2, Action::Exit));
+        sleep(SECOND).await;
+        assert_eq!(committed(scene), [99]);
+    });
+}
+
+#[test]
+fn a_stop_skips_the_retry_of_a_timed_out_call_and_one_that_a_shorter_stop_has_no_time_for() {
+    for timed_out in [true, false] {
+        play(Options::default(), async |scene| {
+            fill(scene, 1, 2, 2);
+            let consumer = scene.consumer(&[]);
+            let options = by_key().max_retries(1).retry_backoff(4 * SECOND).handler_timeout(SECOND);
+            let run = consumer.driver().run(&options, None, false).unwrap();
+            let mut jobs = [next_job(&consumer, &run).await, next_job(&consumer, &run).await];
+            assert_eq!((jobs.each_mut().map(Job::begin), jobs[1].finish(true)), ([Action::Handle; 2], Action::Exit));
+            if timed_out {
+                jobs[0].cancellation().cancelled().await;
+            }
+            jobs[0].finish(false);
+            consumer.stop(None);
+            if !timed_out {
+                sleep(SECOND / 10).await;
+                consumer.stop(Some(2 * SECOND));
+            }
+            sleep(SECOND / 2).await;
+            assert_eq!(consumer.state(), State::Closed, "{timed_out}");
+        });
+    }
+}
+
+#[test]
+fn a_stop_does_not_retry_a_record_that_no_other_depends_on() {
+    play(Options::default(), async |scene| {
+        fill(scene, 1, 2, 1);
+        let consumer = scene.consumer(&[]);
+        let options = RunOptions::default().max_retries(9).retry_backoff(Duration::ZERO);
+        let run = consumer.driver().run(&options, None, false).unwrap();
+        let mut job = next_job(&consumer, &run).await;
+        job.begin();
+        consumer.stop(None);
+        assert_eq!(job.finish(false), Action::Exit);
+    });
+}
+
+#[test]
 fn a_retry_waits_for_its_backoff_without_occupying_a_slot() {
     play(Options::default(), async |scene| {
         fill(scene, 1, 4, 2);
