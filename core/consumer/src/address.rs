@@ -71,7 +71,7 @@ impl FromStr for Address {
             return Err("the port is not a number");
         }
         match port.parse() {
-            Ok(0) | Err(_) => Err("the port is not from 1 to 65535"),
+            Ok(0) | Err(_) => Err("the port must be from 1 to 65535"),
             Ok(port) => Ok(Self::new(host, port)),
         }
     }

@@ -116,13 +116,15 @@ impl Shared {
             SingleTopic::Configured => format!("{protocol} is {}", self.settings.group_protocol()),
             SingleTopic::Started => {
                 format!(
-                    "the consumer started with that topic. If the brokers offer subscription groups, subscribe before starting, or set {protocol} to subscription"
+                    "the consumer was started with a single topic. If the brokers offer subscription groups, subscribe to all topics before starting, or set {protocol} to subscription"
                 )
             }
             SingleTopic::Brokers => {
-                format!("it is not a multi-topic group, which {protocol}=multi_topic registers on Wire v2 brokers")
+                format!(
+                    "the group is not registered as a multi-topic group (on Wire v2 brokers, {protocol}=multi_topic registers one)"
+                )
             }
-            SingleTopic::Group => "it was created as a single-topic group".to_owned(),
+            SingleTopic::Group => "the group was created as a single-topic group".to_owned(),
         };
         let alone = match (only, self.settings.topic()) {
             (Some(only), Some(_)) => format!(". To read {only} alone, leave out {}", self.settings.spelled("topic")),
@@ -144,7 +146,9 @@ impl Shared {
         let invalid = |message: String| Error::new(ErrorKind::InvalidState, message);
         if let Some(glob) = self.settings.topic_glob() {
             let name = self.settings.spelled("topic_glob");
-            return Err(invalid(format!("{name}={glob:?} determines the topics: unset it to subscribe")));
+            return Err(invalid(format!(
+                "{name}={glob:?} determines this consumer's topics, so it cannot change its subscription: unset {name} to call subscribe"
+            )));
         }
         match self.registered.get() {
             Some(registered) => self.check_registered(registered, topics).map_err(|error| invalid(error.to_string())),

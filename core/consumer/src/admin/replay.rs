@@ -64,7 +64,8 @@ impl Admin {
         let status = self.retry("confirm the join", joined).await?;
         let existing = self.retry("get the group's offsets", || committed(client)).await?;
         if status.members.len() > 1 || existing.iter().any(Option::is_some) {
-            let message = "another client has used the group, so nothing was committed";
+            let message =
+                "another client has used the group while it was being created, so its start offsets were not committed";
             return Err(Error::new(ErrorKind::InvalidState, message));
         }
         let request = BatchCommit {

@@ -166,7 +166,7 @@ impl Consumer {
     pub fn assign(&self, partitions: impl IntoIterator<Item = (TopicPartition, Option<u64>)>) -> Result<()> {
         if let Some(group) = self.0.shared.settings.group_id() {
             let message = format!(
-                "cannot assign partitions manually in group {group:?}: leave out {}",
+                "cannot assign partitions manually in group {group:?}: subscribe instead, or create the consumer without {}",
                 self.0.shared.settings.spelled("group_id")
             );
             return Err(Error::new(ErrorKind::InvalidState, message));
@@ -231,7 +231,9 @@ impl Consumer {
             // The member has joined and nothing is failing. In a subscription group, its assignment can still be
             // delayed by other members that have not released their partitions.
             None if !status.members.is_empty() && !self.0.shared.is_single_topic() => {
-                let message = format!("{waited}: other members may not release their partitions until they poll again");
+                let message = format!(
+                    "{waited}: the group may be waiting for other members, which release their partitions only when they poll again"
+                );
                 Error::new(ErrorKind::TimedOut, message)
             }
             None => Error::new(ErrorKind::TimedOut, format!("{waited} from {brokers}. Still trying")),

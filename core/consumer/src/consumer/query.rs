@@ -50,7 +50,7 @@ impl Consumer {
         let topics = self.subscription();
         if topics.len() > 1 {
             let message = format!(
-                "group metadata is per topic, and this consumer reads {}: get it from a batch instead",
+                "group metadata is per topic, and this consumer reads {}: get the group metadata from a polled batch instead",
                 topics.join(", ")
             );
             return Err(Error::new(ErrorKind::InvalidState, message));

@@ -97,7 +97,8 @@ fn check_assigned(inner: &mut Inner, partitions: &[TopicPartition], action: &str
         return Err(Error::rebalancing(message, missing, owned));
     }
     let owned = listed(inner.buffer.keys());
-    let message =
-        format!("{problem}: not assigned to this consumer now, which owns {owned}; start() waits for the assignment");
+    let message = format!(
+        "{problem}: not assigned to this consumer now, which owns {owned}. Use an assigned partition; to wait for the first assignment, call start()"
+    );
     Err(Error::new(ErrorKind::InvalidState, message))
 }

@@ -34,8 +34,12 @@ impl Offsets {
         if let Some(other) = offsets.keys().find(|partition| !inner.topics.was_ever_subscribed(&partition.topic)) {
             let topics: Vec<_> = inner.topics.subscribed().iter().map(Topic::to_string).collect();
             let message = match topics.join(", ").as_str() {
-                "" => format!("{other} can't be committed: this consumer has no subscription"),
-                topics => format!("{other} can't be committed: this consumer reads topic {topics}"),
+                "" => format!(
+                    "{other} can't be committed: this consumer currently reads no topic. Commit only assigned partitions"
+                ),
+                topics => format!(
+                    "{other} can't be committed: this consumer reads topic {topics}. Commit only assigned partitions"
+                ),
             };
             return Err(Error::new(ErrorKind::InvalidArgument, message));
         }
@@ -49,8 +53,10 @@ impl Offsets {
                 return Err(Error::rebalancing(message, stale, owned));
             };
             if *offset > state.position {
-                let message =
-                    format!("{partition} can't be committed at {offset}: it was read only up to {}", state.position);
+                let message = format!(
+                    "{partition} can't be committed at {offset}: it was read only up to {}. Commit that offset or a lower one",
+                    state.position
+                );
                 return Err(Error::new(ErrorKind::InvalidArgument, message));
             }
             // Cap the offset only while a delivered record is unacknowledged. Otherwise the application may also commit

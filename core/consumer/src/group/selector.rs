@@ -111,7 +111,7 @@ impl Selector {
                 _ if is_closing => Ok(None),
                 Ok(Some(Change::Unsupported(error))) => {
                     self.check_fallback(&error.to_string())?;
-                    tracing::info!(target: "cursus_consumer::group", %error, "not a subscription group; joining it as a classic group");
+                    tracing::info!(target: "cursus_consumer::group", %error, "cannot join the group with the subscription protocol; falling back to the classic protocol");
                     members.iter().for_each(|member| self.cx.delivery.assignment.clear(&member.topic));
                     self.protocol = Box::new(Classic(self.cx.clone()));
                     self.start_single_topic(SingleTopic::Group, &mut []).map(|()| Some(Change::Protocol))

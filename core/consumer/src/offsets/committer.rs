@@ -121,7 +121,7 @@ impl Committer {
             let Some(floor) = floor.filter(|floor| *offset < *floor) else { continue };
             if !is_all {
                 let message = format!(
-                    "{partition} is committed up to {floor}: cannot commit the lower offset {offset}. Nothing was changed"
+                    "{partition} is committed up to {floor}: cannot commit the lower offset {offset}, because brokers cannot rewind a group. Nothing was changed"
                 );
                 return Err(Error::new(ErrorKind::OffsetRegression, message));
             }
@@ -284,7 +284,9 @@ impl Committer {
         self.cx.health.status().overtaken_commits += u64::from(!has_seeked);
         self.cx.health.status().commit_failures += u64::from(has_seeked);
         for pending in self.queue.supersede(sent, partition, current, has_seeked) {
-            let message = format!("{partition} is committed up to {current}: cannot commit a lower offset. {error}");
+            let message = format!(
+                "{partition} is committed up to {current}: cannot commit a lower offset, because brokers cannot rewind a group. {error}"
+            );
             pending.end(Err(Error::from_broker(ErrorKind::OffsetRegression, message, error.clone())));
         }
         self.requeue(sent);

@@ -139,8 +139,12 @@ impl OffsetResolver {
             return Ok(Start { position: committed, committed: Some(committed) });
         }
         let (starts, _) = self.initial(&BTreeSet::from([partition])).await?;
-        let none =
-            || RequestError::Unsent(format!("no broker leads {}-{partition}, or it is recovering", self.logs.topic));
+        let none = || {
+            RequestError::Unsent(format!(
+                "no broker leads {}-{partition}, or the partition is recovering",
+                self.logs.topic
+            ))
+        };
         Ok(starts.into_values().next().ok_or_else(none)?)
     }
 

@@ -56,8 +56,9 @@ pub(super) async fn drive(
     let (in_flight, unsent) = match end {
         End::Unused => return,
         End::Backpressure => {
-            let error =
-                RequestError::Withdrawn(format!("{address}: the broker closed the connection during backpressure"));
+            let error = RequestError::Withdrawn(format!(
+                "{address}: the broker closed the connection after this consumer had paused reading from it (backpressure)"
+            ));
             (error.clone(), error)
         }
         End::Failed(reason) => {

@@ -148,7 +148,7 @@ impl Stream {
     fn failed(&self, error: &io::Error) -> RequestError {
         if self.connection.is_dropped_for_backpressure(error) {
             return RequestError::Withdrawn(format!(
-                "{}: the broker closed the stream during backpressure",
+                "{}: the broker closed the stream after this consumer had paused reading from it (backpressure)",
                 self.address
             ));
         }

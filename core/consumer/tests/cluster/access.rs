@@ -70,7 +70,7 @@ async fn a_group_is_read_and_committed_over_tls() {
 async fn invalid_certificate_is_fatal_and_reports_its_defect() {
     for (shown, clients, what) in [
         (Certificate::Expired, Clients::Anyone, "certificate expired "),
-        (Certificate::NotYetValid, Clients::Anyone, "certificate is valid only in "),
+        (Certificate::NotYetValid, Clients::Anyone, "certificate is not valid yet"),
         (Certificate::OtherHost, Clients::Anyone, "isn't for \"127.0.0.1\": it is for "),
         (Certificate::UnknownAuthority, Clients::Anyone, "isn't signed by an authority in tls_ca_file="),
         (Certificate::Valid, Clients::Known, "set tls_cert_file"),

@@ -118,7 +118,7 @@ async fn start_timeout_explains_that_other_members_hold_partitions() {
         while !second
             .start(Some(Duration::from_millis(10)))
             .await
-            .is_err_and(|error| error.to_string().contains("other members may not release"))
+            .is_err_and(|error| error.to_string().contains("may be waiting for other members"))
         {
             tokio::task::yield_now().await;
         }

@@ -236,7 +236,9 @@ impl GroupSession {
                 format!("is a multi-topic group, or reads another topic than {:?}: use another group", topic.as_str())
             }
             _ if error.requires_cooperative_protocol() => {
-                format!("has classic members: stop them all before you convert the group, or set {setting} to auto")
+                format!(
+                    "has members that use the classic protocol: stop them all so that this consumer can convert the group to the cooperative protocol (permanently), or set {setting} to auto to join as a classic member"
+                )
             }
             _ => match classify(RequestError::Broker(error.clone()), group, topic, &setting) {
                 Failure::Fatal(error) => return Err(error),

@@ -35,7 +35,7 @@ pub(super) async fn verify(cx: &Context, coordinator: &Coordinator) -> Result<Re
     };
     if cx.delivery.subscription.pattern().is_some() {
         return Err(mismatch(format!(
-            "has a fixed list of topics, so a pattern subscription cannot be used: subscribe to them by name, or set {glob_setting}"
+            "has a fixed list of topics, so a pattern subscription cannot be used: subscribe to its topics by name, or set {glob_setting}"
         )));
     }
     if status.is_none() && may_register {

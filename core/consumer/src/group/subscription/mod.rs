@@ -311,7 +311,9 @@ impl GroupProtocol for SubscriptionGroup {
 
     fn check_describable(&self) -> Result<()> {
         let group = self.identity.group.as_str();
-        let message = format!("group {group:?} is a subscription group, which brokers can't describe");
+        let message = format!(
+            "group {group:?} is a subscription group, which brokers can't describe: query this consumer's assignment or lag instead"
+        );
         Err(Error::new(ErrorKind::InvalidState, message))
     }
 

@@ -85,7 +85,7 @@ pub(super) async fn reject_multi_topic_group(
     };
     let Some(topics) = topics else { return Ok(Ok(())) };
     let message = format!(
-        "group {:?} is a multi-topic group{topics}, which the lookup before the join did not show: restart the consumer",
+        "group {:?} is a multi-topic group{topics}, but this consumer joined it as a single-topic group: restart the consumer, so that it detects the group's type again",
         group.as_str()
     );
     Ok(Err(Error::new(ErrorKind::Unsupported, message)))

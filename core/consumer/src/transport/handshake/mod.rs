@@ -98,7 +98,9 @@ impl Handshake {
             return Ok(());
         }
         let (name, lacking) = (self.settings.spelled("required_features"), lacking.join(", "));
-        let message = format!("the broker does not support {lacking}, which is listed in {name}");
+        let message = format!(
+            "the broker does not support {lacking}, which is listed in {name}: use brokers that support it, or remove it from that setting"
+        );
         Err(HandshakeError::Settings(Error::new(ErrorKind::Unsupported, message)))
     }
 

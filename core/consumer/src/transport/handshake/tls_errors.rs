@@ -82,7 +82,9 @@ fn certificate(error: &CertificateError, settings: &Settings) -> String {
         }
         CertificateError::NotValidYetContext { time, not_before } => {
             let wait = days(*time, *not_before);
-            format!("the broker's certificate is valid only in {wait}: is this machine's clock right?")
+            format!(
+                "the broker's certificate is not valid yet, and becomes valid in {wait}: check this machine's clock"
+            )
         }
         CertificateError::UnknownIssuer => match settings.tls_ca_file() {
             Some(file) => format!(
@@ -131,7 +133,7 @@ fn describe_alert(alert: AlertDescription, settings: &Settings) -> String {
     match alert {
         AlertDescription::CertificateRequired => format!("the broker requires a client certificate: set {cert}"),
         AlertDescription::ProtocolVersion => format!(
-            "the broker supports only TLS versions below {}={}",
+            "the broker supports only TLS versions below {}={}: enable a newer version on the broker",
             settings.spelled("tls_min_version"),
             settings.tls_min_version()
         ),
