@@ -77,7 +77,10 @@ impl Session {
         holds.open.get(&number).cloned().ok_or_else(|| {
             let existing: Vec<String> = holds.open.keys().map(u64::to_string).collect();
             let existing = if existing.is_empty() { "none".to_owned() } else { existing.join(", ") };
-            Failure::new("no_hold", format!("no hold {number} of this connection; there are: {existing}"))
+            Failure::new(
+                "no_hold",
+                format!("no hold {number} is open on this control connection; its open holds are: {existing}"),
+            )
         })
     }
 

@@ -216,7 +216,10 @@ async fn holds_are_numbered_and_released_on_disconnect() {
     assert_eq!(control.ok(json!({"do": "is_held", "hold": hold})).await, true);
     let mut stranger = served.connect().await;
     let (kind, output) = stranger.error(json!({"do": "release", "hold": hold})).await;
-    assert_eq!((kind.as_str(), output.as_str()), ("no_hold", "no hold 1 of this connection; there are: none"));
+    assert_eq!(
+        (kind.as_str(), output.as_str()),
+        ("no_hold", "no hold 1 is open on this control connection; its open holds are: none")
+    );
     control.ok(json!({"do": "release", "hold": hold})).await;
     assert!(client.receive_text().await.starts_with("OK"));
     assert_eq!(control.error(json!({"do": "release", "hold": hold})).await.0, "no_hold");
