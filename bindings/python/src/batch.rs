@@ -93,7 +93,9 @@ impl Batch {
     #[pyo3(signature = (records, /))]
     fn from_records(py: Python<'_>, records: &Bound<'_, PyAny>) -> PyResult<Self> {
         if is_consumer(records) {
-            return Err(PyTypeError::new_err("cannot build a batch from a consumer: call poll()"));
+            return Err(PyTypeError::new_err(
+                "cannot build a batch from a consumer: pass an iterable of records, or call the consumer's poll() to get a batch",
+            ));
         }
         let all = call_python(|| records.try_iter()?.collect::<PyResult<Vec<_>>>())?;
         let record = |entry: Bound<'_, PyAny>| {
@@ -106,7 +108,7 @@ impl Batch {
         let mut deserializers = all.iter().map(|record| Record::deserializers(record.bind(py)));
         let first = deserializers.next().unwrap_or(DeserializersRef::NONE);
         if !deserializers.all(|other| other.is_same(&first)) {
-            let message = "cannot build a batch from records with different deserializers";
+            let message = "cannot build a batch from records with different deserializers: build a separate batch for each set of deserializers";
             return Err(invalid_argument(py, message));
         }
         Ok(Self { batch: batch.or_raise(py)?, client: None, deserializers: first })
@@ -188,7 +190,7 @@ impl Batch {
             for (record, to) in self.batch.iter().zip(to.chunks_exact_mut(8)) {
                 let offset = i64::try_from(record.offset());
                 let offset =
-                    offset.map_err(|_| PyOverflowError::new_err("an offset is 2**63 or more: use Record.offset"))?;
+                    offset.map_err(|_| PyOverflowError::new_err("an offset of 2**63 or more does not fit a signed 64-bit column: read each Record.offset instead"))?;
                 to.copy_from_slice(&offset.to_ne_bytes());
             }
             Ok(())

@@ -165,7 +165,7 @@ impl PendingCommit {
         match wait(py, pending.done(), timeout.0.deadline())? {
             Some(outcome) => outcome.and_then(|outcome| outcome.retrieve()).or_raise(py),
             None => {
-                let message = "the commit is still in progress: call result() again";
+                let message = "the wait timed out, and the commit is still in progress: call result() again";
                 Err(Error::new(ErrorKind::TimedOut, message)).or_raise(py)
             }
         }

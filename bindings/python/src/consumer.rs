@@ -338,7 +338,10 @@ impl BaseConsumer {
         let consumer = self.client().open().or_raise(py)?;
         enter(py, || {
             if self.entered.swap(true, Ordering::Relaxed) {
-                return Err(Error::new(ErrorKind::InvalidState, "the consumer is already in a `with` block"));
+                return Err(Error::new(
+                    ErrorKind::InvalidState,
+                    "the consumer is already in a `with` block: use only one, because leaving it closes the consumer",
+                ));
             }
             // Start only if there is both a group and a subscription. Otherwise the application may still call
             // `subscribe` or `assign` inside the block.
