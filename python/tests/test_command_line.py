@@ -85,7 +85,7 @@ def test_group_prints_each_record_once_and_reports_lag(cluster: EmbeddedCluster,
     [
         (["--from=x"], 2, "--from x is invalid"),
         (["--lag"], 2, "--lag requires --group"),
-        (["--group=g", "--from=7"], 2, "with --group, --from must be beginning or end"),
+        (["--group=g", "--from=7"], 2, "with --group, --from must be earliest or latest"),
         (["--set=commit_mode=ack"], 2, "commit_mode can only be manual"),
         (["-p", "2-1"], 2, "use numbers and ascending ranges"),
         (

@@ -122,7 +122,7 @@ def build_parser() -> ArgumentParser:
         "--format",
         choices=["text", "json", "hex"],
         default="text",
-        help="text prints only values; json and hex (for binary data) add the position and key (default: text)",
+        help="text prints only values; json and hex (for binary data) add partition, offset and key (default: text)",
     )
     add("-J", dest="format", action="store_const", const="json", help="the same as --format json")
     add("--interval", type=seconds, metavar="SECONDS", help="the time between tables of --lag --watch (default: 2)")
@@ -134,7 +134,11 @@ def build_parser() -> ArgumentParser:
     action("--list-groups", action="store_true", help="list the groups, or those that read TOPIC")
     action("--lag", action="store_true", help="print the lag of --group per partition, without joining the group")
     action("--check", action="store_true", help="test each step of connecting to the brokers, without joining a group")
-    action("--replay", metavar="NEW_GROUP", help="create NEW_GROUP, starting at --from or at --group's offsets")
+    action(
+        "--replay",
+        metavar="NEW_GROUP",
+        help="create the consumer group NEW_GROUP, with its offsets set to --from or copied from --group",
+    )
 
     # For backward compatibility, accept these abbreviations of --count and --lag. argparse would reject them as
     # ambiguous, because they also match --check and --list-topics.
@@ -224,7 +228,7 @@ def read_start(args: Arguments) -> None:
     pairs = re.findall(r"(\d+):(\d+)", args.start)
     args.offsets = {int(partition): int(offset) for partition, offset in pairs}
     if len(args.offsets) < len(pairs):
-        raise ValueError(f"--from {args.start} names a partition twice")
+        raise ValueError(f"--from {args.start} names a partition twice: give one offset for each")
     if args.offsets and args.partitions:
         raise ValueError(f"--from {args.start} already selects partitions: leave out --partition")
     args.partitions = args.partitions or [range(partition, partition + 1) for partition in args.offsets]
@@ -237,7 +241,10 @@ def check_combination(args: Arguments) -> None:
     consumes = not (inspects or replays or args.lag)
     joins = consumes and args.group
     rules: list[tuple[object, str]] = [
-        ((consumes or replays) and not args.topic, "a topic is required: --list-topics shows them"),
+        (
+            (consumes or replays) and not args.topic,
+            "a topic is required: pass it as an argument; --list-topics shows the existing ones",
+        ),
         (args.lag and not args.group, "--lag requires --group"),
         (
             args.lag and args.start not in ("", "earliest", "latest"),
@@ -246,8 +253,9 @@ def check_combination(args: Arguments) -> None:
         (args.count is not None and args.count < 1, "--count must be 1 or more"),
         (
             joins and args.start not in ("", "earliest", "latest"),
-            "with --group, --from must be beginning or end: it applies only to partitions without a committed offset. "
-            "To start at another offset, create a new group with --replay",
+            "with --group, --from must be earliest or latest: it applies only to partitions without a committed "
+            "offset. To start at another offset, create a group there with --replay NEW_GROUP --from POSITION, "
+            "then read with --group NEW_GROUP",
         ),
         (joins and args.partitions, "a group assigns its own partitions: leave out --partition or --group"),
         (args.replay == "", "--replay requires a name for the new group"),

@@ -51,10 +51,10 @@ def group_topics(admin: Admin, topic: str) -> list[str]:
     group = admin.configured_group()
     topics = admin.group_topics(group)
     if topics is None:
-        hint = "" if topic else ". With group_template, also name the topic"
+        hint = "" if topic else ". If group_template is set, also pass TOPIC, which is part of the group's name"
         raise CommandError(f"there is no group {group}: --list-groups shows the existing ones{hint}")
     if topic and topics and topic not in topics:
-        raise CommandError(f"group {group} reads {', '.join(topics)}, not {topic}")
+        raise CommandError(f"group {group} reads {', '.join(topics)}, not {topic}: check the topic and --group")
     if not topic and not topics:
-        raise CommandError(f"group {group} exists, but the broker lists no topics for it: name a topic")
+        raise CommandError(f"group {group} exists, but the broker lists no topics for it: pass TOPIC as an argument")
     return [topic] if topic else sorted(topics)

@@ -10,7 +10,9 @@ def run(args: Arguments, name: str) -> None:
     """Create the group, unless this is a dry run, and print its offsets."""
     protocol = settings(args, name).get("group_protocol")
     if protocol in ("multi_topic", "subscription"):
-        raise CommandError(f"--replay creates a classic group, which group_protocol={protocol} cannot join: unset it")
+        raise CommandError(
+            f"--replay creates a classic group, which group_protocol={protocol} cannot join: unset group_protocol"
+        )
     admin = open_admin(args, name)
     group = admin.configured_group()
     with open_consumer(settings(args, "")) as consumer:

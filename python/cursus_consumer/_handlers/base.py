@@ -29,14 +29,17 @@ call_scopes: "WeakKeyDictionary[BaseConsumer[Any, Any], CallScope]" = WeakKeyDic
 # allowed: `lambda record: cursor.execute(…)` returns one after doing its work.
 _LAZY_ITERATORS = (map, filter, zip, enumerate, *(it for it in vars(itertools).values() if hasattr(it, "__next__")))
 _LAZY: dict[type, str] = {
-    GeneratorType: "remove the yield, or use a for loop",
-    AsyncGeneratorType: "remove the yield, or use a for loop",
-    **dict.fromkeys(_LAZY_ITERATORS, "use a for loop"),
+    GeneratorType: "inside the handler or on_failure, use a for loop instead of yield or a generator expression",
+    AsyncGeneratorType: "inside the handler or on_failure, use a loop instead of yield or a generator expression",
+    **dict.fromkeys(
+        _LAZY_ITERATORS,
+        "inside the handler or on_failure, use a for loop instead of map, filter or another lazy iterator",
+    ),
 }
 _DEFERRED: dict[type, str] = {
     **_LAZY,
-    Future: "wait for the future's result in the function",
-    Awaitable: "use AsyncConsumer",
+    Future: "make the handler or on_failure wait for the future: call its result() before returning",
+    Awaitable: "await it inside an async def handler or on_failure, and use AsyncConsumer to run that function",
 }
 _DEFERRED_TYPES = tuple(_DEFERRED)
 _DEFERRED_ITEMS = (*_LAZY, CoroutineType)
@@ -78,11 +81,15 @@ def _check_work(work: list[Any]) -> None:
             if isinstance(item, CoroutineType):
                 item.close()
         name = type(unfinished[0]).__name__
-        raise DeferredWork(f"the handler or on_failure returned an unfinished {name}: complete it in the function")
+        raise DeferredWork(
+            f"the handler or on_failure returned an unfinished {name}: wait for it, or loop over it, before returning"
+        )
     for future in work:
         # `result()` would raise CancelledError, which would look like a cancellation of the handler call itself.
         if future.cancelled():
-            raise RuntimeError("the handler or on_failure returned a cancelled future: let its work finish")
+            raise RuntimeError(
+                "the handler or on_failure returned a cancelled future, so its work may not be done: do not cancel it"
+            )
         future.result()
 
 
