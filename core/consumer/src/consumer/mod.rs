@@ -267,8 +267,8 @@ impl Consumer {
         }
         let topics = self.subscription();
         let which = if topics.len() == 1 { "the topic" } else { "the topics" };
-        let message =
-            format!("{} does not belong to {which} that this consumer reads, {}", listed(others), topics.join(", "));
+        let topics = if topics.is_empty() { "currently none".to_owned() } else { topics.join(", ") };
+        let message = format!("{} does not belong to {which} that this consumer reads, {topics}", listed(others));
         Err(Error::new(ErrorKind::InvalidArgument, message))
     }
 
