@@ -57,7 +57,7 @@ macro_rules! errors {
 }
 
 errors! {
-    /// A setting's name or value is invalid. The message lists the accepted ones.
+    /// A setting is unknown, invalid, missing or in conflict with another, or names a file that cannot be used.
     1 InvalidSetting "ERR_INVALID_SETTING" "InvalidSettingError" retryable=false fatal=false;
     /// An argument is invalid, such as a negative timeout, another consumer's batch or an offset past the
     /// position.
@@ -76,14 +76,15 @@ errors! {
     7 CommitOutcomeUnknown "ERR_COMMIT_OUTCOME_UNKNOWN" "CommitOutcomeUnknownError" retryable=true fatal=false;
     /// An offset is below the committed offset. The commit was rejected.
     8 OffsetRegression "ERR_OFFSET_REGRESSION" "OffsetRegressionError" retryable=false fatal=false;
-    /// No broker could be reached.
+    /// The brokers, or one that the call needs (such as the coordinator), could not be reached.
     9 Unreachable "ERR_UNREACHABLE" "UnreachableError" retryable=true fatal=false;
     /// Every reachable broker reports that the topic does not exist.
     10 UnknownTopic "ERR_UNKNOWN_TOPIC" "UnknownTopicError" retryable=false fatal=true;
-    /// The group reads other topics or uses another group protocol than this consumer, or `require_existing_group` is
-    /// set and the group does not exist.
+    /// The group does not fit the subscription or the settings. For example, it reads other topics, uses another
+    /// group protocol, or does not exist although `require_existing_group` is set.
     11 GroupTopicMismatch "ERR_GROUP_TOPIC_MISMATCH" "GroupTopicMismatchError" retryable=false fatal=true;
-    /// The broker requires credentials, or rejected the configured ones.
+    /// The broker requires credentials or rejected the configured ones, or the client refused to send its token to
+    /// a remote broker without TLS.
     12 Authentication "ERR_AUTHENTICATION" "AuthenticationError" retryable=false fatal=true;
     /// The principal lacks permission for the operation.
     13 Authorization "ERR_AUTHORIZATION" "AuthorizationError" retryable=false fatal=true;
@@ -95,19 +96,21 @@ errors! {
     16 Protocol "ERR_PROTOCOL" "ProtocolError" retryable=true fatal=false;
     /// The object was created before a fork and belongs to the parent process.
     17 Forked "ERR_FORKED" "ForkedError" retryable=false fatal=false;
-    /// A bug in this library. Please report it.
+    /// A bug in this library (please report it), or the consumer's runtime was shut down before the consumer was
+    /// closed.
     18 Internal "ERR_INTERNAL" "InternalError" retryable=false fatal=false;
     /// The application did not poll within `max_poll_interval_ms`, so the consumer left its group. Raised once;
     /// poll again to rejoin.
     19 MaxPollInterval "ERR_MAX_POLL_INTERVAL" "MaxPollIntervalError" retryable=true fatal=false;
-    /// With `auto_offset_reset=error`: a partition has no committed offset, or retention has deleted its next
-    /// record.
+    /// With `auto_offset_reset=error`: a partition has no committed offset, or its position is not in the log.
+    /// Retention may have deleted the next record, the position may be past the end, or the topic may have been
+    /// truncated or recreated.
     20 OffsetGap "ERR_OFFSET_GAP" "OffsetGapError" retryable=false fatal=true;
-    /// The TLS handshake failed: a client or broker certificate is expired, untrusted or issued for another name.
-    /// The message gives the cause.
+    /// The TLS handshake failed, for example because a certificate is expired, untrusted or issued for another
+    /// name, or the two sides share no TLS version. The message gives the cause.
     21 Tls "ERR_TLS" "TlsError" retryable=false fatal=true;
-    /// The brokers lack a feature that the settings require, or use a record version, group protocol or limit that
-    /// this client does not support.
+    /// The brokers lack a feature or compression that the settings require, reject the fetch limits, or send a
+    /// record version that this client cannot read. Also used if the group needs another group protocol.
     22 Unsupported "ERR_UNSUPPORTED" "UnsupportedError" retryable=false fatal=true;
     /// A handler failed on its last attempt, or the failure callback failed. The record was not committed, and the consumer
     /// is still open.

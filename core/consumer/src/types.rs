@@ -147,8 +147,8 @@ pub struct PartitionDescription {
     pub member: Option<String>,
     /// The committed offset, if any. Wire v1 reports a committed offset of 0 as `None`.
     pub committed: Option<u64>,
-    /// The distance between the committed offset and the end of the log. It is also positive if the committed offset is
-    /// past the end, as after a topic was recreated, so that lag alerts fire. `None` if the leader does not know the
-    /// partition.
+    /// The distance between the committed offset (0 if there is none) and the end of the log, without offsets that
+    /// retention has deleted. It is also positive if the committed offset is past the end, as after a topic was
+    /// recreated, so that lag alerts fire. `None` if the leader does not know the partition.
     pub lag: Option<u64>,
 }

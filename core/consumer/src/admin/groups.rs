@@ -14,7 +14,8 @@ use crate::{GroupDescription, address::Address, error::Result, offsets::QueryCli
 /// The delay between lookups of a group that appears to be missing.
 const CONFIRMATION_INTERVAL: Duration = Duration::from_millis(100);
 
-/// A group's topics and size. Both are empty if the coordinator does not describe the group.
+/// A group's topics and size. They are empty and `None` if the coordinator does not describe the group, as for a
+/// subscription group or after a failed lookup.
 #[derive(Debug, Clone, Default)]
 pub struct GroupSummary {
     /// The topics that the group reads.

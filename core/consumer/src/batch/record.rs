@@ -80,8 +80,8 @@ impl Record {
     ///
     /// # Errors
     ///
-    /// [`ErrorKind::InvalidArgument`](crate::ErrorKind::InvalidArgument) for a key over 65,535 bytes, a value over 16
-    /// MiB, a partition of 2^31 or more, or the offset 2^64 - 1.
+    /// [`ErrorKind::InvalidArgument`](crate::ErrorKind::InvalidArgument) for a key over 65,535 bytes, a record that
+    /// encodes to more than 16 MiB, a partition of 2^31 or more, or the offset 2^64 - 1.
     pub fn new(partition: TopicPartition, offset: u64, key: &[u8], value: &[u8]) -> Result<Self> {
         Self::of(Origin::BY_HAND, partition, offset, key, value)
     }

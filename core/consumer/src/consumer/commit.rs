@@ -16,8 +16,8 @@ use crate::types::{State, TopicPartition};
 #[derive(Debug, Clone, Copy, Default)]
 #[non_exhaustive]
 pub enum Commit<'a> {
-    /// All records that poll has returned. If acknowledgements are used, only those before the first unacknowledged
-    /// one.
+    /// All records that poll has returned. With acknowledgements or handlers, only those before each partition's first
+    /// unfinished record.
     #[default]
     All,
     /// All records of a batch.

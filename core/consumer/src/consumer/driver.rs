@@ -201,8 +201,9 @@ impl Driver {
     }
 
     /// Prepares a close in a cooperative group with rebalance callbacks: ends delivery and queues the revocation event
-    /// while commits still succeed. Returns false, and does nothing, in other groups. The consumer closes within
-    /// `timeout` even if the event is never handled.
+    /// while commits still succeed. The consumer then closes within `timeout` even if the event is never handled.
+    /// Returns false, and does nothing, in other groups, without callbacks, or if the consumer is closing or has
+    /// failed.
     pub fn revoke_before_close(&self, timeout: Option<Duration>) -> bool {
         let applies = self.0.0.shared.delivery.stop.has_cooperative_callback();
         if applies {

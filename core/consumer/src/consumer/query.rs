@@ -118,7 +118,8 @@ impl Consumer {
     /// Lists the partitions of any topic. It does not join the group.
     ///
     /// # Errors
-    /// [`ErrorKind::Broker`] if the topic does not exist; [`ErrorKind::TimedOut`]; [`ErrorKind::Closed`].
+    /// [`ErrorKind::Broker`] if the topic does not exist or the brokers reject the request permanently;
+    /// [`ErrorKind::TimedOut`]; [`ErrorKind::Closed`]; the consumer's fatal error.
     pub async fn partitions_for(&self, topic: &Topic, timeout: Option<Duration>) -> Result<Vec<TopicPartition>> {
         let query = |responder| Query::Partitions(topic.clone(), responder);
         self.query(query, timeout, &format!("no broker listed the partitions of {topic}")).await
@@ -145,7 +146,8 @@ impl Consumer {
     ///
     /// # Errors
     ///
-    /// [`ErrorKind::TimedOut`]; [`ErrorKind::Closed`].
+    /// [`ErrorKind::Broker`] if a broker rejects a request permanently; [`ErrorKind::TimedOut`]; [`ErrorKind::Closed`];
+    /// the consumer's fatal error.
     pub async fn lag(&self, timeout: Option<Duration>) -> Result<BTreeMap<TopicPartition, u64>> {
         let owned = self.0.shared.delivery.assignment.active();
         let position = |owned: PartitionSnapshot| Position { offset: owned.position, more: owned.buffered > 0 };
@@ -158,7 +160,9 @@ impl Consumer {
     ///
     /// # Errors
     ///
-    /// [`ErrorKind::InvalidState`] without a group; [`ErrorKind::TimedOut`]; [`ErrorKind::Closed`].
+    /// [`ErrorKind::InvalidState`] unless the consumer has exactly one classic or cooperative group;
+    /// [`ErrorKind::Broker`] if a broker rejects a request permanently; [`ErrorKind::TimedOut`]; [`ErrorKind::Closed`];
+    /// the consumer's fatal error.
     pub async fn describe_group(&self, timeout: Option<Duration>) -> Result<GroupDescription> {
         self.check_group("a group description")?;
         let query = |responder| Query::Group(responder);

@@ -36,7 +36,8 @@ const FINAL_COMMIT_TIMEOUT: Duration = Duration::from_secs(2);
 
 pub(crate) enum Response {
     Request(u64, Result<Input, JoinError>),
-    /// The lookup before a join has found a multi-topic group.
+    /// The lookup before a join has found a multi-topic group. The number is the join request's ticket, which
+    /// identifies outdated responses.
     MultiTopic(u64),
     Heartbeat((Member, u64), Result<(), RequestError>),
     Starts(u64, Result<(Starts, BTreeSet<u32>), ResetError>),

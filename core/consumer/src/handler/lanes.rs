@@ -10,12 +10,12 @@ use tokio::time::{Duration, Instant};
 use super::{Ordering, Policy};
 use crate::batch::{Batching, Slice};
 
-/// The next step of a [`Job`](super::Job).
+/// What the code that executes a [`Job`](super::Job) must do next.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Action {
-    /// Call the handler with the job's record or batch.
+    /// The caller must call the handler with the job's record or batch.
     Handle,
-    /// The last attempt failed. Call the failure callback.
+    /// The last attempt failed, so the caller must call the failure callback.
     Report,
     /// The record or batch has failed permanently, which ends the run. The caller must keep the records and the cause
     /// of the failure, to report them in the run's error.

@@ -46,14 +46,15 @@ impl RunState {
     }
 }
 
-/// An instruction from the scheduler.
+/// An instruction from the scheduler to the caller of `Run::try_next`.
 #[derive(Debug)]
 pub enum RunEvent {
-    /// Execute this job on a thread or task.
+    /// The caller must execute this job on a thread or task.
     Start(Job),
-    /// Interrupt the job with this id, if it still runs: its call timed out, its partition was lost, or the consumer is closing.
+    /// The caller must interrupt the job with this id, if it still runs: its call timed out, its partition was taken
+    /// away, or the consumer is closing or has failed.
     Cancel(u64),
-    /// The consumer is closed.
+    /// The run has ended normally, and the consumer is closed.
     End,
 }
 
@@ -83,8 +84,8 @@ impl Run {
     ///
     /// # Errors
     ///
-    /// Once the last job has ended: [`ErrorKind::HandlerFailed`] after [`Action::Fail`], [`ErrorKind::InvalidState`] if a job
-    /// was dropped or the run aborted, or the consumer's fatal error.
+    /// Once the last job has ended: [`ErrorKind::HandlerFailed`] after [`Action::Fail`]; [`ErrorKind::InvalidState`] if
+    /// a job was dropped, the run was aborted or too many cancelled calls never returned; the consumer's fatal error.
     pub fn try_next(&self) -> Result<Option<RunEvent>> {
         let event = self.0.with(Scheduler::next_event).map(|event| match event {
             Event::Start(id, cancellation, work) => {

@@ -125,7 +125,7 @@ pub(super) struct CommitQueue {
     /// The key in `sent` of the request that must finish before the next one is sent.
     blocking: Option<u64>,
     deadlines: BTreeSet<(Instant, CommitId)>,
-    /// An index of the pending offsets by partition.
+    /// Per partition, the assignment epoch, offset and id of each commit that is waiting or in flight.
     index: BTreeMap<TopicPartition, BTreeSet<(AssignmentEpoch, u64, CommitId)>>,
     /// Per partition, the highest offset of the requests whose outcome is unknown. A later commit of the same offsets
     /// must not be reported as having had no effect either.

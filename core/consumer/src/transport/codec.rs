@@ -8,7 +8,7 @@ use cursus_wire::{BrokerError, Reply, ReplyError};
 
 use super::buffer_pool::BufferPool;
 
-/// The code of the error that a codec returns for a command that its protocol version lacks.
+/// The code of the error that the Wire v2 codec returns for a command that the version lacks, or that fails to encode.
 pub(crate) const UNSUPPORTED_COMMAND: &str = "UNSUPPORTED_PROTOCOL_VERSION";
 
 /// The payload of a successful response, or the broker's error.

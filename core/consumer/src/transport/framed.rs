@@ -167,7 +167,8 @@ impl FramedSocket {
         })
     }
 
-    /// When a request that was written at `written` times out. `None` while reading is paused.
+    /// When a request that was written at `written` times out: `timeout` after the write or the connection's last
+    /// activity, whichever is later. `None` while reading is paused.
     pub(super) fn deadline(&self, written: Instant, timeout: Duration) -> Option<Instant> {
         self.paused_since.is_none().then(|| self.last_activity.max(written) + timeout)
     }

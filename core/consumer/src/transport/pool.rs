@@ -368,8 +368,9 @@ impl ConnectionPool {
                         self.state().brokers.on_response(&address);
                         return Ok((reply, address));
                     }
-                    // The wire version lacks this command. Trying other brokers is pointless, because all brokers of a
-                    // cluster speak the same version.
+                    // The request cannot be encoded in this wire version, for example because the version lacks the
+                    // command. Trying other brokers is pointless, because all brokers of a cluster speak the same
+                    // version.
                     Err(RequestError::Broker(error)) if error.code == UNSUPPORTED_COMMAND => {
                         return Err(RequestError::Broker(error));
                     }

@@ -145,7 +145,7 @@ impl Monitor {
 pub(super) struct Inner {
     pub(super) state: State,
     pub(super) fatal: Option<Error>,
-    /// Set by a graceful stop, which ends delivery.
+    /// The deadline of the graceful stop, if one has begun. No records are delivered once it is set.
     pub(super) stop_deadline: Option<Instant>,
     /// The active leases: records that one iterator, or the handlers, may take without this lock.
     pub(super) leases: Vec<Grant>,

@@ -61,11 +61,12 @@ pub(crate) enum Event {
     Left,
 }
 
+/// An instruction from the state machine, which its caller must carry out.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum Action {
-    /// Check that the topic exists.
+    /// The caller must check that the topic exists, and report the result as an event.
     Locate,
-    /// JOIN_GROUP, as a new member or to resume a membership.
+    /// Send JOIN_GROUP: as a new member, or with the member id and generation in `resume` to resume that membership.
     Join {
         resume: Option<(Member, u64)>,
     },
