@@ -72,7 +72,7 @@ pub struct BrokerError {
     pub retryable: Option<bool>,
     /// The `key=value` fields other than `class` and `retryable`, in order.
     pub fields: Vec<(String, String)>,
-    /// Words without a key, in order (`NOT_LEADER LEADER_IS host:port` has two).
+    /// Words without a key, in order (in `NOT_LEADER LEADER_IS host:port`, the two after the code).
     pub words: Vec<String>,
 }
 
@@ -88,7 +88,8 @@ pub enum Meaning {
         /// The generation the group is at.
         current: u64,
     },
-    /// The group doesn't know this member.
+    /// The member must rejoin: the group doesn't know it, its member epoch or the group's registration epoch is
+    /// outdated, or a generation mismatch does not name the current generation.
     MemberNotFound,
     /// The broker doesn't know this group.
     GroupNotFound,
@@ -99,7 +100,8 @@ pub enum Meaning {
         /// The topic that the group is bound to.
         expected: String,
     },
-    /// The partition isn't assigned to this member.
+    /// The partition isn't assigned to this member, or the request's member epoch or cooperative fencing token is
+    /// stale.
     NotOwner,
     /// The offset is below the committed offset.
     OffsetRegression,
@@ -110,9 +112,9 @@ pub enum Meaning {
         /// The end offset of the log.
         latest: u64,
     },
-    /// The reply would have been over the frame limit: ask for fewer records.
+    /// The reply would have been over the frame limit. The client should ask for fewer records.
     ReplyTooLarge,
-    /// The broker has reached its stream limit. Use fetch requests instead.
+    /// The broker has reached its limit on open streams. The client should fetch with CONSUME instead.
     NoStreamLeft,
     /// A producer with the same transactional id has started a newer epoch.
     ProducerFenced,
@@ -126,12 +128,13 @@ pub enum Meaning {
     OtherProtocol,
     /// A temporary failure; a retry may succeed.
     Transient,
-    /// The request is invalid, or the code is unknown and not flagged as retryable.
+    /// Any error that no other variant covers, such as an invalid request, a transaction commit that a retry cannot
+    /// fix, or an unknown code that is not flagged as retryable.
     Permanent,
 }
 
-/// Codes that are retryable regardless of `retryable=`: a leader or coordinator is changing, a broker is starting, or a
-/// forwarded request got no response.
+/// Codes that are retryable regardless of `retryable=`. Typically a leader or coordinator is changing, a broker is
+/// starting, replication failed, or a forwarded request got no response.
 const TRANSIENT: [&str; 27] = [
     "consumer_metadata_recovering",
     "insufficient_in_sync_replicas",
@@ -225,7 +228,7 @@ pub(crate) fn redact_tokens(mut text: &str) -> String {
 }
 
 impl BrokerError {
-    /// The prefix of every error on the wire.
+    /// The prefix of an error in text form, as Wire v1 sends it.
     pub const PREFIX: &'static str = "ERROR:";
 
     /// Creates an error with only a code.
@@ -240,7 +243,8 @@ impl BrokerError {
         self
     }
 
-    /// Parses an `ERROR:` reply. Returns `None` if the text lacks that prefix.
+    /// Parses an `ERROR:` reply. Returns `None` if the text lacks that prefix, and `Some(Err(_))` if the rest is
+    /// malformed.
     pub fn parse(text: &str) -> Option<Result<Self, FieldError>> {
         let rest = text.strip_prefix(Self::PREFIX)?.trim_start();
         Some(Self::parse_from(text, text.len() - rest.len()))
@@ -288,8 +292,8 @@ impl BrokerError {
         Some((u32::try_from(number("partition=")?).ok()?, number("current=")?))
     }
 
-    /// Whether the request may take effect despite the error, because the leader was lost or timed out during
-    /// replication.
+    /// Whether the request may take effect despite the error, because it timed out, or its log write or replication
+    /// failed without a known outcome.
     pub fn is_undecided(&self) -> bool {
         let may_be_stored = match self.code.as_str() {
             "coordinator_error" => self.reason().contains(APPEND_FAILED),

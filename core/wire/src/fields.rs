@@ -151,7 +151,8 @@ pub(crate) fn excerpt(text: &str) -> String {
     format!("{}…", redact_tokens(&text[..end]))
 }
 
-/// Unquotes a value that starts with `"`. Returns the text and the number of bytes consumed.
+/// Unquotes a value that starts with `"`. Returns the text and the number of bytes consumed, or `None` if it cannot be
+/// unquoted.
 fn unquote(quoted: &str) -> Option<(String, usize)> {
     let mut out = String::new();
     let mut characters = quoted.char_indices().skip(1);

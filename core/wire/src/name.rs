@@ -181,7 +181,8 @@ impl Secret {
     ///
     /// # Errors
     ///
-    /// The value is empty or too long, or contains whitespace, a control character or `message=`.
+    /// The value is empty or too long, or contains whitespace, a control character, a byte order mark, U+FFFD or
+    /// `message=`.
     pub fn new(kind: &'static str, value: impl AsRef<str>) -> Result<Self, InvalidName> {
         let value = value.as_ref();
         check_length(kind, value, MAX_SECRET)?;

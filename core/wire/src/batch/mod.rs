@@ -247,7 +247,7 @@ impl RecordBatch {
         be_u64(&self.frame, self.index[i] as usize)
     }
 
-    /// The offsets of the first and the last record.
+    /// The offsets of the first and the last record, or `None` for an empty batch.
     pub fn bounds(&self) -> Option<(u64, u64)> {
         let last = self.len().checked_sub(1)?;
         Some((self.offset(0), self.offset(last)))
@@ -332,7 +332,8 @@ impl RecordBatch {
         (0..self.len()).map(|i| self.record(i))
     }
 
-    /// Returns the index of the first record whose offset is at least `offset`.
+    /// Returns the index of the first record whose offset is at least `offset`, or the number of records if there is
+    /// none.
     pub fn position_of(&self, offset: u64) -> usize {
         self.index.partition_point(|start| be_u64(&self.frame, *start as usize) < offset)
     }

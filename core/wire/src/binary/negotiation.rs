@@ -49,7 +49,7 @@ pub fn encode_request(offered: &[Compression]) -> Vec<u8> {
 /// Returns the offered compressions: at least one.
 ///
 /// # Errors
-/// The payload is malformed, or its version range excludes 2.
+/// The payload is malformed, names an unknown compression, or its range of wire versions excludes 2.
 pub fn decode_request(payload: &[u8]) -> Result<Vec<Compression>, CodecError> {
     let mut reader = Reader(payload);
     let (lowest, highest, count) = (reader.u16()?, reader.u16()?, reader.u16()?);
@@ -73,7 +73,7 @@ pub fn encode_response(selected: Compression) -> Vec<u8> {
 /// Returns the selected compression.
 ///
 /// # Errors
-/// The payload is malformed, or selects another version than 2.
+/// The payload is malformed, or selects an unknown compression or a wire version other than 2.
 pub fn decode_response(payload: &[u8]) -> Result<Compression, CodecError> {
     let mut reader = Reader(payload);
     let (version, id) = (reader.u16()?, reader.u8()?);

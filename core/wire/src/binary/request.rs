@@ -66,7 +66,8 @@ impl<'a> Arguments<'a> {
     /// Encodes the payload.
     ///
     /// # Errors
-    /// There are too many arguments, or a name or positional is invalid.
+    /// There are too many arguments, a field name is invalid or repeated, or a positional argument is empty or
+    /// contains whitespace.
     pub fn encode(&self) -> Result<Zeroizing<Vec<u8>>, CodecError> {
         self.validate()?;
         let fields = self.fields.iter().flat_map(|(name, value)| [name, value]);
@@ -124,7 +125,7 @@ impl<'a> Arguments<'a> {
 /// Encodes a command as a whole request frame, in the form that Wire v2 brokers expect.
 ///
 /// # Errors
-/// The command exists only in v1, or it exceeds the frame limit.
+/// The command exists only in v1, `Arguments::encode` rejects its arguments, or it exceeds the frame limit.
 pub fn encode(command: &AnyCommand, request_id: u64, compression: Compression) -> Result<Bytes, CodecError> {
     let line = Zeroizing::new(command.text());
     let (id, mut arguments) = Arguments::from_line(&line)?;

@@ -95,9 +95,9 @@ impl Isolation {
 /// How a transaction ends.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Outcome {
-    /// Writes the staged records and commits the staged offsets.
+    /// The transaction's records become visible to `read_committed` consumers, and its offsets are committed.
     Commit,
-    /// Discards the staged records and offsets.
+    /// `read_committed` consumers never see the transaction's records, and its offsets are discarded.
     Abort,
 }
 

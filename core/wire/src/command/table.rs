@@ -79,16 +79,16 @@ commands! {
     }
     /// Agrees on the protocol's version and optional features, for this connection.
     Negotiate = "NEGOTIATE" -> reply::Negotiated {
-        /// The protocol version, which is always 1.
+        /// The protocol version. Always 1, because only Wire v1 has this text command.
         version: u32 = "version",
         /// Features to switch on; `*` means all.
         features: Option<Vec<Text>> = "features",
-        /// Whether the broker rejects the command if it lacks one of `features`.
+        /// Whether a broker that lacks one of `features` rejects the command.
         require_features: Option<bool> = "require_features",
     }
     /// Lists the protocol versions and features that a broker supports.
     ProtocolInfo = "PROTOCOL_INFO" -> reply::ProtocolInfo {}
-    /// Creates a topic.
+    /// Creates a topic, or updates an existing one, for example to add partitions.
     Create = "CREATE" -> reply::Created {
         /// The topic's name.
         topic: Topic = "topic",

@@ -1,6 +1,7 @@
 //! The replies, which a broker encodes and a client parses.
 //!
-//! A reply is `OK`, `OK k=v …`, a JSON object with `"status":"OK"`, a batch of records, or `ERROR: …`.
+//! A reply is `OK`, `OK k=v …`, a JSON object with `"status":"OK"`, a batch of records, or `ERROR: …`. A stream also
+//! has empty keep-alives and a final `STREAM_CONTROL …` line.
 
 mod browse;
 mod cluster;
