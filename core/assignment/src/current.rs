@@ -18,12 +18,13 @@ pub type Held = BTreeMap<Partition, Epoch>;
 /// A member's progress towards the target assignment.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
 pub enum MemberState {
-    /// The member owns all of its target partitions.
+    /// The member owns all of its target partitions, except those of topics that it no longer subscribes to.
     #[default]
     Stable,
     /// The member has not yet acknowledged releasing its revoked partitions.
     UnrevokedPartitions,
-    /// The member is waiting for other members to release partitions.
+    /// Some of the member's target partitions cannot be given to it yet, usually because other members have not
+    /// released them.
     UnreleasedPartitions,
 }
 

@@ -27,14 +27,16 @@ pub struct Heartbeat {
 /// The reason why the coordinator rejects a member's request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Error)]
 pub enum Refusal {
-    /// The member has left or expired. It must drop its partitions and rejoin.
+    /// The member is not in the group, for example because it has left or expired. It must drop its partitions and
+    /// rejoin.
     #[error("the group doesn't know this member")]
     UnknownMember,
     /// The member's state contradicts the coordinator's. It must drop its partitions and rejoin.
     #[error("the member's epoch is fenced: its epoch or partitions differ from the coordinator's, so it must rejoin")]
     FencedEpoch,
     /// A heartbeat arrived after a later one from the same member, or a commit or offset fetch is for a partition that
-    /// was revoked from the member.
+    /// the member has not owned continuously since the request's epoch, or an offset fetch is for a partition that is
+    /// being revoked.
     #[error("the member's epoch is stale: a later heartbeat superseded the request, or the partition was revoked")]
     StaleEpoch,
 }

@@ -161,8 +161,8 @@ impl Group {
     ///
     /// # Errors
     ///
-    /// [`Refusal::UnknownMember`]; [`Refusal::StaleEpoch`] if the partition was revoked since then, even if it was
-    /// reassigned; [`Refusal::FencedEpoch`] if `epoch` is newer than the member's.
+    /// [`Refusal::UnknownMember`]; [`Refusal::StaleEpoch`] if the member does not own the partition, or received it
+    /// (again) after `epoch`; [`Refusal::FencedEpoch`] if `epoch` is newer than the member's.
     pub fn check_commit(&self, member: &str, epoch: Epoch, partition: Partition) -> Result<(), Refusal> {
         let current = &self.members.get(member).ok_or(Refusal::UnknownMember)?.current;
         if epoch > current.epoch {
