@@ -113,7 +113,7 @@ pub enum ControlError {
         /// Why the address is invalid.
         problem: String,
     },
-    /// The reason given to `close_streams` is not a single word.
+    /// The reason given to `close_streams` is not a single word, or contains `=`.
     #[error("invalid close reason {reason:?}: use one word, such as timeout, stopped, removed or error")]
     InvalidReason {
         /// The rejected close reason.

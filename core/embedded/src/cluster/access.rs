@@ -35,7 +35,7 @@ impl Cluster {
     }
 
     /// Turns on authentication, and adds a principal or replaces its token. The permissions are `topic.read`,
-    /// `topic.write`, `group`, `transaction` and `admin`; an empty list grants all of them.
+    /// `topic.write`, `group`, `transaction` and `admin`; `*` or an empty list grants all of them.
     ///
     /// # Errors
     ///
@@ -53,7 +53,8 @@ impl Cluster {
         })
     }
 
-    /// Removes a principal. Its further requests are rejected.
+    /// Removes a principal, and turns on authentication if it is off. The principal's further requests that need a
+    /// permission are rejected.
     ///
     /// # Errors
     ///
@@ -65,11 +66,12 @@ impl Cluster {
         })
     }
 
-    /// Sets the comma-separated readers and writers of a topic. `*` means any authenticated principal.
+    /// Lets only these principals read and write a topic. Each list is comma-separated. `*` means any authenticated
+    /// principal.
     ///
     /// # Errors
     ///
-    /// No such topic.
+    /// No such topic, or the cluster was stopped.
     pub fn restrict_topic(&self, topic: &str, readers: &str, writers: &str) -> Result<(), ControlError> {
         self.control(|state| {
             lookup::topic(state, topic)?;

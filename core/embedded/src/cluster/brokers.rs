@@ -120,7 +120,8 @@ impl Cluster {
     ///
     /// # Errors
     ///
-    /// No such broker, it is already running, the cluster was stopped, or the port stays in use for 5 s.
+    /// No such broker, it is running or paused, the cluster was stopped, or its port cannot be bound (a port that is in
+    /// use is retried for 5 s).
     pub async fn restart_broker(&self, broker: usize) -> Result<(), ControlError> {
         let shared = self.shared();
         let address = shared.read(|state| {
@@ -161,10 +162,11 @@ impl Cluster {
         Ok(())
     }
 
-    /// Advances the brokers' clock, by at most 100 years in total. This affects session expiry, leader election, idle
-    /// timeouts, stream keep-alives, the waits of CONSUME and JOIN_GROUP, commit lag and delayed replies. Expiry and
-    /// elections are complete on return, except that a cooperative group then needs `rebalance_lag` to store an expiry.
-    /// Effects on connections follow shortly; use [`Cluster::wait_for`] for those.
+    /// Advances the brokers' clock, by at most 100 years in total. This affects the brokers' timers, such as session
+    /// expiry, leader election, idle and transaction timeouts, stream keep-alives, the waits of CONSUME and JOIN_GROUP,
+    /// replication lags and delayed replies. Expiry and elections are complete on return, except that a cooperative
+    /// group then needs `rebalance_lag` to store an expiry. Effects on connections follow shortly; use
+    /// [`Cluster::wait_for`] for those.
     ///
     /// Clients keep their own clock, so advancing by more than the session timeout also expires healthy members. Use
     /// [`Cluster::expire_member`] to expire just one.

@@ -62,7 +62,7 @@ impl Cluster {
     }
 
     /// Sets the `host:port` that METADATA, FIND_COORDINATOR and redirects report for a broker, without changing where
-    /// it listens. `None` restores the listen address.
+    /// it listens. `None` removes this override.
     ///
     /// # Errors
     ///

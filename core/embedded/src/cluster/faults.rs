@@ -13,7 +13,7 @@ impl Cluster {
     ///
     /// # Errors
     ///
-    /// No such command.
+    /// No such command, or the cluster was stopped.
     pub fn fail_next(&self, command: &str, times: usize, error: &str) -> Result<(), ControlError> {
         let command = lookup::command(command)?;
         self.control(|state| {
@@ -27,7 +27,7 @@ impl Cluster {
     ///
     /// # Errors
     ///
-    /// No such command.
+    /// No such command, or the cluster was stopped.
     pub fn fail_reply(&self, command: &str, times: usize, error: &str) -> Result<(), ControlError> {
         let command = lookup::command(command)?;
         self.control(|state| {
@@ -40,7 +40,7 @@ impl Cluster {
     ///
     /// # Errors
     ///
-    /// No such command.
+    /// No such command, or the cluster was stopped.
     pub fn lose_reply(&self, command: &str, times: usize) -> Result<(), ControlError> {
         let command = lookup::command(command)?;
         self.control(|state| {
@@ -54,7 +54,7 @@ impl Cluster {
     ///
     /// # Errors
     ///
-    /// No such command.
+    /// No such command, or the cluster was stopped.
     pub fn corrupt_next(&self, command: &str, times: usize) -> Result<(), ControlError> {
         let command = lookup::command(command)?;
         self.control(|state| {
@@ -68,7 +68,7 @@ impl Cluster {
     ///
     /// # Errors
     ///
-    /// No such command.
+    /// No such command, or the cluster was stopped.
     pub fn repeat_reply(&self, command: &str, times: usize) -> Result<(), ControlError> {
         let command = lookup::command(command)?;
         self.control(|state| {
@@ -85,7 +85,7 @@ impl Cluster {
     ///
     /// # Errors
     ///
-    /// No such group.
+    /// No such group, or the cluster was stopped.
     pub fn fail_membership_write(&self, group: &str, outcome: WriteOutcome) -> Result<(), ControlError> {
         self.control(|state| {
             let existing = state.groups.names().cloned().collect();
@@ -120,7 +120,7 @@ impl Cluster {
     ///
     /// # Errors
     ///
-    /// The reason is not a single word.
+    /// The reason is not a single word or contains `=`, or the cluster was stopped.
     pub fn close_streams(&self, reason: &str) -> Result<(), ControlError> {
         if reason.is_empty() || reason.contains(|c: char| c.is_whitespace() || c == '=') {
             return Err(ControlError::InvalidReason { reason: reason.to_owned() });

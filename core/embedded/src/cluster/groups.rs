@@ -32,7 +32,7 @@ impl Cluster {
     ///
     /// # Errors
     ///
-    /// No such broker. The group need not exist yet.
+    /// No such broker, or the cluster was stopped. The group need not exist yet.
     pub fn move_coordinator(&self, group: &str, broker: usize) -> Result<(), ControlError> {
         let timeout = self.options().session_timeout;
         self.control(|state| {
@@ -56,7 +56,7 @@ impl Cluster {
     ///
     /// # Errors
     ///
-    /// No such group or member.
+    /// No such group or member, or the cluster was stopped.
     pub fn expire_member(&self, group: &str, member: &str) -> Result<(), ControlError> {
         self.control(|state| {
             if state.subscriptions.remove(group, member) {

@@ -74,7 +74,7 @@ impl Cluster {
     ///
     /// # Errors
     ///
-    /// The name is invalid, or the partition count is out of range or below the current count.
+    /// The name is invalid, the partition count is out of range or below the current count, or the cluster was stopped.
     pub fn create_topic(&self, name: &str, partitions: u32) -> Result<(), ControlError> {
         check_name(name).map_err(|problem| ControlError::InvalidTopic { topic: name.to_owned(), problem })?;
         let invalid =
@@ -96,7 +96,7 @@ impl Cluster {
     ///
     /// # Errors
     ///
-    /// No such topic.
+    /// No such topic, or the cluster was stopped.
     pub fn delete_topic(&self, name: &str) -> Result<(), ControlError> {
         self.control(|state| {
             topic(state, name)?;
@@ -110,7 +110,7 @@ impl Cluster {
     ///
     /// # Errors
     ///
-    /// No such topic.
+    /// No such topic, or the cluster was stopped.
     pub fn truncate_topic(&self, name: &str) -> Result<(), ControlError> {
         self.control(|state| {
             topic(state, name)?;
@@ -125,7 +125,7 @@ impl Cluster {
     ///
     /// # Errors
     ///
-    /// No such topic or partition, or a field is too long.
+    /// No such topic or partition, a field is too long, or the cluster was stopped.
     pub fn produce_record(
         &self,
         topic: &str,
@@ -149,7 +149,8 @@ impl Cluster {
     ///
     /// # Errors
     ///
-    /// No such topic or partition, or a record is too large. Nothing is written after an error.
+    /// No such topic or partition, a record is too large, or the cluster was stopped. Nothing is written after an
+    /// error.
     pub fn produce<R: Into<NewRecord>>(
         &self,
         topic: &str,
@@ -174,7 +175,7 @@ impl Cluster {
     ///
     /// # Errors
     ///
-    /// No such topic or partition.
+    /// No such topic or partition, or the cluster was stopped.
     pub fn append_marker(&self, topic: &str, partition: u32) -> Result<u64, ControlError> {
         self.append_transaction(topic, partition, &[], Outcome::Commit)
     }
@@ -184,7 +185,8 @@ impl Cluster {
     ///
     /// # Errors
     ///
-    /// No such topic or partition, or a record is too large. Nothing is written after an error.
+    /// No such topic or partition, a record is too large, or the cluster was stopped. Nothing is written after an
+    /// error.
     pub fn append_aborted<R: Into<NewRecord>>(
         &self,
         topic: &str,
@@ -225,7 +227,7 @@ impl Cluster {
     ///
     /// # Errors
     ///
-    /// No such topic, or a value over 16 MiB (64 MiB on Wire v2).
+    /// No such topic, `value_size` is over 16 MiB (64 MiB on Wire v2), or the cluster was stopped.
     pub fn fill(&self, topic_name: &str, count: u64, value_size: usize) -> Result<(), ControlError> {
         slices(count, value_size).try_for_each(|slice| self.fill_slice(topic_name, slice, value_size))
     }
@@ -266,7 +268,7 @@ impl Cluster {
     ///
     /// # Errors
     ///
-    /// No such topic or partition.
+    /// No such topic or partition, or the cluster was stopped.
     pub fn delete_records(&self, topic: &str, partition: u32, earliest: u64) -> Result<(), ControlError> {
         let log_handle = self.log_handle(topic, partition)?;
         log_handle.write(|log, _| log.truncate(earliest));
@@ -290,7 +292,7 @@ impl Cluster {
     ///
     /// # Errors
     ///
-    /// No such topic, partition or broker.
+    /// No such topic, partition or broker, or the cluster was stopped.
     pub fn move_leader(&self, topic: &str, partition: u32, broker: usize) -> Result<(), ControlError> {
         self.control(|state| {
             check_broker(state, broker)?;

@@ -49,7 +49,7 @@ impl<T: fmt::Display> From<T> for Refused {
 /// The result of a command with a text reply.
 pub(crate) type TextResult = Result<String, Refused>;
 
-/// The action that a connection takes after executing a request.
+/// A command handler's instruction to the connection: what to do now that the request has been executed.
 #[derive(Debug)]
 pub(crate) enum Answer {
     Text(String),

@@ -11,7 +11,7 @@ pub enum Failure {
     /// The cluster rejected the operation.
     #[error(transparent)]
     Refused(#[from] ControlError),
-    /// The request is invalid or timed out.
+    /// Any other failure, such as an invalid request, an unknown hold id or a timeout.
     #[error("{message}")]
     Failed {
         /// The error code, such as `bad_argument`.

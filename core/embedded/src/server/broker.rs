@@ -74,7 +74,8 @@ pub(crate) fn launch(shared: &Arc<Shared>, broker: usize, listener: Box<dyn List
     });
 }
 
-/// Marks a broker as down, and returns its tasks for the caller to stop.
+/// Marks a broker as down, and returns its tasks for the caller to stop. Returns `None` if it is already down or does
+/// not exist.
 pub(crate) fn take_down(shared: &Shared, broker: usize) -> Option<Running> {
     shared.change(|state| {
         let leaders_at_shutdown = state.topics.iter().map(|(name, topic)| (name.clone(), topic.leaders())).collect();

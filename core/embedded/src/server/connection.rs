@@ -37,7 +37,7 @@ pub(super) struct Connection {
 pub(super) enum Next {
     Request,
     Close,
-    /// Switch to streaming. The injected reply fault applies to the stream's first batch.
+    /// The connection switches to streaming. The injected reply fault applies to the stream's first batch.
     Stream(StreamRequest, ReplyFault),
 }
 

@@ -1,4 +1,5 @@
-//! Timer-driven state changes: member expiry, leader election and follower catch-up.
+//! Timer-driven state changes: member expiry, delayed joins and leaves, transaction timeouts and completion, leader
+//! election and follower catch-up.
 
 use std::collections::BTreeSet;
 use std::time::Duration;

@@ -42,9 +42,10 @@ impl Address {
             || self.host.parse::<std::net::IpAddr>().is_ok_and(|address| address.is_loopback())
     }
 
-    /// If this address is a loopback address, replaces its host with that of `reporter`, the broker that reported it,
-    /// where necessary. A broker without an advertised host calls itself `localhost`, which is wrong if the broker is
-    /// remote, and may resolve only to IPv4 although the broker listens on IPv6.
+    /// Replaces a loopback host with the host of `reporter`, the broker that reported this address, if `reporter` is
+    /// remote, or if the host is `localhost` and `reporter` has an IPv6 address. A broker without an advertised host
+    /// calls itself `localhost`, which is wrong if the broker is remote, and may resolve only to IPv4 although the
+    /// broker listens on IPv6.
     pub(super) fn seen_from(self, reporter: &Self) -> Self {
         let elsewhere = !reporter.is_loopback() || (self.host == "localhost" && reporter.host.contains(':'));
         if self.is_loopback() && elsewhere { Self { host: reporter.host.clone(), ..self } } else { self }

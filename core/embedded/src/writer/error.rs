@@ -40,7 +40,8 @@ pub enum WriterError {
         /// The last attempt's error.
         last: String,
     },
-    /// A commit was sent but not confirmed. Call `commit` again.
+    /// A commit was sent but not confirmed, so it may or may not have taken effect. The caller should call `commit`
+    /// again.
     #[error("the commit of {transactional_id:?} has an unknown outcome: {last}")]
     OutcomeUnknown {
         /// The transactional id.
@@ -51,8 +52,8 @@ pub enum WriterError {
 }
 
 impl WriterError {
-    /// Classifies the broker's error, if there was one. For example, [`Meaning::GenerationMismatch`] means that the
-    /// group rebalanced before its offsets were committed.
+    /// Classifies the broker's error for `Refused` and `Fenced`, and returns `None` for the other variants. For
+    /// example, [`Meaning::GenerationMismatch`] means that the group rebalanced before its offsets were committed.
     pub fn meaning(&self) -> Option<Meaning> {
         match self {
             Self::Refused { error, .. } => Some(error.meaning()),

@@ -158,7 +158,8 @@ impl TransactionalWriter {
     /// # Errors
     ///
     /// [`Fenced`](WriterError::Fenced) if another writer has taken over, in which case this call does not disturb that
-    /// writer; [`InvalidState`](WriterError::InvalidState) inside a transaction.
+    /// writer; [`InvalidState`](WriterError::InvalidState) inside a transaction; `Refused` or `Unavailable` if a
+    /// request is rejected or times out.
     pub async fn begin(&mut self) -> Result<(), WriterError> {
         match self.stage {
             Stage::Idle | Stage::Indeterminate => {}
@@ -349,8 +350,10 @@ impl TransactionalWriter {
     ///
     /// # Errors
     ///
-    /// After [`Refused`](WriterError::Refused), nothing was written and the transaction can be aborted. After
-    /// [`OutcomeUnknown`](WriterError::OutcomeUnknown), call `commit` again.
+    /// After [`Refused`](WriterError::Refused), the transaction normally stays open and can be aborted. It has already
+    /// ended if the broker reports it as aborted or unknown, and needs another `commit` if the broker reports it as
+    /// committing. After `Unavailable`, it stays open. After [`OutcomeUnknown`](WriterError::OutcomeUnknown), call
+    /// `commit` again. The call can also fail with `Fenced` or `InvalidState`.
     pub async fn commit(&mut self) -> Result<(), WriterError> {
         let mut lost = match self.stage {
             Stage::Open => false,
@@ -406,7 +409,8 @@ impl TransactionalWriter {
     ///
     /// # Errors
     ///
-    /// [`InvalidState`](WriterError::InvalidState) if no transaction is open or a commit is pending.
+    /// [`InvalidState`](WriterError::InvalidState) if no transaction is open or a commit is pending; `Fenced` if
+    /// another writer has taken over; `Refused` or `Unavailable` if the request is rejected or times out.
     pub async fn abort(&mut self) -> Result<(), WriterError> {
         match self.stage {
             Stage::Open | Stage::Indeterminate => {}

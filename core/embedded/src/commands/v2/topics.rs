@@ -71,7 +71,8 @@ pub(super) fn truncate(state: &mut State, _: At, arguments: &Arguments) -> TextR
     Ok(format!("OK topic={name} truncated=true {} leo=0 hwm=0", versions(topic)))
 }
 
-/// Refuses to delete or truncate a topic that a group member, a multi-topic group or an unfinished transaction uses.
+/// Refuses to delete or truncate the internal offsets topic, or a topic that a group member, a multi-topic group or an
+/// unfinished transaction uses. Also fails if the Raft leader is unreachable.
 fn check_unused(state: &State, topic: &str, action: &str) -> Result<(), Refused> {
     if topic == INTERNAL_TOPIC {
         return Err(format!("internal_topic_{action}_forbidden topic={topic}").into());
