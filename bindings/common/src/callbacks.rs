@@ -70,9 +70,9 @@ struct DispatcherState {
 pub enum Dispatch<T> {
     /// No callback was pending or running. Holds the result of dequeuing records.
     Ready(T),
-    /// Run the callback for this event, then retry. Other callers wait meanwhile.
+    /// The caller must run the callback for this event, then call `next` again. Other callers wait meanwhile.
     Callback(RebalanceEvent),
-    /// Another caller is running a callback. Wait for it, then retry.
+    /// Another caller is running a callback. This caller must await this future, then call `next` again.
     Wait(Pin<Box<OwnedNotified>>),
     /// The call to dequeue records came from inside the running rebalance callback. It must fail, because waiting for
     /// that callback would deadlock.

@@ -418,7 +418,7 @@ impl Client {
         Ok(async move { consumer.end_offsets(&partitions, timeout.limit()).await })
     }
 
-    /// Fetches the lag of each assigned partition: its end offset minus its position.
+    /// Fetches the lag of each assigned partition: the number of offsets between its position and the log end.
     pub fn lag(&self, timeout: Timeout) -> Result<impl Future<Output = Result<Offsets>> + Send + 'static + use<>> {
         let consumer = self.open()?.clone();
         Ok(async move { consumer.lag(timeout.limit()).await })

@@ -2,7 +2,8 @@
 //!
 //! [`Client`] is the consumer handle, [`poll`] the state machine behind poll and iteration, and [`callbacks`] orders
 //! rebalance callbacks. [`future`] lets foreign threads and event loops wait for Rust futures. The other modules
-//! provide the shared runtime, fork and panic guards, timeouts, logging and the test cluster.
+//! provide handler runs, the optional fields of records, the shared runtime, fork and panic guards, timeouts, logging
+//! and the test cluster.
 #![deny(unsafe_code)]
 
 pub mod callbacks;

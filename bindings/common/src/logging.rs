@@ -32,7 +32,7 @@ pub struct LogMessage {
 
 impl LogMessage {
     /// Returns true for the warnings that are shown even if the application has configured no logger: that no broker is
-    /// usable, and that an unacknowledged record blocks commits.
+    /// usable, an unacknowledged record blocks commits, a handler is stuck, or a shutdown left work unfinished.
     pub fn is_shown_by_default(&self) -> bool {
         self.level == "warn" && matches!(self.target, "cursus_consumer::outage" | "cursus_consumer::stalled")
     }

@@ -26,7 +26,7 @@ pub const DEFAULT_TIMEOUT: Timeout = Timeout::from_duration(Duration::from_secs(
 pub enum ClusterError {
     /// An error that the binding reports like any consumer error, by its `ErrorKind`.
     Consumer(Error),
-    /// Like `Consumer`, together with the broker's error response that caused the error.
+    /// Like the `Consumer` variant, together with the broker's error response that caused the error.
     Broker(Error, BrokerError),
     /// An operating system error.
     System(io::Error),

@@ -31,9 +31,9 @@ pub enum PollEvent {
     Batch(Batch),
     /// The next record of an iteration.
     Record(Record),
-    /// Run the rebalance callback, then step again.
+    /// The binding must run the application's rebalance callback, call `RebalanceEvent::done`, then step again.
     Callback(RebalanceEvent),
-    /// Wait until this future resolves or the deadline passes, then step again.
+    /// The binding must wait until this future resolves or the deadline passes, then step again.
     Wait(WaitFuture, Deadline),
 }
 

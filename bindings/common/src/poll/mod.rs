@@ -25,11 +25,12 @@ use source::{NextBatch, NextRecord, PollCall, PollSource};
 /// The action that a binding must take next.
 #[derive(Debug)]
 pub enum Step<T> {
-    /// Return this value to the application. If an interrupt prevents that, pass it to [`Client::requeue`].
+    /// The binding must return this value to the application or, if an interrupt prevents that, pass it to
+    /// [`Client::requeue`].
     Done(T),
-    /// Run the application's rebalance callback, call [`RebalanceEvent::done`], then step again.
+    /// The binding must run the application's rebalance callback, call [`RebalanceEvent::done`], then step again.
     Callback(RebalanceEvent),
-    /// Wait until this future resolves or the poll's deadline passes, then step again.
+    /// The binding must wait until this future resolves or the poll's deadline passes, then step again.
     Wait(WaitFuture),
 }
 
