@@ -52,8 +52,8 @@ pub extern "C" fn cursus_call_attempt(call: Option<&cursus_call_t>) -> u32 {
     job(call).map_or(0, Job::attempt)
 }
 
-/// Return true if the handler should return as soon as possible: the call has timed out, its partition was lost, or the
-/// consumer is closing. A cancelled call never counts as a success.
+/// Return true if the handler should return as soon as possible: the call has timed out, its partition was lost, the
+/// run was aborted, or the consumer is closing. A cancelled call never counts as a success.
 #[unsafe(no_mangle)]
 pub extern "C" fn cursus_call_is_cancelled(call: Option<&cursus_call_t>) -> bool {
     job(call).is_none_or(Job::is_cancelled)

@@ -137,8 +137,8 @@ pub extern "C" fn cursus_error_stale(
     cursus_partition_t::array(error.map(|error| &error.stale[..]), count)
 }
 
-/// For a commit that failed with `CURSUS_ERR_REBALANCING`, return the partitions that are still assigned and store
-/// their number in `count`.
+/// For `CURSUS_ERR_REBALANCING`, return partitions that were not revoked and store their number in `count`: for a poll,
+/// all of them, and for a call such as a commit, those that it named. The list may be empty even if some remain.
 #[unsafe(no_mangle)]
 pub extern "C" fn cursus_error_owned(
     error: Option<&cursus_error_t>,

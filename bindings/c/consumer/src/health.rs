@@ -29,8 +29,8 @@ pub extern "C" fn cursus_consumer_health(
     })
 }
 
-/// Return whether the consumer is live. It is not after a fatal error or close, or while the application has not polled
-/// for longer than `max_poll_interval_ms`.
+/// Return whether the consumer is live. It is not after a fatal error or close, or while the application has neither
+/// polled nor finished a handler call for longer than `max_poll_interval_ms`.
 #[unsafe(no_mangle)]
 pub extern "C" fn cursus_health_live(health: Option<&cursus_health_t>) -> bool {
     health.is_some_and(|health| health.live)

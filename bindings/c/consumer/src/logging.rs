@@ -52,7 +52,8 @@ static EVENTS: ArcSwapOption<Vec<Weak<OnceLock<EventFd>>>> = ArcSwapOption::cons
 /// Whether the application has called `cursus_log`, which turns off the default warnings on stderr.
 static IS_CONFIGURED: AtomicBool = AtomicBool::new(false);
 
-/// Writes warnings about outages and stalled commits to stderr until the application configures the log.
+/// Writes warnings about outages, stalled commits, stuck handlers and incomplete shutdowns to stderr until the
+/// application configures the log.
 pub(crate) fn install_default() {
     static IS_INSTALLED: AtomicBool = AtomicBool::new(false);
     if IS_INSTALLED.swap(true, Ordering::Relaxed) {

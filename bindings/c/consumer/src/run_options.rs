@@ -90,7 +90,8 @@ pub extern "C" fn cursus_run_options_set_max_retries(options: Option<&cursus_run
     update(options, |values| values.max_retries = Some(value));
 }
 
-/// Set the delay before the first retry; the default is 100 ms. It doubles with each retry.
+/// Set the delay before the first retry; the default is 100 ms. It doubles with each retry, and jitter shortens it
+/// by up to half.
 #[unsafe(no_mangle)]
 pub extern "C" fn cursus_run_options_set_retry_backoff_ms(options: Option<&cursus_run_options_t>, value: i64) {
     update(options, |values| values.retry_backoff_ms = Some(value));
@@ -111,6 +112,9 @@ pub extern "C" fn cursus_run_options_set_handler_timeout_ms(options: Option<&cur
 
 /// Limit how far handlers may run ahead of a partition's first unfinished record, as a number of records that includes
 /// later ones that have finished. If that record is stuck, the partition's delivery stops at this limit.
+///
+/// The maximum is 50,000. The default is 1,000 with "partition" ordering and 10,000 otherwise, or more if the batch
+/// size or the concurrency needs it.
 #[unsafe(no_mangle)]
 pub extern "C" fn cursus_run_options_set_max_pending(options: Option<&cursus_run_options_t>, value: usize) {
     update(options, |values| values.max_pending = Some(value));
