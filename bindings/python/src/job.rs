@@ -204,7 +204,8 @@ impl Job {
 
     /// What the caller must do now that the iteration has ended.
     ///
-    /// `yield` to the event loop, `report` the failure to `on_failure`, `fail` the run, or `exit` the job.
+    /// One of the strings `yield` (to the event loop), `report` (the failure to `on_failure`), `fail` (the
+    /// run) and `exit` (the job).
     #[getter]
     fn action(&self, py: Python<'_>) -> PyResult<&'static str> {
         Ok(match self.with_active(py, |active| Some(active.job.action()))? {
