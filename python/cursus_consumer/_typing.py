@@ -7,7 +7,10 @@ from typing import TYPE_CHECKING, TypeAlias
 from cursus_consumer._native import TopicPartition
 
 Timeout = float | timedelta | None
-"""A time limit in seconds or as a `timedelta`. None blocks indefinitely, and 0 returns immediately."""
+"""A time limit in seconds or as a `timedelta`. None blocks indefinitely.
+
+With 0 the call does not wait: `poll` may return an empty batch, and a call that needs a broker's response raises.
+"""
 
 Partitions: TypeAlias = TopicPartition | int | Iterable[TopicPartition | int]
 """One partition or several. With a single topic, a partition can be given by its number."""

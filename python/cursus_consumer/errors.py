@@ -106,7 +106,8 @@ class RebalancingError(CursusError):
     """The partitions were revoked, or a rebalance is in progress. Poll again to continue.
 
     `poll` raises this error once after each rebalance. `commit` raises it for records that were read before their
-    partition was revoked, and then commits nothing.
+    partition was revoked, and then commits nothing. Calls such as `seek` and `pause` raise it for a partition that was
+    just revoked.
     """
 
     code = "ERR_REBALANCING"
@@ -119,7 +120,10 @@ class RebalancingError(CursusError):
     Records that were read from them before the rebalance cannot be committed.
     """
     owned: list["TopicPartition"]
-    """The partitions of the failed call that can still be committed: see `Consumer.owned`."""
+    """Partitions that were not revoked: for `poll`, all of them, and for a call such as `commit`, those that it named.
+
+    It may be empty even if some remain. To select the records that can still be committed, use `Consumer.owned`.
+    """
 
     def __init__(
         self,
@@ -265,7 +269,10 @@ class MaxPollIntervalError(CursusError):
 
 
 class OffsetGapError(CursusError):
-    """With `auto_offset_reset=error`: a partition has no committed offset, or its next record was deleted."""
+    """With `auto_offset_reset=error`: a partition has no committed offset, or its position is not in the log.
+
+    In the latter case, its next record was deleted, the position is past the log end, or the topic was recreated.
+    """
 
     code = "ERR_OFFSET_GAP"
     number = 20
@@ -273,9 +280,10 @@ class OffsetGapError(CursusError):
 
 
 class TlsError(CursusError):
-    """The TLS handshake failed because a certificate is expired, untrusted or issued for another name.
+    """The TLS handshake failed in a way that a retry cannot fix. The message states the problem.
 
-    The message states the problem, and whether it is the broker's or the client's certificate.
+    For example, the broker's or the client's certificate is expired, untrusted or issued for another name, or the two
+    sides have no TLS version in common.
     """
 
     code = "ERR_TLS"
@@ -284,7 +292,11 @@ class TlsError(CursusError):
 
 
 class UnsupportedError(CursusError):
-    """The brokers do not support a feature that the settings require."""
+    """The brokers and this consumer are incompatible.
+
+    The brokers lack a feature that the settings require, or use a record version, group protocol or limit that this
+    client does not support.
+    """
 
     code = "ERR_UNSUPPORTED"
     number = 22

@@ -21,9 +21,9 @@ class RunOptions(TypedDict, total=False):
     max_retries: int
     """How many times a failed handler call is retried. A retry delays only its own key or partition. Default: 0."""
     retry_backoff: float | timedelta
-    """The delay before the first retry. It doubles with each further one. Default: 0.1."""
+    """The delay before the first retry. It doubles with each retry. Jitter shortens it by up to half. Default: 0.1."""
     max_retry_backoff: float | timedelta
-    """The longest delay before a retry. Default: 10."""
+    """The longest delay before a retry. Default: 10, or `retry_backoff` if that is longer."""
     handler_timeout: Timeout
     """The time after which a call is cancelled and fails with `TimedOutError`. Default: no limit."""
     max_pending: int
@@ -50,7 +50,10 @@ class HandlerContext:
 
     @property
     def cancelled(self) -> bool:
-        """True if the call timed out, its partition was lost or `run` has ended. The call's result is then ignored."""
+        """True if the call timed out, its partition was lost, the consumer is closing or `run` has ended.
+
+        The call's result is then ignored.
+        """
         return self._job.cancelled
 
     def wait_cancelled(self, timeout: Timeout = None) -> bool:
