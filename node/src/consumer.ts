@@ -53,7 +53,10 @@ import { RecordStream } from './stream.js'
 
 /** The time limit of a call. */
 export interface TimeoutOptions {
-  /** The timeout in milliseconds. 0 returns immediately. By default the call waits indefinitely. */
+  /**
+   * The timeout in milliseconds. With 0 the call does not wait: `poll` may return an empty batch, and a call that needs
+   * a broker's response rejects. By default there is no limit, except for `stop` and `close`, which use 10,000.
+   */
   readonly timeoutMs?: number | undefined
 }
 

@@ -35,8 +35,9 @@ export interface StaleErrorOptions extends CursusErrorOptions {
 /**
  * The partitions were revoked, or a rebalance is in progress. Poll again to continue.
  *
- * `poll` fails with this error once after each rebalance. `commit` fails with it for records read before a rebalance,
- * and then commits nothing.
+ * `poll` fails with this error once after each rebalance. `commit` fails with it for records that were read before
+ * their partition was revoked, and then commits nothing. Calls such as `seek` and `pause` fail with it for a partition
+ * that was just revoked.
  */
 export class RebalancingError extends CursusError {
   /** @internal */
@@ -47,7 +48,10 @@ export class RebalancingError extends CursusError {
    * before the rebalance cannot be committed.
    */
   readonly stale: readonly TopicPartition[]
-  /** The partitions of the failed call that can still be committed: see {@link Consumer.owned}. */
+  /**
+   * Partitions that were not revoked: for `poll`, all of them, and for a call such as `commit`, those that it named. It
+   * may be empty even if some remain. To select the records that can still be committed, use {@link Consumer.owned}.
+   */
   readonly owned: readonly TopicPartition[]
 
   constructor(message?: string, options: StaleErrorOptions = {}) {
@@ -169,7 +173,10 @@ export class MaxPollIntervalError extends CursusError {
   }
 }
 
-/** With `autoOffsetReset: 'error'`: a partition has no committed offset, or its next record was deleted. */
+/**
+ * With `autoOffsetReset: 'error'`: a partition has no committed offset, or its position is not in the log. In the
+ * latter case, its next record was deleted, the position is past the log end, or the topic was recreated.
+ */
 export class OffsetGapError extends CursusError {
   /** @internal */
   static override readonly traits: Traits = { number: 20, fatal: true }
@@ -177,9 +184,10 @@ export class OffsetGapError extends CursusError {
 }
 
 /**
- * The TLS handshake failed because a certificate is expired, untrusted or issued for another name.
+ * The TLS handshake failed in a way that a retry cannot fix. The message states the problem.
  *
- * The message states the problem, and whether it is the broker's or the client's certificate.
+ * For example, the broker's or the client's certificate is expired, untrusted or issued for another name, or the two
+ * sides have no TLS version in common.
  */
 export class TlsError extends CursusError {
   /** @internal */
@@ -187,7 +195,10 @@ export class TlsError extends CursusError {
   override readonly code = 'ERR_TLS'
 }
 
-/** The brokers do not support a feature that the settings require. */
+/**
+ * The brokers lack a feature that the settings require, or use a record version, group protocol or limit that this
+ * client does not support.
+ */
 export class UnsupportedError extends CursusError {
   /** @internal */
   static override readonly traits: Traits = { number: 22, fatal: true }

@@ -49,9 +49,9 @@ export interface RunOptions<T> extends StopOptions {
   readonly ordering?: Ordering | undefined
   /** The number of retries after a failure, or `Infinity`. A retry delays only its key or partition. 0 by default. */
   readonly maxRetries?: number | undefined
-  /** The delay before the first retry, which doubles with each further one. 100 by default. */
+  /** The delay before the first retry, 100 by default. It doubles with each retry. Jitter shortens it by up to half. */
   readonly retryBackoffMs?: number | undefined
-  /** The longest delay before a retry. 10,000 by default. */
+  /** The longest delay before a retry. By default 10,000, or `retryBackoffMs` if that is longer. */
   readonly maxRetryBackoffMs?: number | undefined
   /**
    * The time after which a handler call is aborted and fails with `TimedOutError`. It includes time in which other code
@@ -60,7 +60,8 @@ export interface RunOptions<T> extends StopOptions {
   readonly handlerTimeoutMs?: number | undefined
   /**
    * How far handlers may run ahead of a partition's first unfinished record, as a number of records that includes later
-   * ones that have finished. At most 50,000.
+   * ones that have finished. At most 50,000. By default 1,000 with partition ordering and 10,000 otherwise, or more if
+   * the batch size or the concurrency needs it.
    */
   readonly maxPending?: number | undefined
   /**

@@ -28,7 +28,8 @@ const shared = native as { [LISTENER]?: native.LogListener }
  *     setLogger(pino(), 'debug')
  *
  * Without a logger, which is the default, `process.emitWarning` reports two conditions: no broker has been usable for
- * 10 seconds (code `CURSUS_OUTAGE`), or an unacknowledged record blocks commits (`CURSUS_STALLED`).
+ * 10 seconds (code `CURSUS_OUTAGE`), or if an unacknowledged record blocks commits, a handler is stuck or a shutdown
+ * leaves work unfinished (`CURSUS_STALLED`).
  *
  * @throws {InvalidArgumentError} for an unknown level.
  */
@@ -47,7 +48,12 @@ export function setLogger(logger: Logger | undefined, level: LogLevel = 'info'):
   shared[LISTENER] = listener
 }
 
-/** Reports outages and stalled commits as process warnings, unless a logger is set. @internal */
+/**
+ * Reports outages, stalled commits, stuck handlers and incomplete shutdowns as process warnings, unless a logger is
+ * set.
+ *
+ * @internal
+ */
 export function installDefaultLogger(): void {
   if (shared[LISTENER] === undefined) setLogger(undefined)
 }

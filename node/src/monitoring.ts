@@ -6,7 +6,10 @@
 
 /** A consumer's liveness and readiness. */
 export interface Health {
-  /** False after a fatal error or close, and while the application has not polled for over `maxPollIntervalMs`. */
+  /**
+   * False after a fatal error or close, and while the application has neither polled nor finished a handler call for
+   * over `maxPollIntervalMs`.
+   */
   readonly live: boolean
   /** True if the consumer is live, has had its first assignment, is not stopping, and can use its brokers. */
   readonly ready: boolean

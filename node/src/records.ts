@@ -345,7 +345,8 @@ export interface Span {
 /**
  * The result of a poll: records ordered within each partition. It may be empty. `[...batch]` converts it to an array.
  *
- * A batch stays readable after a rebalance or close, but can then no longer be committed.
+ * A batch stays readable after one of its partitions is revoked or the consumer closes, but can then no longer be
+ * committed.
  */
 export class Batch<K = Buffer, V = Buffer> implements Iterable<Record<K, V>> {
   /** The number of records. */

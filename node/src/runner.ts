@@ -20,13 +20,14 @@ const SUCCEEDED = 1
 const FAILED = 2
 const UNCHANGED = 3
 
-/** The job has no more handler calls to make. */
+// The actions that the addon's `advance` returns. Each tells this module what to do next for a job.
+/** End the job, which has no more handler calls to make. */
 const EXIT = -1
 /** The next record has not been copied from the addon yet: call `load`. */
 const LOAD = -2
 /** Call the handler with a new copy of the record or batch, instead of a cached record. */
 const HANDLE = -3
-/** Call the failure callback. */
+/** The handler's last attempt has failed: call `onFailure`. */
 const REPORT = -4
 /** The record or batch has failed for the last time, which ends the run with `HandlerFailedError`. */
 const FAIL = -5
