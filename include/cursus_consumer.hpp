@@ -115,7 +115,7 @@ public:
   iteration<batch> batches() && = delete;
   /**
    * Iterates over batches. A batch is returned once it has `max_records` records, or `max_wait` after its first record
-   * arrived.
+   * arrived, or earlier if the consumer's prefetch buffer is full.
    */
   iteration<batch> batches(std::size_t max_records, timeout max_wait = std::chrono::seconds(0)) &;
 

@@ -31,7 +31,7 @@ public:
 
   /** The revoked partitions. Discard any unprocessed records from them. */
   std::vector<topic_partition> stale() const { return partitions(cursus_error_stale); }
-  /** For a rejected commit, the partitions that are still assigned. */
+  /** For a `rebalancing_error`, partitions that were not revoked. After a commit, only those of that commit. */
   std::vector<topic_partition> owned() const { return partitions(cursus_error_owned); }
 
   /** The C error, for accessors such as `cursus_error_broker_code`. */

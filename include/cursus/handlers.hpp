@@ -48,7 +48,10 @@ public:
 
   /** The number of this attempt, starting at 1. */
   std::uint32_t attempt() const { return cursus_call_attempt(call_); }
-  /** True if the handler has timed out, its partition was lost or the consumer is closing. It should then return. */
+  /**
+   * True if the handler has timed out, its partition was lost, the run was aborted or the consumer is closing. The
+   * handler should then return.
+   */
   bool is_cancelled() const { return cursus_call_is_cancelled(call_); }
   /** Sleeps until the call is cancelled or the time has passed. Returns `is_cancelled()`. */
   bool wait_for_cancellation(timeout limit = forever) const {

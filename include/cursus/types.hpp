@@ -106,7 +106,10 @@ public:
   partition(const std::pair<Of, std::uint64_t> &entry) : partition(entry.first, entry.second) {}
 };
 
-/** A list of partition arguments: `{0, 1}`, `{{0, 100}, {1, 250}}`, or a range such as the result of another call. */
+/**
+ * A list of partition arguments: partition numbers as in `{0, 1}`, `{partition, offset}` pairs as in
+ * `{{0, 100}, {1, 250}}`, or a range such as the result of another call. Each `partition` may also name its topic.
+ */
 class partitions {
 public:
   partitions(std::initializer_list<partition> all) { add(all); }
