@@ -27,7 +27,7 @@ const shared = native as { [LISTENER]?: native.LogListener }
  *     setLogger(console)
  *     setLogger(pino(), 'debug')
  *
- * Without a logger, which is the default, `process.emitWarning` reports two conditions: no broker has been usable for
+ * Without a logger, which is the default, `process.emitWarning` warns if no broker has been usable for
  * 10 seconds (code `CURSUS_OUTAGE`), or if an unacknowledged record blocks commits, a handler is stuck or a shutdown
  * leaves work unfinished (`CURSUS_STALLED`).
  *
