@@ -159,8 +159,8 @@ pub(crate) fn register_event(event: &Arc<OnceLock<EventFd>>) {
 
 /// Set the log callback for all consumers in the process. It receives messages at `level` or above: "error", "warn",
 /// "info" or "debug". It replaces the previous callback, and NULL disables logging. Until this function is called, only
-/// two warnings are logged, to stderr: no broker has been usable for 10 seconds, or an unacknowledged record blocks
-/// commits.
+/// these warnings are logged, to stderr: no broker has been usable for 10 seconds, an unacknowledged record blocks
+/// commits, a handler is stuck, or a shutdown left work unfinished.
 ///
 /// The callback runs only on application threads, inside poll, dispatch or any blocking function. Up to 1,000 messages
 /// are queued between such calls, and further ones are dropped. The previous callback may still be running on another
