@@ -38,7 +38,10 @@ typedef enum {
 typedef enum {
   /** Success: the code of a NULL error. */
   CURSUS_OK = 0,
-  /** A setting's name or value is invalid. The message lists the accepted ones. */
+  /**
+   * A setting is unknown, invalid, missing or in conflict with another, or names a file that cannot
+   * be used.
+   */
   CURSUS_ERR_INVALID_SETTING = 1,
   /**
    * An argument is invalid, such as a negative timeout, another consumer's batch or an offset past
@@ -63,16 +66,19 @@ typedef enum {
   CURSUS_ERR_COMMIT_OUTCOME_UNKNOWN = 7,
   /** An offset is below the committed offset. The commit was rejected. */
   CURSUS_ERR_OFFSET_REGRESSION = 8,
-  /** No broker could be reached. */
+  /** The brokers, or one that the call needs (such as the coordinator), could not be reached. */
   CURSUS_ERR_UNREACHABLE = 9,
   /** Every reachable broker reports that the topic does not exist. */
   CURSUS_ERR_UNKNOWN_TOPIC = 10,
   /**
-   * The group reads other topics or uses another group protocol than this consumer, or
-   * `require_existing_group` is set and the group does not exist.
+   * The group does not fit the subscription or the settings. For example, it reads other topics,
+   * uses another group protocol, or does not exist although `require_existing_group` is set.
    */
   CURSUS_ERR_GROUP_TOPIC_MISMATCH = 11,
-  /** The broker requires credentials, or rejected the configured ones. */
+  /**
+   * The broker requires credentials or rejected the configured ones, or the client refused to send
+   * its token to a remote broker without TLS.
+   */
   CURSUS_ERR_AUTHENTICATION = 12,
   /** The principal lacks permission for the operation. */
   CURSUS_ERR_AUTHORIZATION = 13,
@@ -84,7 +90,10 @@ typedef enum {
   CURSUS_ERR_PROTOCOL = 16,
   /** The object was created before a fork and belongs to the parent process. */
   CURSUS_ERR_FORKED = 17,
-  /** A bug in this library. Please report it. */
+  /**
+   * A bug in this library (please report it), or the consumer's runtime was shut down before the
+   * consumer was closed.
+   */
   CURSUS_ERR_INTERNAL = 18,
   /**
    * The application did not poll within `max_poll_interval_ms`, so the consumer left its group.
@@ -92,18 +101,20 @@ typedef enum {
    */
   CURSUS_ERR_MAX_POLL_INTERVAL = 19,
   /**
-   * With `auto_offset_reset=error`: a partition has no committed offset, or retention has deleted
-   * its next record.
+   * With `auto_offset_reset=error`: a partition has no committed offset, or its position is not in
+   * the log. Retention may have deleted the next record, the position may be past the end, or the
+   * topic may have been truncated or recreated.
    */
   CURSUS_ERR_OFFSET_GAP = 20,
   /**
-   * The TLS handshake failed: a client or broker certificate is expired, untrusted or issued for
-   * another name. The message gives the cause.
+   * The TLS handshake failed, for example because a certificate is expired, untrusted or issued for
+   * another name, or the two sides share no TLS version. The message gives the cause.
    */
   CURSUS_ERR_TLS = 21,
   /**
-   * The brokers lack a feature that the settings require, or use a record version, group protocol
-   * or limit that this client does not support.
+   * The brokers lack a feature or compression that the settings require, reject the fetch limits,
+   * or send a record version that this client cannot read. Also used if the group needs another
+   * group protocol.
    */
   CURSUS_ERR_UNSUPPORTED = 22,
   /**
@@ -445,9 +456,9 @@ void cursus_settings_set_mode(cursus_settings_t *settings,
                               const char *value);
 
 /**
- * Where to start if a partition has no committed offset, or retention has deleted its next record.
- * `earliest`: the oldest retained record. `latest`: the end of the log, which is committed
- * immediately. `error`: close the consumer with an error, unless the log is empty.
+ * Where to start if a partition has no committed offset, or its position is outside the log, as
+ * after retention. `earliest`: the oldest retained record. `latest`: the end of the log, which is
+ * committed immediately. `error`: close the consumer with an error, unless the log is empty.
  *
  * One of earliest, latest, error. Default: earliest.
  */
@@ -1565,8 +1576,12 @@ void cursus_run_options_set_ordering(cursus_run_options_t *options,
 /** Set the maximum number of retries after a handler fails; the default is 0. */
 void cursus_run_options_set_max_retries(cursus_run_options_t *options, uint32_t value);
 
-/** Set the delay before the first retry; the default is 100 ms. It doubles with each retry. */
-void cursus_run_options_set_retry_backoff_ms(cursus_run_options_t *options, int64_t value);
+/**
+ * Set the delay before the first retry; the default is 100 ms. It doubles with each retry, and
+ * jitter shortens it by up to half.
+ */
+void cursus_run_options_set_retry_backoff_ms(cursus_run_options_t *options,
+                                             int64_t value);
 
 /**
  * Limit the delay between retries; the default is 10,000 ms, or the first delay if that is longer.
@@ -1585,6 +1600,9 @@ void cursus_run_options_set_handler_timeout_ms(cursus_run_options_t *options,
  * Limit how far handlers may run ahead of a partition's first unfinished record, as a number of
  * records that includes later ones that have finished. If that record is stuck, the partition's
  * delivery stops at this limit.
+ *
+ * The maximum is 50,000. The default is 1,000 with "partition" ordering and 10,000 otherwise, or
+ * more if the batch size or the concurrency needs it.
  */
 void cursus_run_options_set_max_pending(cursus_run_options_t *options,
                                         size_t value);
@@ -1662,7 +1680,8 @@ uint32_t cursus_call_attempt(cursus_call_t *call);
 
 /**
  * Return true if the handler should return as soon as possible: the call has timed out, its
- * partition was lost, or the consumer is closing. A cancelled call never counts as a success.
+ * partition was lost, the run was aborted, or the consumer is closing. A cancelled call never
+ * counts as a success.
  */
 bool cursus_call_is_cancelled(cursus_call_t *call);
 
@@ -1704,8 +1723,9 @@ bool cursus_call_fail_with(cursus_call_t *call,
 /**
  * Set the log callback for all consumers in the process. It receives messages at `level` or above:
  * "error", "warn", "info" or "debug". It replaces the previous callback, and NULL disables logging.
- * Until this function is called, only two warnings are logged, to stderr: no broker has been usable
- * for 10 seconds, or an unacknowledged record blocks commits.
+ * Until this function is called, only these warnings are logged, to stderr: no broker has been
+ * usable for 10 seconds, an unacknowledged record blocks commits, a handler is stuck, or a shutdown
+ * left work unfinished.
  *
  * The callback runs only on application threads, inside poll, dispatch or any blocking function. Up
  * to 1,000 messages are queued between such calls, and further ones are dropped. The previous
@@ -1752,8 +1772,9 @@ const cursus_partition_t *cursus_error_stale(const cursus_error_t *error,
                                               size_t *count);
 
 /**
- * For a commit that failed with `CURSUS_ERR_REBALANCING`, return the partitions that are still
- * assigned and store their number in `count`.
+ * For `CURSUS_ERR_REBALANCING`, return partitions that were not revoked and store their number in
+ * `count`: for a poll, all of them, and for a call such as a commit, those that it named. The list
+ * may be empty even if some remain.
  */
 const cursus_partition_t *cursus_error_owned(const cursus_error_t *error,
                                               size_t *count);
@@ -2115,7 +2136,8 @@ cursus_error_t *cursus_consumer_health(cursus_consumer_t *consumer,
 
 /**
  * Return whether the consumer is live. It is not after a fatal error or close, or while the
- * application has not polled for longer than `max_poll_interval_ms`.
+ * application has neither polled nor finished a handler call for longer than
+ * `max_poll_interval_ms`.
  */
 bool cursus_health_live(const cursus_health_t *health);
 

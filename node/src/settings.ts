@@ -42,9 +42,9 @@ export interface ConsumerSettings {
    */
   readonly mode?: 'auto' | 'polling' | 'streaming' | null | undefined
   /**
-   * Where to start if a partition has no committed offset, or retention has deleted its next record. `earliest`: the oldest
-   * retained record. `latest`: the end of the log, which is committed immediately. `error`: close the consumer with an error,
-   * unless the log is empty. `earliest` by default.
+   * Where to start if a partition has no committed offset, or its position is outside the log, as after retention. `earliest`:
+   * the oldest retained record. `latest`: the end of the log, which is committed immediately. `error`: close the consumer with an
+   * error, unless the log is empty. `earliest` by default.
    */
   readonly autoOffsetReset?: 'earliest' | 'latest' | 'error' | null | undefined
   /**

@@ -758,7 +758,8 @@ class Job:
     def action(self) -> Literal["yield", "report", "fail", "exit"]:
         """What the caller must do now that the iteration has ended.
 
-        `yield` to the event loop, `report` the failure to `on_failure`, `fail` the run, or `exit` the job.
+        One of the strings `yield` (to the event loop), `report` (the failure to `on_failure`), `fail` (the
+        run) and `exit` (the job).
         """
 
     @property

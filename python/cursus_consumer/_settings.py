@@ -44,9 +44,9 @@ class OptionalSettings(TypedDict, total=False):
     `auto` by default.
     """
     auto_offset_reset: Literal["earliest", "latest", "error"] | None
-    """Where to start if a partition has no committed offset, or retention has deleted its next record. `earliest`: the
-    oldest retained record. `latest`: the end of the log, which is committed immediately. `error`: close the consumer
-    with an error, unless the log is empty.
+    """Where to start if a partition has no committed offset, or its position is outside the log, as after retention.
+    `earliest`: the oldest retained record. `latest`: the end of the log, which is committed immediately. `error`: close
+    the consumer with an error, unless the log is empty.
     `earliest` by default.
     """
     read_isolation: Literal["read_committed", "read_uncommitted"] | None

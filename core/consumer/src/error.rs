@@ -211,8 +211,7 @@ impl Error {
         &self.0.stale
     }
 
-    /// For [`ErrorKind::Rebalancing`] from a commit, returns the partitions that are still assigned and can be
-    /// committed.
+    /// For [`ErrorKind::Rebalancing`], returns the partitions that are still assigned and can be committed.
     pub fn still_owned(&self) -> &[TopicPartition] {
         &self.0.owned
     }

@@ -168,7 +168,7 @@ settings! {
     /// push records on one connection per partition, for the lowest latency. `auto` polls until it has caught up,
     /// then streams. Delivery guarantees are the same.
     mode: String => &str = Kind::Choice(&["auto", "polling", "streaming"]), Some("auto");
-    /// Where to start if a partition has no committed offset, or retention has deleted its next record.
+    /// Where to start if a partition has no committed offset, or its position is outside the log, as after retention.
     /// `earliest`: the oldest retained record. `latest`: the end of the log, which is committed immediately.
     /// `error`: close the consumer with an error, unless the log is empty.
     auto_offset_reset: String => &str = Kind::Choice(&["earliest", "latest", "error"]), Some("earliest");

@@ -8,7 +8,7 @@ use cursus_consumer::ErrorKind;
 pub enum cursus_code_t {
     /// Success: the code of a NULL error.
     CURSUS_OK = 0,
-    /// A setting's name or value is invalid. The message lists the accepted ones.
+    /// A setting is unknown, invalid, missing or in conflict with another, or names a file that cannot be used.
     CURSUS_ERR_INVALID_SETTING = 1,
     /// An argument is invalid, such as a negative timeout, another consumer's batch or an offset past the
     /// position.
@@ -27,14 +27,15 @@ pub enum cursus_code_t {
     CURSUS_ERR_COMMIT_OUTCOME_UNKNOWN = 7,
     /// An offset is below the committed offset. The commit was rejected.
     CURSUS_ERR_OFFSET_REGRESSION = 8,
-    /// No broker could be reached.
+    /// The brokers, or one that the call needs (such as the coordinator), could not be reached.
     CURSUS_ERR_UNREACHABLE = 9,
     /// Every reachable broker reports that the topic does not exist.
     CURSUS_ERR_UNKNOWN_TOPIC = 10,
-    /// The group reads other topics or uses another group protocol than this consumer, or `require_existing_group` is
-    /// set and the group does not exist.
+    /// The group does not fit the subscription or the settings. For example, it reads other topics, uses another
+    /// group protocol, or does not exist although `require_existing_group` is set.
     CURSUS_ERR_GROUP_TOPIC_MISMATCH = 11,
-    /// The broker requires credentials, or rejected the configured ones.
+    /// The broker requires credentials or rejected the configured ones, or the client refused to send its token to
+    /// a remote broker without TLS.
     CURSUS_ERR_AUTHENTICATION = 12,
     /// The principal lacks permission for the operation.
     CURSUS_ERR_AUTHORIZATION = 13,
@@ -46,19 +47,21 @@ pub enum cursus_code_t {
     CURSUS_ERR_PROTOCOL = 16,
     /// The object was created before a fork and belongs to the parent process.
     CURSUS_ERR_FORKED = 17,
-    /// A bug in this library. Please report it.
+    /// A bug in this library (please report it), or the consumer's runtime was shut down before the consumer was
+    /// closed.
     CURSUS_ERR_INTERNAL = 18,
     /// The application did not poll within `max_poll_interval_ms`, so the consumer left its group. Raised once;
     /// poll again to rejoin.
     CURSUS_ERR_MAX_POLL_INTERVAL = 19,
-    /// With `auto_offset_reset=error`: a partition has no committed offset, or retention has deleted its next
-    /// record.
+    /// With `auto_offset_reset=error`: a partition has no committed offset, or its position is not in the log.
+    /// Retention may have deleted the next record, the position may be past the end, or the topic may have been
+    /// truncated or recreated.
     CURSUS_ERR_OFFSET_GAP = 20,
-    /// The TLS handshake failed: a client or broker certificate is expired, untrusted or issued for another name.
-    /// The message gives the cause.
+    /// The TLS handshake failed, for example because a certificate is expired, untrusted or issued for another
+    /// name, or the two sides share no TLS version. The message gives the cause.
     CURSUS_ERR_TLS = 21,
-    /// The brokers lack a feature that the settings require, or use a record version, group protocol or limit that
-    /// this client does not support.
+    /// The brokers lack a feature or compression that the settings require, reject the fetch limits, or send a
+    /// record version that this client cannot read. Also used if the group needs another group protocol.
     CURSUS_ERR_UNSUPPORTED = 22,
     /// A handler failed on its last attempt, or the failure callback failed. The record was not committed, and the consumer
     /// is still open.

@@ -72,7 +72,7 @@ pub extern "C" fn cursus_settings_set_mode(settings: Option<&cursus_settings_t>,
     cursus_settings_t::set_deferred(settings, "mode", value);
 }
 
-/// Where to start if a partition has no committed offset, or retention has deleted its next record.
+/// Where to start if a partition has no committed offset, or its position is outside the log, as after retention.
 /// `earliest`: the oldest retained record. `latest`: the end of the log, which is committed immediately.
 /// `error`: close the consumer with an error, unless the log is empty.
 ///
