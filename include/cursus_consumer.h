@@ -232,7 +232,7 @@ typedef struct cursus_stats_t cursus_stats_t;
 
 /** A byte string. It is not NUL-terminated. */
 typedef struct {
-  /** The first byte. Never NULL. */
+  /** Points to the bytes. Never NULL, even if there are none. */
   const uint8_t *data;
   /** The number of bytes. */
   size_t length;

@@ -28,7 +28,7 @@ export class ClosedError extends CursusError {
 export interface StaleErrorOptions extends CursusErrorOptions {
   /** The revoked partitions. */
   readonly stale?: readonly TopicPartition[] | undefined
-  /** The partitions that can still be committed. */
+  /** Partitions that were not revoked. */
   readonly owned?: readonly TopicPartition[] | undefined
 }
 

@@ -266,8 +266,8 @@ export class Record<K = Buffer, V = Buffer> {
   }
 
   /**
-   * Serialize the record for another thread or process. The result of {@link Record.unpack} can be committed like the
-   * original, until its partition is revoked.
+   * Serialize the record for another thread or process. The consumer that read it can commit the result of
+   * {@link Record.unpack}, until its partition is revoked.
    */
   pack(): Buffer {
     return native.packRecord(this.#chunk.index, this.#i, this.keyBytes, this.valueBytes)

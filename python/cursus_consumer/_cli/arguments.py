@@ -155,7 +155,7 @@ def build_parser() -> ArgumentParser:
         action="append",
         default=[],
         metavar="NAME=VALUE",
-        help="set any consumer setting by name; repeatable",
+        help="set a consumer setting by name; repeatable",
     )
     add(
         "--timeout",
@@ -213,7 +213,9 @@ def read_names(args: Arguments) -> None:
         if explicit and name in args.overrides:
             raise ValueError(f"{name} is given twice: by --set, and as {explicit}")
     if args.overrides.get("commit_mode", "").strip().lower() not in ("", "manual"):
-        raise ValueError("commit_mode can only be manual: this command commits each batch after printing it")
+        raise ValueError(
+            "commit_mode can only be manual: with --group, this command commits each batch after printing it"
+        )
     args.topic = args.overrides.pop("topic", args.topic)
     args.group = args.overrides.pop("group_id", args.group)
 

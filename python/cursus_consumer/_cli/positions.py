@@ -46,7 +46,8 @@ def tail_offsets(consumer: Consumer, begins: Offsets, ends: Offsets, count: int,
     """Return the offset at which the last `count` records of each partition start.
 
     Transaction markers, aborted records and compaction leave gaps between offsets, so `end - count` may be too high.
-    This function reads ever larger ranges at the end of each log until it has found `count` records or read them all.
+    This function reads ever larger ranges at the end of each log until it has found `count` records or reached
+    the start of the log.
     """
     starts = dict(ends)
     searching = dict(ends) if count else {}

@@ -69,7 +69,7 @@ unsafe impl Sync for Text<'_> {}
 #[repr(C)]
 #[derive(Clone, Copy)]
 pub struct cursus_bytes_t {
-    /// The first byte. Never NULL.
+    /// Points to the bytes. Never NULL, even if there are none.
     pub data: *const u8,
     /// The number of bytes.
     pub length: usize,

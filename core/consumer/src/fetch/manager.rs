@@ -137,7 +137,7 @@ impl FetchManager {
             if state.fetched > 0 && self.cx.settings.reset() == Reset::Error {
                 let policy = self.cx.settings.spelled("auto_offset_reset");
                 let message = format!(
-                    "{cause}, so offset {position} of {partition} is gone, and {policy} is error: assign the partition again at offset 0"
+                    "{cause}, so offset {position} of {partition} is gone, and {policy} is set to error: assign the partition again at offset 0"
                 );
                 return Err(Error::new(ErrorKind::OffsetGap, message));
             }

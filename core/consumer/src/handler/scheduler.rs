@@ -255,7 +255,7 @@ impl Scheduler {
         if self.abandoned.len() > MAX_ABANDONED.saturating_add(self.policy.options.concurrency) {
             let count = self.abandoned.len();
             let message = format!(
-                "{count} cancelled handler calls have not returned: make the handler return when it is cancelled"
+                "stopped because {count} cancelled handler calls have not returned: make the handler return when it is cancelled"
             );
             self.halt(Err(Error::new(ErrorKind::InvalidState, message)), view);
         }

@@ -169,7 +169,7 @@ impl OffsetResolver {
             Reset::Error => Err(ResetError::Fatal(Error::new(
                 ErrorKind::OffsetGap,
                 format!(
-                    "nothing is committed for {}-{partition}, and {} is error: commit a start offset, or change that setting to earliest or latest",
+                    "nothing is committed for {}-{partition}, and {} is set to error: commit a start offset, or change that setting to earliest or latest",
                     self.logs.topic,
                     self.spelling.spell("auto_offset_reset")
                 ),
@@ -210,7 +210,7 @@ impl OffsetResolver {
             (Reset::Error, _) => Err(ResetError::Fatal(Error::new(
                 ErrorKind::OffsetGap,
                 format!(
-                    "{name} can't be read from {position}: the broker keeps {earliest} to {end}, and {} is error. Change that setting to earliest or latest to reset an out-of-range offset automatically",
+                    "{name} can't be read from {position}: the broker keeps {earliest} to {end}, and {} is set to error. Change that setting to earliest or latest to reset an out-of-range offset automatically",
                     self.spelling.spell("auto_offset_reset")
                 ),
             ))),

@@ -48,7 +48,7 @@ impl Negotiator {
         }
     }
 
-    /// The adapter for the brokers' version. It is only a guess until a broker has responded.
+    /// The adapter for the brokers' wire version. Unless `wire_version` is set, it is a guess until a broker responds.
     pub(crate) fn protocol(&self) -> Arc<dyn Protocol> {
         Arc::clone(self.adapter(self.version()))
     }

@@ -75,7 +75,7 @@ impl TlsLoader<'_> {
         })?;
         builder.with_client_auth_cert(chain, key).map_err(|error| {
             if matches!(error, rustls::Error::InvalidCertificate(_)) {
-                return self.file_error("tls_cert_file", "the certificate in it is damaged");
+                return self.file_error("tls_cert_file", "its first certificate is damaged, or is not X.509 version 3");
             }
             let cert = self.settings.spelled("tls_cert_file");
             self.file_error("tls_key_file", &format!("it isn't the key of {cert}: {error}"))

@@ -229,7 +229,8 @@ impl ConnectionPool {
         }
     }
 
-    /// Makes the next request for this purpose open a new connection. Requests in flight stay on the old one.
+    /// Removes this broker's control connection for `purpose` from the pool, so that the next request opens a new one.
+    /// Requests in flight stay on the old one.
     pub(crate) fn reconnect(&self, address: &Address, purpose: Purpose) {
         self.state().control.remove(&(address.clone(), purpose));
     }

@@ -58,7 +58,7 @@ impl Arguments {
         self.pairs.contains_key(key)
     }
 
-    /// Returns a required value, or the broker's error text if it is missing.
+    /// Returns a required value, or the broker's error text if it is missing or empty.
     pub(crate) fn require(&self, key: &str, command: &str) -> Result<&str, String> {
         let code = match key {
             "producerId" => "producer_id",
