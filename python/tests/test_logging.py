@@ -37,6 +37,26 @@ def test_group_and_broker_events_are_logged(
     assert not [record for record in caplog.records if record.levelno < logging.INFO]
 
 
+def test_the_logging_thread_keeps_its_thread_state(cluster: EmbeddedCluster) -> None:
+    # Before Python 3.12, a child hangs if it is forked while another thread creates a thread state.
+    # Thread-local values live in that state, so they show whether it is kept.
+    program = """
+        import itertools, logging, queue, threading
+        local, counts = threading.local(), queue.SimpleQueue()
+
+        class Handler(logging.Handler):
+            def emit(self, record):
+                counts.put(next(vars(local).setdefault("count", itertools.count())))
+
+        logging.basicConfig(level=logging.INFO, handlers=[Handler()])
+        for _ in range(2):
+            with Consumer(brokers=sys.argv[1].split(","), **SETTINGS) as consumer:
+                consumer.start(timeout=10)
+        print(counts.get(), counts.get())
+    """
+    assert run_python(program, ",".join(cluster.brokers)) == "0 1"
+
+
 def test_by_default_a_short_failure_prints_nothing() -> None:
     program = """
         import {}

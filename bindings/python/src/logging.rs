@@ -2,7 +2,7 @@
 //! for a log handler.
 
 use std::sync::atomic::{AtomicU32, Ordering};
-use std::sync::mpsc::{Receiver, sync_channel};
+use std::sync::mpsc::{Receiver, Sender, channel, sync_channel};
 use std::sync::{Mutex, PoisonError};
 use std::thread::{self, JoinHandle};
 use std::time::{Duration, Instant};
@@ -41,16 +41,30 @@ pub(crate) fn start(py: Python<'_>) -> PyResult<()> {
             let _ = sender.try_send(line);
         }
     };
+    let (starting, started) = channel();
     // If no thread can be spawned, continue without logging.
-    let worker = thread::Builder::new().name("cursus-logs".to_owned()).spawn(|| forward(lines));
+    let worker = thread::Builder::new().name("cursus-logs".to_owned()).spawn(|| run(starting, lines));
     let Ok(worker) = worker else { return Ok(()) };
     // Keep the GIL while registering the listener, so that no other Python thread can fork in the meantime.
     let listening = enter(py, || listen("debug", enqueue))?;
     let before = FORWARDER.lock().unwrap_or_else(PoisonError::into_inner).replace(ForkGuard::new((listening, worker)));
     drop(before);
+    // Return only once the thread has its Python thread state, because the caller may fork next.
+    py.detach(move || started.recv().ok());
     // Stop the thread at exit, so that no handler runs while the interpreter shuts down.
     let end = py.import("cursus_consumer._native")?.getattr("_stop_logging")?;
     py.import("atexit")?.call_method1("register", (end,)).map(drop)
+}
+
+/// The body of the logging thread. It creates its Python thread state once, and then drops `starting`.
+///
+/// Creating a thread state takes an interpreter lock without the GIL. Before Python 3.12, a child that is forked at that
+/// moment hangs inside `os.fork`, so the thread must not create one for each message.
+fn run(starting: Sender<()>, lines: Receiver<LogMessage>) {
+    Python::try_attach(|py| {
+        drop(starting);
+        py.detach(|| forward(lines));
+    });
 }
 
 fn forward(lines: Receiver<LogMessage>) {
