@@ -756,7 +756,7 @@ class Job:
     def id(self) -> int: ...
     @property
     def action(self) -> Literal["yield", "report", "fail", "exit"]:
-        """What the caller must do now that the iteration has ended.
+        """The next action for the job's thread or task, once the iteration has ended.
 
         One of the strings `yield` (to the event loop), `report` (the failure to `on_failure`), `fail` (the
         run) and `exit` (the job).

@@ -30,7 +30,7 @@ pub enum FieldError {
     /// A quote or a bracket is opened and never closed.
     #[error("the {what} opened at byte {at} is never closed")]
     Unclosed {
-        /// What was left open: `quote` or `bracket`.
+        /// The kind of unclosed delimiter: `quote` or `bracket`.
         what: &'static str,
         /// The byte position of the opening character.
         at: usize,

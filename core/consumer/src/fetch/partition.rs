@@ -30,7 +30,7 @@ const STREAM_RETRY: Duration = Duration::from_secs(60);
 /// The minimum time between fetcher restarts caused by seeks, since each restart opens a connection.
 const RESTART_INTERVAL: Duration = Duration::from_millis(10);
 
-/// What the fetch manager must do to restart a fetcher that has stopped.
+/// The retry strategy with which the fetch manager restarts a stopped fetcher.
 pub(super) enum Retry {
     Now,
     AfterBackoff,

@@ -10,7 +10,7 @@ use tokio::time::{Duration, Instant};
 use super::{Ordering, Policy};
 use crate::batch::{Batching, Slice};
 
-/// What the code that executes a [`Job`](super::Job) must do next.
+/// The next action for the thread or task that executes a [`Job`](super::Job).
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Action {
     /// The caller must call the handler with the job's record or batch.

@@ -41,7 +41,7 @@ pub(crate) struct ConnectionPool {
     state: Mutex<PoolState>,
 }
 
-/// What a control connection (one that carries no fetches) is used for. Responses arrive in order, so slow requests
+/// The kind of request that a control (non-fetch) connection carries. Responses arrive in order, so slow requests
 /// must not share a connection with heartbeats.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Purpose {

@@ -46,7 +46,7 @@ pub(crate) enum Phase {
     Ended,
 }
 
-/// Who assigns this member's partitions.
+/// The source of this member's partition assignment.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Assigner {
     /// A classic group, which this machine joins itself.
