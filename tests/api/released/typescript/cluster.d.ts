@@ -21,6 +21,8 @@ export declare abstract class ClusterCommands {
     swapAddresses(a: number, b: number): Promise<void>;
     createTopic(name: string, partitions: number): Promise<void>;
     deleteTopic(name: string): Promise<void>;
+    truncateTopic(name: string): Promise<void>;
+    produceRecord(topic: string, partition: number, value: string, fields: string): Promise<bigint>;
     appendMarker(topic: string, partition: number): Promise<bigint>;
     fill(topic: string, count: number | bigint, valueSize: number): Promise<void>;
     deleteRecords(topic: string, partition: number, earliest: number | bigint): Promise<void>;
@@ -30,6 +32,7 @@ export declare abstract class ClusterCommands {
     moveCoordinator(group: string, broker: number): Promise<void>;
     coordinator(group: string): Promise<number>;
     expireMember(group: string, member: string): Promise<void>;
+    failMembershipWrite(group: string, outcome?: string): Promise<void>;
     committed(group: string, topic: string): Promise<Map<number, bigint>>;
     failNext(command: string, times: number, error: string): Promise<void>;
     failReply(command: string, times: number, error: string): Promise<void>;

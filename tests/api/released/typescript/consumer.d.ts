@@ -1,11 +1,16 @@
 import { EventEmitter } from 'node:events';
+import { type Deserializers } from './deserializers.js';
 import { type CursusError } from './errors.js';
-import type { GroupDescription, GroupMetadata } from './group.js';
-import { type Offsets, type Partition, type TopicPartition } from './partition.js';
+import { type GroupDescription, type GroupMetadata } from './group.js';
+import { type Handler, type RunBatchesOptions, type RunOptions } from './handlers.js';
+import { type BatchOptions, type StopOptions } from './options.js';
+import { type Offset, type Offsets, type Partition, type PartitionStart, type TopicPartition } from './partition.js';
+import type { Health, MetricFamily } from './monitoring.js';
 import { Batch, Record } from './records.js';
 import type { ConsumerSettings } from './settings.js';
+import type { State } from './state.js';
 import type { Statistics } from './statistics.js';
-export type State = "new" | "running" | "rebalancing" | "closing" | "closed";
+import { RecordStream } from './stream.js';
 export interface TimeoutOptions {
     readonly timeoutMs?: number | undefined;
 }
@@ -22,17 +27,21 @@ export interface ConsumerEvents {
     revoked: [
         partitions: TopicPartition[]
     ];
+    lost: [
+        partitions: TopicPartition[]
+    ];
     state: [
         state: State
     ];
 }
-export type ConsumerListener<E extends keyof ConsumerEvents> = (...told: ConsumerEvents[E]) => unknown;
+export type ConsumerListener<E extends keyof ConsumerEvents> = (...args: ConsumerEvents[E]) => unknown;
+export type Records = Record<unknown, unknown> | Iterable<Record<unknown, unknown>>;
 export interface PendingCommit {
     readonly done: boolean;
     result(options?: WaitOptions): Promise<void>;
 }
-export declare class Consumer extends EventEmitter<ConsumerEvents> implements AsyncIterable<Record>, AsyncDisposable {
-    constructor(settings: ConsumerSettings);
+export declare class Consumer<K = Buffer, V = Buffer> extends EventEmitter<ConsumerEvents> implements AsyncIterable<Record<K, V>>, AsyncDisposable {
+    constructor(settings: ConsumerSettings & Deserializers<K, V>);
     on<E extends keyof ConsumerEvents>(event: E, listener: ConsumerListener<E>): this;
     once<E extends keyof ConsumerEvents>(event: E, listener: ConsumerListener<E>): this;
     addListener<E extends keyof ConsumerEvents>(event: E, listener: ConsumerListener<E>): this;
@@ -41,35 +50,49 @@ export declare class Consumer extends EventEmitter<ConsumerEvents> implements As
     get state(): State;
     get fatalError(): CursusError | undefined;
     start(options?: WaitOptions): Promise<void>;
-    poll(options?: PollOptions): Promise<Batch>;
-    commit(what?: Batch | Record | Offsets, options?: TimeoutOptions): Promise<void>;
-    commitAsync(what?: Batch | Record | Offsets, options?: TimeoutOptions): PendingCommit;
-    ack(record: Record): void;
-    seek(partition: Partition, offset: bigint | number): void;
-    pause(partitions: Partition | Iterable<Partition>): void;
-    resume(partitions: Partition | Iterable<Partition>): void;
+    poll(options?: PollOptions): Promise<Batch<K, V>>;
+    commit(what?: Records | Offsets, options?: TimeoutOptions): Promise<void>;
+    commitAsync(what?: Records | Offsets, options?: TimeoutOptions): PendingCommit;
+    ack(records: Records): void;
+    nack(records: Records): void;
+    seek(partition: Partition, offset: Offset): void;
+    seekToBeginning(partitions?: Partition | Iterable<Partition>, options?: WaitOptions): Promise<void>;
+    seekToEnd(partitions?: Partition | Iterable<Partition>, options?: WaitOptions): Promise<void>;
+    partitionsFor(topic: string, options?: WaitOptions): Promise<TopicPartition[]>;
+    pause(partitions: Partition | Iterable<Partition>, ...extra: [
+    ]): void;
+    resume(partitions: Partition | Iterable<Partition>, ...extra: [
+    ]): void;
     paused(): TopicPartition[];
-    assign(partitions: Partition | Iterable<Partition> | ReadonlyMap<Partition, bigint | number | undefined> | {
-        readonly [partition: number]: bigint | number | undefined;
-    }): void;
+    assign(partitions: PartitionStart | Iterable<PartitionStart> | Offsets<Offset | undefined>, ...extra: [
+    ]): void;
     beginOffsets(partitions?: Partition | Iterable<Partition>, options?: WaitOptions): Promise<Map<TopicPartition, bigint>>;
     endOffsets(partitions?: Partition | Iterable<Partition>, options?: WaitOptions): Promise<Map<TopicPartition, bigint>>;
     lag(options?: WaitOptions): Promise<Map<TopicPartition, bigint>>;
     setAuthToken(token: string): void;
-    subscribe(topics: string | Iterable<string>): void;
-    subscribePattern(pattern: string): void;
+    subscribe(topics: string | Iterable<string>, ...extra: [
+    ]): void;
+    subscribePattern(pattern: string, ...extra: [
+    ]): void;
     subscription(): string[];
     groupMetadata(): GroupMetadata;
     describeGroup(options?: WaitOptions): Promise<GroupDescription>;
     committed(partition: Partition, options?: WaitOptions): Promise<bigint | undefined>;
     position(partition: Partition): bigint | undefined;
     assignment(): TopicPartition[];
-    owned(batch: Batch): Batch;
+    owned(batch: Batch<K, V>): Batch<K, V>;
     stats(): Statistics;
+    health(): Health;
+    metrics(): MetricFamily[];
+    stop(options?: TimeoutOptions): void;
     close(options?: TimeoutOptions): Promise<void>;
     unref(): this;
     ref(): this;
-    batches(): AsyncIterableIterator<Batch>;
-    [Symbol.asyncIterator](): AsyncIterableIterator<Record>;
+    batches(options?: BatchOptions): AsyncIterableIterator<Batch<K, V>>;
+    records(options?: StopOptions): AsyncIterableIterator<Record<K, V>>;
+    [Symbol.asyncIterator](): AsyncIterableIterator<Record<K, V>>;
+    stream(options?: StopOptions): RecordStream<K, V>;
+    run(handler: Handler<Record<K, V>>, options?: RunOptions<Record<K, V>>): Promise<void>;
+    runBatches(handler: Handler<Batch<K, V>>, options?: RunBatchesOptions<Batch<K, V>>): Promise<void>;
     [Symbol.asyncDispose](): Promise<void>;
 }

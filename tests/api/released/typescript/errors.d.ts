@@ -1,29 +1,7 @@
+import { CursusError, type CursusErrorOptions } from './base-errors.js';
 import type { TopicPartition } from './partition.js';
-export interface BrokerFailure {
-    readonly code: string;
-    readonly class: string | undefined;
-    readonly retryable: boolean | undefined;
-    readonly fields: Readonly<Record<string, string>> | undefined;
-}
-export interface CursusErrorOptions {
-    readonly broker?: BrokerFailure | undefined;
-    readonly cause?: unknown;
-}
-export declare class CursusError extends Error {
-    readonly code: string;
-    readonly broker: BrokerFailure | undefined;
-    constructor(message?: string, options?: CursusErrorOptions);
-    get name(): string;
-    get number(): number;
-    get retryable(): boolean;
-    get fatal(): boolean;
-}
-export declare class InvalidSettingError extends CursusError {
-    readonly code = "ERR_INVALID_SETTING";
-}
-export declare class InvalidArgumentError extends CursusError {
-    readonly code = "ERR_INVALID_ARGUMENT";
-}
+import type { Batch, Record } from './records.js';
+export * from './base-errors.js';
 export declare class InvalidStateError extends CursusError {
     readonly code = "ERR_INVALID_STATE";
 }
@@ -92,4 +70,16 @@ export declare class TlsError extends CursusError {
 }
 export declare class UnsupportedError extends CursusError {
     readonly code = "ERR_UNSUPPORTED";
+}
+export interface HandlerFailedErrorOptions extends CursusErrorOptions {
+    readonly record?: Record<unknown, unknown> | undefined;
+    readonly batch?: Batch<unknown, unknown> | undefined;
+    readonly attempts?: number | undefined;
+}
+export declare class HandlerFailedError extends CursusError {
+    readonly code = "ERR_HANDLER_FAILED";
+    readonly record: Record<unknown, unknown> | undefined;
+    readonly batch: Batch<unknown, unknown> | undefined;
+    readonly attempts: number;
+    constructor(message?: string, options?: HandlerFailedErrorOptions);
 }

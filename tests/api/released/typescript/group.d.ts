@@ -4,6 +4,7 @@ export interface GroupMetadata {
     readonly topic: string;
     readonly member: string;
     readonly generation: number;
+    readonly ownership?: string;
 }
 export interface GroupMember {
     readonly member: string;

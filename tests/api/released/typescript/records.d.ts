@@ -1,25 +1,31 @@
-import type { GroupMetadata } from './group.js';
-import { TopicPartition } from './partition.js';
-export interface RecordFields {
+import { type Deserializers } from './deserializers.js';
+import type { RecordDetails } from './details.js';
+import { type GroupMetadata } from './group.js';
+import { type Offset, TopicPartition } from './partition.js';
+export interface RecordFields<K = Buffer, V = Buffer> extends Deserializers<K, V> {
     readonly topic: string;
     readonly partition: number;
-    readonly offset: bigint | number;
+    readonly offset: Offset;
     readonly value: Uint8Array | string;
     readonly key?: Uint8Array | string;
 }
-export declare class Record {
-    constructor(fields: RecordFields);
+export declare class Record<K = Buffer, V = Buffer> {
+    constructor(fields: RecordFields<K, V>);
     get topic(): string;
     get partition(): number;
     get topicPartition(): TopicPartition;
     get offset(): bigint;
-    get key(): Buffer;
-    get value(): Buffer;
+    get key(): K;
+    get value(): V;
+    get keyBytes(): Buffer;
+    get valueBytes(): Buffer;
     get isControl(): boolean;
-    detach(): Record;
+    details(): RecordDetails;
+    detach(): Record<K, V>;
     pack(): Buffer;
     static unpack(packed: Uint8Array): Record;
-    equals(other: Record): boolean;
+    static unpack<K = Buffer, V = Buffer>(packed: Uint8Array, deserializers: Deserializers<K, V>): Record<K, V>;
+    equals(other: Record<unknown, unknown>): boolean;
     toJSON(): {
         topic: string;
         partition: number;
@@ -29,21 +35,21 @@ export declare class Record {
     };
     toString(): string;
 }
-export declare class Batch implements Iterable<Record> {
+export declare class Batch<K = Buffer, V = Buffer> implements Iterable<Record<K, V>> {
     readonly length: number;
-    static from(records: Iterable<Record>): Batch;
-    [Symbol.iterator](): IterableIterator<Record>;
-    at(index: number): Record | undefined;
-    slice(start?: number, end?: number): Batch;
-    values(): Buffer[];
+    static from<K = Buffer, V = Buffer>(records: Iterable<Record<K, V>>): Batch<K, V>;
+    [Symbol.iterator](): IterableIterator<Record<K, V>>;
+    at(index: number): Record<K, V> | undefined;
+    slice(start?: number, end?: number): Batch<K, V>;
+    values(): V[];
     values(encoding: BufferEncoding): string[];
-    keys(): Buffer[];
+    keys(): K[];
     keys(encoding: BufferEncoding): string[];
     offsets(): BigUint64Array;
-    byPartition(): Map<TopicPartition, Batch>;
+    byPartition(): Map<TopicPartition, Batch<K, V>>;
     nextOffsets(): Map<TopicPartition, bigint>;
     groupMetadata(): GroupMetadata | undefined;
-    owned(): Batch;
+    owned(): Batch<K, V>;
     toJSON(): ReturnType<Record["toJSON"]>[];
     toString(): string;
 }

@@ -1,4 +1,5 @@
-import type { State } from './consumer.js';
+import type { Histogram } from './monitoring.js';
+import type { State } from './state.js';
 import type { TopicPartition } from './partition.js';
 export interface PartitionStatistics {
     readonly position: bigint;
@@ -6,6 +7,11 @@ export interface PartitionStatistics {
     readonly committed: bigint | undefined;
     readonly bufferedBytes: number;
     readonly leader: string | undefined;
+    readonly unacknowledgedOffset: bigint | undefined;
+    readonly endOffset: bigint | undefined;
+    readonly lag: bigint | undefined;
+    readonly committedLag: bigint | undefined;
+    readonly lagAgeSeconds: number | undefined;
 }
 export interface Statistics {
     readonly state: State;
@@ -28,4 +34,15 @@ export interface Statistics {
     readonly lastError: string | undefined;
     readonly failingSeconds: number | undefined;
     readonly givenUp: readonly string[];
+    readonly wireVersion: number | undefined;
+    readonly oldestUnacknowledgedSeconds: number | undefined;
+    readonly bytes: number;
+    readonly commitFailures: number;
+    readonly offsetGaps: number;
+    readonly lostRecords: number;
+    readonly handlerRetries: number;
+    readonly fetchSeconds: Histogram;
+    readonly commitSeconds: Histogram;
+    readonly handlerSeconds: Histogram;
+    readonly rebalanceSeconds: Histogram;
 }

@@ -7,6 +7,10 @@ export declare class FencedError extends CursusError {
 }
 export interface ClusterOptions {
     readonly brokers?: number;
+    readonly wireVersion?: 1 | 2;
+    readonly recordVersion?: 2 | 3;
+    readonly requestTimeoutMs?: number;
+    readonly transactionTimeoutMs?: number;
     readonly sessionTimeoutMs?: number;
     readonly expiryCheckMs?: number;
     readonly realistic?: boolean;
@@ -17,6 +21,7 @@ export interface ClusterOptions {
     readonly followerLagMs?: number;
     readonly recoveryMs?: number;
     readonly idleTimeoutMs?: number;
+    readonly cooperativeGroups?: boolean;
     readonly subscriptionGroups?: boolean;
     readonly port?: number;
     readonly advertisedHost?: string;
@@ -58,6 +63,7 @@ export declare class EmbeddedCluster extends ClusterCommands implements AsyncDis
     appendAborted(topic: string, records: Iterable<NewRecord>, partition: number): Promise<bigint>;
     group(group: string): Promise<Group | undefined>;
     subscriptionGroup(group: string): Promise<SubscriptionGroup | undefined>;
+    send(broker: number, text: string): Promise<string>;
     requests(): Promise<Request[]>;
     hold(command: string): Promise<Hold>;
     waitFor(condition: () => unknown, wait?: {
@@ -86,6 +92,7 @@ export declare class TransactionalWriter {
     constructor(options: WriterOptions);
     begin(): Promise<void>;
     publish(topic: string, value: Payload, options?: PublishOptions): Promise<number>;
+    send(topic: string, value: Payload, options?: PublishOptions): Promise<number>;
     sendOffsets(metadata: GroupMetadata, next: Offsets): Promise<void>;
     commit(): Promise<void>;
     abort(): Promise<void>;

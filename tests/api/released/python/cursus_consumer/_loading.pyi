@@ -1,4 +1,5 @@
 ...
+import codecs
 import os
 import re
 import sys
@@ -9,10 +10,10 @@ from cursus_consumer._settings import ConsumerSettings, OptionalSettings
 from cursus_consumer.errors import InvalidSettingError
 from typing_extensions import Unpack
 PREFIX = 'CURSUS_CONSUMER_'
-SERVICE = re.compile('(SERVICE_HOST|(SERVICE_)?PORT(_.*)?)')
+SERVICE = re.compile('(.+_)?(SERVICE_HOST|PORT(_.*)?)')
 def load_settings(file: str | os.PathLike[str] | None=None, *, table: str='cursus_consumer', environment: Mapping[str, str] | None=None, brokers: Sequence[str] | str | None=None, **over: 'Unpack[OptionalSettings]') -> ConsumerSettings:
     ...
-def _of_file(file: str, table: str) -> dict[str, Any]:
+def _read_file(file: str, table: str) -> dict[str, Any]:
     ...
-def _checked(where: str, name: str, given: Any) -> Any:
+def _validate(source: str, name: str, value: Any) -> Any:
     ...

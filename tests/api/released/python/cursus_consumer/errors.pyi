@@ -1,9 +1,9 @@
 ...
 from collections.abc import Iterable
 from dataclasses import dataclass
-from typing import TYPE_CHECKING, ClassVar
-from cursus_consumer._native import TopicPartition
-__all__ = ['AuthenticationError', 'AuthorizationError', 'BrokerFailure', 'BrokerResponseError', 'ClosedError', 'CommitOutcomeUnknownError', 'CursusError', 'ForkedError', 'GroupTopicMismatchError', 'InternalError', 'InvalidArgumentError', 'InvalidSettingError', 'InvalidStateError', 'MaxPollIntervalError', 'OffsetGapError', 'OffsetRegressionError', 'ProtocolError', 'RebalancingError', 'RecordTooLargeError', 'TimedOutError', 'TlsError', 'UnknownTopicError', 'UnreachableError', 'UnsupportedError']
+from typing import TYPE_CHECKING, Any, ClassVar
+from cursus_consumer._native import Batch, Record, TopicPartition
+__all__ = ['AuthenticationError', 'AuthorizationError', 'BrokerFailure', 'BrokerResponseError', 'ClosedError', 'CommitOutcomeUnknownError', 'CursusError', 'ForkedError', 'GroupTopicMismatchError', 'HandlerFailedError', 'InternalError', 'InvalidArgumentError', 'InvalidSettingError', 'InvalidStateError', 'MaxPollIntervalError', 'OffsetGapError', 'OffsetRegressionError', 'ProtocolError', 'RebalancingError', 'RecordTooLargeError', 'TimedOutError', 'TlsError', 'UnknownTopicError', 'UnreachableError', 'UnsupportedError']
 @dataclass(frozen=True)
 class BrokerFailure:
     ...
@@ -142,3 +142,13 @@ class UnsupportedError(CursusError):
     code = 'ERR_UNSUPPORTED'
     number = 22
     fatal = True
+class HandlerFailedError(CursusError):
+    ...
+    code = 'ERR_HANDLER_FAILED'
+    number = 23
+    record: 'Record[Any, Any] | None' = None
+    ...
+    batch: 'Batch[Any, Any] | None' = None
+    ...
+    attempts: int = 0
+    ...

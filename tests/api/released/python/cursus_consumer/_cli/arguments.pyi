@@ -1,0 +1,53 @@
+...
+import re
+import sys
+from argparse import SUPPRESS, ArgumentParser, ArgumentTypeError, Namespace, RawDescriptionHelpFormatter
+from collections.abc import Sequence
+from itertools import pairwise
+from cursus_consumer import __version__
+from cursus_consumer._cli.output import report
+EXAMPLES = '\nexamples:\n  cursus-consumer -b localhost:9000 orders\n  cursus-consumer orders -p 0,2 --from -10 --follow    the last 10 records of two partitions, then new ones\n  cursus-consumer orders -J | jq .value\n  cursus-consumer orders -g billing --follow           join the group and commit the printed records\n  cursus-consumer -g billing --lag --watch             a live lag table, without joining\n  cursus-consumer orders -g billing --check            find the connection step that fails\n  cursus-consumer orders --replay billing-2 --from earliest --dry-run\n\nSettings are also read from environment variables such as CURSUS_CONSUMER_BROKERS, and from the --settings file.\n'
+MAX_SECONDS = 86400
+class Arguments(Namespace):
+    ...
+    topic: str
+    group: str
+    brokers: str | None
+    settings: str | None
+    overrides: dict[str, str]
+    timeout: float
+    partitions: list[range]
+    start: str
+    offsets: dict[int, int]
+    ...
+    follow: bool
+    watch: bool
+    count: int | None
+    format: str
+    interval: float | None
+    lag: bool
+    list_topics: bool
+    list_groups: bool
+    check: bool
+    replay: str | None
+    dry_run: bool
+def partition_ranges(text: str) -> list[range]:
+    ...
+def seconds(text: str) -> float:
+    ...
+def setting(text: str) -> tuple[str, str]:
+    ...
+def build_parser() -> ArgumentParser:
+    ...
+def parse(argv: Sequence[str] | None=None) -> Arguments:
+    ...
+def check_stray_words(args: Arguments, words: Sequence[str], unknown: list[str]) -> None:
+    ...
+def read_names(args: Arguments) -> None:
+    ...
+def read_start(args: Arguments) -> None:
+    ...
+def check_combination(args: Arguments) -> None:
+    ...
+def warn_about_lag_options(args: Arguments) -> None:
+    ...

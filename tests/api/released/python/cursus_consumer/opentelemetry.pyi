@@ -1,0 +1,40 @@
+...
+from collections import defaultdict
+from collections.abc import Generator, Mapping
+from contextlib import contextmanager
+from functools import partial
+from threading import Lock
+from typing import Any
+from weakref import WeakKeyDictionary
+from cursus_consumer import BaseConsumer, Batch, MetricFamily, Record, Sample, __version__, handler_context
+from cursus_consumer._exporting import ConsumerSet
+from cursus_consumer._handlers.base import call_scopes
+try:
+    from opentelemetry.metrics import CallbackOptions, Meter, MeterProvider, Observation, get_meter_provider
+    from opentelemetry.trace import SpanKind, StatusCode, Tracer, TracerProvider, get_tracer
+except ModuleNotFoundError as _error:
+    raise ModuleNotFoundError(f'{_error}: run `pip install opentelemetry-api`', name=_error.name) from _error
+__all__ = ['instrument', 'uninstrument']
+_SCOPE = 'cursus-consumer'
+_ATTRIBUTE_NAMES = {'group': 'messaging.consumer.group.name', 'topic': 'messaging.destination.name', 'consumer': 'messaging.client.id', 'partition': 'messaging.destination.partition.id'}
+_OPERATIONS = {'messaging.client.consumed.messages': 'receive', 'messaging.process.duration': 'process'}
+def _attributes(labels: Mapping[str, str]) -> dict[str, str | int]:
+    ...
+class _Instruments:
+    ...
+    def __init__(self, meter: Meter, families: list[MetricFamily], is_global: bool) -> None:
+        self.consumers = ...
+        self.is_global = ...
+    def _observe(self, name: str, field: str | None, operation: str | None, _: CallbackOptions) -> list[Observation]:
+        ...
+_instruments: WeakKeyDictionary[MeterProvider, _Instruments] = WeakKeyDictionary()
+_lock = Lock()
+def _instruments_of(provider: MeterProvider, families: list[MetricFamily]) -> _Instruments:
+    ...
+@contextmanager
+def _span(tracer: Tracer, labels: Mapping[str, str], item: Record[Any, Any] | Batch[Any, Any]) -> Generator[None]:
+    ...
+def instrument(consumer: BaseConsumer[Any, Any], *, meter_provider: MeterProvider | None=None, tracer_provider: TracerProvider | None=None, spans: bool=True) -> None:
+    ...
+def uninstrument(consumer: BaseConsumer[Any, Any]) -> None:
+    ...

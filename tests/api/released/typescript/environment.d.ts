@@ -1,0 +1,6 @@
+import type { ConsumerSettings } from './settings.js';
+export interface LoadSettingsOptions extends Omit<ConsumerSettings, "brokers"> {
+    readonly brokers?: ConsumerSettings["brokers"] | undefined;
+    readonly environment?: Readonly<Record<string, string | undefined>> | undefined;
+}
+export declare function loadSettings(options?: LoadSettingsOptions): ConsumerSettings;

@@ -1,0 +1,1 @@
+export type State = "new" | "running" | "rebalancing" | "closing" | "closed";
