@@ -2,6 +2,9 @@
 
 .PHONY: test test-core test-rust test-simulation test-python test-node test-c build-rust-tests build-c-tests
 
+# How many Python, Rust or C tests run at a time. Most of them wait on timers, so this may exceed the number of cores.
+TEST_JOBS ?= 6
+
 test: test-python test-node test-core test-c ## Run every test; RELEASE=1 tests the optimised packages
 
 test-core: test-rust test-simulation ## Run the Rust tests
@@ -17,7 +20,7 @@ build-rust-tests:
 
 # Tests against a real broker keep the default of one thread per core.
 test-rust:
-	@$(if $(filter CURSUS_BROKER%,$(.VARIABLES)),,export RUST_TEST_THREADS=$${RUST_TEST_THREADS:-4};) failed=0; \
+	@$(if $(filter CURSUS_BROKER%,$(.VARIABLES)),,export RUST_TEST_THREADS=$${RUST_TEST_THREADS:-$(TEST_JOBS)};) failed=0; \
 	$(CARGO_TEST) || failed=1; \
 	for mode in streaming auto; do \
 		echo "Fetch mode: $$mode"; \
@@ -27,8 +30,10 @@ test-rust:
 test-simulation:
 	$(SIMULATION_TEST)
 
+# Hundreds of tests start an interpreter. Without a bytecode cache, each would compile its imports, because pip does not.
 test-python: dev $(VENV)/.test ## Run the Python tests
-	$(BIN)/python -m pytest -c python/pyproject.toml python/tests
+	PYTHONDONTWRITEBYTECODE= PYTHONPYCACHEPREFIX='$(CURDIR)/target/pycache' \
+		$(BIN)/python -m pytest -c python/pyproject.toml --numprocesses $(TEST_JOBS) python/tests
 
 # The oldest and the newest supported Node. They run the tests of record memory, whose rules differ between versions.
 NODES := $(foreach version,20.0.0 26.10.0,target/node/$(version)/node_modules/node/bin/node)
@@ -43,4 +48,4 @@ build-c-tests: dev-c $(VENV)/.test
 	MAKEFLAGS=--no-print-directory cmake --build target/c-tests --parallel 2
 
 test-c: build-c-tests ## Run the C and C++ tests
-	ctest --test-dir target/c-tests --output-on-failure --parallel 4
+	ctest --test-dir target/c-tests --output-on-failure --parallel $(TEST_JOBS)

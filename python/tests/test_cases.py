@@ -21,8 +21,11 @@ def modes(path: Path) -> list[str]:
 
 CASES = [(path, mode) for path in FILES for mode in modes(path)]
 passed: set[tuple[Path, str]] = set()
+# Each pytest-xdist worker has its own `passed`, so one worker runs all the tests that use it.
+uses_passed = pytest.mark.xdist_group("cases")
 
 
+@uses_passed
 @pytest.mark.parametrize(("path", "mode"), CASES, ids=[f"{path.stem}-{mode}" for path, mode in CASES])
 def test_case(path: Path, mode: str) -> None:
     case = load(path)
@@ -55,6 +58,7 @@ def test_runner_detects_a_wrong_case(path: Path) -> None:
         assert word in message
 
 
+@uses_passed
 def test_every_file_is_a_case_that_ran(request: pytest.FixtureRequest) -> None:
     assert len(FILES) >= 25
     for path in FILES:

@@ -30,6 +30,8 @@ def memory(process: int) -> int:
     return next(int(line.split()[1]) for line in status.splitlines() if line.startswith("VmRSS:"))
 
 
+# This test is CPU-bound, and takes several times its 15 s while other tests share the cores.
+@pytest.mark.timeout(300)
 @pytest.mark.parametrize("mode", ["auto", "polling", "streaming"])
 def test_closed_consumers_leak_nothing(cluster: EmbeddedCluster, mode: str) -> None:
     cluster.fill("orders", 400, 1000)

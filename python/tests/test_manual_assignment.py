@@ -11,7 +11,11 @@ from cursus_consumer.testing import EmbeddedCluster
 from support import partitions, poll_records, positions, until
 
 
-@pytest.mark.parametrize("named", [[1, 3], partitions(3, 1), iter((1, 3)), {1: None, 3: 0}, {1, 3}], ids=repr)
+@pytest.mark.parametrize(
+    "named",
+    [[1, 3], partitions(3, 1), iter((1, 3)), {1: None, 3: 0}, {1, 3}],
+    ids=["numbers", "partitions", "iterator", "mapping", "set"],
+)
 def test_reads_assigned_partitions(cluster: EmbeddedCluster, standalone: Consumer, named: Any) -> None:
     cluster.fill("orders", 40, 10)
     standalone.assign(named)
