@@ -2,7 +2,7 @@
 
 import assert from 'node:assert/strict'
 import { readdirSync } from 'node:fs'
-import { test } from 'node:test'
+import { describe, test } from 'node:test'
 
 import { Failure, FOLDER, load } from './cases/cases.mjs'
 import { runCase } from './cases/runner.mjs'
@@ -12,29 +12,32 @@ const files = readdirSync(`${FOLDER}data`).sort()
 const limit = { timeout: 120_000 }
 const ran = new Set<string>()
 
-for (const file of files) {
-  const testCase = load(`${FOLDER}data/${file}`)
-  for (const mode of (testCase.modes ?? ['auto']) as string[]) {
-    void test(`case ${file.replace('.json', '')}, ${mode}`, limit, async () => {
-      await runCase(testCase, mode)
-      ran.add(file)
+// Each case has its own cluster, and mostly waits.
+void describe('shared cases', { concurrency: 4 }, () => {
+  for (const file of files) {
+    const testCase = load(`${FOLDER}data/${file}`)
+    for (const mode of (testCase.modes ?? ['auto']) as string[]) {
+      void test(`case ${file.replace('.json', '')}, ${mode}`, limit, async () => {
+        await runCase(testCase, mode)
+        ran.add(file)
+      })
+    }
+  }
+
+  for (const file of readdirSync(`${FOLDER}wrong`).sort()) {
+    const wrong = load(`${FOLDER}wrong/${file}`)
+    // Such a case violates the schema, which the Python tests check.
+    if (wrong.fails_at === undefined) continue
+    void test(`the runner detects a wrong case: ${file.replace('.json', '')}`, limit, async () => {
+      const problem = await runCase(wrong.case, 'auto').catch((error: unknown) => error)
+      assert.ok(problem instanceof Failure, 'the case should have failed')
+      assert.equal(problem.step, wrong.fails_at, problem.message)
+      for (const word of [wrong.case.name, ...wrong.says] as string[]) {
+        assert.ok(problem.message.includes(word), `${word}: ${problem.message}`)
+      }
     })
   }
-}
-
-for (const file of readdirSync(`${FOLDER}wrong`).sort()) {
-  const wrong = load(`${FOLDER}wrong/${file}`)
-  // Such a case violates the schema, which the Python tests check.
-  if (wrong.fails_at === undefined) continue
-  void test(`the runner detects a wrong case: ${file.replace('.json', '')}`, limit, async () => {
-    const problem = await runCase(wrong.case, 'auto').catch((error: unknown) => error)
-    assert.ok(problem instanceof Failure, 'the case should have failed')
-    assert.equal(problem.step, wrong.fails_at, problem.message)
-    for (const word of [wrong.case.name, ...wrong.says] as string[]) {
-      assert.ok(problem.message.includes(word), `${word}: ${problem.message}`)
-    }
-  })
-}
+})
 
 void test('every file is a case that ran', () => {
   assert.ok(files.length >= 25)
