@@ -40,7 +40,8 @@ endforeach()
 
 add_executable(run_example example.cpp)
 foreach(kind cmake shared static)
-  set_tests_properties(examples.${kind} PROPERTIES FIXTURES_SETUP ${kind} TIMEOUT 300)
+  # These builds are the longest tests, so COST starts them first.
+  set_tests_properties(examples.${kind} PROPERTIES FIXTURES_SETUP ${kind} TIMEOUT 300 COST 100)
   foreach(example ${programs})
     add_test(NAME examples.${kind}.${example} COMMAND run_example ${built}/${kind}/${example})
     set_tests_properties(examples.${kind}.${example} PROPERTIES FIXTURES_REQUIRED ${kind} TIMEOUT 120
