@@ -5,7 +5,7 @@ VENV := .venv
 BIN := $(VENV)/bin
 
 # Download tools while cargo compiles.
-ifeq ($(filter-out demo dev,$(MAKECMDGOALS)),)
+ifeq ($(filter-out demo dev test,$(MAKECMDGOALS)),)
 MAKEFLAGS += --jobs=3
 endif
 # Cargo and CMake choose their own number of jobs.

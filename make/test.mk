@@ -5,7 +5,11 @@
 # How many Python, Rust or C tests run at a time. Most of them wait on timers, so this may exceed the number of cores.
 TEST_JOBS ?= 6
 
-test: test-python test-node test-core test-c ## Run every test; RELEASE=1 tests the optimised packages
+# The oldest and the newest supported Node. They run the tests of record memory, whose rules differ between versions.
+NODES := $(foreach version,20.0.0 26.10.0,target/node/$(version)/node_modules/node/bin/node)
+
+test: dev $(VENV)/.test $(NODES) ## Run every test; RELEASE=1 tests the optimised packages, and TEST_JOBS=6 sets the concurrency
+	scripts/run_tests.sh
 
 test-core: test-rust test-simulation ## Run the Rust tests
 
@@ -34,9 +38,6 @@ test-simulation:
 test-python: dev $(VENV)/.test ## Run the Python tests
 	PYTHONDONTWRITEBYTECODE= PYTHONPYCACHEPREFIX='$(CURDIR)/target/pycache' \
 		$(BIN)/python -m pytest -c python/pyproject.toml --numprocesses $(TEST_JOBS) python/tests
-
-# The oldest and the newest supported Node. They run the tests of record memory, whose rules differ between versions.
-NODES := $(foreach version,20.0.0 26.10.0,target/node/$(version)/node_modules/node/bin/node)
 
 test-node: dev-node $(NODES) ## Run the Node tests
 	cd node && npm test
