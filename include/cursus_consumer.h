@@ -1973,7 +1973,8 @@ bool cursus_stats_failing_seconds(const cursus_stats_t *stats, double *value);
 
 /**
  * The commits and group leave requests that close could not complete, for example because of its
- * timeout or a rebalance.
+ * timeout or a rebalance, and the last 1,000 partitions in which a stop or graceful revocation left
+ * work to be repeated.
  *
  * Returns entry `i`, or NULL if `i` is out of range. Valid until the statistics are freed.
  */
@@ -1988,8 +1989,8 @@ const char *cursus_stats_given_up(const cursus_stats_t *stats,
 bool cursus_stats_wire_version(const cursus_stats_t *stats, uint64_t *value);
 
 /**
- * The age of the oldest record that is delivered but not acknowledged, in seconds; absent if there
- * is none or `ack` is not used.
+ * The age of the oldest delivered record that waits for its acknowledgement or handler, in seconds;
+ * absent if there is none, or neither `ack` nor handlers are used.
  *
  * Returns false, and leaves `value` unchanged, if absent.
  */
@@ -2044,10 +2045,13 @@ const cursus_histogram_t *cursus_stats_handler_seconds(const cursus_stats_t *sta
  */
 const cursus_histogram_t *cursus_stats_rebalance_seconds(const cursus_stats_t *stats);
 
-/** The next offset that poll will return. */
+/** The first offset that the application has not received from a poll or loop, or in a handler. */
 uint64_t cursus_partition_stats_position(const cursus_partition_stats_t *stats);
 
-/** The next offset to fetch. Records between the position and this offset are buffered. */
+/**
+ * The next offset to fetch. Records between the position and this offset are buffered or queued for
+ * handlers.
+ */
 uint64_t cursus_partition_stats_fetched(const cursus_partition_stats_t *stats);
 
 /**
@@ -2068,8 +2072,8 @@ uint64_t cursus_partition_stats_buffered_bytes(const cursus_partition_stats_t *s
 const char *cursus_partition_stats_leader(const cursus_partition_stats_t *stats);
 
 /**
- * The oldest offset that is delivered but not acknowledged, which commits cannot pass; absent if
- * there is none or `ack` is not used.
+ * The offset of the oldest delivered record that waits for its acknowledgement or handler, which
+ * commits cannot pass; absent if there is none, or neither `ack` nor handlers are used.
  *
  * Returns false, and leaves `value` unchanged, if absent.
  */

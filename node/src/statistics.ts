@@ -10,9 +10,9 @@ import type { TopicPartition } from './partition.js'
 
 /** The statistics of one partition. */
 export interface PartitionStatistics {
-  /** The next offset that poll will return. */
+  /** The first offset that the application has not received from a poll or loop, or in a handler. */
   readonly position: bigint
-  /** The next offset to fetch. Records between the position and this offset are buffered. */
+  /** The next offset to fetch. Records between the position and this offset are buffered or queued for handlers. */
   readonly fetched: bigint
   /** The last known committed offset; absent if there is none. */
   readonly committed: bigint | undefined
@@ -21,8 +21,8 @@ export interface PartitionStatistics {
   /** The address of the partition's leader; absent while it is unknown. */
   readonly leader: string | undefined
   /**
-   * The oldest offset that is delivered but not acknowledged, which commits cannot pass; absent if there is none or `ack` is not
-   * used.
+   * The offset of the oldest delivered record that waits for its acknowledgement or handler, which commits cannot pass; absent if
+   * there is none, or neither `ack` nor handlers are used.
    */
   readonly unacknowledgedOffset: bigint | undefined
   /**
@@ -88,13 +88,16 @@ export interface Statistics {
   readonly lastError: string | undefined
   /** How long the oldest ongoing failure has lasted, in seconds; absent while nothing is failing. */
   readonly failingSeconds: number | undefined
-  /** The commits and group leave requests that close could not complete, for example because of its timeout or a rebalance. */
+  /**
+   * The commits and group leave requests that close could not complete, for example because of its timeout or a rebalance, and
+   * the last 1,000 partitions in which a stop or graceful revocation left work to be repeated.
+   */
   readonly givenUp: readonly string[]
   /** The wire protocol version that the brokers speak, 1 or 2; absent until a handshake has succeeded. */
   readonly wireVersion: number | undefined
   /**
-   * The age of the oldest record that is delivered but not acknowledged, in seconds; absent if there is none or `ack` is not
-   * used.
+   * The age of the oldest delivered record that waits for its acknowledgement or handler, in seconds; absent if there is none, or
+   * neither `ack` nor handlers are used.
    */
   readonly oldestUnacknowledgedSeconds: number | undefined
   /** Bytes of fetched record batches, after decompression. */

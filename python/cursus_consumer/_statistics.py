@@ -13,9 +13,9 @@ class PartitionStatistics(JsonForm):
     """The statistics of one partition."""
 
     position: int
-    """The next offset that poll will return."""
+    """The first offset that the application has not received from a poll or loop, or in a handler."""
     fetched: int
-    """The next offset to fetch. Records between the position and this offset are buffered."""
+    """The next offset to fetch. Records between the position and this offset are buffered or queued for handlers."""
     committed: int | None = None
     """The last known committed offset; absent if there is none."""
     buffered_bytes: int = 0
@@ -23,8 +23,8 @@ class PartitionStatistics(JsonForm):
     leader: str | None = None
     """The address of the partition's leader; absent while it is unknown."""
     unacknowledged_offset: int | None = None
-    """The oldest offset that is delivered but not acknowledged, which commits cannot pass; absent if there is none or
-    `ack` is not used.
+    """The offset of the oldest delivered record that waits for its acknowledgement or handler, which commits cannot
+    pass; absent if there is none, or neither `ack` nor handlers are used.
     """
     end_offset: int | None = None
     """The last known end of the log. It is requested every `metadata_refresh_ms`, and fetched records raise it. This
@@ -91,13 +91,13 @@ class Statistics(JsonForm):
     """How long the oldest ongoing failure has lasted, in seconds; absent while nothing is failing."""
     given_up: list[str]
     """The commits and group leave requests that close could not complete, for example because of its timeout or a
-    rebalance.
+    rebalance, and the last 1,000 partitions in which a stop or graceful revocation left work to be repeated.
     """
     wire_version: int | None = None
     """The wire protocol version that the brokers speak, 1 or 2; absent until a handshake has succeeded."""
     oldest_unacknowledged_seconds: float | None = None
-    """The age of the oldest record that is delivered but not acknowledged, in seconds; absent if there is none or `ack`
-    is not used.
+    """The age of the oldest delivered record that waits for its acknowledgement or handler, in seconds; absent if there
+    is none, or neither `ack` nor handlers are used.
     """
     bytes: int = 0
     """Bytes of fetched record batches, after decompression."""

@@ -281,7 +281,8 @@ impl Client {
 
     /// Marks a record as processed.
     pub fn ack(&self, record: &Record) -> Result<()> {
-        guard(|| self.open()?.ack(record))
+        // `open` locks the delivery state, which most acknowledgements do not need.
+        guard(|| self.consumer()?.ack(record).or_else(|error| self.open().and(Err(error))))
     }
 
     /// Acknowledges every record of a batch.

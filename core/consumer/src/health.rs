@@ -1,7 +1,7 @@
 //! A consumer's counters and ongoing failures. The engine writes them and `stats()` reads them. A failure is logged
 //! when it starts, changes its reason or ends, not on every retry.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, VecDeque};
 use std::fmt;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
@@ -11,6 +11,9 @@ use tokio::time::Instant;
 use crate::histogram::Histogram;
 use crate::outage::Outage;
 use crate::types::TopicPartition;
+
+/// How many entries `Status::repeats` keeps. A long-lived consumer can go through any number of revocations.
+const MAX_REPEATS: usize = 1_000;
 
 /// Identifies an activity of the consumer that can fail. The health status keeps one ongoing failure for each.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
@@ -92,6 +95,8 @@ pub(crate) struct Status {
     pub(crate) last_error: Option<String>,
     pub(crate) failures: BTreeMap<Operation, OngoingFailure>,
     pub(crate) given_up: Vec<String>,
+    /// The most recent work that a stop or revocation left to be repeated, oldest first.
+    pub(crate) repeats: VecDeque<String>,
 }
 
 impl Health {
@@ -105,6 +110,19 @@ impl Health {
         for note in notes {
             tracing::warn!(target: "cursus_consumer::group", "close abandoned {note}");
             self.status().given_up.push(note);
+        }
+    }
+
+    /// Records and logs the work that a stop or revocation, named by `cause`, leaves to the partitions' next owners.
+    pub(crate) fn report_repeats(&self, cause: &str, notes: Vec<String>) {
+        for note in notes {
+            let note = format!("{cause} ended before all work was finished: {note}");
+            tracing::warn!(target: "cursus_consumer::stalled", "{note}");
+            let repeats = &mut self.status().repeats;
+            repeats.push_back(note);
+            if repeats.len() > MAX_REPEATS {
+                repeats.pop_front();
+            }
         }
     }
 

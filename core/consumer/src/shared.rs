@@ -13,7 +13,7 @@ use crate::environment::Environment;
 use crate::error::{Error, ErrorKind, Result};
 use crate::health::Health;
 use crate::series::SeriesState;
-use crate::settings::{GroupProtocol, Settings};
+use crate::settings::{GroupProtocol, Reset, Settings};
 use crate::transport::Credentials;
 
 /// Why the consumer's group is limited to one topic.
@@ -174,6 +174,11 @@ impl Shared {
             subscribed.map_or_else(|| "a pattern".to_owned(), names)
         );
         Err(Error::new(ErrorKind::GroupTopicMismatch, message))
+    }
+
+    /// Whether `auto_offset_reset=error` must wait for an assignment callback, which may seek.
+    pub(crate) fn defers_offset_reset(&self) -> bool {
+        self.settings.reset() == Reset::Error && self.delivery.notifications.is_listening()
     }
 
     pub(crate) fn backoff(&self) -> crate::backoff::Backoff {

@@ -165,12 +165,12 @@ statistics! {
     /// How long the oldest ongoing failure has lasted, in seconds; absent while nothing is failing.
     failing_seconds: Option<f64> = Number;
     /// The commits and group leave requests that close could not complete, for example because of its timeout or a
-    /// rebalance.
+    /// rebalance, and the last 1,000 partitions in which a stop or graceful revocation left work to be repeated.
     given_up: Vec<String> = Texts;
     /// The wire protocol version that the brokers speak, 1 or 2; absent until a handshake has succeeded.
     wire_version: Option<u64> = Integer;
-    /// The age of the oldest record that is delivered but not acknowledged, in seconds; absent if there is none or
-    /// `ack` is not used.
+    /// The age of the oldest delivered record that waits for its acknowledgement or handler, in seconds; absent if there
+    /// is none, or neither `ack` nor handlers are used.
     oldest_unacknowledged_seconds: Option<f64> = Number;
     /// Bytes of fetched record batches, after decompression.
     bytes: u64 = Integer;
@@ -196,9 +196,9 @@ statistics! {
 
 statistics! {
     PARTITION_STATISTICS, PartitionStatistics, "The statistics of one assigned partition.":
-    /// The next offset that poll will return.
+    /// The first offset that the application has not received from a poll or loop, or in a handler.
     position: u64 = Offset;
-    /// The next offset to fetch. Records between the position and this offset are buffered.
+    /// The next offset to fetch. Records between the position and this offset are buffered or queued for handlers.
     fetched: u64 = Offset;
     /// The last known committed offset; absent if there is none.
     committed: Option<u64> = Offset;
@@ -206,8 +206,8 @@ statistics! {
     buffered_bytes: u64 = Integer;
     /// The address of the partition's leader; absent while it is unknown.
     leader: Option<String> = Text;
-    /// The oldest offset that is delivered but not acknowledged, which commits cannot pass; absent if there is none or
-    /// `ack` is not used.
+    /// The offset of the oldest delivered record that waits for its acknowledgement or handler, which commits cannot
+    /// pass; absent if there is none, or neither `ack` nor handlers are used.
     unacknowledged_offset: Option<u64> = Offset;
     /// The last known end of the log. It is requested every `metadata_refresh_ms`, and fetched records raise it. This
     /// offset and the lag are absent until the first response, and while the position is past the end.

@@ -8,6 +8,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 use cursus_wire::RecordBatch;
 
+use super::AckCursor;
 use crate::types::TopicPartition;
 
 /// A partition's assignment epoch, which increases each time the partition is assigned. Fetches and commits carry the
@@ -22,13 +23,14 @@ pub(crate) type FencedOffsets = BTreeMap<TopicPartition, (AssignmentEpoch, u64)>
 /// counts towards the `held_bytes` statistic.
 pub(crate) struct Frame {
     pub(crate) batch: RecordBatch,
+    pub(crate) acks: AckCursor,
     held: Arc<AtomicU64>,
     counted: AtomicU64,
 }
 
 impl Frame {
     pub(crate) fn new(batch: RecordBatch, held: Arc<AtomicU64>) -> Self {
-        Self { batch, held, counted: AtomicU64::new(0) }
+        Self { batch, acks: AckCursor::new(), held, counted: AtomicU64::new(0) }
     }
 
     /// Builds a frame from `batch`, a copy of some of this frame's records. Both frames count towards the same
@@ -88,6 +90,48 @@ impl Slice {
         RecordBatch::parse(self.frame.batch.copy_range(self.records.clone())).expect("a part of a valid batch is valid")
     }
 
+    /// Returns the same records in a frame of their own, which keeps no others in memory.
+    pub(crate) fn detach(&self) -> Self {
+        let frame = Arc::new(self.frame.with_batch(self.copy_records()));
+        Self { frame, records: 0..self.records.len(), ..self.clone() }
+    }
+
+    /// Returns the records with these indices in the frame.
+    pub(crate) fn with_records(&self, records: Range<usize>) -> Self {
+        Self { records, ..self.clone() }
+    }
+
+    /// Returns the records below `offset`, if there are any.
+    pub(crate) fn before(&self, offset: u64) -> Option<Self> {
+        if self.next_offset() <= offset {
+            return Some(self.clone());
+        }
+        let records = self.records.start..self.frame.batch.position_of(offset);
+        (!records.is_empty()).then(|| self.with_records(records))
+    }
+
+    /// The offsets from the first record to the last, including any in between that have no record.
+    pub(crate) fn offsets(&self) -> Range<u64> {
+        self.first_offset()..self.next_offset()
+    }
+
+    /// The records' offsets, as ranges without gaps.
+    pub(crate) fn offset_runs(&self) -> impl Iterator<Item = Range<u64>> {
+        let (batch, mut records) = (&self.frame.batch, self.records.clone());
+        std::iter::from_fn(move || {
+            let mut run = records.next().map(|i| batch.offset(i)..batch.offset(i) + 1)?;
+            if self.next_offset() - run.end == records.len() as u64 {
+                run.end = self.next_offset();
+                records = 0..0;
+            }
+            while !records.is_empty() && batch.offset(records.start) == run.end {
+                run.end += 1;
+                records.start += 1;
+            }
+            Some(run)
+        })
+    }
+
     pub(crate) fn record_offsets(&self) -> impl Iterator<Item = u64> {
         self.records.clone().map(|i| self.frame.batch.offset(i))
     }
@@ -104,12 +148,5 @@ impl Slice {
     /// Whether both slices have the same frame, assignment epoch and seek epoch.
     pub(crate) fn shares_frame(&self, other: &Self) -> bool {
         Arc::ptr_eq(&self.frame, &other.frame) && (self.epoch, self.seek_epoch) == (other.epoch, other.seek_epoch)
-    }
-
-    /// Whether `other` covers the same records under the same assignment and seek epochs, even if it holds a copy of
-    /// them.
-    pub(crate) fn is_same(&self, other: &Self) -> bool {
-        let place = |slice: &Self| (slice.epoch, slice.seek_epoch, slice.first_offset(), slice.next_offset());
-        self.partition == other.partition && place(self) == place(other)
     }
 }

@@ -1,5 +1,6 @@
 //! Batches and records, which refer to the memory of fetch responses (frames) without copying them.
 
+mod ack_cursor;
 mod batching;
 mod frame;
 mod packed;
@@ -17,6 +18,7 @@ use cursus_wire::GroupMetadata;
 use crate::error::{Error, ErrorKind, Result};
 use crate::types::TopicPartition;
 
+pub(crate) use ack_cursor::AckCursor;
 pub use batching::Batching;
 pub(crate) use batching::MAX_DURATION;
 pub(crate) use frame::{AssignmentEpoch, FencedOffsets, Frame, Slice};

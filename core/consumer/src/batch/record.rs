@@ -181,9 +181,7 @@ impl Record {
     /// original.
     #[must_use]
     pub fn detach(&self) -> Self {
-        let single = self.to_slice();
-        let frame = Arc::new(single.frame.with_batch(single.copy_records()));
-        Self::first_of(self.consumer, Slice { frame, records: 0..1, ..single })
+        Self::first_of(self.consumer, self.to_slice().detach())
     }
 }
 

@@ -7,7 +7,7 @@ use std::time::Duration;
 use tokio::sync::oneshot;
 
 use super::{Consumer, deadline};
-use crate::batch::{BY_HAND, Batch, FencedOffsets, FramePart, Record};
+use crate::batch::{BY_HAND, Batch, FencedOffsets, FramePart, Record, Slice};
 use crate::engine::{CommitRequest, Message};
 use crate::error::{Error, ErrorKind, Result};
 use crate::types::{State, TopicPartition};
@@ -59,7 +59,7 @@ impl Consumer {
     ///
     /// The committed offset is the next offset to read. A commit is atomic for up to 1,024 partitions of one topic, or
     /// 64 in a cooperative group. It stops before a record that was passed to [`nack`](Self::nack), and with
-    /// `commit_mode=ack` before the first unacknowledged one.
+    /// `commit_mode=ack` or during a run before the first unfinished one.
     ///
     /// # Errors
     ///
@@ -178,15 +178,20 @@ impl Consumer {
     /// Marks a record as processed. Records may be acknowledged in any order, so several workers can share a batch. The
     /// consumer commits up to the first unacknowledged record every `auto_commit_interval_ms` and at close.
     ///
+    /// During a run it has no effect, because only the handler's outcome counts. After a run has failed, acknowledging
+    /// the [failed records](crate::HandlerError::Failed) skips exactly those, in any commit mode and without a group.
+    ///
     /// # Errors
     ///
     /// [`ErrorKind::Rebalancing`] if the partition was revoked after the record was read; [`ErrorKind::InvalidState`]
     /// with auto-commit, with `commit_mode=manual` or without a group; [`ErrorKind::InvalidArgument`] for another
     /// consumer's record; [`ErrorKind::Closed`].
     pub fn ack(&self, record: &Record) -> Result<()> {
-        self.check_group("an acknowledgement")?;
         self.check_own(record.consumer)?;
-        self.0.shared.delivery.offsets.acknowledge(&[record.to_slice()])
+        if record.slice.frame.acks.advance(record.index) {
+            return Ok(());
+        }
+        self.acknowledge(&[record.to_slice()])
     }
 
     /// Acknowledges every record of a batch. For a list of records, use [`Batch::from_records`].
@@ -194,9 +199,14 @@ impl Consumer {
     /// # Errors
     /// As for [`ack`](Self::ack). After an error, none of the records is acknowledged.
     pub fn ack_batch(&self, batch: &Batch) -> Result<()> {
-        self.check_group("an acknowledgement")?;
         self.check_own_batch(batch)?;
-        self.0.shared.delivery.offsets.acknowledge(batch.slices())
+        self.acknowledge(batch.slices())
+    }
+
+    fn acknowledge(&self, slices: &[Slice]) -> Result<()> {
+        let check_group = || self.check_group("an acknowledgement");
+        self.refetch(self.0.shared.delivery.offsets.acknowledge(slices, check_group)?);
+        Ok(())
     }
 
     /// Reports that a record failed. That record and all later ones of its batch, in every partition, are delivered again.

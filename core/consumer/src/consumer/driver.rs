@@ -163,8 +163,8 @@ impl Driver {
     }
 
     /// Lets an iterator take its next buffered records without locking, through the returned lease. Call it after
-    /// `try_next_record` has returned a record. Returns `None` if too few records are buffered, if an event, error or
-    /// stop must be handled first, or if the application acknowledges records.
+    /// `try_next_record` has returned a record. Returns `None` if too few records are buffered, or if an event, error
+    /// or stop must be handled first.
     ///
     /// Any other use of the consumer revokes the lease, so seeks, pauses, commits and rebalances see exactly the
     /// records taken so far.

@@ -102,7 +102,8 @@ impl<E: fmt::Display> fmt::Display for Cause<E> {
 /// The error returned by [`Consumer::run_with`](crate::Consumer::run_with).
 #[derive(Debug)]
 pub enum HandlerError<E> {
-    /// The last attempt or the failure callback failed. The next run or poll delivers the records again.
+    /// The last attempt or the failure callback failed. The next run or poll delivers the records again, unless the
+    /// application skips them with [`Consumer::ack_batch`](crate::Consumer::ack_batch).
     Failed {
         /// The failed batch, or a batch with the failed record.
         records: Batch,

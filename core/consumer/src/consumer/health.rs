@@ -16,7 +16,8 @@ pub struct HealthReport {
     /// False after a fatal error or close, and while the application exceeds `max_poll_interval_ms`. A broker outage does
     /// not affect it.
     pub live: bool,
-    /// True if the consumer is live, has had its first assignment, is not stopping, and can use its brokers.
+    /// True if the consumer is live, has had its first assignment, is not stopping, can use its brokers, and has no
+    /// record that has waited for its handler or acknowledgement for longer than `max_poll_interval_ms`.
     pub ready: bool,
     /// Why the consumer is not ready; `None` if it is.
     pub reason: Option<String>,
@@ -36,7 +37,7 @@ impl Consumer {
             (_, Some(error)) => Some(error.to_string()),
             (State::Closed, _) => Some("the consumer is closed".to_owned()),
             (State::New | State::Closing, _) => None,
-            _ => self.shared().delivery.progress.is_stuck(settings.max_poll_interval()).then(|| {
+            _ => self.shared().delivery.statistics.is_stuck(settings.max_poll_interval()).then(|| {
                 let (name, limit) = (settings.spelled("max_poll_interval_ms"), settings.max_poll_interval_ms());
                 format!("the application has neither polled nor finished a handler call within {name}={limit}")
             }),
@@ -54,7 +55,10 @@ impl Consumer {
         if let Some(cause) = self.shared().health.outage.unreachable() {
             return Some(format!("no broker is reachable: {cause}"));
         }
-        let has_run = delivery.progress.activity().has_run;
+        if let Some(stall) = delivery.statistics.stall(self.settings().max_poll_interval()) {
+            return Some(stall);
+        }
+        let has_run = delivery.statistics.activity().has_run;
         let failures = self.shared().health.status().failures.clone();
         let mut lasting = failures.iter().filter(|(_, failure)| failure.since.elapsed() >= FAILURE_GRACE);
         match lasting.find(|(operation, _)| !has_run || self.depends_on(operation)) {
@@ -71,7 +75,7 @@ impl Consumer {
             // A fetcher that is paused or under backpressure does not retry, so its failure may be outdated.
             Op::Partition(partition) => {
                 let state = self.shared().delivery.assignment.get(partition);
-                state.is_some_and(|state| !state.is_parked() && state.buffered == 0)
+                state.is_some_and(|state| !state.is_parked && state.buffered == 0)
             }
             Op::Topic(_) | Op::Topics | Op::Query | Op::UnassignedPartitions(_) => false,
         }

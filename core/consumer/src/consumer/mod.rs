@@ -290,12 +290,13 @@ impl Consumer {
     /// # Errors
     ///
     /// [`ErrorKind::InvalidState`] if the partition is not assigned; [`ErrorKind::Rebalancing`] if it was just revoked;
-    /// [`ErrorKind::Closed`].
+    /// [`ErrorKind::Closed`]. While the event of a partition's assignment is being handled, a seek in that partition
+    /// does nothing instead of failing if it has been revoked meanwhile.
     pub fn seek(&self, partition: &TopicPartition, offset: u64) -> Result<()> {
         self.check_topic([partition])?;
         check_offset(offset)?;
-        let epoch = self.0.shared.delivery.flow.seek(partition, offset)?;
-        self.send(Message::Moved(partition.clone(), epoch))
+        self.refetch(self.0.shared.delivery.flow.seek(partition, offset)?);
+        Ok(())
     }
 
     /// Stops fetching and delivering these partitions until [`resume`](Self::resume) or a rebalance. Keep polling to
@@ -355,6 +356,7 @@ impl Consumer {
     }
 
     fn begin_close(&self, deadline: Instant) {
+        self.0.shared.health.report_repeats("the stop", self.0.shared.delivery.stop.repeats());
         let never_started = self.0.idle.lock().unwrap_or_else(PoisonError::into_inner).take().is_some();
         if never_started {
             self.0.shared.delivery.lifecycle.enter(State::Closed);

@@ -67,7 +67,8 @@ impl Consumer {
         })
     }
 
-    /// Returns the next offset that poll will return from a partition, or `None` if the partition is not assigned.
+    /// Returns the next offset that poll will return from a partition, or `None` if the partition is not assigned. During
+    /// a run, it is the first offset that no handler has received.
     pub fn position(&self, partition: &TopicPartition) -> Option<u64> {
         self.0.shared.delivery.assignment.get(partition).filter(|owned| !owned.revoking).map(|owned| owned.position)
     }
@@ -150,7 +151,7 @@ impl Consumer {
     /// the consumer's fatal error.
     pub async fn lag(&self, timeout: Option<Duration>) -> Result<BTreeMap<TopicPartition, u64>> {
         let owned = self.0.shared.delivery.assignment.active();
-        let position = |owned: PartitionSnapshot| Position { offset: owned.position, more: owned.buffered > 0 };
+        let position = |owned: PartitionSnapshot| Position { offset: owned.position, more: owned.has_undelivered };
         let positions = owned.into_iter().map(|(partition, owned)| (partition, position(owned))).collect();
         let query = |responder| Query::Lag(positions, responder);
         self.query(query, timeout, "the leaders did not return their end offsets").await
@@ -205,8 +206,8 @@ impl Consumer {
     pub fn statistics(&self) -> Statistics {
         let delivery = &self.0.shared.delivery;
         let (counts, status) = (delivery.intake.counts(), self.0.shared.health.status().clone());
-        let unacknowledged = delivery.offsets.unacknowledged();
-        let (mut partitions, activity) = (delivery.progress.partitions(), delivery.progress.activity());
+        let unacknowledged = delivery.statistics.unfinished();
+        let (mut partitions, activity) = (delivery.statistics.partitions(), delivery.statistics.activity());
         for (partition, statistics) in &mut partitions {
             statistics.committed_lag = self.settings().group_id().and(statistics.committed_lag);
             statistics.leader = status.leaders.get(partition).cloned();
@@ -238,7 +239,7 @@ impl Consumer {
             held_bytes: counts.held_bytes,
             last_error: self.fatal_error().map(|error| error.to_string()).or_else(|| status.last_error.clone()),
             failing_seconds: failing,
-            given_up: status.given_up,
+            given_up: status.repeats.into_iter().chain(status.given_up).collect(),
             wire_version: status.wire_version.map(u64::from),
             oldest_unacknowledged_seconds: unacknowledged.values().map(|(_, age)| age.as_secs_f64()).reduce(f64::max),
             bytes: counts.bytes,

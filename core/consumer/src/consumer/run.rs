@@ -62,8 +62,9 @@ impl Consumer {
     ///
     /// Records of one partition are handled one at a time and in order; partitions run concurrently. A record is
     /// processed when its handler returns `Ok`. Processed records are committed every `auto_commit_interval_ms`, sooner
-    /// after a rebalance, and at close, regardless of `enable_auto_commit`. Those commits also cover records returned
-    /// by earlier polls, so finish processing them first.
+    /// after a rebalance, and at close, regardless of `enable_auto_commit`. The run starts at each partition's first
+    /// record that is unfinished under the commit mode. With auto-commit, it finishes the last poll's records as the
+    /// next poll would.
     ///
     /// A rebalance cancels the handlers of revoked partitions at their next `await`, and waits for them before it
     /// starts on the new assignment. Close cancels all handlers and waits for them until its timeout. Unfinished
@@ -72,7 +73,7 @@ impl Consumer {
     /// group.
     ///
     /// While handlers run, polls, iterators and a second `run` are rejected. A seek discards the partition's queued
-    /// records, and its current record if the handler fails. [`Commit::All`](crate::Commit::All) commits the processed
+    /// records and, unless its target is the position, the current record. [`Commit::All`](crate::Commit::All) commits the processed
     /// records.
     ///
     /// Workers are spawned on the current runtime. If the engine shares that runtime, a handler that blocks its thread
@@ -107,7 +108,8 @@ impl Consumer {
         E: Send + 'static,
     {
         let runtime = current_runtime().map_err(RunError::Consumer)?;
-        self.run_on(move |worker| drop(runtime.spawn(worker)), handler).await
+        let run = self.start_partition_run().map_err(RunError::Consumer)?;
+        dispatch(self, run, Handler::records(handler), |_, task| drop(runtime.spawn(task))).await.map_err(run_error)
     }
 
     /// Like [`run`](Self::run), on an executor of your choice. `spawn` receives one worker per partition and
@@ -124,20 +126,17 @@ impl Consumer {
         F: Future<Output = std::result::Result<(), E>> + Send + 'static,
         E: Send + 'static,
     {
-        self.check_group("a handler").map_err(RunError::Consumer)?;
-        let run = self.driver().start_run(Policy::partition_workers(self.settings())).map_err(RunError::Consumer)?;
-        let (jobs, sources) = unbounded_channel();
-        let run = dispatch(self, run, Handler::records(handler), move |source, task| drop(jobs.send((source, task))));
-        let (result, ()) = join(run, run_on_workers(self, spawn, sources)).await;
-        result.map_err(|error| match error {
-            HandlerError::Failed { records, cause: Cause::Error(error), .. } => {
-                let failed = &records.slices()[0];
-                RunError::Handler { partition: failed.partition.clone(), offset: failed.first_offset(), error }
-            }
-            HandlerError::Failed { cause: Cause::TimedOut(error), .. } | HandlerError::Consumer(error) => {
-                RunError::Consumer(error)
-            }
-        })
+        let run = self.start_partition_run().map_err(RunError::Consumer)?;
+        let (sender, tasks) = unbounded_channel();
+        let send = move |source, task| drop(sender.send((source, task)));
+        let dispatched = dispatch(self, run, Handler::records(handler), send);
+        let (result, ()) = join(dispatched, run_on_workers(self, spawn, tasks)).await;
+        result.map_err(run_error)
+    }
+
+    fn start_partition_run(&self) -> Result<Run> {
+        self.check_group("a handler")?;
+        self.driver().start_run(Policy::partition_workers(self.settings()))
     }
 
     /// Like [`run`](Self::run), with a choice of ordering, concurrency, batches, retries and a timeout. Each partition is
@@ -180,6 +179,18 @@ impl Consumer {
     }
 }
 
+fn run_error<E>(error: HandlerError<E>) -> RunError<E> {
+    match error {
+        HandlerError::Failed { records, cause: Cause::Error(error), .. } => {
+            let failed = &records.slices()[0];
+            RunError::Handler { partition: failed.partition.clone(), offset: failed.first_offset(), error }
+        }
+        HandlerError::Failed { cause: Cause::TimedOut(error), .. } | HandlerError::Consumer(error) => {
+            RunError::Consumer(error)
+        }
+    }
+}
+
 /// Runs each handler task on the `Worker` of its partition and assignment epoch, spawning that worker on first use.
 /// Returns when `tasks` is closed and all workers have exited.
 async fn run_on_workers(consumer: &Consumer, spawn: impl Fn(Worker), mut tasks: UnboundedReceiver<(Slice, Worker)>) {
@@ -187,7 +198,9 @@ async fn run_on_workers(consumer: &Consumer, spawn: impl Fn(Worker), mut tasks: 
     let (mut workers, mut version) = (BTreeMap::new(), None);
     loop {
         let changed = delivery.lifecycle.changed();
-        if version.replace(delivery.handlers.access(|view| view.version()).0) != version {
+        let (current, _) = delivery.handlers.access(|view| view.version());
+        if version != Some(current) {
+            version = Some(current);
             workers.retain(|(partition, epoch), _| delivery.offsets.is_current(partition, *epoch));
         }
         let next = tokio::select! {

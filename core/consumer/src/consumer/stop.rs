@@ -5,6 +5,7 @@ use std::time::Duration;
 use tokio::time::{Instant, timeout_at};
 
 use super::{Consumer, close_deadline};
+use crate::delivery::stop_work_at;
 
 impl Consumer {
     /// Starts a graceful stop and returns immediately. It can be called from a handler or from the body of a loop.
@@ -40,7 +41,7 @@ pub(super) fn close_gracefully(consumer: &Consumer, timeout: Option<Duration>, d
     if !is_first {
         return;
     }
-    let (consumer, close_at) = (consumer.clone(), deadline - deadline.duration_since(Instant::now()) / 4);
+    let (consumer, close_at) = (consumer.clone(), stop_work_at(deadline, Instant::now()));
     shared.environment.runtime.spawn(async move {
         let stop = &consumer.shared().delivery.stop;
         let finished = async {

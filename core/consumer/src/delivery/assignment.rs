@@ -6,6 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use cursus_wire::Topic;
+use tokio::time::Instant;
 
 use super::state::{Inner, Monitor, PartitionSnapshot, PartitionState, Start};
 use crate::batch::MemberInfo;
@@ -95,16 +96,22 @@ impl Assignment {
         revoked.into_iter().collect()
     }
 
+    /// Tells the handlers when the revocation of these partitions ends even if records are unfinished.
+    pub(crate) fn set_release_time(&self, partitions: &BTreeSet<TopicPartition>, time: Instant) {
+        self.0.update(|inner| partitions.iter().for_each(|partition| inner.buffer.set_release_time(partition, time)));
+    }
+
     /// Waits until the revocation callback and the handlers have returned, and the application has finished the records
-    /// that it polled from these partitions.
+    /// that it received from these partitions.
     pub(crate) async fn drained(&self, partitions: &BTreeSet<TopicPartition>) {
-        loop {
-            let changed = self.0.changed();
-            if !is_in_use(&self.0.lock(), partitions) {
-                return;
-            }
-            changed.await;
-        }
+        self.0.until(|inner| !is_in_use(inner, partitions)).await;
+    }
+
+    /// Describes the work that the next owners of those of these partitions that are being revoked would repeat.
+    pub(crate) fn repeats(&self, partitions: &BTreeSet<TopicPartition>) -> Vec<String> {
+        let inner = self.0.lock();
+        let revoking = inner.buffer.iter().filter(|(name, state)| state.revoking && partitions.contains(name));
+        revoking.filter_map(|(name, state)| inner.describe_repeats(name, state)).collect()
     }
 
     /// Ends a graceful revocation by removing the partitions, except those that were assigned again in the meantime.
@@ -117,22 +124,21 @@ impl Assignment {
     }
 
     pub(crate) fn get(&self, partition: &TopicPartition) -> Option<PartitionSnapshot> {
-        let inner = self.0.lock();
-        inner.buffer.get(partition).map(|state| inner.snapshot(partition, state))
+        self.0.lock().buffer.get(partition).map(PartitionState::snapshot)
     }
 
     /// A topic's partitions, including those being revoked.
     pub(crate) fn of_topic(&self, topic: &Topic) -> BTreeMap<TopicPartition, PartitionSnapshot> {
         let inner = self.0.lock();
         let partitions = inner.buffer.range(TopicPartition::all_of(topic));
-        partitions.map(|(partition, state)| (partition.clone(), inner.snapshot(partition, state))).collect()
+        partitions.map(|(partition, state)| (partition.clone(), state.snapshot())).collect()
     }
 
     /// The assignment that the application sees, which excludes partitions being revoked.
     pub(crate) fn active(&self) -> BTreeMap<TopicPartition, PartitionSnapshot> {
         let inner = self.0.lock();
         let partitions = inner.buffer.iter().filter(|(_, state)| !state.revoking);
-        partitions.map(|(partition, state)| (partition.clone(), inner.snapshot(partition, state))).collect()
+        partitions.map(|(partition, state)| (partition.clone(), state.snapshot())).collect()
     }
 
     pub(crate) fn local_generation(&self) -> u64 {
@@ -160,8 +166,9 @@ fn report_stale(inner: &mut Inner, removed: &Removed) {
 }
 
 fn is_in_use(inner: &Inner, partitions: &BTreeSet<TopicPartition>) -> bool {
-    inner.events.has_revocation(partitions)
-        || partitions.iter().any(|name| inner.buffer.get(name).is_some_and(|state| inner.is_busy(name, state)))
+    let is_unfinished =
+        |name| inner.buffer.get(name).is_some_and(|it| inner.is_busy(name, it) || inner.awaits_acks(it));
+    inner.events.has_revocation(partitions) || partitions.iter().any(is_unfinished)
 }
 
 fn uncommitted(removed: Removed) -> OffsetMap {

@@ -13,24 +13,28 @@ pub(crate) type Refetch = Vec<(TopicPartition, AssignmentEpoch)>;
 pub(crate) struct Flow(pub(super) Arc<Monitor>);
 
 impl Flow {
-    pub(crate) fn seek(&self, partition: &TopicPartition, offset: u64) -> Result<AssignmentEpoch> {
+    /// Sets a partition's position. Returns the partition if its fetcher must restart.
+    pub(crate) fn seek(&self, partition: &TopicPartition, offset: u64) -> Result<Refetch> {
         self.0.update(|inner| {
-            check_assigned(inner, std::slice::from_ref(partition), "seek")?;
+            if assigned(inner, std::slice::from_ref(partition), "seek")?.is_empty() {
+                return Ok(Refetch::new());
+            }
             inner.seek(partition, offset);
-            Ok(inner.buffer[partition].epoch)
+            Ok(vec![(partition.clone(), inner.buffer[partition].epoch)])
         })
     }
 
     /// Fails as [`seek`](Self::seek) would for any of these partitions.
     pub(crate) fn check_seekable(&self, partitions: &[TopicPartition]) -> Result<()> {
-        check_assigned(&mut self.0.lock(), partitions, "seek")
+        assigned(&mut self.0.lock(), partitions, "seek").map(drop)
     }
 
     /// Stops delivering and fetching these partitions. Pauses none of them if any is not assigned.
     pub(crate) fn pause(&self, partitions: &[TopicPartition]) -> Result<()> {
         let mut inner = self.0.lock();
-        check_assigned(&mut inner, partitions, "pause")?;
-        partitions.iter().for_each(|partition| _ = inner.buffer.set_flag(partition, |state| state.paused = true));
+        for partition in assigned(&mut inner, partitions, "pause")? {
+            inner.buffer.set_flag(&partition, |state| state.paused = true);
+        }
         inner.buffer.grant();
         Ok(())
     }
@@ -39,9 +43,13 @@ impl Flow {
     /// fetched again.
     pub(crate) fn resume(&self, partitions: &[TopicPartition]) -> Result<Refetch> {
         self.0.update(|inner| {
-            check_assigned(inner, partitions, "resume")?;
-            let mut resume = |partition| inner.buffer.set_flag(partition, |state| state.paused = false);
-            Ok(partitions.iter().filter_map(|partition| Some((partition.clone(), resume(partition)?))).collect())
+            let mut evicted = Refetch::new();
+            for partition in assigned(inner, partitions, "resume")? {
+                if let Some(epoch) = inner.buffer.set_flag(&partition, |state| state.paused = false) {
+                    evicted.push((partition, epoch));
+                }
+            }
+            Ok(evicted)
         })
     }
 
@@ -67,13 +75,12 @@ impl Flow {
             state.fetched = offset;
             state.fetch_epoch += 1;
             if state.buffered == 0 {
-                state.position = offset;
-                state.acks.skip_to(offset);
+                state.progress.advance_to(offset);
             }
         } else {
             // Go back at least to the first unfinished record, because the seek discards the records queued for
             // handlers.
-            let offset = if inner.polls.has_handlers() { offset.min(state.acks.first_open()) } else { offset };
+            let offset = if inner.run.is_some() { offset.min(state.progress.first_unfinished()) } else { offset };
             inner.seek(partition, offset);
         }
         inner.buffer.grant();
@@ -81,22 +88,31 @@ impl Flow {
     }
 }
 
-fn check_assigned(inner: &mut Inner, partitions: &[TopicPartition], action: &str) -> Result<()> {
+/// Returns the partitions that an `action` applies to, or fails if one is not assigned. An assignment callback may name
+/// its own partitions even if a rebalance has taken them away meanwhile, which it cannot know. They are left out: no
+/// record of theirs is delivered before another callback for them.
+fn assigned(inner: &mut Inner, partitions: &[TopicPartition], action: &str) -> Result<Vec<TopicPartition>> {
     inner.check_open()?;
     let is_assigned = |name: &TopicPartition| inner.buffer.get(name).is_some_and(|state| !state.revoking);
-    let (owned, missing): (Vec<_>, Vec<_>) = partitions.iter().cloned().partition(is_assigned);
+    let (owned, mut missing): (Vec<_>, Vec<_>) = partitions.iter().cloned().partition(is_assigned);
+    missing.retain(|name| !inner.events.is_assigning(name));
     if missing.is_empty() {
-        return Ok(());
+        return Ok(owned);
     }
     let problem = format!("cannot {action} {}", listed(&missing));
     // If a rebalance has just removed a partition, the caller is not at fault: return the rebalancing error instead of
     // `InvalidState`.
-    if missing.iter().any(|name| inner.topics.awaits_reassignment(&name.topic) || inner.events.stale().contains(name)) {
+    let is_rebalanced = |name: &TopicPartition| {
+        inner.topics.awaits_reassignment(&name.topic)
+            || inner.events.stale().contains(name)
+            || inner.buffer.contains_key(name) && inner.topics.is_active(&name.topic)
+    };
+    if missing.iter().any(is_rebalanced) {
         inner.events.mark_urgent();
         let message = format!("{problem}: a rebalance ended the assignment. Poll to continue");
         return Err(Error::rebalancing(message, missing, owned));
     }
-    let owned = listed(inner.buffer.keys());
+    let owned = listed(inner.buffer.keys().filter(|name| is_assigned(name)));
     let message = format!(
         "{problem}: not assigned to this consumer now, which owns {owned}. Use an assigned partition; to wait for the first assignment, call start()"
     );

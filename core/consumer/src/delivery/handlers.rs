@@ -1,46 +1,48 @@
 //! The interface through which the handler scheduler takes records from the buffer. Polls fail while handlers are
 //! attached.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use tokio::time::Instant;
 
 use super::flow::Refetch;
-use super::state::{Acks, Activity, Config, Grant, Inner, Lease, Monitor, PartitionSnapshot};
+use super::state::{Activity, Config, FinishRule, Grant, Holder, Inner, Lease, Monitor, Progress, RunOrder};
 use crate::batch::{AssignmentEpoch, MemberInfo, Slice};
 use crate::error::Result;
-use crate::settings::CommitMode;
 use crate::types::{State, TopicPartition};
 
 pub(crate) struct Handlers(pub(super) Arc<Monitor>);
 
 impl Handlers {
-    /// Switches delivery from polls to handlers, so that an offset is stored only when its handler completes. With
-    /// `is_unordered`, records of a partition complete out of order, so even an explicit commit stops at the first
-    /// unfinished one.
-    pub(crate) fn attach(&self, is_unordered: bool) -> Result<Refetch> {
+    /// Switches delivery from polls to handlers, which start at the first unfinished record of each partition.
+    pub(crate) fn attach(&self, order: RunOrder) -> Result<Refetch> {
         self.0.update(|inner| {
-            if inner.stop_deadline.is_none() || inner.polls.has_handlers() {
+            if inner.stop_deadline.is_none() || inner.run.is_some() {
                 inner.check_pollable()?;
             }
             inner.polls.check_not_polling(self.0.config.spelling)?;
-            inner.offsets.requeue_item(&mut inner.buffer);
-            inner.polls.set_handlers(true);
-            for (_, state) in inner.buffer.iter_mut(None) {
-                // In `ack` mode the handlers start at the first unacknowledged record. Otherwise, committing the later
-                // records that they handle would commit that record too, unprocessed.
-                let unacknowledged = state.acks.oldest().filter(|_| self.0.config.commit_mode == CommitMode::Ack);
-                state.acks = Acks::at(unacknowledged.map_or(state.position, |(offset, _)| offset.min(state.position)));
+            let rule = inner.rule();
+            if rule == FinishRule::NextPoll {
+                inner.finish_polled();
+                inner.loops.end_all();
             }
-            inner.offsets.forget(|_| true);
-            inner.offsets.is_auto = false;
-            inner.offsets.is_unordered = is_unordered;
+            inner.loops.clear_leftovers();
+            for (_, state) in inner.buffer.iter_mut(None) {
+                // The application has finished the records of a commit, even if the coordinator has not confirmed it.
+                state.finish_committed(state.commits.submitted());
+                state.progress.forget_failures();
+                if !rule.reports_each_record() {
+                    state.progress.write_off(state.progress.start());
+                }
+            }
+            inner.run = Some(order);
             Ok(rewind(inner))
         })
     }
 
     pub(crate) fn are_attached(&self) -> bool {
-        self.0.lock().polls.has_handlers()
+        self.0.lock().run.is_some()
     }
 
     /// Runs `action` for the scheduler under the delivery lock. Unlike most uses of that lock, this does not revoke
@@ -64,6 +66,27 @@ impl Handlers {
 pub(crate) struct EngineRequests {
     pub(crate) refetch: Refetch,
     pub(crate) rejoin: bool,
+}
+
+/// A value that changes whenever a stop begins or is shortened, or the result of
+/// [`hold_partitions`](HandlerView::hold_partitions) may differ.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) struct Version {
+    partitions: u64,
+    has_callback: bool,
+    stop_deadline: Option<Instant>,
+}
+
+/// A partition that the handlers consume.
+pub(crate) struct HeldPartition {
+    pub(crate) name: TopicPartition,
+    pub(crate) seek_epoch: u64,
+    pub(crate) is_paused: bool,
+    pub(crate) is_throttled: bool,
+    pub(crate) is_subscribed: bool,
+    pub(crate) is_revoking: bool,
+    /// When the revocation ends even if records are unfinished, once the engine has decided that.
+    pub(crate) release_at: Option<Instant>,
 }
 
 /// The locked delivery state, as the scheduler sees it.
@@ -92,10 +115,9 @@ impl HandlerView<'_> {
         self.inner.stop_deadline
     }
 
-    /// A value that changes whenever a stop begins or is shortened, or the result of
-    /// [`hold_partitions`](Self::hold_partitions) may differ.
-    pub(crate) fn version(&self) -> (u64, bool, Option<Instant>) {
-        (self.inner.buffer.version(), self.inner.events.has_callback(), self.inner.stop_deadline)
+    pub(crate) fn version(&self) -> Version {
+        let Inner { buffer, events, stop_deadline, .. } = &*self.inner;
+        Version { partitions: buffer.version(), has_callback: events.has_callback(), stop_deadline: *stop_deadline }
     }
 
     pub(crate) fn has_runnable_callback(&self) -> bool {
@@ -123,32 +145,48 @@ impl HandlerView<'_> {
 
     /// Gives newly assigned partitions to the handlers once the assignment callback has returned. Returns all
     /// partitions that the handlers hold.
-    pub(crate) fn hold_partitions(&mut self) -> Vec<(TopicPartition, PartitionSnapshot)> {
+    pub(crate) fn hold_partitions(&mut self) -> BTreeMap<AssignmentEpoch, HeldPartition> {
         let may_take = !self.inner.events.has_callback() && self.inner.stop_deadline.is_none();
-        let held = self.inner.buffer.iter_mut(None).filter_map(|(partition, state)| {
+        let mut held = BTreeMap::new();
+        for (name, state) in self.inner.buffer.iter_mut(None) {
             state.is_held |= may_take && !state.revoking;
-            state.is_held.then(|| (partition.clone(), state.snapshot))
-        });
-        held.collect()
+            if state.is_held {
+                let partition = HeldPartition {
+                    name: name.clone(),
+                    seek_epoch: state.progress.seek_epoch(),
+                    is_paused: state.paused,
+                    is_throttled: state.throttled,
+                    is_subscribed: self.inner.topics.is_active(&name.topic),
+                    is_revoking: state.revoking,
+                    release_at: state.release_at,
+                };
+                held.insert(state.epoch, partition);
+            }
+        }
+        held
     }
 
     /// Records that the handlers have finished with a partition, so that its revocation or a stop can proceed.
     pub(crate) fn release(&mut self, partition: &TopicPartition) {
-        self.inner.buffer.get_mut(partition).into_iter().for_each(|state| state.is_held = false);
+        if let Some(state) = self.inner.buffer.get_mut(partition) {
+            state.is_held = false;
+        }
         self.notify();
-    }
-
-    pub(crate) fn is_subscribed(&self, partition: &TopicPartition) -> bool {
-        self.inner.topics.is_active(&partition.topic)
     }
 
     pub(crate) fn member(&mut self, partition: &TopicPartition) -> Option<Arc<MemberInfo>> {
         self.inner.topics.member_of(&partition.topic).cloned()
     }
 
-    /// The assignment and seek epochs of the partitions that have records to deliver.
-    pub(crate) fn deliverable(&self) -> Vec<(AssignmentEpoch, u64)> {
-        self.inner.buffer.deliverable().map(|state| (state.epoch, state.seek_epoch)).collect()
+    /// The assignment epochs of the partitions that have records to deliver.
+    pub(crate) fn deliverable(&self) -> Vec<AssignmentEpoch> {
+        self.inner.buffer.deliverable().map(|state| state.epoch).collect()
+    }
+
+    /// The encoded size of the record that [`dequeue`](Self::dequeue) would return first, if there is one.
+    pub(crate) fn next_record_size(&self, partition: &TopicPartition) -> Option<usize> {
+        let front = self.inner.buffer.get(partition).filter(|state| !state.is_parked())?.queue.front()?;
+        Some(front.frame.batch.encoded(front.records.start).len())
     }
 
     /// Dequeues a partition's next records from one fetch response: at most `records` of them, and at most `bytes` in
@@ -156,24 +194,37 @@ impl HandlerView<'_> {
     pub(crate) fn dequeue(&mut self, partition: &TopicPartition, records: usize, bytes: usize) -> Option<Slice> {
         let buffer = &mut self.inner.buffer;
         let count = buffer.select(partition).then(|| buffer.count_within(bytes))??.clamp(1, records);
-        let slice = buffer.pop(count, true, Instant::now())?;
+        let slice = buffer.pop(count, FinishRule::Handler, Instant::now())?;
         buffer.grant();
-        slice.frame.mark_delivered();
         Some(slice)
     }
 
-    /// Marks records as processed, and returns the partition's first unfinished offset. Returns `None` if a seek or
-    /// rebalance has happened since they were fetched.
-    pub(crate) fn complete(&mut self, slice: &Slice) -> Option<u64> {
-        let state = self.inner.buffer.get_mut(&slice.partition).filter(|state| state.is_source_of(slice))?;
-        state.complete(slice.first_offset()..slice.next_offset());
-        Some(state.acks.first_open())
+    /// The progress of a partition that the handlers hold.
+    pub(crate) fn progress(&mut self, partition: &TopicPartition) -> &mut Progress {
+        &mut self.inner.buffer.get_mut(partition).expect("the handlers hold only assigned partitions").progress
+    }
+
+    /// Finishes the records of a slice, except those that a seek or rebalance has discarded.
+    pub(crate) fn finish(&mut self, slice: &Slice) {
+        self.inner.finish(slice);
+    }
+
+    /// Notes that these records end the run, so that the application can skip them afterwards.
+    pub(crate) fn fail(&mut self, slice: &Slice) {
+        if let Some(valid) = self.valid_part(slice) {
+            self.progress(&valid.partition).fail(valid.offsets());
+        }
+    }
+
+    /// Returns the records of a slice that no seek or rebalance has discarded, if there are any.
+    pub(crate) fn valid_part(&self, slice: &Slice) -> Option<Slice> {
+        self.inner.buffer.get(&slice.partition)?.valid_part(slice)
     }
 
     /// Lets a handler take these dequeued records one by one without locking. Taking one marks all earlier records of
     /// the partition as processed.
     pub(crate) fn lease(&mut self, slice: Slice) -> Lease {
-        let (grant, lease) = Grant::new(self.config.consumer_id, slice);
+        let (grant, lease) = Grant::new(self.config.consumer_id, Holder::Job, slice);
         self.inner.leases.push(grant);
         lease
     }
@@ -209,10 +260,8 @@ impl HandlerView<'_> {
         self.requests.refetch.extend(rewind(self.inner));
         self.inner.buffer.release_from_handlers();
         self.inner.buffer.grant();
-        self.inner.polls.set_handlers(false);
+        self.inner.run = None;
         self.inner.activity.have_handlers_stalled = false;
-        self.inner.offsets.is_auto = self.config.commit_mode == CommitMode::Auto;
-        self.inner.offsets.is_unordered = false;
         self.notify();
     }
 }
@@ -220,11 +269,19 @@ impl HandlerView<'_> {
 /// Resumes the partitions that were throttled for slow handlers, and moves every partition back to its first unfinished
 /// record. Returns the partitions whose fetchers must restart.
 fn rewind(inner: &mut Inner) -> Refetch {
-    let mut moved: Refetch = inner.buffer.iter().map(|(name, state)| (name.clone(), state.epoch)).collect();
-    moved.retain(|(name, _)| {
-        let was_evicted = inner.buffer.set_flag(name, |state| state.throttled = false).is_some();
-        let (first, position) = (inner.buffer[name].acks.first_open(), inner.buffer[name].position);
-        first < position && inner.buffer.reposition(name, first, true).is_some() || was_evicted
-    });
+    let partitions: Refetch = inner.buffer.iter().map(|(name, state)| (name.clone(), state.epoch)).collect();
+    let mut moved = Refetch::new();
+    for (name, epoch) in partitions {
+        let was_evicted = inner.buffer.set_flag(&name, |state| state.throttled = false).is_some();
+        let progress = &inner.buffer[&name].progress;
+        let first_unfinished = progress.first_unfinished();
+        let has_unfinished = first_unfinished < progress.dequeued_end();
+        if has_unfinished {
+            inner.buffer.rewind(&name, first_unfinished);
+        }
+        if has_unfinished || was_evicted {
+            moved.push((name, epoch));
+        }
+    }
     moved
 }

@@ -27,9 +27,10 @@ impl Intake {
             {
                 let buffer = &mut monitor.lock().buffer;
                 let state = buffer.current(partition, epoch).filter(|state| state.fetch_epoch == fetch_epoch);
-                let state = state.ok_or(Stale)?.snapshot;
+                let state = state.ok_or(Stale)?;
                 if !state.is_parked() {
-                    break buffer.budget.reserve(partition, estimate, state.buffered == 0).inspect(|_| buffer.grant());
+                    let is_starved = state.buffered == 0;
+                    break buffer.budget.reserve(partition, estimate, is_starved).inspect(|_| buffer.grant());
                 }
             }
             resumed.await;

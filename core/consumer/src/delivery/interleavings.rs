@@ -200,7 +200,7 @@ fn check_accounts(delivery: &Delivery, fetchers: &[Fetcher<'_>]) {
     let buffered: u64 = inner.buffer.values().flat_map(|state| &state.queue).map(share).sum();
     assert_eq!(inner.buffer.budget.buffered(), buffered);
     assert_eq!(inner.buffer.values().map(|state| state.buffered).sum::<u64>(), buffered);
-    let fetched = inner.buffer.values().all(|state| state.position <= state.fetched);
+    let fetched = inner.buffer.values().all(|state| state.progress.position() <= state.fetched);
     assert!(fetched, "the position is never beyond what was fetched");
 }
 

@@ -59,6 +59,6 @@ impl Lifecycle {
         let mut inner = self.0.lock();
         inner.remove(|_, _| true);
         inner.topics.uninstall(|_| true);
-        inner.ack_loops = Default::default();
+        inner.loops = Default::default();
     }
 }

@@ -1,4 +1,4 @@
-//! Owns the prefetch buffer and the positions of the assigned partitions. This is the only state that the engine shares with
+//! Owns the prefetch buffer and the progress of the assigned partitions. This is the only state that the engine shares with
 //! application threads.
 //!
 //! The data lives in the components of `state`, under one lock that is never held across a wait. Each field of [`Delivery`]
@@ -21,9 +21,9 @@ mod lifecycle;
 mod notifications;
 mod offsets;
 mod polls;
-mod progress;
 mod redelivery;
 mod state;
+mod statistics;
 mod stop;
 mod subscription;
 #[cfg(test)]
@@ -34,12 +34,13 @@ use std::sync::Arc;
 use cursus_wire::Topic;
 
 pub(crate) use flow::Refetch;
-pub(crate) use handlers::{EngineRequests, HandlerView};
+pub(crate) use handlers::{EngineRequests, HandlerView, HeldPartition, Version};
 pub(crate) use intake::Reservation;
 pub use notifications::{RebalanceEvent, WakeUp};
 pub(crate) use polls::PollGuard;
-pub(crate) use state::{Activity, PartitionSnapshot, Stale, Start};
+pub(crate) use state::{Activity, PartitionSnapshot, Progress, RunOrder, Stale, Start};
 pub use state::{Changed, IteratorState, Lease};
+pub(crate) use stop::stop_work_at;
 
 use crate::settings::{CommitMode, Spelling};
 
@@ -54,7 +55,7 @@ pub(crate) struct Delivery {
     pub(crate) polls: polls::Polls,
     pub(crate) handlers: handlers::Handlers,
     pub(crate) offsets: offsets::Offsets,
-    pub(crate) progress: progress::Progress,
+    pub(crate) statistics: statistics::Statistics,
     pub(crate) redelivery: redelivery::Redelivery,
     pub(crate) stop: stop::Stop,
     pub(crate) notifications: notifications::Notifications,
@@ -81,7 +82,7 @@ impl Delivery {
             polls: polls::Polls(monitor.clone()),
             handlers: handlers::Handlers(monitor.clone()),
             offsets: offsets::Offsets(monitor.clone()),
-            progress: progress::Progress(monitor.clone()),
+            statistics: statistics::Statistics(monitor.clone()),
             redelivery: redelivery::Redelivery(monitor.clone()),
             stop: stop::Stop(monitor.clone()),
             notifications: notifications::Notifications(monitor),

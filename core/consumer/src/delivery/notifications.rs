@@ -30,6 +30,16 @@ impl Notifications {
         Some(RebalanceEvent { monitor: self.0.clone(), rebalance: Some(rebalance), is_lost })
     }
 
+    pub(crate) fn is_listening(&self) -> bool {
+        self.0.lock().events.are_enabled()
+    }
+
+    /// Waits until no rebalance callback is queued or running. Never completes once the consumer is stopping, because
+    /// assignment callbacks are then skipped.
+    pub(crate) async fn callbacks_returned(&self) {
+        self.0.until(|inner| !inner.events.has_callback() && inner.stop_deadline.is_none()).await;
+    }
+
     pub(crate) fn wake_up(&self, callback: impl Fn() + Send + Sync + 'static) -> WakeUp {
         let inner = &mut *self.0.lock();
         WakeUp { monitor: self.0.clone(), key: inner.wakers.add(Arc::new(callback), inner.state) }

@@ -4,10 +4,9 @@ use std::sync::Arc;
 
 use tokio::time::{Duration, Instant, sleep_until};
 
-use super::state::{Grant, Inner, IteratorState, Lease, Monitor, concurrent_use};
+use super::state::{FinishRule, Grant, Holder, Inner, IteratorState, Lease, Monitor, concurrent_use};
 use crate::batch::{Batch, Record, Slice};
 use crate::error::{Error, ErrorKind, Result};
-use crate::settings::CommitMode;
 use crate::types::{Iteration, Rebalance, State, listed};
 
 /// The most records in one lease (records that an iterator takes without locking). It is small because their buffer
@@ -21,12 +20,12 @@ impl Polls {
     pub(crate) fn begin(&self) -> Result<PollGuard> {
         let mut inner = self.0.lock();
         inner.check_pollable()?;
-        let Inner { polls, offsets, buffer, .. } = &mut *inner;
-        polls.check_not_polling(self.0.config.spelling)?;
-        polls.is_exclusive = offsets.is_auto;
-        offsets.requeue_item(buffer);
-        offsets.store_polled(buffer);
-        let is_exclusive = polls.is_exclusive;
+        inner.polls.check_not_polling(self.0.config.spelling)?;
+        let is_exclusive = inner.rule() == FinishRule::NextPoll;
+        inner.polls.is_exclusive = is_exclusive;
+        if is_exclusive {
+            take_over(&mut inner);
+        }
         self.0.notify_if(inner.polls.begin_wait(), inner);
         Ok(PollGuard { monitor: self.0.clone(), is_exclusive })
     }
@@ -55,7 +54,10 @@ impl Polls {
         let mut inner = self.0.lock();
         inner.check_open()?;
         let batch = may_deliver(&mut inner)?.then(|| self.dequeue(&mut inner, max)).flatten();
-        Ok(batch.inspect(|batch| inner.offsets.on_polled(batch.slices())))
+        if let Some(batch) = batch.as_ref().filter(|_| inner.rule() == FinishRule::NextPoll) {
+            inner.polls.set_polled(batch.slices());
+        }
+        Ok(batch)
     }
 
     fn dequeue(&self, inner: &mut Inner, max: usize) -> Option<Batch> {
@@ -66,7 +68,7 @@ impl Polls {
         {
             // The first record is returned whatever its size.
             let count = left.min(fitting.max(slices.is_empty().into()));
-            let Some(slice) = inner.buffer.pop(count, !inner.offsets.is_auto, now) else { break };
+            let Some(slice) = inner.buffer.pop(count, inner.rule(), now) else { break };
             left -= slice.records.len();
             bytes_left = bytes_left.saturating_sub(slice.frame.batch.encoded_length(slice.records.clone()));
             slices.push(slice);
@@ -86,8 +88,11 @@ impl Polls {
     pub(crate) fn requeue(&self, batch: &Batch) {
         if batch.consumer == self.0.config.consumer_id {
             let mut inner = self.0.lock();
-            inner.offsets.on_requeued(batch.slices());
-            batch.slices().iter().rev().for_each(|slice| inner.buffer.requeue(slice));
+            for slice in batch.slices().iter().rev() {
+                if inner.buffer.get(&slice.partition).is_some_and(|state| state.is_source_of(slice)) {
+                    inner.buffer.requeue(slice);
+                }
+            }
             self.0.notify_if(true, inner);
         }
     }
@@ -105,7 +110,7 @@ impl Polls {
                 let limit = (self.0.config.max_buffered / 2).min(self.0.config.max_poll_bytes as u64);
                 timer.is_due(available, bytes >= limit, now).then_some(())?;
             }
-            self.dequeue(inner, max).inspect(|batch| self.on_item(inner, iterator, batch.slices()))
+            self.dequeue(inner, max).inspect(|batch| inner.loops.set_current(iterator.id(), batch.slices()))
         })
     }
 
@@ -123,10 +128,20 @@ impl Polls {
         let inner = &mut *self.0.lock();
         let has_event = inner.events.has_callback() || inner.events.has_timeout() || !inner.events.stale().is_empty();
         let is_draining = inner.polls.is_awaited() || inner.stop_deadline.is_some();
-        if has_event || is_draining || !inner.offsets.allows_lease(iterator) || inner.check_pollable().is_err() {
+        if has_event || is_draining || inner.check_pollable().is_err() {
             return None;
         }
-        let (grant, lease) = Grant::new(self.0.config.consumer_id, inner.buffer.peek(MAX_LEASE)?);
+        let current = inner.loops.current(iterator.id()).map(|current| current.last().cloned());
+        // In the modes that track loops, a loop that has ended or must redeliver another's records needs the lock.
+        let tracks_loops = matches!(inner.rule(), FinishRule::NextPoll | FinishRule::Ack);
+        if tracks_loops && (current.is_none() || inner.loops.has_leftovers()) {
+            return None;
+        }
+        let records = inner.buffer.peek(MAX_LEASE)?;
+        if let Some(Some(current)) = current {
+            inner.lease_acks(&current, current.records.start);
+        }
+        let (grant, lease) = Grant::new(self.0.config.consumer_id, Holder::Loop(iterator.id()), records);
         inner.leases.push(grant);
         Some(lease)
     }
@@ -134,29 +149,27 @@ impl Polls {
     /// Dequeues exactly one record, so that the position never passes the records that the application has seen.
     pub(crate) fn next_record(&self, iterator: &IteratorState) -> Result<Iteration<Record>> {
         self.step(iterator, |inner, now| {
-            let slice = inner.buffer.pop(1, !inner.offsets.is_auto, now)?;
+            let slice = inner.buffer.pop(1, inner.rule(), now)?;
             inner.polls.on_records();
-            self.on_item(inner, iterator, std::slice::from_ref(&slice));
+            inner.loops.set_current(iterator.id(), std::slice::from_ref(&slice));
             inner.buffer.grant();
             Some(Record::first_of(self.0.config.consumer_id, slice))
         })
     }
 
-    /// Remembers the record or batch that an iterator has just returned, in case the application leaves the loop before
-    /// processing it.
-    fn on_item(&self, inner: &mut Inner, iterator: &IteratorState, slices: &[Slice]) {
-        match self.0.config.commit_mode {
-            CommitMode::Auto => inner.offsets.on_item(slices),
-            CommitMode::Ack => inner.ack_loops.delivered(iterator.id(), slices),
-            CommitMode::Manual | CommitMode::Mixed => {}
-        }
-    }
-
     /// Ends an iterator. If its last record or batch was not processed, the next poll or iterator redelivers it.
     pub(crate) fn end_iteration(&self, iterator: &IteratorState) {
-        let mut inner = self.0.lock();
-        inner.offsets.end_iteration(iterator);
-        self.0.notify_if(inner.ack_loops.end(iterator.id()) && inner.requeue_ended_loops(), inner);
+        let mut guard = self.0.lock();
+        let inner = &mut *guard;
+        let Some(last) = inner.loops.end(iterator.id()) else { return };
+        if inner.mode_rule == FinishRule::NextPoll {
+            // Nothing can finish these records any more, except a commit that names them.
+            last.iter().for_each(|slice| drop(inner.buffer.undeliver(slice)));
+        } else if inner.loops.is_any_waiting() && inner.check_pollable().is_ok() {
+            // Without a waiting loop, the application can still acknowledge them before its next loop or poll.
+            inner.requeue_ended_loops();
+        }
+        self.0.notify_if(true, guard);
     }
 
     /// With auto-commit, marks the record or batch that an iterator last returned as processed, without dequeuing
@@ -168,7 +181,14 @@ impl Polls {
     fn try_advance(&self, inner: &mut Inner, iterator: &IteratorState) -> Result<()> {
         inner.check_pollable()?;
         inner.polls.check_not_polling(self.0.config.spelling)?;
-        if inner.offsets.is_auto && !inner.offsets.advance(iterator, &mut inner.buffer) {
+        if inner.rule() != FinishRule::NextPoll {
+            return Ok(());
+        }
+        if iterator.id() == 0 {
+            take_over(inner);
+            inner.loops.begin(iterator);
+        }
+        if !inner.end_step(iterator.id()) {
             let condition = "another poll or iteration of this consumer has taken over this iterator's records";
             return Err(concurrent_use(condition, self.0.config.spelling));
         }
@@ -198,6 +218,15 @@ impl Polls {
         self.0.notify_if(was_awaited || skipped_error, inner);
         Ok(item.map_or(Iteration::Wait, Iteration::Item))
     }
+}
+
+/// With auto-commit, lets a new poll or loop replace the previous one. A poll's records are then finished, whereas those
+/// of a loop's last step are delivered again, because the loop may have failed on them.
+fn take_over(inner: &mut Inner) {
+    inner.loops.end_all();
+    inner.requeue_ended_loops();
+    inner.loops.clear_leftovers();
+    inner.finish_polled();
 }
 
 /// Whether records may be delivered. After a rebalance the application must see, in this order: the revocation

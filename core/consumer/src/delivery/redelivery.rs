@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use super::flow::Refetch;
 use super::state::{Inner, IteratorState, Monitor, Span};
-use crate::{batch::Slice, error::Result, settings::CommitMode, types::TopicPartition};
+use crate::{batch::Slice, error::Result, settings::CommitMode};
 
 pub(crate) struct Redelivery(pub(super) Arc<Monitor>);
 
@@ -15,7 +15,8 @@ impl Redelivery {
         inner.check_pollable()?;
         let spans = inner.batches.with_successors(slices, &inner.buffer);
         let rewound = rewind(&mut inner, spans);
-        self.0.notify_if(inner.stop_deadline.is_some(), inner);
+        let is_awaited = rewound.iter().any(|(partition, _)| inner.is_draining(&inner.buffer[partition]));
+        self.0.notify_if(is_awaited, inner);
         Ok(rewound)
     }
 
@@ -28,16 +29,19 @@ impl Redelivery {
         }
         let mut inner = self.0.lock();
         if let Some(iterator) = iterator {
-            if inner.offsets.register(iterator) {
-                inner.ack_loops.begin(iterator.id());
+            if iterator.id() == 0 {
+                inner.loops.begin(iterator);
             }
-            inner.ack_loops.delivered(iterator.id(), &[]);
+            inner.end_step(iterator.id());
         }
-        if !inner.ack_loops.needs_rewind || !inner.requeue_ended_loops() {
+        if !inner.loops.has_leftovers() || inner.check_pollable().is_err() {
             return Refetch::new();
         }
-        inner.ack_loops.needs_rewind = false;
-        let abandoned = inner.buffer.values().filter_map(|state| inner.ack_loops.abandoned(state)).collect();
+        inner.requeue_ended_loops();
+        inner.loops.clear_leftovers();
+        // Only a loop's last step is kept in memory, so earlier records must be fetched again.
+        let abandoned = |state| Some(Span::rest_of(state, inner.loops.first_abandoned(state)?));
+        let abandoned = inner.buffer.values().filter_map(abandoned).collect();
         let rewound = rewind(&mut inner, abandoned);
         self.0.notify_if(true, inner);
         rewound
@@ -52,24 +56,17 @@ fn rewind(inner: &mut Inner, mut spans: Vec<Span>) -> Refetch {
     // committed offset, and so reads those records anyway.
     for (partition, state) in inner.buffer.iter() {
         let Ok(index) = spans.binary_search_by_key(&state.epoch, |span| span.epoch) else { continue };
-        let (offset, has_moved) = (spans[index].offsets.start, spans[index].seek_epoch != state.seek_epoch);
-        if offset < state.position || !has_moved {
-            targets.push((partition.clone(), state.epoch, offset.min(state.position)));
+        let (offset, progress) = (spans[index].offsets.start, &state.progress);
+        let has_moved = spans[index].seek_epoch != progress.seek_epoch();
+        if offset < progress.dequeued_end() || !has_moved {
+            targets.push((partition.clone(), state.epoch, offset.min(progress.position())));
         }
     }
-    targets.iter().for_each(|(partition, _, offset)| rewind_to(inner, partition, *offset));
+    for (partition, _, offset) in &targets {
+        if let Some(state) = inner.buffer.rewind(partition, *offset) {
+            state.progress.void(*offset);
+        }
+    }
     inner.buffer.grant();
     targets.into_iter().map(|(partition, epoch, _)| (partition, epoch)).collect()
-}
-
-/// Like a seek backwards, except that the records before `offset` still count as delivered.
-fn rewind_to(inner: &mut Inner, partition: &TopicPartition, offset: u64) {
-    let start = inner.buffer[partition].start;
-    let Some(state) = inner.buffer.reposition(partition, offset, false) else { return };
-    state.start = start.min(offset);
-    state.returned = (offset > start).then_some(offset);
-    state.processed = state.processed.map(|processed| processed.min(offset));
-    state.has_seeked |= offset < state.submitted;
-    state.note_nack(offset);
-    inner.offsets.truncate(partition, offset, state.seek_epoch);
 }

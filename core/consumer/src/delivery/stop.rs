@@ -4,8 +4,14 @@ use std::sync::Arc;
 
 use tokio::time::Instant;
 
-use super::state::{Inner, Monitor, PartitionState};
+use super::state::{Inner, Monitor};
 use crate::types::Rebalance;
+
+/// When a stop that begins `now` closes the consumer even if work is unfinished. The last quarter of its time is for the
+/// final commit and for leaving the group.
+pub(crate) fn stop_work_at(deadline: Instant, now: Instant) -> Instant {
+    deadline - deadline.duration_since(now) / 4
+}
 
 pub(crate) struct Stop(pub(super) Arc<Monitor>);
 
@@ -18,7 +24,9 @@ impl Stop {
                 return false;
             }
             inner.stop_deadline = Some(deadline);
-            inner.buffer.keys().for_each(|partition| inner.polls.await_next_poll(partition));
+            if inner.run.is_none() {
+                inner.buffer.keys().for_each(|partition| inner.polls.await_next_poll(partition));
+            }
             true
         })
     }
@@ -56,22 +64,24 @@ impl Stop {
     /// Waits until all rebalance callbacks have returned and, with `awaits_acks`, all delivered records are
     /// acknowledged.
     pub(crate) async fn settled(&self, awaits_acks: bool) {
-        let is_open = |state: &PartitionState| state.acks.oldest().is_some_and(|(offset, _)| offset < state.position);
         self.until(|inner| {
-            let awaits_acks = awaits_acks && inner.offsets.uses_acks && !inner.polls.has_handlers();
-            !(inner.events.has_callback() || awaits_acks && inner.buffer.values().any(is_open))
+            let has_unacknowledged = awaits_acks && inner.buffer.values().any(|state| inner.awaits_acks(state));
+            !inner.events.has_callback() && !has_unacknowledged
         })
         .await;
     }
 
-    async fn until(&self, condition: impl Fn(&Inner) -> bool) {
-        let holds = |inner: &Inner| inner.is_closing() || condition(inner);
-        loop {
-            let changed = self.0.changed();
-            if holds(&self.0.lock()) {
-                return;
-            }
-            changed.await;
+    /// Describes the work that the partitions' next owners would repeat if the stop ended now. Empty unless the
+    /// consumer is stopping and has not begun to close.
+    pub(crate) fn repeats(&self) -> Vec<String> {
+        let inner = self.0.lock();
+        if inner.stop_deadline.is_none() || inner.is_closing() {
+            return Vec::new();
         }
+        inner.buffer.iter().filter_map(|(partition, state)| inner.describe_repeats(partition, state)).collect()
+    }
+
+    async fn until(&self, condition: impl Fn(&Inner) -> bool) {
+        self.0.until(|inner| inner.is_closing() || condition(inner)).await;
     }
 }

@@ -59,6 +59,21 @@ pub(super) fn push(
     delivery.intake.push(&tp(partition), epoch, fetch_epoch, frame("t", partition, offsets), reservation)
 }
 
+/// The offset that an automatic commit would send.
+fn stored(delivery: &Delivery, partition: u32) -> Option<u64> {
+    delivery.offsets.0.lock().buffer[&tp(partition)].progress.processed()
+}
+
+/// Takes records as the handler scheduler does when it starts a call.
+fn start_call(delivery: &Delivery, partition: u32, records: usize) -> Batch {
+    let (slice, _) = delivery.handlers.access(|view| {
+        let slice = view.dequeue(&tp(partition), records, usize::MAX).expect("records are buffered");
+        view.progress(&tp(partition)).deliver(slice.offsets(), tokio::time::Instant::now());
+        slice
+    });
+    Batch::new(1, None, vec![slice])
+}
+
 fn offsets(batch: &Batch) -> Vec<(u32, u64)> {
     batch.iter().map(|record| (record.partition().partition, record.offset())).collect()
 }
@@ -140,7 +155,7 @@ fn an_iterator_stores_a_record_when_the_next_is_requested() {
     let delivery = delivery(1 << 20, true);
     install(&delivery, &[(0, 0)]);
     push(&delivery, 0, epoch(&delivery, 0), 0..3).unwrap();
-    let processed = || delivery.assignment.get(&tp(0)).unwrap().processed;
+    let processed = || stored(&delivery, 0);
     let iteration = IteratorState::default();
     for expected in [None, Some(1), Some(2)] {
         assert!(matches!(delivery.polls.next_record(&iteration), Ok(Iteration::Item(_))));
@@ -279,13 +294,12 @@ fn acks_are_stored_up_to_the_first_unacknowledged_record() {
     push(&delivery, 0, epoch, 3..6).unwrap();
     push(&delivery, 0, epoch, 8..10).unwrap();
     let batch = delivery.polls.try_next(100).unwrap().unwrap();
-    let stored = || delivery.assignment.get(&tp(0)).unwrap().processed;
     for (index, expected) in [(1, None), (0, Some(5)), (4, Some(5)), (2, Some(8)), (3, Some(10))] {
-        delivery.offsets.acknowledge(&[batch.get(index).unwrap().to_slice()]).unwrap();
-        assert_eq!(stored(), expected, "after record {index}");
+        delivery.offsets.acknowledge(&[batch.get(index).unwrap().to_slice()], || Ok(())).unwrap();
+        assert_eq!(stored(&delivery, 0), expected, "after record {index}");
     }
     delivery.assignment.lose(Some(&topic()));
-    let error = delivery.offsets.acknowledge(&[batch.get(0).unwrap().to_slice()]).unwrap_err();
+    let error = delivery.offsets.acknowledge(&[batch.get(0).unwrap().to_slice()], || Ok(())).unwrap_err();
     assert_eq!(error.kind(), ErrorKind::Rebalancing);
 }
 
@@ -338,7 +352,7 @@ fn an_iteration_moves_the_position_record_by_record_and_leaves_the_rest_to_poll(
             matches!(delivery.polls.next_record(&iteration), Ok(Iteration::Item(record)) if record.offset() == offset)
         );
         let owned = delivery.assignment.get(&tp(0)).unwrap();
-        assert_eq!((owned.position, owned.processed), (offset + 1, (offset > 0).then_some(offset)));
+        assert_eq!((owned.position, stored(&delivery, 0)), (offset + 1, (offset > 0).then_some(offset)));
     }
     assert_eq!(delivery.offsets.of_all(&[]).unwrap()[&tp(0)].1, 4, "only delivered records");
     let _polling = delivery.polls.begin().unwrap();
@@ -346,7 +360,7 @@ fn an_iteration_moves_the_position_record_by_record_and_leaves_the_rest_to_poll(
         offsets(&delivery.polls.try_next(100).unwrap().unwrap()),
         (3..10).map(|offset| (0, offset)).collect::<Vec<_>>()
     );
-    assert_eq!(delivery.assignment.get(&tp(0)).unwrap().processed, Some(3), "the loop may have failed on record 3");
+    assert_eq!(stored(&delivery, 0), Some(3), "the loop may have failed on record 3");
 }
 
 #[test]
@@ -421,8 +435,8 @@ fn gaps_inside_a_frame_do_not_block_acks() {
     delivery.intake.push(&tp(0), epoch, 0, frame("t", 0, [0, 1, 3, 4]), reservation).unwrap();
     let batch = delivery.polls.try_next(100).unwrap().unwrap();
     for (index, expected) in [(0, 1), (1, 3), (2, 4), (3, 5)] {
-        delivery.offsets.acknowledge(&[batch.get(index).unwrap().to_slice()]).unwrap();
-        assert_eq!(delivery.assignment.get(&tp(0)).unwrap().processed, Some(expected));
+        delivery.offsets.acknowledge(&[batch.get(index).unwrap().to_slice()], || Ok(())).unwrap();
+        assert_eq!(stored(&delivery, 0), Some(expected));
     }
 }
 

@@ -318,7 +318,7 @@ impl Engine {
             self.pattern.refresh();
         }
         if due.heartbeat || due.poll_check {
-            self.cx.delivery.offsets.warn_of_stalled_commits(limit);
+            self.cx.delivery.statistics.warn_of_stalls(limit);
         }
         if due.poll_check {
             let idle = self.cx.delivery.polls.idle_time().unwrap_or_default();

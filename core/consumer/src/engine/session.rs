@@ -8,7 +8,7 @@ use tokio::time::Instant;
 use crate::context::{Context, Scheduler};
 use crate::error::{Error, Result};
 use crate::fetch::{self, FetchManager};
-use crate::group::revocation::{Drained, Revocations};
+use crate::group::revocation::{self, Revocations};
 use crate::group::{Failure, Input, TopicMember, member};
 use crate::health::Operation;
 use crate::metadata::{self, MetadataError, MetadataSnapshot, TopicMetadata, monitor, monitor::LogMonitor};
@@ -22,7 +22,7 @@ pub(super) enum Response {
     Monitor(monitor::Response),
     Fetch(fetch::Response),
     Commit(committer::Response),
-    Revocation(Drained),
+    Revocation(revocation::Response),
 }
 
 /// The engine's components for one topic. Call [`route`](Self::route) after any call on the session or its components.
@@ -116,7 +116,11 @@ impl Session {
             Response::Metadata(response) => self.on_metadata(response)?,
             Response::Monitor(response) => self.on_monitor(response)?,
             Response::Commit(response) => self.on_commit(response),
-            Response::Revocation(drained) => _ = self.revocations.on_drained(drained).then(|| self.auto_commit()),
+            Response::Revocation(response) => {
+                if self.revocations.on_response(response) {
+                    self.auto_commit();
+                }
+            }
             Response::Fetch(step) => match self.fetches.on_response(step, &mut self.metadata, member.resolver())? {
                 Some(fetch::Event::Fenced(sender, error)) => member.on_result(sender, Err(error)),
                 Some(fetch::Event::OwnershipUnclear) => member.revalidate(),
@@ -251,6 +255,7 @@ impl Session {
     /// deadline has passed.
     pub(super) fn release_finished(&mut self, now: Instant) {
         while let Some(partitions) = self.revocations.pop_finished(now, |name| self.committer.is_pending(name)) {
+            self.cx.health.report_repeats("a revocation", self.cx.delivery.assignment.repeats(&partitions));
             self.member.on_released(self.cx.delivery.assignment.release(&partitions));
             self.committer.on_released();
         }

@@ -106,7 +106,7 @@ impl Fetcher {
     /// Records that the leader has no record from this fetcher's position on. `since` is the earliest time at which the
     /// leader may have read its log to find that out.
     pub(super) fn on_caught_up(&self, since: Instant) {
-        self.delivery.progress.on_caught_up(&self.partition, self.position, since);
+        self.delivery.statistics.on_caught_up(&self.partition, self.position, since);
     }
 
     pub(super) fn push(&mut self, batch: RecordBatch, reservation: Reservation) -> Result<(), Stale> {

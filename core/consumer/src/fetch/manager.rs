@@ -34,7 +34,11 @@ enum Step {
         fetch_epoch: u64,
         offset: u64,
     },
-    LookupFailed(Option<(Member, u64)>, ResetError),
+    LookupFailed {
+        fetch_epoch: u64,
+        sender: Option<(Member, u64)>,
+        error: ResetError,
+    },
 }
 
 /// An outcome of fetching that the topic's `Session` passes to another component, such as the `TopicMember`.
@@ -189,10 +193,13 @@ impl FetchManager {
                 let exit = entry.fetch.start(&state, leader.clone(), sender);
                 self.scheduler.spawn(async move { Response(partition, epoch, Step::Exited(exit.await.ok())) });
             } else if !std::mem::replace(&mut entry.is_resolving, true) {
-                let resolver = resolver();
+                let (resolver, cx) = (resolver(), self.cx.clone());
                 self.scheduler.spawn(async move {
+                    if is_sought_by_callback(&cx, &partition, fetch_epoch).await {
+                        return Response(partition, epoch, Step::RetryDue);
+                    }
                     let step = resolver.resolve(number).await.map(|start| Step::Resolved { fetch_epoch, start });
-                    Response(partition, epoch, step.unwrap_or_else(|error| lookup_failed(resolver, error)))
+                    Response(partition, epoch, step.unwrap_or_else(|error| lookup_failed(resolver, fetch_epoch, error)))
                 });
             }
         }
@@ -237,8 +244,12 @@ impl FetchManager {
                 event = Some(Event::Reset(partition.clone(), epoch));
                 Retry::Now
             }
-            Step::LookupFailed(_, ResetError::Fatal(error)) => return Err(error),
-            Step::LookupFailed(sender, ResetError::Request(error)) => {
+            Step::LookupFailed { fetch_epoch, .. } if fetch_epoch != state.fetch_epoch => {
+                entry.is_resolving = false;
+                Retry::Now
+            }
+            Step::LookupFailed { error: ResetError::Fatal(error), .. } => return Err(error),
+            Step::LookupFailed { sender, error: ResetError::Request(error), .. } => {
                 entry.is_resolving = false;
                 entry.fetch.report(&error.to_string());
                 event = sender.filter(|_| is_fencing(&error)).map(|sender| Event::Fenced(sender, error));
@@ -259,6 +270,7 @@ impl FetchManager {
         resolver: OffsetResolver,
     ) {
         let (PartitionSnapshot { epoch, fetch_epoch, fetched, .. }, number) = (*state, partition.partition);
+        let cx = self.cx.clone();
         match retry {
             Retry::Now => _ = self.due.insert(partition),
             Retry::Redirect(leader) => {
@@ -278,16 +290,30 @@ impl FetchManager {
             }
             Retry::Reset(delay) => self.scheduler.spawn(async move {
                 sleep(delay).await;
+                if is_sought_by_callback(&cx, &partition, fetch_epoch).await {
+                    return Response(partition, epoch, Step::RetryDue);
+                }
                 let step =
                     resolver.out_of_range(number, fetched).await.map(|offset| Step::Reset { fetch_epoch, offset });
-                Response(partition, epoch, step.unwrap_or_else(|error| lookup_failed(resolver, error)))
+                Response(partition, epoch, step.unwrap_or_else(|error| lookup_failed(resolver, fetch_epoch, error)))
             }),
         }
     }
 }
 
-fn lookup_failed(resolver: OffsetResolver, error: ResetError) -> Step {
-    Step::LookupFailed(resolver.offsets.map(|offsets| (offsets.member, offsets.generation)), error)
+/// With `auto_offset_reset=error`, waits for the rebalance callbacks, because the error is only for a partition that
+/// they give no position. Returns true if the partition has been moved or revoked since `fetch_epoch`.
+async fn is_sought_by_callback(cx: &Context, partition: &TopicPartition, fetch_epoch: u64) -> bool {
+    if !cx.defers_offset_reset() {
+        return false;
+    }
+    cx.delivery.notifications.callbacks_returned().await;
+    cx.delivery.assignment.get(partition).is_none_or(|state| state.fetch_epoch != fetch_epoch)
+}
+
+fn lookup_failed(resolver: OffsetResolver, fetch_epoch: u64, error: ResetError) -> Step {
+    let sender = resolver.offsets.map(|offsets| (offsets.member, offsets.generation));
+    Step::LookupFailed { fetch_epoch, sender, error }
 }
 
 /// Explains why a partition has no leader, given the topic's partition count.

@@ -553,7 +553,7 @@ impl TopicMember {
                 self.emit(Event::Lost);
             }
             Action::Prepare { partitions } => {
-                let lookup = self.handover.lookup(self.resolver(), partitions);
+                let lookup = self.handover.lookup(self.resolver(), partitions, self.cx.defers_offset_reset());
                 self.scheduler.spawn(async move { Response::Starts(ticket, lookup.run().await) });
             }
             Action::Install => {

@@ -9,9 +9,17 @@ use tokio::time::{Instant, timeout_at};
 
 use crate::{context::Scheduler, delivery::Delivery, types::TopicPartition};
 
-/// Signals that the partitions of the revocation with this id have no fetchers and no records in progress left, or that
-/// its deadline has passed.
-pub(crate) struct Drained(u64);
+/// The share of a revocation's time after which it commits the finished records even if others are unfinished. A commit
+/// at the deadline would be too late.
+const COMMIT_SHARE: f64 = 0.95;
+
+/// An event of the revocation with this id.
+pub(crate) enum Response {
+    /// Its partitions have no fetchers and no records in progress left, or its deadline has passed.
+    Drained(u64),
+    /// Its deadline is near.
+    CommitDue(u64),
+}
 
 struct Revocation {
     partitions: BTreeSet<TopicPartition>,
@@ -21,13 +29,13 @@ struct Revocation {
 
 pub(crate) struct Revocations {
     delivery: Arc<Delivery>,
-    scheduler: Scheduler<Drained>,
+    scheduler: Scheduler<Response>,
     pending: BTreeMap<u64, Revocation>,
     last_id: u64,
 }
 
 impl Revocations {
-    pub(crate) fn new(delivery: Arc<Delivery>, scheduler: Scheduler<Drained>) -> Self {
+    pub(crate) fn new(delivery: Arc<Delivery>, scheduler: Scheduler<Response>) -> Self {
         Self { delivery, scheduler, pending: BTreeMap::new(), last_id: 0 }
     }
 
@@ -42,18 +50,21 @@ impl Revocations {
         self.last_id += 1;
         let (id, delivery) = (self.last_id, Arc::clone(&self.delivery));
         self.pending.insert(id, Revocation { partitions: partitions.clone(), deadline, is_drained: false });
+        delivery.assignment.set_release_time(&partitions, deadline);
+        self.scheduler.after(deadline.duration_since(Instant::now()).mul_f64(COMMIT_SHARE), Response::CommitDue(id));
         let drained = async move {
             stopped.await;
             delivery.assignment.drained(&partitions).await;
         };
-        self.scheduler.spawn(timeout_at(deadline, drained).map(move |_| Drained(id)));
+        self.scheduler.spawn(timeout_at(deadline, drained).map(move |_| Response::Drained(id)));
     }
 
-    /// Notes that the application has finished the records of a revocation's partitions, or that its deadline has
-    /// passed. Returns true if the revocation is still pending, in which case the caller should commit the processed
-    /// offsets.
-    pub(crate) fn on_drained(&mut self, Drained(id): Drained) -> bool {
-        self.pending.get_mut(&id).map(|revocation| revocation.is_drained = true).is_some()
+    /// Returns true if the revocation is still pending, in which case the caller should commit the processed offsets.
+    pub(crate) fn on_response(&mut self, response: Response) -> bool {
+        let (Response::Drained(id) | Response::CommitDue(id)) = response;
+        let Some(revocation) = self.pending.get_mut(&id) else { return false };
+        revocation.is_drained |= matches!(response, Response::Drained(_));
+        true
     }
 
     /// Removes the next revocation that is complete or overdue, and returns its partitions.

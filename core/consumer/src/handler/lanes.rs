@@ -8,7 +8,11 @@ use std::sync::Arc;
 use tokio::time::{Duration, Instant};
 
 use super::{Ordering, Policy};
-use crate::batch::{Batching, Slice};
+use crate::batch::{AssignmentEpoch, Batching, Slice};
+use crate::{delivery::HandlerView, types::TopicPartition};
+
+/// The memory that a record needs in a lane of its own or while it waits for a retry, rounded up.
+const BYTES_PER_RECORD: usize = 400;
 
 /// The next action for the thread or task that executes a [`Job`](super::Job).
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -39,6 +43,29 @@ pub(super) struct Item {
 impl Item {
     pub(super) fn offset(&self) -> u64 {
         self.slices[0].first_offset()
+    }
+
+    pub(super) fn partition(&self) -> &TopicPartition {
+        &self.slices[0].partition
+    }
+
+    pub(super) fn epoch(&self) -> AssignmentEpoch {
+        self.slices[0].epoch
+    }
+
+    /// Whether the handler has not been called with these records yet.
+    pub(super) fn is_first_call(&self) -> bool {
+        self.action == Action::Handle && self.attempt == 1
+    }
+
+    /// Removes the records that a seek has discarded. Returns false, and changes nothing, if that is all of them.
+    pub(super) fn retain_valid(&mut self, view: &HandlerView<'_>) -> bool {
+        let valid: Arc<[Slice]> = self.slices.iter().filter_map(|slice| view.valid_part(slice)).collect();
+        if valid.is_empty() {
+            return false;
+        }
+        self.slices = valid;
+        true
     }
 }
 
@@ -100,6 +127,11 @@ impl Lanes {
         }
     }
 
+    /// The memory that the lanes may need for each record, besides the record itself.
+    pub(super) fn overhead(policy: &Policy) -> usize {
+        if policy.options.ordering == Ordering::Partition { 0 } else { BYTES_PER_RECORD }
+    }
+
     pub(super) fn push(&mut self, slice: Slice, now: Instant) {
         if self.ordering != Ordering::Key {
             return self.push_to(0, slice, now);
@@ -114,7 +146,9 @@ impl Lanes {
     }
 
     fn push_to(&mut self, id: u64, slice: Slice, now: Instant) {
-        let lane = self.lanes.entry(id).or_default();
+        // Most lanes of a topic with many keys never have a second record.
+        let lane =
+            self.lanes.entry(id).or_insert_with(|| Lane { queue: VecDeque::with_capacity(1), ..Lane::default() });
         lane.len += slice.records.len();
         lane.queue.push_back((slice, now));
         if !lane.is_scheduled {
@@ -180,6 +214,29 @@ impl Lanes {
         match at {
             Some(at) => drop(self.retries.insert((at, item.offset()), item)),
             None => drop(self.ready.insert(item.offset(), Ready::Again(item))),
+        }
+    }
+
+    /// Discards all records that wait for their first call, and the requeued items that `keep` rejects. The lanes of
+    /// running calls and kept items stay occupied.
+    pub(super) fn discard_queued(&mut self, keep: impl Fn(&mut Item) -> bool) {
+        let mut idle: Vec<_> = std::mem::take(&mut self.filling).into_iter().map(|(_, id)| id).collect();
+        idle.extend(self.retries.extract_if(.., |_, item| !keep(item)).map(|(_, item)| item.lane));
+        for (offset, mut ready) in std::mem::take(&mut self.ready) {
+            match &mut ready {
+                Ready::Lane(id) => idle.push(*id),
+                Ready::Again(item) => match keep(item) {
+                    true => drop(self.ready.insert(offset, ready)),
+                    false => idle.push(item.lane),
+                },
+            }
+        }
+        for id in idle {
+            self.lanes.remove(&id);
+        }
+        for lane in self.lanes.values_mut() {
+            lane.queue.clear();
+            lane.len = 0;
         }
     }
 

@@ -10,6 +10,7 @@ mod options;
 mod partition;
 mod run;
 mod scheduler;
+mod slots;
 mod window;
 
 pub use lanes::Action;

@@ -2,13 +2,19 @@
 
 use std::{str::FromStr, time::Duration};
 
+use cursus_net::Randomness;
+
+use super::lanes::{Action, Item};
+use crate::backoff;
 use crate::batch::{Batching, MAX_DURATION};
 use crate::error::{Error, ErrorKind, Result};
 use crate::settings::{Settings, Spelling};
 
-/// The upper limit of `max_pending`. It must stay below the number of separate acknowledged ranges that a partition can
-/// track (`MAX_RANGES` in `acks.rs`).
+/// The upper limit of `max_pending`. It must stay below the number of separate open ranges that a partition's progress
+/// can track (`MAX_RANGES`).
 const MAX_PENDING: usize = 50_000;
+
+const DEFAULT_MAX_BACKOFF: Duration = Duration::from_secs(10);
 
 /// Selects which records must be handled one at a time and in offset order.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
@@ -110,10 +116,14 @@ pub(crate) struct Policy {
     pub(super) batching: Option<Batching>,
     pub(super) has_failure_callback: bool,
     pub(super) max_pending: usize,
-    /// True for `Consumer::run` and `run_on`, which have one task per partition. Such a task is awaited indefinitely
-    /// after a cancellation, and still handles its queued records after a pause. A handler failure ends the run even
-    /// after a seek, and a new assignment waits for all cancelled tasks.
-    pub(super) has_partition_workers: bool,
+    /// The scheduler continues without a cancelled call that does not return. Otherwise it waits indefinitely.
+    pub(super) abandons_calls: bool,
+    /// A pause also holds back the records that have already left the buffer.
+    pub(super) pauses_queued_records: bool,
+    /// A job takes records of only one partition.
+    pub(super) keeps_jobs_on_partition: bool,
+    /// A failure ends the run even if a seek has discarded its record.
+    pub(super) reports_discarded_failures: bool,
 }
 
 impl Policy {
@@ -149,17 +159,46 @@ impl Policy {
         if !(1..=MAX_PENDING).contains(&max_pending) {
             return invalid("max_pending", max_pending, &format!("between 1 and {MAX_PENDING}"));
         }
-        Ok(Self { options: options.clone(), batching, has_failure_callback, max_pending, has_partition_workers: false })
+        Ok(Self {
+            options: options.clone(),
+            batching,
+            has_failure_callback,
+            max_pending,
+            abandons_calls: true,
+            pauses_queued_records: true,
+            keeps_jobs_on_partition: false,
+            reports_discarded_failures: false,
+        })
     }
 
+    /// The policy of `Consumer::run` and `run_on`.
     pub(crate) fn partition_workers(settings: &Settings) -> Self {
         Self {
             options: RunOptions::default().concurrency(usize::MAX),
             batching: None,
             has_failure_callback: false,
             max_pending: MAX_PENDING.min(settings.max_poll_records() as usize),
-            has_partition_workers: true,
+            abandons_calls: false,
+            pauses_queued_records: false,
+            keeps_jobs_on_partition: true,
+            reports_discarded_failures: true,
         }
+    }
+
+    /// Decides what follows a failed call: a retry, the failure callback or the end of the run. Returns the delay of a
+    /// retry.
+    pub(super) fn after_failure(&self, item: &mut Item, timed_out: bool, random: &dyn Randomness) -> Option<Duration> {
+        let (options, was_handler) = (&self.options, item.action == Action::Handle);
+        if was_handler && item.attempt <= options.max_retries {
+            let longest = options.max_retry_backoff.unwrap_or(DEFAULT_MAX_BACKOFF.max(options.retry_backoff));
+            let delay = backoff::delay(options.retry_backoff, longest, item.attempt - 1, random);
+            item.attempt = item.attempt.saturating_add(1);
+            item.follows_timeout = timed_out;
+            return Some(delay);
+        }
+        item.action = if was_handler && self.has_failure_callback { Action::Report } else { Action::Fail };
+        item.timed_out = timed_out;
+        None
     }
 
     /// Whether a handler task may take consecutive records without locking the scheduler for each one.

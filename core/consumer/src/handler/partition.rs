@@ -1,145 +1,188 @@
-//! The handler scheduler's state for one partition, from an assignment or seek until the next. It takes records from
-//! the buffer, applies backpressure, and finishes the started work before a revocation or stop (draining).
+//! The handler scheduler's queue for one assignment of a partition. It takes records from the buffer, applies
+//! backpressure, and completes the started work before a revocation or stop (draining). Which records are started or
+//! finished is recorded only in the partition's [`Progress`].
 
 use tokio::time::{Duration, Instant};
 
 use super::lanes::{Item, Lanes};
 use super::{Policy, window::Window};
-use crate::delivery::{HandlerView, PartitionSnapshot};
+use crate::batch::Slice;
+use crate::delivery::{HandlerView, HeldPartition, Progress};
 use crate::types::TopicPartition;
 
 /// How long a partition may stay at its limit of pending records before it stops prefetching and leaves the buffer to
 /// other partitions. Stopping immediately would stall the fetches of a fast handler.
 const STALL: Duration = Duration::from_millis(500);
 
+/// The limits of a queue during a revocation or stop. It starts only records below one that has already started, because
+/// that one can be committed only if they finish too.
+#[derive(Clone, Copy)]
+struct Drain {
+    /// No handler call may start after this time.
+    until: Instant,
+    /// No handler call may start for a record at this offset or a higher one.
+    limit: u64,
+}
+
+impl Drain {
+    fn allows_retry(&self, item: &Item, due: Instant) -> bool {
+        due < self.until && !item.follows_timeout
+    }
+}
+
 pub(super) struct PartitionQueue {
     pub(super) name: TopicPartition,
-    pub(super) lanes: Lanes,
+    /// The seek epoch of the queued records.
+    seek_epoch: u64,
+    lanes: Lanes,
     window: Window,
     full_since: Option<Instant>,
+    /// The next record alone exceeds the window. It stays in the buffer, which bounds the memory of such records over
+    /// all partitions, until a job can start it.
+    has_oversized: bool,
     is_throttled: bool,
     is_paused: bool,
     /// No handler call may start, because one from before the last seek or assignment is still running.
     is_blocked: bool,
+    /// The number of records or batches that jobs have taken and not returned.
     running: usize,
-    /// The offset after the highest record that was started.
-    started: u64,
-    /// The offset after the highest record that was finished.
-    finished: u64,
-    /// The offset of the first unfinished record, as of the last finished call.
-    first_unfinished: u64,
-    /// No handler call may start for a record at this offset or a higher one.
-    limit: u64,
-    /// Set during a revocation or stop: the time until which queued records below `started` may still be handled. Later
-    /// records that have already finished can be committed only if those finish too.
-    drain_until: Option<Instant>,
+    drain: Option<Drain>,
     /// The partition is in the scheduler's round-robin queue.
     pub(super) is_listed: bool,
 }
 
 impl PartitionQueue {
-    pub(super) fn new(name: TopicPartition, policy: &Policy) -> Self {
-        let mut window = Window::default();
-        window.max_records = policy.max_pending;
+    pub(super) fn new(partition: &HeldPartition, policy: &Policy) -> Self {
         Self {
-            name,
+            name: partition.name.clone(),
+            seek_epoch: partition.seek_epoch,
             lanes: Lanes::new(policy),
-            window,
+            window: Window::new(policy.max_pending, Lanes::overhead(policy)),
             full_since: None,
+            has_oversized: false,
             is_throttled: false,
             is_paused: false,
             is_blocked: false,
             running: 0,
-            started: 0,
-            finished: 0,
-            first_unfinished: 0,
-            limit: u64::MAX,
-            drain_until: None,
+            drain: None,
             is_listed: false,
         }
     }
 
-    pub(super) fn configure(&mut self, state: &PartitionSnapshot, policy: &Policy, is_blocked: bool, max_bytes: usize) {
-        self.is_paused = state.paused && !policy.has_partition_workers;
-        (self.is_throttled, self.is_blocked, self.window.max_bytes) = (state.throttled, is_blocked, max_bytes);
+    pub(super) fn configure(&mut self, partition: &HeldPartition, policy: &Policy, is_blocked: bool, max_bytes: usize) {
+        self.is_paused = partition.is_paused && policy.pauses_queued_records;
+        self.is_throttled = partition.is_throttled;
+        self.is_blocked = is_blocked;
+        self.window.set_max_bytes(max_bytes);
     }
 
+    /// Discards the queued records if the partition has been repositioned since they were fetched.
+    pub(super) fn follow_seek(&mut self, seek_epoch: u64, view: &HandlerView<'_>) {
+        if seek_epoch != self.seek_epoch {
+            self.seek_epoch = seek_epoch;
+            self.lanes.discard_queued(|item| item.retain_valid(view));
+            self.window.release_below(u64::MAX);
+        }
+    }
+
+    /// Whether the item was fetched since the last seek.
+    pub(super) fn is_source_of(&self, item: &Item) -> bool {
+        item.slices[0].seek_epoch == self.seek_epoch
+    }
+
+    /// Begins to drain the queue, or shortens the time in which calls may start.
     pub(super) fn drain(&mut self, until: Instant) {
-        let until = self.drain_until.map_or(until, |earlier| earlier.min(until));
-        let skipped = self.lanes.retries().filter(|(due, item)| !fits_drain(item, *due, until));
-        self.limit = skipped.map(|(_, item)| item.offset()).fold(self.limit.min(self.started), u64::min);
-        self.drain_until = Some(until);
+        let drain = self.drain.get_or_insert(Drain { until, limit: u64::MAX });
+        drain.until = drain.until.min(until);
+        for (due, item) in self.lanes.retries() {
+            if !drain.allows_retry(item, due) {
+                drain.limit = drain.limit.min(item.offset());
+            }
+        }
     }
 
-    pub(super) fn is_drained(&self) -> bool {
-        self.drain_until.is_some() && self.running == 0 && !self.is_blocked && !self.has_ready() && !self.awaits_retry()
+    fn limit(&self) -> u64 {
+        self.drain.map_or(u64::MAX, |drain| drain.limit)
+    }
+
+    pub(super) fn is_drained(&self, view: &mut HandlerView<'_>) -> bool {
+        self.drain.is_some()
+            && self.running == 0
+            && !self.is_blocked
+            && !self.has_ready()
+            && !self.awaits_retry(view.progress(&self.name))
     }
 
     /// Whether a stop or revocation should wait for a retry, because later records have finished and cannot be
     /// committed without it.
-    fn awaits_retry(&self) -> bool {
-        !self.is_paused && self.lanes.retries().any(|(_, item)| item.offset() < self.limit.min(self.finished))
-    }
-
-    /// Logs the finished records that a stop or revocation leaves uncommitted, because they will be handled again.
-    pub(super) fn report_repeats(&self) {
-        if self.first_unfinished < self.finished {
-            let (partition, first, last) = (&self.name, self.first_unfinished, self.finished - 1);
-            tracing::info!(
-                target: "cursus_consumer::group",
-                "offset {first} of {partition} was unfinished when the handlers released the partition, so the finished \
-                 records after it, up to offset {last}, will be redelivered too"
-            );
-        }
+    fn awaits_retry(&self, progress: &Progress) -> bool {
+        let limit = self.limit().min(progress.finished_end());
+        !self.is_paused && self.lanes.retries().any(|(_, item)| item.offset() < limit)
     }
 
     pub(super) fn has_ready(&self) -> bool {
-        !self.is_paused && !self.is_blocked && self.lanes.first_ready().is_some_and(|offset| offset < self.limit)
+        let has_record = self.has_oversized || self.lanes.first_ready().is_some_and(|offset| offset < self.limit());
+        has_record && !self.is_paused && !self.is_blocked
     }
 
-    pub(super) fn take(&mut self, now: Instant) -> Option<Item> {
-        let item = self.has_ready().then(|| self.lanes.take(self.limit, now))??;
-        self.started = self.started.max(item.slices.last()?.next_offset());
+    /// Takes the next record or batch for a job, and reports it as delivered.
+    pub(super) fn take(&mut self, view: &mut HandlerView<'_>, now: Instant) -> Option<Item> {
+        if !self.has_ready() {
+            return None;
+        }
+        if std::mem::take(&mut self.has_oversized) {
+            self.dequeue(view, now);
+            self.lanes.expire(now, true);
+        }
+        let item = self.lanes.take(self.limit(), now)?;
+        let progress = view.progress(&self.name);
+        item.slices.iter().for_each(|slice| progress.deliver(slice.offsets(), now));
         self.running += 1;
         Some(item)
     }
 
-    pub(super) fn may_lease(&self) -> bool {
-        self.drain_until.is_none()
+    /// The records after `item` that its job may take without locking: at most `max`, and none during a drain.
+    pub(super) fn leasable(&self, item: &Item, max: usize) -> Option<Slice> {
+        self.lanes.peek(item, max).filter(|_| self.drain.is_none())
     }
 
-    pub(super) fn complete(&mut self, item: &Item, view: &mut HandlerView<'_>, now: Instant) {
-        self.running -= 1;
-        for slice in item.slices.iter() {
-            let Some(first_unfinished) = view.complete(slice) else { continue };
-            (self.finished, self.first_unfinished) = (self.finished.max(slice.next_offset()), first_unfinished);
-            self.window.advance(first_unfinished);
+    /// Removes the records that a job has taken from the result of [`leasable`](Self::leasable). `last` is the last one.
+    pub(super) fn remove_leased(&mut self, last: &Item, count: usize) {
+        if self.is_source_of(last) {
+            self.lanes.skip(last, count);
         }
+    }
+
+    /// Finishes a record or batch whose handler or failure callback has succeeded.
+    pub(super) fn complete(&mut self, item: &Item, view: &mut HandlerView<'_>, now: Instant) {
+        item.slices.iter().for_each(|slice| view.finish(slice));
+        self.forget(item, now);
+    }
+
+    /// Lets the records that are ordered after a job's record or batch start.
+    pub(super) fn forget(&mut self, item: &Item, now: Instant) {
+        self.running -= 1;
         self.lanes.complete(item, now);
     }
 
-    pub(super) fn has_started(&self) -> bool {
-        self.started > 0
-    }
-
-    /// Requeues a record or batch whose handler was never called. A revocation or stop waits for it only if a later
-    /// record was started.
-    pub(super) fn put_back_unstarted(&mut self, item: Item) {
-        if item.attempt == 1 && item.slices.last().is_some_and(|last| last.next_offset() == self.started) {
-            self.started = item.offset().max(self.finished);
-            self.drain_until.into_iter().for_each(|until| self.drain(until));
+    /// Requeues a record or batch whose handler was never called. Unless it is a retry, it no longer counts as delivered.
+    pub(super) fn put_back_unstarted(&mut self, item: Item, progress: &mut Progress) {
+        if item.is_first_call() {
+            item.slices.iter().for_each(|slice| progress.put_back(slice.offsets()));
         }
-        self.put_back(item, None);
+        self.put_back(item, None, progress);
     }
 
     /// Requeues an unfinished record or batch, to be retried at `retry_at` if that is given. A stop or revocation in
     /// progress skips a retry that no later record depends on or that does not fit its time. It then starts no later
     /// records either, because they could not be committed.
-    pub(super) fn put_back(&mut self, item: Item, retry_at: Option<Instant>) {
+    pub(super) fn put_back(&mut self, item: Item, retry_at: Option<Instant>, progress: &Progress) {
         self.running -= 1;
-        let is_last = self.running == 0 && self.finished <= item.offset();
-        if retry_at.zip(self.drain_until).is_some_and(|(due, until)| is_last || !fits_drain(&item, due, until)) {
-            self.limit = self.limit.min(item.offset());
+        if let Some((due, drain)) = retry_at.zip(self.drain.as_mut()) {
+            let is_last = self.running == 0 && progress.finished_end() <= item.offset();
+            if is_last || !drain.allows_retry(&item, due) {
+                drain.limit = drain.limit.min(item.offset());
+            }
         }
         self.lanes.put_back(item, retry_at);
     }
@@ -147,38 +190,55 @@ impl PartitionQueue {
     /// Takes more records from the buffer, up to the pending limit, and applies expired timers. Returns the time of the
     /// next timer.
     pub(super) fn advance(&mut self, view: &mut HandlerView<'_>, now: Instant) -> Option<Instant> {
-        if let Some(until) = self.drain_until {
-            self.limit = if now < until { self.limit } else { 0 };
+        self.has_oversized = false;
+        let progress = view.progress(&self.name);
+        if let Some(drain) = &mut self.drain {
+            let has_time = now < drain.until;
+            drain.limit = if has_time { drain.limit.min(progress.delivered_end()) } else { 0 };
             self.lanes.expire(now, true);
-            return (now < until).then(|| self.lanes.next_deadline().map_or(until, |due| due.min(until)));
+            return has_time.then(|| self.lanes.next_deadline().map_or(drain.until, |due| due.min(drain.until)));
         }
-        let throttle_at = self.refill(view, now);
-        // If `max_pending` or its byte limit is reached and no call is running or ready, the incomplete batches cannot
-        // grow, so deliver them now.
+        self.window.release_below(progress.first_unfinished());
+        self.refill(view, now);
+        let throttle_at = self.throttle_if_stalled(view, now);
+        // If the window is full and no call is running or ready, the incomplete batches cannot grow, so deliver them now.
         let flushes = self.full_since.is_some() && self.running == 0 && self.lanes.first_ready().is_none();
         self.lanes.expire(now, flushes);
         self.lanes.next_deadline().into_iter().chain(throttle_at).min()
     }
 
-    fn refill(&mut self, view: &mut HandlerView<'_>, now: Instant) -> Option<Instant> {
-        while let Some((records, bytes)) = self.window.next_step() {
+    fn refill(&mut self, view: &mut HandlerView<'_>, now: Instant) {
+        while !self.window.is_full() {
             self.full_since = None;
             if std::mem::take(&mut self.is_throttled) {
                 view.set_throttled(&self.name, false);
             }
-            let slice = view.dequeue(&self.name, records, bytes)?;
-            self.window.add(&slice);
-            self.lanes.push(slice, now);
+            let Some(size) = view.next_record_size(&self.name) else { return };
+            if !self.window.fits(size) {
+                self.has_oversized = self.window.is_empty() && self.running == 0;
+                return;
+            }
+            self.dequeue(view, now);
+        }
+    }
+
+    fn dequeue(&mut self, view: &mut HandlerView<'_>, now: Instant) {
+        let (records, bytes) = self.window.step();
+        if let Some(slice) = view.dequeue(&self.name, records, bytes) {
+            self.lanes.push(self.window.add(slice), now);
+        }
+    }
+
+    /// Stops prefetching once the window has been full for `STALL`. Returns that time if it is still to come.
+    fn throttle_if_stalled(&mut self, view: &mut HandlerView<'_>, now: Instant) -> Option<Instant> {
+        if !self.window.is_full() {
+            return None;
         }
         let throttle_at = *self.full_since.get_or_insert(now) + STALL;
-        if now >= throttle_at && !std::mem::replace(&mut self.is_throttled, true) {
+        if now >= throttle_at && !self.is_throttled {
+            self.is_throttled = true;
             view.set_throttled(&self.name, true);
         }
         (!self.is_throttled).then_some(throttle_at)
     }
-}
-
-/// Whether a stop or revocation that starts records until `until` may run the retry that is due at `due`.
-fn fits_drain(item: &Item, due: Instant, until: Instant) -> bool {
-    due < until && !item.follows_timeout
 }

@@ -7,10 +7,10 @@ use std::sync::{Arc, Mutex, PoisonError};
 use tokio::time::{Duration, Instant, timeout_at};
 use tokio_util::sync::CancellationToken;
 
-use super::scheduler::{Event, Outcome, Scheduler, Work};
+use super::scheduler::{Event, Outcome, Scheduler, Wait, Work};
 use super::{Action, Ordering, Policy};
 use crate::batch::{Batch, Record};
-use crate::delivery::{EngineRequests, HandlerView, Lease};
+use crate::delivery::{EngineRequests, HandlerView, Lease, RunOrder};
 use crate::error::{Error, ErrorKind, Result};
 use crate::shared::Shared;
 
@@ -38,9 +38,9 @@ impl RunState {
         loop {
             let changed = self.shared.delivery.lifecycle.changed();
             match self.with(Scheduler::tick) {
-                None => return,
-                Some(None) => changed.await,
-                Some(Some(deadline)) => drop(timeout_at(deadline, changed).await),
+                Wait::End => return,
+                Wait::Change => changed.await,
+                Wait::Timer(deadline) => drop(timeout_at(deadline, changed).await),
             }
         }
     }
@@ -68,7 +68,8 @@ impl Run {
         policy: Policy,
         send: impl Fn(EngineRequests) + Send + Sync + 'static,
     ) -> Result<Self> {
-        let refetch = shared.delivery.handlers.attach(policy.options.ordering != Ordering::Partition)?;
+        let order = if policy.options.ordering == Ordering::Partition { RunOrder::ByOffset } else { RunOrder::Any };
+        let refetch = shared.delivery.handlers.attach(order)?;
         send(EngineRequests { refetch, rejoin: false });
         let state = Arc::new(RunState {
             shared: shared.clone(),

@@ -1,46 +1,148 @@
-//! Limits how many records of a partition the handler scheduler holds, counted from the first unfinished one. Finished
-//! records count until all earlier ones are finished too.
+//! Limits the records and the memory that the handler scheduler holds for a partition, counted from the first unfinished
+//! record. Finished records count until all earlier ones are finished too.
 
 use std::collections::VecDeque;
+use std::sync::{Arc, Weak};
 
-use crate::batch::Slice;
+use crate::batch::{Frame, Slice};
 
 /// The most records that are taken from the delivery buffer at a time.
 const MAX_STEP: usize = 250;
 
-#[derive(Default)]
+/// Records that were taken from the buffer together.
+struct Step {
+    next_offset: u64,
+    records: usize,
+    /// The bookkeeping for the records, and their size if they were copied out of their frame.
+    bytes: usize,
+    /// The size of the frame that the records keep in memory, unless a later step counts that frame.
+    frame_bytes: usize,
+}
+
 pub(super) struct Window {
-    /// For each group of records taken from the buffer, oldest first: the offset after it, its number of records and
-    /// its size in bytes.
-    steps: VecDeque<(u64, usize, usize)>,
+    /// Oldest first.
+    steps: VecDeque<Step>,
+    /// The frame that the newest step keeps in memory, if its records were not copied.
+    frame: Weak<Frame>,
     records: usize,
     bytes: usize,
-    pub(super) max_records: usize,
-    pub(super) max_bytes: usize,
+    max_records: usize,
+    max_bytes: usize,
+    /// The scheduler's memory for each record, besides the record itself.
+    overhead: usize,
+    /// The last known size of the partition's next record.
+    next_size: usize,
 }
 
 impl Window {
-    /// The most records and bytes to take from the buffer next, or `None` if too many records or bytes are pending. The
-    /// amounts are constant, because taking exactly the free space would produce ever smaller slices.
-    pub(super) fn next_step(&self) -> Option<(usize, usize)> {
-        let records = (self.max_records / 8).clamp(1, MAX_STEP);
-        (self.records + records <= self.max_records && self.bytes <= self.max_bytes)
-            .then_some((records, self.max_bytes / 8))
+    pub(super) fn new(max_records: usize, overhead: usize) -> Self {
+        let (steps, frame) = Default::default();
+        Self { steps, frame, records: 0, bytes: 0, max_records, max_bytes: 0, overhead, next_size: 0 }
     }
 
-    pub(super) fn add(&mut self, slice: &Slice) {
-        let (records, bytes) = (slice.records.len(), slice.frame.batch.encoded_length(slice.records.clone()));
-        self.steps.push_back((slice.next_offset(), records, bytes));
-        self.records += records;
-        self.bytes += bytes;
+    pub(super) fn set_max_bytes(&mut self, max_bytes: usize) {
+        self.max_bytes = max_bytes;
     }
 
-    /// Stops counting the slices whose records all lie below `unfinished`, the partition's first unfinished offset.
-    pub(super) fn advance(&mut self, unfinished: u64) {
-        while let Some(&(_, records, bytes)) = self.steps.front().filter(|(next, ..)| *next <= unfinished) {
-            self.steps.pop_front();
-            self.records -= records;
-            self.bytes -= bytes;
+    pub(super) fn is_empty(&self) -> bool {
+        self.steps.is_empty()
+    }
+
+    /// Whether the next records must wait for earlier ones to finish.
+    pub(super) fn is_full(&self) -> bool {
+        !self.is_empty() && (self.records + self.step().0 > self.max_records || !self.has_room())
+    }
+
+    /// Notes the size of the partition's next record, and returns whether it fits.
+    pub(super) fn fits(&mut self, size: usize) -> bool {
+        self.next_size = size;
+        self.has_room()
+    }
+
+    fn has_room(&self) -> bool {
+        self.bytes + self.next_size + self.overhead <= self.max_bytes
+    }
+
+    /// The most records and bytes to take from the buffer at a time. The amounts are constant, because taking exactly
+    /// the free space would produce ever smaller slices.
+    pub(super) fn step(&self) -> (usize, usize) {
+        let bytes = self.max_bytes / 8;
+        let records = (self.max_records / 8).min(bytes / self.overhead.max(1));
+        (records.clamp(1, MAX_STEP), bytes)
+    }
+
+    /// Counts records, and returns them. They are copied if keeping their whole frame in memory would crowd the window.
+    pub(super) fn add(&mut self, mut slice: Slice) -> Slice {
+        let (records, size) = (slice.records.len(), slice.frame.batch.encoded_length(slice.records.clone()));
+        let mut step =
+            Step { next_offset: slice.next_offset(), records, bytes: records * self.overhead, frame_bytes: 0 };
+        let frame_bytes = slice.frame.bytes() as usize;
+        let is_counted = std::ptr::eq(self.frame.as_ptr(), Arc::as_ptr(&slice.frame));
+        if let Some(previous) = self.steps.back_mut().filter(|_| is_counted) {
+            step.frame_bytes = std::mem::take(&mut previous.frame_bytes);
+            self.bytes -= step.frame_bytes;
+        } else if self.bytes + frame_bytes <= self.max_bytes - self.max_bytes / 4 || records == slice.frame.batch.len()
+        {
+            step.frame_bytes = frame_bytes;
+            self.frame = Arc::downgrade(&slice.frame);
+        } else {
+            step.bytes += size;
+            self.frame = Weak::new();
+            slice = slice.detach();
         }
+        self.records += records;
+        self.bytes += step.bytes + step.frame_bytes;
+        self.steps.push_back(step);
+        slice.frame.mark_delivered();
+        slice
+    }
+
+    /// Stops counting the records that were taken together and all lie below `offset`.
+    pub(super) fn release_below(&mut self, offset: u64) {
+        while let Some(step) = self.steps.front().filter(|step| step.next_offset <= offset) {
+            self.records -= step.records;
+            self.bytes -= step.bytes + step.frame_bytes;
+            self.steps.pop_front();
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use cursus_wire::Topic;
+
+    use super::*;
+    use crate::batch::{AssignmentEpoch, tests::frame};
+    use crate::types::TopicPartition;
+
+    fn fetched(offsets: std::ops::Range<u64>) -> Slice {
+        let partition = TopicPartition::new(Topic::new("t").unwrap(), 0);
+        let frame = Arc::new(Frame::new(frame("t", 0, offsets), Arc::default()));
+        Slice { partition, epoch: AssignmentEpoch(1), seek_epoch: 0, records: 0..frame.batch.len(), frame }
+    }
+
+    #[test]
+    fn a_frame_counts_once_and_until_its_last_record_is_finished() {
+        let (all, mut window) = (fetched(0..100), Window::new(1_000, 10));
+        let size = all.frame.bytes() as usize;
+        window.set_max_bytes(2 * size);
+        for records in [0..10, 10..20] {
+            assert!(window.add(all.with_records(records)).shares_frame(&all));
+        }
+        assert_eq!(window.bytes, size + 200);
+        window.release_below(10);
+        assert_eq!(window.bytes, size + 100);
+        window.release_below(20);
+        assert_eq!((window.bytes, window.records), (0, 0));
+    }
+
+    #[test]
+    fn records_are_copied_out_of_a_frame_that_exceeds_the_window() {
+        let (all, mut window) = (fetched(0..100), Window::new(1_000, 0));
+        window.set_max_bytes(all.frame.bytes() as usize / 2);
+        let copy = window.add(all.with_records(5..15));
+        assert_eq!((copy.offsets(), copy.frame.batch.len(), Arc::strong_count(&all.frame)), (5..15, 10, 1));
+        assert!(!window.is_full());
+        assert!(!window.fits(all.frame.bytes() as usize) && window.is_full());
     }
 }

@@ -119,7 +119,7 @@ impl LogMonitor {
             let Some(Watermarks { bounds, .. }) = watermarks.get(&partition.partition) else { continue };
             let end = bounds.log_end;
             let retained = (position <= end).then(|| bounds.earliest..self.client.end(bounds));
-            self.cx.delivery.progress.set_bounds(&partition, retained, position, requested);
+            self.cx.delivery.statistics.set_bounds(&partition, retained, position, requested);
             if position <= end && !self.report_uncommittable(&partition) {
                 self.cx.health.recovered(&Operation::Position(partition.clone()));
             }

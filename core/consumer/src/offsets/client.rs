@@ -65,10 +65,10 @@ pub(crate) async fn observe_commits(cx: Arc<Context>, offsets: Option<GroupOffse
     {
         return;
     }
-    for (partition, statistics) in cx.delivery.progress.partitions() {
+    for (partition, statistics) in cx.delivery.statistics.partitions() {
         if partition.topic == offsets.topic && statistics.committed.unwrap_or(0) < statistics.position {
             match offsets.fetch(partition.partition).await {
-                Ok(offset) => cx.delivery.progress.observe_commit(&partition, offset),
+                Ok(offset) => cx.delivery.statistics.observe_commit(&partition, offset),
                 Err(RequestError::Broker(_)) => {}
                 Err(_) => return,
             }

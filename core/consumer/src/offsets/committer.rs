@@ -116,7 +116,7 @@ impl Committer {
         let assignment = &self.cx.delivery.assignment;
         self.cx.delivery.offsets.submit(&offsets)?;
         for (partition, (epoch, offset)) in &mut offsets {
-            let floor = assignment.get(partition).and_then(|state| state.commit_floor());
+            let floor = assignment.get(partition).and_then(|state| state.commit_floor);
             let floor = floor.max(self.queue.floor(partition, *epoch));
             let Some(floor) = floor.filter(|floor| *offset < *floor) else { continue };
             if !is_all {

@@ -39,9 +39,9 @@ impl Handover {
         self.chosen = chosen.iter().filter_map(|(name, offset)| Some((name.partition, (*offset)?))).collect();
     }
 
-    pub(crate) fn lookup(&self, resolver: OffsetResolver, partitions: Vec<u32>) -> StartLookup {
+    pub(crate) fn lookup(&self, resolver: OffsetResolver, partitions: Vec<u32>, defers_reset: bool) -> StartLookup {
         let (carried, known, chosen) = (self.carried.clone(), self.known.clone(), self.chosen.clone());
-        StartLookup { resolver, partitions, carried, known, chosen }
+        StartLookup { resolver, partitions, carried, known, chosen, defers_reset }
     }
 
     /// Records the committed offsets found for a new assignment. Returns the processed but uncommitted offsets of the

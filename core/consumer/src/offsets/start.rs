@@ -19,6 +19,8 @@ pub(crate) struct StartLookup {
     pub(super) known: BTreeMap<TopicPartition, u64>,
     /// The offsets given with a manual assignment.
     pub(super) chosen: BTreeMap<u32, u64>,
+    /// Partitions without an offset are resolved later, because an assignment callback may give them one.
+    pub(super) defers_reset: bool,
 }
 
 impl StartLookup {
@@ -64,11 +66,12 @@ impl StartLookup {
         let zero =
             starts.iter().filter(|(_, start)| start.committed == Some(0)).map(|(name, _)| name.partition).collect();
         starts.extend(self.resolver.earliest(&zero, Some(0)).await);
-        let (resolved, mut unresolved) = self.resolver.initial(&uncommitted).await?;
+        let (resolved, mut unresolved) =
+            if self.defers_reset { (Starts::new(), uncommitted) } else { self.resolver.initial(&uncommitted).await? };
         starts.extend(resolved);
         unresolved.append(&mut reserved);
-        // These partitions have no reachable leader, or a transaction is committing their offset. Give them a
-        // placeholder start, so that they do not delay the other partitions.
+        // These partitions have no reachable leader, wait for a callback, or a transaction is committing their offset.
+        // Give them a placeholder start, so that they do not delay the other partitions.
         starts.extend(unresolved.iter().map(|partition| self.resolver.start(*partition, 0, None)));
         Ok((starts, unresolved))
     }

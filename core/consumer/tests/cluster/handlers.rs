@@ -462,8 +462,8 @@ async fn commit_all_covers_only_handled_records() {
                 Err("injected failure".to_owned())
             }
         });
-        let handed = |c: &Consumer| c.position(&tp(0)) == Some(100);
-        wait_until("all to be dispatched", &consumer, handed).await;
+        let handed = |c: &Consumer| c.position(&tp(0)) == Some(last + 1);
+        wait_until("the failing call", &consumer, handed).await;
         if last == 0 {
             consumer.commit(Commit::All, Some(TIMEOUT)).await.unwrap();
         }

@@ -75,10 +75,11 @@ fn a_stuck_key_blocks_commits_and_causes_backpressure() {
         let (consumer, finished) = (scene.consumer(&[]), Finished::default());
         spawn(&consumer, by_key().max_pending(80), &finished, |offset| if offset == 3 { 60_000 } else { 1 });
         sleep(30 * SECOND).await;
-        let position = consumer.position(&consumer.assignment()[0]).unwrap();
-        assert!((70..=80).contains(&position));
-        assert_eq!(finished.lock().unwrap().len(), (0..position).filter(|offset| offset % 10 != 3).count());
-        consumer.commit(Commit::Offsets(&[(consumer.assignment()[0].clone(), position)].into()), None).await.unwrap();
+        assert_eq!(consumer.position(&consumer.assignment()[0]), Some(13), "the stuck key's next record is queued");
+        let end = finished.lock().unwrap().iter().map(|(_, offset)| offset + 1).max().unwrap();
+        assert!((70..=80).contains(&end));
+        assert_eq!(finished.lock().unwrap().len(), (0..end).filter(|offset| offset % 10 != 3).count());
+        consumer.commit(Commit::Offsets(&[(consumer.assignment()[0].clone(), end)].into()), None).await.unwrap();
         assert_eq!(committed(scene), [3]);
         sleep(60 * SECOND).await;
         assert_eq!((finished.lock().unwrap().len(), committed(scene)), (1_000, vec![1_000]));

@@ -143,7 +143,7 @@ pub extern "C" fn cursus_stats_failing_seconds(stats: Option<&cursus_stats_t>, v
 }
 
 /// The commits and group leave requests that close could not complete, for example because of its timeout or a
-/// rebalance.
+/// rebalance, and the last 1,000 partitions in which a stop or graceful revocation left work to be repeated.
 ///
 /// Returns entry `i`, or NULL if `i` is out of range. Valid until the statistics are freed.
 #[unsafe(no_mangle)]
@@ -159,8 +159,8 @@ pub extern "C" fn cursus_stats_wire_version(stats: Option<&cursus_stats_t>, valu
     value.put_some(stats.and_then(|stats| stats.integer("wire_version")))
 }
 
-/// The age of the oldest record that is delivered but not acknowledged, in seconds; absent if there is none or
-/// `ack` is not used.
+/// The age of the oldest delivered record that waits for its acknowledgement or handler, in seconds; absent if there
+/// is none, or neither `ack` nor handlers are used.
 ///
 /// Returns false, and leaves `value` unchanged, if absent.
 #[unsafe(no_mangle)]
@@ -235,13 +235,13 @@ pub extern "C" fn cursus_stats_rebalance_seconds(stats: Option<&cursus_stats_t>)
     stats?.histogram("rebalance_seconds")
 }
 
-/// The next offset that poll will return.
+/// The first offset that the application has not received from a poll or loop, or in a handler.
 #[unsafe(no_mangle)]
 pub extern "C" fn cursus_partition_stats_position(stats: Option<&cursus_partition_stats_t>) -> u64 {
     stats.map_or(0, |stats| stats.integer("position").unwrap_or_default())
 }
 
-/// The next offset to fetch. Records between the position and this offset are buffered.
+/// The next offset to fetch. Records between the position and this offset are buffered or queued for handlers.
 #[unsafe(no_mangle)]
 pub extern "C" fn cursus_partition_stats_fetched(stats: Option<&cursus_partition_stats_t>) -> u64 {
     stats.map_or(0, |stats| stats.integer("fetched").unwrap_or_default())
@@ -272,8 +272,8 @@ pub extern "C" fn cursus_partition_stats_leader(stats: Option<&cursus_partition_
     stats.map_or(Text::NULL, |stats| stats.text("leader"))
 }
 
-/// The oldest offset that is delivered but not acknowledged, which commits cannot pass; absent if there is none or
-/// `ack` is not used.
+/// The offset of the oldest delivered record that waits for its acknowledgement or handler, which commits cannot
+/// pass; absent if there is none, or neither `ack` nor handlers are used.
 ///
 /// Returns false, and leaves `value` unchanged, if absent.
 #[unsafe(no_mangle)]

@@ -20,18 +20,18 @@ pub(crate) struct Span {
 }
 
 impl Span {
-    pub(super) fn rest_of(state: &PartitionState, start: u64) -> Self {
-        Self { epoch: state.epoch, seek_epoch: state.seek_epoch, offsets: start..state.fetched, starts_batch: false }
+    pub(crate) fn rest_of(state: &PartitionState, start: u64) -> Self {
+        let seek_epoch = state.progress.seek_epoch();
+        Self { epoch: state.epoch, seek_epoch, offsets: start..state.fetched, starts_batch: false }
     }
 
-    fn unprocessed(state: &PartitionState) -> Option<Self> {
-        let start = state.processed.max(state.committed.filter(|_| !state.has_seeked)).unwrap_or(0).max(state.start);
-        (start < state.position).then(|| Self::rest_of(state, start))
+    fn unfinished(state: &PartitionState) -> Option<Self> {
+        let start = state.progress.first_unfinished().max(state.progress.start());
+        (start < state.progress.position()).then(|| Self::rest_of(state, start))
     }
 
     fn of(slice: &Slice) -> Self {
-        let offsets = slice.first_offset()..slice.next_offset();
-        Self { epoch: slice.epoch, seek_epoch: slice.seek_epoch, offsets, starts_batch: false }
+        Self { epoch: slice.epoch, seek_epoch: slice.seek_epoch, offsets: slice.offsets(), starts_batch: false }
     }
 }
 
@@ -67,7 +67,7 @@ impl BatchHistory {
         if is_unknown && self.is_incomplete {
             // A record's batch was not found and may have been dropped from the history. Any unprocessed record may
             // have been in that batch, so include them all.
-            spans.extend(buffer.values().filter_map(Span::unprocessed));
+            spans.extend(buffer.values().filter_map(Span::unfinished));
         }
         spans
     }

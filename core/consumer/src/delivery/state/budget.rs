@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use tokio::sync::{Notify, futures::OwnedNotified, oneshot};
 
-use super::partition::PartitionSnapshot;
+use super::partition::PartitionState;
 use crate::types::TopicPartition;
 
 #[derive(Default)]
@@ -54,13 +54,13 @@ impl Budget {
         self.parked > 0
     }
 
-    pub(super) fn add(&mut self, partition: &mut PartitionSnapshot, bytes: u64) {
+    pub(super) fn add(&mut self, partition: &mut PartitionState, bytes: u64) {
         partition.buffered += bytes;
         self.buffered += bytes;
         self.parked += if partition.is_parked() { bytes } else { 0 };
     }
 
-    pub(super) fn subtract(&mut self, partition: &mut PartitionSnapshot, bytes: u64) {
+    pub(super) fn subtract(&mut self, partition: &mut PartitionState, bytes: u64) {
         partition.buffered -= bytes;
         self.buffered -= bytes;
         self.parked -= if partition.is_parked() { bytes } else { 0 };

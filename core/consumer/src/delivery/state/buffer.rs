@@ -7,8 +7,8 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use cursus_wire::{RecordBatch, Topic};
 use tokio::time::Instant;
 
-use super::partition::{PartitionSnapshot, PartitionState, Start};
-use super::{acks::Acks, budget::Budget, round_robin::RoundRobin};
+use super::partition::{PartitionState, Start};
+use super::{budget::Budget, finish_rule::FinishRule, round_robin::RoundRobin};
 use crate::batch::{AssignmentEpoch, Frame, Slice};
 use crate::types::TopicPartition;
 
@@ -128,6 +128,14 @@ impl Buffer {
         self.version
     }
 
+    /// Records when a partition's revocation ends even if records are unfinished.
+    pub(crate) fn set_release_time(&mut self, partition: &TopicPartition, time: Instant) {
+        if let Some(state) = self.partitions.get_mut(partition).filter(|state| state.revoking) {
+            state.release_at = Some(state.release_at.map_or(time, |earlier| earlier.min(time)));
+            self.version += 1;
+        }
+    }
+
     /// Marks all partitions as no longer held by handlers, so that the scheduler cancels the running handler calls
     /// instead of waiting for them.
     pub(crate) fn release_from_handlers(&mut self) {
@@ -155,8 +163,8 @@ impl Buffer {
         (count > 0).then(|| Slice { records: front.records.start..front.records.start + count, ..front.clone() })
     }
 
-    /// Buffers a fetched batch, except for records below the fetch position. Returns the next offset to fetch, and
-    /// whether to wake waiting polls.
+    /// Buffers a fetched batch, except for records below the fetch position and those that the application has
+    /// skipped. Returns the next offset to fetch, and whether to wake waiting polls.
     pub(crate) fn push(
         &mut self,
         partition: &TopicPartition,
@@ -173,16 +181,24 @@ impl Buffer {
         }
         let next = batch.offset(records.end - 1) + 1;
         self.counts.skipped += (next - state.fetched) - records.len() as u64;
+        let wanted = state.progress.unskipped(&(state.fetched..next));
         state.fetched = next;
         state.log_end.on_records(next);
         self.counts.bytes += batch.frame().len() as u64;
         let frame = Arc::new(Frame::new(batch, Arc::clone(&self.held)));
-        let slice = Slice { partition: partition.clone(), epoch, seek_epoch: state.seek_epoch, frame, records };
-        self.budget.add(state, share(&slice));
-        if !state.is_parked() && state.queue.is_empty() {
-            self.order.add(partition);
+        let seek_epoch = state.progress.seek_epoch();
+        for offsets in wanted {
+            let records = frame.batch.position_of(offsets.start)..frame.batch.position_of(offsets.end);
+            if records.is_empty() {
+                continue;
+            }
+            let slice = Slice { partition: partition.clone(), epoch, seek_epoch, frame: frame.clone(), records };
+            self.budget.add(state, share(&slice));
+            if !state.is_parked() && state.queue.is_empty() {
+                self.order.add(partition);
+            }
+            state.queue.push_back(slice);
         }
-        state.queue.push_back(slice);
         Ok((state.fetched, !state.is_parked()))
     }
 
@@ -192,8 +208,9 @@ impl Buffer {
         Some(front.frame.batch.count_within(front.records.clone(), bytes))
     }
 
-    /// Dequeues up to `max` records, all from one fetch response, of the partition whose turn it is.
-    pub(crate) fn pop(&mut self, max: usize, tracks_acks: bool, now: Instant) -> Option<Slice> {
+    /// Dequeues up to `max` records, all from one fetch response, of the partition whose turn it is, and reports them
+    /// to its progress. Every record leaves the buffer here. It counts as delivered, unless it waits for a handler.
+    pub(crate) fn pop(&mut self, max: usize, rule: FinishRule, now: Instant) -> Option<Slice> {
         let (partition, limit) = self.order.next()?;
         let state = self.partitions.get_mut(partition)?;
         let front = state.queue.front_mut()?;
@@ -214,52 +231,59 @@ impl Buffer {
         if state.buffered == 0 {
             self.budget.mark_starved(&slice.partition);
         }
-        state.position = slice.next_offset();
-        state.returned = Some(state.position);
-        if tracks_acks {
-            let batch = &slice.frame.batch;
-            let (first, last) = (batch.offset(slice.records.start), slice.next_offset() - 1);
-            let has_no_gaps = last - first + 1 == count as u64;
-            let listed = if has_no_gaps { 0..0 } else { slice.records.clone() };
-            state.acks.deliver(first, last, listed.map(|i| batch.offset(i)));
-            state.acks.stamp(first, now);
+        if rule == FinishRule::Handler {
+            slice.offset_runs().for_each(|offsets| state.progress.enqueue(offsets));
+        } else if rule.allows_any_order() {
+            slice.offset_runs().for_each(|offsets| state.progress.deliver(offsets, now));
+        } else {
+            // Finishing a record finishes all earlier offsets, so gaps need not be found.
+            state.progress.deliver(slice.offsets(), now);
         }
         Some(slice)
     }
 
-    /// Puts records back into their queue, unless a rebalance or a seek has made them stale.
+    /// Marks the open records of a delivered slice as undelivered, except those that a seek or `nack` has replaced.
+    /// Returns the part of the slice that may have such records.
+    pub(crate) fn undeliver(&mut self, slice: &Slice) -> Option<Slice> {
+        let state = self.partitions.get_mut(&slice.partition)?;
+        let slice = state.valid_part(slice).filter(|slice| slice.first_offset() >= state.progress.start())?;
+        slice.offset_runs().for_each(|offsets| state.progress.put_back(offsets));
+        Some(slice)
+    }
+
+    /// Puts the unfinished records of a delivered slice back into their queue.
     pub(crate) fn requeue(&mut self, slice: &Slice) {
-        let state = self.partitions.get_mut(&slice.partition);
-        let Some(state) = state.filter(|state| state.is_source_of(slice)) else { return };
-        let (first, next) = (slice.first_offset(), slice.next_offset());
+        let Some(mut slice) = self.undeliver(slice) else { return };
+        let state = &self.partitions[&slice.partition];
+        if !state.is_source_of(&slice) {
+            // A `nack` has voided later records of this frame, so these must not share its ack cursor with them.
+            slice = Slice { seek_epoch: state.progress.seek_epoch(), ..slice.detach() };
+        }
+        let is_queued = |i: &usize| state.progress.is_queued(slice.frame.batch.offset(*i));
+        let queued: Vec<_> = slice.records.clone().filter(is_queued).collect();
+        for run in queued.chunk_by(|a, b| a + 1 == *b).rev() {
+            self.insert_in_order(slice.with_records(run[0]..run[0] + run.len()));
+        }
+    }
+
+    fn insert_in_order(&mut self, slice: Slice) {
+        let Some(state) = self.partitions.get_mut(&slice.partition) else { return };
         // Another thread may have requeued records too. Keep the queue in offset order, and do nothing if it already
         // has any of these records.
-        let at = state.queue.partition_point(|other| other.next_offset() <= first);
-        if state.queue.get(at).is_some_and(|other| other.first_offset() < next) {
+        let at = state.queue.partition_point(|other| other.next_offset() <= slice.first_offset());
+        if state.queue.get(at).is_some_and(|other| other.first_offset() < slice.next_offset()) {
             return;
         }
-        // The position moves back even if another thread has polled later records, so that none is skipped.
-        state.position = state.position.min(first);
-        state.returned = Some(state.position).filter(|position| *position > state.start);
-        self.counts.records -= slice.records.len() as u64;
-        if state.revoking {
-            // The partition is being revoked, so do not buffer the records again: its next owner will fetch them.
+        self.counts.records = self.counts.records.saturating_sub(slice.records.len() as u64);
+        // The partition's next owner, or the fetch that follows an eviction, reads these records again anyway.
+        if state.revoking || state.fetched <= slice.first_offset() {
             return;
         }
-        state.queue.insert(at, slice.clone());
         if !state.is_parked() {
             self.order.put_first(&slice.partition);
         }
-        self.budget.add(state, share(slice));
-    }
-
-    pub(super) fn requeue_unacknowledged(&mut self, slice: &Slice) {
-        let Some(state) = self.partitions.get(&slice.partition) else { return };
-        let open: Vec<_> =
-            slice.records.clone().filter(|i| !state.acks.contains(slice.frame.batch.offset(*i))).collect();
-        for run in open.chunk_by(|a, b| a + 1 == *b).rev() {
-            self.requeue(&Slice { records: run[0]..run[0] + run.len(), ..slice.clone() });
-        }
+        self.budget.add(state, share(&slice));
+        state.queue.insert(at, slice);
     }
 
     /// Changes a partition's `paused` or `throttled` flag. Returns its assignment epoch if evicted records must now be
@@ -267,7 +291,7 @@ impl Buffer {
     pub(crate) fn set_flag(
         &mut self,
         partition: &TopicPartition,
-        set: impl FnOnce(&mut PartitionSnapshot),
+        set: impl FnOnce(&mut PartitionState),
     ) -> Option<AssignmentEpoch> {
         let state = self.partitions.get_mut(partition)?;
         let (was_parked, bytes) = (state.is_parked(), state.buffered);
@@ -284,25 +308,41 @@ impl Buffer {
         (!state.is_parked() && std::mem::take(&mut state.evicted)).then_some(state.epoch)
     }
 
-    /// Sets a partition's position and discards its buffered records. With `reset_acks`, unacknowledged records that
-    /// were delivered earlier no longer block commits. Returns `None` if the partition is not assigned.
-    pub(crate) fn reposition(
+    /// Sets a partition's position and discards its buffered records. Returns `None` if the partition is not assigned.
+    pub(super) fn seek(&mut self, partition: &TopicPartition, offset: u64) -> Option<&mut PartitionState> {
+        self.reposition(partition, |state| {
+            state.commits.on_seek();
+            state.progress.seek(offset);
+        })
+    }
+
+    /// Like a seek backwards, except that the records before `offset` still count as delivered.
+    pub(crate) fn rewind(&mut self, partition: &TopicPartition, offset: u64) -> Option<&mut PartitionState> {
+        self.reposition(partition, |state| {
+            state.commits.on_rewind(offset);
+            state.progress.rewind(offset);
+        })
+    }
+
+    /// Skips the records of a slice, so that they are not delivered again. The partition's fetcher must restart.
+    pub(crate) fn skip(&mut self, slice: &Slice) {
+        self.reposition(&slice.partition, |state| {
+            slice.record_offsets().for_each(|offset| state.progress.skip(offset))
+        });
+    }
+
+    /// Changes a partition's progress, and discards its buffered records so that fetching restarts at the position.
+    fn reposition(
         &mut self,
         partition: &TopicPartition,
-        offset: u64,
-        reset_acks: bool,
+        change: impl FnOnce(&mut PartitionState),
     ) -> Option<&mut PartitionState> {
         let state = self.partitions.get_mut(partition)?;
         self.version += 1;
-        state.seek_epoch += 1;
-        state.submitted_at_seek = state.submitted;
-        (state.position, state.start, state.returned, state.evicted) = (offset, offset, None, false);
-        if reset_acks {
-            state.acks = Acks::at(offset);
-        } else {
-            state.acks.seek(offset);
-        }
+        change(state);
+        state.evicted = false;
         discard_prefetched(state, &mut self.budget);
+        state.fetched = state.progress.position();
         self.order.remove(partition);
         Some(state)
     }
@@ -310,16 +350,13 @@ impl Buffer {
     /// Moves a partition's position forward to `offset`, and discards the buffered records below it. Returns true if
     /// `offset` is beyond the fetched records, so that the fetcher must restart there.
     pub(crate) fn skip_to(&mut self, partition: &TopicPartition, offset: u64) -> bool {
-        let Some(state) = self.partitions.get_mut(partition).filter(|state| state.position < offset) else {
-            return false;
-        };
-        state.position = offset;
-        state.acks.skip_to(offset);
+        let Some(state) = self.partitions.get_mut(partition) else { return false };
+        state.progress.advance_to(offset);
         while let Some(front) = state.queue.front_mut() {
             let bytes = share(front);
             front.records.start = front.frame.batch.position_of(offset).clamp(front.records.start, front.records.end);
             let left = if front.records.is_empty() { 0 } else { share(front) };
-            self.budget.subtract(&mut state.snapshot, bytes - left);
+            self.budget.subtract(state, bytes - left);
             if left > 0 {
                 break;
             }
@@ -364,11 +401,11 @@ fn clear_queue(state: &mut PartitionState, budget: &mut Budget) {
     state.queue.clear();
 }
 
-/// Discards a partition's buffered records and invalidates its fetch in flight, so that fetching restarts at its
-/// position.
+/// Discards a partition's buffered records and invalidates its fetch in flight, so that fetching restarts at the first
+/// of those records.
 fn discard_prefetched(state: &mut PartitionState, budget: &mut Budget) {
+    state.fetched = state.queue.front().map_or(state.fetched, Slice::first_offset);
     clear_queue(state, budget);
-    state.fetched = state.position;
     state.fetch_epoch += 1;
 }
 

@@ -19,6 +19,8 @@ pub(crate) struct PendingEvents {
     lost: BTreeSet<TopicPartition>,
     has_callbacks: bool,
     is_in_callback: bool,
+    /// The partitions of the assignment callback that is running.
+    assigning: BTreeSet<TopicPartition>,
 }
 
 impl PendingEvents {
@@ -92,7 +94,13 @@ impl PendingEvents {
     /// lost and gracefully revoked partitions is split into two events, the lost ones first.
     pub(crate) fn begin_callback(&mut self) -> Option<(Rebalance, bool)> {
         let event = self.rebalances.pop_front().inspect(|_| self.is_in_callback = true)?;
-        let Rebalance::Revoked(partitions) = event else { return Some((event, false)) };
+        let partitions = match event {
+            Rebalance::Revoked(partitions) => partitions,
+            Rebalance::Assigned(ref partitions) => {
+                self.assigning = partitions.iter().cloned().collect();
+                return Some((event, false));
+            }
+        };
         let (lost, revoked): (Vec<_>, Vec<_>) = partitions.into_iter().partition(|name| self.lost.contains(name));
         if lost.is_empty() {
             return Some((Rebalance::Revoked(revoked), false));
@@ -105,6 +113,7 @@ impl PendingEvents {
 
     pub(crate) fn end_callback(&mut self, unhandled: Option<Rebalance>) {
         self.is_in_callback = false;
+        self.assigning.clear();
         unhandled.into_iter().for_each(|event| self.rebalances.push_front(event));
         let lost = std::mem::take(&mut self.lost);
         self.mark_lost(|partition| lost.contains(partition));
@@ -112,6 +121,11 @@ impl PendingEvents {
 
     pub(crate) fn is_in_callback(&self) -> bool {
         self.is_in_callback
+    }
+
+    /// Whether the running callback is the one for the assignment of this partition.
+    pub(crate) fn is_assigning(&self, partition: &TopicPartition) -> bool {
+        self.assigning.contains(partition)
     }
 
     /// Queues an event if rebalance callbacks are enabled. If the last queued event is of the same kind, the two are

@@ -1,8 +1,8 @@
-//! Lets a fast loop take consecutive records without the delivery lock.
+//! Lets a fast loop or handler take and finish consecutive records without the delivery lock.
 //!
-//! A lease is a range of buffered records with an atomic cursor, which the loop advances to claim each record. Locking
-//! the delivery state revokes every lease and accounts for the claimed records first, so other callers see the same
-//! state as if each record had been dequeued under the lock.
+//! A lease is a range of records with an atomic cursor, which the application advances to claim or acknowledge each
+//! record. Locking the delivery state revokes every lease and reports those records to their partition's progress
+//! first, so other callers see the same state as if each had been reported under the lock.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -48,17 +48,27 @@ impl Lease {
     }
 }
 
+/// The user of a `Lease`.
+#[derive(Clone, Copy)]
+pub(crate) enum Holder {
+    /// The loop with this iterator id. The records are still in the buffer.
+    Loop(u64),
+    /// A job that calls handlers. The records are queued.
+    Job,
+}
+
 /// The delivery state's handle to a `Lease`, used to revoke it and to learn how many records were taken from it.
 pub(crate) struct Grant {
     pub(crate) slice: Slice,
+    pub(super) holder: Holder,
     cursor: Arc<AtomicUsize>,
 }
 
 impl Grant {
-    pub(crate) fn new(consumer: u64, slice: Slice) -> (Self, Lease) {
+    pub(crate) fn new(consumer: u64, holder: Holder, slice: Slice) -> (Self, Lease) {
         let cursor = Arc::<AtomicUsize>::default();
         let lease = Lease { part: FramePart::new(consumer, slice.clone()), cursor: cursor.clone() };
-        (Self { slice, cursor }, lease)
+        (Self { slice, holder, cursor }, lease)
     }
 
     /// Ends the lease. Returns the records that were taken from it, if there are any.
@@ -66,5 +76,23 @@ impl Grant {
         let claimed = self.cursor.swap(REVOKED, Ordering::AcqRel).min(self.slice.records.len());
         self.slice.records.end = self.slice.records.start + claimed;
         (claimed > 0).then_some(self.slice)
+    }
+}
+
+/// The open `AckCursor` of one frame. The slice starts at the record for which the cursor was opened.
+pub(crate) struct AckLease(Slice);
+
+impl AckLease {
+    /// Lets the application acknowledge the records of the slice's frame in order, from `index` on.
+    pub(super) fn open(slice: &Slice, index: usize) -> Self {
+        slice.frame.acks.open(index);
+        Self(slice.with_records(index..index))
+    }
+
+    /// Ends the lease. Returns the records that were acknowledged through it, if there are any.
+    pub(super) fn revoke(self) -> Option<Slice> {
+        let Self(mut acknowledged) = self;
+        acknowledged.records.end = acknowledged.frame.acks.close();
+        (!acknowledged.records.is_empty()).then_some(acknowledged)
     }
 }

@@ -1,20 +1,20 @@
-//! The delivery state, which one lock protects: the record buffer, offsets, topics and pending events. This file has
+//! The delivery state, which one lock protects: the record buffer, progress, topics and pending events. This file has
 //! the lock, and the rules that involve several of those parts.
 
-mod ack_loops;
-mod acks;
 mod activity;
 mod batch_history;
 mod batch_timer;
 mod budget;
 pub(super) mod buffer;
-mod delivery_times;
+mod commits;
 mod events;
+mod finish_rule;
 mod leases;
 mod log_end;
-mod offset_store;
+mod loops;
 mod partition;
 mod poll_state;
+mod progress;
 pub(super) mod round_robin;
 mod topics;
 pub(super) mod wakers;
@@ -26,15 +26,16 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use cursus_wire::Topic;
 use tokio::{sync::Notify, time::Instant};
 
-pub(super) use acks::Acks;
 pub(crate) use activity::Activity;
 pub(super) use batch_history::Span;
 pub(crate) use buffer::{Counts, Stale};
-pub(super) use leases::Grant;
+pub(super) use finish_rule::FinishRule;
 pub use leases::Lease;
-pub use offset_store::IteratorState;
+pub(super) use leases::{Grant, Holder};
+pub use loops::IteratorState;
 pub(crate) use partition::{PartitionSnapshot, PartitionState, Start};
 pub(super) use poll_state::concurrent_use;
+pub(crate) use progress::Progress;
 pub use wakers::Changed;
 
 use crate::batch::Slice;
@@ -69,12 +70,14 @@ impl Monitor {
             fatal: None,
             stop_deadline: None,
             leases: Vec::new(),
+            ack_lease: None,
             topics: topics::Topics::new(topic),
             buffer: buffer::Buffer::new(config.max_buffered),
             polls: poll_state::PollState::new(),
-            offsets: offset_store::OffsetStore::new(config.commit_mode),
+            mode_rule: FinishRule::of(config.commit_mode),
+            run: None,
             batches: Default::default(),
-            ack_loops: Default::default(),
+            loops: Default::default(),
             events: Default::default(),
             wakers: Default::default(),
             activity: Activity::default(),
@@ -88,11 +91,15 @@ impl Monitor {
         if !inner.leases.is_empty() {
             inner.revoke_leases(|_| true);
         }
+        // This comes second, because the acknowledged records may have been taken through a lease.
+        if let Some(acknowledged) = inner.ack_lease.take().and_then(leases::AckLease::revoke) {
+            inner.finish(&acknowledged);
+        }
         inner
     }
 
-    /// Locks without revoking the leases, so positions and stored offsets may not include the records taken through a
-    /// lease.
+    /// Locks without revoking the leases, so the partitions' progress may not include the records taken or
+    /// acknowledged through a lease.
     pub(super) fn lock_keeping_leases(&self) -> MutexGuard<'_, Inner> {
         // Nothing should panic under this lock. If it does, continuing is better than a panic in every later poll.
         self.inner.lock().unwrap_or_else(PoisonError::into_inner)
@@ -112,6 +119,17 @@ impl Monitor {
     /// missed.
     pub(super) fn changed(&self) -> Changed {
         Changed::new(&self.changed)
+    }
+
+    /// Waits until a condition on the state holds.
+    pub(super) async fn until(&self, condition: impl Fn(&Inner) -> bool) {
+        loop {
+            let changed = self.changed();
+            if condition(&self.lock()) {
+                return;
+            }
+            changed.await;
+        }
     }
 
     /// Releases the lock, and wakes waiting polls if the condition holds.
@@ -142,6 +160,13 @@ impl Monitor {
     }
 }
 
+/// The order in which the handlers of a run finish a partition's records.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum RunOrder {
+    ByOffset,
+    Any,
+}
+
 pub(super) struct Inner {
     pub(super) state: State,
     pub(super) fatal: Option<Error>,
@@ -149,38 +174,133 @@ pub(super) struct Inner {
     pub(super) stop_deadline: Option<Instant>,
     /// The active leases: records that one iterator, or the handlers, may take without this lock.
     pub(super) leases: Vec<Grant>,
+    ack_lease: Option<leases::AckLease>,
     pub(super) topics: topics::Topics,
     pub(super) buffer: buffer::Buffer,
     pub(super) polls: poll_state::PollState,
-    pub(super) offsets: offset_store::OffsetStore,
+    /// The commit mode's rule, which applies outside a run.
+    pub(super) mode_rule: FinishRule,
+    /// Set while handlers consume the records.
+    pub(super) run: Option<RunOrder>,
     pub(super) batches: batch_history::BatchHistory,
-    pub(super) ack_loops: ack_loops::AckLoops,
+    pub(super) loops: loops::Loops,
     pub(super) events: events::PendingEvents,
     pub(super) wakers: wakers::Wakers,
     pub(super) activity: Activity,
 }
 
 impl Inner {
-    /// Ends the selected leases, and accounts for the records that were taken through them without the lock. The last
-    /// record taken from each lease does not count as processed yet.
-    pub(super) fn revoke_leases(&mut self, which: impl Fn(&Slice) -> bool) {
-        for claimed in self.leases.extract_if(.., |grant| which(&grant.slice)).filter_map(Grant::revoke) {
-            let now = self.polls.restart_timer();
-            if self.polls.has_handlers() {
-                let state = self.buffer.get_mut(&claimed.partition);
-                state.into_iter().for_each(|state| state.complete(0..claimed.next_offset() - 1));
-            } else {
-                self.buffer.pop(claimed.records.len(), !self.offsets.is_auto, now);
-                self.offsets.on_claimed(claimed, &mut self.buffer);
-                self.polls.on_records();
-                self.buffer.grant();
+    pub(super) fn rule(&self) -> FinishRule {
+        if self.run.is_some() { FinishRule::Handler } else { self.mode_rule }
+    }
+
+    /// Marks the records of a slice as finished, except for copies that a seek or `nack` has voided.
+    pub(super) fn finish(&mut self, slice: &Slice) {
+        if let Some(state) = self.buffer.current(&slice.partition, slice.epoch) {
+            let end = slice.next_offset().min(state.progress.void_from(slice.seek_epoch));
+            state.progress.finish(slice.first_offset()..end);
+        }
+    }
+
+    /// With auto-commit, finishes the records of the last poll.
+    pub(super) fn finish_polled(&mut self) {
+        for partition in self.polls.take_polled() {
+            if let Some(state) = self.buffer.get_mut(&partition) {
+                state.progress.finish_open();
             }
         }
     }
 
-    /// Whether a revocation or a stop must wait for the application's work on this partition.
+    /// Ends a loop's current step, which with auto-commit finishes its records. Returns false if the loop is not running.
+    pub(super) fn end_step(&mut self, id: u64) -> bool {
+        let Some(current) = self.loops.current(id) else { return false };
+        for slice in current.drain(..) {
+            if self.mode_rule == FinishRule::NextPoll
+                && let Some(state) = self.buffer.get_mut(&slice.partition)
+            {
+                state.progress.finish_open();
+            }
+        }
+        true
+    }
+
+    /// Puts the unfinished records that ended loops last returned back into the buffer.
+    pub(super) fn requeue_ended_loops(&mut self) {
+        for slice in self.loops.take_ended().iter().rev() {
+            self.buffer.requeue(slice);
+        }
+    }
+
+    /// Ends the selected leases, and reports the records that were taken through them without the lock.
+    pub(super) fn revoke_leases(&mut self, which: impl Fn(&Slice) -> bool) {
+        while let Some(index) = self.leases.iter().rposition(|grant| which(&grant.slice)) {
+            let grant = self.leases.swap_remove(index);
+            let holder = grant.holder;
+            if let Some(claimed) = grant.revoke() {
+                self.on_claimed(holder, &claimed);
+            }
+        }
+    }
+
+    /// Reports the records claimed from a lease as if each had been taken under the lock.
+    fn on_claimed(&mut self, holder: Holder, claimed: &Slice) {
+        let (rule, now) = (self.rule(), self.polls.restart_timer());
+        let last = claimed.with_records(claimed.records.end - 1..claimed.records.end);
+        if let Holder::Loop(id) = holder {
+            self.end_step(id);
+            self.buffer.pop(claimed.records.len(), rule, now);
+            self.loops.set_current(id, std::slice::from_ref(&last));
+            self.polls.on_records();
+            self.buffer.grant();
+        }
+        // Under these rules, claiming a record reports that the previous one is finished.
+        if matches!(rule, FinishRule::NextPoll | FinishRule::Handler)
+            && let Some(state) = self.buffer.get_mut(&claimed.partition)
+        {
+            state.progress.deliver(last.offsets(), now);
+            state.progress.finish(0..last.first_offset());
+        }
+    }
+
+    /// Lets the application acknowledge the records of a delivered slice's frame without the lock, in order from
+    /// `index` on. Does nothing if an acknowledgement could fail, or must wake a stop or revocation.
+    pub(super) fn lease_acks(&mut self, slice: &Slice, index: usize) {
+        let is_usable = |state: &PartitionState| {
+            state.is_source_of(slice) && !state.progress.has_overflowed() && !self.is_draining(state)
+        };
+        if matches!(self.rule(), FinishRule::Ack | FinishRule::CommitOrAck)
+            && self.buffer.get(&slice.partition).is_some_and(is_usable)
+        {
+            self.ack_lease = Some(leases::AckLease::open(slice, index));
+        }
+    }
+
+    /// Whether a stop or revocation may be waiting for this partition's progress.
+    pub(super) fn is_draining(&self, state: &PartitionState) -> bool {
+        state.revoking || self.stop_deadline.is_some()
+    }
+
+    /// Whether handlers, or the body of a poll loop or iterator, may still be working on this partition's records.
     pub(super) fn is_busy(&self, partition: &TopicPartition, state: &PartitionState) -> bool {
-        state.is_held || self.polls.is_awaited_for(partition) && state.has_records_in_progress()
+        state.is_held || self.polls.is_awaited_for(partition) && state.progress.first_open().is_some()
+    }
+
+    /// Whether the application still has to acknowledge records of this partition.
+    pub(super) fn awaits_acks(&self, state: &PartitionState) -> bool {
+        self.run.is_none() && self.mode_rule.reports_each_record() && state.progress.first_open().is_some()
+    }
+
+    /// Describes the work on a partition that its next owner will repeat, if there is any.
+    pub(super) fn describe_repeats(&self, partition: &TopicPartition, state: &PartitionState) -> Option<String> {
+        let progress = &state.progress;
+        let (open, finished) = (progress.open_count(), progress.uncommittable_count());
+        (self.rule().reports_each_record() && open + finished > 0).then(|| {
+            let first = progress.first_unfinished();
+            format!(
+                "{partition} will be redelivered from offset {first}, including {open} records in progress and up to \
+                 {finished} finished ones"
+            )
+        })
     }
 
     /// Whether the next rebalance callback may start. A revocation callback waits until the handlers have finished with
@@ -210,7 +330,7 @@ impl Inner {
     /// Like `check_open`, but also fails while handlers consume the records.
     pub(super) fn check_pollable(&self) -> Result<()> {
         self.check_open()?;
-        if self.polls.has_handlers() {
+        if self.run.is_some() {
             let message = "handlers are consuming this consumer's records: wait for run to return before you poll, iterate, nack or run again. To retry a record, let its handler fail";
             return Err(Error::new(ErrorKind::InvalidState, message));
         }
@@ -229,31 +349,34 @@ impl Inner {
         }
     }
 
-    /// Returns a copy of a partition's offsets and flags. If an iterator has ended and left records unprocessed, the
-    /// position in the copy is the offset of the first such record.
-    pub(super) fn snapshot(&self, partition: &TopicPartition, state: &PartitionState) -> PartitionSnapshot {
-        let position = self.offsets.first_abandoned(partition, state).unwrap_or(state.position);
-        PartitionSnapshot { position, ..state.snapshot }
-    }
-
-    /// Sets a partition's position. Records from `offset` on no longer count as processed.
+    /// Sets a partition's position. Records from `offset` on no longer count as finished.
     pub(super) fn seek(&mut self, partition: &TopicPartition, offset: u64) {
-        self.offsets.forget(|other| other == partition);
-        // Unordered handlers may have left records before `offset` unfinished. A seek backwards must not skip those, so
-        // it goes back to the first of them.
-        let state = self.buffer.get(partition).filter(|state| self.offsets.is_unordered && offset <= state.position);
-        let offset = state.map_or(offset, |state| offset.min(state.acks.first_open()));
-        if let Some(state) = self.buffer.reposition(partition, offset, self.polls.has_handlers()) {
-            state.processed = state.processed.map(|processed| processed.min(offset));
-            state.has_seeked = true;
+        let Some(state) = self.buffer.get(partition) else { return };
+        let is_forward = offset > state.progress.delivered_end().max(state.progress.position());
+        // Handlers that run out of order may have left earlier records unfinished, which only a forward seek may skip.
+        let offset = match self.run {
+            Some(RunOrder::Any) if !is_forward => offset.min(state.progress.first_unfinished()),
+            _ => offset,
+        };
+        let rule = self.rule();
+        let Some(PartitionState { progress, .. }) = self.buffer.seek(partition, offset) else { return };
+        match rule {
+            FinishRule::NextPoll | FinishRule::Commit => progress.write_off(offset),
+            FinishRule::Handler if is_forward => {
+                progress.write_off(offset);
+                progress.void(0);
+            }
+            FinishRule::Handler => progress.void(offset),
+            FinishRule::CommitUntilAck | FinishRule::CommitOrAck | FinishRule::Ack => {}
         }
     }
 
     /// Stops delivery and queues the revocation callback. Returns the partitions that were not being revoked yet.
     pub(super) fn begin_revocation(&mut self, which: impl Fn(&TopicPartition) -> bool) -> Vec<TopicPartition> {
         let revoked = self.buffer.stop(which);
-        for partition in revoked.iter().filter(|partition| self.buffer[partition].has_records_in_progress()) {
-            self.polls.await_next_poll(partition);
+        if self.run.is_none() {
+            let in_progress = revoked.iter().filter(|partition| self.buffer[partition].progress.first_open().is_some());
+            in_progress.for_each(|partition| self.polls.await_next_poll(partition));
         }
         let mut unreported = revoked.clone();
         unreported.retain(|partition| self.buffer.get_mut(partition).is_some_and(PartitionState::report));
@@ -271,7 +394,6 @@ impl Inner {
     ) -> BTreeMap<TopicPartition, PartitionState> {
         let removed = self.buffer.remove(which);
         self.polls.forget(|partition| removed.contains_key(partition));
-        self.offsets.forget(|partition| removed.contains_key(partition));
         let lost: Vec<_> =
             removed.iter().filter(|(_, state)| !state.is_reported).map(|(name, _)| name.clone()).collect();
         if !lost.is_empty() {
@@ -305,13 +427,5 @@ impl Inner {
             || self.events.peek().is_some()
             || self.has_poll_error()
             || self.buffer.has_records() && self.stop_deadline.is_none()
-    }
-
-    /// Puts the unacknowledged records that ended iterators last returned back into the buffer. Returns false, and
-    /// drops them instead, if the consumer has failed, is closing or runs handlers.
-    pub(super) fn requeue_ended_loops(&mut self) -> bool {
-        let (ended, is_open) = (self.ack_loops.take_ended(), self.check_pollable().is_ok());
-        ended.iter().rev().filter(|_| is_open).for_each(|slice| self.buffer.requeue_unacknowledged(slice));
-        is_open
     }
 }

@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 
 use tokio::time::{Duration, Instant};
 
+use crate::batch::Slice;
 use crate::error::{Error, ErrorKind, Result};
 use crate::settings::Spelling;
 use crate::types::TopicPartition;
@@ -11,7 +12,8 @@ use crate::types::TopicPartition;
 pub(crate) struct PollState {
     /// A poll with auto-commit is in progress, so a concurrent poll fails.
     pub(crate) is_exclusive: bool,
-    has_handlers: bool,
+    /// With auto-commit, the partitions of the last poll's records, which the next poll finishes.
+    polled: Vec<TopicPartition>,
     /// The number of polls, iterators and armed wake-ups that wait for records. They suspend the poll-interval timer.
     waiting: u32,
     /// The number of running handlers. While it is above 0, the poll-interval timer runs regardless of `waiting`.
@@ -29,7 +31,7 @@ impl PollState {
         let (awaited, last_activity) = (BTreeSet::new(), Instant::now());
         Self {
             is_exclusive: false,
-            has_handlers: false,
+            polled: Vec::new(),
             waiting: 0,
             handling: 0,
             is_idle: false,
@@ -38,12 +40,12 @@ impl PollState {
         }
     }
 
-    pub(crate) fn has_handlers(&self) -> bool {
-        self.has_handlers
+    pub(crate) fn set_polled(&mut self, slices: &[Slice]) {
+        self.polled.extend(slices.iter().map(|slice| slice.partition.clone()));
     }
 
-    pub(crate) fn set_handlers(&mut self, has_handlers: bool) {
-        self.has_handlers = has_handlers;
+    pub(super) fn take_polled(&mut self) -> impl Iterator<Item = TopicPartition> {
+        self.polled.drain(..)
     }
 
     pub(crate) fn check_not_polling(&self, spelling: Spelling) -> Result<()> {
@@ -101,7 +103,7 @@ impl PollState {
 
     /// Delays a partition's revocation until the next poll, if the application is processing the result of the last one.
     pub(crate) fn await_next_poll(&mut self, partition: &TopicPartition) {
-        if !self.has_handlers && !self.is_idle {
+        if !self.is_idle {
             self.awaited.insert(partition.clone());
         }
     }

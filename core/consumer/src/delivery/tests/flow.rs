@@ -100,19 +100,19 @@ fn paused_records_are_evicted_under_pressure_and_fetched_again() {
 fn a_handler_that_completes_after_a_seek_or_its_run_stores_nothing() {
     let delivery = delivery(1 << 20, false);
     install(&delivery, &[(0, 0)]);
-    delivery.handlers.attach(false).unwrap();
+    delivery.handlers.attach(RunOrder::ByOffset).unwrap();
     push(&delivery, 0, epoch(&delivery, 0), 0..10).unwrap();
-    let old = delivery.polls.try_next(10).unwrap().unwrap();
+    let old = start_call(&delivery, 0, 10);
     (0..3).for_each(|index| assert!(complete(&delivery, &old.get(index).unwrap())));
-    assert_eq!(delivery.assignment.get(&tp(0)).unwrap().processed, Some(3));
+    assert_eq!(stored(&delivery, 0), Some(3));
     delivery.flow.seek(&tp(0), 2).unwrap();
     push(&delivery, 0, epoch(&delivery, 0), 2..10).unwrap();
-    let new = delivery.polls.try_next(10).unwrap().unwrap();
+    let new = start_call(&delivery, 0, 10);
     assert!(!complete(&delivery, &old.get(5).unwrap()), "the record is from before the seek");
     assert!(complete(&delivery, &new.get(0).unwrap()));
     assert_eq!(detach(&delivery).len(), 1);
     assert_eq!(delivery.assignment.get(&tp(0)).unwrap().position, 3, "the refetched record 5 is not handled");
-    assert!(!complete(&delivery, &new.get(7).unwrap()), "the run has ended");
+    assert!(!complete(&delivery, &new.get(1).unwrap()), "the run has ended");
     push(&delivery, 0, epoch(&delivery, 0), 3..10).unwrap();
     delivery.polls.try_next(10).unwrap().unwrap();
     assert_eq!(delivery.offsets.of_all(&[]).unwrap()[&tp(0)].1, 10, "polls determine the offsets again");
@@ -122,10 +122,10 @@ fn a_handler_that_completes_after_a_seek_or_its_run_stores_nothing() {
 fn handlers_rewind_only_their_unfinished_records_during_close() {
     let delivery = delivery(1 << 20, true);
     install(&delivery, &[(0, 0), (1, 7)]);
-    delivery.handlers.attach(false).unwrap();
+    delivery.handlers.attach(RunOrder::ByOffset).unwrap();
     push(&delivery, 0, epoch(&delivery, 0), 0..10).unwrap();
     push(&delivery, 1, epoch(&delivery, 1), 7..17).unwrap();
-    let batch = delivery.polls.try_next(5).unwrap().unwrap();
+    let batch = start_call(&delivery, 0, 5);
     delivery.handlers.access(|view| view.set_throttled(&tp(0), true));
     assert!(complete(&delivery, &batch.get(0).unwrap()));
     delivery.lifecycle.seal();
@@ -139,7 +139,7 @@ fn a_seek_affects_only_its_own_partition_s_record_in_progress() {
     let delivery = delivery(1 << 20, true);
     install(&delivery, &[(0, 0), (1, 0)]);
     push(&delivery, 0, epoch(&delivery, 0), 0..3).unwrap();
-    let processed = || delivery.assignment.get(&tp(0)).unwrap().processed;
+    let processed = || stored(&delivery, 0);
     let iteration = IteratorState::default();
     delivery.polls.next_record(&iteration).unwrap();
     delivery.flow.seek(&tp(1), 5).unwrap();
@@ -179,7 +179,7 @@ fn handlers_do_not_rewind_below_a_late_start_offset() {
     for others_went_on in [false, true] {
         let delivery = delivery(1 << 20, false);
         install(&delivery, &[(0, 0), (1, 0)]);
-        delivery.handlers.attach(false).unwrap();
+        delivery.handlers.attach(RunOrder::ByOffset).unwrap();
         // The start offset is corrected after the assignment, by a reset or a higher committed offset.
         for partition in [0, 1] {
             let epoch = epoch(&delivery, partition);
@@ -190,7 +190,7 @@ fn handlers_do_not_rewind_below_a_late_start_offset() {
             }
         }
         push(&delivery, 0, epoch(&delivery, 0), 1000..1010).unwrap();
-        delivery.polls.try_next(5).unwrap();
+        start_call(&delivery, 0, 5);
         detach(&delivery);
         let positions = [0, 1].map(|partition| delivery.assignment.get(&tp(partition)).unwrap().position);
         assert_eq!(positions, [1000, 1000]);
@@ -214,21 +214,24 @@ fn a_commit_from_before_a_backwards_seek_does_not_cover_redelivered_records() {
     let delivery = delivery(1 << 20, false);
     install(&delivery, &[(0, 0)]);
     let epoch = epoch(&delivery, 0);
-    delivery.handlers.attach(false).unwrap();
+    delivery.handlers.attach(RunOrder::ByOffset).unwrap();
     push(&delivery, 0, epoch, 0..50).unwrap();
-    let batch = delivery.polls.try_next(50).unwrap().unwrap();
+    let batch = start_call(&delivery, 0, 50);
     assert!((0..50).all(|index| complete(&delivery, &batch.get(index).unwrap())));
     assert_eq!(delivery.offsets.uncommitted(&topic())[&tp(0)].1, 50);
     delivery.flow.seek(&tp(0), 3).unwrap();
     push(&delivery, 0, epoch, 0..50).unwrap();
-    delivery.polls.try_next(10).unwrap();
+    start_call(&delivery, 0, 10);
     delivery.offsets.set_committed(&tp(0), epoch, 50);
     detach(&delivery);
     assert_eq!(delivery.assignment.get(&tp(0)).unwrap().position, 3, "the handler failed at the first record");
 }
 
+/// Reports a handler's success, and returns whether that advanced the offset to commit.
 fn complete(delivery: &Delivery, record: &crate::Record) -> bool {
-    delivery.handlers.access(|view| view.complete(&record.to_slice())).0.is_some()
+    let before = stored(delivery, record.partition().partition);
+    delivery.handlers.access(|view| view.finish(&record.to_slice()));
+    stored(delivery, record.partition().partition) > before
 }
 
 fn detach(delivery: &Delivery) -> Refetch {

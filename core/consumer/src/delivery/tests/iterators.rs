@@ -19,7 +19,7 @@ fn the_unfinished_item_of_an_ended_loop_is_delivered_next() {
     let delivery = delivery(1 << 20, true);
     install(&delivery, &[(0, 0)]);
     push(&delivery, 0, epoch(&delivery, 0), 0..10).unwrap();
-    let processed = || delivery.assignment.get(&tp(0)).unwrap().processed;
+    let processed = || stored(&delivery, 0);
     let again = |seen: u64| {
         let iteration = IteratorState::default();
         assert_eq!(next(&delivery, &iteration), seen, "the record is redelivered");
@@ -41,12 +41,9 @@ fn the_unfinished_item_of_an_ended_loop_is_delivered_next() {
     assert_eq!(batch(&another), [(0, 5), (0, 6)]);
     assert_eq!(batch(&another), [(0, 7), (0, 8)]);
     assert_eq!(processed(), Some(7));
-    delivery.handlers.attach(false).unwrap();
-    assert_eq!(
-        offsets(&delivery.polls.try_next(10).unwrap().unwrap()),
-        [(0, 7), (0, 8), (0, 9)],
-        "handlers continue after them too"
-    );
+    delivery.handlers.attach(RunOrder::ByOffset).unwrap();
+    push(&delivery, 0, epoch(&delivery, 0), 0..10).unwrap();
+    assert_eq!(offsets(&start_call(&delivery, 0, 10)), [(0, 7), (0, 8), (0, 9)], "handlers continue after them too");
     delivery.handlers.access(|view| view.detach());
 }
 
@@ -124,7 +121,7 @@ fn a_superseded_iterator_fails_and_stores_nothing() {
     let (first, second) = (IteratorState::default(), IteratorState::default());
     assert_eq!((next(&delivery, &first), next(&delivery, &second)), (0, 0));
     assert_eq!(delivery.polls.next_record(&first).unwrap_err().kind(), ErrorKind::InvalidState);
-    assert_eq!(delivery.assignment.get(&tp(0)).unwrap().processed, None);
+    assert_eq!(stored(&delivery, 0), None);
     assert_eq!(next(&delivery, &second), 1, "the newer iterator continues");
     drop(delivery.polls.begin().unwrap());
     assert_eq!(

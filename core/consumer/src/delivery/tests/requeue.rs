@@ -91,12 +91,8 @@ fn a_requeued_record_is_the_iterator_s_next_item_and_not_stored() {
     for record in [third.detach(), third] {
         delivery.polls.requeue(&Batch::new(1, None, vec![record.slice.clone()]));
         assert_eq!(next().offset(), 2);
-        assert_eq!(
-            delivery.assignment.get(&tp(0)).unwrap().processed,
-            Some(2),
-            "the application has not seen record 2"
-        );
+        assert_eq!(stored(&delivery, 0), Some(2), "the application has not seen record 2");
     }
     assert_eq!(next().offset(), 3);
-    assert_eq!(delivery.assignment.get(&tp(0)).unwrap().processed, Some(3));
+    assert_eq!(stored(&delivery, 0), Some(3));
 }

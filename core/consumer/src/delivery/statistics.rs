@@ -1,4 +1,4 @@
-//! The consumer's progress, for statistics and health checks.
+//! The delivery state's figures, for statistics, health checks and warnings.
 
 use std::{collections::BTreeMap, ops::Range, sync::Arc};
 
@@ -8,9 +8,9 @@ use super::state::{Activity, Monitor};
 use crate::statistics::PartitionStatistics;
 use crate::types::{State, TopicPartition};
 
-pub(crate) struct Progress(pub(super) Arc<Monitor>);
+pub(crate) struct Statistics(pub(super) Arc<Monitor>);
 
-impl Progress {
+impl Statistics {
     /// Stores a partition's start and end offsets, or forgets them if `bounds` is `None`. `requested` is when the
     /// leader was asked for the offsets, and `fetched` was the fetch position at that time.
     pub(crate) fn set_bounds(
@@ -23,7 +23,7 @@ impl Progress {
         let mut inner = self.0.lock_keeping_leases();
         let Some(state) = inner.buffer.get_mut(partition) else { return };
         match bounds {
-            Some(bounds) => state.log_end.on_report(bounds, requested, state.snapshot.fetched > fetched),
+            Some(bounds) => state.log_end.on_report(bounds, requested, state.fetched > fetched),
             None => state.log_end = Default::default(),
         }
     }
@@ -47,8 +47,8 @@ impl Progress {
     pub(crate) fn partitions(&self) -> BTreeMap<TopicPartition, PartitionStatistics> {
         let inner = self.0.lock();
         let partitions = inner.buffer.iter().filter(|(_, state)| !state.revoking).map(|(partition, state)| {
-            let position = inner.snapshot(partition, state).position;
-            let committed = state.committed.max(state.observed_commit);
+            let position = state.progress.position();
+            let committed = state.commits.committed().max(state.observed_commit);
             let statistics = PartitionStatistics {
                 position,
                 fetched: state.fetched,
@@ -58,12 +58,53 @@ impl Progress {
                 unacknowledged_offset: None,
                 end_offset: state.log_end.offset(),
                 lag: state.log_end.lag(position),
-                committed_lag: state.log_end.lag(committed.unwrap_or(state.start)),
+                committed_lag: state.log_end.lag(committed.unwrap_or(state.progress.start())),
                 lag_age_seconds: state.log_end.age().map(|age| age.as_secs_f64()),
             };
             (partition.clone(), statistics)
         });
         partitions.collect()
+    }
+
+    /// Per partition, the offset and age of the oldest record that waits for its acknowledgement or handler. Empty
+    /// unless the application uses `ack` or handlers.
+    pub(crate) fn unfinished(&self) -> BTreeMap<TopicPartition, (u64, Duration)> {
+        let inner = self.0.lock();
+        if !inner.rule().reports_each_record() {
+            return BTreeMap::new();
+        }
+        let oldest = inner.buffer.iter().filter_map(|(name, state)| Some((name, state.progress.oldest_open()?)));
+        oldest.map(|(partition, (offset, delivered))| (partition.clone(), (offset, delivered.elapsed()))).collect()
+    }
+
+    /// Describes the oldest record that has been unfinished for longer than `limit`, if there is one.
+    pub(crate) fn stall(&self, limit: Duration) -> Option<String> {
+        let (partition, (offset, age)) = self.unfinished().into_iter().max_by_key(|(_, (_, age))| *age)?;
+        (age > limit).then(|| self.describe_stall(&partition, offset, limit))
+    }
+
+    /// Logs one warning for each record that has blocked its partition's commits for longer than `limit`.
+    pub(crate) fn warn_of_stalls(&self, limit: Duration) {
+        for (partition, (offset, _)) in self.unfinished().into_iter().filter(|(_, (_, age))| *age > limit) {
+            let reported =
+                self.0.lock().buffer.get_mut(&partition).and_then(|state| state.reported_stall.replace(offset));
+            if reported != Some(offset) {
+                let stall = self.describe_stall(&partition, offset, limit);
+                tracing::warn!(target: "cursus_consumer::stalled", "{stall}");
+            }
+        }
+    }
+
+    fn describe_stall(&self, partition: &TopicPartition, offset: u64, limit: Duration) -> String {
+        let (setting, limit) = (self.0.config.spelling.spell("max_poll_interval_ms"), limit.as_millis());
+        let (condition, remedy) = match self.0.lock().run {
+            Some(_) => ("in its handler or its retries", "set a handler timeout, or allow fewer retries"),
+            None => ("unacknowledged", "ack or nack every record"),
+        };
+        format!(
+            "offset {offset} of {partition} has been {condition} for longer than {setting}={limit}, so no later record \
+             of the partition can be committed: {remedy}"
+        )
     }
 
     pub(crate) fn activity(&self) -> Activity {

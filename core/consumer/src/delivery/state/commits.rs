@@ -1,0 +1,78 @@
+//! The offsets of one partition that were sent to the coordinator or learned from it.
+
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub(crate) struct CommitHistory {
+    /// The group's last known committed offset.
+    committed: Option<u64>,
+    /// The highest offset that this consumer has committed, or else the group's committed offset when the assignment
+    /// began.
+    own: Option<u64>,
+    /// The highest offset that was committed or submitted for a commit.
+    submitted: u64,
+    /// The value of `submitted` at the last seek or rewind, or a higher offset that another member has committed since.
+    submitted_at_seek: u64,
+    /// During this assignment, a seek or a backwards offset reset has moved the position, or a redelivery (such as a
+    /// `nack`) has rewound it to below an offset already submitted for a commit.
+    has_seeked: bool,
+}
+
+impl CommitHistory {
+    pub(super) fn new(committed: Option<u64>) -> Self {
+        let submitted = committed.unwrap_or(0);
+        Self { committed, own: committed, submitted, submitted_at_seek: submitted, has_seeked: false }
+    }
+
+    pub(crate) fn committed(&self) -> Option<u64> {
+        self.committed
+    }
+
+    pub(crate) fn submitted(&self) -> u64 {
+        self.submitted
+    }
+
+    pub(crate) fn has_seeked(&self) -> bool {
+        self.has_seeked
+    }
+
+    /// The lowest offset that the application may commit without an offset regression error. Commits of other members
+    /// raise it only after a seek.
+    pub(crate) fn floor(&self) -> Option<u64> {
+        if self.has_seeked { self.committed } else { self.own }
+    }
+
+    /// Whether a commit of this offset covers the records delivered since the last seek or rewind.
+    pub(crate) fn is_since_seek(&self, offset: u64) -> bool {
+        offset > self.submitted_at_seek
+    }
+
+    pub(crate) fn submit(&mut self, offset: u64) {
+        self.submitted = self.submitted.max(offset);
+    }
+
+    /// Records a successful commit by this consumer.
+    pub(super) fn confirm(&mut self, offset: u64) {
+        self.own = self.own.max(Some(offset));
+        self.learn(offset);
+    }
+
+    /// Records the group's committed offset.
+    pub(super) fn learn(&mut self, offset: u64) {
+        if self.has_seeked && self.own < Some(offset) {
+            // Another member committed this offset. It must not cover the records that this consumer is reading again
+            // after its seek.
+            self.submitted_at_seek = self.submitted_at_seek.max(offset);
+        }
+        self.committed = self.committed.max(Some(offset));
+        self.submit(offset);
+    }
+
+    pub(super) fn on_seek(&mut self) {
+        self.submitted_at_seek = self.submitted;
+        self.has_seeked = true;
+    }
+
+    pub(super) fn on_rewind(&mut self, offset: u64) {
+        self.submitted_at_seek = self.submitted;
+        self.has_seeked |= offset < self.submitted;
+    }
+}

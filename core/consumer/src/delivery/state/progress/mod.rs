@@ -1,0 +1,330 @@
+//! A partition's progress: which records the application has, which it has finished, and since when.
+//!
+//! A record that has left the buffer is *queued* (waiting for a handler, or put back), *open* (delivered to the
+//! application) or finished. Only the first two are stored, so offsets without a record never block a commit. The
+//! position, the offset to commit and the work that a stop or revocation waits for are all derived from them.
+
+use std::ops::Range;
+
+use rangemap::{RangeMap, RangeSet};
+use tokio::time::{Duration, Instant};
+
+/// The most open ranges to track. Every control record adds one, so they would grow without limit if the application
+/// never finished a record.
+const MAX_RANGES: usize = 65_536;
+
+/// Deliveries share one timestamp if they are closer in time than this, or than 1/64 of the first open record's age.
+/// Adjacent ranges then merge, so their number grows only with the logarithm of that age.
+const RESOLUTION: Duration = Duration::from_millis(10);
+
+/// How many entries of `Progress::voided` are kept.
+const MAX_VOIDED: usize = 256;
+
+#[derive(Debug, Default)]
+pub(crate) struct Progress {
+    /// The start offset, or the target of the last seek.
+    start: u64,
+    /// The offset after the records that have left the buffer.
+    next: u64,
+    queued: RangeSet<u64>,
+    /// The open records, with the time of their delivery.
+    open: RangeMap<u64, Instant>,
+    /// `open` exceeded `MAX_RANGES` and was merged into one range, which includes offsets that nothing will finish.
+    has_overflowed: bool,
+    /// The offset after the highest finished record.
+    finished_end: u64,
+    /// The end of the finished prefix, as of the last time that finishing a record extended it.
+    processed: Option<u64>,
+    seek_epoch: u64,
+    /// Each entry is a seek epoch and an offset: copies of records from an earlier epoch no longer count from that
+    /// offset on. The entries are in ascending order of both values.
+    voided: Vec<(u64, u64)>,
+    /// The records on which the last run failed, which the application may skip.
+    failed: RangeSet<u64>,
+    /// The records that the application has skipped. Unlike other finished records, a rewind does not repeat them.
+    skipped: RangeSet<u64>,
+}
+
+impl Progress {
+    pub(super) fn new(start: u64) -> Self {
+        Self { start, next: start, ..Self::default() }
+    }
+
+    pub(crate) fn start(&self) -> u64 {
+        self.start
+    }
+
+    pub(crate) fn seek_epoch(&self) -> u64 {
+        self.seek_epoch
+    }
+
+    /// The first offset that the application has not received.
+    pub(crate) fn position(&self) -> u64 {
+        self.queued.first().map_or(self.next, |queued| queued.start)
+    }
+
+    /// The offset after the records that have left the buffer.
+    pub(crate) fn dequeued_end(&self) -> u64 {
+        self.next
+    }
+
+    /// The offset after the highest record that is open or finished.
+    pub(crate) fn delivered_end(&self) -> u64 {
+        self.open.last_range_value().map_or(0, |(open, _)| open.end).max(self.finished_end)
+    }
+
+    /// The offset after the highest finished record.
+    pub(crate) fn finished_end(&self) -> u64 {
+        self.finished_end
+    }
+
+    /// The offset after the records that the application has received without a hole, if it has received any since
+    /// the last seek.
+    pub(crate) fn returned(&self) -> Option<u64> {
+        Some(self.delivered_end().min(self.position())).filter(|end| *end > self.start)
+    }
+
+    /// The first offset that is not finished. It is the position if no record is open.
+    pub(crate) fn first_unfinished(&self) -> u64 {
+        self.first_open().map_or(self.position(), |open| open.min(self.position()))
+    }
+
+    /// The offset for an automatic commit. `None` until the first record is finished.
+    pub(crate) fn processed(&self) -> Option<u64> {
+        self.processed
+    }
+
+    pub(crate) fn first_open(&self) -> Option<u64> {
+        self.open.first_range_value().map(|(open, _)| open.start)
+    }
+
+    /// The offset and delivery time of the record that has been open for the longest time.
+    pub(crate) fn oldest_open(&self) -> Option<(u64, Instant)> {
+        self.open.iter().map(|(open, since)| (open.start, *since)).min_by_key(|(_, since)| *since)
+    }
+
+    pub(crate) fn is_open(&self, offset: u64) -> bool {
+        self.open.contains_key(&offset)
+    }
+
+    pub(crate) fn is_queued(&self, offset: u64) -> bool {
+        self.queued.contains(&offset)
+    }
+
+    pub(crate) fn open_count(&self) -> u64 {
+        self.open.iter().map(|(open, _)| open.end - open.start).sum()
+    }
+
+    /// The number of offsets that are finished, but that no commit can cover because an earlier one is not.
+    pub(crate) fn uncommittable_count(&self) -> u64 {
+        let end = self.finished_end;
+        let unfinished = self.queued.iter().chain(self.open.iter().map(|(open, _)| open));
+        let holes: u64 = unfinished.map(|range| range.end.min(end).saturating_sub(range.start)).sum();
+        end.saturating_sub(self.first_unfinished() + holes)
+    }
+
+    /// Whether too many separate ranges were open to track them. Tracking resumes once no record is open.
+    pub(crate) fn has_overflowed(&self) -> bool {
+        self.has_overflowed && !self.open.is_empty()
+    }
+
+    /// The offset from which the copies of records that were fetched in `seek_epoch` no longer count, or `u64::MAX`.
+    pub(crate) fn void_from(&self, seek_epoch: u64) -> u64 {
+        let later = self.voided.partition_point(|(epoch, _)| *epoch <= seek_epoch);
+        self.voided.get(later).map_or(u64::MAX, |(_, offset)| *offset)
+    }
+
+    pub(crate) fn has_failed(&self, offset: u64) -> bool {
+        self.failed.contains(&offset)
+    }
+
+    /// The parts of `offsets` that the application has not skipped.
+    pub(super) fn unskipped(&self, offsets: &Range<u64>) -> Vec<Range<u64>> {
+        self.skipped.gaps(offsets).collect()
+    }
+
+    /// Records that consecutive records have left the buffer to wait for a handler.
+    pub(super) fn enqueue(&mut self, offsets: Range<u64>) {
+        if let Some(new) = self.dequeue(&offsets) {
+            self.queued.insert(new);
+        }
+    }
+
+    /// Records that the application has received consecutive records, from the buffer or after they were queued.
+    pub(crate) fn deliver(&mut self, offsets: Range<u64>, now: Instant) {
+        self.has_overflowed = self.has_overflowed();
+        let since = self.timestamp(now);
+        if self.queued.overlaps(&offsets) {
+            for queued in self.queued.overlapping(&offsets) {
+                self.open.insert(intersection(queued, &offsets), since);
+            }
+            self.queued.remove(offsets.clone());
+        }
+        if let Some(new) = self.dequeue(&offsets) {
+            self.open.insert(new, since);
+        }
+        if self.open.len() > MAX_RANGES {
+            self.merge_open();
+        }
+    }
+
+    /// Advances `next` past these records, and returns those that have not left the buffer before.
+    fn dequeue(&mut self, offsets: &Range<u64>) -> Option<Range<u64>> {
+        let new = offsets.start.max(self.next)..offsets.end;
+        self.next = self.next.max(offsets.end);
+        self.pass_skipped();
+        (!new.is_empty()).then_some(new)
+    }
+
+    fn timestamp(&self, now: Instant) -> Instant {
+        let ends = self.open.first_range_value().zip(self.open.last_range_value());
+        match ends {
+            Some(((_, first), (_, last))) if now - *last < RESOLUTION.max((now - *first) / 64) => *last,
+            _ => now,
+        }
+    }
+
+    #[cold]
+    fn merge_open(&mut self) {
+        if let Some((first, (_, since))) = self.first_open().zip(self.oldest_open()) {
+            self.open.insert(first..self.next, since);
+            self.has_overflowed = true;
+        }
+    }
+
+    /// Queues the open ones of these records again, because the application did not get to process them.
+    pub(crate) fn put_back(&mut self, offsets: Range<u64>) {
+        for (open, _) in self.open.overlapping(&offsets) {
+            self.queued.insert(intersection(open, &offsets));
+        }
+        self.open.remove(offsets);
+    }
+
+    /// Marks records as finished. Offsets that have not left the buffer are ignored.
+    pub(crate) fn finish(&mut self, offsets: Range<u64>) {
+        let before = self.first_unfinished();
+        self.remove(offsets);
+        self.update_processed(before);
+    }
+
+    /// Marks all open records as finished.
+    pub(crate) fn finish_open(&mut self) {
+        let before = self.first_unfinished();
+        self.finished_end = self.delivered_end();
+        self.open.clear();
+        self.update_processed(before);
+    }
+
+    /// Marks the records below an offset as finished, because a commit covers them.
+    pub(crate) fn finish_committed(&mut self, offset: u64) {
+        let before = self.first_unfinished();
+        self.remove(0..offset);
+        // A manual commit causes no automatic one, unless it unblocks records that were finished after it.
+        if self.finished_end > offset {
+            self.update_processed(before);
+        }
+    }
+
+    fn remove(&mut self, offsets: Range<u64>) {
+        let offsets = offsets.start..offsets.end.min(self.next);
+        if !offsets.is_empty() {
+            self.finished_end = self.finished_end.max(offsets.end);
+            self.open.remove(offsets.clone());
+            self.queued.remove(offsets);
+        }
+    }
+
+    fn update_processed(&mut self, first_unfinished_before: u64) {
+        let first_unfinished = self.first_unfinished();
+        if first_unfinished > first_unfinished_before {
+            // Offsets that a seek or reset has passed count only once a later record has left the buffer.
+            let end = if first_unfinished == self.next { self.finished_end } else { first_unfinished };
+            self.processed = self.processed.max(Some(end));
+        }
+    }
+
+    /// Forgets the open records below `offset`, so that they no longer block commits.
+    pub(crate) fn write_off(&mut self, offset: u64) {
+        if offset > 0 {
+            self.open.remove(0..offset);
+        }
+    }
+
+    /// Moves forward to `offset`, because the log or the group has no unprocessed record before it.
+    pub(crate) fn advance_to(&mut self, offset: u64) {
+        self.next = self.next.max(offset);
+    }
+
+    /// Continues at `offset`. Open records below it stay open, and all others that are unfinished are skipped.
+    pub(super) fn seek(&mut self, offset: u64) {
+        self.start = offset;
+        self.skipped.clear();
+        self.restart_at(offset);
+    }
+
+    /// Goes back to `offset`, which must not exceed the position, so that the records from there on are delivered again.
+    pub(super) fn rewind(&mut self, offset: u64) {
+        self.start = self.start.min(offset);
+        self.restart_at(offset);
+        self.resume_after_skipped();
+    }
+
+    fn restart_at(&mut self, offset: u64) {
+        self.seek_epoch += 1;
+        self.next = offset;
+        self.queued.clear();
+        self.open.remove(offset..u64::MAX);
+        self.finished_end = self.finished_end.min(offset);
+        self.processed = self.processed.map(|processed| processed.min(offset));
+    }
+
+    /// Invalidates the application's copies of the records from `offset` on. Call it after a seek or rewind.
+    pub(crate) fn void(&mut self, offset: u64) {
+        self.voided.retain(|(_, earlier)| *earlier < offset);
+        self.voided.drain(..self.voided.len().saturating_sub(MAX_VOIDED));
+        self.voided.push((self.seek_epoch, offset));
+    }
+
+    /// Records that a run has failed on these records.
+    pub(crate) fn fail(&mut self, offsets: Range<u64>) {
+        self.failed.insert(offsets);
+    }
+
+    pub(crate) fn forget_failures(&mut self) {
+        self.failed.clear();
+    }
+
+    /// Finishes a record whether or not it has left the buffer, and keeps it finished through rewinds.
+    pub(super) fn skip(&mut self, offset: u64) {
+        self.skipped.insert(offset..offset + 1);
+        self.finish(offset..offset + 1);
+        self.resume_after_skipped();
+    }
+
+    /// Forgets the skipped records below a committed offset.
+    pub(super) fn forget_skipped(&mut self, committed: u64) {
+        if committed > 0 {
+            self.skipped.remove(0..committed);
+        }
+    }
+
+    fn resume_after_skipped(&mut self) {
+        let before = self.first_unfinished();
+        self.pass_skipped();
+        self.update_processed(before);
+    }
+
+    fn pass_skipped(&mut self) {
+        if let Some(skipped) = self.skipped.get(&self.next) {
+            self.next = skipped.end;
+            self.finished_end = skipped.end;
+        }
+    }
+}
+
+fn intersection(a: &Range<u64>, b: &Range<u64>) -> Range<u64> {
+    a.start.max(b.start)..a.end.min(b.end)
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,131 @@
+//! The jobs that are running, each in one of the run's `concurrency` slots, and their cancellation.
+
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
+
+use tokio::time::{Duration, Instant};
+use tokio_util::sync::CancellationToken;
+
+use super::lanes::{Action, Item};
+use crate::delivery::Activity;
+
+/// How long a call has to return after a timeout or close has cancelled it. After that it is abandoned: the scheduler
+/// continues without waiting for it.
+pub(super) const CANCEL_GRACE: Duration = Duration::from_secs(1);
+
+/// The scheduler's state for one `Job`, a thread or task that calls handlers.
+pub(super) struct Slot {
+    pub(super) item: Item,
+    pub(super) since: Instant,
+    /// When the handler timeout expires or, once the job is cancelled, when to stop waiting for it.
+    pub(super) deadline: Option<Instant>,
+    pub(super) lease_length: usize,
+    pub(super) cancellation: CancellationToken,
+    pub(super) is_cancelled: bool,
+}
+
+impl Slot {
+    pub(super) fn is_due(&self, now: Instant) -> bool {
+        self.deadline.is_some_and(|deadline| deadline <= now)
+    }
+
+    /// Adds `calls` handler calls, which together ran from `self.since` until `end`, to the statistics.
+    pub(super) fn record_calls(&self, calls: usize, end: Instant, activity: &mut Activity) {
+        if self.item.action == Action::Handle && calls > 0 {
+            activity.handler_seconds.observe_many(calls as u64, end - self.since);
+            activity.handler_retries += u64::from(self.item.attempt > 1);
+            activity.have_handlers_stalled &= self.is_cancelled;
+        }
+    }
+}
+
+#[derive(Default)]
+pub(super) struct Slots {
+    slots: BTreeMap<u64, Slot>,
+    /// The cancelled jobs that the application has yet to interrupt.
+    cancellations: VecDeque<u64>,
+    /// The cancelled jobs that have lost their slot because they did not return.
+    abandoned: BTreeSet<u64>,
+}
+
+impl Slots {
+    pub(super) fn len(&self) -> usize {
+        self.slots.len()
+    }
+
+    pub(super) fn iter(&self) -> impl Iterator<Item = &Slot> {
+        self.slots.values()
+    }
+
+    pub(super) fn abandoned_count(&self) -> usize {
+        self.abandoned.len()
+    }
+
+    pub(super) fn next_deadline(&self) -> Option<Instant> {
+        self.iter().filter_map(|slot| slot.deadline).min()
+    }
+
+    pub(super) fn insert(&mut self, job: u64, slot: Slot) {
+        self.slots.insert(job, slot);
+    }
+
+    /// Frees the slot of a job whose call has returned. Returns `None` if the job was abandoned or the run aborted.
+    pub(super) fn remove(&mut self, job: u64) -> Option<Slot> {
+        self.abandoned.remove(&job);
+        self.slots.remove(&job)
+    }
+
+    /// Stops the handler timeout of a job while it is between handler calls. A cancelled job keeps its deadline.
+    pub(super) fn suspend(&mut self, job: u64) {
+        if let Some(slot) = self.slots.get_mut(&job).filter(|slot| !slot.is_cancelled) {
+            slot.deadline = None;
+        }
+    }
+
+    /// Cancels the selected jobs, to be abandoned at `abandon_at` at the latest if that is given.
+    pub(super) fn cancel(&mut self, which: impl Fn(&Slot) -> bool, now: Instant, abandon_at: Option<Instant>) {
+        // Never cancel a job whose action is `Fail`: it runs no application code, and must get to store the error that
+        // ends the run.
+        for (job, slot) in self.slots.iter_mut().filter(|(_, slot)| slot.item.action != Action::Fail && which(slot)) {
+            if !slot.is_cancelled {
+                slot.is_cancelled = true;
+                slot.deadline = slot.deadline.map(|timeout| timeout.max(now) + CANCEL_GRACE);
+                slot.cancellation.cancel();
+                self.cancellations.push_back(*job);
+            }
+            slot.deadline = slot.deadline.into_iter().chain(abandon_at).min();
+        }
+    }
+
+    pub(super) fn has_cancellation(&self) -> bool {
+        !self.cancellations.is_empty()
+    }
+
+    pub(super) fn next_cancellation(&mut self) -> Option<u64> {
+        self.cancellations.pop_front()
+    }
+
+    /// Frees and returns the slots of the cancelled jobs that have not returned in time.
+    pub(super) fn abandon_overdue(&mut self, now: Instant) -> Vec<Slot> {
+        let mut overdue = Vec::new();
+        for (job, slot) in self.slots.extract_if(.., |_, slot| slot.is_cancelled && slot.is_due(now)) {
+            if self.abandoned.is_empty() {
+                let (partition, offset) = (slot.item.partition(), slot.item.offset());
+                tracing::warn!(
+                    target: "cursus_consumer::stalled",
+                    "a cancelled handler of {partition} (from offset {offset}) did not return and was abandoned. It may overlap \
+                     with later calls: make the handler return when it is cancelled"
+                );
+            }
+            self.abandoned.insert(job);
+            overdue.push(slot);
+        }
+        overdue
+    }
+
+    /// Cancels all jobs and frees their slots.
+    pub(super) fn abort(&mut self) {
+        for slot in std::mem::take(&mut self.slots).values() {
+            slot.cancellation.cancel();
+        }
+    }
+}
