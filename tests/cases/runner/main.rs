@@ -14,7 +14,7 @@ mod world;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, LazyLock};
-use std::{fs, process};
+use std::{env, fs, process};
 
 use cursus_embedded::WireVersion;
 use libtest_mimic::{Arguments, Failed, Trial};
@@ -123,7 +123,9 @@ fn main() {
         all.push(Trial::test(name, move || expect_failure(&path)));
     }
     assert!(cases.len() >= 25 && expected >= cases.len(), "{} cases in {} tests", cases.len(), expected);
-    let arguments = Arguments::from_args();
+    let mut arguments = Arguments::from_args();
+    // Unlike libtest, libtest-mimic ignores this variable.
+    arguments.test_threads = arguments.test_threads.or_else(|| env::var("RUST_TEST_THREADS").ok()?.parse().ok());
     let list = arguments.list;
     let conclusion = libtest_mimic::run(&arguments, all);
     let complete = !list && !conclusion.has_failed() && conclusion.num_filtered_out == 0 && conclusion.num_ignored == 0;
