@@ -123,7 +123,13 @@ impl Consumer {
             let _ = responder.send(Ok(()));
             receiver
         } else {
-            self.0.shared.delivery.offsets.submit(&fenced_offsets)?;
+            // A concurrent close removes the partitions too, and must not look like a rebalance.
+            self.0
+                .shared
+                .delivery
+                .offsets
+                .submit(&fenced_offsets)
+                .or_else(|stale| self.check_can_commit().and(Err(stale)))?;
             let message = Message::Commit(CommitRequest {
                 offsets: fenced_offsets,
                 is_all: all,

@@ -94,8 +94,8 @@ impl Flow {
 fn assigned(inner: &mut Inner, partitions: &[TopicPartition], action: &str) -> Result<Vec<TopicPartition>> {
     inner.check_open()?;
     let is_assigned = |name: &TopicPartition| inner.buffer.get(name).is_some_and(|state| !state.revoking);
-    let (owned, mut missing): (Vec<_>, Vec<_>) = partitions.iter().cloned().partition(is_assigned);
-    missing.retain(|name| !inner.events.is_assigning(name));
+    let current = partitions.iter().filter(|name| !inner.events.is_callback_outdated(name));
+    let (owned, missing): (Vec<_>, Vec<_>) = current.cloned().partition(is_assigned);
     if missing.is_empty() {
         return Ok(owned);
     }

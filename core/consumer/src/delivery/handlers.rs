@@ -212,7 +212,7 @@ impl HandlerView<'_> {
     /// Notes that these records end the run, so that the application can skip them afterwards.
     pub(crate) fn fail(&mut self, slice: &Slice) {
         if let Some(valid) = self.valid_part(slice) {
-            self.progress(&valid.partition).fail(valid.offsets());
+            self.progress(&valid.partition).fail(valid.offsets(), valid.seek_epoch);
         }
     }
 

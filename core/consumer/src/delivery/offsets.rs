@@ -69,6 +69,7 @@ impl Offsets {
     /// Returns the offsets to commit for these records. Fails if any record was read under an earlier assignment.
     pub(crate) fn of_records(&self, slices: &[Slice]) -> Result<FencedOffsets> {
         let inner = self.0.lock();
+        inner.check_open()?;
         check_slices(&inner, slices)?;
         let mut fenced = FencedOffsets::new();
         for slice in slices {
@@ -201,9 +202,7 @@ impl Offsets {
 fn are_failed(inner: &Inner, slices: &[Slice]) -> bool {
     let has_failed = |slice: &Slice| {
         let state = inner.buffer.get(&slice.partition).filter(|state| state.epoch == slice.epoch);
-        state.is_some_and(|state| {
-            !state.is_source_of(slice) && slice.record_offsets().all(|offset| state.progress.has_failed(offset))
-        })
+        state.is_some_and(|state| slice.record_offsets().all(|it| state.progress.has_failed(it, slice.seek_epoch)))
     };
     !slices.is_empty() && inner.check_pollable().is_ok() && slices.iter().all(has_failed)
 }

@@ -53,7 +53,15 @@ impl Polls {
     pub(crate) fn try_next(&self, max: usize) -> Result<Option<Batch>> {
         let mut inner = self.0.lock();
         inner.check_open()?;
-        let batch = may_deliver(&mut inner)?.then(|| self.dequeue(&mut inner, max)).flatten();
+        let batch = match may_deliver(&mut inner) {
+            Ok(true) => self.dequeue(&mut inner, max),
+            Ok(false) => None,
+            Err(error) => {
+                // An assignment callback on another task may have been waiting for this error to be taken.
+                self.0.notify_if(true, inner);
+                return Err(error);
+            }
+        };
         if let Some(batch) = batch.as_ref().filter(|_| inner.rule() == FinishRule::NextPoll) {
             inner.polls.set_polled(batch.slices());
         }

@@ -19,6 +19,7 @@ mod budget;
 mod events;
 mod flow;
 mod iterators;
+mod progress;
 mod requeue;
 mod revocation;
 mod topics;

@@ -123,9 +123,10 @@ impl PendingEvents {
         self.is_in_callback
     }
 
-    /// Whether the running callback is the one for the assignment of this partition.
-    pub(crate) fn is_assigning(&self, partition: &TopicPartition) -> bool {
-        self.assigning.contains(partition)
+    /// Whether the running callback is for an assignment of this partition that has ended meanwhile.
+    pub(crate) fn is_callback_outdated(&self, partition: &TopicPartition) -> bool {
+        let revokes = |event: &Rebalance| matches!(event, Rebalance::Revoked(revoked) if revoked.contains(partition));
+        self.assigning.contains(partition) && self.rebalances.iter().any(revokes)
     }
 
     /// Queues an event if rebalance callbacks are enabled. If the last queued event is of the same kind, the two are

@@ -39,8 +39,8 @@ pub(crate) struct Progress {
     /// Each entry is a seek epoch and an offset: copies of records from an earlier epoch no longer count from that
     /// offset on. The entries are in ascending order of both values.
     voided: Vec<(u64, u64)>,
-    /// The records on which the last run failed, which the application may skip.
-    failed: RangeSet<u64>,
+    /// The records on which the last run failed, which the application may skip, with the seek epoch of the failed copies.
+    failed: RangeMap<u64, u64>,
     /// The records that the application has skipped. Unlike other finished records, a rewind does not repeat them.
     skipped: RangeSet<u64>,
 }
@@ -134,8 +134,9 @@ impl Progress {
         self.voided.get(later).map_or(u64::MAX, |(_, offset)| *offset)
     }
 
-    pub(crate) fn has_failed(&self, offset: u64) -> bool {
-        self.failed.contains(&offset)
+    /// Whether the last run failed on the copy of this record that was fetched in `seek_epoch`.
+    pub(crate) fn has_failed(&self, offset: u64, seek_epoch: u64) -> bool {
+        self.failed.get(&offset) == Some(&seek_epoch)
     }
 
     /// The parts of `offsets` that the application has not skipped.
@@ -286,8 +287,8 @@ impl Progress {
     }
 
     /// Records that a run has failed on these records.
-    pub(crate) fn fail(&mut self, offsets: Range<u64>) {
-        self.failed.insert(offsets);
+    pub(crate) fn fail(&mut self, offsets: Range<u64>, seek_epoch: u64) {
+        self.failed.insert(offsets, seek_epoch);
     }
 
     pub(crate) fn forget_failures(&mut self) {

@@ -1,0 +1,173 @@
+//! The rules that hold however records are taken and finished: in each commit mode, with and without the lock.
+
+use std::collections::BTreeSet;
+
+use super::*;
+use crate::batch::Record;
+
+const MODES: [CommitMode; 4] = [CommitMode::Auto, CommitMode::Manual, CommitMode::Ack, CommitMode::Mixed];
+
+/// Assigns partition 0, with ten buffered records.
+fn filled(mode: CommitMode) -> Arc<Delivery> {
+    let delivery = Arc::new(Delivery::new(1, Some(topic()), 1 << 20, usize::MAX, mode, Spelling::Snake));
+    install(&delivery, &[(0, 0)]);
+    refetch(&delivery);
+    delivery
+}
+
+fn refetch(delivery: &Arc<Delivery>) {
+    push(delivery, 0, epoch(delivery, 0), 0..10).unwrap();
+}
+
+fn poll(delivery: &Delivery, max: usize) -> Batch {
+    let _poll = delivery.polls.begin().unwrap();
+    delivery.polls.try_next(max).unwrap().unwrap()
+}
+
+fn ack(delivery: &Delivery, batch: &Batch) -> Result<Refetch> {
+    delivery.offsets.acknowledge(batch.slices(), || Ok(()))
+}
+
+fn ack_without_lock(record: &Record) -> bool {
+    record.slice.frame.acks.advance(record.index)
+}
+
+fn position(delivery: &Delivery) -> u64 {
+    delivery.assignment.get(&tp(0)).unwrap().position
+}
+
+#[test]
+fn acks_in_order_need_no_lock_until_something_else_takes_it() {
+    let delivery = filled(CommitMode::Ack);
+    let batch = poll(&delivery, 10);
+    let record = |index| batch.get(index).unwrap();
+    ack(&delivery, &batch.select([0])).unwrap();
+    assert_eq!([1, 2, 4, 2].map(|index| ack_without_lock(&record(index))), [true, true, false, false]);
+    assert_eq!(stored(&delivery, 0), Some(3));
+    assert!(!ack_without_lock(&record(3)), "the lock has revoked the lease");
+    delivery.assignment.revoke(&BTreeSet::from([tp(0)]));
+    ack(&delivery, &batch.select([3])).unwrap();
+    assert!(!ack_without_lock(&record(4)), "each ack must now wake the revocation");
+}
+
+#[test]
+fn a_loop_in_ack_mode_takes_and_acknowledges_records_without_the_lock() {
+    let (delivery, iterator) = (filled(CommitMode::Ack), IteratorState::default());
+    delivery.redelivery.restart_after_loop(Some(&iterator));
+    let Ok(Iteration::Item(first)) = delivery.polls.next_record(&iterator) else { panic!("no record") };
+    let lease = delivery.polls.lease(&iterator).unwrap();
+    let next = || lease.record(lease.claim().unwrap());
+    assert!(ack_without_lock(&first) && ack_without_lock(&next()) && ack_without_lock(&next()));
+    assert_eq!(next().offset(), 3);
+    delivery.polls.end_iteration(&iterator);
+    assert_eq!((stored(&delivery, 0), position(&delivery)), (Some(3), 4));
+    delivery.redelivery.restart_after_loop(None);
+    assert_eq!(offsets(&poll(&delivery, 2)), [(0, 3), (0, 4)], "the loop left record 3 unacknowledged");
+}
+
+#[test]
+fn a_run_starts_at_the_first_record_that_the_commit_mode_left_unfinished() {
+    for (mode, expected) in MODES.into_iter().zip([10, 2, 5, 5]) {
+        let delivery = filled(mode);
+        let batch = poll(&delivery, 10);
+        match mode {
+            CommitMode::Auto => {}
+            CommitMode::Manual => delivery.offsets.submit(&batch.select(0..2).fenced_offsets()).unwrap(),
+            _ => drop(ack(&delivery, &batch.select((0..10).filter(|index| *index != 5))).unwrap()),
+        }
+        delivery.handlers.attach(RunOrder::ByOffset).unwrap();
+        assert_eq!(position(&delivery), expected, "{mode:?}");
+    }
+}
+
+#[test]
+fn neither_an_ack_nor_a_commit_finishes_a_record_during_a_run() {
+    for mode in MODES {
+        let delivery = filled(mode);
+        delivery.handlers.attach(RunOrder::ByOffset).unwrap();
+        let call = start_call(&delivery, 0, 1);
+        assert_eq!(ack(&delivery, &call).is_ok(), mode != CommitMode::Manual);
+        assert_eq!(stored(&delivery, 0), None, "{mode:?}");
+        assert!(delivery.offsets.of_records(call.slices()).unwrap().is_empty(), "{mode:?}");
+        assert!(delivery.offsets.of_explicit(&call.next_offsets()).unwrap().is_empty(), "{mode:?}");
+    }
+}
+
+#[test]
+fn a_revocation_waits_for_each_ack_or_nack() {
+    let (delivery, revoked) = (filled(CommitMode::Ack), BTreeSet::from([tp(0)]));
+    let batch = poll(&delivery, 10);
+    let _waiting = delivery.polls.begin_wait();
+    delivery.assignment.revoke(&revoked);
+    ack(&delivery, &batch.select([0, 1, 3])).unwrap();
+    let mut drained = Box::pin(delivery.assignment.drained(&revoked));
+    assert!((&mut drained).now_or_never().is_none());
+    let repeats = "t-0 will be redelivered from offset 2, including 7 records in progress and up to 1 finished ones";
+    assert_eq!(delivery.assignment.repeats(&revoked), [repeats]);
+    delivery.redelivery.nack(batch.select([2]).slices()).unwrap();
+    assert!(drained.now_or_never().is_some());
+}
+
+#[test]
+fn an_ack_after_a_failed_run_skips_only_the_failed_record() {
+    for mode in MODES {
+        let delivery = filled(mode);
+        delivery.handlers.attach(RunOrder::Any).unwrap();
+        let failed = start_call(&delivery, 0, 4).select([2]);
+        delivery.handlers.access(|view| view.fail(&failed.slices()[0]));
+        delivery.handlers.access(|view| view.detach());
+        refetch(&delivery);
+        assert_eq!(ack(&delivery, &failed).unwrap().len(), 1, "{mode:?}");
+        refetch(&delivery);
+        assert_eq!(offsets(&poll(&delivery, 4)), [(0, 0), (0, 1), (0, 3), (0, 4)], "{mode:?}");
+    }
+}
+
+#[test]
+fn a_seek_into_a_running_batch_keeps_its_earlier_records_unfinished() {
+    let delivery = filled(CommitMode::Auto);
+    delivery.handlers.attach(RunOrder::ByOffset).unwrap();
+    let call = start_call(&delivery, 0, 10);
+    delivery.flow.seek(&tp(0), 4).unwrap();
+    let (valid, _) = delivery.handlers.access(|view| view.valid_part(&call.slices()[0]));
+    assert_eq!(valid.unwrap().offsets(), 0..4);
+    delivery.handlers.access(|view| view.detach());
+    assert_eq!(position(&delivery), 0, "the call never succeeded");
+}
+
+#[test]
+fn a_loop_that_ends_after_a_nack_gets_the_rest_of_its_batch_again() {
+    let (delivery, iterator) = (filled(CommitMode::Auto), IteratorState::default());
+    let Ok(Iteration::Item(batch)) = delivery.polls.next_batch(&iterator, 10) else { panic!("no batch") };
+    delivery.redelivery.nack(batch.select([2]).slices()).unwrap();
+    delivery.polls.end_iteration(&iterator);
+    refetch(&delivery);
+    assert_eq!(offsets(&poll(&delivery, 3)), [(0, 0), (0, 1), (0, 2)]);
+    assert_eq!(stored(&delivery, 0), None);
+}
+
+#[test]
+fn only_its_assignment_callback_may_seek_in_a_revoked_partition() {
+    let delivery = delivery(1 << 20, true);
+    delivery.notifications.listen();
+    install(&delivery, &[(0, 0)]);
+    let event = delivery.notifications.next_rebalance().unwrap();
+    delivery.assignment.revoke(&BTreeSet::from([tp(0)]));
+    assert_eq!(delivery.flow.seek(&tp(0), 5).unwrap(), []);
+    delivery.flow.pause(&[tp(0)]).unwrap();
+    assert_eq!(delivery.flow.seek(&tp(1), 5).unwrap_err().kind(), ErrorKind::InvalidState);
+    event.done();
+    assert_eq!(delivery.flow.seek(&tp(0), 5).unwrap_err().kind(), ErrorKind::Rebalancing);
+}
+
+#[test]
+fn returning_the_rebalancing_error_wakes_the_task_that_runs_callbacks() {
+    let delivery = filled(CommitMode::Auto);
+    delivery.assignment.lose(None);
+    delivery.notifications.listen();
+    install(&delivery, &[(0, 0)]);
+    let changed = delivery.lifecycle.changed();
+    assert!(delivery.notifications.next_rebalance().is_none());
+    assert_eq!(delivery.polls.try_next(1).unwrap_err().kind(), ErrorKind::Rebalancing);
+    assert!(changed.now_or_never().is_some() && delivery.notifications.next_rebalance().is_some());
+}
