@@ -514,7 +514,8 @@ void cursus_settings_set_expected_session_timeout_ms(cursus_settings_t *settings
 /**
  * The maximum time between polls, in milliseconds, excluding time spent waiting in a poll. If it is
  * exceeded, the consumer leaves the group; the next poll raises an error once and rejoins. A record
- * that stays unacknowledged for this long causes a warning.
+ * that waits for its handler or acknowledgement for this long causes a warning, and makes the
+ * consumer not ready.
  *
  * From 100 to 604800000. Default: 300000.
  */
@@ -1148,6 +1149,9 @@ cursus_error_t *cursus_consumer_owned(cursus_consumer_t *consumer,
  * Each partition is committed up to its first unacknowledged record, every
  * "auto_commit_interval_ms" and on close, so several workers can share a batch. Use it with
  * "commit_mode" set to "ack".
+ *
+ * During a run it has no effect. After `CURSUS_ERR_HANDLER_FAILED`, it skips a record of
+ * `cursus_error_records`, in any mode.
  *
  * Fails with `CURSUS_ERR_REBALANCING` if the partition was revoked after the record was read;
  * `CURSUS_ERR_INVALID_STATE` in the commit modes "auto" and "manual", and without a group;
@@ -2147,7 +2151,8 @@ bool cursus_health_live(const cursus_health_t *health);
 
 /**
  * Return true if the consumer is live, has had its first assignment, is not stopping, and can use
- * its brokers.
+ * its brokers. Return false while a record has waited for its handler or acknowledgement for longer
+ * than "max_poll_interval_ms".
  */
 bool cursus_health_ready(const cursus_health_t *health);
 

@@ -315,6 +315,8 @@ export class Consumer<K = Buffer, V = Buffer>
    * Each partition is committed up to its first unacknowledged record, every `autoCommitIntervalMs` and on close, so
    * several workers can share a batch. Use it with `commitMode: 'ack'`.
    *
+   * During a run it has no effect. After `HandlerFailedError`, it skips the failed record or batch, in any mode.
+   *
    * @throws {RebalancingError} if the partition was revoked after the record was read.
    * @throws {InvalidStateError} in the commit modes `auto` and `manual`, and without a group.
    * @throws {InvalidArgumentError} for a record of another consumer.

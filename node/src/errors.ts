@@ -218,7 +218,7 @@ export interface HandlerFailedErrorOptions extends CursusErrorOptions {
 /**
  * A handler failed on its last attempt, or the failure callback failed. `cause` is that function's error.
  *
- * The consumer stays open, and delivers the failed records again.
+ * The consumer stays open, and delivers the failed records again. To skip them, pass `record` or `batch` to `ack`.
  */
 export class HandlerFailedError extends CursusError {
   /** @internal */

@@ -11,7 +11,10 @@ export interface Health {
    * over `maxPollIntervalMs`.
    */
   readonly live: boolean
-  /** True if the consumer is live, has had its first assignment, is not stopping, and can use its brokers. */
+  /**
+   * True if the consumer is live, has had its first assignment, is not stopping, and can use its brokers. False
+   * while a record has waited for its handler or acknowledgement for longer than `maxPollIntervalMs`.
+   */
   readonly ready: boolean
   /** Why the consumer is not ready, or `undefined` if it is ready. */
   readonly reason: string | undefined

@@ -14,7 +14,10 @@ class Health(JsonForm):
     live: bool
     """False after a fatal error or close, and while the application exceeds `max_poll_interval_ms`."""
     ready: bool
-    """True if the consumer is live, has had its first assignment, is not stopping, and can use its brokers."""
+    """True if the consumer is live, has had its first assignment, is not stopping, and can use its brokers.
+
+    False while a record has waited for its handler or acknowledgement for longer than `max_poll_interval_ms`.
+    """
     reason: str | None
     """Why the consumer is not ready; None if it is."""
 

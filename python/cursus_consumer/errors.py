@@ -306,7 +306,7 @@ class UnsupportedError(CursusError):
 class HandlerFailedError(CursusError):
     """A handler's last attempt failed, and `on_failure` is not set or failed too. `__cause__` is the last error.
 
-    The record or batch is not committed. The consumer stays open and delivers it again.
+    The record or batch is not committed. The consumer stays open and delivers it again, unless you pass it to `ack`.
     """
 
     code = "ERR_HANDLER_FAILED"

@@ -148,6 +148,8 @@ impl BaseConsumer {
     /// Each partition is committed up to its first unacknowledged record, every `auto_commit_interval_ms` and on close,
     /// so several workers can share a batch. Use it with `commit_mode="ack"`.
     ///
+    /// During a run it has no effect. After `HandlerFailedError`, it skips the failed record or batch, in any mode.
+    ///
     /// Raises `RebalancingError` if the partition was revoked after the record was read; `InvalidStateError` in the
     /// commit modes `auto` and `manual`, and without a group; `InvalidArgumentError` for a record of another consumer.
     fn ack(&self, py: Python<'_>, record: RecordsArg<'_>) -> PyResult<()> {

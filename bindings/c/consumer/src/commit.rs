@@ -141,6 +141,9 @@ pub extern "C" fn cursus_consumer_owned(
 /// Each partition is committed up to its first unacknowledged record, every "auto_commit_interval_ms" and on close, so
 /// several workers can share a batch. Use it with "commit_mode" set to "ack".
 ///
+/// During a run it has no effect. After `CURSUS_ERR_HANDLER_FAILED`, it skips a record of `cursus_error_records`, in
+/// any mode.
+///
 /// Fails with `CURSUS_ERR_REBALANCING` if the partition was revoked after the record was read;
 /// `CURSUS_ERR_INVALID_STATE` in the commit modes "auto" and "manual", and without a group;
 /// `CURSUS_ERR_INVALID_ARGUMENT` for a record of another consumer.

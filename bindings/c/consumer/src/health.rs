@@ -37,6 +37,7 @@ pub extern "C" fn cursus_health_live(health: Option<&cursus_health_t>) -> bool {
 }
 
 /// Return true if the consumer is live, has had its first assignment, is not stopping, and can use its brokers.
+/// Return false while a record has waited for its handler or acknowledgement for longer than "max_poll_interval_ms".
 #[unsafe(no_mangle)]
 pub extern "C" fn cursus_health_ready(health: Option<&cursus_health_t>) -> bool {
     health.is_some_and(|health| health.ready)

@@ -189,8 +189,8 @@ settings! {
     /// member.
     expected_session_timeout_ms: u64 => u64 = Kind::Integer { min: 100, max: 3_600_000 }, Some("10000");
     /// The maximum time between polls, in milliseconds, excluding time spent waiting in a poll. If it is exceeded,
-    /// the consumer leaves the group; the next poll raises an error once and rejoins. A record that stays
-    /// unacknowledged for this long causes a warning.
+    /// the consumer leaves the group; the next poll raises an error once and rejoins. A record that waits for
+    /// its handler or acknowledgement for this long causes a warning, and makes the consumer not ready.
     max_poll_interval_ms: u64 => u64 = Kind::Integer { min: 100, max: 604_800_000 }, Some("300000");
     /// The maximum number of records that one poll returns.
     max_poll_records: u64 => u64 = Kind::Integer { min: 1, max: 1_000_000 }, Some("500");
