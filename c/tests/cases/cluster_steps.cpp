@@ -27,7 +27,8 @@ void produce(context &context, const json &step) {
     if (partitions.empty()) partitions = {"0"};
   }
   for (const auto &to : partitions) {
-    const json all = records(context, topic, to, step["count"], step.value("value_size", 0));
+    json all = records(context, topic, to, step["count"], step.value("value_size", 0));
+    for (auto &record : all) record["key"] = step.value("key", record["key"]);
     context.control("produce", {{"topic", topic}, {"partition", number(to)}, {"records", all}});
   }
 }

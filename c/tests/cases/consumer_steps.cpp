@@ -64,8 +64,10 @@ void commit_outcome(context &context, const json &step) {
 
 void ack(context &context, const json &step) {
   auto &reader = context.consumer(step["consumer"]);
+  const auto &of = context.consumer(step.value("of", std::string(step["consumer"])));
+  if (!step.contains("records")) return context.expect(step, [&] { reader.consumer.ack_batch(of.last_batch()); });
   const auto acknowledge = [&](std::uint32_t partition, std::uint64_t offset) {
-    for (const auto &batch : context.consumer(step.value("of", std::string(step["consumer"]))).read) {
+    for (const auto &batch : of.read) {
       for (std::size_t i = 0; i < batch.size(); i++) {
         if (batch[i].partition() != partition || batch[i].offset() != offset) continue;
         return context.expect(step, [&] { reader.consumer.ack(batch, i); });
@@ -76,6 +78,11 @@ void ack(context &context, const json &step) {
   for (const auto &[partition, offsets] : step["records"].items()) {
     for (const std::uint64_t offset : offsets) acknowledge(number(partition), offset);
   }
+}
+
+void listen(context &context, const json &step) {
+  const auto during = [&context, nested = step.value("during", json::array())] { run_nested(context, nested); };
+  context.consumer(step["consumer"]).listen(during, step.value("seek", json::object()));
 }
 
 void close(context &context, const json &step) {
@@ -124,11 +131,14 @@ const steps consumer_steps = {
     {"seek", calls([](cursus::consumer &consumer, const json &step) {
        consumer.seek(step["partition"].get<std::uint32_t>(), step["offset"]);
      })},
+    {"seek_to_end", calls([](cursus::consumer &consumer, const json &step) {
+       consumer.seek_to_end(partitions(step["partitions"]), within(step));
+     })},
     {"pause",
      calls([](cursus::consumer &consumer, const json &step) { consumer.pause(partitions(step["partitions"])); })},
     {"resume",
      calls([](cursus::consumer &consumer, const json &step) { consumer.resume(partitions(step["partitions"])); })},
-    {"listen", [](context &context, const json &step) { context.consumer(step["consumer"]).listen(); }},
+    {"listen", listen},
     {"close", close},
     {"save",
      [](context &context, const json &step) {

@@ -42,7 +42,9 @@ context::context(json given, std::string mode) : test_case(std::move(given)), mo
   options.coordinator_commit_lag_ms = cluster["coordinator_commit_lag_ms"];
   options.idle_timeout_ms = cluster["idle_timeout_ms"];
   options.subscription_groups = cluster["subscription_groups"];
-  cluster_.emplace(options, std::vector<cursus_embedded_option_t>{{"wire_version", wire_version(test_case)}});
+  const std::vector<cursus_embedded_option_t> named = {
+      {"wire_version", wire_version(test_case)}, {"cooperative_groups", cluster["cooperative_groups"].get<bool>()}};
+  cluster_.emplace(options, named);
   const json topics = test_case.value("topics", json::object());
   for (const auto &[topic, partitions] : topics.items()) {
     control("create_topic", {{"name", topic}, {"partitions", partitions}});

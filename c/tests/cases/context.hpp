@@ -75,8 +75,10 @@ public:
   reader(const cursus::settings &settings, std::string topic, std::string group)
       : topic(std::move(topic)), group(std::move(group)), consumer(settings) {}
 
-  /** Registers rebalance callbacks. */
-  void listen();
+  /** Records rebalance events. The first assignment callback calls `during`, and each one seeks. */
+  void listen(std::function<void()> during, json seek);
+  /** Replaces the last batch. Concurrent handler calls may do so. */
+  void set_last(const cursus::batch &batch);
   /** Returns the name and partitions of each rebalance event so far. */
   json events();
   /** Checks that a record's key and value match its partition and offset. */
@@ -163,6 +165,9 @@ private:
 /** Step implementations by name. */
 using steps = std::map<std::string, std::function<void(context &, const json &)>>;
 extern const steps cluster_steps, poll_steps, consumer_steps, handler_steps, query_steps;
+
+/** Runs the steps of a handler call or a callback, on its thread. */
+void run_nested(context &context, const json &nested);
 
 /** Replaces each `from` in a text. */
 std::string replaced(std::string text, const std::string &from, const std::string &to);

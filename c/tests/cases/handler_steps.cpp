@@ -11,9 +11,14 @@ void stop(cursus::consumer &consumer, const json &step, const char *timeout) {
 /** The scripted handler of a `run` step, and the history of its calls. */
 class script {
 public:
-  script(cursus::consumer &consumer, const json &step) : consumer_(consumer), step_(step) {}
+  script(context &context, const json &step)
+      : context_(context),
+        reader_(context.consumer(step["consumer"])),
+        step_(step),
+        during_(step.value("during", json::object())) {}
 
   void handle(const cursus::batch &batch, const cursus::call &call) {
+    run_during(batch);
     const auto offset = batch[0].offset();
     const json hang = step_.value("hang", json::array());
     if (std::count(hang.begin(), hang.end(), offset) && call.wait_for_cancellation()) return;
@@ -37,23 +42,54 @@ public:
     };
   }
 
-  void check() {
+  void check(const json &failed) {
+    if (problem_) throw *problem_;
+    equal("the failure", failed, step_.value("failed", json()));
+    equal("the count of completed entries of during", completed_, step_.value("during", json::object()).size());
+    auto expected = ranges(step_.value("handled", json::object()));
     if (step_.contains("ordering")) {
       for (auto &[partition, offsets] : handled_) std::sort(offsets.begin(), offsets.end());
+      for (auto &[partition, offsets] : expected) std::sort(offsets.begin(), offsets.end());
     }
-    equal("handled", handled_, ranges(step_.value("handled", json::object())));
+    equal("handled", handled_, expected);
     equal("reported", reported_, step_.value("reported", json::array()));
     if (step_.contains("sizes")) equal("sizes", sizes_, step_["sizes"]);
   }
 
 private:
-  void stop_if_done() {
-    if (step_.value("stop_after", 0u) == sizes_.size() + reported_.size()) stop(consumer_, step_, "stop_timeout_ms");
+  /** Runs the steps that `during` has for this call, unless an earlier call has run them. */
+  void run_during(const cursus::batch &batch) {
+    const std::string place = std::to_string(batch[0].partition()) + "@" + std::to_string(batch[0].offset());
+    std::unique_lock lock(mutex_);
+    if (!during_.contains(place)) return;
+    const json nested = during_[place];
+    during_.erase(place);
+    lock.unlock();
+    reader_.set_last(batch);
+    try {
+      run_nested(context_, nested);
+      lock.lock();
+      completed_++;
+    } catch (const mismatch &problem) {
+      lock.lock();
+      if (!problem_) problem_ = problem;
+      reader_.consumer.stop(0ms);
+    }
   }
 
-  cursus::consumer &consumer_;
+  void stop_if_done() {
+    if (step_.value("stop_after", 0u) == sizes_.size() + reported_.size())
+      stop(reader_.consumer, step_, "stop_timeout_ms");
+  }
+
+  context &context_;
+  reader &reader_;
   const json &step_;
   std::mutex mutex_;
+  json during_;
+  std::size_t completed_ = 0;
+  /** The first failure of a step in `during`. */
+  std::optional<mismatch> problem_;
   std::map<std::pair<std::uint32_t, std::uint64_t>, unsigned> attempts_;
   std::map<std::uint32_t, std::deque<std::uint64_t>> handled_;
   json reported_ = json::array(), sizes_ = json::array();
@@ -72,9 +108,10 @@ cursus::run_options options_of(const json &step) {
 }
 
 void run(context &context, const json &step) {
-  auto &consumer = context.consumer(step["consumer"]).consumer;
+  auto &reader = context.consumer(step["consumer"]);
+  auto &consumer = reader.consumer;
   const auto options = options_of(step);
-  script script(consumer, step);
+  script script(context, step);
   json failed;
   context.expect(step, [&] {
     try {
@@ -86,11 +123,11 @@ void run(context &context, const json &step) {
                      script.failure_callback<cursus::record>());
       }
     } catch (const cursus::handler_failed_error &error) {
+      reader.set_last(error.records());
       failed = {error.records()[0].offset(), error.attempts()};
     }
   });
-  equal("the failure", failed, step.value("failed", json()));
-  script.check();
+  script.check(failed);
 }
 
 }  // namespace

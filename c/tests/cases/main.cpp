@@ -106,6 +106,16 @@ std::optional<std::string> missed(const json &wrong) {
 
 }  // namespace
 
+void run_nested(context &context, const json &nested) {
+  for (const json &step : nested) {
+    try {
+      run(context, step);
+    } catch (const std::exception &problem) {
+      throw mismatch(shown(step) + ": " + described(problem));
+    }
+  }
+}
+
 int main(int count, char **arguments) {
   if (count != 3) {
     std::cerr << "cases FILE MODE, or cases --wrong FILE\n";

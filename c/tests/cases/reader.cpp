@@ -20,15 +20,25 @@ json items(bool (*query)(const Of *, std::size_t, const char **, const char **),
 
 }  // namespace
 
-void reader::listen() {
-  const auto control = [this](const char *change) {
-    return [this, change](const std::vector<cursus::topic_partition> &partitions) {
-      const std::lock_guard lock(mutex_);
-      events_.push_back({change, numbers(partitions)});
-    };
+void reader::listen(std::function<void()> during, json seek) {
+  const auto note = [this](const char *change, const std::vector<cursus::topic_partition> &partitions) {
+    const std::lock_guard lock(mutex_);
+    events_.push_back({change, numbers(partitions)});
   };
-  consumer.on_assigned(control("assigned"));
-  consumer.on_revoked(control("revoked"));
+  consumer.on_assigned([this, note, during, seek](const auto &partitions) {
+    note("assigned", partitions);
+    if (events().size() == 1) during();
+    for (const std::uint32_t partition : numbers(partitions)) {
+      if (const auto offset = seek.find(std::to_string(partition)); offset != seek.end())
+        consumer.seek(partition, *offset);
+    }
+  });
+  consumer.on_revoked([note](const auto &partitions) { note("revoked", partitions); });
+}
+
+void reader::set_last(const cursus::batch &batch) {
+  const std::lock_guard lock(mutex_);
+  last = batch;
 }
 
 json reader::events() {

@@ -19,11 +19,13 @@ function records(topic: string, partition: number, first: number, count: number,
 export const clusterSteps: Steps = {
   create_topic: ({ cluster }, { topic, partitions }) => cluster.createTopic(topic, partitions),
   delete_topic: ({ cluster }, { topic }) => cluster.deleteTopic(topic),
-  async produce({ cluster }, { topic = 't', partition, count, value_size }) {
+  async produce({ cluster }, { topic = 't', partition, count, key, value_size }) {
     const ends = await cluster.endOffsets(topic)
     // For an unknown topic, still call produce, so that it reports the error.
     for (const to of partition === undefined ? (ends.size === 0 ? [0] : ends.keys()) : [partition as number]) {
-      await cluster.produce(topic, records(topic, to, Number(ends.get(to) ?? 0), count, value_size), to)
+      const all = records(topic, to, Number(ends.get(to) ?? 0), count, value_size)
+      if (key !== undefined) for (const record of all) record.key = key
+      await cluster.produce(topic, all, to)
     }
   },
   delete_records: ({ cluster }, { topic = 't', partition, earliest }) =>

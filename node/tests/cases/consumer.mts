@@ -148,7 +148,14 @@ export const consumerSteps: Steps = {
   },
   async ack(context, step) {
     const { consumer } = context.reader(step.consumer)
-    const read = context.reader(step.of ?? step.consumer).read.flatMap((batch) => [...batch])
+    const of = context.reader(step.of ?? step.consumer)
+    if (step.records === undefined) {
+      await context.outcome(step.error, () => {
+        consumer.ack(of.last)
+      })
+      return
+    }
+    const read = of.read.flatMap((batch) => [...batch])
     for (const [partition, offsets] of Object.entries(step.records as Record<string, number[]>)) {
       for (const offset of offsets) {
         const record = read.find((record) => record.partition === Number(partition) && Number(record.offset) === offset)
@@ -180,6 +187,10 @@ export const consumerSteps: Steps = {
       context.reader(consumer).consumer.seek(partition, offset)
     })
   },
+  seek_to_end(context, step) {
+    const { consumer } = context.reader(step.consumer)
+    return context.outcome(undefined, () => consumer.seekToEnd(step.partitions, { timeoutMs: within(step) }))
+  },
   async pause(context, { consumer, partitions, error }) {
     await context.outcome(error, () => {
       context.reader(consumer).consumer.pause(partitions)
@@ -190,8 +201,8 @@ export const consumerSteps: Steps = {
       context.reader(consumer).consumer.resume(partitions)
     })
   },
-  listen(context, { consumer }) {
-    context.reader(consumer).listen()
+  listen(context, { consumer, during = [], seek = {} }) {
+    context.reader(consumer).listen(() => context.runNested(during), seek)
     return Promise.resolve()
   },
   /** Polls until exactly the expected rebalance callbacks have run, in order. */

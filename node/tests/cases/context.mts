@@ -21,7 +21,8 @@ import {
 
 /** A consumer with its most recent batches and rebalance events. */
 export class Reader {
-  last: Batch | undefined
+  /** The last batch, or the record of a handler call. */
+  last: Step
   /** The batches from the last `read` step. */
   read: Batch[] = []
   /** The rebalance events received so far. */
@@ -33,10 +34,17 @@ export class Reader {
     readonly group: string,
   ) {}
 
-  listen(): void {
-    for (const event of ['assigned', 'revoked'] as const) {
-      this.consumer.on(event, (partitions) => this.events.push([event, numbers(partitions)]))
-    }
+  /** Records rebalance events. The first assignment callback awaits `during`, and each one seeks. */
+  listen(during: () => Promise<void>, seek: Partial<Record<number, number>>): void {
+    this.consumer.on('assigned', async (partitions) => {
+      this.events.push(['assigned', numbers(partitions)])
+      if (this.events.length === 1) await during()
+      for (const partition of partitions) {
+        const offset = seek[partition.partition]
+        if (offset !== undefined) this.consumer.seek(partition, offset)
+      }
+    })
+    this.consumer.on('revoked', (partitions) => this.events.push(['revoked', numbers(partitions)]))
   }
 
   /** Checks that a record's key and value match its partition and offset. */
@@ -82,7 +90,19 @@ export class CaseContext {
   constructor(
     readonly testCase: Step,
     readonly mode: string,
+    readonly run: (context: CaseContext, step: Step) => Promise<void>,
   ) {}
+
+  /** Runs the steps of a handler call or a callback. */
+  async runNested(steps: Step[]): Promise<void> {
+    for (const step of steps) {
+      try {
+        await this.run(this, step)
+      } catch (problem) {
+        throw problem instanceof Mismatch ? new Mismatch(`${JSON.stringify(step)}: ${problem.message}`) : problem
+      }
+    }
+  }
 
   async begin(): Promise<void> {
     this.cluster = await EmbeddedCluster.start(

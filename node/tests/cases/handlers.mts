@@ -19,12 +19,27 @@ export const handlerSteps: Record<string, (context: CaseContext, step: Step) => 
   },
   /** Runs a scripted handler until the run ends. */
   async run(context, step) {
-    const { consumer } = context.reader(step.consumer)
+    const reader = context.reader(step.consumer)
+    const { consumer } = reader
     const [handled, reported, sizes] = [new Map<number, number[]>(), [] as number[], [] as number[]]
     const stopIfDone = () => {
       if (sizes.length + reported.length === step.stop_after) consumer.stop({ timeoutMs: step.stop_timeout_ms })
     }
+    const during = new Map(Object.entries((step.during ?? {}) as Record<string, Step[]>))
+    const unfinished = new Set(during.keys())
+    const problems: unknown[] = []
     const handler = async (item: Item, { attempt, signal }: HandlerContext) => {
+      const place = `${recordsOf(item)[0]!.partition}@${firstOffset(item)}`
+      const steps = during.get(place)
+      if (steps !== undefined) {
+        during.delete(place)
+        reader.last = item
+        await context.runNested(steps).catch((problem: unknown) => {
+          problems.push(problem)
+          consumer.stop({ timeoutMs: 0 })
+        })
+        unfinished.delete(place)
+      }
       if (step.hang?.includes(firstOffset(item))) {
         await once(signal, 'abort')
         return
@@ -55,13 +70,19 @@ export const handlerSteps: Record<string, (context: CaseContext, step: Step) => 
           await consumer.runBatches(handler, { ...options, maxRecords: step.max_records, maxWaitMs: step.max_wait_ms })
       } catch (error) {
         if (!(error instanceof HandlerFailedError)) throw error
+        reader.last = error.record ?? error.batch
         failed = [firstOffset(error.record ?? error.batch!), error.attempts]
       }
     })
-    if (step.ordering !== undefined) for (const offsets of handled.values()) offsets.sort((a, b) => a - b)
+    if (problems.length > 0) throw problems[0]
+    assert.deepEqual([...unfinished], [], 'these entries of during did not complete')
+    const expected = ranges(step.handled ?? {})
+    if (step.ordering !== undefined) {
+      for (const offsets of [...handled.values(), ...expected.values()]) offsets.sort((a, b) => a - b)
+    }
     assert.deepEqual(
       { failed, handled, reported },
-      { failed: step.failed, handled: ranges(step.handled ?? {}), reported: step.reported ?? [] },
+      { failed: step.failed, handled: expected, reported: step.reported ?? [] },
     )
     if (step.sizes !== undefined) assert.deepEqual(sizes, step.sizes)
   },

@@ -50,7 +50,7 @@ async function ended(running: Promise<void>, limit: number, otherwise: string): 
 /** Runs a case. A failure names the case, the step and the mismatch. */
 export async function runCase(testCase: Step, mode: string): Promise<void> {
   const about = `${testCase.name} (${mode})`
-  const context = new CaseContext(testCase, mode)
+  const context = new CaseContext(testCase, mode, run)
   await context.begin()
   try {
     for (const [i, step] of (testCase.steps as Step[]).entries()) {

@@ -21,7 +21,8 @@ class ClusterSteps(CaseContext):
         for partition in [step["partition"]] if "partition" in step else ends or [0]:
             first = ends.get(partition, 0)
             offsets = range(first, first + step["count"])
-            records = [(str(at), value(topic, partition, at, step.get("value_size", 0))) for at in offsets]
+            size = step.get("value_size", 0)
+            records = [(step.get("key", str(at)), value(topic, partition, at, size)) for at in offsets]
             self.cluster.produce(topic, records, partition)
 
     def do_delete_records(self, step: Arguments) -> None:

@@ -150,6 +150,10 @@ class ConsumerSteps(CaseContext):
 
     def do_ack(self, step: Arguments) -> None:
         consumer, of = self.reader(step["consumer"]).consumer, self.reader(str(step.get("of", step["consumer"])))
+        if "records" not in step:
+            last: Any = of.last
+            self.outcome(step.get("error"), lambda: consumer.ack(last))
+            return
         records = {(record.partition, record.offset): record for batch in of.read for record in batch}
         for partition, offsets in by_partition(step["records"]).items():
             for offset in offsets:
@@ -178,6 +182,10 @@ class ConsumerSteps(CaseContext):
         consumer = self.reader(step["consumer"]).consumer
         self.outcome(step.get("error"), lambda: consumer.seek(step["partition"], step["offset"]))
 
+    def do_seek_to_end(self, step: Arguments) -> None:
+        consumer = self.reader(step["consumer"]).consumer
+        self.outcome(None, lambda: consumer.seek_to_end(step["partitions"], timeout=within(step)))
+
     def do_pause(self, step: Arguments) -> None:
         consumer = self.reader(step["consumer"]).consumer
         self.outcome(step.get("error"), lambda: consumer.pause(step["partitions"]))
@@ -187,7 +195,8 @@ class ConsumerSteps(CaseContext):
         self.outcome(step.get("error"), lambda: consumer.resume(step["partitions"]))
 
     def do_listen(self, step: Arguments) -> None:
-        self.reader(step["consumer"]).listen()
+        during, seek = step.get("during", []), by_partition(step.get("seek", {}))
+        self.reader(step["consumer"]).listen(lambda: self.run_nested(during), seek)
 
     def do_told(self, step: Arguments) -> None:
         """Poll until exactly the expected rebalance callbacks have run, in order."""

@@ -1,5 +1,6 @@
 """The state of a running case: its cluster, its consumers, and values saved by steps."""
 
+import json
 import threading
 from collections.abc import Callable
 from typing import Any
@@ -18,18 +19,25 @@ class Reader:
         self.consumer = consumer
         self.topic: str = settings.get("topic", "t")
         self.group: str = settings.get("group_id", "")
-        self.last: Batch | None = None
+        self.last: Batch | Record | None = None
         self.read: list[Batch] = []
         """The batches from the last `read` step."""
         self.events: list[tuple[str, list[int]]] = []
         """The rebalance events received so far."""
 
-    def listen(self) -> None:
-        def record_events(change: str) -> Callable[[Consumer, list[TopicPartition]], None]:
-            return lambda _, partitions: self.events.append((change, numbers(partitions)))
+    def listen(self, during: Callable[[], None], seek: dict[int, int]) -> None:
+        """Record rebalance events. The first assignment callback calls `during`, and each one seeks."""
 
-        self.consumer.on_assigned(record_events("assigned"))
-        self.consumer.on_revoked(record_events("revoked"))
+        def assigned(consumer: Consumer, partitions: list[TopicPartition]) -> None:
+            self.events.append(("assigned", numbers(partitions)))
+            if len(self.events) == 1:
+                during()
+            for partition in partitions:
+                if partition.partition in seek:
+                    consumer.seek(partition, seek[partition.partition])
+
+        self.consumer.on_assigned(assigned)
+        self.consumer.on_revoked(lambda _, partitions: self.events.append(("revoked", numbers(partitions))))
 
     def check_intact(self, record: Record) -> None:
         """Check that a record's key and value match its partition and offset."""
@@ -75,7 +83,7 @@ class CaseContext:
         self.readers: dict[str, Reader] = {}
         self.creation_lock = threading.Lock()
         self.holds: dict[str, Hold] = {}
-        self.batches: dict[str, Batch] = {}
+        self.batches: dict[str, Any] = {}
         self.remembered: Arguments = {}
         self.seen: set[tuple[str, int, int]] = set()
         self.begun: dict[str, Background] = {}
@@ -86,6 +94,14 @@ class CaseContext:
         """Run a step, given as `{name: arguments}`."""
         ((name, arguments),) = step.items()
         getattr(self, f"do_{name}")(arguments)
+
+    def run_nested(self, steps: list[Arguments]) -> None:
+        """Run the steps of a handler call or a callback, on its thread."""
+        for step in steps:
+            try:
+                self.run(step)
+            except Mismatch as problem:
+                raise Mismatch(f"{json.dumps(step)}: {problem}") from problem
 
     def run_with_watchdog(self, step: Arguments) -> None:
         """Run a step under a watchdog, so that a call that ignores its timeout fails instead of hanging."""

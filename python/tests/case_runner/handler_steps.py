@@ -2,8 +2,9 @@
 
 from collections.abc import Sequence
 from threading import Lock
+from typing import Any
 
-from cursus_consumer import Consumer, HandlerFailedError, Record, handler_context
+from cursus_consumer import HandlerFailedError, Record, handler_context
 
 from case_runner.cases import Arguments, Mismatch, equal, ranges
 from case_runner.context import CaseContext
@@ -18,8 +19,14 @@ def records_of(item: Item) -> Sequence[Record]:
 class Script:
     """The handler and failure callback of a `run` step, and the history of their calls."""
 
-    def __init__(self, consumer: Consumer, step: Arguments) -> None:
-        self.consumer, self.step, self.lock = consumer, step, Lock()
+    def __init__(self, case: CaseContext, step: Arguments) -> None:
+        self.case, self.step, self.lock = case, step, Lock()
+        self.reader = case.reader(step["consumer"])
+        self.consumer = self.reader.consumer
+        self.during: dict[str, list[Arguments]] = dict(step.get("during", {}))
+        self.completed: list[list[Arguments]] = []
+        self.problems: list[Exception] = []
+        """The failures of steps in `during`."""
         self.handled: dict[int, list[int]] = {}
         self.reported: list[int] = []
         self.sizes: list[int] = []
@@ -27,6 +34,8 @@ class Script:
 
     def handle(self, item: Item) -> None:
         records, context = records_of(item), handler_context()
+        if steps := self.during.pop(f"{records[0].partition}@{records[0].offset}", None):
+            self.run_during(item, steps)
         if records[0].offset in self.step.get("hang", []):
             context.wait_cancelled()
             return
@@ -36,6 +45,15 @@ class Script:
             self.handled.setdefault(records[0].partition, []).extend(record.offset for record in records)
             self.sizes.append(len(records))
             self.stop_if_done()
+
+    def run_during(self, item: Any, steps: list[Arguments]) -> None:
+        self.reader.last = item
+        try:
+            self.case.run_nested(steps)
+            self.completed.append(steps)
+        except Exception as problem:
+            self.problems.append(problem)
+            self.consumer.stop(0)
 
     def on_failure(self, item: Item, _: Exception) -> None:
         with self.lock:
@@ -56,7 +74,10 @@ class Script:
         try:
             run(self.handle, on_failure=self.on_failure if "reported" in step else None, **options)
         except HandlerFailedError as error:
+            self.reader.last = error.record or error.batch
             self.failed = [records_of(error.record or error.batch or [])[0].offset, error.attempts]
+        if self.problems:
+            raise self.problems[0]
 
 
 class HandlerSteps(CaseContext):
@@ -64,14 +85,16 @@ class HandlerSteps(CaseContext):
         self.reader(step["consumer"]).consumer.stop(step.get("timeout_ms", 10_000) / 1000)
 
     def do_run(self, step: Arguments) -> None:
-        script = Script(self.reader(step["consumer"]).consumer, step)
+        script = Script(self, step)
         self.outcome(step.get("error"), script.run)
+        expected = ranges(step.get("handled", {}))
         if "ordering" in step:
-            for offsets in script.handled.values():
+            for offsets in (*script.handled.values(), *expected.values()):
                 offsets.sort()
         if problem := (
             equal("the failure", script.failed, step.get("failed"))
-            or equal("handled", script.handled, ranges(step.get("handled", {})))
+            or equal("the count of completed entries of during", len(script.completed), len(step.get("during", {})))
+            or equal("handled", script.handled, expected)
             or equal("reported", script.reported, step.get("reported", []))
             or equal("sizes", script.sizes, step.get("sizes", script.sizes))
         ):

@@ -107,6 +107,7 @@ impl World {
         for partition in partitions {
             let first = ends.get(&partition).copied().unwrap_or(0);
             let records = records(&step.topic, partition, first..first + step.count, step.value_size);
+            let records = records.map(|(key, value)| (step.key.clone().unwrap_or(key), value));
             self.cluster.produce(&step.topic, partition, records).map_err(|error| error.to_string())?;
         }
         Ok(())

@@ -1,15 +1,14 @@
 //! Steps for assign, seek, pause, acknowledgements, asynchronous commits and rebalance events.
 
 use std::collections::BTreeMap;
-use std::sync::Arc;
-use std::sync::atomic::Ordering;
+use std::sync::{Arc, Mutex};
 
 use cursus_consumer::{Batch, Commit, Error, ErrorKind, Rebalance, Record, State, TopicPartition};
 use tokio::time::{Instant, timeout};
 
 use crate::checks::numbers;
-use crate::format::{Ack, Assigned, Change, Starts, Step, What};
-use crate::world::{Reader, World, locked, within};
+use crate::format::{Ack, Assigned, Change, Listen, SeekToEnd, Starts, Step, What};
+use crate::world::{Listener, Reader, World, locked, within};
 
 /// Owns the data that a step's `Commit` borrows.
 pub(crate) struct Claim {
@@ -47,6 +46,7 @@ impl World {
             Step::Seek(step) => self.tried(&step.consumer, step.error.as_ref(), |reader| {
                 Ok(reader.consumer.seek(&reader.partition(step.partition)?, step.offset))
             }),
+            Step::SeekToEnd(step) => self.seek_to_end(step).await,
             Step::Pause(step) => self.tried(&step.consumer, step.error.as_ref(), |reader| {
                 Ok(reader.consumer.pause(&reader.partitions(&step.partitions)?))
             }),
@@ -94,10 +94,7 @@ impl World {
                     Err(_) => Err("the commit did not complete in time".to_owned()),
                 }
             }
-            Step::Listen(step) => self.reader(&step.consumer).map(|reader| {
-                reader.consumer.driver().listen();
-                reader.listening.store(true, Ordering::Relaxed);
-            }),
+            Step::Listen(step) => self.listen(step),
             Step::Told(step) => {
                 let reader = match self.reader(&step.consumer) {
                     Ok(reader) => reader,
@@ -121,15 +118,33 @@ impl World {
         self.outcome(result.as_ref().copied(), expected)
     }
 
+    async fn seek_to_end(&self, step: &SeekToEnd) -> Result<(), String> {
+        let reader = self.reader(&step.consumer)?;
+        let result = reader.consumer.seek_to_end(Some(&reader.partitions(&step.partitions)?), Some(within(None))).await;
+        self.outcome(result.as_ref().copied(), None)
+    }
+
+    fn listen(self: &Arc<Self>, step: &Listen) -> Result<(), String> {
+        let reader = self.reader(&step.consumer)?;
+        reader.consumer.driver().listen();
+        let during = Mutex::new(Some(self.clone().nested(step.during.clone())));
+        let listener = Listener { during, seek: step.seek.clone() };
+        reader.listener.set(listener).map_err(|_| format!("{:?} is listening already", step.consumer))
+    }
+
     fn acknowledge(&self, step: &Ack) -> Result<(), String> {
         let of = self.reader(step.of.as_ref().unwrap_or(&step.consumer))?;
+        let Some(wanted) = &step.records else {
+            let last = locked(&of.last).clone();
+            return self.tried(&step.consumer, step.error.as_ref(), |reader| Ok(reader.consumer.ack_batch(&last)));
+        };
         let mut records: BTreeMap<(u32, u64), Record> = BTreeMap::new();
         for batch in &*locked(&of.read) {
             for record in (0..batch.len()).filter_map(|i| batch.get(i)) {
                 records.insert((record.partition().partition, record.offset()), record);
             }
         }
-        for (partition, offsets) in &step.records {
+        for (partition, offsets) in wanted {
             for offset in offsets {
                 let record = records.get(&(*partition, *offset));
                 let record = record.ok_or_else(|| format!("{partition}@{offset} wasn't read by the step before"))?;

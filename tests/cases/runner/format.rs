@@ -53,6 +53,7 @@ pub(crate) struct Defaults {
 pub(crate) struct ClusterOptions {
     pub(crate) brokers: usize,
     pub(crate) subscription_groups: bool,
+    pub(crate) cooperative_groups: bool,
     #[serde(flatten)]
     pub(crate) times: BTreeMap<String, u64>,
 }
@@ -141,7 +142,7 @@ macro_rules! steps {
 steps! {
     CreateTopic { topic: String, partitions: u32, }
     DeleteTopic { topic: String, }
-    Produce { #[serde(default = "t")] topic: String, partition: Option<u32>, count: u64, #[serde(default)] value_size: usize, }
+    Produce { #[serde(default = "t")] topic: String, partition: Option<u32>, count: u64, key: Option<String>, #[serde(default)] value_size: usize, }
     DeleteRecords { #[serde(default = "t")] topic: String, partition: u32, earliest: u64, }
     StopBroker { broker: usize, }
     KillBroker { broker: usize, }
@@ -179,14 +180,15 @@ steps! {
     Commit { consumer: String, what: What, timeout_ms: Option<u64>, error: Option<Failure>, }
     CommitAsync { consumer: String, what: What, r#as: String, timeout_ms: Option<u64>, error: Option<Failure>, }
     CommitOutcome { commit: String, within_ms: Option<u64>, error: Option<Failure>, }
-    Ack { consumer: String, records: BTreeMap<u32, Vec<u64>>, of: Option<String>, error: Option<Failure>, }
+    Ack { consumer: String, records: Option<BTreeMap<u32, Vec<u64>>>, of: Option<String>, error: Option<Failure>, }
     Assign { consumer: String, partitions: Starts, error: Option<Failure>, }
     Subscribe { consumer: String, #[serde(default)] topics: Vec<String>, pattern: Option<String>, error: Option<Failure>, }
     Subscription { consumer: String, is: Vec<String>, within_ms: Option<u64>, }
     Seek { consumer: String, partition: u32, offset: u64, error: Option<Failure>, }
+    SeekToEnd { consumer: String, partitions: Vec<u32>, }
     Pause { consumer: String, partitions: Vec<u32>, error: Option<Failure>, }
     Resume { consumer: String, partitions: Vec<u32>, error: Option<Failure>, }
-    Listen { consumer: String, }
+    Listen { consumer: String, #[serde(default)] during: Vec<Step>, #[serde(default)] seek: BTreeMap<u32, u64>, }
     Told { consumer: String, is: Vec<Change>, within_ms: Option<u64>, }
     Close { consumer: String, timeout_ms: Option<u64>, }
     Stop { consumer: String, timeout_ms: Option<u64>, }
@@ -194,6 +196,7 @@ steps! {
         consumer: String, concurrency: Option<usize>, ordering: Option<String>, #[serde(default)] max_retries: u32,
         handler_timeout_ms: Option<u64>, max_records: Option<usize>, #[serde(default)] max_wait_ms: u64,
         #[serde(default)] fail: BTreeMap<u64, u32>, #[serde(default)] hang: Vec<u64>, stop_after: Option<usize>, stop_timeout_ms: Option<u64>,
+        #[serde(default)] during: BTreeMap<String, Vec<Step>>,
         #[serde(default)] handled: Ranges, reported: Option<Vec<u64>>, sizes: Option<Vec<usize>>, failed: Option<[u64; 2]>, error: Option<Failure>,
     }
     Save { consumer: String, r#as: String, }

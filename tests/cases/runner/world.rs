@@ -3,12 +3,12 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::pin::Pin;
-use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 use std::time::Duration;
 
-use cursus_consumer::driver::Telling;
-use cursus_consumer::{Batch, Consumer, Environment, Rebalance, Settings, Topic, TopicPartition, Value as Setting};
+use cursus_consumer::{
+    Batch, Consumer, Environment, Error, ErrorKind, Rebalance, Settings, Topic, TopicPartition, Value as Setting,
+};
 use cursus_embedded::{Cluster, Hold, Options, SubscriptionGroups, TransactionalWriter, WireVersion};
 use serde_json::{Map, Value};
 use tokio::task::JoinHandle;
@@ -53,10 +53,20 @@ pub(crate) struct Reader {
     pub(crate) last: Mutex<Batch>,
     /// The batches from the last `read` step.
     pub(crate) read: Mutex<Vec<Batch>>,
-    pub(crate) listening: AtomicBool,
+    pub(crate) listener: OnceLock<Listener>,
     /// The rebalance events received so far.
     pub(crate) told: Mutex<Vec<Rebalance>>,
 }
+
+/// What a `listen` step does in the assignment callback.
+pub(crate) struct Listener {
+    /// The steps for the first callback, until it takes them.
+    pub(crate) during: Mutex<Option<Steps>>,
+    pub(crate) seek: BTreeMap<u32, u64>,
+}
+
+/// Nested steps. The future is boxed because it is recursive.
+pub(crate) type Steps = Pin<Box<dyn Future<Output = Result<(), String>> + Send>>;
 
 impl Reader {
     pub(crate) fn partition(&self, partition: u32) -> Result<TopicPartition, String> {
@@ -70,17 +80,17 @@ impl Reader {
 
     /// Polls, and collects the rebalance events that the bindings would pass to callbacks.
     pub(crate) async fn poll(&self, time: Duration) -> cursus_consumer::Result<Batch> {
-        if !self.listening.load(Ordering::Relaxed) {
+        if self.listener.get().is_none() {
             return self.consumer.poll(Some(time)).await;
         }
         let deadline = Instant::now() + time;
-        self.collect_events();
+        self.collect_events().await?;
         let poll = self.consumer.driver().begin_poll(None)?;
         loop {
             let changed = self.consumer.driver().changed();
-            self.collect_events();
+            self.collect_events().await?;
             let found = poll.take();
-            self.collect_events();
+            self.collect_events().await?;
             if let Some(batch) = found? {
                 return Ok(batch);
             }
@@ -90,8 +100,41 @@ impl Reader {
         }
     }
 
-    pub(crate) fn collect_events(&self) {
-        locked(&self.told).extend(std::iter::from_fn(|| self.consumer.driver().next_rebalance().map(Telling::done)));
+    /// Handles the pending rebalance events. A callback's failure is returned as an error, as in the bindings.
+    pub(crate) async fn collect_events(&self) -> cursus_consumer::Result<()> {
+        while let Some(event) = self.consumer.driver().next_rebalance() {
+            let result = match (event.rebalance(), self.listener.get()) {
+                (Rebalance::Assigned(partitions), Some(listener)) => self.on_assigned(listener, partitions).await,
+                _ => Ok(()),
+            };
+            locked(&self.told).push(event.done());
+            result.map_err(|problem| Error::new(ErrorKind::InvalidState, format!("in the callback: {problem}")))?;
+        }
+        Ok(())
+    }
+
+    async fn on_assigned(&self, listener: &Listener, partitions: &[TopicPartition]) -> Result<(), String> {
+        let during = locked(&listener.during).take();
+        if let Some(steps) = during {
+            steps.await?;
+        }
+        for partition in partitions {
+            if let Some(offset) = listener.seek.get(&partition.partition) {
+                self.consumer.seek(partition, *offset).map_err(|error| format!("{error:?}"))?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Handles rebalance events as they arrive, until a callback fails.
+    pub(crate) async fn serve_events(&self) -> Error {
+        loop {
+            let changed = self.consumer.driver().changed();
+            if let Err(error) = self.collect_events().await {
+                return error;
+            }
+            changed.await;
+        }
     }
 }
 
@@ -149,6 +192,7 @@ impl World {
         let subscription_groups = given.subscription_groups.then(SubscriptionGroups::default);
         let mut options = Options { brokers: given.brokers, subscription_groups, ..Options::default() }
             .with_wire_version(wire_version);
+        options.cooperative_groups = given.cooperative_groups;
         if let Some((unknown, _)) = given.times.iter().find(|(name, ms)| !options.set_time(name, **ms)) {
             return Err(format!("cluster: there is no option {unknown}"));
         }
@@ -183,7 +227,7 @@ impl World {
     async fn step(self: &Arc<Self>, step: &Step) -> Result<(), String> {
         match step {
             Step::Begin(begin) => {
-                let task = tokio::spawn(self.clone().begun_step((*begin.step).clone()));
+                let task = tokio::spawn(self.clone().nested(vec![(*begin.step).clone()]));
                 match locked(&self.begun).insert(begin.r#as.clone(), task) {
                     Some(_) => Err(format!("there is a step {:?} already", begin.r#as)),
                     None => Ok(()),
@@ -209,9 +253,14 @@ impl World {
         }
     }
 
-    /// Runs a nested step. The future is boxed because it is recursive.
-    fn begun_step(self: Arc<Self>, step: Step) -> Pin<Box<dyn Future<Output = Result<(), String>> + Send>> {
-        Box::pin(async move { self.watched(&step).await })
+    /// Runs the steps of a `begin` step, a handler call or a callback.
+    pub(crate) fn nested(self: Arc<Self>, steps: Vec<Step>) -> Steps {
+        Box::pin(async move {
+            for step in &steps {
+                self.watched(step).await.map_err(|what| format!("{}: {what}", shown(step)))?;
+            }
+            Ok(())
+        })
     }
 
     /// Checks for unfinished steps and closes the consumers.
@@ -256,7 +305,7 @@ impl World {
             group,
             last: Mutex::default(),
             read: Mutex::default(),
-            listening: AtomicBool::default(),
+            listener: OnceLock::new(),
             told: Mutex::default(),
         });
         readers.insert(name.to_owned(), reader.clone());
