@@ -39,8 +39,8 @@ file(CONFIGURE OUTPUT functions.inc CONTENT "${functions}" @ONLY)
 include_directories(${CMAKE_CURRENT_BINARY_DIR})
 
 # Each test runs in its own process.
-set(sources arguments.cpp embedded.cpp events.cpp handlers.cpp lifecycle.cpp monitoring.cpp polling.cpp processes.cpp
-  protocols.cpp security.cpp stop.cpp versions.cpp)
+set(sources arguments.cpp embedded.cpp events.cpp handlers.cpp handover.cpp lifecycle.cpp monitoring.cpp polling.cpp
+  processes.cpp protocols.cpp security.cpp stop.cpp versions.cpp)
 add_executable(tests main.cpp ${sources})
 add_library(layout OBJECT layout.c)
 
