@@ -261,7 +261,9 @@ where
                         result = AssertUnwindSafe(handler.perform(&mut job)).catch_unwind() => result,
                     };
                     // Send the failure or panic before `job` is dropped, because dropping it may end the run.
-                    result.map(Result::err).transpose().into_iter().for_each(|failed| drop(report.send(failed)));
+                    if let Some(failed) = result.map(Result::err).transpose() {
+                        drop(report.send(failed));
+                    }
                 };
                 spawn(source, Box::pin(task));
                 continue;

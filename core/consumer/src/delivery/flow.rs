@@ -72,6 +72,7 @@ impl Flow {
         if offset >= state.fetched {
             // A reset to a later offset leaves the buffered and delivered records valid, so only the fetcher skips
             // ahead. Advancing the fetch epoch makes the check above reject a late duplicate of this reset.
+            state.progress.forget_deleted(state.fetched..offset);
             state.fetched = offset;
             state.fetch_epoch += 1;
             if state.buffered == 0 {

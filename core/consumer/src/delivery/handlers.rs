@@ -16,7 +16,7 @@ pub(crate) struct Handlers(pub(super) Arc<Monitor>);
 
 impl Handlers {
     /// Switches delivery from polls to handlers, which start at the first unfinished record of each partition.
-    pub(crate) fn attach(&self, order: RunOrder) -> Result<Refetch> {
+    pub(crate) fn attach(&self, order: RunOrder, has_group: bool) -> Result<Refetch> {
         self.0.update(|inner| {
             if inner.stop_deadline.is_none() || inner.run.is_some() {
                 inner.check_pollable()?;
@@ -33,7 +33,9 @@ impl Handlers {
                 state.finish_committed(state.commits.submitted());
                 state.progress.forget_failures();
                 if !rule.reports_each_record() {
-                    state.progress.write_off(state.progress.start());
+                    // A seek has passed the records before its target. Without a group, nothing can finish any record.
+                    let end = if has_group { state.progress.start() } else { state.progress.dequeued_end() };
+                    state.progress.write_off(end);
                 }
             }
             inner.run = Some(order);
@@ -193,7 +195,10 @@ impl HandlerView<'_> {
     /// total. The first record is returned whatever its size.
     pub(crate) fn dequeue(&mut self, partition: &TopicPartition, records: usize, bytes: usize) -> Option<Slice> {
         let buffer = &mut self.inner.buffer;
-        let count = buffer.select(partition).then(|| buffer.count_within(bytes))??.clamp(1, records);
+        if !buffer.select(partition) {
+            return None;
+        }
+        let count = buffer.count_within(bytes)?.clamp(1, records);
         let slice = buffer.pop(count, FinishRule::Handler, Instant::now())?;
         buffer.grant();
         Some(slice)

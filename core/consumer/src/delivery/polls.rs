@@ -139,14 +139,13 @@ impl Polls {
         if has_event || is_draining || inner.check_pollable().is_err() {
             return None;
         }
-        let current = inner.loops.current(iterator.id()).map(|current| current.last().cloned());
         // In the modes that track loops, a loop that has ended or must redeliver another's records needs the lock.
         let tracks_loops = matches!(inner.rule(), FinishRule::NextPoll | FinishRule::Ack);
-        if tracks_loops && (current.is_none() || inner.loops.has_leftovers()) {
+        if tracks_loops && (inner.loops.has_leftovers() || inner.loops.current(iterator.id()).is_none()) {
             return None;
         }
         let records = inner.buffer.peek(MAX_LEASE)?;
-        if let Some(Some(current)) = current {
+        if let Some(current) = inner.loops.current(iterator.id()).and_then(|current| current.last().cloned()) {
             inner.lease_acks(&current, current.records.start);
         }
         let (grant, lease) = Grant::new(self.0.config.consumer_id, Holder::Loop(iterator.id()), records);

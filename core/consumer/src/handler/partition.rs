@@ -143,7 +143,7 @@ impl PartitionQueue {
 
     /// The records after `item` that its job may take without locking: at most `max`, and none during a drain.
     pub(super) fn leasable(&self, item: &Item, max: usize) -> Option<Slice> {
-        self.lanes.peek(item, max).filter(|_| self.drain.is_none())
+        self.lanes.peek(item, max).filter(|_| self.drain.is_none() && self.is_source_of(item))
     }
 
     /// Removes the records that a job has taken from the result of [`leasable`](Self::leasable). `last` is the last one.

@@ -69,7 +69,7 @@ impl Run {
         send: impl Fn(EngineRequests) + Send + Sync + 'static,
     ) -> Result<Self> {
         let order = if policy.options.ordering == Ordering::Partition { RunOrder::ByOffset } else { RunOrder::Any };
-        let refetch = shared.delivery.handlers.attach(order)?;
+        let refetch = shared.delivery.handlers.attach(order, shared.settings.group_id().is_some())?;
         send(EngineRequests { refetch, rejoin: false });
         let state = Arc::new(RunState {
             shared: shared.clone(),

@@ -150,8 +150,11 @@ impl Buffer {
 
     /// Makes a partition the next to deliver. Returns false if it has nothing to deliver.
     pub(crate) fn select(&mut self, partition: &TopicPartition) -> bool {
-        let state = self.partitions.get(partition).filter(|state| !state.is_parked() && !state.queue.is_empty());
-        state.map(|_| self.order.put_first(partition)).is_some()
+        let has_records = self.partitions.get(partition).is_some_and(|it| !it.is_parked() && !it.queue.is_empty());
+        if has_records {
+            self.order.put_first(partition);
+        }
+        has_records
     }
 
     /// Returns up to `max` of the records that [`pop`](Self::pop) would return, without removing them. Excludes the
@@ -181,6 +184,14 @@ impl Buffer {
         }
         let next = batch.offset(records.end - 1) + 1;
         self.counts.skipped += (next - state.fetched) - records.len() as u64;
+        if state.fetched < state.progress.dequeued_end() {
+            // These records were put back and then evicted. Compaction may have removed some of them since.
+            let mut expected = state.fetched;
+            for offset in records.map(|i| batch.offset(i)) {
+                state.progress.forget_deleted(expected..offset);
+                expected = offset + 1;
+            }
+        }
         let wanted = state.progress.unskipped(&(state.fetched..next));
         state.fetched = next;
         state.log_end.on_records(next);
@@ -259,30 +270,26 @@ impl Buffer {
             // A `nack` has voided later records of this frame, so these must not share its ack cursor with them.
             slice = Slice { seek_epoch: state.progress.seek_epoch(), ..slice.detach() };
         }
-        let is_queued = |i: &usize| state.progress.is_queued(slice.frame.batch.offset(*i));
-        let queued: Vec<_> = slice.records.clone().filter(is_queued).collect();
-        for run in queued.chunk_by(|a, b| a + 1 == *b).rev() {
+        // Another thread may have requeued these records too, and after an eviction they may be fetched again anyway.
+        let is_missing = |offset| state.progress.is_queued(offset) && !state.will_deliver(offset);
+        let missing: Vec<_> = slice.records.clone().filter(|i| is_missing(slice.frame.batch.offset(*i))).collect();
+        for run in missing.chunk_by(|a, b| a + 1 == *b).rev() {
             self.insert_in_order(slice.with_records(run[0]..run[0] + run.len()));
         }
     }
 
     fn insert_in_order(&mut self, slice: Slice) {
         let Some(state) = self.partitions.get_mut(&slice.partition) else { return };
-        // Another thread may have requeued records too. Keep the queue in offset order, and do nothing if it already
-        // has any of these records.
-        let at = state.queue.partition_point(|other| other.next_offset() <= slice.first_offset());
-        if state.queue.get(at).is_some_and(|other| other.first_offset() < slice.next_offset()) {
-            return;
-        }
         self.counts.records = self.counts.records.saturating_sub(slice.records.len() as u64);
-        // The partition's next owner, or the fetch that follows an eviction, reads these records again anyway.
-        if state.revoking || state.fetched <= slice.first_offset() {
+        if state.revoking {
+            // The partition's next owner will fetch these records.
             return;
         }
         if !state.is_parked() {
             self.order.put_first(&slice.partition);
         }
         self.budget.add(state, share(&slice));
+        let at = state.queue.partition_point(|other| other.next_offset() <= slice.first_offset());
         state.queue.insert(at, slice);
     }
 

@@ -351,11 +351,16 @@ impl Inner {
 
     /// Sets a partition's position. Records from `offset` on no longer count as finished.
     pub(super) fn seek(&mut self, partition: &TopicPartition, offset: u64) {
-        let Some(state) = self.buffer.get(partition) else { return };
-        let is_forward = offset > state.progress.delivered_end().max(state.progress.position());
-        // Handlers that run out of order may have left earlier records unfinished, which only a forward seek may skip.
+        let Some(PartitionState { progress, .. }) = self.buffer.get_mut(partition) else { return };
+        let is_forward = progress.is_forward(offset);
+        progress.forget_skipped(offset..u64::MAX);
+        // In a run, earlier records may still be queued or, out of order, running. Only a forward seek skips them.
         let offset = match self.run {
-            Some(RunOrder::Any) if !is_forward => offset.min(state.progress.first_unfinished()),
+            Some(RunOrder::ByOffset) if !is_forward => offset.min(progress.position()),
+            Some(RunOrder::Any) if !is_forward => {
+                progress.keep_reached();
+                offset.min(progress.first_unfinished())
+            }
             _ => offset,
         };
         let rule = self.rule();

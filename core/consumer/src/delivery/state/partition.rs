@@ -68,6 +68,12 @@ impl PartitionState {
         self.paused || self.throttled
     }
 
+    /// Whether the record with this offset is buffered, or will be fetched.
+    pub(super) fn will_deliver(&self, offset: u64) -> bool {
+        let later = self.queue.partition_point(|slice| slice.next_offset() <= offset);
+        offset >= self.fetched || self.queue.get(later).is_some_and(|slice| slice.first_offset() <= offset)
+    }
+
     /// Whether the slice was fetched under the current assignment and since the last seek.
     pub(crate) fn is_source_of(&self, slice: &Slice) -> bool {
         (self.epoch, self.progress.seek_epoch()) == (slice.epoch, slice.seek_epoch)
@@ -105,7 +111,7 @@ impl PartitionState {
     pub(crate) fn finish_committed(&mut self, offset: u64) {
         if self.commits.is_since_seek(offset) {
             self.progress.finish_committed(offset);
-            self.progress.forget_skipped(offset);
+            self.progress.forget_skipped(0..offset);
         }
     }
 }

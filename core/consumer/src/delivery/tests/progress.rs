@@ -75,7 +75,7 @@ fn a_run_starts_at_the_first_record_that_the_commit_mode_left_unfinished() {
             CommitMode::Manual => delivery.offsets.submit(&batch.select(0..2).fenced_offsets()).unwrap(),
             _ => drop(ack(&delivery, &batch.select((0..10).filter(|index| *index != 5))).unwrap()),
         }
-        delivery.handlers.attach(RunOrder::ByOffset).unwrap();
+        delivery.handlers.attach(RunOrder::ByOffset, true).unwrap();
         assert_eq!(position(&delivery), expected, "{mode:?}");
     }
 }
@@ -84,7 +84,7 @@ fn a_run_starts_at_the_first_record_that_the_commit_mode_left_unfinished() {
 fn neither_an_ack_nor_a_commit_finishes_a_record_during_a_run() {
     for mode in MODES {
         let delivery = filled(mode);
-        delivery.handlers.attach(RunOrder::ByOffset).unwrap();
+        delivery.handlers.attach(RunOrder::ByOffset, true).unwrap();
         let call = start_call(&delivery, 0, 1);
         assert_eq!(ack(&delivery, &call).is_ok(), mode != CommitMode::Manual);
         assert_eq!(stored(&delivery, 0), None, "{mode:?}");
@@ -112,7 +112,7 @@ fn a_revocation_waits_for_each_ack_or_nack() {
 fn an_ack_after_a_failed_run_skips_only_the_failed_record() {
     for mode in MODES {
         let delivery = filled(mode);
-        delivery.handlers.attach(RunOrder::Any).unwrap();
+        delivery.handlers.attach(RunOrder::Any, true).unwrap();
         let failed = start_call(&delivery, 0, 4).select([2]);
         delivery.handlers.access(|view| view.fail(&failed.slices()[0]));
         delivery.handlers.access(|view| view.detach());
@@ -126,7 +126,7 @@ fn an_ack_after_a_failed_run_skips_only_the_failed_record() {
 #[test]
 fn a_seek_into_a_running_batch_keeps_its_earlier_records_unfinished() {
     let delivery = filled(CommitMode::Auto);
-    delivery.handlers.attach(RunOrder::ByOffset).unwrap();
+    delivery.handlers.attach(RunOrder::ByOffset, true).unwrap();
     let call = start_call(&delivery, 0, 10);
     delivery.flow.seek(&tp(0), 4).unwrap();
     let (valid, _) = delivery.handlers.access(|view| view.valid_part(&call.slices()[0]));
@@ -170,4 +170,57 @@ fn returning_the_rebalancing_error_wakes_the_task_that_runs_callbacks() {
     assert!(delivery.notifications.next_rebalance().is_none());
     assert_eq!(delivery.polls.try_next(1).unwrap_err().kind(), ErrorKind::Rebalancing);
     assert!(changed.now_or_never().is_some() && delivery.notifications.next_rebalance().is_some());
+}
+
+#[test]
+fn a_second_handler_s_seek_does_not_skip_what_the_first_one_s_went_back_to() {
+    let delivery = filled(CommitMode::Auto);
+    delivery.handlers.attach(RunOrder::Any, true).unwrap();
+    start_call(&delivery, 0, 8);
+    for offset in [5, 7, 5] {
+        delivery.flow.seek(&tp(0), offset).unwrap();
+        assert_eq!(position(&delivery), 0);
+    }
+    refetch(&delivery);
+    start_call(&delivery, 0, 1);
+    delivery.flow.seek(&tp(0), 7).unwrap();
+    assert_eq!(position(&delivery), 7, "the calls from before the first seek have ended");
+}
+
+#[test]
+fn a_seek_to_an_earlier_position_does_not_skip_a_record_whose_call_never_began() {
+    for order in [RunOrder::ByOffset, RunOrder::Any] {
+        let delivery = filled(CommitMode::Auto);
+        delivery.handlers.attach(order, true).unwrap();
+        start_call(&delivery, 0, 1);
+        let saved = position(&delivery);
+        delivery.handlers.access(|view| view.progress(&tp(0)).put_back(0..1));
+        delivery.flow.seek(&tp(0), saved).unwrap();
+        assert_eq!((saved, position(&delivery)), (1, 0));
+    }
+}
+
+#[test]
+fn a_requeued_record_that_the_log_has_deleted_does_not_block_commits() {
+    for is_reset in [true, false] {
+        let delivery = filled(CommitMode::Auto);
+        delivery.polls.requeue(&poll(&delivery, 2));
+        delivery.flow.pause(&[tp(0)]).unwrap();
+        assert!(delivery.polls.0.lock().buffer.evict_parked());
+        delivery.flow.resume(&[tp(0)]).unwrap();
+        let state = delivery.assignment.get(&tp(0)).unwrap();
+        assert!(!is_reset || delivery.flow.reset(&tp(0), state.epoch, state.fetch_epoch, 5));
+        push(&delivery, 0, state.epoch, 5..10).unwrap();
+        poll(&delivery, 5);
+        drop(delivery.polls.begin().unwrap());
+        assert_eq!((position(&delivery), stored(&delivery, 0)), (10, Some(10)));
+    }
+}
+
+#[test]
+fn without_a_group_a_run_continues_after_the_polled_records() {
+    let delivery = filled(CommitMode::Mixed);
+    poll(&delivery, 4);
+    delivery.handlers.attach(RunOrder::ByOffset, false).unwrap();
+    assert_eq!(position(&delivery), 4);
 }

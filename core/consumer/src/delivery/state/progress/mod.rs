@@ -33,6 +33,10 @@ pub(crate) struct Progress {
     has_overflowed: bool,
     /// The offset after the highest finished record.
     finished_end: u64,
+    /// The offset after the highest record delivered since the last seek or rewind, even if it was put back.
+    reached: u64,
+    /// The value of `reached` before a seek that interrupted concurrent handlers, until the next delivery.
+    reached_before_seek: u64,
     /// The end of the finished prefix, as of the last time that finishing a record extended it.
     processed: Option<u64>,
     seek_epoch: u64,
@@ -71,6 +75,12 @@ impl Progress {
     /// The offset after the highest record that is open or finished.
     pub(crate) fn delivered_end(&self) -> u64 {
         self.open.last_range_value().map_or(0, |(open, _)| open.end).max(self.finished_end)
+    }
+
+    /// Whether a seek to `offset` passes every record that the application may have seen. Only such a seek shows the
+    /// intent to skip records.
+    pub(super) fn is_forward(&self, offset: u64) -> bool {
+        offset > self.reached.max(self.reached_before_seek).max(self.position())
     }
 
     /// The offset after the highest finished record.
@@ -154,6 +164,8 @@ impl Progress {
     /// Records that the application has received consecutive records, from the buffer or after they were queued.
     pub(crate) fn deliver(&mut self, offsets: Range<u64>, now: Instant) {
         self.has_overflowed = self.has_overflowed();
+        self.reached = self.reached.max(offsets.end);
+        self.reached_before_seek = 0;
         let since = self.timestamp(now);
         if self.queued.overlaps(&offsets) {
             for queued in self.queued.overlapping(&offsets) {
@@ -251,32 +263,48 @@ impl Progress {
         }
     }
 
+    /// Forgets queued records that were to be fetched again, because the log no longer has them.
+    pub(crate) fn forget_deleted(&mut self, offsets: Range<u64>) {
+        if !offsets.is_empty() {
+            self.queued.remove(offsets);
+        }
+    }
+
     /// Moves forward to `offset`, because the log or the group has no unprocessed record before it.
     pub(crate) fn advance_to(&mut self, offset: u64) {
         self.next = self.next.max(offset);
     }
 
+    /// Keeps the next seek from lowering the limit of [`is_forward`](Self::is_forward) while calls are open. They may
+    /// seek too, to offsets that they chose before it.
+    pub(super) fn keep_reached(&mut self) {
+        if !self.open.is_empty() {
+            self.reached_before_seek = self.reached_before_seek.max(self.reached);
+        }
+    }
+
     /// Continues at `offset`. Open records below it stay open, and all others that are unfinished are skipped.
     pub(super) fn seek(&mut self, offset: u64) {
         self.start = offset;
-        self.skipped.clear();
         self.restart_at(offset);
     }
 
     /// Goes back to `offset`, which must not exceed the position, so that the records from there on are delivered again.
     pub(super) fn rewind(&mut self, offset: u64) {
         self.start = self.start.min(offset);
+        self.reached_before_seek = 0;
         self.restart_at(offset);
-        self.resume_after_skipped();
     }
 
     fn restart_at(&mut self, offset: u64) {
         self.seek_epoch += 1;
         self.next = offset;
+        self.reached = self.reached.min(offset);
         self.queued.clear();
         self.open.remove(offset..u64::MAX);
         self.finished_end = self.finished_end.min(offset);
         self.processed = self.processed.map(|processed| processed.min(offset));
+        self.resume_after_skipped();
     }
 
     /// Invalidates the application's copies of the records from `offset` on. Call it after a seek or rewind.
@@ -302,10 +330,10 @@ impl Progress {
         self.resume_after_skipped();
     }
 
-    /// Forgets the skipped records below a committed offset.
-    pub(super) fn forget_skipped(&mut self, committed: u64) {
-        if committed > 0 {
-            self.skipped.remove(0..committed);
+    /// Forgets that these records were skipped, because they are committed or a seek asks for them again.
+    pub(super) fn forget_skipped(&mut self, offsets: Range<u64>) {
+        if !offsets.is_empty() {
+            self.skipped.remove(offsets);
         }
     }
 

@@ -86,7 +86,7 @@ fn queued_records_are_neither_delivered_nor_open() {
 }
 
 #[test]
-fn a_skipped_record_stays_finished_through_rewinds_until_a_seek() {
+fn a_skipped_record_stays_finished_through_rewinds_and_seeks() {
     let mut progress = delivered(0, 0..5);
     progress.rewind(1);
     progress.skip(3);
@@ -97,7 +97,8 @@ fn a_skipped_record_stays_finished_through_rewinds_until_a_seek() {
     progress.skip(4);
     assert_eq!((progress.position(), progress.processed()), (5, Some(5)));
     progress.seek(0);
-    assert_eq!(progress.unskipped(&(0..5)), [Range { start: 0, end: 5 }]);
+    progress.forget_skipped(4..u64::MAX);
+    assert_eq!(progress.unskipped(&(0..5)), [0..3, 4..5]);
 }
 
 #[test]
