@@ -14,6 +14,7 @@ use crate::{context::Scheduler, delivery::Delivery, types::TopicPartition};
 const COMMIT_SHARE: f64 = 0.95;
 
 /// An event of the revocation with this id.
+#[derive(Clone, Copy)]
 pub(crate) enum Response {
     /// Its partitions have no fetchers and no records in progress left, or its deadline has passed.
     Drained(u64),

@@ -5,6 +5,7 @@
 //! after another. An *item* is the record or batch of one call. A [`Job`] is a thread or task of the application that
 //! takes items until none is ready.
 
+mod item;
 mod lanes;
 mod options;
 mod partition;
@@ -13,7 +14,7 @@ mod scheduler;
 mod slots;
 mod window;
 
-pub use lanes::Action;
+pub use item::Action;
 pub(crate) use options::Policy;
 pub use options::{Ordering, RunOptions};
 pub use run::{Job, Run, RunEvent};

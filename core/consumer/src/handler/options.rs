@@ -4,7 +4,7 @@ use std::{str::FromStr, time::Duration};
 
 use cursus_net::Randomness;
 
-use super::lanes::{Action, Item};
+use super::item::{Action, Item};
 use crate::backoff;
 use crate::batch::{Batching, MAX_DURATION};
 use crate::error::{Error, ErrorKind, Result};

@@ -4,8 +4,7 @@
 
 use tokio::time::{Duration, Instant};
 
-use super::lanes::{Item, Lanes};
-use super::{Policy, window::Window};
+use super::{Policy, item::Item, lanes::Lanes, window::Window};
 use crate::batch::Slice;
 use crate::delivery::{HandlerView, HeldPartition, Progress};
 use crate::types::TopicPartition;

@@ -7,7 +7,7 @@ use std::sync::{Arc, OnceLock};
 use tokio::time::{Duration, Instant};
 use tokio_util::sync::CancellationToken;
 
-use super::lanes::{Action, Item};
+use super::item::{Action, Item};
 use super::slots::{CANCEL_GRACE, Slot, Slots};
 use super::{Policy, partition::PartitionQueue};
 use crate::batch::{AssignmentEpoch, MemberInfo};

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use tokio::time::{Duration, Instant};
 use tokio_util::sync::CancellationToken;
 
-use super::lanes::{Action, Item};
+use super::item::{Action, Item};
 use crate::delivery::Activity;
 
 /// How long a call has to return after a timeout or close has cancelled it. After that it is abandoned: the scheduler

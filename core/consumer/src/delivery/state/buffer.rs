@@ -334,7 +334,7 @@ impl Buffer {
     /// Skips the records of a slice, so that they are not delivered again. The partition's fetcher must restart.
     pub(crate) fn skip(&mut self, slice: &Slice) {
         self.reposition(&slice.partition, |state| {
-            slice.record_offsets().for_each(|offset| state.progress.skip(offset))
+            slice.record_offsets().for_each(|offset| state.progress.skip(offset));
         });
     }
 

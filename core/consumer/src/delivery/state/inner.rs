@@ -1,0 +1,320 @@
+//! The parts of the delivery state, and the rules that involve several of them.
+
+use std::collections::BTreeMap;
+
+use cursus_wire::Topic;
+use tokio::time::Instant;
+
+use super::leases::{self, Grant, Holder};
+use super::{activity::Activity, finish_rule::FinishRule, partition::PartitionState};
+use super::{batch_history, buffer, events, loops, poll_state, topics, wakers};
+use crate::batch::Slice;
+use crate::error::{Error, ErrorKind, Result};
+use crate::settings::CommitMode;
+use crate::types::{Rebalance, State, TopicPartition};
+
+/// The order in which the handlers of a run finish a partition's records.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum RunOrder {
+    ByOffset,
+    Any,
+}
+
+pub(crate) struct Inner {
+    pub(crate) state: State,
+    pub(crate) fatal: Option<Error>,
+    /// The deadline of the graceful stop, if one has begun. No records are delivered once it is set.
+    pub(crate) stop_deadline: Option<Instant>,
+    /// The active leases: records that one iterator, or the handlers, may take without this lock.
+    pub(crate) leases: Vec<Grant>,
+    ack_lease: Option<leases::AckLease>,
+    pub(crate) topics: topics::Topics,
+    pub(crate) buffer: buffer::Buffer,
+    pub(crate) polls: poll_state::PollState,
+    /// The commit mode's rule, which applies outside a run.
+    pub(crate) mode_rule: FinishRule,
+    /// Set while handlers consume the records.
+    pub(crate) run: Option<RunOrder>,
+    pub(crate) batches: batch_history::BatchHistory,
+    pub(crate) loops: loops::Loops,
+    pub(crate) events: events::PendingEvents,
+    pub(crate) wakers: wakers::Wakers,
+    pub(crate) activity: Activity,
+}
+
+impl Inner {
+    pub(crate) fn new(topic: Option<Topic>, max_buffered: u64, commit_mode: CommitMode) -> Self {
+        Self {
+            state: State::New,
+            fatal: None,
+            stop_deadline: None,
+            leases: Vec::new(),
+            ack_lease: None,
+            topics: topics::Topics::new(topic),
+            buffer: buffer::Buffer::new(max_buffered),
+            polls: poll_state::PollState::new(),
+            mode_rule: FinishRule::of(commit_mode),
+            run: None,
+            batches: Default::default(),
+            loops: Default::default(),
+            events: Default::default(),
+            wakers: Default::default(),
+            activity: Activity::default(),
+        }
+    }
+
+    pub(crate) fn rule(&self) -> FinishRule {
+        if self.run.is_some() { FinishRule::Handler } else { self.mode_rule }
+    }
+
+    /// Marks the records of a slice as finished, except for copies that a seek or `nack` has voided.
+    pub(crate) fn finish(&mut self, slice: &Slice) {
+        if let Some(state) = self.buffer.current(&slice.partition, slice.epoch) {
+            let end = slice.next_offset().min(state.progress.void_from(slice.seek_epoch));
+            state.progress.finish(slice.first_offset()..end);
+        }
+    }
+
+    /// With auto-commit, finishes the records of the last poll.
+    pub(crate) fn finish_polled(&mut self) {
+        for partition in self.polls.take_polled() {
+            if let Some(state) = self.buffer.get_mut(&partition) {
+                state.progress.finish_open();
+            }
+        }
+    }
+
+    /// Ends a loop's current step, which with auto-commit finishes its records. Returns false if the loop is not running.
+    pub(crate) fn end_step(&mut self, id: u64) -> bool {
+        let Some(current) = self.loops.current(id) else { return false };
+        for slice in current.drain(..) {
+            if self.mode_rule == FinishRule::NextPoll
+                && let Some(state) = self.buffer.get_mut(&slice.partition)
+            {
+                state.progress.finish_open();
+            }
+        }
+        true
+    }
+
+    /// Puts the unfinished records that ended loops last returned back into the buffer.
+    pub(crate) fn requeue_ended_loops(&mut self) {
+        for slice in self.loops.take_ended().iter().rev() {
+            self.buffer.requeue(slice);
+        }
+    }
+
+    #[inline]
+    pub(crate) fn revoke_all_leases(&mut self) {
+        if !self.leases.is_empty() {
+            self.revoke_leases(|_| true);
+        }
+        // This comes second, because the acknowledged records may have been taken through a lease.
+        if let Some(acknowledged) = self.ack_lease.take().and_then(leases::AckLease::revoke) {
+            self.finish(&acknowledged);
+        }
+    }
+
+    /// Ends the selected leases, and reports the records that were taken through them without the lock.
+    pub(crate) fn revoke_leases(&mut self, which: impl Fn(&Slice) -> bool) {
+        while let Some(index) = self.leases.iter().rposition(|grant| which(&grant.slice)) {
+            let grant = self.leases.swap_remove(index);
+            let holder = grant.holder;
+            if let Some(claimed) = grant.revoke() {
+                self.on_claimed(holder, &claimed);
+            }
+        }
+    }
+
+    /// Reports the records claimed from a lease as if each had been taken under the lock.
+    fn on_claimed(&mut self, holder: Holder, claimed: &Slice) {
+        let (rule, now) = (self.rule(), self.polls.restart_timer());
+        let last = claimed.with_records(claimed.records.end - 1..claimed.records.end);
+        if let Holder::Loop(id) = holder {
+            self.end_step(id);
+            self.buffer.pop(claimed.records.len(), rule, now);
+            self.loops.set_current(id, std::slice::from_ref(&last));
+            self.polls.on_records();
+            self.buffer.grant();
+        }
+        // Under these rules, claiming a record reports that the previous one is finished.
+        if matches!(rule, FinishRule::NextPoll | FinishRule::Handler)
+            && let Some(state) = self.buffer.get_mut(&claimed.partition)
+        {
+            state.progress.deliver(last.offsets(), now);
+            state.progress.finish(0..last.first_offset());
+        }
+    }
+
+    /// Lets the application acknowledge the records of a delivered slice's frame without the lock, in order from
+    /// `index` on. Does nothing if an acknowledgement could fail, or must wake a stop or revocation.
+    pub(crate) fn lease_acks(&mut self, slice: &Slice, index: usize) {
+        let is_usable = |state: &PartitionState| {
+            state.is_source_of(slice) && !state.progress.has_overflowed() && !self.is_draining(state)
+        };
+        if matches!(self.rule(), FinishRule::Ack | FinishRule::CommitOrAck)
+            && self.buffer.get(&slice.partition).is_some_and(is_usable)
+        {
+            self.ack_lease = Some(leases::AckLease::open(slice, index));
+        }
+    }
+
+    /// Whether a stop or revocation may be waiting for this partition's progress.
+    pub(crate) fn is_draining(&self, state: &PartitionState) -> bool {
+        state.revoking || self.stop_deadline.is_some()
+    }
+
+    /// Whether handlers, or the body of a poll loop or iterator, may still be working on this partition's records.
+    pub(crate) fn is_busy(&self, partition: &TopicPartition, state: &PartitionState) -> bool {
+        state.is_held || self.polls.is_awaited_for(partition) && state.progress.first_open().is_some()
+    }
+
+    /// Whether the application still has to acknowledge records of this partition.
+    pub(crate) fn awaits_acks(&self, state: &PartitionState) -> bool {
+        self.run.is_none() && self.mode_rule.reports_each_record() && state.progress.first_open().is_some()
+    }
+
+    /// Describes the work on a partition that its next owner will repeat, if there is any.
+    pub(crate) fn describe_repeats(&self, partition: &TopicPartition, state: &PartitionState) -> Option<String> {
+        let progress = &state.progress;
+        let (open, finished) = (progress.open_count(), progress.uncommittable_count());
+        (self.rule().reports_each_record() && open + finished > 0).then(|| {
+            let first = progress.first_unfinished();
+            format!(
+                "{partition} will be redelivered from offset {first}, including {open} records in progress and up to \
+                 {finished} finished ones"
+            )
+        })
+    }
+
+    /// Whether the next rebalance callback may start. A revocation callback waits until the handlers have finished with
+    /// its partitions. An assignment callback waits until a poll has returned the rebalancing error, because the
+    /// application's cleanup after that error would otherwise discard the state of the new assignment.
+    pub(crate) fn has_runnable_callback(&self) -> bool {
+        let is_draining = |name| self.buffer.get(name).is_some_and(|state| state.revoking && state.is_held);
+        self.events.peek().filter(|_| !self.events.is_in_callback()).is_some_and(|event| match event {
+            Rebalance::Revoked(partitions) => !partitions.iter().any(is_draining),
+            Rebalance::Assigned(_) => !self.has_poll_error() && self.check_open().is_ok(),
+        })
+    }
+
+    pub(crate) fn is_closing(&self) -> bool {
+        matches!(self.state, State::Closing | State::Closed)
+    }
+
+    /// Fails with the fatal error, or because the consumer is closing.
+    pub(crate) fn check_open(&self) -> Result<()> {
+        match &self.fatal {
+            Some(fatal) => Err(fatal.clone()),
+            None if self.is_closing() => Err(Error::closed()),
+            None => Ok(()),
+        }
+    }
+
+    /// Like `check_open`, but also fails while handlers consume the records.
+    pub(crate) fn check_pollable(&self) -> Result<()> {
+        self.check_open()?;
+        if self.run.is_some() {
+            let message = "handlers are consuming this consumer's records: wait for run to return before you poll, iterate, nack or run again. To retry a record, let its handler fail";
+            return Err(Error::new(ErrorKind::InvalidState, message));
+        }
+        Ok(())
+    }
+
+    pub(crate) fn set_state(&mut self, state: State) {
+        self.state = state;
+        self.activity.on_state(state);
+    }
+
+    /// Switches between `Running` and `Rebalancing` according to the topics' assignments.
+    pub(crate) fn update_state(&mut self) {
+        if matches!(self.state, State::Running | State::Rebalancing) {
+            self.set_state(if self.topics.is_stable() { State::Running } else { State::Rebalancing });
+        }
+    }
+
+    /// Sets a partition's position. Records from `offset` on no longer count as finished.
+    pub(crate) fn seek(&mut self, partition: &TopicPartition, offset: u64) {
+        let Some(PartitionState { progress, .. }) = self.buffer.get_mut(partition) else { return };
+        let is_forward = progress.is_forward(offset);
+        progress.forget_skipped(offset..u64::MAX);
+        // In a run, earlier records may still be queued or, out of order, running. Only a forward seek skips them.
+        let offset = match self.run {
+            Some(RunOrder::ByOffset) if !is_forward => offset.min(progress.position()),
+            Some(RunOrder::Any) if !is_forward => {
+                progress.keep_reached();
+                offset.min(progress.first_unfinished())
+            }
+            _ => offset,
+        };
+        let rule = self.rule();
+        let Some(PartitionState { progress, .. }) = self.buffer.seek(partition, offset) else { return };
+        match rule {
+            FinishRule::NextPoll | FinishRule::Commit => progress.write_off(offset),
+            FinishRule::Handler if is_forward => {
+                progress.write_off(offset);
+                progress.void(0);
+            }
+            FinishRule::Handler => progress.void(offset),
+            FinishRule::CommitUntilAck | FinishRule::CommitOrAck | FinishRule::Ack => {}
+        }
+    }
+
+    /// Stops delivery and queues the revocation callback. Returns the partitions that were not being revoked yet.
+    pub(crate) fn begin_revocation(&mut self, which: impl Fn(&TopicPartition) -> bool) -> Vec<TopicPartition> {
+        let revoked = self.buffer.stop(which);
+        if self.run.is_none() {
+            let in_progress = revoked.iter().filter(|partition| self.buffer[partition].progress.first_open().is_some());
+            in_progress.for_each(|partition| self.polls.await_next_poll(partition));
+        }
+        let mut unreported = revoked.clone();
+        unreported.retain(|partition| self.buffer.get_mut(partition).is_some_and(PartitionState::report));
+        if !unreported.is_empty() {
+            self.events.push(Rebalance::Revoked(unreported));
+        }
+        revoked
+    }
+
+    /// Removes and returns the partitions that `which` selects. Queues the revocation callback for those that have not
+    /// had one.
+    pub(crate) fn remove(
+        &mut self,
+        which: impl Fn(&TopicPartition, &PartitionState) -> bool,
+    ) -> BTreeMap<TopicPartition, PartitionState> {
+        let removed = self.buffer.remove(which);
+        self.polls.forget(|partition| removed.contains_key(partition));
+        let lost: Vec<_> =
+            removed.iter().filter(|(_, state)| !state.is_reported).map(|(name, _)| name.clone()).collect();
+        if !lost.is_empty() {
+            self.events.push(Rebalance::Revoked(lost));
+        }
+        removed
+    }
+
+    /// Whether the next poll returns a rebalancing or poll-timeout error. A rebalancing error is delayed while other
+    /// partitions are still being revoked, so that one error names them all. It is not delayed if a removed partition
+    /// has been assigned again, or if a failed call has told the application to poll.
+    pub(crate) fn has_poll_error(&self) -> bool {
+        let stale = self.events.stale();
+        if self.events.has_timeout() || stale.is_empty() {
+            return self.events.has_timeout();
+        }
+        let is_reassigned = |partition| self.buffer.get(partition).is_some_and(|state| !state.revoking);
+        self.events.is_urgent()
+            || stale.iter().any(is_reassigned)
+            || !self.buffer.iter().any(|(name, state)| state.revoking && self.topics.is_active(&name.topic))
+    }
+
+    /// Whether a poll would return records or an error, or a rebalance event is queued. It is false during a rebalance
+    /// callback. It is also false during a close without a fatal error, so that the application is not woken again
+    /// until the lifecycle state changes.
+    pub(crate) fn is_ready(&self) -> bool {
+        if self.state == State::Closing && self.fatal.is_none() || self.events.is_in_callback() {
+            return false;
+        }
+        self.check_open().is_err()
+            || self.events.peek().is_some()
+            || self.has_poll_error()
+            || self.buffer.has_records() && self.stop_deadline.is_none()
+    }
+}
