@@ -23,6 +23,7 @@ deep: ## Run all of the long test suites; takes most of a day
 	$(MAKE) simulate SEEDS=$(or $(SEEDS),10000) ARGS="--keep-going --cooperative"
 	$(MAKE) simulate SEEDS=$(or $(SEEDS),10000) ARGS="--keep-going --multi-topic"
 	$(MAKE) simulate SEEDS=$(or $(SEEDS),10000) ARGS="--keep-going --handlers"
+	$(MAKE) simulate SEEDS=$(or $(SEEDS),100000) ARGS="--keep-going --progress"
 	$(MAKE) explore
 	$(MAKE) test-node test-c RELEASE=1
 	$(MAKE) pythons

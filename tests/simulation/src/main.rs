@@ -9,7 +9,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
 use clap::Parser;
-use cursus_simulation::{Checks, Outcome, Plan, run, run_handlers, shrink};
+use cursus_simulation::{Checks, Outcome, Plan, run, run_handlers, run_progress, shrink};
 use cursus_wire::WireVersion;
 
 /// Runs the engine and the embedded cluster on a simulated network and clock.
@@ -39,6 +39,10 @@ struct Arguments {
     /// With failing, slow and stuck handlers. Each seed chooses its wire version and group protocol.
     #[arg(long, conflicts_with_all = ["plan", "subscription", "cooperative", "multi_topic", "wire_version", "shrink"])]
     handlers: bool,
+    /// Check random sequences of polls, loops, runs, acks, commits, seeks and rebalances against a model, on one thread.
+    #[arg(long, conflicts_with_all = ["plan", "subscription", "cooperative", "multi_topic", "wire_version", "shrink"])]
+    #[arg(conflicts_with = "handlers")]
+    progress: bool,
     /// The wire protocol of the brokers: 1 or 2.
     #[arg(long, default_value_t = WireVersion::V1, value_name = "VERSION", conflicts_with = "plan")]
     #[arg(default_value_ifs = [("cooperative", "true", "2"), ("multi_topic", "true", "2")])]
@@ -102,6 +106,9 @@ fn main() -> ExitCode {
     if arguments.handlers {
         return handlers(&arguments);
     }
+    if arguments.progress {
+        return progress(&arguments);
+    }
     if let Err(error) = arguments.drawn(arguments.from).check() {
         return refuse(&error);
     }
@@ -144,6 +151,31 @@ fn handlers(arguments: &Arguments) -> ExitCode {
     }
     totals.iter().for_each(|(kind, count)| println!("  {count:>9} {kind}"));
     println!("seeds {seeds:?} with handlers: {violations} violations");
+    if violations == 0 { ExitCode::SUCCESS } else { ExitCode::FAILURE }
+}
+
+fn progress(arguments: &Arguments) -> ExitCode {
+    let (from, count) = arguments.seed.map_or((arguments.from, arguments.seeds), |seed| (seed, 1));
+    let (seeds, began) = (from..from.saturating_add(count), Instant::now());
+    let (mut events, mut faults) = (BTreeMap::<_, u64>::new(), BTreeMap::<_, u64>::new());
+    for seed in seeds.clone() {
+        let outcome = run_progress(seed, arguments.seed.is_some());
+        outcome.trace.iter().for_each(|line| eprintln!("{line}"));
+        for (kind, count) in outcome.counts {
+            *events.entry(kind).or_default() += count;
+        }
+        for violation in outcome.violations {
+            println!("seed {seed} FAILED {violation}");
+            *faults.entry(violation.fault).or_default() += 1;
+        }
+        if !faults.is_empty() && !arguments.keep_going {
+            return ExitCode::FAILURE;
+        }
+    }
+    events.iter().for_each(|(kind, count)| println!("  {count:>9} {kind}"));
+    faults.iter().for_each(|(fault, count)| println!("  {count:>9} seeds with {fault:?}"));
+    let (seconds, violations) = (began.elapsed().as_secs(), faults.values().sum::<u64>());
+    println!("seeds {seeds:?} against the progress model, {seconds} s: {violations} violations");
     if violations == 0 { ExitCode::SUCCESS } else { ExitCode::FAILURE }
 }
 

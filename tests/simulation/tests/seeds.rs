@@ -2,7 +2,7 @@
 
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use cursus_simulation::{Action, Plan, Step, run};
+use cursus_simulation::{Action, Plan, Step, run, run_progress};
 
 #[test]
 fn no_seed_contradicts_the_contract() {
@@ -68,6 +68,21 @@ fn a_seed_is_deterministic() {
         let (once, again) = (run(&plan, true), run(&plan, true));
         assert_eq!(once.fingerprint, again.fingerprint, "seed {seed} is not deterministic");
         assert!(once.delivered > 0 || once.done.is_empty(), "seed {seed} delivered nothing");
+    }
+}
+
+#[test]
+fn no_sequence_contradicts_the_progress_model() {
+    for seed in 0..500 {
+        let violations = run_progress(seed, false).violations;
+        assert!(violations.is_empty(), "`make simulate SEED={seed} ARGS=--progress`: {violations:?}");
+    }
+}
+
+#[test]
+fn a_sequence_of_the_progress_model_is_deterministic() {
+    for seed in 0..10 {
+        assert_eq!(run_progress(seed, true), run_progress(seed, true), "seed {seed}");
     }
 }
 

@@ -1,0 +1,58 @@
+//! A model test of the consumer's progress. Each seed mixes polls, loops, runs, acks, nacks, commits, seeks, pauses,
+//! stops and rebalances, through the public API. The [`model`] checks that nothing unfinished is committed, that a
+//! graceful handover repeats nothing, and that every record is finished in the end.
+
+mod callbacks;
+mod group;
+mod member;
+mod model;
+mod run;
+mod script;
+mod trial;
+mod violation;
+
+use std::collections::BTreeMap;
+use std::panic::catch_unwind;
+use std::sync::Arc;
+
+use cursus_embedded::{ClusterConfig, WireVersion};
+
+pub use self::violation::{Fault, Violation};
+use self::{group::Group, trial::Trial};
+use crate::{draw::Draw, scene::play, topics::TOPIC};
+
+/// What happened in one sequence.
+#[derive(Debug, Default, PartialEq, Eq)]
+pub struct ProgressOutcome {
+    /// The first violation of each kind.
+    pub violations: Vec<Violation>,
+    /// The number of times that each kind of event occurred.
+    pub counts: BTreeMap<&'static str, u64>,
+    /// Every event, if the sequence was traced. `2@7` is offset 7 of partition 2.
+    pub trace: Vec<String>,
+}
+
+/// Plays the sequence of one seed.
+pub fn run_progress(seed: u64, is_traced: bool) -> ProgressOutcome {
+    catch_unwind(|| play_sequence(seed, is_traced)).unwrap_or_else(|_| {
+        let violation = Violation { fault: Fault::Error, detail: "the sequence panicked".to_owned() };
+        ProgressOutcome { violations: vec![violation], ..ProgressOutcome::default() }
+    })
+}
+
+fn play_sequence(seed: u64, is_traced: bool) -> ProgressOutcome {
+    let (draw, mut config) = (Draw::seeded(seed), ClusterConfig::default());
+    let is_cooperative = draw.one_in(2);
+    let version = if is_cooperative { WireVersion::V2 } else { draw.pick(&[WireVersion::V1, WireVersion::V2]) };
+    (config.wire_version, config.cooperative_groups) = (version, is_cooperative);
+    config.options.brokers = 1;
+    let partitions = if draw.one_in(50) { draw.between(20, 26) } else { draw.between(1, 3) } as u32;
+    play(config, async |scene| {
+        scene.cluster.create_topic(TOPIC, partitions).expect("the topic is new");
+        let trial = Arc::new(Trial::new(scene.cluster.clone(), draw.fork(), partitions, is_cooperative, is_traced));
+        let kind = if is_cooperative { "cooperative group" } else { "classic group" };
+        trial.note(kind, format_args!("wire version {version}, {partitions} partitions"));
+        Group::new(scene, trial.clone()).play().await;
+        trial.outcome()
+    })
+}

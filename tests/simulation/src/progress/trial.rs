@@ -1,0 +1,101 @@
+//! The state that all tasks of one sequence share: the cluster, the model and the trace.
+
+use std::collections::BTreeMap;
+use std::fmt;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Mutex, MutexGuard};
+use std::time::Duration;
+
+use cursus_embedded::Cluster;
+use tokio::time::{Instant, sleep};
+
+use super::{ProgressOutcome, model::Model};
+use crate::draw::Draw;
+use crate::topics::{GROUP, TOPIC};
+
+pub(super) struct Trial {
+    pub(super) cluster: Cluster,
+    pub(super) draw: Draw,
+    pub(super) partitions: u32,
+    pub(super) is_cooperative: bool,
+    is_traced: bool,
+    began: Instant,
+    is_settling: AtomicBool,
+    model: Mutex<Model>,
+    outcome: Mutex<ProgressOutcome>,
+}
+
+pub(super) fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().expect("nothing panics under this lock")
+}
+
+impl Trial {
+    pub(super) fn new(cluster: Cluster, draw: Draw, partitions: u32, is_cooperative: bool, is_traced: bool) -> Self {
+        Self {
+            cluster,
+            draw,
+            partitions,
+            is_cooperative,
+            is_traced,
+            began: Instant::now(),
+            is_settling: AtomicBool::new(false),
+            model: Mutex::new(Model::new(partitions)),
+            outcome: Mutex::default(),
+        }
+    }
+
+    /// Returns the model, after showing it the committed offsets. It therefore sees a premature commit before it
+    /// learns that the record was finished after all.
+    pub(super) fn model(&self) -> MutexGuard<'_, Model> {
+        let mut model = lock(&self.model);
+        for (partition, offset) in self.committed() {
+            model.observe_commit(partition, offset);
+        }
+        model
+    }
+
+    pub(super) fn committed(&self) -> BTreeMap<u32, u64> {
+        self.cluster.committed(GROUP, TOPIC)
+    }
+
+    pub(super) fn generation(&self) -> u64 {
+        self.cluster.group(GROUP).map_or(0, |group| group.generation)
+    }
+
+    /// Counts an event, and adds it to the trace.
+    pub(super) fn note(&self, kind: &'static str, detail: fmt::Arguments<'_>) {
+        let mut outcome = lock(&self.outcome);
+        *outcome.counts.entry(kind).or_default() += 1;
+        if self.is_traced {
+            let (millis, committed) = (self.began.elapsed().as_millis(), self.committed());
+            outcome.trace.push(format!("{millis:>6} ms  {kind}: {detail}; committed {committed:?}"));
+        }
+    }
+
+    /// From now on the members only consume, without failures, seeks or pauses.
+    pub(super) fn settle(&self) {
+        self.note("settle", format_args!("all members"));
+        self.is_settling.store(true, Ordering::Relaxed);
+    }
+
+    pub(super) fn is_settling(&self) -> bool {
+        self.is_settling.load(Ordering::Relaxed)
+    }
+
+    pub(super) fn millis(&self, choices: &[u64]) -> Duration {
+        Duration::from_millis(self.draw.pick(choices))
+    }
+
+    /// Waits for one of these times. Zero does not yield, so that the engine's lock-free paths are used too.
+    pub(super) async fn spend(&self, choices: &[u64]) {
+        let time = self.millis(choices);
+        if !time.is_zero() {
+            sleep(time).await;
+        }
+    }
+
+    pub(super) fn outcome(&self) -> ProgressOutcome {
+        let violations = self.model().violations().to_vec();
+        ProgressOutcome { violations, ..std::mem::take(&mut lock(&self.outcome)) }
+    }
+}
