@@ -111,7 +111,8 @@ impl PartitionState {
     pub(crate) fn finish_committed(&mut self, offset: u64) {
         if self.commits.is_since_seek(offset) {
             self.progress.finish_committed(offset);
-            self.progress.forget_skipped(0..offset);
+            // Records that have not left the buffer are delivered despite the commit, so their skips must stay.
+            self.progress.forget_skipped(0..offset.min(self.progress.dequeued_end()));
         }
     }
 }

@@ -118,6 +118,7 @@ fn an_ack_after_a_failed_run_skips_only_the_failed_record() {
         delivery.handlers.access(|view| view.detach());
         refetch(&delivery);
         assert_eq!(ack(&delivery, &failed).unwrap().len(), 1, "{mode:?}");
+        delivery.offsets.set_committed(&tp(0), epoch(&delivery, 0), 3);
         refetch(&delivery);
         assert_eq!(offsets(&poll(&delivery, 4)), [(0, 0), (0, 1), (0, 3), (0, 4)], "{mode:?}");
     }
