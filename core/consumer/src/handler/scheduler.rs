@@ -155,7 +155,8 @@ impl Scheduler {
         }
 
         let blocked = self.blocked_queues(view);
-        let max_bytes = self.shared.settings.max_buffered_bytes() as usize / held.len().max(1);
+        // Together, the windows may hold half as much as the prefetch buffer.
+        let max_bytes = self.shared.settings.max_buffered_bytes() as usize / 2 / held.len().max(1);
         for (epoch, partition) in &held {
             let drain_until = self.drain_deadline(partition, view);
             let Some(queue) = self.queues.get_mut(epoch) else { continue };

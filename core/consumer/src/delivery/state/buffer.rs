@@ -232,12 +232,16 @@ impl Buffer {
         let mut slice = front.clone();
         slice.records.end = slice.records.start + count;
         front.records.start += count;
-        if front.records.is_empty() {
+        let is_frame_done = front.records.is_empty();
+        if is_frame_done {
             state.queue.pop_front();
         }
         self.order.advance(count, state.queue.is_empty());
-        let bytes = share(&slice);
-        self.budget.subtract(state, bytes);
+        // Handlers work through a frame of every partition at once, so their frames count whole until they are done.
+        state.retained += share(&slice);
+        if is_frame_done || rule != FinishRule::Handler {
+            release_retained(state, &mut self.budget);
+        }
         self.counts.records += count as u64;
         if state.buffered == 0 {
             self.budget.mark_starved(&slice.partition);
@@ -359,6 +363,7 @@ impl Buffer {
     pub(crate) fn skip_to(&mut self, partition: &TopicPartition, offset: u64) -> bool {
         let Some(state) = self.partitions.get_mut(partition) else { return false };
         state.progress.advance_to(offset);
+        release_retained(state, &mut self.budget);
         while let Some(front) = state.queue.front_mut() {
             let bytes = share(front);
             front.records.start = front.frame.batch.position_of(offset).clamp(front.records.start, front.records.end);
@@ -402,7 +407,13 @@ impl Buffer {
     }
 }
 
+fn release_retained(state: &mut PartitionState, budget: &mut Budget) {
+    let bytes = std::mem::take(&mut state.retained);
+    budget.subtract(state, bytes);
+}
+
 fn clear_queue(state: &mut PartitionState, budget: &mut Budget) {
+    state.retained = 0;
     let bytes = state.buffered;
     budget.subtract(state, bytes);
     state.queue.clear();

@@ -19,6 +19,8 @@ pub(crate) struct PartitionState {
     /// The offset after the buffered records.
     pub(crate) fetched: u64,
     pub(crate) buffered: u64,
+    /// The part of `buffered` that belongs to records which handlers have taken from the first buffered frame.
+    pub(super) retained: u64,
     pub(crate) paused: bool,
     /// Paused internally, because the partition's handlers have stalled.
     pub(crate) throttled: bool,

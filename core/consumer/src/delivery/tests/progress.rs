@@ -225,3 +225,14 @@ fn without_a_group_a_run_continues_after_the_polled_records() {
     delivery.handlers.attach(RunOrder::ByOffset, false).unwrap();
     assert_eq!(position(&delivery), 4);
 }
+
+#[test]
+fn in_a_run_a_frame_counts_against_the_buffer_until_its_last_record_has_left() {
+    let delivery = filled(CommitMode::Auto);
+    let whole = delivery.intake.counts().buffered_bytes;
+    delivery.handlers.attach(RunOrder::ByOffset, true).unwrap();
+    for (records, expected) in [(9, whole), (1, 0)] {
+        start_call(&delivery, 0, records);
+        assert_eq!(delivery.intake.counts().buffered_bytes, expected);
+    }
+}
