@@ -1,0 +1,64 @@
+"""The warnings about work that a handler has not finished."""
+
+from threading import Event
+
+import pytest
+from conftest import MakeCluster, MakeConsumer
+from cursus_consumer import Record
+from support import TIMEOUT, Background, until
+
+
+def warnings(caplog: pytest.LogCaptureFixture, text: str) -> list[str]:
+    messages = [record.getMessage() for record in caplog.records if record.name == "cursus_consumer.stalled"]
+    return [message for message in messages if text in message]
+
+
+def test_a_hung_handler_is_logged_once_with_its_offset(
+    make_cluster: MakeCluster, make_consumer: MakeConsumer, caplog: pytest.LogCaptureFixture
+) -> None:
+    cluster = make_cluster()
+    cluster.create_topic("orders", 2)
+    cluster.produce("orders", ["order"] * 300, 0)
+    cluster.produce("orders", ["order"] * 3000, 1)
+    consumer, may_finish = make_consumer(brokers=cluster.brokers, max_poll_interval_ms=3000), Event()
+
+    def process(record: Record) -> None:
+        if record.partition == 1:
+            may_finish.wait(0.02)
+        elif record.offset == 200:
+            assert may_finish.wait(TIMEOUT)
+
+    run = Background(lambda: consumer.run(process))
+    try:
+        until(lambda: warnings(caplog, "offset 200 of orders-0"), "the warning")
+        assert (consumer.health().live, consumer.health().ready) == (True, False)
+    finally:
+        may_finish.set()
+    until(lambda: consumer.health().ready, "the consumer is ready again")
+    consumer.stop()
+    run.result()
+    assert len(warnings(caplog, "has been in its handler")) == 1
+
+
+def test_a_stop_logs_the_finished_records_that_will_repeat(
+    make_cluster: MakeCluster, make_consumer: MakeConsumer, caplog: pytest.LogCaptureFixture
+) -> None:
+    cluster = make_cluster()
+    cluster.create_topic("orders", 1)
+    cluster.produce("orders", ["order"] * 10, 0)
+    consumer, may_finish, handled = make_consumer(brokers=cluster.brokers), Event(), []
+
+    def process(record: Record) -> None:
+        if record.offset == 3:
+            assert may_finish.wait(TIMEOUT)
+        handled.append(record.offset)
+
+    run = Background(lambda: consumer.run(process, ordering="none"))
+    try:
+        until(lambda: len(handled) == 9, "the other records are handled")
+        consumer.stop(2.0)
+        until(lambda: warnings(caplog, "orders-0 will be redelivered from offset 3"), "the warning")
+    finally:
+        may_finish.set()
+    run.result()
+    assert "up to 6 finished" in consumer.stats().given_up[0]
