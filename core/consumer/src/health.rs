@@ -114,9 +114,12 @@ impl Health {
     }
 
     /// Records and logs the work that a stop or revocation, named by `cause`, leaves to the partitions' next owners.
-    pub(crate) fn report_repeats(&self, cause: &str, notes: Vec<String>) {
+    /// `timeout` names the limit that it had.
+    pub(crate) fn report_repeats(&self, cause: &str, timeout: &str, notes: Vec<String>) {
         for note in notes {
-            let note = format!("{cause} ended before all work was finished: {note}");
+            let note = format!(
+                "{cause} ended before all work was finished: {note}. If the work only needed more time, raise {timeout}"
+            );
             tracing::warn!(target: "cursus_consumer::stalled", "{note}");
             let repeats = &mut self.status().repeats;
             repeats.push_back(note);

@@ -356,7 +356,7 @@ impl Consumer {
     }
 
     fn begin_close(&self, deadline: Instant) {
-        self.0.shared.health.report_repeats("the stop", self.0.shared.delivery.stop.repeats());
+        self.0.shared.health.report_repeats("the stop", "its timeout", self.0.shared.delivery.stop.repeats());
         let never_started = self.0.idle.lock().unwrap_or_else(PoisonError::into_inner).take().is_some();
         if never_started {
             self.0.shared.delivery.lifecycle.enter(State::Closed);

@@ -255,7 +255,8 @@ impl Session {
     /// deadline has passed.
     pub(super) fn release_finished(&mut self, now: Instant) {
         while let Some(partitions) = self.revocations.pop_finished(now, |name| self.committer.is_pending(name)) {
-            self.cx.health.report_repeats("a revocation", self.cx.delivery.assignment.repeats(&partitions));
+            let timeout = self.cx.settings.spelled("revocation_timeout_ms");
+            self.cx.health.report_repeats("a revocation", &timeout, self.cx.delivery.assignment.repeats(&partitions));
             self.member.on_released(self.cx.delivery.assignment.release(&partitions));
             self.committer.on_released();
         }

@@ -472,13 +472,17 @@ impl Scheduler {
 
 fn failure(item: &Item, has_failure_callback: bool) -> Error {
     let (partition, offset, attempt) = (item.partition(), item.offset(), item.attempt);
-    let (failed, remedy) = match has_failure_callback {
+    let (failed, alternative) = match has_failure_callback {
         true => ("the handler and the failure callback", ""),
-        false => ("the handler", "; acknowledge it to skip it, or set a failure callback"),
+        false => ("the handler", ", or set a failure callback"),
+    };
+    let records = match item.slices.iter().map(|slice| slice.records.len()).sum() {
+        1_usize => "The record".to_owned(),
+        count => format!("The batch of {count} records that starts there"),
     };
     let message = format!(
-        "{failed} failed at offset {offset} of {partition}, on attempt {attempt}. The record was not committed and will be \
-         redelivered{remedy}"
+        "{failed} failed at offset {offset} of {partition}, on attempt {attempt}. {records} was not committed and will be \
+         redelivered: acknowledge a record to skip it{alternative}"
     );
     Error::new(ErrorKind::HandlerFailed, message)
 }

@@ -181,8 +181,7 @@ impl Inner {
         (self.rule().reports_each_record() && open + finished > 0).then(|| {
             let first = progress.first_unfinished();
             format!(
-                "{partition} will be redelivered from offset {first}, including {open} records in progress and up to \
-                 {finished} finished ones"
+                "{partition} will be redelivered from offset {first} (in progress: {open}, finished: up to {finished})"
             )
         })
     }
