@@ -141,7 +141,9 @@ impl Inner {
         if matches!(rule, FinishRule::NextPoll | FinishRule::Handler)
             && let Some(state) = self.buffer.get_mut(&claimed.partition)
         {
-            state.progress.deliver(last.offsets(), now);
+            if rule == FinishRule::Handler {
+                state.progress.deliver(last.offsets(), now);
+            }
             state.progress.finish(0..last.first_offset());
         }
     }

@@ -167,7 +167,7 @@ impl Progress {
         self.reached = self.reached.max(offsets.end);
         self.reached_before_seek = 0;
         let since = self.timestamp(now);
-        if self.queued.overlaps(&offsets) {
+        if !self.queued.is_empty() {
             for queued in self.queued.overlapping(&offsets) {
                 self.open.insert(intersection(queued, &offsets), since);
             }
@@ -222,6 +222,9 @@ impl Progress {
 
     /// Marks all open records as finished.
     pub(crate) fn finish_open(&mut self) {
+        if self.open.is_empty() {
+            return;
+        }
         let before = self.first_unfinished();
         self.finished_end = self.delivered_end();
         self.open.clear();
@@ -243,7 +246,9 @@ impl Progress {
         if !offsets.is_empty() {
             self.finished_end = self.finished_end.max(offsets.end);
             self.open.remove(offsets.clone());
-            self.queued.remove(offsets);
+            if self.position() < offsets.end {
+                self.queued.remove(offsets);
+            }
         }
     }
 
