@@ -193,9 +193,9 @@ async fn restarted_fetchers_do_not_leak_connections() {
         cluster.fill("t", 80, 10).unwrap();
         read(&consumer, &mut seen, 80 * (round + 1)).await;
     }
-    // Two fetch connections (or one per stream) and three others. Replaced connections close once their fetchers have
-    // moved.
-    let most = if streams() { 8 + 3 } else { 2 + 3 };
+    // Two fetch connections, three others and one per stream. A partition whose stream keeps failing goes back to
+    // fetching, so both kinds can be open. Replaced connections close once their fetchers have moved.
+    let most = if streams() { 2 + 3 + 8 } else { 2 + 3 };
     within_timeout("connections to close", cluster.wait_for("few connections", |c| c.connections(0) <= most)).await;
     closed(&consumer).await;
 }
