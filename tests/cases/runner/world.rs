@@ -58,7 +58,7 @@ pub(crate) struct Reader {
     pub(crate) told: Mutex<Vec<Rebalance>>,
 }
 
-/// What a `listen` step does in the assignment callback.
+/// The actions of a `listen` step in the assignment callback.
 pub(crate) struct Listener {
     /// The steps for the first callback, until it takes them.
     pub(crate) during: Mutex<Option<Steps>>,

@@ -52,7 +52,7 @@ pub(super) enum Outcome {
     Dropped,
 }
 
-/// What the scheduler's background task waits for next.
+/// The event that the scheduler's background task waits for next.
 pub(super) enum Wait {
     /// Nothing, because the run has ended.
     End,

@@ -21,7 +21,7 @@ pub use self::violation::{Fault, Violation};
 use self::{group::Group, trial::Trial};
 use crate::{draw::Draw, scene::play, topics::TOPIC};
 
-/// What happened in one sequence.
+/// The result of one sequence.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub struct ProgressOutcome {
     /// The first violation of each kind.

@@ -2,7 +2,7 @@
 
 use crate::settings::CommitMode;
 
-/// What finishes a record. Under every rule, so does a commit that covers it.
+/// The event that finishes a record. Under every rule, so does a commit that covers it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum FinishRule {
     /// The next poll, or the next step of its loop.

@@ -1,4 +1,4 @@
-//! The manual's rules for when a record is finished, and the invariants that follow from them. The model is told what
+//! The manual's rules for when a record is finished, and the invariants that follow from them. The model records what
 //! the application did and what the brokers have committed, as plain numbers. It uses none of the engine's types.
 //!
 //! Where the manual allows two outcomes, the model accepts both: the record may be committed, but need not be.

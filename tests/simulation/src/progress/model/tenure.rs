@@ -1,4 +1,4 @@
-//! What one member has done with one partition during one assignment.
+//! One member's work on one partition during one assignment.
 
 use std::collections::{BTreeMap, BTreeSet};
 
