@@ -88,6 +88,11 @@ export interface ClusterOptions {
   /** With `wireVersion: 2`, enable cooperative groups. `false` by default. */
   readonly cooperativeGroups?: boolean
   /**
+   * With `wireVersion: 2`, how many brokers must be running to accept `acks=all`. 1 by default. Real brokers default to
+   * 2, so a standalone one always refuses it.
+   */
+  readonly minInSyncReplicas?: number
+  /**
    * Enable the `subscription` group protocol, in which members can change their topics. No released broker supports it.
    * `false` by default.
    */
@@ -118,6 +123,7 @@ const OPTIONS = {
   recoveryMs: Number.MAX_SAFE_INTEGER,
   idleTimeoutMs: Number.MAX_SAFE_INTEGER,
   cooperativeGroups: 'boolean',
+  minInSyncReplicas: 2 ** 32 - 1,
   subscriptionGroups: 'boolean',
   port: 2 ** 16 - 1,
   advertisedHost: 'string',

@@ -865,6 +865,7 @@ class EmbeddedCluster:
         request_timeout_ms: int = 30000,
         transaction_timeout_ms: int = 60000,
         cooperative_groups: bool = False,
+        min_in_sync_replicas: int = 1,
     ) -> Self: ...
     @property
     def brokers(self) -> list[str]:

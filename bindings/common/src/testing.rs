@@ -100,13 +100,13 @@ impl From<WriterError> for ClusterError {
 
 /// The names that [`set_option`] accepts.
 pub fn numeric_options() -> Vec<&'static str> {
-    ["wire_version", "record_version", "cooperative_groups"]
+    ["wire_version", "record_version", "cooperative_groups", "min_in_sync_replicas"]
         .into_iter()
         .chain(ClusterConfig::default().times().into_iter().map(|(name, _)| name))
         .collect()
 }
 
-/// Sets a numeric cluster option by name: a version, a flag (0 or 1) or a duration in milliseconds.
+/// Sets a numeric cluster option by name: a version, a count, a flag (0 or 1) or a duration in milliseconds.
 pub fn set_option(options: &mut ClusterConfig, name: &str, value: u64) -> Result<()> {
     let invalid = |message: String| Error::new(ErrorKind::InvalidArgument, message);
     match name {
@@ -117,6 +117,7 @@ pub fn set_option(options: &mut ClusterConfig, name: &str, value: u64) -> Result
         }
         "cooperative_groups" if value > 1 => return Err(invalid(format!("{name} is {value}: it must be 0 or 1"))),
         "cooperative_groups" => options.cooperative_groups = value == 1,
+        "min_in_sync_replicas" => options.min_in_sync_replicas = value.try_into().unwrap_or(usize::MAX),
         _ if options.set_time(name, value) => {}
         _ => return Err(invalid(format!("there is no option {name:?}: choose from {}", numeric_options().join(", ")))),
     }

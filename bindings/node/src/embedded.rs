@@ -38,6 +38,7 @@ pub struct ClusterOptions {
     pub request_timeout_ms: Option<f64>,
     pub transaction_timeout_ms: Option<f64>,
     pub cooperative_groups: Option<bool>,
+    pub min_in_sync_replicas: Option<f64>,
     pub subscription_groups: Option<bool>,
     pub port: Option<u16>,
     pub advertised_host: Option<String>,
@@ -69,6 +70,7 @@ impl TryFrom<ClusterOptions> for ClusterConfig {
         for (name, value) in [
             ("wire_version", input.wire_version),
             ("record_version", input.record_version),
+            ("min_in_sync_replicas", input.min_in_sync_replicas),
             ("request_timeout_ms", input.request_timeout_ms),
             ("transaction_timeout_ms", input.transaction_timeout_ms),
             ("session_timeout_ms", input.session_timeout_ms),

@@ -62,7 +62,8 @@ impl EmbeddedCluster {
                           leader_election_ms=500, coordinator_commit_lag_ms=0, rebalance_lag_ms=0, metadata_lag_ms=0, \
                           follower_lag_ms=0, recovery_ms=0, idle_timeout_ms=60000, subscription_groups=False, \
                           port=None, advertised_host=None, advertised=None, wire_version=1, record_version=3, \
-                          request_timeout_ms=30000, transaction_timeout_ms=60000, cooperative_groups=False)"
+                          request_timeout_ms=30000, transaction_timeout_ms=60000, cooperative_groups=False, \
+                          min_in_sync_replicas=1)"
     )]
     // These are keyword arguments in Python.
     #[allow(clippy::too_many_arguments)]

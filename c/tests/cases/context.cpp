@@ -43,7 +43,9 @@ context::context(json given, std::string mode) : test_case(std::move(given)), mo
   options.idle_timeout_ms = cluster["idle_timeout_ms"];
   options.subscription_groups = cluster["subscription_groups"];
   const std::vector<cursus_embedded_option_t> named = {
-      {"wire_version", wire_version(test_case)}, {"cooperative_groups", cluster["cooperative_groups"].get<bool>()}};
+      {"wire_version", wire_version(test_case)},
+      {"cooperative_groups", cluster["cooperative_groups"].get<bool>()},
+      {"min_in_sync_replicas", cluster["min_in_sync_replicas"].get<std::uint64_t>()}};
   cluster_.emplace(options, named);
   const json topics = test_case.value("topics", json::object());
   for (const auto &[topic, partitions] : topics.items()) {

@@ -197,6 +197,9 @@ pub struct ClusterConfig {
     pub transaction_timeout: Duration,
     /// Wire v2: enables cooperative groups, like the broker setting `consumer_cooperative_enabled`. Default: false.
     pub cooperative_groups: bool,
+    /// Wire v2: how many brokers must be running to accept a publish with `acks=all`, like the broker setting of this
+    /// name. Default: 1. Real brokers default to 2, so a standalone one refuses every such publish.
+    pub min_in_sync_replicas: usize,
 }
 
 impl From<Options> for ClusterConfig {
@@ -209,6 +212,7 @@ impl From<Options> for ClusterConfig {
             request_timeout,
             transaction_timeout,
             cooperative_groups: false,
+            min_in_sync_replicas: 1,
         }
     }
 }

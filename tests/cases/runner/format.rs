@@ -54,6 +54,7 @@ pub(crate) struct ClusterOptions {
     pub(crate) brokers: usize,
     pub(crate) subscription_groups: bool,
     pub(crate) cooperative_groups: bool,
+    pub(crate) min_in_sync_replicas: usize,
     #[serde(flatten)]
     pub(crate) times: BTreeMap<String, u64>,
 }

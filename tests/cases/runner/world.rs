@@ -193,6 +193,7 @@ impl World {
         let mut options = Options { brokers: given.brokers, subscription_groups, ..Options::default() }
             .with_wire_version(wire_version);
         options.cooperative_groups = given.cooperative_groups;
+        options.min_in_sync_replicas = given.min_in_sync_replicas;
         if let Some((unknown, _)) = given.times.iter().find(|(name, ms)| !options.set_time(name, **ms)) {
             return Err(format!("cluster: there is no option {unknown}"));
         }

@@ -125,9 +125,9 @@ pub extern "C" fn cursus_embedded_new(
 #[repr(C)]
 pub struct cursus_embedded_option_t<'a> {
     /// The option's name: "wire_version" (the protocol version: 1 by default, 2 for current brokers), "record_version"
-    /// (3 by default, or 2), "request_timeout_ms", "transaction_timeout_ms", or the name of any `_ms` field of
-    /// `cursus_embedded_options_t`. Setting "cooperative_groups" to 1 enables cooperative groups if "wire_version" is
-    /// 2.
+    /// (3 by default, or 2), "min_in_sync_replicas" (1 by default, 2 on real brokers), "request_timeout_ms",
+    /// "transaction_timeout_ms", or the name of any `_ms` field of `cursus_embedded_options_t`. Setting
+    /// "cooperative_groups" to 1 enables cooperative groups if "wire_version" is 2.
     pub name: Text<'a>,
     /// The option's value.
     pub value: u64,

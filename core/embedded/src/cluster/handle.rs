@@ -69,6 +69,9 @@ impl Cluster {
         if options.cooperative_groups && !options.is_v2() {
             return invalid("cooperative groups are not available with wire_version 1: use wire_version 2 or turn cooperative_groups off".to_owned());
         }
+        if options.min_in_sync_replicas == 0 {
+            return invalid("min_in_sync_replicas is 0: use 1 or more".to_owned());
+        }
         if !matches!(options.record_version, 2 | 3) {
             return invalid(format!("record_version {} is not supported: use 2 or 3", options.record_version));
         }

@@ -12,9 +12,9 @@ use super::arguments::{Arguments, signed, unsigned};
 use super::context::{Answer, Context, Refused, TextResult};
 use super::forwarding::reach;
 use crate::quote::quote;
-use crate::state::INTERNAL_TOPIC;
 use crate::state::layout::{Layout, to_entry, to_record};
 use crate::state::topics::PartitionLog;
+use crate::state::{INTERNAL_TOPIC, State};
 
 /// The real broker's on-disk overhead per record, derived from its error for an oversized record.
 const DISK_OVERHEAD: usize = 27;
@@ -32,6 +32,18 @@ fn is_acks(context: &Context<'_>, text: &str) -> bool {
     matches!(text, "0" | "1" | "-1")
         || text.eq_ignore_ascii_case("all")
         || text == "none" && context.shared.options.is_v2()
+}
+
+/// On Wire v2, refuses `acks=all` if too few replicas are in sync. Every running broker counts as one.
+fn check_in_sync(state: &State, acks: &str) -> Result<(), String> {
+    let current = (0..state.brokers.len()).filter(|broker| state.is_running(*broker)).count();
+    let required = state.options.min_in_sync_replicas;
+    let wants_all = acks == "-1" || acks.eq_ignore_ascii_case("all");
+    if !state.options.is_v2() || !wants_all || current >= required {
+        return Ok(());
+    }
+    let required = if state.is_cluster() { format!(" required={required}") } else { String::new() };
+    Err(format!("insufficient_in_sync_replicas current={current}{required}"))
 }
 
 /// Formats Go's error for an invalid number.
@@ -94,6 +106,7 @@ pub(super) async fn text(context: &Context<'_>, arguments: &Arguments) -> TextRe
                 let code = format!("forward_to_partition_leader_failed topic={topic} partition={number}");
                 reach(state, leader).map_err(|refused| refused.because(&code))?;
             }
+            check_in_sync(state, acks)?;
             Ok((log_handle, idempotent, state.raft_leader_address()))
         })
         .await?;
@@ -190,6 +203,7 @@ async fn append_batch(context: &Context<'_>, principal: Option<&str>, body: &Byt
                     |reason: &str| format!("failed to forward BATCH to partition leader after 3 attempts: {reason}");
                 reach(state, target.leader).map_err(|refused| refused.within(attempts).because("broker_error"))?;
             }
+            check_in_sync(state, acks)?;
             Ok((target.log_handle.clone(), found.idempotent, state.raft_leader_address()))
         })
         .await?;

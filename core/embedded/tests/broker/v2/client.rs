@@ -22,6 +22,13 @@ pub(super) async fn start_with(config: impl Into<ClusterConfig>) -> Cluster {
     cluster
 }
 
+/// Starts that cluster with the `min_in_sync_replicas` of real brokers.
+pub(super) async fn needing_two_replicas(brokers: usize) -> Cluster {
+    let mut config = ClusterConfig::from(piped(brokers));
+    config.min_in_sync_replicas = 2;
+    start_with(config).await
+}
+
 /// Starts that cluster and connects to broker 0.
 pub(super) async fn start(brokers: usize) -> (Cluster, Client) {
     let cluster = start_with(piped(brokers)).await;

@@ -2,12 +2,12 @@
 
 use cursus_embedded::control_port::Session;
 use cursus_embedded::{ClusterConfig, Compression};
-use cursus_wire::binary::frame::Envelope;
+use cursus_wire::binary::frame::{Envelope, Status};
 use cursus_wire::binary::record::{Entry, RecordVersion};
-use cursus_wire::binary::{CommandId, batch};
+use cursus_wire::binary::{CommandId, batch, error};
 use serde_json::json;
 
-use super::client::{Client, start, start_with};
+use super::client::{Client, needing_two_replicas, start, start_with};
 use crate::client::piped;
 
 #[tokio::test(start_paused = true)]
@@ -46,4 +46,44 @@ async fn publishing_with_acks_0_gets_no_reply_and_timestamps_are_not_stored() {
     let batch = client.send("CONSUME topic=t partition=0 member=m offset=10").await.batch().await;
     assert_eq!((batch.details(0).timestamp, batch.details(0).event_id), (None, entry.details.event_id));
     assert_eq!(batch.record(1).value, b"two words");
+}
+
+/// Publishes a batch of one record to partition 1, and returns the error code if it is refused.
+async fn publish(client: &mut Client, topic: &str, acks: &str, entry: Entry<'_>) -> Option<String> {
+    let payload = batch::encode(RecordVersion::V2, topic, 1, acks, false, &[entry]);
+    client.write(&Envelope::request(CommandId::PUBLISH, 99, Compression::None).encode(&payload).unwrap()).await;
+    let (envelope, reply) = client.frame().await.unwrap().unwrap();
+    (envelope.status == Status::Error).then(|| error::decode(&reply).unwrap().code)
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_batch_keeps_metadata_and_event_type_and_creates_no_topic() {
+    let (cluster, mut client) = start(1).await;
+    let mut entry = Entry { value: b"v", ..Entry::default() };
+    (entry.details.metadata, entry.details.event_type) = (Some(&b"{}"[..]), Some(&b"created"[..]));
+    assert_eq!(publish(&mut client, "missing", "1", entry).await.unwrap(), "topic_not_found");
+    assert!(cluster.end_offsets("missing").is_empty());
+    assert_eq!(publish(&mut client, "t", "all", entry).await, None);
+    let batch = client.send("CONSUME topic=t partition=1 member=m offset=0").await.batch().await;
+    assert_eq!(batch.details(0), entry.details);
+}
+
+#[tokio::test(start_paused = true)]
+async fn acks_all_needs_enough_running_brokers() {
+    let entry = Entry { value: b"v", ..Entry::default() };
+    for brokers in [1, 2] {
+        let cluster = needing_two_replicas(brokers).await;
+        cluster.move_leader("t", 1, 0).unwrap();
+        let mut client = Client::connect(&cluster, 0).await;
+        if brokers == 2 {
+            assert_eq!(publish(&mut client, "t", "all", entry).await, None);
+            cluster.kill_broker(1).await.unwrap();
+        }
+        let end = cluster.end_offsets("t")[&1];
+        for acks in ["all", "-1"] {
+            assert_eq!(publish(&mut client, "t", acks, entry).await.unwrap(), "insufficient_in_sync_replicas");
+        }
+        assert_eq!(publish(&mut client, "t", "1", entry).await, None);
+        assert_eq!(cluster.end_offsets("t")[&1], end + 1);
+    }
 }
