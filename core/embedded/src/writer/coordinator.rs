@@ -44,11 +44,20 @@ pub(super) struct TransactionCoordinator {
     connection: Option<Connection>,
     /// The wire version of the broker that answered the last lookup.
     version: WireVersion,
+    /// Whether that broker is standalone.
+    is_standalone: bool,
 }
 
 impl TransactionCoordinator {
     pub(super) fn new(network: Arc<dyn Network>, brokers: Vec<Address>, id: Text) -> Self {
-        Self { network, brokers, id, sent: 0, address: None, connection: None, version: WireVersion::V1 }
+        let version = WireVersion::V1;
+        Self { network, brokers, id, sent: 0, address: None, connection: None, version, is_standalone: false }
+    }
+
+    /// Whether the error refuses `acks=all` for good. Brokers flag it as retryable, but a standalone broker never gains
+    /// a replica.
+    pub(super) fn refuses_acks_all(&self, error: &BrokerError) -> bool {
+        self.is_standalone && error.code == "insufficient_in_sync_replicas"
     }
 
     async fn open(
@@ -82,6 +91,11 @@ impl TransactionCoordinator {
                 last = match asked {
                     Ok(found) => {
                         self.version = version;
+                        self.is_standalone = found.id == "standalone";
+                        // A standalone broker may be behind a mapped port, so ignore the address that it advertises.
+                        if self.is_standalone {
+                            return Ok(broker);
+                        }
                         return Ok(Address { host: found.host, port: found.port }.seen_from(&broker));
                     }
                     // The lookup has no side effects, so a lost reply is harmless.
@@ -128,7 +142,7 @@ impl TransactionCoordinator {
         loop {
             let last = match self.attempt(request, deadline).await {
                 Ok(reply) => return Ok(reply),
-                Err(Failure::Refused(error)) if is_retryable(&error, begun, lost) => {
+                Err(Failure::Refused(error)) if is_retryable(&error, begun, lost) && !self.refuses_acks_all(&error) => {
                     // After a `transaction_*` error the request may be partly applied, unless the transaction is
                     // reported as still open.
                     lost |= error.code.starts_with("transaction_") && error.field("state") != Some("open")

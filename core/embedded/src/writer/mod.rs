@@ -7,6 +7,7 @@ mod connection;
 mod coordinator;
 mod error;
 mod request;
+mod send;
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -22,8 +23,7 @@ use cursus_wire::cooperative::{self, Token};
 use cursus_wire::extended::{self, Fenced};
 use cursus_wire::reply::{ProducerEpoch, TransactionEnded};
 use cursus_wire::{
-    BrokerError, Group, GroupMetadata, InvalidName, Meaning, Member, Record, Request, Text, Topic, WireVersion,
-    partition_of,
+    BrokerError, Group, GroupMetadata, InvalidName, Meaning, Member, Request, Text, Topic, partition_of,
 };
 use tokio::time::Instant;
 
@@ -31,7 +31,6 @@ use connection::Address;
 pub(crate) use connection::send_line;
 use coordinator::{CallError, TransactionCoordinator};
 pub use error::WriterError;
-use request::{Encode, PublishRecord};
 
 /// The default timeout of each call.
 const DEFAULT_TIMEOUT: Duration = Duration::from_secs(30);
@@ -258,35 +257,6 @@ impl TransactionalWriter {
         self.stage(&request, deadline).await?;
         self.sequences.insert(place, sequence);
         Ok(partition)
-    }
-
-    /// Writes one record immediately, outside any transaction, and returns its partition. Unlike with `publish`, the
-    /// key and value can be arbitrary bytes. The record may be written twice if a reply is lost.
-    ///
-    /// # Errors
-    ///
-    /// [`InvalidArgument`](WriterError::InvalidArgument) if the record is too large; [`Refused`](WriterError::Refused) or
-    /// [`Unavailable`](WriterError::Unavailable) if the brokers do not acknowledge it.
-    pub async fn send(
-        &mut self,
-        topic: &str,
-        key: &[u8],
-        value: &[u8],
-        partition: Option<u32>,
-    ) -> Result<u32, WriterError> {
-        let (topic, deadline) = (Topic::new(topic).map_err(invalid_name)?, self.deadline());
-        let partition = match partition {
-            Some(partition) => partition,
-            None => self.choose(&topic, key, deadline).await?,
-        };
-        let record = Record { producer_id: b"writer", key, value, ..Record::default() };
-        let request = PublishRecord { topic, partition, record };
-        request.encode(WireVersion::V1, 0).map_err(|problem| {
-            let size = key.len() + value.len();
-            WriterError::InvalidArgument(format!("cannot send {size} bytes to partition {partition}: {problem}"))
-        })?;
-        let reply = self.coordinator.call(&request, deadline).await;
-        reply.map(|_| partition).map_err(|failure| self.failed("PUBLISH", failure))
     }
 
     /// Adds a group's offsets (the next offset to read per partition) to the transaction. The broker checks that the

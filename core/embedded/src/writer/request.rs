@@ -33,24 +33,25 @@ pub(super) struct PublishRecord<'a> {
     pub(super) topic: Topic,
     pub(super) partition: u32,
     pub(super) record: Record<'a>,
+    pub(super) acks: &'static str,
 }
 
 impl Encode for PublishRecord<'_> {
     type Reply = Published;
 
     fn encode(&self, version: WireVersion, request_id: u64) -> Result<Bytes, String> {
-        let (topic, partition) = (self.topic.as_str(), self.partition);
+        let (topic, partition, acks) = (self.topic.as_str(), self.partition, self.acks);
         if !batch::fits(&self.record) || i32::try_from(partition).is_err() {
             return Err(
                 "the limits are 65,535 bytes for the key, 16 MiB for the value and 2**31 - 1 for the partition".into(),
             );
         }
         match version {
-            WireVersion::V1 => frame::encode(&batch::encode(topic, partition, "all", false, &[self.record]))
+            WireVersion::V1 => frame::encode(&batch::encode(topic, partition, acks, false, &[self.record]))
                 .map_err(|error| error.to_string()),
             WireVersion::V2 => {
                 let body =
-                    binary::batch::encode(RecordVersion::V2, topic, partition, "all", false, &[to_entry(&self.record)]);
+                    binary::batch::encode(RecordVersion::V2, topic, partition, acks, false, &[to_entry(&self.record)]);
                 Envelope::request(CommandId::PUBLISH, request_id, Compression::None)
                     .encode(&body)
                     .map_err(|error| error.to_string())

@@ -451,3 +451,13 @@ async fn invalid_arguments_are_rejected_before_sending() {
     writer.commit().await.unwrap();
     assert_eq!(values(&cluster, 0).await, ["a message=with \"all\" \u{1f980}\n\0 in it"]);
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_standalone_broker_is_used_at_its_bootstrap_address() {
+    let cluster = with_topic(1, 1).await;
+    cluster.advertise(0, Some("localhost:1")).unwrap();
+    let mut writer = begun(&cluster).await;
+    writer.publish("t", "", "v", Some(0)).await.unwrap();
+    writer.commit().await.unwrap();
+    assert_eq!(values(&cluster, 0).await, ["v"]);
+}

@@ -9,3 +9,4 @@ mod multi_topic;
 mod records;
 mod topics;
 mod transactions;
+mod writer;
