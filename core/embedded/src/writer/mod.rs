@@ -320,10 +320,10 @@ impl TransactionalWriter {
     ///
     /// # Errors
     ///
-    /// After [`Refused`](WriterError::Refused), the transaction normally stays open and can be aborted. It has already
-    /// ended if the broker reports it as aborted or unknown, and needs another `commit` if the broker reports it as
-    /// committing. After `Unavailable`, it stays open. After [`OutcomeUnknown`](WriterError::OutcomeUnknown), call
-    /// `commit` again. The call can also fail with `Fenced` or `InvalidState`.
+    /// After [`Refused`](WriterError::Refused), the transaction is not committed. It stays open and can be aborted,
+    /// unless the broker reports it as aborted or unknown. After `Unavailable`, it stays open. After
+    /// [`OutcomeUnknown`](WriterError::OutcomeUnknown), it may be committed: call `commit` again. The call can also fail
+    /// with `Fenced` or `InvalidState`.
     pub async fn commit(&mut self) -> Result<(), WriterError> {
         let mut lost = match self.stage {
             Stage::Open => false,
@@ -364,11 +364,11 @@ impl TransactionalWriter {
             // unknown.
             return Err(if lost { self.unknown(last) } else { fenced });
         }
+        let may_be_decided = lost || AFTER_DECISION.contains(&error.code.as_str());
+        if may_be_decided && error.field("state") != Some("open") {
+            return Err(self.unknown(last));
+        }
         self.stage = match error.code.as_str() {
-            "transaction_commit_failed" if error.field("state") == Some("committing") => {
-                Stage::Committing { lost: true }
-            }
-            "transaction_aborted" | "transaction_not_found" if lost => return Err(self.unknown(last)),
             "transaction_aborted" | "transaction_not_found" => Stage::Idle,
             _ => Stage::Open,
         };
@@ -525,6 +525,10 @@ impl TransactionalWriter {
         }
     }
 }
+
+/// The errors that END_TXN can return after the broker has decided to commit.
+const AFTER_DECISION: [&str; 3] =
+    ["transaction_commit_failed", "transaction_offset_materialization_failed", "transaction_sync_failed"];
 
 const NONE: &str = "there is no transaction: begin one first";
 const HALF_COMMITTED: &str = "the outcome of the previous commit is unknown: call commit again";

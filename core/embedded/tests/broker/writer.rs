@@ -453,6 +453,30 @@ async fn invalid_arguments_are_rejected_before_sending() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_commit_that_may_be_decided_is_never_reported_as_refused() {
+    let decided = [
+        "transaction_commit_failed state=committing reason=\"offset regression for group=g partition=0\"",
+        "transaction_commit_failed reason=\"idempotency gap for producer p\"",
+        "transaction_offset_materialization_failed reason=\"ERROR: NOT_OWNER\"",
+    ];
+    let after_a_timeout = "NOT_AUTHORIZED_FOR_OPERATION";
+    for refusal in decided.into_iter().chain([after_a_timeout]) {
+        let cluster = with_topic(1, 1).await;
+        let mut writer = begun(&cluster).await;
+        writer.publish("t", "", "v", Some(0)).await.unwrap();
+        if refusal == after_a_timeout {
+            cluster.fail_reply("END_TXN", 1, "request_timeout outcome=unknown").unwrap();
+        }
+        cluster.fail_reply("END_TXN", 1, refusal).unwrap();
+        let error = writer.commit().await.unwrap_err();
+        assert!(matches!(error, WriterError::OutcomeUnknown { .. }), "{error}");
+        assert!(matches!(writer.abort().await, Err(WriterError::InvalidState(_))));
+        writer.commit().await.unwrap();
+        assert_eq!(values(&cluster, 0).await, ["v"]);
+    }
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_standalone_broker_is_used_at_its_bootstrap_address() {
     let cluster = with_topic(1, 1).await;
     cluster.advertise(0, Some("localhost:1")).unwrap();
