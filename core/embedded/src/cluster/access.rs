@@ -53,15 +53,16 @@ impl Cluster {
         })
     }
 
-    /// Removes a principal, and turns on authentication if it is off. The principal's further requests that need a
-    /// permission are rejected.
+    /// Removes a principal, whose further requests that need a permission are rejected. Authentication stays on or off.
     ///
     /// # Errors
     ///
     /// The cluster was stopped.
     pub fn remove_user(&self, principal: &str) -> Result<(), ControlError> {
         self.control(|state| {
-            state.access.users.get_or_insert_default().remove(principal);
+            if let Some(users) = &mut state.access.users {
+                users.remove(principal);
+            }
             Ok(())
         })
     }

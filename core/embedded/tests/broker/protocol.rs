@@ -276,3 +276,11 @@ async fn everything_works_over_real_sockets_too() {
     cluster.wait_for("the connection to be gone", |cluster| cluster.connections(0) == 0).await;
     cluster.stop().await;
 }
+
+#[tokio::test(start_paused = true)]
+async fn removing_a_user_does_not_turn_authentication_on() {
+    let cluster = with_topic(1, 1).await;
+    cluster.remove_user("alice").unwrap();
+    let reply = Client::connect(&cluster, 0).await.call("METADATA topic=t").await;
+    assert!(reply.starts_with("OK"), "{reply}");
+}
