@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use cursus_wire::command::{CommitOffset, FetchOffset};
+use cursus_wire::command::{BatchCommit, CommitOffset, Commits, FetchOffset};
 use cursus_wire::{Group, Meaning, Member, Topic, extended::Fenced};
 use tokio_util::sync::CancellationToken;
 
@@ -35,17 +35,15 @@ impl GroupOffsets {
     }
 
     pub(crate) async fn commit(&self, partition: u32, offset: u64) -> Result<(), RequestError> {
-        let request = CommitOffset {
-            topic: self.topic.clone(),
-            partition,
-            group: self.group.clone(),
-            offset,
-            member: self.member.clone(),
-            generation: Some(self.generation),
-        };
-        let request = Fenced(request, self.fencing.tokens([partition]));
-        let ended = self.ended.clone();
-        self.coordinator.call_if(&request, Arc::new(Precondition::new(move || !ended.is_cancelled()))).await.map(drop)
+        let Self { protocol, coordinator, topic, group, member, generation, ended, fencing } = self.clone();
+        let (generation, precondition) = (Some(generation), Arc::new(Precondition::new(move || !ended.is_cancelled())));
+        // A multi-topic group answers every COMMIT_OFFSET with NOT_OWNER.
+        if matches!(fencing, Fencing::Registration(_)) {
+            let request = BatchCommit { topic, group, member, generation, commits: Commits(vec![(partition, offset)]) };
+            return protocol.commit(&coordinator, request, &fencing, &precondition).await.result.map(drop);
+        }
+        let request = CommitOffset { topic, partition, group, offset, member, generation };
+        coordinator.call_if(&Fenced(request, fencing.tokens([partition])), precondition).await.map(drop)
     }
 }
 

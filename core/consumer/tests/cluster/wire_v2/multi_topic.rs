@@ -59,6 +59,17 @@ async fn members_share_all_topics_and_a_rebalance_fences_earlier_batches() {
 }
 
 #[tokio::test]
+async fn the_latest_offsets_are_committed_as_the_start() {
+    let cluster = two_topics().await;
+    let consumer = member(&cluster, "multi_topic", &["t", "u"], &[("auto_offset_reset", "latest".into())]);
+    started(&consumer).await;
+    for topic in ["t", "u"] {
+        assert_eq!(cluster.committed("g", topic), cluster.end_offsets(topic));
+    }
+    finish(&cluster, &[consumer]).await;
+}
+
+#[tokio::test]
 async fn a_group_is_shared_with_another_client_that_registered_it() {
     let cluster = two_topics().await;
     send(&cluster, "REGISTER_GROUP group=g pattern=?").await;

@@ -73,7 +73,7 @@ pub(super) fn commit(state: &mut State, at: At, arguments: &Arguments) -> TextRe
     let token = cooperative::token(arguments, number)?;
     state.groups.check_token(named.group, token.as_ref())?;
     if token.is_none() {
-        state.groups.check_topic_owner(named.caller(generation(arguments, NAME)?), named.topic, number)?;
+        state.groups.check_owner(named.caller(generation(arguments, NAME)?), number)?;
     }
     if arguments.get("validate_only") == Some("true") {
         return Ok("OK validated=true".to_owned());
