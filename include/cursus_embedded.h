@@ -97,9 +97,10 @@ typedef struct {
 typedef struct {
   /**
    * The option's name: "wire_version" (the protocol version: 1 by default, 2 for current brokers),
-   * "record_version" (3 by default, or 2), "request_timeout_ms", "transaction_timeout_ms", or the
-   * name of any `_ms` field of `cursus_embedded_options_t`. Setting "cooperative_groups" to 1
-   * enables cooperative groups if "wire_version" is 2.
+   * "record_version" (3 by default, or 2), "min_in_sync_replicas" (1 by default, 2 on real
+   * brokers), "request_timeout_ms", "transaction_timeout_ms", or the name of any `_ms` field of
+   * `cursus_embedded_options_t`. Setting "cooperative_groups" to 1 enables cooperative groups if
+   * "wire_version" is 2.
    */
   const char *name;
   /** The option's value. */

@@ -219,7 +219,13 @@ struct MemberStatus<'a> {
     last_heartbeat: String,
     assignments: &'a [u32],
     #[serde(skip_serializing_if = "Vec::is_empty")]
-    topic_assignments: Vec<serde_json::Value>,
+    topic_assignments: Vec<TopicAssignment<'a>>,
+}
+
+#[derive(Serialize)]
+struct TopicAssignment<'a> {
+    topic: &'a str,
+    partition: u32,
 }
 
 pub(super) fn status(state: &State, at: At, arguments: &Arguments) -> TextResult {
@@ -237,7 +243,7 @@ pub(super) fn status(state: &State, at: At, arguments: &Arguments) -> TextResult
         assignments: group.assignments(id),
         topic_assignments: group
             .topic_assignments(id)
-            .map(|(topic, partition)| serde_json::json!({ "topic": topic, "partition": partition }))
+            .map(|(topic, partition)| TopicAssignment { topic, partition })
             .collect(),
     });
     let status = Status {
@@ -247,7 +253,7 @@ pub(super) fn status(state: &State, at: At, arguments: &Arguments) -> TextResult
         topics: group.registration.iter().flat_map(|found| found.topics.keys()).collect(),
         topic_pattern: group.registration.as_ref().and_then(|found| found.pattern.as_deref()),
         state: group.state(),
-        generation: group.generation,
+        generation: if group.cooperative.is_some() { 0 } else { group.generation },
         member_count: group.members.len(),
         partition_count: group.partitions,
         members: members.collect(),

@@ -23,7 +23,7 @@ pub(super) fn create(state: &mut State, at: At, arguments: &Arguments) -> TextRe
         let reason = "compaction is not supported in distributed mode";
         return Err(format!("unsupported_topic_policy field=cleanup_policy reason={}", quote(reason)).into());
     }
-    positive(arguments.get("replication_factor").unwrap_or("3"))
+    let replication_factor = positive(arguments.get("replication_factor").unwrap_or("3"))
         .ok_or("invalid_replication_factor reason=\"must be a positive integer\"")?;
     if partitions > MAX_PARTITIONS {
         let reason = format!("the embedded cluster makes at most {MAX_PARTITIONS} partitions");
@@ -45,6 +45,7 @@ pub(super) fn create(state: &mut State, at: At, arguments: &Arguments) -> TextRe
     if existed.is_none() {
         topic.idempotent = flag("idempotent");
         topic.event_sourcing = flag("event_sourcing");
+        topic.replication_factor = replication_factor;
     }
     // A policy option that the request omits is reset to its default, even if the topic already exists.
     topic.policy = policy;

@@ -314,7 +314,8 @@ pub(crate) struct Groups {
     /// The delay before a join or leave takes effect.
     lag: Duration,
     is_sticky: bool,
-    registrations: u64,
+    /// How often a group of each name has been created.
+    registrations: BTreeMap<String, u64>,
 }
 
 impl Groups {
@@ -362,8 +363,9 @@ impl Groups {
     /// Creates an empty group. Repeating the same registration succeeds.
     pub(crate) fn register(&mut self, group: &str, topic: &str, partitions: u32) -> Result<(), Refusal> {
         let found = self.groups.entry(group.to_owned()).or_insert_with(|| {
-            self.registrations += 1;
-            Group::new(topic, partitions, self.registrations, self.is_sticky)
+            let epoch = self.registrations.entry(group.to_owned()).or_default();
+            *epoch += 1;
+            Group::new(topic, partitions, *epoch, self.is_sticky)
         });
         if found.topic != topic {
             let reason = format!("topic mismatch (existing: {}, requested: {topic})", found.topic);

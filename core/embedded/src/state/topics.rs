@@ -119,6 +119,8 @@ pub(crate) struct Topic {
     pub(crate) idempotent: bool,
     /// The `event_sourcing` flag of CREATE. It has no effect, because event sourcing is not implemented.
     pub(crate) event_sourcing: bool,
+    /// The `replication_factor` of CREATE. It has no effect, because all brokers share one log.
+    pub(crate) replication_factor: u32,
     /// The time from which all brokers know the topic. Before then, only the Raft leader does.
     pub(crate) known_from: Instant,
     /// The round-robin counter for records without a key or partition.
@@ -220,6 +222,7 @@ impl Topics {
             policy: Policy::default(),
             idempotent: false,
             event_sourcing: false,
+            replication_factor: 3,
             known_from,
             round_robin: 0,
         });

@@ -12,7 +12,7 @@ use serde_json::Value;
 use crate::client::{Client, piped};
 
 /// Yields the member id suffixes of the recording.
-struct Scripted(&'static [u64], AtomicUsize);
+pub(crate) struct Scripted(pub(crate) &'static [u64], pub(crate) AtomicUsize);
 
 impl Randomness for Scripted {
     fn next_u64(&self) -> u64 {
@@ -29,7 +29,7 @@ fn options(brokers: usize, suffixes: &'static [u64]) -> Options {
     Options { port: Some(9000), randomness, ..piped(brokers) }
 }
 
-fn recording(name: &str) -> Vec<Value> {
+pub(crate) fn recording(name: &str) -> Vec<Value> {
     let path = format!("{}/../../tests/golden/{name}.jsonl", env!("CARGO_MANIFEST_DIR"));
     let text = std::fs::read_to_string(&path).unwrap_or_else(|error| panic!("{path}: {error}"));
     text.lines().map(|line| serde_json::from_str(line).unwrap()).collect()

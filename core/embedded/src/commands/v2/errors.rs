@@ -33,7 +33,12 @@ fn class_of(code: &str) -> ErrorClass {
             ErrorClass::Conflict
         }
         "internal_topic_delete_forbidden" | "internal_topic_truncate_forbidden" => ErrorClass::Authorization,
-        "fetch_batch_too_large" | "fetch_wait_too_large" | "group_epoch_mismatch" => ErrorClass::Validation,
+        "cooperative_fenced"
+        | "cooperative_not_enabled"
+        | "cooperative_protocol_required"
+        | "fetch_batch_too_large"
+        | "fetch_wait_too_large"
+        | "group_epoch_mismatch" => ErrorClass::Validation,
         _ => {
             let (name, _) = classes::class(code);
             ErrorClass::ALL.into_iter().find(|class| class.name() == name).unwrap_or(ErrorClass::Internal)

@@ -14,7 +14,8 @@ pub(super) fn register(state: &mut State, at: At, arguments: &Arguments) -> Text
     let group = arguments.require("group", "REGISTER_GROUP")?;
     check_coordinator(state, at, group)?;
     partition_count(state, at, topic)?;
-    state.groups.check_token(group, None).map_err(|reason| Refused::from(reason).because("register_group_failed"))?;
+    let refuse = |reason| Refused::from(format!("ERROR: {reason}")).because("register_group_failed");
+    state.groups.check_token(group, None).map_err(refuse)?;
     groups::register(state, at, arguments)
 }
 

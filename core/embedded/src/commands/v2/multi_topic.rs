@@ -102,8 +102,9 @@ pub(super) fn commit(state: &mut State, at: At, arguments: &Arguments) -> TextRe
         return Err("invalid_batch_commit_format".into());
     }
     check_coordinator(state, at, group)?;
-    if state.groups.find(group)?.registration_epoch != epoch {
-        return Err(format!("group_epoch_mismatch group={group}").into());
+    let actual = state.groups.find(group)?.registration_epoch;
+    if actual != epoch {
+        return Err(format!("group_epoch_mismatch group={group} expected={epoch} actual={actual}").into());
     }
     let pairs =
         |entries: &[PartitionOffset]| Vec::from_iter(entries.iter().map(|entry| (entry.partition, entry.offset)));

@@ -14,8 +14,21 @@ fn not_found(name: &str) -> String {
     format!("topic_not_found topic={name}")
 }
 
-fn versions(topic: &Topic) -> String {
-    format!("revision={} lifecycle_epoch={}", topic.revision, topic.lifecycle_epoch)
+/// Formats the fields that Wire v2 adds to the replies of CREATE and METADATA.
+fn details(topic: &Topic, min_in_sync_replicas: usize) -> String {
+    let Topic { revision, replication_factor, idempotent, event_sourcing, lifecycle_epoch, .. } = topic;
+    format!(
+        "revision={revision} replication_factor={replication_factor} idempotent={idempotent} \
+         event_sourcing={event_sourcing} lifecycle_epoch={lifecycle_epoch} min_in_sync_replicas=default \
+         effective_min_in_sync_replicas={min_in_sync_replicas}"
+    )
+}
+
+/// Formats a topic's id as brokers do: 26 digits in base 32.
+fn instance_id(topic: &Topic) -> String {
+    const DIGITS: &[u8; 32] = b"ABCDEFGHIJKLMNOPQRSTUVWXYZ234567";
+    let digit = |place: u32| char::from(DIGITS[(u128::from(topic.id.0) >> (5 * place)) as usize % 32]);
+    (0..26).rev().map(digit).collect()
 }
 
 /// Executes CREATE. On an existing topic, the settings that the request omits keep their values.
@@ -25,15 +38,18 @@ pub(super) fn create(state: &mut State, at: At, arguments: &Arguments) -> TextRe
     let (before, revision) =
         state.topics.get(name).map(|topic| (definition(topic), topic.revision)).unwrap_or_default();
     let reply = topics::create(state, at, &arguments.with_defaults(&before))?;
+    let min_in_sync_replicas = state.options.min_in_sync_replicas;
     let topic = state.topics.get_mut(name).ok_or_else(|| not_found(name))?;
     topic.revision = revision + u64::from(definition(topic) != before);
-    Ok(format!("{reply} {} instance_id={:032x}", versions(topic), topic.id.0))
+    let (details, id) = (details(topic, min_in_sync_replicas), instance_id(topic));
+    Ok(format!("{reply} {details} aggregate_replay=false instance_id={id}"))
 }
 
 pub(super) fn metadata(state: &State, at: At, arguments: &Arguments) -> TextResult {
     let reply = topics::metadata(state, at, arguments)?;
     let name = arguments.require("topic", "METADATA")?;
-    Ok(format!("{reply} {}", versions(state.topics.get(name).ok_or_else(|| not_found(name))?)))
+    let topic = state.topics.get(name).ok_or_else(|| not_found(name))?;
+    Ok(format!("{reply} {}", details(topic, state.options.min_in_sync_replicas)))
 }
 
 /// Executes LIST_OFFSETS. A restarted broker that knows the topic but has not recovered its partitions reports all
@@ -67,8 +83,8 @@ pub(super) fn truncate(state: &mut State, _: At, arguments: &Arguments) -> TextR
         return Err(Refused::from(format!("the current revision is {current}")).because(&code));
     }
     state.truncate_topic(name);
-    let topic = state.topics.get(name).ok_or_else(|| not_found(name))?;
-    Ok(format!("OK topic={name} truncated=true {} leo=0 hwm=0", versions(topic)))
+    let Topic { revision, lifecycle_epoch, .. } = state.topics.get(name).ok_or_else(|| not_found(name))?;
+    Ok(format!("OK topic={name} truncated=true revision={revision} lifecycle_epoch={lifecycle_epoch} leo=0 hwm=0"))
 }
 
 /// Refuses to delete or truncate the internal offsets topic, or a topic that a group member, a multi-topic group or an
@@ -78,13 +94,17 @@ fn check_unused(state: &State, topic: &str, action: &str) -> Result<(), Refused>
         return Err(format!("internal_topic_{action}_forbidden topic={topic}").into());
     }
     check_raft_leader(state)?;
-    let blocked = |reason: String| Err(Refused::from(reason).because(&format!("topic_{action}_blocked topic={topic}")));
+    let blocked = |reason: String| {
+        let reason = format!("topic {action} blocked: {reason}");
+        Err(Refused::from(reason).because(&format!("topic_{action}_blocked topic={topic}")))
+    };
     for (name, group) in state.groups.iter().filter(|(_, group)| group.reads(topic)) {
+        let (name, topic, members) = (quote(name), quote(topic), group.members.len());
         if group.registration.as_ref().is_some_and(Registration::pins_topics) {
-            return blocked(format!("consumer group {} is registered for a pattern or for other topics", quote(name)));
+            return blocked(format!("consumer group {name} retains subscriptions or offsets outside topic {topic}"));
         }
-        if !group.members.is_empty() {
-            return blocked(format!("consumer group {} has {} active member(s)", quote(name), group.members.len()));
+        if members > 0 {
+            return blocked(format!("topic {topic} has active consumer group {name} with {members} member(s)"));
         }
     }
     for (id, transaction) in state.transactions.iter() {

@@ -4,6 +4,7 @@ mod client;
 mod connections;
 mod cooperative;
 mod fetch;
+mod golden;
 mod groups;
 mod multi_topic;
 mod records;
