@@ -16,7 +16,7 @@ const STRICT: &[&str] = &[
     "enable_sasl: true",
     "sasl_users:",
     "  - {principal: alice, token: hunter2, permissions: [topic.read, group]}",
-    "  - {principal: bob, token: hunter3}",
+    "  - {principal: bob, token: hunter3, permissions: [topic.read, topic.write, group]}",
     "  - {principal: carol, token: hunter4, permissions: [topic.read]}",
 ];
 

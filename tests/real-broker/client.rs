@@ -10,7 +10,7 @@ use cursus_wire::binary::frame::{Envelope, Status};
 use cursus_wire::binary::record::{Entry, RecordVersion};
 use cursus_wire::binary::request::Arguments;
 use cursus_wire::binary::{self, CommandId, negotiation};
-use cursus_wire::command::{Delete, FindCoordinator, GroupStatus};
+use cursus_wire::command::{Delete, FindCoordinator, GroupStatus, ListOffsets};
 use cursus_wire::compression::Compression;
 use cursus_wire::{Group, Record, Reply, ReplyError, Request, Topic, WireVersion, batch, frame, reply};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
@@ -202,9 +202,10 @@ impl Client {
         text
     }
 
-    /// Publishes keys and values in batches, each acknowledged before the next is sent.
+    /// Publishes keys and values in batches, each acknowledged before the next is sent. Waits for the high watermark,
+    /// because a Wire v2 broker acknowledges records before they are readable or on disk.
     pub(crate) async fn publish(&mut self, topic: &Topic, partition: u32, records: &[(Vec<u8>, Vec<u8>)]) {
-        let mut rest = records;
+        let (mut rest, mut end) = (records, 0);
         while !rest.is_empty() {
             let mut bytes = 0;
             let fits = |(key, value): &&(Vec<u8>, Vec<u8>)| {
@@ -221,8 +222,23 @@ impl Client {
             let frame = self.batch_frame(topic.as_str(), partition, &borrowed);
             let answer = self.exchange(&frame, PUBLISH_TIMEOUT).await;
             let answer = answer.unwrap_or_else(|error| panic!("publishing to {topic}-{partition}: {error}"));
-            reply::Published::parse(&answer)
+            let published = reply::Published::parse(&answer)
                 .unwrap_or_else(|error| panic!("publishing to {topic}-{partition}: {error}"));
+            end = published.last_offset + 1;
+        }
+        let waited = timeout(PUBLISH_TIMEOUT, self.wait_readable(topic, partition, end)).await;
+        waited.unwrap_or_else(|_| panic!("the high watermark of {topic}-{partition} did not reach {end}"));
+    }
+
+    async fn wait_readable(&mut self, topic: &Topic, partition: u32, end: u64) {
+        let request = ListOffsets { topic: topic.clone(), partition: Some(partition) };
+        loop {
+            self.send(&request).await.expect("a connection");
+            let answer = self.receive(PUBLISH_TIMEOUT).await.expect("an answer");
+            if reply::Offsets::parse(&answer).is_ok_and(|offsets| offsets.partitions[0].latest >= end) {
+                return;
+            }
+            tokio::time::sleep(Duration::from_millis(10)).await;
         }
     }
 }

@@ -5,12 +5,17 @@ use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
 use cursus_consumer::{Commit, Consumer, Record};
-use tokio::time::sleep;
+use cursus_wire::command::FindCoordinator;
+use tokio::time::{sleep, timeout};
 
+use crate::client::ask;
 use crate::consumers::{Seen, TIMEOUT, closed, poll, read_and_commit_all, until, within_timeout};
 use crate::fixture::{Fixture, mode, unique};
 
 const PARTITIONS: u32 = 6;
+
+/// How long to wait for a new coordinator. Brokers that replace one take 11 to 13 s.
+const COORDINATOR_FAILOVER: Duration = Duration::from_secs(30);
 
 /// Fills a topic that has at least one leader other than the group's coordinator.
 async fn filled(each: u64) -> Fixture {
@@ -83,6 +88,18 @@ async fn leader_after_failover(fixture: &Fixture) -> String {
     non_coordinator_leader(fixture).await.unwrap_or(fixture.leader(0).await)
 }
 
+/// Whether the brokers replace the group's dead coordinator. Wire v1 and early v2 brokers never do.
+async fn replaces_coordinator(fixture: &Fixture, dead: &str) -> bool {
+    let alive = fixture.brokers.iter().find(|broker| *broker != dead).expect("another broker");
+    let request = FindCoordinator { group: fixture.group.clone() };
+    let replaced = async {
+        while !ask(alive, &request).await.is_ok_and(|found| format!("{}:{}", found.host, found.port) != dead) {
+            sleep(Duration::from_millis(100)).await;
+        }
+    };
+    fixture.is_v2() && timeout(COORDINATOR_FAILOVER, replaced).await.is_ok()
+}
+
 /// Measures the time until the dead broker leads no partition.
 async fn failover(fixture: &Fixture, dead: &str) -> Duration {
     let before = Instant::now();
@@ -122,9 +139,8 @@ async fn a_slow_consumer_survives_a_coordinator_outage_and_then_a_killed_leader(
     let (killed, before) = (Instant::now(), seen.distinct());
     work(&consumer, &mut seen, pause, |_| killed.elapsed() < Duration::from_secs(60)).await;
     assert!(seen.distinct() > before + 15_000, "fetching stalled: {before} to {}", seen.distinct());
-    // Only Wire v2 replaces a coordinator.
     let is_unreachable = consumer.statistics().coordinator_unreachable_seconds.is_some_and(|seconds| seconds > 50.0);
-    assert_eq!(is_unreachable, !fixture.is_v2());
+    assert_eq!(is_unreachable, !replaces_coordinator(&fixture, &coordinator).await);
     let committed = consumer.statistics().commits;
     // This commit stays pending until the coordinator returns.
     let commit = consumer.begin_commit(Commit::All, Some(TIMEOUT)).unwrap();
@@ -259,10 +275,10 @@ async fn a_new_member_joins_once_the_coordinator_is_back() {
     let coordinator = fixture.coordinator(&fixture.group).await;
     fixture.cluster().kill(&coordinator);
     let consumer = fixture.consumer(&[]);
-    if fixture.is_v2() {
+    if replaces_coordinator(&fixture, &coordinator).await {
         consumer.start(Some(TIMEOUT)).await.expect("the coordinator fails over");
     } else {
-        assert!(consumer.start(Some(Duration::from_secs(2))).await.is_err(), "Wire v1 has no coordinator failover");
+        assert!(consumer.start(Some(Duration::from_secs(2))).await.is_err(), "the group has no coordinator");
     }
     fixture.cluster().heal(&coordinator).await;
     let mut seen = Seen::default();

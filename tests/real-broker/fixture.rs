@@ -7,6 +7,7 @@ use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
 use cursus_consumer::{Consumer, Environment, Settings, Topic, TopicPartition, Value};
+use cursus_embedded::TransactionalWriter;
 use cursus_wire::command::{
     CommitOffset, Create, Delete, FetchOffset, FindCoordinator, GroupStatus, JoinGroup, LeaveGroup, ListOffsets,
     Metadata,
@@ -132,6 +133,23 @@ impl Fixture {
 
     pub(crate) fn is_v2(&self) -> bool {
         self.wire_version == WireVersion::V2
+    }
+
+    /// Whether a transaction's records are appended at once, so that an abort leaves them and a marker in the log.
+    /// Wire v1 and early v2 brokers stage them until the commit.
+    pub(crate) async fn appends_before_commit(&self) -> bool {
+        if !self.is_v2() {
+            return false;
+        }
+        let topic: Topic = unique("probe").parse().unwrap();
+        self.create_topic(&topic, 1).await;
+        let mut writer = TransactionalWriter::new(&self.brokers, &unique("probe")).unwrap();
+        writer.begin().await.unwrap();
+        writer.publish(topic.as_str(), "", "v", Some(0)).await.unwrap();
+        writer.abort().await.unwrap();
+        let leader = self.reachable(&self.ask(&Metadata { topic: topic.clone() }).await.leaders[0]);
+        let offsets = ask(&leader, &ListOffsets { topic, partition: Some(0) }).await.expect("the offsets");
+        offsets.partitions[0].log_end > 0
     }
 
     pub(crate) fn broker(&mut self) -> &mut Broker {
@@ -303,7 +321,7 @@ impl Fixture {
         .await
     }
 
-    /// The end offsets, from each partition's leader.
+    /// The end offsets, from each partition's leader. On Wire v2, waits until the high watermarks have reached them.
     pub(crate) async fn ends(&self) -> BTreeMap<u32, u64> {
         within_timeout("LIST_OFFSETS", async {
             loop {
@@ -326,7 +344,11 @@ impl Fixture {
         let mut ends = BTreeMap::new();
         for (partition, leader) in (0..).zip(&self.leaders().await) {
             let request = ListOffsets { topic: self.topic.clone(), partition: Some(partition) };
-            ends.insert(partition, ask(&self.reachable(leader), &request).await?.partitions[0].latest);
+            let bounds = ask(&self.reachable(leader), &request).await?.partitions[0];
+            if self.is_v2() && bounds.latest < bounds.log_end {
+                return Err(std::io::Error::other("the high watermark is behind").into());
+            }
+            ends.insert(partition, bounds.latest);
         }
         Ok(ends)
     }

@@ -113,8 +113,8 @@ async fn a_transaction_marker_is_a_gap_or_a_control_record_by_isolation_level() 
             _ => within_timeout("the abort", writer.abort()).await.unwrap(),
         }
     }
-    // Five records, the committed one and its marker. Only Wire v2 appends the aborted record, also with a marker.
-    let (next, all_markers) = if fixture.is_v2() { (9, vec![6, 8]) } else { (7, vec![6]) };
+    // Five records, the committed one and its marker. Some brokers append the aborted record, also with a marker.
+    let (next, all_markers) = if fixture.appends_before_commit().await { (9, vec![6, 8]) } else { (7, vec![6]) };
     fixture.fill(1, next..10, 10).await;
     for (isolation, expected) in
         [("read_committed", (0..6).chain(next..10).collect()), ("read_uncommitted", (0..10).collect::<Vec<u64>>())]

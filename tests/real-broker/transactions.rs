@@ -62,6 +62,7 @@ async fn assert_shown(fixture: &Fixture, partition: u32, isolation: Isolation, e
 
 async fn records_and_offsets_are_written_together_or_not_at_all() {
     let fixture = Fixture::any().await;
+    let appends_before_commit = fixture.appends_before_commit().await;
     fixture.create(2).await;
     let topic = fixture.topic.as_str();
     let metadata = joined(&fixture).await;
@@ -80,7 +81,7 @@ async fn records_and_offsets_are_written_together_or_not_at_all() {
         within_timeout("offsets", writer.send_offsets(&metadata, [(0, round), (1, 10 * round)])).await.unwrap();
         if value == "dropped" {
             within_timeout("the abort", writer.abort()).await.unwrap();
-            assert_eq!(fixture.ends().await, if fixture.is_v2() { written } else { before });
+            assert_eq!(fixture.ends().await, if appends_before_commit { written } else { before });
         } else {
             within_timeout("the commit", writer.commit()).await.unwrap();
             assert_eq!(fixture.ends().await, written);
@@ -89,10 +90,11 @@ async fn records_and_offsets_are_written_together_or_not_at_all() {
     }
     let record = |offset, value: &str| (offset, value.to_owned(), false);
     let marker = |offset| (offset, "__cursus_txn_control_marker__".to_owned(), true);
-    let second = if fixture.is_v2() { 6 } else { 3 };
+    let second = if appends_before_commit { 6 } else { 3 };
     let seen = [record(0, "first"), record(1, "first"), record(second, "second"), record(second + 1, "second")];
     assert_shown(&fixture, 0, Isolation::ReadCommitted, &seen).await;
-    let appended = ["first", "dropped", "second"].into_iter().filter(|value| fixture.is_v2() || *value != "dropped");
+    let appended =
+        ["first", "dropped", "second"].into_iter().filter(|value| appends_before_commit || *value != "dropped");
     let raw: Vec<_> = (0..)
         .step_by(2)
         .zip(appended)
@@ -103,6 +105,7 @@ async fn records_and_offsets_are_written_together_or_not_at_all() {
 
 async fn a_newer_writer_fences_the_older_one() {
     let fixture = Fixture::any().await;
+    let appends_before_commit = fixture.appends_before_commit().await;
     fixture.create(1).await;
     let (topic, id) = (fixture.topic.as_str(), unique("transactional"));
     let (mut old, mut new) = (writer(&fixture, &id), writer(&fixture, &id));
@@ -117,8 +120,8 @@ async fn a_newer_writer_fences_the_older_one() {
     assert_eq!(within_timeout("the rejection", old.begin()).await, Err(fenced));
     within_timeout("a transaction", new.begin()).await.unwrap();
     within_timeout("the abort", new.abort()).await.unwrap();
-    // On Wire v2 the fenced record and its abort marker come first.
-    let offset = if fixture.is_v2() { 2 } else { 0 };
+    // If the fenced record was appended, it and its abort marker come first.
+    let offset = if appends_before_commit { 2 } else { 0 };
     assert_shown(&fixture, 0, Isolation::ReadCommitted, &[(offset, "new".to_owned(), false)]).await;
 }
 
@@ -138,6 +141,7 @@ async fn between_transactions_an_older_writer_is_fenced_too() {
 
 async fn offsets_of_a_stale_generation_fail_the_whole_transaction() {
     let fixture = Fixture::any().await;
+    let appends_before_commit = fixture.appends_before_commit().await;
     fixture.create(1).await;
     let metadata = joined(&fixture).await;
     let mut writer = writer(&fixture, &unique("transactional"));
@@ -152,7 +156,7 @@ async fn offsets_of_a_stale_generation_fail_the_whole_transaction() {
         over
     );
     within_timeout("the abort", writer.abort()).await.unwrap();
-    let end = if fixture.is_v2() { 2 } else { 0 };
+    let end = if appends_before_commit { 2 } else { 0 };
     assert_eq!((fixture.ends().await[&0], fixture.committed(0).await), (end, 0));
     assert_shown(&fixture, 0, Isolation::ReadCommitted, &[]).await;
 }
