@@ -769,6 +769,16 @@ void cursus_settings_set_revocation_timeout_ms(cursus_settings_t *settings,
                                                uint64_t value);
 
 /**
+ * Where to connect if a broker's advertised address is unreachable, as through a tunnel or a mapped
+ * port. Each entry is `advertised=reachable`, such as `broker-1:9000=localhost:19001`, and applies
+ * to `brokers` too. TLS verifies the advertised host. A standalone broker needs no entry.
+ *
+ * A comma-separated list. Not set by default.
+ */
+void cursus_settings_set_address_map(cursus_settings_t *settings,
+                                     const char *value);
+
+/**
  * Create a consumer, without connecting. The caller must free it.
  *
  * Fails with `CURSUS_ERR_INVALID_SETTING` if the settings are invalid. On failure, `*consumer` is

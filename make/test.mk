@@ -16,7 +16,7 @@ test-core: test-rust test-simulation ## Run the Rust tests
 CARGO_TEST := cargo test $(WORKSPACE) --exclude cursus-simulation --no-fail-fast
 SIMULATION_TEST := cargo test $(WORKSPACE) --config .cargo/simulation.toml --no-fail-fast --test seeds --test scenes
 # These modules of core/consumer/tests/cluster run once, in polling mode.
-SINGLE_MODE := addresses bounds front_example leaderless queries reachability readme redelivery released_api credential_files wire_v2
+SINGLE_MODE := addresses bounds front_example leaderless mapped_ports queries reachability readme redelivery released_api credential_files wire_v2
 
 build-rust-tests:
 	$(CARGO_TEST) --no-run

@@ -192,6 +192,12 @@ class OptionalSettings(TypedDict, total=False):
     that they are released anyway, because other members wait for them.
     10000 by default; from 1 to 3600000.
     """
+    address_map: Sequence[str] | str | None
+    """Where to connect if a broker's advertised address is unreachable, as through a tunnel or a mapped port. Each
+    entry is `advertised=reachable`, such as `broker-1:9000=localhost:19001`, and applies to `brokers` too. TLS verifies
+    the advertised host. A standalone broker needs no entry.
+    Not set by default.
+    """
 
 
 class ConsumerSettings(OptionalSettings):

@@ -94,3 +94,17 @@ def test_unknown_names(cluster: EmbeddedCluster) -> None:
 def test_missing_read_permission(cluster: EmbeddedCluster) -> None:
     cluster.restrict_topic("orders", "bob", "bob")
     assert "not authorized" in failure(cluster, "leader", "orders")
+
+
+def test_the_suggested_address_map_works(
+    cluster: EmbeddedCluster, closed_port: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    cluster.advertise(0, closed_port)
+    entry = f"{closed_port}={cluster.brokers[0]}"
+    assert f"add {entry} to address_map" in failure(cluster, "leader", "orders")
+    assert cli(cluster, "orders", "--check", f"-Xaddress_map={entry}").status == 0
+    settings = tmp_path / "settings.toml"
+    settings.write_text(f'address_map = ["{entry}"]')
+    assert cli(cluster, "orders", "--check", "--settings", str(settings)).status == 0
+    monkeypatch.setenv("CURSUS_CONSUMER_ADDRESS_MAP", entry)
+    assert cli(cluster, "orders", "--check").status == 0

@@ -4,14 +4,14 @@
 
 use std::collections::BTreeMap;
 
-use cursus_wire::command::{Consume, FindCoordinator, ListOffsets};
+use cursus_wire::command::{Consume, FindCoordinator, GroupStatus, ListOffsets};
 use cursus_wire::{Group, Meaning, Topic};
 use futures_util::future::join_all;
 use tokio::{sync::mpsc::unbounded_channel, time::Duration};
 
 use super::client::{Admin, name, transport};
 use super::groups::summary;
-use crate::transport::{Diagnosis, RequestError};
+use crate::transport::{Diagnosis, Layer, RequestError};
 use crate::{address::Address, error::Result, metadata::LogClient, shared::Shared};
 
 /// The result of one step of the connection check.
@@ -62,18 +62,56 @@ impl Admin {
         Box::pin(Diagnosis::run(address, &self.cx.settings, &anonymous, &authenticated)).await
     }
 
-    async fn check_advertised(&self, address: &Address) -> Result<(), String> {
+    /// Checks the connection to an advertised address, and suggests an entry for `address_map` if it fails. `is_same`
+    /// tells whether a bootstrap address leads to the broker that is meant.
+    async fn check_advertised<F: Future<Output = bool>>(
+        &self,
+        address: &Address,
+        is_same: impl Fn(Address) -> F,
+    ) -> Result<(), String> {
         let Some((layer, reason)) = self.diagnose(address).await.failed else { return Ok(()) };
-        Err(format!("{} failed at this advertised address: {reason}", layer.name()))
+        let (name, target) = (self.cx.settings.spelled("address_map"), self.cx.pool.routes().target(address));
+        let remedy = match self.suggest_entry(address, is_same).await {
+            Some(remedy) => remedy,
+            None if target != address => format!(". {name} maps it to {target}"),
+            None if layer <= Layer::Tcp => {
+                format!(". If the broker is behind a tunnel or a mapped port, add {address}=HOST:PORT to {name}")
+            }
+            None => String::new(),
+        };
+        Err(format!("{} failed at this advertised address: {reason}{remedy}", layer.name()))
+    }
+
+    /// If a bootstrap address leads to the broker that advertises `address`, returns a sentence that says how to map it.
+    async fn suggest_entry<F: Future<Output = bool>>(
+        &self,
+        address: &Address,
+        is_same: impl Fn(Address) -> F,
+    ) -> Option<String> {
+        let mut bootstrap = self.cx.settings.bootstrap();
+        bootstrap.retain(|broker| broker != address);
+        let position =
+            join_all(bootstrap.iter().cloned().map(is_same)).await.into_iter().position(|is_same| is_same)?;
+        let (name, target) =
+            (self.cx.settings.spelled("address_map"), self.cx.pool.routes().target(&bootstrap[position]));
+        Some(format!(". That broker responds at {target}: add {address}={target} to {name}"))
+    }
+
+    /// Whether this broker coordinates the group, whether or not the group exists.
+    async fn coordinates(&self, broker: Address, group: &Group) -> bool {
+        match self.cx.pool.call(&broker, &GroupStatus { group: group.clone() }, None).await {
+            Ok(_) => true,
+            Err(error) => error.means(&Meaning::GroupNotFound),
+        }
     }
 
     async fn check_group(&self, group: &Group, topic: Option<&Topic>) -> Vec<CheckResult> {
         let address = match self.cx.pool.call_any(&FindCoordinator { group: group.clone() }).await {
-            Ok((found, source)) => Address::new(found.host, found.port).relative_to(&source),
+            Ok((found, source)) => self.cx.pool.routes().locate_coordinator(found, &source),
             Err(error) => return vec![CheckResult::new("coordinator", group, Err(explain(&error)))],
         };
         let lookup = async {
-            self.check_advertised(&address).await?;
+            self.check_advertised(&address, |broker| self.coordinates(broker, group)).await?;
             summary(&self.coordinator(group)).await.map_err(|error| explain(&error))
         };
         let outcome = match (lookup.await, topic) {
@@ -111,9 +149,13 @@ impl Admin {
             let reason = format!("partitions {partitions:?} have no leader: check that their brokers are running");
             return CheckResult::new("leader", &logs.topic, Err(reason));
         };
+        let leads = |broker| async move { fetch_at_end(logs, &broker, partitions).await.is_ok() };
         let outcome = async {
-            self.check_advertised(leader).await?;
-            fetch_at_end(logs, leader, partitions).await.map_err(|error| explain(&error))?;
+            self.check_advertised(leader, leads).await?;
+            if let Err(error) = fetch_at_end(logs, leader, partitions).await {
+                // Another broker may be listening at the advertised address.
+                return Err(explain(&error) + &self.suggest_entry(leader, leads).await.unwrap_or_default());
+            }
             Ok(format!("serves partitions {partitions:?}"))
         };
         CheckResult::new("leader", leader, outcome.await)

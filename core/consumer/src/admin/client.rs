@@ -10,7 +10,7 @@ use tokio_util::sync::{CancellationToken, DropGuard};
 use tokio_util::task::TaskTracker;
 
 use crate::error::{Error, ErrorKind, Result};
-use crate::transport::{ConnectionPool, Coordinator, Handshake, RequestError, TransportContext, is_retryable};
+use crate::transport::{ConnectionPool, Coordinator, Handshake, RequestError, Routes, TransportContext, is_retryable};
 use crate::{Environment, Settings, context::Context, group::member::Identity, health::Operation};
 use crate::{offsets::QueryClient, protocol::Negotiator, shared::Shared};
 
@@ -101,6 +101,7 @@ pub(super) fn transport(shared: &Shared, fatal: mpsc::UnboundedSender<Error>) ->
     let negotiator = Arc::new(Negotiator::new(settings, Arc::clone(&shared.health)));
     let context = TransportContext {
         network: Arc::clone(&shared.environment.network),
+        routes: Routes::new(settings),
         connect_timeout: Duration::from_millis(settings.connect_timeout_ms()),
         request_timeout: settings.request_timeout(),
         hedge_delay: settings.hedge_delay(),

@@ -42,7 +42,7 @@ impl Admin {
         // Ignore a failure to list the cluster: it fails on a standalone broker, and without the admin permission.
         if let Ok(cluster) = pool.call(&source, &ListCluster {}, None).await {
             let addresses = cluster.brokers.iter().filter_map(|broker| broker.client_addr.parse::<Address>().ok());
-            brokers.extend(addresses.map(|address| address.relative_to(&source)));
+            brokers.extend(addresses.map(|address| pool.routes().locate(address, &source)));
         }
         brokers.remove(&source);
         let (mut names, mut listing) = (BTreeSet::from_iter(first.groups), GroupListing::default());

@@ -17,7 +17,7 @@ use tokio_util::{sync::CancellationToken, task::TaskTracker};
 use crate::context::{Context, Scheduler};
 use crate::error::{Error, Result};
 use crate::group::{self, Change, Input, Members, Selector, pattern, pattern::PatternResolver};
-use crate::transport::{ConnectionPool, Handshake, TransportContext};
+use crate::transport::{ConnectionPool, Handshake, Routes, TransportContext};
 use crate::{protocol::Negotiator, shared::Shared, types::State};
 pub(crate) use requests::{CommitRequest, Message, Query, Responder};
 use {requests::Sessions, session::Session, shutdown::Shutdown, timers::Timers};
@@ -66,6 +66,7 @@ impl Engine {
         let negotiator = Arc::new(Negotiator::new(settings, Arc::clone(&shared.health)));
         let context = TransportContext {
             network: Arc::clone(&shared.environment.network),
+            routes: Routes::new(settings),
             connect_timeout: Duration::from_millis(settings.connect_timeout_ms()),
             request_timeout: settings.request_timeout(),
             hedge_delay: settings.hedge_delay(),

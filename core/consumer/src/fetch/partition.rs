@@ -290,7 +290,7 @@ impl PartitionFetch {
         self.report(&error.to_string());
         Ok(match (meaning, &self.leader) {
             (Meaning::NotLeader(Some(hint)), Some(leader)) if failures < IMMEDIATE_RETRIES => {
-                let hint = hint.parse::<Address>().ok().map(|hint| hint.relative_to(leader));
+                let hint = hint.parse::<Address>().ok().map(|hint| self.cx.pool.routes().locate(hint, leader));
                 hint.filter(|hint| hint != leader).map_or(Retry::AfterMetadata, Retry::Redirect)
             }
             (Meaning::NotOwner, _) => Retry::AfterHeartbeat,

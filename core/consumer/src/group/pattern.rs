@@ -75,7 +75,7 @@ pub(crate) async fn list_topics(pool: &ConnectionPool) -> Result<reply::Topics, 
     }
     let (cluster, source) = pool.call_any(&ListCluster {}).await?;
     let addresses = cluster.brokers.iter().filter_map(|broker| broker.client_addr.parse::<Address>().ok());
-    let addresses: Vec<_> = addresses.map(|address| address.relative_to(&source)).collect();
+    let addresses: Vec<_> = addresses.map(|address| pool.routes().locate(address, &source)).collect();
     pool.add_brokers(&addresses);
     pool.call_any(&List {}).await.map(|(topics, _)| topics)
 }

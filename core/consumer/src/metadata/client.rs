@@ -46,12 +46,11 @@ pub(crate) struct MetadataSnapshot {
 }
 
 impl MetadataSnapshot {
-    pub(crate) fn new(reply: &cursus_wire::reply::DetailedMetadata, source: &Address) -> Self {
+    pub(crate) fn new(reply: &cursus_wire::reply::DetailedMetadata, leaders: Vec<Option<Address>>) -> Self {
         let metadata = &reply.metadata;
-        let address = |leader: &String| Some(leader.parse::<Address>().ok()?.relative_to(source));
         let mut epochs = metadata.epochs.clone();
         epochs.resize(metadata.leaders.len(), 0);
-        Self { leaders: metadata.leaders.iter().map(address).collect(), epochs, lifecycle_epoch: reply.lifecycle_epoch }
+        Self { leaders, epochs, lifecycle_epoch: reply.lifecycle_epoch }
     }
 }
 
@@ -74,7 +73,8 @@ impl LogClient {
         let requested = Instant::now();
         let response = self.pool.call_any(&DetailedMetadata { topic: self.topic.clone() }).await;
         let (metadata, source) = response.map_err(|error| MetadataError { requested, error })?;
-        let metadata = MetadataSnapshot::new(&metadata, &source);
+        let leaders = self.pool.locate_leaders(&metadata.metadata, &source).await;
+        let metadata = MetadataSnapshot::new(&metadata, leaders.map_err(|error| MetadataError { requested, error })?);
         self.pool.add_brokers(metadata.leaders.iter().flatten());
         Ok(metadata)
     }

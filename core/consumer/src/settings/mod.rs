@@ -14,6 +14,7 @@ use cursus_wire::{Group, Member, Principal, Text, Topic};
 use crate::address::Address;
 use crate::error::{Error, ErrorKind, Result};
 
+mod address_map;
 mod builder;
 mod files;
 mod normalize;
@@ -22,6 +23,7 @@ mod tls;
 mod value;
 mod verifier;
 
+pub(crate) use address_map::AddressMap;
 pub use builder::SettingsBuilder;
 pub(crate) use files::{incomplete_credentials, read_token};
 pub use spelling::Spelling;
@@ -266,6 +268,10 @@ settings! {
     /// How long the application may take to finish and commit revoked or unsubscribed partitions, in milliseconds. After
     /// that they are released anyway, because other members wait for them.
     revocation_timeout_ms: u64 => u64 = Kind::Integer { min: 1, max: 3_600_000 }, Some("10000");
+    /// Where to connect if a broker's advertised address is unreachable, as through a tunnel or a mapped port. Each
+    /// entry is `advertised=reachable`, such as `broker-1:9000=localhost:19001`, and applies to `brokers` too. TLS
+    /// verifies the advertised host. A standalone broker needs no entry.
+    address_map: Option<AddressMap> => Option<&[String]> = Kind::List, Some("");
 }
 
 /// The group protocol that the settings select.
@@ -397,7 +403,9 @@ impl Settings {
             return Err(incomplete_credentials(self));
         }
         let is_exposed = self.principal.is_some() && !self.tls && !self.send_token_unencrypted;
-        if let Some(broker) = self.brokers.addresses.iter().find(|broker| is_exposed && !broker.is_loopback_name()) {
+        let map = self.mapped_addresses();
+        let mut targets = self.brokers.addresses.iter().map(|broker| map.get(broker).unwrap_or(broker));
+        if let Some(broker) = targets.find(|broker| is_exposed && !broker.is_loopback_name()) {
             return Err(self.exposed_token(ErrorKind::InvalidSetting, broker));
         }
         if self.tls {
@@ -539,6 +547,10 @@ impl Settings {
 
     pub(crate) fn bootstrap(&self) -> Vec<Address> {
         self.brokers.addresses.clone()
+    }
+
+    pub(crate) fn mapped_addresses(&self) -> AddressMap {
+        self.address_map.clone().unwrap_or_default()
     }
 
     /// How long to wait for a response, such as a heartbeat's, before repeating the request on a second connection. It

@@ -131,7 +131,7 @@ impl Context {
     }
 
     /// Returns the list in `value`, or the setting's error if it has another type.
-    fn list(self, value: Value) -> Result<Vec<String>> {
+    pub(super) fn list(self, value: Value) -> Result<Vec<String>> {
         match value {
             Value::List(list) => Ok(list),
             // Normalization has turned all other text into a list, so this is a malformed JSON array. It is not shown,

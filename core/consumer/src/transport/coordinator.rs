@@ -107,7 +107,7 @@ impl Coordinator {
             }
             error => error,
         })?;
-        let address = Address::new(found.host, found.port).relative_to(&source);
+        let address = self.pool.routes().locate_coordinator(found, &source);
         self.set(Some(address.clone()));
         Ok(address)
     }
@@ -222,7 +222,8 @@ impl Coordinator {
                 Err(RequestError::Broker(error)) => match error.meaning() {
                     Meaning::NotCoordinator(hint) => {
                         last = error.to_string();
-                        let hint = hint.map(|(host, port)| Address::new(host, port).relative_to(&address));
+                        let hint =
+                            hint.map(|(host, port)| self.pool.routes().locate(Address::new(host, port), &address));
                         // A redirect to the same broker is useless, so discover the coordinator again.
                         self.set(hint.filter(|hint| *hint != address));
                     }

@@ -93,7 +93,8 @@ fn attribute(error: &HandshakeError, current: Layer) -> Finding {
 }
 
 async fn resolve(address: &Address, context: &TransportContext) -> Result<Vec<SocketAddr>, String> {
-    let cause = match timeout(context.connect_timeout, context.network.resolve(&address.host, address.port)).await {
+    let target = context.routes.target(address);
+    let cause = match timeout(context.connect_timeout, context.network.resolve(&target.host, target.port)).await {
         Ok(Ok(candidates)) if !candidates.is_empty() => return Ok(candidates),
         Ok(Ok(_)) => "no address".to_owned(),
         Ok(Err(error)) => error.to_string(),

@@ -13,6 +13,7 @@ use super::codec::{Codec, Response};
 use super::error::{RequestError, describe};
 use super::framed::FramedSocket;
 use super::handshake::{Handshake, HandshakeError};
+use super::routes::Routes;
 use crate::address::Address;
 use crate::error::{Error, ErrorKind};
 use crate::health::Health;
@@ -20,6 +21,7 @@ use crate::health::Health;
 /// The configuration and services that all connections of a consumer share.
 pub(crate) struct TransportContext {
     pub(crate) network: Arc<dyn Network>,
+    pub(crate) routes: Routes,
     pub(crate) connect_timeout: Duration,
     pub(crate) request_timeout: Duration,
     /// How long a connection may be silent before a request is repeated on another one.
@@ -108,7 +110,8 @@ pub(super) async fn connect(address: &Address, context: &TransportContext) -> Re
         }
         Err(error) => {
             context.handshake.on_failure(address, &error);
-            Err(error.to_string())
+            let target = context.routes.target(address);
+            Err(if target == address { error.to_string() } else { format!("{error} (mapped to {target})") })
         }
     }
 }
@@ -118,7 +121,8 @@ pub(super) async fn try_addresses(
     context: &TransportContext,
 ) -> Result<FramedSocket, HandshakeError> {
     let deadline = Instant::now() + context.connect_timeout;
-    let resolved = timeout_at(deadline, context.network.resolve(&address.host, address.port));
+    let target = context.routes.target(address);
+    let resolved = timeout_at(deadline, context.network.resolve(&target.host, target.port));
     let addresses = match resolved.await {
         Err(_) => return Err("the host name was not resolved in time".to_owned().into()),
         Ok(Err(error)) => return Err(format!("the host name can't be resolved: {error}").into()),

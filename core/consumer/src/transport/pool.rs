@@ -22,6 +22,7 @@ use super::dialer::TransportContext;
 use super::error::RequestError;
 use super::hedge::first_response;
 use super::request::{Conditions, Precondition};
+use super::routes::Routes;
 use super::stream::StreamPermit;
 use crate::address::Address;
 use crate::types::TopicPartition;
@@ -180,6 +181,10 @@ impl ConnectionPool {
 
     pub(crate) fn hedge_delay(&self) -> Duration {
         self.context.hedge_delay
+    }
+
+    pub(crate) fn routes(&self) -> &Routes {
+        &self.context.routes
     }
 
     fn state(&self) -> MutexGuard<'_, PoolState> {

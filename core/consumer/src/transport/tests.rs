@@ -106,6 +106,7 @@ fn context(
     let settings = Settings::builder().brokers("broker:9000").topic("t").group_id("g").build().unwrap();
     let context = TransportContext {
         network: Arc::new(MockNetwork(at.to_vec(), accepted)),
+        routes: Routes::new(&settings),
         connect_timeout: CONNECT_TIMEOUT,
         request_timeout: REQUEST_TIMEOUT,
         hedge_delay: Duration::from_secs(1),

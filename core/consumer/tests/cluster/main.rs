@@ -17,6 +17,7 @@ mod handlers;
 mod health;
 mod leaderless;
 mod leaders;
+mod mapped_ports;
 mod membership;
 mod offset_reset;
 mod poll;

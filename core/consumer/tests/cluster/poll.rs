@@ -149,8 +149,8 @@ async fn partitions_share_connections_if_they_outnumber_them() {
     let mut seen = Seen::default();
     read(&consumer, &mut seen, 4_000).await;
     seen.assert_exactly_in_order();
-    // Three fetch connections (or one per stream), one to the bootstrap address and two to the advertised address.
-    let most = if streams() { 43 } else { 6 };
+    // Three fetch connections (or one per stream), one for the group and one for queries.
+    let most = if streams() { 43 } else { 5 };
     assert!(cluster.connections(0) <= most, "{} connections", cluster.connections(0));
     // Records written after all partitions were drained arrive too.
     cluster.fill("t", 400, 10).unwrap();

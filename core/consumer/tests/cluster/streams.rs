@@ -366,8 +366,8 @@ async fn auto_mode_keeps_polling_if_no_connection_is_available_for_a_stream() {
             ("heartbeat_interval_ms", 1_000u64.into()),
         ],
     );
-    // One connection each for the group, queries, fetches and the bootstrap address.
-    let network = Arc::new(Full { left: AtomicUsize::new(4), refused: Notify::new() });
+    // One connection each for the group, queries and fetches.
+    let network = Arc::new(Full { left: AtomicUsize::new(3), refused: Notify::new() });
     let environment = Environment::current().with_network(Arc::clone(&network) as _);
     let consumer = Arc::new(Consumer::new(settings, environment));
     let mut seen = Seen::default();

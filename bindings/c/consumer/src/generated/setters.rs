@@ -391,3 +391,13 @@ pub extern "C" fn cursus_settings_set_require_existing_group(settings: Option<&c
 pub extern "C" fn cursus_settings_set_revocation_timeout_ms(settings: Option<&cursus_settings_t>, value: u64) {
     cursus_settings_t::set_deferred(settings, "revocation_timeout_ms", value);
 }
+
+/// Where to connect if a broker's advertised address is unreachable, as through a tunnel or a mapped port. Each
+/// entry is `advertised=reachable`, such as `broker-1:9000=localhost:19001`, and applies to `brokers` too. TLS
+/// verifies the advertised host. A standalone broker needs no entry.
+///
+/// A comma-separated list. Not set by default.
+#[unsafe(no_mangle)]
+pub extern "C" fn cursus_settings_set_address_map(settings: Option<&cursus_settings_t>, value: Text<'_>) {
+    cursus_settings_t::set_deferred(settings, "address_map", value);
+}
