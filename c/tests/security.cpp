@@ -64,3 +64,14 @@ TEST(poll_reports_why_the_connection_was_rejected) {
                           {"principal", "alice"},
                           {"auth_token", "x"}}});
 }
+
+TEST(an_address_map_replaces_an_unreachable_address) {
+  cluster mapped(1);
+  mapped.fill(10);
+  const std::string all = mapped.brokers();
+  cursus::check(cursus_embedded_advertise(mapped, 0, "first.invalid:1"));
+  cursus::settings settings = mapped.settings();
+  cursus_settings_set_address_map(settings.get(), ("first.invalid:1=" + all.substr(0, all.find(','))).c_str());
+  cursus::consumer consumer(settings);
+  CHECK(consumer.poll(time_limit).size() > 0);
+}

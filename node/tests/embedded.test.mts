@@ -5,7 +5,7 @@ import { test } from 'node:test'
 
 import { EmbeddedCluster, TransactionalWriter, type WriterOptions } from 'cursus-consumer/testing'
 
-import { startCluster } from './support.mjs'
+import { consume, startCluster, TIMEOUT } from './support.mjs'
 
 void test('subscription groups are opt-in', async (t) => {
   const today = await startCluster(t, { brokers: 1 })
@@ -75,4 +75,19 @@ void test('the cluster and the writer reject invalid arguments', async (t) => {
   )
   const writer = new TransactionalWriter({ brokers, transactionalId })
   await assert.rejects(writer.publish('t', 'x', { partitions: 1 } as object), /unknown option partitions/)
+})
+
+void test('the writer sends where acks=all is refused', async (t) => {
+  const cluster = await startCluster(t, { brokers: 1, wireVersion: 2, minInSyncReplicas: 2 })
+  assert.match(await cluster.send(0, 'PUBLISH topic=t acks=all producerId=p message=x'), /insufficient_in_sync/)
+  await new TransactionalWriter({ brokers: cluster.brokers, transactionalId: 'x' }).send('t', 'value')
+  assert.equal((await cluster.endOffsets('t')).get(0), 1n)
+})
+
+void test('addressMap replaces advertised addresses', async (t) => {
+  const advertised = { 0: 'first.invalid:1', 1: 'second.invalid:1' }
+  const cluster = await startCluster(t, { brokers: 2, advertised, records: 1 })
+  const addressMap = Object.values(advertised).map((address, i) => `${address}=${cluster.brokers[i]}`)
+  assert.equal((await consume(cluster, { addressMap }).poll({ timeoutMs: TIMEOUT })).length, 1)
+  assert.throws(() => consume(cluster, { addressMap: advertised as never }), /addressMap=.* advertised=reachable/)
 })

@@ -104,7 +104,7 @@ def test_the_suggested_address_map_works(
     assert f"add {entry} to address_map" in failure(cluster, "leader", "orders")
     assert cli(cluster, "orders", "--check", f"-Xaddress_map={entry}").status == 0
     settings = tmp_path / "settings.toml"
-    settings.write_text(f'address_map = ["{entry}"]')
+    settings.write_text(f'[cursus_consumer]\naddress_map = ["{entry}"]')
     assert cli(cluster, "orders", "--check", "--settings", str(settings)).status == 0
     monkeypatch.setenv("CURSUS_CONSUMER_ADDRESS_MAP", entry)
     assert cli(cluster, "orders", "--check").status == 0

@@ -7,7 +7,14 @@ from collections.abc import Callable
 import pytest
 from conftest import MakeCluster, MakeConsumer
 from cursus_consumer import Consumer, CursusError, InvalidArgumentError, InvalidStateError, TimedOutError
-from cursus_consumer.testing import EmbeddedCluster, Group, Request, SubscriptionGroup, SubscriptionMember
+from cursus_consumer.testing import (
+    EmbeddedCluster,
+    Group,
+    Request,
+    SubscriptionGroup,
+    SubscriptionMember,
+    TransactionalWriter,
+)
 from support import Background, duration, poll_records
 
 
@@ -342,3 +349,13 @@ def test_garbage_collected_cluster_stops(make_consumer: MakeConsumer) -> None:
     with duration(0.1, 0.3):
         assert len(consumer.poll(timeout=0.1)) == 0
     consumer.close(timeout=1.0)
+
+
+def test_the_writer_sends_where_acks_all_is_refused(make_cluster: MakeCluster) -> None:
+    cluster = make_cluster(brokers=1, wire_version=2, min_in_sync_replicas=2)
+    cluster.create_topic("out", 1)
+    assert "insufficient_in_sync_replicas" in cluster.send(0, "PUBLISH topic=out acks=all producerId=p message=x")
+    TransactionalWriter(cluster.brokers, "x").send("out", b"value")
+    assert cluster.end_offsets("out") == {0: 1}
+    with pytest.raises(InvalidArgumentError, match="min_in_sync_replicas is 0"):
+        EmbeddedCluster(min_in_sync_replicas=0)
