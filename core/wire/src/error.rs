@@ -135,12 +135,13 @@ pub enum Meaning {
 
 /// Codes that are retryable regardless of `retryable=`. Typically a leader or coordinator is changing, a broker is
 /// starting, replication failed, or a forwarded request got no response.
-const TRANSIENT: [&str; 27] = [
+const TRANSIENT: [&str; 28] = [
     "consumer_metadata_recovering",
     "insufficient_in_sync_replicas",
     "join_group_failed",
     "replication_unavailable",
     "request_timeout",
+    "topic_lifecycle_pending",
     "topic_materialization_pending",
     "unstable_offset_commit",
     "raft_apply_failed",
@@ -173,9 +174,16 @@ const UNDECIDED: [&str; 3] = ["raft_apply_failed", "raft_batch_apply_failed", "o
 const INVALID_REQUEST: [&str; 5] =
     ["invalid_batch", "fetch_batch_too_large", "invalid_wait_ms", "fetch_wait_too_large", "invalid_subscription"];
 
-/// A `coordinator_error` whose `reason` contains one of these two texts is retryable, although the broker flags it as
-/// permanent.
-const MEMBERSHIP_CHANGING: &str = "lifecycle update in progress";
+/// A `coordinator_error` whose `reason` contains one of these texts is retryable, although the broker flags it as
+/// permanent: a member is joining or leaving, the coordinator is moving, or the append failed. Only the last can have
+/// stored anything.
+const TRANSIENT_REASONS: [&str; 5] = [
+    "lifecycle update in progress",
+    "origin is not the current coordinator",
+    "resolve durable consumer offset partition",
+    "consumer offset topic is unavailable",
+    APPEND_FAILED,
+];
 const APPEND_FAILED: &str = "consumer offset append failed";
 
 /// The maximum number of words (bare words and `key=value` fields) kept after an error's code. Brokers send fewer than
@@ -421,9 +429,7 @@ impl BrokerError {
             _ if self.is_or_wraps("cooperative_fenced") => Meaning::NotOwner,
             _ if self.requires_cooperative_protocol() => Meaning::OtherProtocol,
             _ if self.is_invalid_request() => Meaning::Permanent,
-            "coordinator_error" if reason.contains(MEMBERSHIP_CHANGING) || reason.contains(APPEND_FAILED) => {
-                Meaning::Transient
-            }
+            "coordinator_error" if TRANSIENT_REASONS.iter().any(|text| reason.contains(text)) => Meaning::Transient,
             code if TRANSIENT.contains(&code) => Meaning::Transient,
             _ => match (self.retryable, self.class) {
                 (Some(true), _) | (None, Some(ErrorClass::Availability)) => Meaning::Transient,
@@ -544,6 +550,7 @@ mod tests {
                 false,
             ),
             ("coordinator_not_available", false),
+            ("coordinator_error reason=\"consumer metadata origin is not the current coordinator\"", false),
         ] {
             assert_eq!(parse(&format!("ERROR: {text}")).is_undecided(), is_undecided, "{text}");
         }

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use cursus_wire::command::{Heartbeat, JoinGroup, LeaveGroup, SyncGroup};
 use cursus_wire::{BrokerError, Group, GroupMetadata, Meaning, Member, Topic};
 use futures_util::{FutureExt, future::BoxFuture, future::join_all};
-use tokio::time::{Duration, Instant, timeout};
+use tokio::time::{Duration, Instant, sleep, timeout};
 use tokio_util::sync::CancellationToken;
 
 use super::errors::{classify, is_superseded, multi_topic};
@@ -418,7 +418,7 @@ impl TopicMember {
     /// Returns a future that commits `final_offsets`, with one request per partition so that one failure does not
     /// affect the others.
     pub(super) fn commit_final_offsets(&mut self) -> BoxFuture<'static, ()> {
-        let (offsets, client) = (std::mem::take(&mut self.final_offsets), self.offsets());
+        let (offsets, client, cx) = (std::mem::take(&mut self.final_offsets), self.offsets(), self.cx.clone());
         Box::pin(async move {
             let Some(mut client) = client else { return };
             if !matches!(client.fencing, Fencing::Generation) {
@@ -426,7 +426,8 @@ impl TopicMember {
                 // would withdraw these commits.
                 client.ended = CancellationToken::new();
             }
-            let commits = offsets.iter().map(|(partition, offset)| client.commit(partition.partition, *offset));
+            let commits =
+                offsets.iter().map(|(name, offset)| commit_with_retries(&cx, &client, name.partition, *offset));
             let _ = timeout(FINAL_COMMIT_TIMEOUT, join_all(commits)).await;
         })
     }
@@ -586,6 +587,14 @@ impl TopicMember {
             Action::Done { left: true } => {}
             Action::Done { left: false } => self.report_failed_leave(),
         }
+    }
+}
+
+/// Commits an offset, and retries for as long as the coordinator reports a temporary error.
+async fn commit_with_retries(cx: &Context, client: &GroupOffsets, partition: u32, offset: u64) {
+    let mut backoff = cx.backoff();
+    while client.commit(partition, offset).await.is_err_and(|error| error.means(&Meaning::Transient)) {
+        sleep(backoff.next()).await;
     }
 }
 

@@ -28,7 +28,7 @@ pub struct GroupView {
 
 impl Cluster {
     /// Moves a group to another coordinator, keeping its members and generation. No member expires for one session
-    /// timeout.
+    /// timeout. On Wire v2, the first commit that still reaches the former coordinator fails with `coordinator_error`.
     ///
     /// # Errors
     ///
@@ -37,6 +37,10 @@ impl Cluster {
         let timeout = self.options().session_timeout;
         self.control(|state| {
             check_broker(state, broker)?;
+            let former = state.coordinator(group);
+            if let Ok(found) = state.groups.find(group) {
+                found.former_coordinator = Some(former).filter(|former| *former != broker);
+            }
             state.moved.insert(group.to_owned(), broker);
             let now = self.shared().clock.now();
             state.groups.on_coordinator_change(now, timeout, |name| name == group);

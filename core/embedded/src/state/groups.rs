@@ -133,6 +133,8 @@ pub(crate) struct Group {
     commits: BTreeMap<u32, Commit>,
     /// The end of the grace period after a coordinator change, during which no member expires.
     grace_until: Option<Instant>,
+    /// The broker that the group was moved away from, until a commit has reached it.
+    pub(crate) former_coordinator: Option<usize>,
     /// Accepted joins and leaves, with the time at which each takes effect.
     pending: Vec<(Instant, Change)>,
     pub(crate) write_fault: WriteFault,
@@ -161,6 +163,7 @@ impl Group {
             rebalanced: None,
             commits: BTreeMap::new(),
             grace_until: None,
+            former_coordinator: None,
             pending: Vec::new(),
             write_fault: WriteFault::default(),
         }

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use cursus_wire::extended::{FetchRegistrationEpoch, RegisterGroup};
-use cursus_wire::{Meaning, Topic};
+use cursus_wire::{Meaning, Topic, reply::RegistrationEpoch};
 use tokio::time::{Duration, Instant, sleep};
 
 use crate::error::{Error, ErrorKind};
@@ -86,6 +86,9 @@ async fn fetch_epoch(coordinator: &Coordinator, topics: &BTreeSet<Topic>) -> Res
                 Err(RequestError::Broker(error)) if error.is_unstable_offset() => {}
                 // The partition number may be past the topic's last partition, so try the next topic.
                 Err(error) if partition > 0 && error.means(&Meaning::Permanent) => break,
+                Ok(RegistrationEpoch(Some(0))) => {
+                    return Err(RequestError::Unsent(format!("the coordinator is still recovering group {group}")));
+                }
                 result => return result.map(|epoch| epoch.0),
             }
         }

@@ -5,6 +5,7 @@ mod bad_frames;
 mod connect;
 mod cooperative;
 mod fetch;
+mod final_commits;
 mod group_protocols;
 mod groups;
 mod multi_topic;

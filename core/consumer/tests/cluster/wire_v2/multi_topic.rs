@@ -1,12 +1,13 @@
 //! Multi-topic and glob groups.
 
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use cursus_consumer::{Commit, Consumer, ErrorKind, Value};
 use cursus_embedded::Cluster;
 
-use super::support::*;
+use super::{proxy::editing, support::*};
 use crate::common::*;
 
 /// Topics `t` and `u`, each with five records in each of two partitions.
@@ -176,5 +177,19 @@ async fn the_registration_epoch_comes_from_a_partition_that_no_transaction_has_r
     {
         assert!(line.contains(&format!("topic={topic}")) && line.contains(&format!("partition={partition}")), "{line}");
     }
+    finish(&cluster, &[consumer]).await;
+}
+
+#[tokio::test]
+async fn the_registration_epoch_of_a_recovering_coordinator_is_not_used() {
+    let (cluster, is_recovering) = (start(options(), 1, 5).await, AtomicBool::new(true));
+    let brokers = editing(&cluster, &["FETCH_OFFSET"], move |text| match is_recovering.swap(false, Ordering::SeqCst) {
+        true => text.replace("registration_epoch=1", "registration_epoch=0"),
+        false => text.to_owned(),
+    });
+    let consumer = member(&cluster, "multi_topic", &["t"], &[brokers.await]);
+    offsets(&consumer, 5).await;
+    within_timeout("the commit", consumer.commit(Commit::All, None)).await.unwrap();
+    assert_eq!(cluster.committed("g", "t"), [(0, 5)].into());
     finish(&cluster, &[consumer]).await;
 }

@@ -54,6 +54,11 @@ pub(super) async fn execute(
     if NEED_GROUP_STATE.contains(&name) && shared.read(|state| state.is_recovering(at)) {
         return Some(Err(groups::RECOVERING.into()).into());
     }
+    if matches!(name, "COMMIT_OFFSET" | "BATCH_COMMIT")
+        && let Err(error) = shared.change(|state| offsets::check_not_moving(state, at, arguments))
+    {
+        return Some(Err(error).into());
+    }
     let has = |key| arguments.get(key).is_some();
     Some(match name {
         "HELP" if shared.options.cooperative_groups => Answer::Text(format!("{HELP} features={FEATURE}")),

@@ -59,6 +59,17 @@ pub(super) fn fetch(state: &State, at: At, arguments: &Arguments) -> TextResult 
     Ok(reply)
 }
 
+/// Fails the first commit that reaches a group's former coordinator, as if the group had moved between the broker's
+/// routing check and its append.
+pub(super) fn check_not_moving(state: &mut State, at: At, arguments: &Arguments) -> Result<(), Refused> {
+    let Some(name) = arguments.get("group").filter(|name| state.coordinator(name) != at.broker) else { return Ok(()) };
+    let Ok(group) = state.groups.find(name) else { return Ok(()) };
+    if group.former_coordinator.take_if(|former| *former == at.broker).is_none() {
+        return Ok(());
+    }
+    Err(Refused::from("consumer metadata origin is not the current coordinator").because("coordinator_error"))
+}
+
 pub(super) fn commit(state: &mut State, at: At, arguments: &Arguments) -> TextResult {
     const NAME: &str = "COMMIT_OFFSET";
     let named = MemberArguments::read(arguments, NAME)?;
