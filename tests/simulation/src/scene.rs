@@ -9,10 +9,12 @@ use tokio::runtime::{Builder, Handle};
 use tokio::time::timeout;
 
 use crate::draw::Draw;
-use crate::network::SimulatedNetwork;
+use crate::network::{Direction, SimulatedNetwork};
 
 /// The limit on a scene's simulated time.
 const STUCK: Duration = Duration::from_secs(3_600);
+
+const FIRST_PORT: u16 = 9000;
 
 /// A simulated cluster and its network.
 pub struct Scene {
@@ -30,7 +32,7 @@ pub fn play<T>(options: impl Into<ClusterConfig>, scene: impl AsyncFnOnce(&Scene
         let draw = Draw::seeded(1);
         let network = SimulatedNetwork::new(draw.fork());
         let mut options = options.into();
-        (options.port, options.date) = (Some(9000), Some(UNIX_EPOCH));
+        (options.port, options.date) = (Some(FIRST_PORT), Some(UNIX_EPOCH));
         (options.network, options.randomness) = (network.brokers(), draw.fork().randomness());
         let cluster = Cluster::start_with(options).await.expect("a cluster on a simulated network");
         let set = Scene { cluster, network, draw, hosts: AtomicUsize::new(0) };
@@ -59,6 +61,18 @@ impl Scene {
     /// Makes all connections half-open, as a router restart would. New ones work.
     pub fn forget_connections(&self) {
         self.network.forget();
+    }
+
+    /// Blocks the traffic between a broker and a consumer. Consumers are numbered from 0 in the order of their creation.
+    pub fn cut_off(&self, consumer: usize, broker: u16) {
+        for direction in [Direction::ToBroker, Direction::ToMember] {
+            self.network.block(consumer, FIRST_PORT + broker, direction);
+        }
+    }
+
+    /// Undoes every [`cut_off`](Self::cut_off).
+    pub fn heal(&self) {
+        self.network.unblock_all();
     }
 
     /// How many connections there are, as far as the brokers know.

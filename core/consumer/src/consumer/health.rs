@@ -52,6 +52,10 @@ impl Consumer {
         if state == State::New {
             return Some("the consumer has not started".to_owned());
         }
+        if let Some(suspension) = delivery.flow.suspension() {
+            let cause = self.shared().health.status().last_error.clone();
+            return Some(suspension + &cause.map(|cause| format!(" (last error: {cause})")).unwrap_or_default());
+        }
         if let Some(cause) = self.shared().health.outage.unreachable() {
             return Some(format!("no broker is reachable: {cause}"));
         }

@@ -1,6 +1,8 @@
-//! Seek, pause, resume and offset reset. Their effects end with the partition's assignment.
+//! Seek, pause, resume, suspension and offset reset. Their effects end with the partition's assignment.
 
 use std::sync::Arc;
+
+use cursus_wire::Topic;
 
 use super::state::{Inner, Monitor};
 use crate::batch::AssignmentEpoch;
@@ -56,6 +58,41 @@ impl Flow {
     pub(crate) fn paused(&self) -> Vec<TopicPartition> {
         let buffer = &self.0.lock().buffer;
         buffer.iter().filter(|(_, state)| state.paused && !state.revoking).map(|(name, _)| name.clone()).collect()
+    }
+
+    /// Stops or resumes a topic's partitions because of the member's session, independently of `pause`. Returns those
+    /// whose evicted records must be fetched again.
+    pub(crate) fn set_suspended(&self, topic: &Topic, suspended: bool) -> Refetch {
+        let (mut partitions, mut evicted) = (Vec::new(), Refetch::new());
+        self.0.update(|Inner { buffer, .. }| {
+            partitions.extend(buffer.range(TopicPartition::all_of(topic)).map(|(name, _)| name.clone()));
+            for partition in &partitions {
+                if let Some(epoch) = buffer.set_flag(partition, |state| state.suspended = suspended) {
+                    evicted.push((partition.clone(), epoch));
+                }
+            }
+        });
+        match suspended {
+            _ if partitions.is_empty() => {}
+            true => tracing::warn!(target: "cursus_consumer::group", "{}", self.describe_suspension(topic)),
+            false => tracing::info!(target: "cursus_consumer::group", "delivery of topic {topic} has resumed"),
+        }
+        evicted
+    }
+
+    /// Says why delivery is suspended, if it is for any topic.
+    pub(crate) fn suspension(&self) -> Option<String> {
+        let inner = self.0.lock_keeping_leases();
+        let (partition, _) = inner.buffer.iter().find(|(_, state)| state.suspended)?;
+        Some(self.describe_suspension(&partition.topic))
+    }
+
+    fn describe_suspension(&self, topic: &Topic) -> String {
+        let setting = self.0.config.spelling.spell("expected_session_timeout_ms");
+        format!(
+            "the session may have expired, because the coordinator has confirmed no heartbeat within {setting}: \
+             delivery of topic {topic} is suspended until it does"
+        )
     }
 
     /// Applies an offset reset. Returns false if the partition has been moved or reassigned since the reset was requested.

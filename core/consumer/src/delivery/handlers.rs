@@ -85,6 +85,7 @@ pub(crate) struct HeldPartition {
     pub(crate) seek_epoch: u64,
     pub(crate) is_paused: bool,
     pub(crate) is_throttled: bool,
+    pub(crate) is_suspended: bool,
     pub(crate) is_subscribed: bool,
     pub(crate) is_revoking: bool,
     /// When the revocation ends even if records are unfinished, once the engine has decided that.
@@ -158,6 +159,7 @@ impl HandlerView<'_> {
                     seek_epoch: state.progress.seek_epoch(),
                     is_paused: state.paused,
                     is_throttled: state.throttled,
+                    is_suspended: state.suspended,
                     is_subscribed: self.inner.topics.is_active(&name.topic),
                     is_revoking: state.revoking,
                     release_at: state.release_at,

@@ -69,6 +69,9 @@ impl Session {
         while let Some(event) = self.member.poll_event() {
             self.on_member_event(event);
         }
+        for (partition, epoch) in self.member.check_expiry() {
+            self.fetches.restart(&partition, epoch);
+        }
         let member = &self.member;
         self.committer.flush(|| member.offsets().filter(|_| member.state().may_commit()));
         if let Some((id, generation)) = member.state().identity() {
@@ -299,10 +302,15 @@ impl Session {
     }
 
     pub(super) fn next_deadline(&self) -> Option<Instant> {
-        [self.committer.next_deadline(), self.revocations.next_deadline(), self.leave_deadline]
-            .into_iter()
-            .flatten()
-            .min()
+        [
+            self.committer.next_deadline(),
+            self.revocations.next_deadline(),
+            self.leave_deadline,
+            self.member.next_expiry(),
+        ]
+        .into_iter()
+        .flatten()
+        .min()
     }
 
     /// The error that must close the consumer, if any. A failure of an unsubscribed topic does not count.

@@ -11,6 +11,7 @@ use tokio::time::{Duration, Instant, sleep, timeout};
 use tokio_util::sync::CancellationToken;
 
 use super::errors::{classify, is_superseded, multi_topic};
+use super::expiry::SessionExpiry;
 use super::lookup::{JoinError, Purpose, lookup};
 use super::membership::{Action, Event as Input, Failure, Membership};
 use crate::context::{Context, Scheduler};
@@ -20,7 +21,7 @@ use crate::protocol::{Fencing, scratch_group};
 use crate::settings::GroupProtocol;
 use crate::transport::{Coordinator, RequestError};
 use crate::types::{OffsetMap, TopicPartition, listed};
-use crate::{backoff::Backoff, batch::MemberInfo, health::Operation, metadata::LogClient};
+use crate::{backoff::Backoff, batch::MemberInfo, delivery::Refetch, health::Operation, metadata::LogClient};
 
 /// How long "group not found" is retried before the consumer joins as a new member. A restarted coordinator reports
 /// that error while it replays its log, and joining then would end a valid assignment and leave the old member id in
@@ -74,6 +75,7 @@ pub(crate) struct Identity {
     pub(super) coordinator: Arc<Coordinator>,
     pub(super) machine: Membership,
     pub(super) fencing: Fencing,
+    pub(super) expiry: SessionExpiry,
 }
 
 impl Identity {
@@ -85,7 +87,7 @@ impl Identity {
         let machine = if group.is_some() { Membership::new() } else { Membership::manual(id.clone()) };
         let group = group.unwrap_or_else(|| Group::new(id.as_str()).expect("a member id is a valid group name"));
         let coordinator = Arc::new(Coordinator::new(group.clone(), cx.pool.clone(), cx.health.clone()));
-        Self { group, id, coordinator, machine, fencing: Fencing::Generation }
+        Self { group, id, coordinator, machine, fencing: Fencing::Generation, expiry: SessionExpiry::default() }
     }
 
     /// Changes the kind of membership to the one that `fencing` belongs to. A classic member sends its own join
@@ -147,6 +149,8 @@ pub(crate) struct TopicMember {
     pub(crate) handover: Handover,
     pub(super) progress: Progress,
     pub(crate) is_unsubscribed: bool,
+    /// The session may have expired, so none of the topic's records are delivered.
+    is_suspended: bool,
     /// Offsets to commit just before leaving.
     pub(super) final_offsets: OffsetMap,
     /// The number of unfinished `commit_final_offsets` calls that `on_released` has started, which it does in a
@@ -179,6 +183,7 @@ impl TopicMember {
             handover: Handover::default(),
             progress: Progress::default(),
             is_unsubscribed: false,
+            is_suspended: false,
             final_offsets: OffsetMap::new(),
             final_commits_in_flight: 0,
             session_backoff: None,
@@ -277,6 +282,22 @@ impl TopicMember {
         if !stopped.is_empty() {
             self.emit(Event::Revoke(stopped, deadline));
         }
+    }
+
+    /// Suspends delivery once the session may have expired, and resumes it once the coordinator has confirmed the
+    /// session. Returns the partitions whose fetchers must restart.
+    pub(crate) fn check_expiry(&mut self) -> Refetch {
+        let may_have_expired = self.identity.expiry.get().is_some_and(|expiry| expiry <= Instant::now());
+        if may_have_expired == self.is_suspended {
+            return Refetch::new();
+        }
+        self.is_suspended = may_have_expired;
+        self.cx.delivery.flow.set_suspended(&self.topic, may_have_expired)
+    }
+
+    /// When [`check_expiry`](Self::check_expiry) must be called next.
+    pub(crate) fn next_expiry(&self) -> Option<Instant> {
+        self.identity.expiry.get().filter(|_| !self.is_suspended)
     }
 
     pub(crate) fn poll_event(&mut self) -> Option<Event> {
@@ -501,6 +522,7 @@ impl TopicMember {
     fn perform_one(&mut self, action: Action) {
         let (topic, group, coordinator) = (self.topic.clone(), self.group().clone(), self.coordinator().clone());
         let (ticket, assignment) = (self.state().ticket(), &self.cx.delivery.assignment);
+        let (cx, expiry) = (self.cx.clone(), self.identity.expiry.clone());
         tracing::trace!(target: "cursus_consumer::group", %group, ?action, "membership");
         match action {
             Action::Locate => self.emit(Event::Locate(ticket)),
@@ -508,7 +530,6 @@ impl TopicMember {
                 let (member, generation) = resume.unzip();
                 let member = member.unwrap_or_else(|| self.identity.id.clone());
                 let request = JoinGroup { topic, group, member, generation };
-                let cx = self.cx.clone();
                 let needs_lookup = cx.negotiator.protocol().has_group_kinds() || cx.settings.require_existing_group();
                 self.scheduler.spawn(async move {
                     let status = if needs_lookup && generation.is_none() {
@@ -518,7 +539,7 @@ impl TopicMember {
                     };
                     let result = match status {
                         Ok(Some(status)) if !status.topics.is_empty() => return Response::MultiTopic(ticket),
-                        Ok(_) => coordinator.join(&request).await.map_err(Into::into),
+                        Ok(_) => expiry.renew_by(&cx, coordinator.join(&request)).await.map_err(Into::into),
                         Err(error) => Err(error),
                     };
                     Response::Request(ticket, result.map(Input::Joined))
@@ -526,7 +547,9 @@ impl TopicMember {
             }
             Action::Sync { member, generation } => {
                 let request = SyncGroup { topic, group, member, generation: Some(generation) };
-                self.request(async move { coordinator.call_as_member(&request).await.map(Input::Synced) });
+                self.request(async move {
+                    expiry.renew_by(&cx, coordinator.call_as_member(&request)).await.map(Input::Synced)
+                });
             }
             Action::Leave { member, generation } => {
                 let request = LeaveGroup { topic, group, member, generation: Some(generation) };
@@ -538,7 +561,8 @@ impl TopicMember {
             }
             Action::Heartbeat { member, generation } => self.scheduler.spawn(async move {
                 let request = Heartbeat { topic, group, member: member.clone(), generation: Some(generation) };
-                Response::Heartbeat((member, generation), coordinator.call_as_member(&request).await.map(drop))
+                let result = expiry.renew_by(&cx, coordinator.call_as_member(&request)).await;
+                Response::Heartbeat((member, generation), result.map(drop))
             }),
             Action::LoseAssignment => {
                 self.handover.carry(assignment.lose(Some(&topic)));
@@ -563,6 +587,9 @@ impl TopicMember {
                     tracing::info!(target: "cursus_consumer::group", %group, "nothing is assigned: the group has more members than partitions, so this one is a standby");
                 }
                 assignment.install(&topic, &starts, self.info(), self.state().is_incremental());
+                if self.is_suspended {
+                    cx.delivery.flow.set_suspended(&topic, true);
+                }
                 (self.progress.installing, self.progress.has_changed) = (BTreeSet::new(), true);
                 self.emit(Event::Assigned(unresolved));
             }

@@ -7,6 +7,7 @@
 mod classic;
 mod cooperative;
 mod errors;
+mod expiry;
 mod interface;
 mod lookup;
 mod manual;

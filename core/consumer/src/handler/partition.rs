@@ -69,7 +69,7 @@ impl PartitionQueue {
     }
 
     pub(super) fn configure(&mut self, partition: &HeldPartition, policy: &Policy, is_blocked: bool, max_bytes: usize) {
-        self.is_paused = partition.is_paused && policy.pauses_queued_records;
+        self.is_paused = partition.is_suspended || partition.is_paused && policy.pauses_queued_records;
         self.is_throttled = partition.is_throttled;
         self.is_blocked = is_blocked;
         self.window.set_max_bytes(max_bytes);

@@ -187,8 +187,8 @@ settings! {
     /// times as frequent, to detect the next rebalance sooner.
     heartbeat_interval_ms: u64 => u64 = Kind::Integer { min: 10, max: 300_000 }, Some("3000");
     /// The session timeout configured on the brokers, in milliseconds. It must be at least three heartbeat
-    /// intervals. The consumer uses it to detect silent connections; it does not change when a broker expires a
-    /// member.
+    /// intervals. The consumer uses it to detect silent connections and, on Wire v2, suspends delivery if no heartbeat
+    /// is confirmed for this long. It does not change when a broker expires a member.
     expected_session_timeout_ms: u64 => u64 = Kind::Integer { min: 100, max: 3_600_000 }, Some("10000");
     /// The maximum time between polls, in milliseconds, excluding time spent waiting in a poll. If it is exceeded,
     /// the consumer leaves the group; the next poll raises an error once and rejoins. A record that waits for

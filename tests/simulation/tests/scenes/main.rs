@@ -4,5 +4,6 @@ mod beyond;
 mod half_open;
 mod handlers;
 mod rolling;
+mod sessions;
 mod slow;
 mod topics;

@@ -297,8 +297,8 @@ impl Buffer {
         state.queue.insert(at, slice);
     }
 
-    /// Changes a partition's `paused` or `throttled` flag. Returns its assignment epoch if evicted records must now be
-    /// fetched again.
+    /// Changes a partition's `paused`, `throttled` or `suspended` flag. Returns its assignment epoch if evicted records
+    /// must now be fetched again.
     pub(crate) fn set_flag(
         &mut self,
         partition: &TopicPartition,
@@ -307,9 +307,9 @@ impl Buffer {
         let state = self.partitions.get_mut(partition)?;
         let (was_parked, bytes) = (state.is_parked(), state.buffered);
         self.budget.subtract(state, bytes);
-        let was_paused = state.paused;
+        let before = (state.paused, state.suspended);
         set(state);
-        self.version += u64::from(state.paused != was_paused);
+        self.version += u64::from((state.paused, state.suspended) != before);
         self.budget.add(state, bytes);
         match (was_parked, state.is_parked()) {
             (false, true) => self.order.remove(partition),

@@ -24,6 +24,8 @@ pub(crate) struct PartitionState {
     pub(crate) paused: bool,
     /// Paused internally, because the partition's handlers have stalled.
     pub(crate) throttled: bool,
+    /// Paused internally, because the member's session may have expired.
+    pub(crate) suspended: bool,
     /// Buffered records were evicted during a pause, and must be fetched again on resume.
     pub(crate) evicted: bool,
     /// The partition is being revoked or unsubscribed. No more records are delivered, but commits still succeed.
@@ -67,7 +69,7 @@ impl PartitionState {
     }
 
     pub(crate) fn is_parked(&self) -> bool {
-        self.paused || self.throttled
+        self.paused || self.throttled || self.suspended
     }
 
     /// Whether the record with this offset is buffered, or will be fetched.

@@ -49,6 +49,8 @@ pub(super) struct GroupSession {
     /// When to send the next request, apart from periodic heartbeats.
     due: Option<Instant>,
     is_in_flight: bool,
+    /// When the last request was sent.
+    sent: Instant,
     /// The group revision, and the number of revocations that were ready to be acknowledged, as `reconcile` last saw
     /// them. If either has changed and any revocation is ready, a heartbeat is sent immediately to acknowledge it.
     acknowledged: (u64, usize),
@@ -77,6 +79,7 @@ impl GroupSession {
             final_commits: None,
             due: Some(Instant::now()),
             is_in_flight: false,
+            sent: Instant::now(),
             acknowledged: (0, 0),
             leave_attempts: 0,
         }
@@ -140,7 +143,7 @@ impl GroupSession {
                 })
             }
         };
-        self.is_in_flight = true;
+        (self.is_in_flight, self.sent) = (true, Instant::now());
         let id = self.identity.id.clone();
         self.scheduler.spawn(async move { Response::Grants(id, request.await) });
     }
@@ -187,6 +190,7 @@ impl GroupSession {
             if self.ownership.is_lost(&reply) {
                 self.lose(member);
             }
+            self.identity.expiry.renew(&self.cx, self.sent);
             member.progress.has_changed |= self.current.as_ref() != Some(&reply);
             let Identity { group, id, .. } = &self.identity;
             self.cx.health.recovered(&Operation::Membership(group.clone()));

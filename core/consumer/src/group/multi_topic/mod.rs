@@ -98,7 +98,7 @@ impl MultiTopic {
     /// immediately. Checking that the topics exist, stopping fetchers and looking up start offsets complete immediately
     /// here, because each `TopicMember` does them for its own topic.
     fn perform(&mut self, action: Action, members: &mut Members) -> Option<Event> {
-        let (Identity { group, id, coordinator, .. }, cx, topic) =
+        let (Identity { group, id, coordinator, expiry, .. }, cx, topic) =
             (self.identity.clone(), self.cx.clone(), self.any_topic());
         match action {
             Action::Locate => return Some(Event::Located),
@@ -112,11 +112,12 @@ impl MultiTopic {
                     };
                     let (member, generation) = resume.unzip();
                     let request = MultiTopicJoin { group, member: member.unwrap_or(id), generation };
-                    Ok(Reply::Joined(registration, coordinator.join(&request).await?))
+                    Ok(Reply::Joined(registration, expiry.renew_by(&cx, coordinator.join(&request)).await?))
                 });
             }
             Action::Sync { member, generation } => self.request(async move {
-                Ok(Reply::Synced(coordinator.call_as_member(&MultiTopicSync { group, member, generation }).await?))
+                let request = MultiTopicSync { group, member, generation };
+                Ok(Reply::Synced(expiry.renew_by(&cx, coordinator.call_as_member(&request)).await?))
             }),
             Action::Leave { member, generation } => {
                 let commits = join_all(std::mem::take(&mut self.final_commits));
@@ -130,7 +131,8 @@ impl MultiTopic {
             }
             Action::Heartbeat { member, generation } => self.scheduler.spawn(async move {
                 let request = Heartbeat { topic, group, member: member.clone(), generation: Some(generation) };
-                Response::Heartbeat(member, generation, coordinator.call_as_member(&request).await.map(drop))
+                let result = expiry.renew_by(&cx, coordinator.call_as_member(&request)).await;
+                Response::Heartbeat(member, generation, result.map(drop))
             }),
             Action::BackOff => {
                 let delay = tokio::time::sleep(self.backoff.next());
