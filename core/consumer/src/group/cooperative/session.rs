@@ -49,6 +49,8 @@ pub(super) struct GroupSession {
     /// When to send the next request, apart from periodic heartbeats.
     due: Option<Instant>,
     is_in_flight: bool,
+    /// The request in flight belongs to a session that has ended since, so its response must not restore the grants.
+    is_outdated: bool,
     /// When the last request was sent.
     sent: Instant,
     /// The group revision, and the number of revocations that were ready to be acknowledged, as `reconcile` last saw
@@ -79,6 +81,7 @@ impl GroupSession {
             final_commits: None,
             due: Some(Instant::now()),
             is_in_flight: false,
+            is_outdated: false,
             sent: Instant::now(),
             acknowledged: (0, 0),
             leave_attempts: 0,
@@ -160,6 +163,9 @@ impl GroupSession {
         member: Option<&mut TopicMember>,
     ) -> Result<()> {
         self.is_in_flight = false;
+        if std::mem::take(&mut self.is_outdated) {
+            return Ok(());
+        }
         match result {
             Ok(reply) if reply.session == 0 => self.on_fenced(member),
             Ok(reply) => self.on_grants(reply, member),
@@ -256,6 +262,7 @@ impl GroupSession {
     /// Ends the group session and drops its partitions as lost. If the consumer should still be in the group, it joins
     /// again after a backoff or, without `may_convert`, goes back to the classic protocol.
     pub(super) fn on_fenced(&mut self, member: Option<&mut TopicMember>) {
+        self.is_outdated |= self.is_in_flight && self.current.is_some() && self.goal == Goal::Member;
         if let Some(member) = member.filter(|_| self.goal == Goal::Member) {
             self.lose(member);
             self.cx.health.status().members.remove(&self.identity.group);

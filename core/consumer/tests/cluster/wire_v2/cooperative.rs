@@ -307,3 +307,18 @@ async fn close_does_not_repeat_a_join_that_had_no_effect() {
         cluster.stop().await;
     }
 }
+
+#[tokio::test]
+async fn a_late_heartbeat_reply_does_not_restore_a_fenced_session() {
+    let cluster = start(cooperative_options(), 1, 5).await;
+    let consumer = member(&cluster, &[]);
+    offsets(&consumer, 5).await;
+    let heartbeat = cluster.hold("HEARTBEAT");
+    heartbeat.reached().await;
+    cluster.fail_next("BATCH_COMMIT", 1, "group_epoch_mismatch").unwrap();
+    assert_eq!(consumer.commit(Commit::All, None).await.unwrap_err().kind(), ErrorKind::Rebalancing);
+    heartbeat.release();
+    wait_until("the next assignment", &consumer, has(1)).await;
+    assert_eq!(received(&cluster, "JOIN_GROUP"), 2, "the partition must come from a new join");
+    finish(&cluster, &[consumer]).await;
+}
