@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use cursus_consumer::driver::{Action, Job, Run, RunEvent};
 use cursus_consumer::{Batching, Commit, Consumer, ErrorKind, Handler, Ordering, RunOptions, State};
-use cursus_embedded::{ClusterConfig, Options, WireVersion};
+use cursus_embedded::{ClusterConfig, Options, SubscriptionGroups, WireVersion};
 use cursus_simulation::{Scene, play, run_handlers};
 use tokio::time::{Instant, sleep, timeout};
 
@@ -401,5 +401,41 @@ fn rejected_commits_end_readiness_until_one_succeeds() {
         scene.cluster.clear_faults();
         sleep(6 * SECOND).await;
         assert_eq!((consumer.health().ready, committed(scene)), (true, vec![4]));
+    });
+}
+
+#[test]
+fn a_drain_ends_within_the_revocation_timeout_of_a_subscription_group() {
+    let groups = SubscriptionGroups { revocation_timeout: 8 * SECOND, ..SubscriptionGroups::default() };
+    play(Options { subscription_groups: Some(groups), ..Options::default() }, async |scene| {
+        fill(scene, 2, 2_000, 2);
+        let settings = [("revocation_timeout_ms", 600_000u64.into()), ("heartbeat_interval_ms", 100u64.into())];
+        let (first, second) = (scene.consumer(&settings), scene.consumer(&settings));
+        first.subscribe(["t"]).unwrap();
+        second.subscribe(["t"]).unwrap();
+        // The slow key falls so far behind that a complete drain would take minutes.
+        let (begun, cancelled) = (Arc::new(Mutex::new(Vec::new())), Finished::default());
+        let (noting, running, consumer) = (begun.clone(), cancelled.clone(), first.clone());
+        let handler = Handler::records(move |record| {
+            let (name, running) = ((record.partition().partition, record.offset()), running.clone());
+            noting.lock().unwrap().push((name.0, Instant::now()));
+            running.lock().unwrap().push(name);
+            async move {
+                sleep(Duration::from_millis(if name.1 % 2 == 0 { 300 } else { 1 })).await;
+                running.lock().unwrap().retain(|other| *other != name);
+                Ok::<_, ()>(())
+            }
+        });
+        tokio::spawn(async move { consumer.run_with(by_key(), handler).await });
+        sleep(5 * SECOND).await;
+        let joined = Instant::now();
+        second.start(None).await.unwrap();
+        sleep(10 * SECOND).await;
+
+        let moved = second.assignment()[0].partition;
+        let last = begun.lock().unwrap().iter().rfind(|(partition, _)| *partition == moved).unwrap().1 - joined;
+        assert!((3 * SECOND..4 * SECOND).contains(&last), "the drain has half of the coordinator's time: {last:?}");
+        assert!(cancelled.lock().unwrap().iter().all(|(partition, _)| *partition != moved), "a call was cancelled");
+        assert_eq!(first.assignment().len(), 1);
     });
 }
