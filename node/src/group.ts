@@ -53,7 +53,7 @@ export interface PartitionDescription {
 export interface GroupDescription {
   /** The group id. */
   readonly group: string
-  /** The group's topic. */
+  /** The group's topic. In a multi-topic group, all its topics, separated by commas. */
   readonly topic: string
   /** `Stable` if the group has members, otherwise `Dead`. */
   readonly state: string
@@ -61,7 +61,7 @@ export interface GroupDescription {
   readonly generation: number
   /** The group's members. */
   readonly members: readonly GroupMember[]
-  /** Every partition of the topic, including unassigned ones. */
+  /** Every partition of the topics, including unassigned ones. */
   readonly partitions: ReadonlyMap<TopicPartition, PartitionDescription>
 }
 

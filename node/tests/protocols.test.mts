@@ -80,6 +80,8 @@ void test('a multi-topic group commits every topic', async (t) => {
   await consumer.commit(await pollUntil(consumer, (count) => count === 12))
   assert.deepEqual([...(await cluster.committed('g', 't')).values()], [5n, 5n])
   assert.deepEqual([...(await cluster.committed('g', 'u')).values()], [2n])
+  const group = await consumer.describeGroup()
+  assert.deepEqual([group.topic, group.members[0]!.partitions], ['t,u', consumer.assignment()])
 })
 
 void test('inspecting group metadata does not show the ownership tokens', async (t) => {

@@ -70,7 +70,7 @@ class GroupDescription(JsonForm):
     group: str
     """The group id."""
     topic: str
-    """The group's topic."""
+    """The group's topic. In a multi-topic group, all its topics, separated by commas."""
     state: str
     """`Stable` if the group has members, otherwise `Dead`."""
     generation: int
@@ -78,4 +78,4 @@ class GroupDescription(JsonForm):
     members: list[GroupMember]
     """The group's members."""
     partitions: dict[TopicPartition, PartitionDescription]
-    """Every partition of the topic, including unassigned ones."""
+    """Every partition of the topics, including unassigned ones."""

@@ -124,3 +124,11 @@ def test_a_classic_standby_does_not_wait(cluster: EmbeddedCluster, make_consumer
     cluster.create_topic("single", 1)
     make_consumer(topic="single", group_id="g", consumer_id="a").start(TIMEOUT)
     assert cli(cluster, "single", "-gg", "-Xconsumer_id=z", "--timeout=86400").column("offset") == []
+
+
+def test_lag_shows_the_members_of_a_multi_topic_group(cluster: EmbeddedCluster, make_consumer: MakeConsumer) -> None:
+    cluster.create_topic("refunds", 1)
+    member = make_consumer(group_id="g", group_protocol="multi_topic")
+    member.subscribe(["orders", "refunds"])
+    member.start(TIMEOUT)
+    assert cli(cluster, "-gg", "--lag").column("member") == [member.stats().member] * 5

@@ -107,6 +107,9 @@ def test_multi_topic_group_commits_every_topic(cluster: EmbeddedCluster, member:
     consumer.subscribe(["orders", "refunds"])
     consumer.commit(poll_records(consumer, 12), TIMEOUT)
     assert [cluster.committed("g", topic) for topic in ("orders", "refunds")] == [{0: 5, 1: 5}, {0: 2}]
+    group = consumer.describe_group(TIMEOUT)
+    assert (group.topic, group.members[0].partitions) == ("orders,refunds", consumer.assignment())
+    assert [each.committed for each in group.partitions.values()] == [5, 5, 2]
 
 
 @pytest.mark.parametrize("method", ["commit", "commit_async"])

@@ -117,7 +117,7 @@ pub(crate) struct LogBounds {
 pub struct GroupDescription {
     /// The group's name.
     pub group: String,
-    /// The topic that the group reads.
+    /// The topic that the group reads. In a multi-topic group, all its topics, separated by commas.
     pub topic: String,
     /// The group's state: `Stable` if it has members, `Dead` if it has none.
     pub state: String,
@@ -125,7 +125,7 @@ pub struct GroupDescription {
     pub generation: u64,
     /// The group's members.
     pub members: Vec<GroupMember>,
-    /// Every partition of the topic, including unassigned ones.
+    /// Every partition of the topics, including unassigned ones.
     pub partitions: BTreeMap<TopicPartition, PartitionDescription>,
 }
 

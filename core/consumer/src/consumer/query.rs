@@ -161,7 +161,7 @@ impl Consumer {
     ///
     /// # Errors
     ///
-    /// [`ErrorKind::InvalidState`] unless the consumer has exactly one classic or cooperative group;
+    /// [`ErrorKind::InvalidState`] unless the consumer has exactly one group, which is not a subscription group;
     /// [`ErrorKind::Broker`] if a broker rejects a request permanently; [`ErrorKind::TimedOut`]; [`ErrorKind::Closed`];
     /// the consumer's fatal error.
     pub async fn describe_group(&self, timeout: Option<Duration>) -> Result<GroupDescription> {

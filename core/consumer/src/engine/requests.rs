@@ -145,8 +145,10 @@ impl Query {
                 let clients: Vec<_> = sessions.values().map(|session| session.member.queries()).collect();
                 respond(cx, responder, async move {
                     describable?;
-                    if let [client] = &clients[..] {
-                        return client.retry("the group description", || client.describe()).await;
+                    if let Some(first) =
+                        clients.first().filter(|first| clients.iter().all(|it| it.group == first.group))
+                    {
+                        return first.retry("the group description", || first.describe(&clients)).await;
                     }
                     let groups: Vec<_> = clients.iter().map(|client| client.group.as_str()).collect();
                     let (count, groups) = (groups.len(), groups.join(", "));

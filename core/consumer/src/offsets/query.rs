@@ -5,7 +5,7 @@ use std::ops::Range;
 use std::sync::Arc;
 
 use cursus_wire::command::{FetchOffset, GroupStatus, Isolation};
-use cursus_wire::{BrokerError, Group, Meaning, reply as wire};
+use cursus_wire::{BrokerError, Group, Meaning, Topic, reply as wire};
 use futures_util::future::try_join_all;
 use tokio::time::{Duration, Instant, sleep};
 
@@ -141,7 +141,8 @@ impl QueryClient {
         Ok(lags)
     }
 
-    pub(crate) async fn describe(&self) -> Result<GroupDescription, RequestError> {
+    /// Describes the group's members, and its progress in the topics of `clients`, which must be clients of this group.
+    pub(crate) async fn describe(&self, clients: &[Self]) -> Result<GroupDescription, RequestError> {
         let status = match self.coordinator.call(&GroupStatus { group: self.group.clone() }).await {
             // A group that was never joined has no members and no offsets.
             Err(error) if self.may_be_missing && error.means(&Meaning::GroupNotFound) => {
@@ -149,31 +150,44 @@ impl QueryClient {
             }
             result => result?,
         };
+        let mut partitions = BTreeMap::from_iter(try_join_all(clients.iter().map(Self::progress)).await?.concat());
+        let members = Vec::from_iter(status.members.iter().map(|member| self.member(&status, member)));
+        for member in &members {
+            for name in &member.partitions {
+                if let Some(partition) = partitions.get_mut(name) {
+                    partition.member = Some(member.member.clone());
+                }
+            }
+        }
+        Ok(GroupDescription {
+            group: self.group.to_string(),
+            topic: if status.topics.is_empty() { status.topic_name } else { status.topics.join(",") },
+            state: status.state,
+            generation: status.generation,
+            members,
+            partitions,
+        })
+    }
+
+    /// Returns the committed offset and the lag of each partition, without its member.
+    async fn progress(&self) -> Result<Vec<(TopicPartition, PartitionDescription)>, RequestError> {
         let names = self.partitions().await?;
         let committed = try_join_all(names.iter().map(|name| self.committed(name.partition))).await?;
         let positions = committed.iter().map(|offset| Position { offset: offset.unwrap_or(0), more: false });
         let positions = names.iter().cloned().zip(positions).collect();
         let lags = self.lag(&positions).await?;
-        let owner = |partition: u32| {
-            let owns = status.members.iter().find(|member| member.assignments.contains(&partition))?;
-            Some(owns.member_id.clone())
-        };
         let partitions = names.into_iter().zip(committed).map(|(name, committed)| {
-            let (member, lag) = (owner(name.partition), lags.get(&name).copied());
-            (name, PartitionDescription { member, committed, lag })
+            let lag = lags.get(&name).copied();
+            (name, PartitionDescription { member: None, committed, lag })
         });
-        let member = |member: &cursus_wire::reply::MemberStatus| GroupMember {
-            member: member.member_id.clone(),
-            partitions: member.assignments.iter().map(|partition| self.partition(*partition)).collect(),
-        };
-        Ok(GroupDescription {
-            group: self.group.to_string(),
-            topic: status.topic_name.clone(),
-            state: status.state.clone(),
-            generation: status.generation,
-            members: status.members.iter().map(member).collect(),
-            partitions: partitions.collect(),
-        })
+        Ok(partitions.collect())
+    }
+
+    fn member(&self, status: &wire::GroupStatus, member: &wire::MemberStatus) -> GroupMember {
+        let numbered = member.assignments.iter().map(|number| self.partition(*number));
+        let named = status.topic_assignments.get(&member.member_id).into_iter().flatten();
+        let named = named.filter_map(|(topic, number)| Some(TopicPartition::new(Topic::new(topic).ok()?, *number)));
+        GroupMember { member: member.member_id.clone(), partitions: numbered.chain(named).collect() }
     }
 
     fn partition(&self, partition: u32) -> TopicPartition {

@@ -1,5 +1,7 @@
 //! Replies to the coordinator lookup and group membership commands.
 
+use std::collections::BTreeMap;
+
 use serde::{Deserialize, Serialize};
 
 use super::lists::{in_json, list, parse_entries};
@@ -253,6 +255,9 @@ pub struct GroupStatus {
     /// The members.
     #[serde(default, deserialize_with = "in_json")]
     pub members: Vec<MemberStatus>,
+    /// In a multi-topic group, each member's topics and partitions, by member id. Its `assignments` are then empty.
+    #[serde(skip)]
+    pub topic_assignments: BTreeMap<String, Vec<(String, u32)>>,
     /// The time of the group's last rebalance, in RFC 3339 format.
     #[serde(default)]
     pub last_rebalance: String,
@@ -269,6 +274,26 @@ pub struct MemberStatus {
     /// The partitions assigned to this member.
     #[serde(default, deserialize_with = "in_json")]
     pub assignments: Vec<u32>,
+}
+
+/// The part of a multi-topic group's status for which [`MemberStatus`], whose fields are fixed, has no room.
+#[derive(Deserialize)]
+struct MultiTopicStatus {
+    #[serde(default, deserialize_with = "in_json")]
+    members: Vec<MultiTopicMember>,
+}
+
+#[derive(Deserialize)]
+struct MultiTopicMember {
+    member_id: String,
+    #[serde(default, deserialize_with = "in_json")]
+    topic_assignments: Vec<AssignedPartition>,
+}
+
+#[derive(Deserialize)]
+struct AssignedPartition {
+    topic: String,
+    partition: u32,
 }
 
 impl GroupStatus {
@@ -292,6 +317,7 @@ impl GroupStatus {
             member_count: members.len(),
             partition_count: partitions,
             members,
+            topic_assignments: BTreeMap::new(),
             last_rebalance: "0001-01-01T00:00:00Z".to_owned(),
         }
     }
@@ -300,11 +326,27 @@ impl GroupStatus {
 impl TextReply for GroupStatus {
     const OF: &'static str = "GROUP_STATUS";
     fn from_text(text: &str) -> Result<Self, FieldError> {
-        let status: Self = json(text)?;
+        let mut status: Self = json(text)?;
         status_ok(&status.status)?;
+        if !status.topics.is_empty() {
+            for member in json::<MultiTopicStatus>(text)?.members {
+                let assigned = member.topic_assignments.into_iter().map(|one| (one.topic, one.partition));
+                status.topic_assignments.insert(member.member_id, assigned.collect());
+            }
+        }
         Ok(status)
     }
     fn to_text(&self) -> String {
-        to_json(self)
+        if self.topic_assignments.is_empty() {
+            return to_json(self);
+        }
+        let mut status = serde_json::json!(self);
+        for (index, member) in self.members.iter().enumerate() {
+            let assigned = self.topic_assignments.get(&member.member_id).into_iter().flatten();
+            status["members"][index]["topic_assignments"] = assigned
+                .map(|(topic, partition)| serde_json::json!({ "topic": topic, "partition": partition }))
+                .collect();
+        }
+        status.to_string()
     }
 }

@@ -18,7 +18,7 @@ use super::lookup::{JoinError, unsupported};
 use super::member::{Identity, Kind, SHORT_GROUP_MISSING_GRACE, report_failed_leave, time_out};
 use super::membership::{Action, Event, Failure};
 use crate::context::{Context, Scheduler};
-use crate::error::{Error, ErrorKind, Result};
+use crate::error::Result;
 use crate::{backoff::Backoff, health::Operation, protocol::Fencing, transport::RequestError, types::take_topic};
 
 pub(super) struct MultiTopic {
@@ -310,13 +310,6 @@ impl GroupProtocol for MultiTopic {
         // start offsets of its new assignment, so pass that assignment on even during the close.
         self.distribute_assignment(members);
         !self.identity.machine.is_rebalancing()
-    }
-
-    fn check_describable(&self) -> Result<()> {
-        let group = self.identity.group.as_str();
-        let message =
-            format!("group {group:?} is a multi-topic group, which cannot be described: query its lag instead");
-        Err(Error::new(ErrorKind::InvalidState, message))
     }
 
     fn on_poll_timeout(&mut self, members: &mut Members) {

@@ -181,6 +181,27 @@ async fn the_registration_epoch_comes_from_a_partition_that_no_transaction_has_r
 }
 
 #[tokio::test]
+async fn the_description_covers_every_topic() {
+    let cluster = two_topics().await;
+    let members = [(); 2].map(|()| member(&cluster, "multi_topic", &["t", "u"], &[]));
+    for consumer in &members {
+        started(consumer).await;
+    }
+    wait_until("the rebalance", &members[0], has(2)).await;
+    let group = within_timeout("the description", members[0].describe_group(None)).await.unwrap();
+    assert_eq!((&*group.topic, group.members.len(), group.partitions.len()), ("t,u", 2, 4));
+    for consumer in &members {
+        let id = consumer.statistics().member;
+        let listed = group.members.iter().find(|listed| Some(&listed.member) == id.as_ref()).unwrap();
+        assert_eq!(listed.partitions, consumer.assignment());
+        for partition in &listed.partitions {
+            assert_eq!((&group.partitions[partition].member, group.partitions[partition].lag), (&id, Some(5)));
+        }
+    }
+    finish(&cluster, &members).await;
+}
+
+#[tokio::test]
 async fn the_registration_epoch_of_a_recovering_coordinator_is_not_used() {
     let (cluster, is_recovering) = (start(options(), 1, 5).await, AtomicBool::new(true));
     let brokers = editing(&cluster, &["FETCH_OFFSET"], move |text| match is_recovering.swap(false, Ordering::SeqCst) {
