@@ -3,8 +3,8 @@
 use base64::{Engine, engine::general_purpose::URL_SAFE_NO_PAD};
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
 
-use crate::error::HIDDEN;
 use crate::fields::{FieldError, invalid};
+use crate::redaction::HIDDEN;
 
 /// The feature that HELP lists if cooperative groups are enabled.
 pub const FEATURE: &str = "consumer_cooperative_v1";

@@ -5,6 +5,7 @@ use std::fmt;
 
 use crate::address;
 use crate::fields::{FieldError, Fields, number, quote, word};
+use crate::redaction::{HIDDEN, SECRETS, redact_tokens};
 
 /// The category that a broker assigns to an error. A Wire v1 broker sends it only if the feature `structured_errors_v1`
 /// was negotiated.
@@ -195,11 +196,6 @@ pub(crate) const MAX_WORDS: usize = 64;
 pub(crate) const MAX_WORD_LENGTH: usize = 16 << 10;
 const MAX_DISPLAY_LENGTH: usize = 4 << 10;
 
-/// The fields to redact: the inter-broker token, and the ownership tokens and partition assignments of a cooperative
-/// group.
-const SECRETS: [&str; 4] = ["internal_token", "ownership", "ownerships", "cooperative"];
-pub(crate) const HIDDEN: &str = "<secret>";
-
 /// Truncates part of a received error and redacts the secret fields in it, before it is stored in a `BrokerError`.
 pub(crate) fn sanitize(word: &str) -> String {
     redact_tokens(&word[..word.floor_char_boundary(MAX_WORD_LENGTH)])
@@ -218,21 +214,6 @@ pub(crate) fn printable(word: &str) -> Cow<'_, str> {
     }
     let escaped = |c: char| if c.is_control() { c.escape_default().to_string() } else { c.to_string() };
     word.chars().map(escaped).collect::<String>().into()
-}
-
-/// Redacts the values of secret fields in a quoted command or reply. This is needed because a broker that fails to
-/// forward a command quotes the command in its error.
-pub(crate) fn redact_tokens(mut text: &str) -> String {
-    let mut redacted = String::new();
-    while let Some((before, rest)) = text.split_once('=') {
-        redacted.extend([before, "="]);
-        text = rest;
-        if SECRETS.iter().any(|key| before.ends_with(key)) {
-            redacted.push_str(HIDDEN);
-            text = &rest[rest.find([' ', '"']).unwrap_or(rest.len())..];
-        }
-    }
-    redacted + text
 }
 
 impl BrokerError {

@@ -6,7 +6,7 @@ use std::str::FromStr;
 
 use thiserror::Error;
 
-use crate::error::redact_tokens;
+use crate::redaction::redact_tokens;
 
 /// The error for a missing or malformed field.
 #[derive(Debug, Clone, PartialEq, Eq, Error)]

@@ -4,7 +4,6 @@
 use cursus_wire::{Meaning, reply::GroupStatus};
 use tokio::time::{Duration, Instant, sleep};
 
-use super::member::Kind;
 use crate::error::{Error, ErrorKind};
 pub(super) use crate::offsets::ResetError as JoinError;
 use crate::transport::{Coordinator, RequestError, is_retryable};
@@ -20,6 +19,12 @@ pub(super) enum Purpose {
     /// is set.
     SingleTopic,
     /// The lookup precedes a multi-topic join, which needs the group's registered topics from the result.
+    MultiTopic,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Kind {
+    Cooperative,
     MultiTopic,
 }
 

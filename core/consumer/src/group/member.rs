@@ -12,7 +12,7 @@ use tokio_util::sync::CancellationToken;
 
 use super::errors::{classify, is_superseded, multi_topic};
 use super::expiry::SessionExpiry;
-use super::lookup::{JoinError, Purpose, lookup};
+use super::lookup::{JoinError, Kind, Purpose, lookup};
 use super::membership::{Action, Event as Input, Failure, Membership};
 use crate::context::{Context, Scheduler};
 use crate::error::Error;
@@ -116,12 +116,6 @@ impl Identity {
             may_be_missing: self.machine.identity().is_none_or(|(_, generation)| generation == 0),
         }
     }
-}
-
-#[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) enum Kind {
-    Cooperative,
-    MultiTopic,
 }
 
 /// The state of a `TopicMember` that the cooperative, multi-topic and subscription protocols read to decide their next

@@ -5,10 +5,10 @@ use std::sync::Arc;
 use cursus_wire::command::{ProtocolInfo, SUBSCRIPTION_GROUPS};
 
 use super::interface::{self, Change, GroupProtocol, Members};
-use super::lookup::{JoinError, Purpose, lookup};
+use super::lookup::{JoinError, Kind, Purpose, lookup};
 use super::subscription::{SubscriptionGroup, unavailable};
 use super::{classic::Classic, manual::Manual, membership::Event};
-use super::{cooperative::Cooperative, member::Kind, multi_topic::MultiTopic};
+use super::{cooperative::Cooperative, multi_topic::MultiTopic};
 use crate::context::{Context, Scheduler};
 use crate::error::{Error, ErrorKind, Result};
 use crate::transport::{Coordinator, RequestError, is_retryable};

@@ -7,8 +7,7 @@
 use cursus_wire::{Meaning, Member, cooperative::FEATURE, extended::Help};
 
 use crate::context::Context;
-use crate::group::lookup::{JoinError, Purpose, check_not_closing, lookup, unsupported};
-use crate::group::member::Kind;
+use crate::group::lookup::{JoinError, Kind, Purpose, check_not_closing, lookup, unsupported};
 use crate::transport::{Coordinator, RequestError, is_retryable};
 
 /// Checks whether a member that is outside the group may send a join. Without `may_convert` (permission to create or

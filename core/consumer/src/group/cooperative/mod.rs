@@ -15,7 +15,8 @@ use tokio::time::Instant;
 
 use super::classic::Classic;
 use super::interface::{Change, GroupProtocol, Members, Response};
-use super::member::{Identity, Kind, TopicMember};
+use super::lookup::Kind;
+use super::member::{Identity, TopicMember};
 use crate::context::{Context, Scheduler};
 use crate::{error::Result, protocol::Fencing};
 use session::GroupSession;

@@ -14,8 +14,8 @@ use tokio::time::Instant;
 
 use super::errors::{classify, is_superseded};
 use super::interface::{Change, GroupProtocol, Members, MultiTopicReply as Reply, Registration, Response};
-use super::lookup::{JoinError, unsupported};
-use super::member::{Identity, Kind, SHORT_GROUP_MISSING_GRACE, report_failed_leave, time_out};
+use super::lookup::{JoinError, Kind, unsupported};
+use super::member::{Identity, SHORT_GROUP_MISSING_GRACE, report_failed_leave, time_out};
 use super::membership::{Action, Event, Failure};
 use crate::context::{Context, Scheduler};
 use crate::error::Result;

@@ -8,8 +8,7 @@ use tokio::time::{Duration, Instant, sleep};
 
 use crate::error::{Error, ErrorKind};
 use crate::group::interface::Registration;
-use crate::group::lookup::{JoinError, Purpose, check_not_closing, lookup, unsupported};
-use crate::group::member::Kind;
+use crate::group::lookup::{JoinError, Kind, Purpose, check_not_closing, lookup, unsupported};
 use crate::transport::{Coordinator, RequestError};
 use crate::{context::Context, settings::GroupProtocol};
 
