@@ -195,6 +195,9 @@ pub struct ClusterConfig {
     pub request_timeout: Duration,
     /// Wire v2: how long a transaction may stay open before the brokers abort it. Default: 60 s.
     pub transaction_timeout: Duration,
+    /// Wire v2: adding partitions to a topic disables its cooperative groups, as on real brokers. Default: false, which
+    /// assigns the added partitions.
+    pub strict_cooperative_groups: bool,
     /// Wire v2: enables cooperative groups, like the broker setting `consumer_cooperative_enabled`. Default: false.
     pub cooperative_groups: bool,
     /// Wire v2: how many brokers must be running to accept a publish with `acks=all`, like the broker setting of this
@@ -209,6 +212,7 @@ impl From<Options> for ClusterConfig {
             options,
             wire_version: WireVersion::V1,
             record_version: 3,
+            strict_cooperative_groups: false,
             request_timeout,
             transaction_timeout,
             cooperative_groups: false,

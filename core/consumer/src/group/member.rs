@@ -8,8 +8,9 @@ use cursus_wire::command::{Heartbeat, JoinGroup, LeaveGroup, SyncGroup};
 use cursus_wire::{BrokerError, Group, GroupMetadata, Meaning, Member, Topic};
 use futures_util::{FutureExt, future::BoxFuture, future::join_all};
 use tokio::time::{Duration, Instant, sleep, timeout};
-use tokio_util::sync::CancellationToken;
+use tokio_util::sync::{CancellationToken, DropGuard};
 
+use super::added_partitions;
 use super::errors::{classify, is_superseded, multi_topic};
 use super::expiry::SessionExpiry;
 use super::lookup::{JoinError, Kind, Purpose, lookup};
@@ -44,6 +45,8 @@ pub(crate) enum Response {
     Starts(u64, Result<(Starts, BTreeSet<u32>), ResetError>),
     FetchersStopped,
     FinalCommitsEnded,
+    /// The check for added partitions has ended, with the fatal error if it found any.
+    PartitionsChecked(Option<Error>),
 }
 
 /// A notification from a `TopicMember` to the topic's other components, which fetch, commit and look up metadata.
@@ -153,6 +156,8 @@ pub(crate) struct TopicMember {
     /// The backoff of the last cooperative session, so that the delay keeps growing if the member switches back and
     /// forth between the classic and the cooperative protocol.
     pub(super) session_backoff: Option<Backoff>,
+    /// Cancels the running check for added partitions when it is dropped.
+    pub(super) partition_check: Option<DropGuard>,
     events: VecDeque<Event>,
     /// The start offsets that were looked up, and the partitions that have none yet. Kept until the assignment takes
     /// effect.
@@ -181,6 +186,7 @@ impl TopicMember {
             final_offsets: OffsetMap::new(),
             final_commits_in_flight: 0,
             session_backoff: None,
+            partition_check: None,
             events: VecDeque::new(),
             prepared: Default::default(),
             tenure: Default::default(),
@@ -334,6 +340,9 @@ impl TopicMember {
             }
             Response::Request(ticket, Err(JoinError::Request(error)))
             | Response::Starts(ticket, Err(ResetError::Request(error))) => {
+                if self.may_join_any_kind() && error.means(&Meaning::Transient) {
+                    self.check_partitions();
+                }
                 let (reason, failure) = (error.to_string(), self.classify(error));
                 let actions = self.identity.machine.on_response(ticket, Input::Failed(failure));
                 if actions.contains(&Action::BackOff) && self.progress.actual_kind.is_none() {
@@ -346,11 +355,33 @@ impl TopicMember {
                 self.identity.machine.end_heartbeat();
                 self.on_result(sender, result);
             }
+            Response::PartitionsChecked(error) => {
+                self.partition_check = None;
+                self.events.extend(error.map(Event::Failed));
+            }
             Response::FinalCommitsEnded => self.final_commits_in_flight -= 1,
             Response::FetchersStopped => {
                 self.progress.has_changed = true;
                 self.handle(Input::Stopped);
             }
+        }
+    }
+
+    /// Whether the member is about to join a group that may turn out to be cooperative.
+    fn may_join_any_kind(&self) -> bool {
+        self.state().identity().is_none()
+            && self.cx.settings.protocol() == GroupProtocol::Auto
+            && self.cx.negotiator.protocol().has_group_kinds()
+    }
+
+    /// Starts to check whether a temporary error from the coordinator hides a group that added partitions have disabled.
+    pub(super) fn check_partitions(&mut self) {
+        if self.partition_check.is_none() {
+            let check = added_partitions::check(self.queries(), matches!(self.fencing(), Fencing::Tokens(_)));
+            let cancellation = CancellationToken::new();
+            self.partition_check = Some(cancellation.clone().drop_guard());
+            let check = cancellation.run_until_cancelled_owned(check);
+            self.scheduler.spawn(check.map(|error| Response::PartitionsChecked(error.flatten())));
         }
     }
 
@@ -540,6 +571,7 @@ impl TopicMember {
                 });
             }
             Action::Sync { member, generation } => {
+                self.partition_check = None;
                 let request = SyncGroup { topic, group, member, generation: Some(generation) };
                 self.request(async move {
                     expiry.renew_by(&cx, coordinator.call_as_member(&request)).await.map(Input::Synced)

@@ -4,6 +4,7 @@
 //! `multi_topic`, `subscription` or `manual`.
 //! The protocol drives one [`TopicMember`] per topic, which reports assignments as [`member::Event`]s.
 
+mod added_partitions;
 mod classic;
 mod cooperative;
 mod errors;

@@ -246,6 +246,8 @@ pub(super) fn status(state: &State, at: At, arguments: &Arguments) -> TextResult
             .map(|(topic, partition)| TopicAssignment { topic, partition })
             .collect(),
     });
+    let can_grow = group.cooperative.is_some() && !state.options.strict_cooperative_groups;
+    let grown = state.topics.get(&group.topic).filter(|_| can_grow);
     let status = Status {
         status: "OK",
         group_name: name,
@@ -255,7 +257,7 @@ pub(super) fn status(state: &State, at: At, arguments: &Arguments) -> TextResult
         state: group.state(),
         generation: if group.cooperative.is_some() { 0 } else { group.generation },
         member_count: group.members.len(),
-        partition_count: group.partitions,
+        partition_count: grown.map_or(group.partitions, |topic| topic.count()),
         members: members.collect(),
         last_rebalance: group.rebalanced.map_or_else(|| rfc3339(None), time),
     };

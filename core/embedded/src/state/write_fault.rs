@@ -1,4 +1,4 @@
-//! An injected failure of the log write that stores a cooperative group's membership change.
+//! A failure of the log write that stores a cooperative group's membership change.
 //!
 //! After such a failure a real coordinator cannot tell whether the change is in its log. It rejects the group's requests
 //! until it has replayed that log.
@@ -33,6 +33,11 @@ pub(crate) struct WriteFault {
 impl WriteFault {
     pub(crate) fn set_next(&mut self, outcome: Option<WriteOutcome>) {
         self.next = outcome;
+    }
+
+    /// Records that the coordinator refused to write `ownership`. It treats that like any other failed write.
+    pub(crate) fn reject(&mut self, ownership: Ownership) {
+        self.failed = Some((WriteOutcome::Lost, ownership));
     }
 
     /// Whether a write has failed, and the coordinator has not replayed its log since.

@@ -13,7 +13,7 @@ use crate::context::{Context, Scheduler};
 use crate::error::{Error, ErrorKind, Result};
 use crate::group::lookup::{JoinError, Kind, check_not_closing, unsupported};
 use crate::group::member::{Event, Identity, TopicMember, report_failed_leave, time_out};
-use crate::group::{errors::classify, interface::Response, membership::Failure};
+use crate::group::{added_partitions, errors::classify, interface::Response, membership::Failure};
 use crate::transport::{RequestError, is_retryable};
 use crate::{backoff::Backoff, health::Operation};
 
@@ -180,7 +180,12 @@ impl GroupSession {
                 self.cx.health.failed(Operation::Membership(self.identity.group.clone()), &error.to_string());
                 self.on_fenced(member.filter(|_| self.current.is_some()));
             }
-            Err(JoinError::Request(error)) => self.on_error(&error)?,
+            Err(JoinError::Request(error)) => {
+                if let Some(member) = member.filter(|_| self.goal == Goal::Member && error.means(&Meaning::Transient)) {
+                    member.check_partitions();
+                }
+                self.on_error(&error)?;
+            }
             Err(JoinError::Fatal(error)) if self.goal == Goal::Member => return Err(error),
             Err(JoinError::Fatal(_)) => {}
         }
@@ -196,6 +201,7 @@ impl GroupSession {
             if self.ownership.is_lost(&reply) {
                 self.lose(member);
             }
+            member.partition_check = None;
             self.identity.expiry.renew(&self.cx, self.sent);
             member.progress.has_changed |= self.current.as_ref() != Some(&reply);
             let Identity { group, id, .. } = &self.identity;
@@ -242,6 +248,9 @@ impl GroupSession {
         let (group, topic, setting) = (&self.identity.group, &self.topic, self.cx.settings.spelled("group_protocol"));
         let problem = match error.code.as_str() {
             "cooperative_not_enabled" => return Err(unsupported(&self.cx, Kind::Cooperative)),
+            _ if added_partitions::is_cause_of(error) => {
+                return Err(added_partitions::error(&self.cx.settings, group, topic));
+            }
             "invalid_cooperative_payload" => {
                 format!("is a multi-topic group, or reads another topic than {:?}: use another group", topic.as_str())
             }

@@ -1,5 +1,6 @@
 //! Engine behaviour that is specific to Wire v2. The shared cases cover the behaviour that both versions have.
 
+mod added_partitions;
 mod auto_protocol;
 mod bad_frames;
 mod connect;

@@ -15,6 +15,8 @@ use crate::state::{At, State};
 
 pub(super) const INVALID: &str = "invalid_cooperative_payload";
 
+const OTHER_TOPOLOGY: &str = "persist group lifecycle: cooperative ownership differs from group topology or membership";
+
 fn decode<T: DeserializeOwned>(arguments: &Arguments, key: &'static str) -> Result<Option<T>, Refused> {
     Ok(arguments.get(key).map(|text| cooperative::decode(key, text)).transpose().map_err(|_| INVALID)?)
 }
@@ -84,6 +86,7 @@ fn apply(
     let (epoch, session) = if is_join { (0, 0) } else { (counter("registration_epoch")?, counter("session")?) };
     let acknowledged: Vec<Acknowledgement> = decode::<Option<_>>(arguments, "revoked")?.flatten().unwrap_or_default();
     let is_join = is_join && acknowledged.is_empty();
+    let is_strict = state.options.strict_cooperative_groups;
     let group = state.groups.find(name)?;
     if group.write_fault.awaits_replay() {
         return Err(UNAVAILABLE.into());
@@ -99,6 +102,10 @@ fn apply(
     group.members.entry(member.to_owned()).and_modify(|found| found.last_seen = at.now);
     if group.has_pending_change() {
         return Err(UNAVAILABLE.into());
+    }
+    if is_strict && partitions.len() != group.partitions as usize {
+        group.write_fault.reject(next);
+        return Err(Refused::from(OTHER_TOPOLOGY).because("coordinator_error"));
     }
     next.set_partitions(partitions, &group.reserved);
     match command {

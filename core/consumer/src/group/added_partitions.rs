@@ -1,0 +1,53 @@
+//! Recognises a cooperative group that the broker has disabled for good, because partitions were added to its topic.
+//!
+//! Only the first request after that change is told the cause. All others get `coordinator_not_available`, which is also
+//! routine while the coordinator stores a membership change.
+
+use cursus_wire::{BrokerError, Group, Topic};
+use tokio::time::{Duration, sleep};
+
+use crate::error::{Error, ErrorKind};
+use crate::{offsets::QueryClient, settings::Settings};
+
+/// How long membership requests must fail before the partition counts are compared. Routine failures end sooner.
+const CHECK_DELAY: Duration = Duration::from_secs(2);
+
+pub(super) fn is_cause_of(error: &BrokerError) -> bool {
+    error.field("reason").is_some_and(|reason| reason.contains("differs from group topology"))
+}
+
+/// Waits, and then returns the fatal error if the group is cooperative and has fewer partitions than its topic.
+/// `is_cooperative` is false if the caller does not know the kind of group.
+pub(super) async fn check(client: QueryClient, is_cooperative: bool) -> Option<Error> {
+    sleep(CHECK_DELAY).await;
+    let partitions = client.partitions().await.ok()?.len();
+    let status = client.coordinator.status().await.ok()?;
+    // In any other kind of group, a join raises the generation.
+    let is_cooperative = is_cooperative || status.generation == 0 && !status.members.is_empty();
+    let has_grown =
+        status.topic_name == client.logs.topic.as_str() && (1..partitions).contains(&status.partition_count);
+    (is_cooperative && has_grown).then(|| error(&client.cx.settings, &client.group, &client.logs.topic))
+}
+
+pub(super) fn error(settings: &Settings, group: &Group, topic: &Topic) -> Error {
+    let (old, setting) = (settings.group_id().unwrap_or_default(), settings.spelled("group_id"));
+    let (new, brokers) = (format!("{old}-2"), settings.brokers().join(","));
+    let mut words = vec!["cursus-consumer", topic.as_str(), "--brokers", &brokers, "--group", old, "--replay", &new];
+    let template = settings.group_template().map(|template| format!("group_template={template}"));
+    words.extend(template.iter().flat_map(|template| ["--set", template]));
+    let command = Vec::from_iter(words.into_iter().map(shell_word)).join(" ");
+    let repeat = if template.is_some() { " and likewise for each other topic" } else { "" };
+    let message = format!(
+        "the broker has permanently disabled cooperative group {:?}, because partitions were added to topic {:?}. Move \
+         to a new group: stop all members, copy the offsets with `{command}`{repeat}, and set {setting} to {new:?}",
+        group.as_str(),
+        topic.as_str()
+    );
+    Error::new(ErrorKind::GroupTopicMismatch, message)
+}
+
+/// Quotes a word for a POSIX shell, if it needs that.
+fn shell_word(word: &str) -> String {
+    let is_plain = word.chars().all(|c| c.is_ascii_alphanumeric() || "._-=:,/@".contains(c));
+    if is_plain { word.to_owned() } else { format!("'{}'", word.replace('\'', r"'\''")) }
+}
