@@ -69,8 +69,8 @@ export interface ConsumerSettings {
   readonly heartbeatIntervalMs?: number | null | undefined
   /**
    * The session timeout configured on the brokers, in milliseconds. It must be at least three heartbeat intervals. The consumer
-   * uses it to detect silent connections; it does not change when a broker expires a member. 10000 by default; from 100 to
-   * 3600000.
+   * uses it to detect silent connections and, on Wire v2, suspends delivery if no heartbeat is confirmed for this long. It does
+   * not change when a broker expires a member. 10000 by default; from 100 to 3600000.
    */
   readonly expectedSessionTimeoutMs?: number | null | undefined
   /**

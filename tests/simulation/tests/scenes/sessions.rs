@@ -1,4 +1,4 @@
-//! A member that cannot reach its coordinator, and whose session may therefore have expired.
+//! A member whose coordinator moves, or is out of reach until the session may have expired.
 
 use std::collections::BTreeSet;
 use std::sync::{Arc, Mutex};
@@ -234,4 +234,23 @@ fn a_wire_v1_member_outlasts_its_dead_coordinator() {
         sleep(6 * SESSION).await;
         assert!(started.last().elapsed() < SECOND);
     });
+}
+
+#[test]
+fn a_stop_right_after_a_coordinator_move_commits_every_record() {
+    for how in combinations().filter(|(_, _, mode)| *mode != "manual") {
+        play(wire_v2(SESSION), async |scene| {
+            fill(scene, 2);
+            let (consumer, started) = member(scene, how, &[]);
+            sleep(200 * SECOND).await;
+            scene.cluster.produce("t", 0, [("a", "1"), ("b", "2")]).unwrap();
+            while started.times("t").len() < RECORDS + 2 {
+                sleep(WORK).await;
+            }
+            scene.cluster.move_coordinator("g", 0).unwrap();
+            consumer.stop(None);
+            sleep(SESSION).await;
+            assert_eq!(scene.cluster.committed("g", "t"), scene.cluster.end_offsets("t"), "{how:?}");
+        });
+    }
 }

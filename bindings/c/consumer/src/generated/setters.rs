@@ -119,8 +119,8 @@ pub extern "C" fn cursus_settings_set_heartbeat_interval_ms(settings: Option<&cu
 }
 
 /// The session timeout configured on the brokers, in milliseconds. It must be at least three heartbeat
-/// intervals. The consumer uses it to detect silent connections; it does not change when a broker expires a
-/// member.
+/// intervals. The consumer uses it to detect silent connections and, on Wire v2, suspends delivery if no heartbeat
+/// is confirmed for this long. It does not change when a broker expires a member.
 ///
 /// From 100 to 3600000. Default: 10000.
 #[unsafe(no_mangle)]
