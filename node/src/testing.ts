@@ -87,6 +87,8 @@ export interface ClusterOptions {
   readonly idleTimeoutMs?: number
   /** With `wireVersion: 2`, enable cooperative groups. `false` by default. */
   readonly cooperativeGroups?: boolean
+  /** Make added partitions disable a topic's cooperative groups, as on real brokers. `false` by default. */
+  readonly strictCooperativeGroups?: boolean
   /**
    * With `wireVersion: 2`, how many brokers must be running to accept `acks=all`. 1 by default. Real brokers default to
    * 2, so a standalone one always refuses it.
@@ -123,6 +125,7 @@ const OPTIONS = {
   recoveryMs: Number.MAX_SAFE_INTEGER,
   idleTimeoutMs: Number.MAX_SAFE_INTEGER,
   cooperativeGroups: 'boolean',
+  strictCooperativeGroups: 'boolean',
   minInSyncReplicas: 2 ** 32 - 1,
   subscriptionGroups: 'boolean',
   port: 2 ** 16 - 1,

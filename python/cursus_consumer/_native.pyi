@@ -866,6 +866,7 @@ class EmbeddedCluster:
         transaction_timeout_ms: int = 60000,
         cooperative_groups: bool = False,
         min_in_sync_replicas: int = 1,
+        strict_cooperative_groups: bool = False,
     ) -> Self: ...
     @property
     def brokers(self) -> list[str]:

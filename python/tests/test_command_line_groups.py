@@ -1,14 +1,16 @@
 """When the command line exits as a member of a group whose assignment changes."""
 
+import shlex
 import subprocess
+import sys
 from contextlib import suppress
 
 import pytest
 from command_line import cli, started
 from conftest import MakeCluster, MakeConsumer
-from cursus_consumer import Consumer, RebalancingError, TopicPartition
+from cursus_consumer import Consumer, GroupTopicMismatchError, RebalancingError, TopicPartition
 from cursus_consumer.testing import EmbeddedCluster
-from support import TIMEOUT, line_of, until
+from support import TIMEOUT, line_of, poll_records, until
 
 MEMBER = ("orders", "-gg", "-Xheartbeat_interval_ms=50", "-Xrevocation_timeout_ms=60000", f"--timeout={TIMEOUT}")
 BACKLOG = ["x" * 100] * 5000
@@ -132,3 +134,26 @@ def test_lag_shows_the_members_of_a_multi_topic_group(cluster: EmbeddedCluster, 
     member.subscribe(["orders", "refunds"])
     member.start(TIMEOUT)
     assert cli(cluster, "-gg", "--lag").column("member") == [member.stats().member] * 5
+
+
+@pytest.mark.parametrize("template", [None, "{group}.{topic}"])
+def test_the_replay_command_in_the_error_replaces_a_disabled_group(
+    make_cluster: MakeCluster, template: str | None
+) -> None:
+    cluster = make_cluster(wire_version=2, cooperative_groups=True, strict_cooperative_groups=True)
+    cluster.create_topic("orders", 1)
+    cluster.fill("orders", 3, 10)
+    settings = {"brokers": cluster.brokers, "topic": "orders", "group_template": template, "commit_mode": "manual"}
+    settings |= {"group_protocol": "cooperative", "heartbeat_interval_ms": 50}
+    with Consumer(group_id="a;b", **settings) as member:
+        member.commit(poll_records(member, 3), TIMEOUT)
+        cluster.create_topic("orders", 2)
+        with pytest.raises(GroupTopicMismatchError, match="partitions were added") as raised:
+            member.poll(TIMEOUT)
+    cluster.fill("orders", 2, 10)
+
+    program, *arguments = shlex.split(str(raised.value).split("`")[1])
+    assert program == "cursus-consumer"
+    subprocess.run([sys.executable, "-m", "cursus_consumer", *arguments], check=True, timeout=TIMEOUT)
+    with Consumer(group_id="a;b-2", **settings) as member:
+        assert sorted((record.partition, record.offset) for record in poll_records(member, 2)) == [(0, 3), (1, 0)]

@@ -100,7 +100,7 @@ impl From<WriterError> for ClusterError {
 
 /// The names that [`set_option`] accepts.
 pub fn numeric_options() -> Vec<&'static str> {
-    ["wire_version", "record_version", "cooperative_groups", "min_in_sync_replicas"]
+    ["wire_version", "record_version", "cooperative_groups", "strict_cooperative_groups", "min_in_sync_replicas"]
         .into_iter()
         .chain(ClusterConfig::default().times().into_iter().map(|(name, _)| name))
         .collect()
@@ -115,8 +115,11 @@ pub fn set_option(options: &mut ClusterConfig, name: &str, value: u64) -> Result
             let too_large = |_| invalid(format!("record version {value} does not exist: use 2 or 3"));
             options.record_version = value.try_into().map_err(too_large)?;
         }
-        "cooperative_groups" if value > 1 => return Err(invalid(format!("{name} is {value}: it must be 0 or 1"))),
+        "cooperative_groups" | "strict_cooperative_groups" if value > 1 => {
+            return Err(invalid(format!("{name} is {value}: it must be 0 or 1")));
+        }
         "cooperative_groups" => options.cooperative_groups = value == 1,
+        "strict_cooperative_groups" => options.strict_cooperative_groups = value == 1,
         "min_in_sync_replicas" => options.min_in_sync_replicas = value.try_into().unwrap_or(usize::MAX),
         _ if options.set_time(name, value) => {}
         _ => return Err(invalid(format!("there is no option {name:?}: choose from {}", numeric_options().join(", ")))),

@@ -38,6 +38,7 @@ pub struct ClusterOptions {
     pub request_timeout_ms: Option<f64>,
     pub transaction_timeout_ms: Option<f64>,
     pub cooperative_groups: Option<bool>,
+    pub strict_cooperative_groups: Option<bool>,
     pub min_in_sync_replicas: Option<f64>,
     pub subscription_groups: Option<bool>,
     pub port: Option<u16>,
@@ -67,6 +68,7 @@ impl TryFrom<ClusterOptions> for ClusterConfig {
             ..defaults
         });
         options.cooperative_groups = input.cooperative_groups.unwrap_or(false);
+        options.strict_cooperative_groups = input.strict_cooperative_groups.unwrap_or(false);
         for (name, value) in [
             ("wire_version", input.wire_version),
             ("record_version", input.record_version),

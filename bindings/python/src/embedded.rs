@@ -55,6 +55,7 @@ impl EmbeddedCluster {
     #[pyo3(
         signature = (
             *, brokers=Unsigned(3), realistic=false, subscription_groups=false, cooperative_groups=false,
+            strict_cooperative_groups=false,
             port=None, advertised_host=None,
             advertised=None, **numeric_options
         ),
@@ -63,7 +64,7 @@ impl EmbeddedCluster {
                           follower_lag_ms=0, recovery_ms=0, idle_timeout_ms=60000, subscription_groups=False, \
                           port=None, advertised_host=None, advertised=None, wire_version=1, record_version=3, \
                           request_timeout_ms=30000, transaction_timeout_ms=60000, cooperative_groups=False, \
-                          min_in_sync_replicas=1)"
+                          min_in_sync_replicas=1, strict_cooperative_groups=False)"
     )]
     // These are keyword arguments in Python.
     #[allow(clippy::too_many_arguments)]
@@ -73,6 +74,7 @@ impl EmbeddedCluster {
         realistic: bool,
         subscription_groups: bool,
         cooperative_groups: bool,
+        strict_cooperative_groups: bool,
         port: Option<Unsigned<u16>>,
         advertised_host: Option<String>,
         advertised: Option<BTreeMap<Unsigned<usize>, String>>,
@@ -87,6 +89,7 @@ impl EmbeddedCluster {
             ..if realistic { Options::realistic() } else { Options::default() }
         });
         options.cooperative_groups = cooperative_groups;
+        options.strict_cooperative_groups = strict_cooperative_groups;
         let names = testing::numeric_options();
         for (name, value) in numeric_options.into_iter().flatten() {
             let name: String = name.extract()?;

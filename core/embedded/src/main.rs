@@ -66,6 +66,9 @@ struct Arguments {
     /// Enable cooperative groups; needs --wire-version 2.
     #[arg(long)]
     cooperative_groups: bool,
+    /// Make added partitions disable a topic's cooperative groups, as on real brokers.
+    #[arg(long)]
+    strict_cooperative_groups: bool,
     /// On Wire v2, how many brokers must be running to accept acks=all. Real brokers default to 2.
     #[arg(long, value_name = "COUNT", default_value_t = 1)]
     min_in_sync_replicas: usize,
@@ -137,6 +140,7 @@ async fn run(arguments: Arguments) -> ExitCode {
     let mut config = options.with_wire_version(arguments.wire_version);
     config.record_version = arguments.record_version;
     config.cooperative_groups = arguments.cooperative_groups;
+    config.strict_cooperative_groups = arguments.strict_cooperative_groups;
     config.min_in_sync_replicas = arguments.min_in_sync_replicas;
     // Install the signal handlers before printing the ready line, since the parent may send a signal right after it.
     let shutdown_signal = match shutdown_signal() {
