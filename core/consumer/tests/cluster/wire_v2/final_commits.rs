@@ -56,9 +56,11 @@ async fn the_commit_at_close_outlasts_errors_that_are_wrongly_flagged_as_permane
 
 #[tokio::test]
 async fn the_commit_after_a_poll_timeout_follows_a_moving_coordinator() {
-    for protocol in ["classic", "cooperative"] {
+    for (protocol, command) in
+        [("classic", "COMMIT_OFFSET"), ("cooperative", "COMMIT_OFFSET"), ("multi_topic", "BATCH_COMMIT")]
+    {
         let (cluster, consumer) = uncommitted(protocol, &[("max_poll_interval_ms", 1_000u64.into())]).await;
-        let commit = cluster.hold("COMMIT_OFFSET");
+        let commit = cluster.hold(command);
         within_timeout("the poll timeout", commit.reached()).await;
         cluster.move_coordinator("g", (cluster.coordinator("g") + 1) % 3).unwrap();
         commit.release();

@@ -59,14 +59,13 @@ async fn a_standalone_broker_answers_as_recorded() {
     // The last suffix goes to a join that is refused.
     let randomness = Arc::new(Scripted(&[7810, 4107, 0], AtomicUsize::new(0)));
     let mut config = Options { randomness, ..piped(1) }.with_wire_version(WireVersion::V2);
-    (config.cooperative_groups, config.min_in_sync_replicas) = (true, 2);
+    (config.cooperative_groups, config.strict_cooperative_groups, config.min_in_sync_replicas) = (true, true, 2);
     let cluster = Cluster::start_with(config).await.unwrap();
     let port = cluster.brokers()[0].rsplit_once(':').unwrap().1.to_owned();
     let requests = recording("wire2-october");
     assert_eq!(requests.len(), 76);
     let mut differences = Vec::new();
-    // The last six need a cooperative group that added partitions disable, which is not modelled.
-    for request in &requests[..70] {
+    for request in &requests {
         // Use a new connection, since an existing cursor would override a read's start offset.
         let actual = comparable(exchange(&mut Client::connect(&cluster, 0).await, request).await, &port);
         let recorded = comparable(request["reply"].clone(), &port);
