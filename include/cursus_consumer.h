@@ -2060,6 +2060,20 @@ const cursus_histogram_t *cursus_stats_handler_seconds(const cursus_stats_t *sta
  */
 const cursus_histogram_t *cursus_stats_rebalance_seconds(const cursus_stats_t *stats);
 
+/** The number of handler calls that failed or timed out, including those that were retried. */
+uint64_t cursus_stats_handler_failures(const cursus_stats_t *stats);
+
+/** The number of handler calls that exceeded the handler timeout. */
+uint64_t cursus_stats_handler_timeouts(const cursus_stats_t *stats);
+
+/**
+ * The number of failed records that were finished by the dead-letter topic or the failure callback.
+ */
+uint64_t cursus_stats_dead_letters(const cursus_stats_t *stats);
+
+/** The number of calls of the handler or the failure callback that are running. */
+uint64_t cursus_stats_handlers_in_flight(const cursus_stats_t *stats);
+
 /** The first offset that the application has not received from a poll or loop, or in a handler. */
 uint64_t cursus_partition_stats_position(const cursus_partition_stats_t *stats);
 

@@ -124,4 +124,12 @@ export interface Statistics {
   readonly handlerSeconds: Histogram
   /** The duration of each period in the state `rebalancing`, excluding the first assignment. */
   readonly rebalanceSeconds: Histogram
+  /** The number of handler calls that failed or timed out, including those that were retried. */
+  readonly handlerFailures: number
+  /** The number of handler calls that exceeded the handler timeout. */
+  readonly handlerTimeouts: number
+  /** The number of failed records that were finished by the dead-letter topic or the failure callback. */
+  readonly deadLetters: number
+  /** The number of calls of the handler or the failure callback that are running. */
+  readonly handlersInFlight: number
 }

@@ -121,3 +121,11 @@ class Statistics(JsonForm):
     """
     rebalance_seconds: Histogram = field(default_factory=Histogram)
     """The duration of each period in the state `rebalancing`, excluding the first assignment."""
+    handler_failures: int = 0
+    """The number of handler calls that failed or timed out, including those that were retried."""
+    handler_timeouts: int = 0
+    """The number of handler calls that exceeded the handler timeout."""
+    dead_letters: int = 0
+    """The number of failed records that were finished by the dead-letter topic or the failure callback."""
+    handlers_in_flight: int = 0
+    """The number of calls of the handler or the failure callback that are running."""

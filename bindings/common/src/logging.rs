@@ -23,7 +23,7 @@ const LEVELS: [(&str, Level); 4] =
 pub struct LogMessage {
     /// The severity: `error`, `warn`, `info` or `debug`.
     pub level: &'static str,
-    /// The log target: `cursus_consumer::` followed by `brokers`, `group`, `reading`, `outage` or `stalled`. These
+    /// The log target: `cursus_consumer::` followed by `brokers`, `group`, `reading`, `handlers`, `outage` or `stalled`. These
     /// names are stable.
     pub target: &'static str,
     /// The message, followed by its fields and those of the enclosing spans.
@@ -34,7 +34,11 @@ impl LogMessage {
     /// Returns true for the warnings that are shown even if the application has configured no logger: that no broker is
     /// usable, an unacknowledged record blocks commits, a handler is stuck, or a shutdown left work unfinished.
     pub fn is_shown_by_default(&self) -> bool {
-        self.level == "warn" && matches!(self.target, "cursus_consumer::outage" | "cursus_consumer::stalled")
+        self.level == "warn"
+            && matches!(
+                self.target,
+                "cursus_consumer::outage" | "cursus_consumer::stalled" | "cursus_consumer::handlers"
+            )
     }
 }
 

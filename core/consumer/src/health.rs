@@ -37,6 +37,8 @@ pub(crate) enum Operation {
     Query,
     /// The topic has partitions that the group does not assign.
     UnassignedPartitions(Topic),
+    /// Writing a partition's failed records to this dead-letter topic or, without a partition, checking the topic.
+    DeadLetters(Topic, Option<TopicPartition>),
 }
 
 impl fmt::Display for Operation {
@@ -52,6 +54,8 @@ impl fmt::Display for Operation {
             Self::StartOffsets(topic) => write!(f, "start offset lookup for {topic}"),
             Self::Query => f.write_str("query"),
             Self::UnassignedPartitions(_) => f.write_str("partition coverage check"),
+            Self::DeadLetters(topic, None) => write!(f, "checking the dead-letter topic {topic}"),
+            Self::DeadLetters(topic, Some(origin)) => write!(f, "writing dead letters from {origin} to {topic}"),
         }
     }
 }

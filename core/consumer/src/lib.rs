@@ -27,6 +27,7 @@ mod backoff;
 mod batch;
 mod consumer;
 mod context;
+mod dead_letters;
 mod delivery;
 mod engine;
 mod environment;
@@ -54,7 +55,7 @@ pub use consumer::{
 };
 pub use environment::Environment;
 pub use error::{Error, ErrorKind, Result};
-pub use handler::{Ordering, RunOptions};
+pub use handler::{Failure, Ordering, RunOptions};
 pub use histogram::Histogram;
 pub use settings::{Settings, SettingsBuilder, Value};
 pub use statistics::{PartitionStatistics, Statistics};

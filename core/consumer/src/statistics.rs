@@ -192,6 +192,14 @@ statistics! {
     handler_seconds: Histogram = Histogram;
     /// The duration of each period in the state `rebalancing`, excluding the first assignment.
     rebalance_seconds: Histogram = Histogram;
+    /// The number of handler calls that failed or timed out, including those that were retried.
+    handler_failures: u64 = Integer;
+    /// The number of handler calls that exceeded the handler timeout.
+    handler_timeouts: u64 = Integer;
+    /// The number of failed records that were finished by the dead-letter topic or the failure callback.
+    dead_letters: u64 = Integer;
+    /// The number of calls of the handler or the failure callback that are running.
+    handlers_in_flight: u64 = Integer;
 }
 
 statistics! {
@@ -270,6 +278,10 @@ mod tests {
             offset_gaps: 0,
             lost_records: 0,
             handler_retries: 0,
+            handler_failures: 0,
+            handler_timeouts: 0,
+            dead_letters: 0,
+            handlers_in_flight: 0,
             fetch_seconds: Histogram::default(),
             commit_seconds: Histogram::default(),
             handler_seconds: Histogram::default(),

@@ -10,6 +10,7 @@ use serde::{Deserialize, Serialize, de::DeserializeOwned};
 use crate::command::{Argument, Command, CommandError, Request};
 use crate::cooperative::{self, Acknowledgement, Token};
 use crate::name::{Group, Member, Text, Topic};
+use crate::publish::PublishBatch;
 use crate::reply;
 
 /// A [`Request`] or a request from this module, with the type of its reply.
@@ -112,6 +113,8 @@ macro_rules! requests {
             Base(Command),
             /// A command from the `command` module, with the fencing tokens of a cooperative group. See [`Fenced`].
             Fenced(Command, Vec<Token>),
+            /// A record batch to append.
+            Batch(PublishBatch),
             $($(#[$doc])* $name($name),)*
         }
 
@@ -120,16 +123,18 @@ macro_rules! requests {
             pub fn name(&self) -> &'static str {
                 match self {
                     Self::Base(command) | Self::Fenced(command, _) => command.name(),
+                    Self::Batch(_) => PublishBatch::NAME,
                     $(Self::$name(_) => $word,)*
                 }
             }
 
-            /// Formats the command line.
+            /// Formats the command line. A batch has none, so only its destination is given.
             pub fn text(&self) -> String {
                 let mut out = String::new();
                 match self {
                     Self::Base(command) => return command.text(),
                     Self::Fenced(command, tokens) => return fenced_text(command, tokens),
+                    Self::Batch(batch) => return format!("PUBLISH topic={} partition={}", batch.topic, batch.partition),
                     $(Self::$name($name { $($field),* }) => {
                         out.push_str(concat!($word $(, " ", $fixed)?));
                         $($field.write(stringify!($field), &mut out);)*
@@ -146,6 +151,12 @@ requests! {
     Help = "HELP" -> reply::Capabilities {}
     /// Like [`Metadata`](crate::command::Metadata), but the reply includes the fields that Wire v2 adds.
     DetailedMetadata = "METADATA" -> reply::DetailedMetadata {
+        /// The topic.
+        topic: Topic,
+    }
+    /// A PUBLISH without a record, which writes nothing. A broker checks the permission first, so it answers with an
+    /// authorization error if the client may not write to the topic, and with `missing_message` otherwise.
+    CheckPublish = "PUBLISH" -> reply::Done {
         /// The topic.
         topic: Topic,
     }

@@ -20,6 +20,7 @@ pub mod frame;
 mod hash;
 mod member;
 pub mod name;
+pub mod publish;
 mod redaction;
 pub mod reply;
 mod version;

@@ -198,8 +198,11 @@ steps! {
         handler_timeout_ms: Option<u64>, max_records: Option<usize>, #[serde(default)] max_wait_ms: u64,
         #[serde(default)] fail: BTreeMap<u64, u32>, #[serde(default)] hang: Vec<u64>, stop_after: Option<usize>, stop_timeout_ms: Option<u64>,
         #[serde(default)] during: BTreeMap<String, Vec<Step>>,
+        dead_letter_topic: Option<String>, max_consecutive_failures: Option<u32>, #[serde(default)] split_on_failure: bool, retry_backoff_ms: Option<u64>,
+        #[serde(default)] poison: Vec<u64>, #[serde(default)] permanent: bool, retry_after_ms: Option<u64>, #[serde(default)] callback_fails: bool,
         #[serde(default)] handled: Ranges, reported: Option<Vec<u64>>, sizes: Option<Vec<usize>>, failed: Option<[u64; 2]>, error: Option<Failure>,
     }
+    DeadLetters { consumer: String, is: Vec<[u64; 3]>, cause: String, within_ms: Option<u64>, }
     Save { consumer: String, r#as: String, }
     Remember { consumer: String, statistic: String, r#as: String, }
     State { consumer: String, is: String, within_ms: Option<u64>, }

@@ -1,14 +1,16 @@
-//! The `run` step.
+//! The `run` and `dead_letters` steps.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use cursus_consumer::{Batch, Batching, Handler, HandlerError, Record, RunOptions};
-use serde_json::json;
+use cursus_consumer::{Batch, Batching, Failure, Handler, HandlerError, Record, RunOptions};
+use serde_json::{Value, json};
+use tokio::time::Instant;
 
 use crate::checks::equal;
-use crate::format::Run;
+use crate::cluster::value;
+use crate::format::{DeadLetters, Run};
 use crate::world::{Reader, World, locked, within};
 
 #[derive(Default)]
@@ -31,7 +33,7 @@ struct Script {
 }
 
 impl Script {
-    async fn handle(self: Arc<Self>, batch: Batch) -> Result<(), &'static str> {
+    async fn handle(self: Arc<Self>, batch: Batch) -> Result<(), Failure> {
         let (partition, offset) = first(&batch);
         let attempt = *locked(&self.history).attempts.entry((partition, offset)).and_modify(|n| *n += 1).or_insert(1);
         let place = format!("{partition}@{offset}");
@@ -46,8 +48,13 @@ impl Script {
         if self.step.hang.contains(&offset) {
             std::future::pending::<()>().await;
         }
-        if self.step.fail.get(&offset).is_some_and(|times| attempt <= *times) {
-            return Err("scripted failure");
+        let is_poisoned = batch.iter().any(|record| self.step.poison.contains(&record.offset()));
+        if is_poisoned || self.step.fail.get(&offset).is_some_and(|times| attempt <= *times) {
+            return Err(match self.step.retry_after_ms {
+                Some(delay) => Failure::retry_after(Duration::from_millis(delay), "scripted failure"),
+                None if self.step.permanent => Failure::permanent("scripted failure"),
+                None => Failure::new("scripted failure"),
+            });
         }
         self.record(|history| {
             history.handled.entry(partition).or_default().extend(batch.iter().map(|record| record.offset()));
@@ -64,21 +71,27 @@ impl Script {
         }
     }
 
-    async fn run<T: Send + 'static, F: Future<Output = Result<(), &'static str>> + Send + 'static>(
+    async fn run<T: Send + 'static, F: Future<Output = Result<(), Failure>> + Send + 'static>(
         self: Arc<Self>,
-        mut handler: Handler<T, impl Fn(T) -> F + Send + Sync + 'static, &'static str>,
+        mut handler: Handler<T, impl Fn(T) -> F + Send + Sync + 'static, Failure>,
         to_batch: fn(T) -> Batch,
-    ) -> Result<(), HandlerError<&'static str>> {
+    ) -> Result<(), HandlerError<Failure>> {
         let (step, script) = (&self.step, self.clone());
         if step.reported.is_some() {
             handler = handler.on_failure(move |item, _| {
                 script.record(|history| history.reported.push(first(&to_batch(item)).1));
-                async { Ok(()) }
+                let fails = script.step.callback_fails;
+                async move { if fails { Err(Failure::new("scripted callback failure")) } else { Ok(()) } }
             });
         }
         let ordering = step.ordering.as_deref().unwrap_or("partition").parse()?;
         let options = RunOptions::default().ordering(ordering).max_retries(step.max_retries);
         let options = step.concurrency.into_iter().fold(options, RunOptions::concurrency);
+        let options = step.dead_letter_topic.iter().fold(options, RunOptions::dead_letter_topic);
+        let options = step.max_consecutive_failures.into_iter().fold(options, RunOptions::max_consecutive_failures);
+        let options = options.split_on_failure(step.split_on_failure);
+        let backoff = step.retry_backoff_ms.map(Duration::from_millis);
+        let options = backoff.into_iter().fold(options, RunOptions::retry_backoff);
         let timeout = step.handler_timeout_ms.map(Duration::from_millis);
         self.reader.consumer.run_with(timeout.into_iter().fold(options, RunOptions::handler_timeout), handler).await
     }
@@ -93,6 +106,28 @@ fn single(record: Record) -> Batch {
 }
 
 impl World {
+    pub(crate) async fn dead_letters(&self, step: &DeadLetters) -> Result<(), String> {
+        let (reader, deadline) = (self.reader(&step.consumer)?, Instant::now() + within(step.within_ms));
+        let mut found = Vec::new();
+        while found.len() < step.is.len() && Instant::now() < deadline {
+            let batch = reader.poll(Duration::from_millis(100)).await.map_err(|error| error.to_string())?;
+            for record in batch.iter() {
+                let metadata: Value = serde_json::from_slice(record.details().metadata.unwrap_or_default())
+                    .map_err(|error| format!("the metadata is not JSON: {error}"))?;
+                let letter = ["partition", "offset", "attempts"].map(|key| metadata[key].as_u64().unwrap_or(u64::MAX));
+                let original = (letter[1].to_string().into_bytes(), value("t", letter[0] as u32, letter[1], 0));
+                equal("the key and value", &json!((record.key(), record.value())), &json!(original))?;
+                equal("the origin", &json!([&metadata["topic"], &metadata["group"]]), &json!(["t", "g"]))?;
+                if !metadata["cause"].as_str().is_some_and(|cause| cause.contains(&step.cause)) {
+                    return Err(format!("the cause {} does not say {:?}", metadata["cause"], step.cause));
+                }
+                found.push(letter);
+            }
+        }
+        found.sort_unstable();
+        equal("the dead letters", &json!(found), &json!(step.is))
+    }
+
     pub(crate) async fn run_handlers(self: &Arc<Self>, step: &Run) -> Result<(), String> {
         let reader = self.reader(&step.consumer)?;
         let script = Arc::new(Script {

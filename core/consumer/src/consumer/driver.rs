@@ -11,7 +11,6 @@ use std::time::Duration;
 use super::Consumer;
 use crate::batch::{Batch, Batching, Record};
 use crate::delivery::PollGuard;
-use crate::engine::Message;
 use crate::error::{Error, ErrorKind, Result};
 use crate::handler::{Policy, RunOptions};
 use crate::types::Iteration;
@@ -185,13 +184,8 @@ impl Driver {
     pub(super) fn start_run(&self, policy: Policy) -> Result<Run> {
         self.0.start_nowait().or_else(|error| if self.was_stopped() { Ok(()) } else { Err(error) })?;
         let consumer = self.0.clone();
-        Run::start(self.0.shared(), policy, move |requests| {
-            consumer.refetch(requests.refetch);
-            if requests.rejoin {
-                // This fails only if the engine has ended, which also ends the run.
-                let _ = consumer.send(Message::Rejoin);
-            }
-        })
+        // Sending fails only if the engine has ended, which also ends the run.
+        Run::start(self.0.shared(), policy, move |message| drop(consumer.send(message)))
     }
 
     /// Returns true after [`Consumer::stop`]. Handlers or an iteration started after a stop end normally instead of

@@ -6,12 +6,13 @@ use futures_util::{FutureExt, future::BoxFuture};
 
 use crate::batch::{Batch, Batching, Record};
 use crate::error::Error;
-use crate::handler::{Action, Job};
+use crate::handler::{Action, Failure, Job};
 
 /// A handler that never suspends yields to its executor after this many calls.
 const CALLS_PER_YIELD: u64 = 256;
 
 type FailureCallback<T, E> = Box<dyn Fn(T, Cause<E>) -> BoxFuture<'static, Result<(), E>> + Send + Sync>;
+type Classifier<E> = Box<dyn Fn(&E) -> Failure + Send + Sync>;
 
 /// The functions that [`Consumer::run_with`](crate::Consumer::run_with) calls. `T` is [`Record`] or [`Batch`].
 pub struct Handler<T, H, E> {
@@ -19,25 +20,27 @@ pub struct Handler<T, H, E> {
     item: fn(&Job) -> T,
     pub(super) batching: Option<Batching>,
     pub(super) on_failure: Option<FailureCallback<T, E>>,
+    classifier: Option<Classifier<E>>,
 }
 
 impl<H: Fn(Record) -> F, F: Future<Output = Result<(), E>>, E> Handler<Record, H, E> {
     /// Calls the function for each record.
     pub fn records(function: H) -> Self {
-        Self { function, item: Job::record, batching: None, on_failure: None }
+        Self { function, item: Job::record, batching: None, on_failure: None, classifier: None }
     }
 }
 
 impl<H: Fn(Batch) -> F, F: Future<Output = Result<(), E>>, E> Handler<Batch, H, E> {
     /// Calls the function with batches, each from one partition. A batch succeeds, fails and is retried as a whole.
     pub fn batches(batching: Batching, function: H) -> Self {
-        Self { function, item: Job::batch, batching: Some(batching), on_failure: None }
+        Self { function, item: Job::batch, batching: Some(batching), on_failure: None, classifier: None }
     }
 }
 
 impl<T, H: Fn(T) -> F, F: Future<Output = Result<(), E>>, E> Handler<T, H, E> {
     /// Calls `callback` after the last failed attempt, instead of ending the run. The record or batch counts as processed once
-    /// the callback returns `Ok`. An error from the callback ends the run.
+    /// the callback returns `Ok` and, with a dead-letter topic, it has been written there. An error from the callback
+    /// ends the run.
     #[must_use]
     pub fn on_failure<C>(self, callback: impl Fn(T, Cause<E>) -> C + Send + Sync + 'static) -> Self
     where
@@ -46,9 +49,22 @@ impl<T, H: Fn(T) -> F, F: Future<Output = Result<(), E>>, E> Handler<T, H, E> {
         Self { on_failure: Some(Box::new(move |item, cause| callback(item, cause).boxed())), ..self }
     }
 
+    /// Describes the handler's errors for the log and for dead letters, and decides which are retried.
+    ///
+    /// Without it, a [`Failure`] speaks for itself, also in a `Box<dyn Error + Send + Sync>`. Other errors are retried. They
+    /// are described by their message if they are such a box, an `io::Error`, an [`Error`] or a string, and otherwise by
+    /// the name of their type.
+    #[must_use]
+    pub fn classify(self, classifier: impl Fn(&E) -> Failure + Send + Sync + 'static) -> Self {
+        Self { classifier: Some(Box::new(classifier)), ..self }
+    }
+
     /// Calls the handler and the failure callback as `job` directs, until the job ends. Returns an error if a record or
     /// batch has failed permanently, which ends the run.
-    pub(super) async fn perform(&self, job: &mut Job) -> Result<(), HandlerError<E>> {
+    pub(super) async fn perform(&self, job: &mut Job) -> Result<(), HandlerError<E>>
+    where
+        E: 'static,
+    {
         let (mut error, mut calls) = (None, 0);
         let cause = |job: &Job, error: Option<E>| {
             job.timeout_error().map(Cause::TimedOut).or(error.map(Cause::Error)).expect("the last call failed")
@@ -64,7 +80,11 @@ impl<T, H: Fn(T) -> F, F: Future<Output = Result<(), E>>, E> Handler<T, H, E> {
                     return Err(HandlerError::Failed { records, attempts, cause });
                 }
             };
-            action = job.finish(error.is_none());
+            action = match (&error, &self.classifier) {
+                (None, _) => job.finish(true),
+                (Some(error), Some(classify)) => job.fail(classify(error)),
+                (Some(error), None) => job.fail(Failure::of(error)),
+            };
             calls += 1;
             if calls % CALLS_PER_YIELD == 0 {
                 job.suspend();
@@ -102,8 +122,9 @@ impl<E: fmt::Display> fmt::Display for Cause<E> {
 /// The error returned by [`Consumer::run_with`](crate::Consumer::run_with).
 #[derive(Debug)]
 pub enum HandlerError<E> {
-    /// The last attempt or the failure callback failed. The next run or poll delivers the records again, unless the
-    /// application skips them with [`Consumer::ack_batch`](crate::Consumer::ack_batch).
+    /// The last attempt or the failure callback failed, or the limit of consecutive failures was exceeded. The next run
+    /// or poll delivers the records again, unless the application skips
+    /// them with [`Consumer::ack_batch`](crate::Consumer::ack_batch).
     Failed {
         /// The failed batch, or a batch with the failed record.
         records: Batch,

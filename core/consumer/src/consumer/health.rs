@@ -17,7 +17,8 @@ pub struct HealthReport {
     /// not affect it.
     pub live: bool,
     /// True if the consumer is live, has had its first assignment, is not stopping, can use its brokers, and has no
-    /// record that has waited for its handler or acknowledgement for longer than `max_poll_interval_ms`.
+    /// record that has waited for its handler or acknowledgement for longer than `max_poll_interval_ms`. After a
+    /// run has failed, it is false until the application consumes again.
     pub ready: bool,
     /// Why the consumer is not ready; `None` if it is.
     pub reason: Option<String>,
@@ -52,6 +53,9 @@ impl Consumer {
         if state == State::New {
             return Some("the consumer has not started".to_owned());
         }
+        if let Some(reason) = delivery.statistics.failed_run() {
+            return Some(format!("the last run failed: {reason}"));
+        }
         if let Some(suspension) = delivery.flow.suspension() {
             let cause = self.shared().health.status().last_error.clone();
             return Some(suspension + &cause.map(|cause| format!(" (last error: {cause})")).unwrap_or_default());
@@ -76,6 +80,7 @@ impl Consumer {
         use Operation as Op;
         match operation {
             Op::Coordinator(_) | Op::Membership(_) | Op::StartOffsets(_) | Op::Commits(_) | Op::Position(_) => true,
+            Op::DeadLetters(..) => true,
             // A fetcher that is paused or under backpressure does not retry, so its failure may be outdated.
             Op::Partition(partition) => {
                 let state = self.shared().delivery.assignment.get(partition);

@@ -249,6 +249,10 @@ impl Consumer {
             fetch_seconds: status.fetch_seconds,
             commit_seconds: status.commit_seconds,
             handler_retries: activity.handler_retries,
+            handler_failures: activity.handler_failures,
+            handler_timeouts: activity.handler_timeouts,
+            dead_letters: activity.dead_letters,
+            handlers_in_flight: activity.handlers_in_flight,
             handler_seconds: activity.handler_seconds,
             rebalance_seconds: activity.rebalance_seconds,
         }

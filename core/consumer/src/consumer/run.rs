@@ -144,8 +144,9 @@ impl Consumer {
     ///
     /// # Errors
     ///
-    /// [`HandlerError::Failed`] after the last retry, unless a [failure callback](Handler::on_failure) succeeds.
-    /// [`HandlerError::Consumer`] for invalid options, and as for `run`.
+    /// [`HandlerError::Failed`] after the last retry, unless a [failure callback](Handler::on_failure) or the
+    /// [dead-letter topic](RunOptions::dead_letter_topic) takes the records. [`HandlerError::Consumer`] for invalid
+    /// options, a dead-letter topic that cannot be written to, and as for `run`.
     ///
     /// # Cancel safety
     ///

@@ -7,6 +7,7 @@ use cursus_assignment::{InvalidPattern, Pattern};
 use cursus_wire::{InvalidName, Topic};
 
 use super::Consumer;
+use crate::dead_letters::loop_error;
 use crate::engine::Message;
 use crate::error::{Error, ErrorKind, Result};
 use crate::settings::{Settings, cut};
@@ -30,7 +31,8 @@ impl Consumer {
     /// # Errors
     ///
     /// [`ErrorKind::InvalidState`] without a group, or if `group_template` is unset and already known to be required;
-    /// [`ErrorKind::InvalidArgument`] for an invalid topic name; [`ErrorKind::Closed`].
+    /// [`ErrorKind::InvalidArgument`] for an invalid topic name, or the dead-letter topic of the current run;
+    /// [`ErrorKind::Closed`].
     pub fn subscribe<T: AsRef<str>>(&self, topics: impl IntoIterator<Item = T>) -> Result<()> {
         let settings = self.check_can_subscribe()?;
         let invalid = |problem: InvalidName| Error::new(ErrorKind::InvalidArgument, problem.to_string());
@@ -41,6 +43,7 @@ impl Consumer {
             let message = format!("topic {:?} contains a wildcard: use {other} for patterns", pattern.as_str());
             return Err(Error::new(ErrorKind::InvalidArgument, message));
         }
+        self.check_dead_letter_topic(|topic| topics.contains(topic))?;
         self.0.shared.check_subscription(Some(&topics))?;
         topics.iter().try_for_each(|topic| settings.group_of(topic).map(drop))?;
         self.0.shared.delivery.subscription.set(&topics);
@@ -65,6 +68,7 @@ impl Consumer {
             Error::new(ErrorKind::InvalidArgument, error.to_string())
         };
         let pattern = Pattern::new(pattern).map_err(invalid)?;
+        self.check_dead_letter_topic(|topic| pattern.matches(topic.as_str()))?;
         self.0.shared.check_subscription(None)?;
         self.0.shared.delivery.subscription.set_pattern(pattern);
         self.subscribed()
@@ -84,6 +88,13 @@ impl Consumer {
         self.0.has_source.store(true, Ordering::Relaxed);
         self.0.shared.set_subscribed();
         self.send(Message::Subscribed)
+    }
+
+    fn check_dead_letter_topic(&self, is_included: impl Fn(&Topic) -> bool) -> Result<()> {
+        match self.0.shared.delivery.handlers.dead_letter_topic() {
+            Some(topic) if is_included(&topic) => Err(loop_error(self.settings(), &topic)),
+            _ => Ok(()),
+        }
     }
 
     fn check_can_subscribe(&self) -> Result<&Settings> {

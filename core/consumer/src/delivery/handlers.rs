@@ -4,6 +4,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use cursus_wire::Topic;
 use tokio::time::Instant;
 
 use super::flow::Refetch;
@@ -16,7 +17,7 @@ pub(crate) struct Handlers(pub(super) Arc<Monitor>);
 
 impl Handlers {
     /// Switches delivery from polls to handlers, which start at the first unfinished record of each partition.
-    pub(crate) fn attach(&self, order: RunOrder, has_group: bool) -> Result<Refetch> {
+    pub(crate) fn attach(&self, order: RunOrder, has_group: bool, dead_letter_topic: Option<Topic>) -> Result<Refetch> {
         self.0.update(|inner| {
             if inner.stop_deadline.is_none() || inner.run.is_some() {
                 inner.check_pollable()?;
@@ -39,12 +40,17 @@ impl Handlers {
                 }
             }
             inner.run = Some(order);
+            inner.dead_letter_topic = dead_letter_topic;
             Ok(rewind(inner))
         })
     }
 
     pub(crate) fn are_attached(&self) -> bool {
         self.0.lock().run.is_some()
+    }
+
+    pub(crate) fn dead_letter_topic(&self) -> Option<Topic> {
+        self.0.lock_keeping_leases().dead_letter_topic.clone()
     }
 
     /// Runs `action` for the scheduler under the delivery lock. Unlike most uses of that lock, this does not revoke
@@ -121,6 +127,10 @@ impl HandlerView<'_> {
     pub(crate) fn version(&self) -> Version {
         let Inner { buffer, events, stop_deadline, .. } = &*self.inner;
         Version { partitions: buffer.version(), has_callback: events.has_callback(), stop_deadline: *stop_deadline }
+    }
+
+    pub(crate) fn is_subscribed(&self, topic: &Topic) -> bool {
+        self.inner.topics.is_active(topic)
     }
 
     pub(crate) fn has_runnable_callback(&self) -> bool {
@@ -262,12 +272,15 @@ impl HandlerView<'_> {
     }
 
     /// Switches delivery from handlers back to polls, which resume at the first unfinished record of each partition.
-    pub(crate) fn detach(&mut self) {
+    /// `failure` says why the run failed, if it did.
+    pub(crate) fn detach(&mut self, failure: Option<String>) {
         self.revoke_leases(None);
         self.requests.refetch.extend(rewind(self.inner));
         self.inner.buffer.release_from_handlers();
         self.inner.buffer.grant();
         self.inner.run = None;
+        self.inner.dead_letter_topic = None;
+        self.inner.polls.failed_run = failure;
         self.inner.activity.have_handlers_stalled = false;
         self.notify();
     }

@@ -107,6 +107,11 @@ impl Statistics {
         )
     }
 
+    /// Why the last run failed, unless the application has consumed since.
+    pub(crate) fn failed_run(&self) -> Option<String> {
+        self.0.lock_keeping_leases().polls.failed_run.clone()
+    }
+
     pub(crate) fn activity(&self) -> Activity {
         self.0.lock_keeping_leases().activity.clone()
     }

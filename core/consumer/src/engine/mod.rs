@@ -255,6 +255,7 @@ impl Engine {
                 self.with_group(|group, members| group.protocol.assign(&partitions, members));
             }
             Message::Moved(partition, epoch) => self.each_session(|session| session.fetches.restart(&partition, epoch)),
+            Message::Fail(error) => self.check(Err(error)),
             Message::Rejoin => self.with_group(|group, members| group.protocol.rejoin(members)),
         }
     }

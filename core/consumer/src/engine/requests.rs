@@ -9,6 +9,7 @@ use tokio::{sync::oneshot, time::Instant};
 
 use super::session::Session;
 use crate::batch::{AssignmentEpoch, FencedOffsets};
+use crate::dead_letters::{DeadLetterWriter, Letters};
 use crate::error::{Error, ErrorKind, Result};
 use crate::offsets::{Position, QueryClient};
 use crate::types::{GroupDescription, LogBounds, OffsetMap, TopicPartition, take_topic};
@@ -34,6 +35,8 @@ pub(crate) enum Message {
     Subscribed,
     /// The application polls again after a poll timeout.
     Rejoin,
+    /// A run has found a fatal error.
+    Fail(Error),
     Close(Instant),
 }
 
@@ -51,6 +54,8 @@ pub(crate) enum Query {
     Lag(BTreeMap<TopicPartition, Position>, Responder<OffsetMap>),
     Partitions(Topic, Responder<Vec<TopicPartition>>),
     Group(Responder<GroupDescription>),
+    /// Writes to a dead-letter topic or, without letters, checks that this is possible.
+    DeadLetters(Topic, Option<Letters>, Responder<()>),
 }
 
 impl CommitRequest {
@@ -140,6 +145,9 @@ impl Query {
                 // Use a temporary client, because the application may ask about a topic that it has not subscribed to.
                 let client = Identity::new(cx, None).queries(cx, &topic);
                 respond(cx, responder, async move { client.retry("the partitions", || client.partitions()).await })
+            }
+            Self::DeadLetters(topic, letters, responder) => {
+                respond(cx, responder, DeadLetterWriter::new(cx.clone(), topic, letters).run())
             }
             Self::Group(responder) => {
                 let clients: Vec<_> = sessions.values().map(|session| session.member.queries()).collect();

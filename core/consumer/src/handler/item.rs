@@ -2,6 +2,8 @@
 
 use std::sync::Arc;
 
+use cursus_wire::Record;
+
 use crate::batch::{AssignmentEpoch, Slice};
 use crate::{delivery::HandlerView, types::TopicPartition};
 
@@ -19,6 +21,17 @@ pub enum Action {
     Exit,
 }
 
+/// Why an item ends the run, if its action is `Fail`.
+#[derive(Debug, Clone)]
+pub(super) enum Ending {
+    NoRetryLeft,
+    CallbackFailed {
+        handler_cause: Arc<str>,
+    },
+    /// The partition has reached this limit of consecutive failures.
+    Limit(u32),
+}
+
 /// The record or batch of one call.
 #[derive(Debug, Clone)]
 pub(super) struct Item {
@@ -29,11 +42,61 @@ pub(super) struct Item {
     pub(super) timed_out: bool,
     /// This is the retry of a call that timed out. It may hang again, so a stop or revocation does not start it.
     pub(super) follows_timeout: bool,
+    /// The last handler call started after a stop.
+    pub(super) follows_stop: bool,
+    /// Why the last call failed, in printable form.
+    pub(super) cause: Option<Arc<str>>,
+    pub(super) ending: Ending,
+    /// The item is a part of a failed batch that was split.
+    pub(super) is_part: bool,
+    /// The parts of that batch that follow this one, last first. The lane stays occupied until they are finished too.
+    later_parts: Vec<Arc<[Slice]>>,
 }
 
 impl Item {
     pub(super) fn new(lane: u64, slices: Arc<[Slice]>) -> Self {
-        Self { lane, slices, action: Action::Handle, attempt: 1, timed_out: false, follows_timeout: false }
+        Self {
+            lane,
+            slices,
+            action: Action::Handle,
+            attempt: 1,
+            timed_out: false,
+            follows_timeout: false,
+            follows_stop: false,
+            cause: None,
+            ending: Ending::NoRetryLeft,
+            is_part: false,
+            later_parts: Vec::new(),
+        }
+    }
+
+    pub(super) fn len(&self) -> usize {
+        self.slices.iter().map(|slice| slice.records.len()).sum()
+    }
+
+    pub(super) fn records(&self) -> impl Iterator<Item = Record<'_>> {
+        self.slices.iter().flat_map(|slice| slice.records.clone().map(|index| slice.frame.batch.record(index)))
+    }
+
+    /// Returns the first half of a batch, which the second half will follow.
+    pub(super) fn split(mut self) -> Self {
+        let (mut first, mut second, mut left) = (Vec::new(), Vec::new(), self.len() / 2);
+        for slice in self.slices.iter() {
+            let middle = slice.records.end.min(slice.records.start + left);
+            left -= middle - slice.records.start;
+            first.push(slice.with_records(slice.records.start..middle));
+            second.push(slice.with_records(middle..slice.records.end));
+        }
+        let nonempty = |slices: Vec<Slice>| slices.into_iter().filter(|slice| !slice.records.is_empty()).collect();
+        self.later_parts.push(nonempty(second));
+        let part = Self::new(self.lane, nonempty(first));
+        Self { is_part: true, later_parts: self.later_parts, follows_timeout: self.timed_out, ..part }
+    }
+
+    /// Removes and returns the part of a split batch that follows this one, if there is one.
+    pub(super) fn next_part(&mut self) -> Option<Self> {
+        let slices = self.later_parts.pop()?;
+        Some(Self { is_part: true, later_parts: std::mem::take(&mut self.later_parts), ..Self::new(self.lane, slices) })
     }
 
     pub(super) fn offset(&self) -> u64 {
@@ -50,7 +113,7 @@ impl Item {
 
     /// Whether the handler has not been called with these records yet.
     pub(super) fn is_first_call(&self) -> bool {
-        self.action == Action::Handle && self.attempt == 1
+        self.action == Action::Handle && self.attempt == 1 && !self.is_part
     }
 
     /// Removes the records that a seek has discarded. Returns false, and changes nothing, if that is all of them.

@@ -39,7 +39,7 @@ impl Lane {
 
 enum Ready {
     Lane(u64),
-    Again(Item),
+    Again(Box<Item>),
 }
 
 pub(super) struct Lanes {
@@ -124,7 +124,7 @@ impl Lanes {
     pub(super) fn take(&mut self, limit: u64, now: Instant) -> Option<Item> {
         let id = match self.ready.pop_first()?.1 {
             Ready::Lane(id) => id,
-            Ready::Again(item) => return Some(item),
+            Ready::Again(item) => return Some(*item),
         };
         let (lane, mut left) = (self.lanes.get_mut(&id)?, self.batching.max_records);
         let slices =
@@ -157,7 +157,7 @@ impl Lanes {
     pub(super) fn put_back(&mut self, item: Item, at: Option<Instant>) {
         match at {
             Some(at) => drop(self.retries.insert((at, item.offset()), item)),
-            None => drop(self.ready.insert(item.offset(), Ready::Again(item))),
+            None => drop(self.ready.insert(item.offset(), Ready::Again(Box::new(item)))),
         }
     }
 

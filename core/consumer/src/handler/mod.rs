@@ -5,15 +5,19 @@
 //! after another. An *item* is the record or batch of one call. A [`Job`] is a thread or task of the application that
 //! takes items until none is ready.
 
+mod failure;
 mod item;
 mod lanes;
+mod letters;
 mod options;
 mod partition;
+mod reports;
 mod run;
 mod scheduler;
 mod slots;
 mod window;
 
+pub use failure::Failure;
 pub use item::Action;
 pub(crate) use options::Policy;
 pub use options::{Ordering, RunOptions};

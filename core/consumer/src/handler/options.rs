@@ -3,8 +3,9 @@
 use std::{str::FromStr, time::Duration};
 
 use cursus_net::Randomness;
+use cursus_wire::Topic;
 
-use super::item::{Action, Item};
+use super::{failure::Retry, item::Item};
 use crate::backoff;
 use crate::batch::{Batching, MAX_DURATION};
 use crate::error::{Error, ErrorKind, Result};
@@ -15,6 +16,9 @@ use crate::settings::{Settings, Spelling};
 const MAX_PENDING: usize = 50_000;
 
 const DEFAULT_MAX_BACKOFF: Duration = Duration::from_secs(10);
+
+/// The default of `max_consecutive_failures` with a dead-letter topic.
+const DEFAULT_MAX_FAILURES: u32 = 10;
 
 /// Selects which records must be handled one at a time and in offset order.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
@@ -55,6 +59,9 @@ pub struct RunOptions {
     pub(super) max_retry_backoff: Option<Duration>,
     pub(super) handler_timeout: Option<Duration>,
     max_pending: Option<usize>,
+    dead_letter_topic: Option<String>,
+    max_consecutive_failures: Option<u32>,
+    pub(super) split_on_failure: bool,
 }
 
 impl Default for RunOptions {
@@ -67,6 +74,9 @@ impl Default for RunOptions {
             max_retry_backoff: None,
             handler_timeout: None,
             max_pending: None,
+            dead_letter_topic: None,
+            max_consecutive_failures: None,
+            split_on_failure: false,
         }
     }
 }
@@ -108,6 +118,26 @@ impl RunOptions {
     pub fn max_pending(self, records: usize) -> Self {
         Self { max_pending: Some(records), ..self }
     }
+
+    /// Writes records to this topic after their last failed attempt, instead of ending the run. They are committed once
+    /// they are durable there. A failure callback is called before the write.
+    ///
+    /// The topic must exist, and the consumer must be allowed to read and write it, but must not subscribe to it.
+    pub fn dead_letter_topic(self, topic: impl Into<String>) -> Self {
+        Self { dead_letter_topic: Some(topic.into()), ..self }
+    }
+
+    /// Limits how many records or batches of a partition may go to the dead-letter topic or the failure callback in a
+    /// row. The next one ends the run. 0 means no limit. The default is 10 with a dead-letter topic, and otherwise 0.
+    pub fn max_consecutive_failures(self, limit: u32) -> Self {
+        Self { max_consecutive_failures: Some(limit), ..self }
+    }
+
+    /// Halves a batch after its last failed attempt, and each half that fails, until the records that fail are alone.
+    /// It is off by default, and has no effect on a handler for single records.
+    pub fn split_on_failure(self, split_on_failure: bool) -> Self {
+        Self { split_on_failure, ..self }
+    }
 }
 
 /// Validated options, with the defaults applied.
@@ -115,6 +145,8 @@ pub(crate) struct Policy {
     pub(super) options: RunOptions,
     pub(super) batching: Option<Batching>,
     pub(super) has_failure_callback: bool,
+    pub(super) dead_letter_topic: Option<Topic>,
+    pub(super) max_consecutive_failures: Option<u32>,
     pub(super) max_pending: usize,
     /// The scheduler continues without a cancelled call that does not return. Otherwise it waits indefinitely.
     pub(super) abandons_calls: bool,
@@ -159,10 +191,14 @@ impl Policy {
         if !(1..=MAX_PENDING).contains(&max_pending) {
             return invalid("max_pending", max_pending, &format!("between 1 and {MAX_PENDING}"));
         }
+        let dead_letter_topic = options.dead_letter_topic.as_ref().map(|name| topic(name, settings)).transpose()?;
+        let default_limit = dead_letter_topic.as_ref().map(|_| DEFAULT_MAX_FAILURES);
         Ok(Self {
             options: options.clone(),
             batching,
             has_failure_callback,
+            dead_letter_topic,
+            max_consecutive_failures: options.max_consecutive_failures.or(default_limit).filter(|limit| *limit > 0),
             max_pending,
             abandons_calls: true,
             pauses_queued_records: true,
@@ -177,6 +213,8 @@ impl Policy {
             options: RunOptions::default().concurrency(usize::MAX),
             batching: None,
             has_failure_callback: false,
+            dead_letter_topic: None,
+            max_consecutive_failures: None,
             max_pending: MAX_PENDING.min(settings.max_poll_records() as usize),
             abandons_calls: false,
             pauses_queued_records: false,
@@ -185,20 +223,20 @@ impl Policy {
         }
     }
 
-    /// Decides what follows a failed call: a retry, the failure callback or the end of the run. Returns the delay of a
-    /// retry.
-    pub(super) fn after_failure(&self, item: &mut Item, timed_out: bool, random: &dyn Randomness) -> Option<Duration> {
-        let (options, was_handler) = (&self.options, item.action == Action::Handle);
-        if was_handler && item.attempt <= options.max_retries {
-            let longest = options.max_retry_backoff.unwrap_or(DEFAULT_MAX_BACKOFF.max(options.retry_backoff));
-            let delay = backoff::delay(options.retry_backoff, longest, item.attempt - 1, random);
-            item.attempt = item.attempt.saturating_add(1);
-            item.follows_timeout = timed_out;
-            return Some(delay);
+    /// Returns the delay before the retry of a failed handler call, or `None` if it is not retried.
+    pub(super) fn retry_delay(&self, item: &Item, retry: Retry, random: &dyn Randomness) -> Option<Duration> {
+        let options = &self.options;
+        match retry {
+            _ if item.attempt > options.max_retries => None,
+            Retry::Never => None,
+            Retry::After(delay) => Some(delay),
+            // The whole batch has had its retries, so its parts are split at once. Single records get their own.
+            Retry::WithBackoff if item.is_part && item.len() > 1 => None,
+            Retry::WithBackoff => {
+                let longest = options.max_retry_backoff.unwrap_or(DEFAULT_MAX_BACKOFF.max(options.retry_backoff));
+                Some(backoff::delay(options.retry_backoff, longest, item.attempt - 1, random))
+            }
         }
-        item.action = if was_handler && self.has_failure_callback { Action::Report } else { Action::Fail };
-        item.timed_out = timed_out;
-        None
     }
 
     /// Whether a handler task may take consecutive records without locking the scheduler for each one.
@@ -207,6 +245,16 @@ impl Policy {
             && self.batching.is_none()
             && self.options.handler_timeout.is_none()
     }
+}
+
+fn topic(name: &str, settings: &Settings) -> Result<Topic> {
+    let problem = match Topic::new(name) {
+        Ok(topic) if topic.is_pattern() => format!("{name:?} contains a wildcard, but must name one topic"),
+        Ok(topic) => return Ok(topic),
+        Err(problem) => problem.to_string(),
+    };
+    let message = format!("{} is not accepted: {problem}", settings.spelled("dead_letter_topic"));
+    Err(Error::new(ErrorKind::InvalidArgument, message))
 }
 
 /// The name of the handler timeout option, for messages. In JavaScript it includes the unit.

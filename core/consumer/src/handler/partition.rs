@@ -4,7 +4,7 @@
 
 use tokio::time::{Duration, Instant};
 
-use super::{Policy, item::Item, lanes::Lanes, window::Window};
+use super::{Policy, item::Item, lanes::Lanes, letters::LetterQueue, window::Window};
 use crate::batch::Slice;
 use crate::delivery::{HandlerView, HeldPartition, Progress};
 use crate::types::TopicPartition;
@@ -35,6 +35,7 @@ pub(super) struct PartitionQueue {
     seek_epoch: u64,
     lanes: Lanes,
     window: Window,
+    pub(super) letters: LetterQueue,
     full_since: Option<Instant>,
     /// The next record alone exceeds the window. It stays in the buffer, which bounds the memory of such records over
     /// all partitions, until a job can start it.
@@ -43,7 +44,7 @@ pub(super) struct PartitionQueue {
     is_paused: bool,
     /// No handler call may start, because one from before the last seek or assignment is still running.
     is_blocked: bool,
-    /// The number of records or batches that jobs have taken and not returned.
+    /// The number of records or batches that jobs have taken and not returned, or that are in `letters`.
     running: usize,
     drain: Option<Drain>,
     /// The partition is in the scheduler's round-robin queue.
@@ -57,6 +58,7 @@ impl PartitionQueue {
             seek_epoch: partition.seek_epoch,
             lanes: Lanes::new(policy),
             window: Window::new(policy.max_pending, Lanes::overhead(policy)),
+            letters: LetterQueue::default(),
             full_since: None,
             has_oversized: false,
             is_throttled: false,
@@ -90,7 +92,8 @@ impl PartitionQueue {
     }
 
     /// Begins to drain the queue, or shortens the time in which calls may start.
-    pub(super) fn drain(&mut self, until: Instant) {
+    pub(super) fn drain(&mut self, until: Instant, now: Instant) {
+        self.letters.drain(until, now);
         let drain = self.drain.get_or_insert(Drain { until, limit: u64::MAX });
         drain.until = drain.until.min(until);
         for (due, item) in self.lanes.retries() {
@@ -152,10 +155,32 @@ impl PartitionQueue {
         }
     }
 
-    /// Finishes a record or batch whose handler or failure callback has succeeded.
-    pub(super) fn complete(&mut self, item: &Item, view: &mut HandlerView<'_>, now: Instant) {
+    /// Finishes a record or batch that was handled or dead-lettered. The next part of a split batch takes its place.
+    pub(super) fn complete(&mut self, mut item: Item, view: &mut HandlerView<'_>, now: Instant) {
         item.slices.iter().for_each(|slice| view.finish(slice));
-        self.forget(item, now);
+        if let Some(mut next) = item.next_part()
+            && next.retain_valid(view)
+        {
+            return self.put_back(next, None, view.progress(&self.name));
+        }
+        self.forget(&item, now);
+    }
+
+    /// Leaves a record or batch of a draining queue to the partition's next owner. No later record starts, because it
+    /// could not be committed.
+    pub(super) fn leave_unfinished(&mut self, item: Item) {
+        self.running -= 1;
+        if let Some(drain) = &mut self.drain {
+            drain.limit = drain.limit.min(item.offset());
+        }
+        self.lanes.put_back(item, None);
+    }
+
+    /// Stops waiting for dead letters. The queue must be draining, or its run failing.
+    pub(super) fn give_up_letters(&mut self) {
+        for item in self.letters.give_up() {
+            self.leave_unfinished(item);
+        }
     }
 
     /// Lets the records that are ordered after a job's record or batch start.
@@ -190,12 +215,16 @@ impl PartitionQueue {
     /// next timer.
     pub(super) fn advance(&mut self, view: &mut HandlerView<'_>, now: Instant) -> Option<Instant> {
         self.has_oversized = false;
+        if self.letters.deadline().is_some_and(|deadline| deadline <= now) {
+            self.give_up_letters();
+        }
         let progress = view.progress(&self.name);
         if let Some(drain) = &mut self.drain {
             let has_time = now < drain.until;
             drain.limit = if has_time { drain.limit.min(progress.delivered_end()) } else { 0 };
             self.lanes.expire(now, true);
-            return has_time.then(|| self.lanes.next_deadline().map_or(drain.until, |due| due.min(drain.until)));
+            let next = has_time.then(|| self.lanes.next_deadline().map_or(drain.until, |due| due.min(drain.until)));
+            return next.or(self.letters.deadline());
         }
         self.window.release_below(progress.first_unfinished());
         self.refill(view, now);

@@ -4,13 +4,19 @@
 use std::fmt;
 use std::sync::{Arc, Mutex, PoisonError};
 
+use cursus_wire::Topic;
+use futures_util::{FutureExt, StreamExt, stream::FuturesUnordered};
+use tokio::sync::oneshot;
 use tokio::time::{Duration, Instant, timeout_at};
 use tokio_util::sync::CancellationToken;
 
 use super::scheduler::{Event, Outcome, Scheduler, Wait, Work};
-use super::{Action, Ordering, Policy};
+use super::slots::{CancelReason, Cancellation};
+use super::{Action, Failure, Ordering, Policy, letters::Write, reports};
 use crate::batch::{Batch, Record};
-use crate::delivery::{EngineRequests, HandlerView, Lease, RunOrder};
+use crate::dead_letters::{Letters, loop_error};
+use crate::delivery::{EngineRequests, HandlerView, Lease, PollGuard, RunOrder};
+use crate::engine::{Message, Query};
 use crate::error::{Error, ErrorKind, Result};
 use crate::shared::Shared;
 
@@ -19,29 +25,82 @@ struct RunState {
     shared: Arc<Shared>,
     /// Lock this only while holding the delivery lock.
     scheduler: Mutex<Scheduler>,
-    send: Box<dyn Fn(EngineRequests) + Send + Sync>,
+    send: Box<dyn Fn(Message) + Send + Sync>,
     handler_timeout: Option<Duration>,
+    dead_letter_topic: Option<Topic>,
 }
 
 impl RunState {
     fn with<T>(&self, operation: impl FnOnce(&mut Scheduler, &mut HandlerView<'_>) -> T) -> T {
-        let scheduler = || self.scheduler.lock().unwrap_or_else(PoisonError::into_inner);
-        let (result, requests) = self.shared.delivery.handlers.access(|view| scheduler().enter(view, operation));
-        (self.send)(requests);
+        let ((result, report), requests) = self.shared.delivery.handlers.access(|view| {
+            let mut scheduler = self.scheduler.lock().unwrap_or_else(PoisonError::into_inner);
+            (scheduler.enter(view, operation), scheduler.take_report())
+        });
+        if let Some(report) = report {
+            report.publish(&self.shared.health);
+        }
+        self.request(requests);
         result
     }
 
+    fn request(&self, requests: EngineRequests) {
+        for (partition, epoch) in requests.refetch {
+            (self.send)(Message::Moved(partition, epoch));
+        }
+        if requests.rejoin {
+            (self.send)(Message::Rejoin);
+        }
+    }
+
     /// The background task of a run. It lets the scheduler react to expired timers and to rebalances, even if all of
-    /// the application's threads are busy in handlers.
-    async fn supervise(self: Arc<Self>) {
-        let _wait_guard = self.shared.delivery.polls.begin_wait();
+    /// the application's threads are busy in handlers, and waits for the dead-letter topic.
+    async fn supervise(self: Arc<Self>, _wait_guard: PollGuard) {
+        let mut requests = FuturesUnordered::new();
+        requests.push(self.check_topic().boxed());
         loop {
             let changed = self.shared.delivery.lifecycle.changed();
-            match self.with(Scheduler::tick) {
+            let (wait, writes) = self.with(|scheduler, view| (scheduler.tick(view), scheduler.take_writes()));
+            requests.extend(writes.into_iter().map(|write| self.write(write).boxed()));
+            let changed = match wait {
                 Wait::End => return,
-                Wait::Change => changed.await,
-                Wait::Timer(deadline) => drop(timeout_at(deadline, changed).await),
+                Wait::Change => changed.left_future(),
+                Wait::Timer(deadline) => timeout_at(deadline, changed).map(drop).right_future(),
+            };
+            tokio::select! {
+                biased;
+                Some(()) = requests.next() => {}
+                () = changed => {}
             }
+        }
+    }
+
+    async fn check_topic(&self) {
+        if let Some(result) = self.ask_engine(None).await {
+            self.with(|scheduler, view| scheduler.on_topic_checked(result, view));
+        }
+    }
+
+    async fn write(&self, Write { epoch, letters, cancellation }: Write) {
+        let Some(Some(result)) = cancellation.run_until_cancelled(self.ask_engine(Some(letters))).await else { return };
+        self.with(|scheduler, view| {
+            // Writes are cancelled under this lock, so only this check is reliable.
+            if !cancellation.is_cancelled() {
+                scheduler.on_written(epoch, result, view);
+            }
+        });
+    }
+
+    /// Sends a request for the dead-letter topic. Returns `None` without such a topic, or if the consumer closes, as it
+    /// does after a fatal error. That ends the run too.
+    async fn ask_engine(&self, letters: Option<Letters>) -> Option<Result<()>> {
+        let (responder, response) = oneshot::channel();
+        (self.send)(Message::Query(Query::DeadLetters(self.dead_letter_topic.clone()?, letters, responder)));
+        match response.await.ok()? {
+            Err(error) if error.is_fatal() => {
+                (self.send)(Message::Fail(error));
+                None
+            }
+            result => Some(result),
         }
     }
 }
@@ -66,18 +125,27 @@ impl Run {
     pub(crate) fn start(
         shared: &Arc<Shared>,
         policy: Policy,
-        send: impl Fn(EngineRequests) + Send + Sync + 'static,
+        send: impl Fn(Message) + Send + Sync + 'static,
     ) -> Result<Self> {
         let order = if policy.options.ordering == Ordering::Partition { RunOrder::ByOffset } else { RunOrder::Any };
-        let refetch = shared.delivery.handlers.attach(order, shared.settings.group_id().is_some())?;
-        send(EngineRequests { refetch, rejoin: false });
+        let (delivery, dead_letter_topic) = (&shared.delivery, policy.dead_letter_topic.clone());
+        if let Some(topic) = &dead_letter_topic {
+            let matches = delivery.subscription.pattern().is_some_and(|(pattern, _)| pattern.matches(topic.as_str()));
+            if matches || delivery.subscription.topics().contains(topic) {
+                return Err(loop_error(&shared.settings, topic));
+            }
+        }
+        let refetch =
+            delivery.handlers.attach(order, shared.settings.group_id().is_some(), dead_letter_topic.clone())?;
         let state = Arc::new(RunState {
             shared: shared.clone(),
             handler_timeout: policy.options.handler_timeout,
+            dead_letter_topic,
             scheduler: Mutex::new(Scheduler::new(shared.clone(), policy)),
             send: Box::new(send),
         });
-        shared.environment.runtime.spawn(state.clone().supervise());
+        state.request(EngineRequests { refetch, rejoin: false });
+        shared.environment.runtime.spawn(state.clone().supervise(delivery.polls.begin_wait()));
         Ok(Self(state))
     }
 
@@ -86,7 +154,8 @@ impl Run {
     /// # Errors
     ///
     /// Once the last job has ended: [`ErrorKind::HandlerFailed`] after [`Action::Fail`]; [`ErrorKind::InvalidState`] if
-    /// a job was dropped, the run was aborted or too many cancelled calls never returned; the consumer's fatal error.
+    /// a job was dropped, the run was aborted or too many cancelled calls never returned; the error of a dead
+    /// letter that cannot be written; the consumer's fatal error.
     pub fn try_next(&self) -> Result<Option<RunEvent>> {
         let event = self.0.with(Scheduler::next_event).map(|event| match event {
             Event::Start(id, cancellation, work) => {
@@ -129,7 +198,7 @@ impl fmt::Debug for Run {
 pub struct Job {
     run: Arc<RunState>,
     id: u64,
-    cancellation: CancellationToken,
+    cancellation: Cancellation,
     work: Work,
 }
 
@@ -174,7 +243,13 @@ impl Job {
             self.work.claimed += 1;
             return Action::Handle;
         }
-        self.report(if succeeded { Outcome::Succeeded } else { Outcome::Failed })
+        if succeeded { self.report(Outcome::Succeeded) } else { self.fail(Failure::new("no cause was given")) }
+    }
+
+    /// Like `finish(false)`, with the cause of the failure and whether to retry the call.
+    #[cold]
+    pub fn fail(&mut self, failure: Failure) -> Action {
+        self.report(Outcome::Failed(failure))
     }
 
     fn report(&mut self, outcome: Outcome) -> Action {
@@ -220,19 +295,40 @@ impl Job {
     /// `None`, and the cause is the error that this job's previous call returned.
     pub fn timeout_error(&self) -> Option<Error> {
         let timeout = self.run.handler_timeout.filter(|_| self.work.item.timed_out)?;
-        let name = super::options::timeout_name(&self.run.shared.settings);
-        let message = format!("the handler did not return within {timeout:?}: make it faster, or raise {name}");
-        Some(Error::new(ErrorKind::TimedOut, message))
+        Some(Error::new(ErrorKind::TimedOut, reports::timeout_message(timeout, &self.run.shared.settings)))
     }
 
     /// Returns true if the current call should return as soon as possible.
     pub fn is_cancelled(&self) -> bool {
-        self.cancellation.is_cancelled()
+        self.cancellation.reason().is_some()
+    }
+
+    /// Returns why the job was cancelled, if it was: [`ErrorKind::TimedOut`] for the handler timeout,
+    /// [`ErrorKind::Rebalancing`] for a lost partition, [`ErrorKind::Closed`] for a close, the end of a stop's time or a
+    /// fatal error, and [`ErrorKind::InvalidState`] for an aborted run.
+    pub fn cancellation_error(&self) -> Option<Error> {
+        Some(match self.cancellation.reason()? {
+            CancelReason::TimedOut => {
+                let timeout = self.run.handler_timeout.unwrap_or_default();
+                Error::new(ErrorKind::TimedOut, reports::timeout_message(timeout, &self.run.shared.settings))
+            }
+            CancelReason::PartitionLost => {
+                let partition = self.work.item.partition();
+                let message = format!("the call was cancelled, because {partition} is no longer assigned");
+                Error::rebalancing(message, vec![partition.clone()], Vec::new())
+            }
+            CancelReason::Closing => {
+                Error::new(ErrorKind::Closed, "the call was cancelled, because the consumer is closing")
+            }
+            CancelReason::Aborted => {
+                Error::new(ErrorKind::InvalidState, "the call was cancelled, because its run was aborted")
+            }
+        })
     }
 
     /// Returns a token that is cancelled with the job.
     pub fn cancellation(&self) -> CancellationToken {
-        self.cancellation.clone()
+        self.cancellation.token.clone()
     }
 }
 

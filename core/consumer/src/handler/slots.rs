@@ -1,6 +1,7 @@
 //! The jobs that are running, each in one of the run's `concurrency` slots, and their cancellation.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::sync::{Arc, OnceLock};
 
 use tokio::time::{Duration, Instant};
 use tokio_util::sync::CancellationToken;
@@ -12,6 +13,32 @@ use crate::delivery::Activity;
 /// continues without waiting for it.
 pub(super) const CANCEL_GRACE: Duration = Duration::from_secs(1);
 
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum CancelReason {
+    TimedOut,
+    PartitionLost,
+    Closing,
+    Aborted,
+}
+
+/// Tells a job that it is cancelled, and why.
+#[derive(Clone, Default)]
+pub(super) struct Cancellation {
+    pub(super) token: CancellationToken,
+    reason: Arc<OnceLock<CancelReason>>,
+}
+
+impl Cancellation {
+    fn cancel(&self, reason: CancelReason) {
+        self.reason.get_or_init(|| reason);
+        self.token.cancel();
+    }
+
+    pub(super) fn reason(&self) -> Option<CancelReason> {
+        self.reason.get().copied()
+    }
+}
+
 /// The scheduler's state for one `Job`, a thread or task that calls handlers.
 pub(super) struct Slot {
     pub(super) item: Item,
@@ -19,11 +46,14 @@ pub(super) struct Slot {
     /// When the handler timeout expires or, once the job is cancelled, when to stop waiting for it.
     pub(super) deadline: Option<Instant>,
     pub(super) lease_length: usize,
-    pub(super) cancellation: CancellationToken,
-    pub(super) is_cancelled: bool,
+    pub(super) cancellation: Cancellation,
 }
 
 impl Slot {
+    pub(super) fn is_cancelled(&self) -> bool {
+        self.cancellation.reason().is_some()
+    }
+
     pub(super) fn is_due(&self, now: Instant) -> bool {
         self.deadline.is_some_and(|deadline| deadline <= now)
     }
@@ -33,7 +63,7 @@ impl Slot {
         if self.item.action == Action::Handle && calls > 0 {
             activity.handler_seconds.observe_many(calls as u64, end - self.since);
             activity.handler_retries += u64::from(self.item.attempt > 1);
-            activity.have_handlers_stalled &= self.is_cancelled;
+            activity.have_handlers_stalled &= self.is_cancelled();
         }
     }
 }
@@ -76,20 +106,25 @@ impl Slots {
 
     /// Stops the handler timeout of a job while it is between handler calls. A cancelled job keeps its deadline.
     pub(super) fn suspend(&mut self, job: u64) {
-        if let Some(slot) = self.slots.get_mut(&job).filter(|slot| !slot.is_cancelled) {
+        if let Some(slot) = self.slots.get_mut(&job).filter(|slot| !slot.is_cancelled()) {
             slot.deadline = None;
         }
     }
 
     /// Cancels the selected jobs, to be abandoned at `abandon_at` at the latest if that is given.
-    pub(super) fn cancel(&mut self, which: impl Fn(&Slot) -> bool, now: Instant, abandon_at: Option<Instant>) {
+    pub(super) fn cancel(
+        &mut self,
+        which: impl Fn(&Slot) -> bool,
+        reason: CancelReason,
+        now: Instant,
+        abandon_at: Option<Instant>,
+    ) {
         // Never cancel a job whose action is `Fail`: it runs no application code, and must get to store the error that
         // ends the run.
         for (job, slot) in self.slots.iter_mut().filter(|(_, slot)| slot.item.action != Action::Fail && which(slot)) {
-            if !slot.is_cancelled {
-                slot.is_cancelled = true;
+            if !slot.is_cancelled() {
                 slot.deadline = slot.deadline.map(|timeout| timeout.max(now) + CANCEL_GRACE);
-                slot.cancellation.cancel();
+                slot.cancellation.cancel(reason);
                 self.cancellations.push_back(*job);
             }
             slot.deadline = slot.deadline.into_iter().chain(abandon_at).min();
@@ -107,7 +142,7 @@ impl Slots {
     /// Frees and returns the slots of the cancelled jobs that have not returned in time.
     pub(super) fn abandon_overdue(&mut self, now: Instant) -> Vec<Slot> {
         let mut overdue = Vec::new();
-        for (job, slot) in self.slots.extract_if(.., |_, slot| slot.is_cancelled && slot.is_due(now)) {
+        for (job, slot) in self.slots.extract_if(.., |_, slot| slot.is_cancelled() && slot.is_due(now)) {
             if self.abandoned.is_empty() {
                 let (partition, offset) = (slot.item.partition(), slot.item.offset());
                 tracing::warn!(
@@ -125,7 +160,7 @@ impl Slots {
     /// Cancels all jobs and frees their slots.
     pub(super) fn abort(&mut self) {
         for slot in std::mem::take(&mut self.slots).values() {
-            slot.cancellation.cancel();
+            slot.cancellation.cancel(CancelReason::Aborted);
         }
     }
 }

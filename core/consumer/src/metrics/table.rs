@@ -35,6 +35,12 @@ metrics! {
     skipped_offsets_total, "cursus.consumer.skipped_offsets", "{offset}" = Counter(|it| it.skipped_offsets);
     /// Handler calls that repeated a failed call.
     handler_retries_total, "cursus.consumer.handler.retries", "{call}" = Counter(|it| it.handler_retries);
+    /// Handler calls that failed or timed out, including those that were retried.
+    handler_failures_total, "cursus.consumer.handler.failures", "{call}" = Counter(|it| it.handler_failures);
+    /// Handler calls that exceeded the handler timeout.
+    handler_timeouts_total, "cursus.consumer.handler.timeouts", "{call}" = Counter(|it| it.handler_timeouts);
+    /// Failed records that were finished by the dead-letter topic or the failure callback.
+    dead_letters_total, "cursus.consumer.dead_letters", "{message}" = Counter(|it| it.dead_letters);
     /// Connections that could not be opened, failed while in use or returned a malformed response.
     reconnects_total, "cursus.consumer.reconnects", "{connection}" = Counter(|it| it.reconnects);
     /// Responses with a wrong checksum, length or encoding.
@@ -50,6 +56,8 @@ metrics! {
     buffered_bytes, "cursus.consumer.buffered", "By" = Gauge(|it| it.buffered_bytes as f64);
     /// Bytes of fetch responses kept in memory by batches or records that the application still holds.
     held_bytes, "cursus.consumer.held", "By" = Gauge(|it| it.held_bytes as f64);
+    /// Calls of the handler or the failure callback that are running.
+    handlers_in_flight, "cursus.consumer.handler.in_flight", "{call}" = Gauge(|it| it.handlers_in_flight as f64);
     /// How long the oldest ongoing failure has lasted, or 0 if nothing is failing.
     failing_seconds, "cursus.consumer.failing", "s" = Gauge(|it| it.failing_seconds.unwrap_or(0.0));
     /// Age of the oldest unacknowledged record, or 0.

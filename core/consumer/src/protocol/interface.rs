@@ -6,13 +6,14 @@ use std::sync::Arc;
 
 use cursus_net::BoxFuture;
 use cursus_wire::command::BatchCommit;
+use cursus_wire::publish::PublishBatch;
 use cursus_wire::reply::{BatchCommitted, Bounds, Offset, StreamClose};
 use cursus_wire::{Group, Member};
 
 use super::fencing::Fencing;
 use super::prober::Prober;
 use crate::error::Error;
-use crate::transport::{Coordinator, Dialer, FramedSocket, HandshakeError, Precondition, RequestError};
+use crate::transport::{Connection, Coordinator, Dialer, FramedSocket, HandshakeError, Precondition, RequestError};
 
 /// The future that a `Protocol` method returns if it may send requests to a broker.
 pub(super) type Call<'a, T> = BoxFuture<'a, Result<T, RequestError>>;
@@ -50,6 +51,9 @@ pub(crate) trait Protocol: Send + Sync {
         fencing: &'a Fencing,
         precondition: &'a Arc<Precondition>,
     ) -> BoxFuture<'a, CommitOutcome>;
+
+    /// Appends a batch with `acks=all`, and returns once it is as durable as the brokers can make it.
+    fn publish<'a>(&'a self, leader: &'a Connection, batch: PublishBatch) -> Call<'a, ()>;
 
     /// Returns the committed offset in a FETCH_OFFSET reply. `None` can be wrong, because some brokers report "never
     /// committed" as offset 0. Confirm it with [`missed_commits`](Self::missed_commits) before skipping records because

@@ -216,7 +216,9 @@ impl Coordinator {
                     let connection = self.pool.control(&address, purpose);
                     connection.call_within(request, time, Conditions::default()).await
                 }
-                Purpose::General => self.pool.call(&address, request, precondition.as_ref()).await,
+                Purpose::General | Purpose::DeadLetters => {
+                    self.pool.call(&address, request, precondition.as_ref()).await
+                }
             };
             match result {
                 Err(RequestError::Broker(error)) => match error.meaning() {

@@ -31,7 +31,7 @@ pub(crate) use error::{RequestError, is_retryable};
 pub(crate) use framed::FramedSocket;
 pub(crate) use handshake::{Credentials, Handshake, HandshakeError};
 pub(crate) use hedge::first_response;
-pub(crate) use pool::{ConnectionPool, Lease};
+pub(crate) use pool::{ConnectionPool, Lease, Purpose};
 pub(crate) use request::{Conditions, Precondition};
 pub(crate) use routes::Routes;
 pub(crate) use stream::StreamPermit;

@@ -50,6 +50,8 @@ pub(crate) enum Purpose {
     Membership,
     /// All other requests, such as commits, offset lookups and metadata requests.
     General,
+    /// Writes to a dead-letter topic, which wait for the broker's disk and replicas.
+    DeadLetters,
 }
 
 struct PoolState {

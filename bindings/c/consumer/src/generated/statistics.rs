@@ -235,6 +235,30 @@ pub extern "C" fn cursus_stats_rebalance_seconds(stats: Option<&cursus_stats_t>)
     stats?.histogram("rebalance_seconds")
 }
 
+/// The number of handler calls that failed or timed out, including those that were retried.
+#[unsafe(no_mangle)]
+pub extern "C" fn cursus_stats_handler_failures(stats: Option<&cursus_stats_t>) -> u64 {
+    stats.map_or(0, |stats| stats.integer("handler_failures").unwrap_or_default())
+}
+
+/// The number of handler calls that exceeded the handler timeout.
+#[unsafe(no_mangle)]
+pub extern "C" fn cursus_stats_handler_timeouts(stats: Option<&cursus_stats_t>) -> u64 {
+    stats.map_or(0, |stats| stats.integer("handler_timeouts").unwrap_or_default())
+}
+
+/// The number of failed records that were finished by the dead-letter topic or the failure callback.
+#[unsafe(no_mangle)]
+pub extern "C" fn cursus_stats_dead_letters(stats: Option<&cursus_stats_t>) -> u64 {
+    stats.map_or(0, |stats| stats.integer("dead_letters").unwrap_or_default())
+}
+
+/// The number of calls of the handler or the failure callback that are running.
+#[unsafe(no_mangle)]
+pub extern "C" fn cursus_stats_handlers_in_flight(stats: Option<&cursus_stats_t>) -> u64 {
+    stats.map_or(0, |stats| stats.integer("handlers_in_flight").unwrap_or_default())
+}
+
 /// The first offset that the application has not received from a poll or loop, or in a handler.
 #[unsafe(no_mangle)]
 pub extern "C" fn cursus_partition_stats_position(stats: Option<&cursus_partition_stats_t>) -> u64 {

@@ -8,6 +8,10 @@ use crate::{histogram::Histogram, types::State};
 pub(crate) struct Activity {
     pub(crate) handler_seconds: Histogram,
     pub(crate) handler_retries: u64,
+    pub(crate) handler_failures: u64,
+    pub(crate) handler_timeouts: u64,
+    pub(crate) dead_letters: u64,
+    pub(crate) handlers_in_flight: u64,
     /// The handlers exceeded `max_poll_interval_ms`, and no call has finished since.
     pub(crate) have_handlers_stalled: bool,
     pub(crate) rebalance_seconds: Histogram,

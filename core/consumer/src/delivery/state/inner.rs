@@ -35,6 +35,8 @@ pub(crate) struct Inner {
     pub(crate) mode_rule: FinishRule,
     /// Set while handlers consume the records.
     pub(crate) run: Option<RunOrder>,
+    /// The dead-letter topic of the current run.
+    pub(crate) dead_letter_topic: Option<Topic>,
     pub(crate) batches: batch_history::BatchHistory,
     pub(crate) loops: loops::Loops,
     pub(crate) events: events::PendingEvents,
@@ -55,6 +57,7 @@ impl Inner {
             polls: poll_state::PollState::new(),
             mode_rule: FinishRule::of(commit_mode),
             run: None,
+            dead_letter_topic: None,
             batches: Default::default(),
             loops: Default::default(),
             events: Default::default(),

@@ -24,6 +24,8 @@ pub(crate) struct PollState {
     /// records.
     awaited: BTreeSet<TopicPartition>,
     last_activity: Instant,
+    /// Why the last run failed. The next poll, loop or run clears it.
+    pub(crate) failed_run: Option<String>,
 }
 
 impl PollState {
@@ -37,6 +39,7 @@ impl PollState {
             is_idle: false,
             awaited,
             last_activity,
+            failed_run: None,
         }
     }
 
@@ -69,6 +72,7 @@ impl PollState {
     /// Records the start of a poll. Returns true if a revocation was waiting for it.
     pub(crate) fn on_poll(&mut self) -> bool {
         self.is_idle = true;
+        self.failed_run = None;
         !std::mem::take(&mut self.awaited).is_empty()
     }
 

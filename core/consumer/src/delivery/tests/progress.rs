@@ -75,7 +75,7 @@ fn a_run_starts_at_the_first_record_that_the_commit_mode_left_unfinished() {
             CommitMode::Manual => delivery.offsets.submit(&batch.select(0..2).fenced_offsets()).unwrap(),
             _ => drop(ack(&delivery, &batch.select((0..10).filter(|index| *index != 5))).unwrap()),
         }
-        delivery.handlers.attach(RunOrder::ByOffset, true).unwrap();
+        delivery.handlers.attach(RunOrder::ByOffset, true, None).unwrap();
         assert_eq!(position(&delivery), expected, "{mode:?}");
     }
 }
@@ -84,7 +84,7 @@ fn a_run_starts_at_the_first_record_that_the_commit_mode_left_unfinished() {
 fn neither_an_ack_nor_a_commit_finishes_a_record_during_a_run() {
     for mode in MODES {
         let delivery = filled(mode);
-        delivery.handlers.attach(RunOrder::ByOffset, true).unwrap();
+        delivery.handlers.attach(RunOrder::ByOffset, true, None).unwrap();
         let call = start_call(&delivery, 0, 1);
         assert_eq!(ack(&delivery, &call).is_ok(), mode != CommitMode::Manual);
         assert_eq!(stored(&delivery, 0), None, "{mode:?}");
@@ -112,10 +112,10 @@ fn a_revocation_waits_for_each_ack_or_nack() {
 fn an_ack_after_a_failed_run_skips_only_the_failed_record() {
     for mode in MODES {
         let delivery = filled(mode);
-        delivery.handlers.attach(RunOrder::Any, true).unwrap();
+        delivery.handlers.attach(RunOrder::Any, true, None).unwrap();
         let failed = start_call(&delivery, 0, 4).select([2]);
         delivery.handlers.access(|view| view.fail(&failed.slices()[0]));
-        delivery.handlers.access(|view| view.detach());
+        delivery.handlers.access(|view| view.detach(None));
         refetch(&delivery);
         assert_eq!(ack(&delivery, &failed).unwrap().len(), 1, "{mode:?}");
         delivery.offsets.set_committed(&tp(0), epoch(&delivery, 0), 3);
@@ -127,12 +127,12 @@ fn an_ack_after_a_failed_run_skips_only_the_failed_record() {
 #[test]
 fn a_seek_into_a_running_batch_keeps_its_earlier_records_unfinished() {
     let delivery = filled(CommitMode::Auto);
-    delivery.handlers.attach(RunOrder::ByOffset, true).unwrap();
+    delivery.handlers.attach(RunOrder::ByOffset, true, None).unwrap();
     let call = start_call(&delivery, 0, 10);
     delivery.flow.seek(&tp(0), 4).unwrap();
     let (valid, _) = delivery.handlers.access(|view| view.valid_part(&call.slices()[0]));
     assert_eq!(valid.unwrap().offsets(), 0..4);
-    delivery.handlers.access(|view| view.detach());
+    delivery.handlers.access(|view| view.detach(None));
     assert_eq!(position(&delivery), 0, "the call never succeeded");
 }
 
@@ -176,7 +176,7 @@ fn returning_the_rebalancing_error_wakes_the_task_that_runs_callbacks() {
 #[test]
 fn a_second_handler_s_seek_does_not_skip_what_the_first_one_s_went_back_to() {
     let delivery = filled(CommitMode::Auto);
-    delivery.handlers.attach(RunOrder::Any, true).unwrap();
+    delivery.handlers.attach(RunOrder::Any, true, None).unwrap();
     start_call(&delivery, 0, 8);
     for offset in [5, 7, 5] {
         delivery.flow.seek(&tp(0), offset).unwrap();
@@ -192,7 +192,7 @@ fn a_second_handler_s_seek_does_not_skip_what_the_first_one_s_went_back_to() {
 fn a_seek_to_an_earlier_position_does_not_skip_a_record_whose_call_never_began() {
     for order in [RunOrder::ByOffset, RunOrder::Any] {
         let delivery = filled(CommitMode::Auto);
-        delivery.handlers.attach(order, true).unwrap();
+        delivery.handlers.attach(order, true, None).unwrap();
         start_call(&delivery, 0, 1);
         let saved = position(&delivery);
         delivery.handlers.access(|view| view.progress(&tp(0)).put_back(0..1));
@@ -222,7 +222,7 @@ fn a_requeued_record_that_the_log_has_deleted_does_not_block_commits() {
 fn without_a_group_a_run_continues_after_the_polled_records() {
     let delivery = filled(CommitMode::Mixed);
     poll(&delivery, 4);
-    delivery.handlers.attach(RunOrder::ByOffset, false).unwrap();
+    delivery.handlers.attach(RunOrder::ByOffset, false, None).unwrap();
     assert_eq!(position(&delivery), 4);
 }
 
@@ -230,7 +230,7 @@ fn without_a_group_a_run_continues_after_the_polled_records() {
 fn in_a_run_a_frame_counts_against_the_buffer_until_its_last_record_has_left() {
     let delivery = filled(CommitMode::Auto);
     let whole = delivery.intake.counts().buffered_bytes;
-    delivery.handlers.attach(RunOrder::ByOffset, true).unwrap();
+    delivery.handlers.attach(RunOrder::ByOffset, true, None).unwrap();
     for (records, expected) in [(9, whole), (1, 0)] {
         start_call(&delivery, 0, records);
         assert_eq!(delivery.intake.counts().buffered_bytes, expected);

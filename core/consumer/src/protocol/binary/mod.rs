@@ -4,6 +4,7 @@ mod codec;
 mod group;
 mod handshake;
 mod log;
+mod publish;
 
 use std::collections::BTreeMap;
 use std::future::ready;
@@ -16,6 +17,7 @@ use cursus_wire::Group;
 use cursus_wire::binary::MAX_FETCH_RECORDS;
 use cursus_wire::binary::frame::MAX_PAYLOAD;
 use cursus_wire::command::BatchCommit;
+use cursus_wire::publish::PublishBatch;
 use cursus_wire::reply::{Bounds, Offset, StreamClose};
 
 use super::fencing::Fencing;
@@ -23,7 +25,7 @@ use super::interface::{Call, CommitOutcome, Limits, Protocol, StreamEnd};
 use super::prober::Prober;
 use crate::error::Error;
 use crate::settings::Settings;
-use crate::transport::{Coordinator, Dialer, FramedSocket, HandshakeError, Precondition, RequestError};
+use crate::transport::{Connection, Coordinator, Dialer, FramedSocket, HandshakeError, Precondition, RequestError};
 
 /// The maximum number of long polls in flight from one consumer to one broker. A broker runs at most 256 requests at
 /// once for all its clients. Each long poll takes one of these slots, and heartbeats wait if none is free. Streams take
@@ -84,6 +86,10 @@ impl Protocol for BinaryProtocol {
         precondition: &'a Arc<Precondition>,
     ) -> BoxFuture<'a, CommitOutcome> {
         Box::pin(group::commit(coordinator, request, fencing, precondition))
+    }
+
+    fn publish<'a>(&'a self, leader: &'a Connection, batch: PublishBatch) -> Call<'a, ()> {
+        Box::pin(publish::publish(leader, batch))
     }
 
     fn committed(&self, reply: Offset) -> Option<u64> {

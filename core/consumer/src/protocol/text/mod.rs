@@ -11,6 +11,7 @@ use std::time::Duration;
 
 use cursus_net::BoxFuture;
 use cursus_wire::command::BatchCommit;
+use cursus_wire::publish::PublishBatch;
 use cursus_wire::reply::{Bounds, Offset, StreamClose};
 use cursus_wire::{Group, MAX_BODY};
 
@@ -19,7 +20,7 @@ use super::interface::{Call, CommitOutcome, Limits, Protocol, StreamEnd};
 use super::prober::{Prober, filter_partitions};
 use crate::error::Error;
 use crate::settings::Settings;
-use crate::transport::{Coordinator, Dialer, FramedSocket, HandshakeError, Precondition, RequestError};
+use crate::transport::{Connection, Coordinator, Dialer, FramedSocket, HandshakeError, Precondition, RequestError};
 
 /// How long to wait for a commit to become visible on all brokers. It is twice the time for which a broker was observed
 /// to return the previous offset after a commit was acknowledged.
@@ -80,6 +81,10 @@ impl Protocol for TextProtocol {
                 may_be_stored: false,
             }
         })
+    }
+
+    fn publish<'a>(&'a self, leader: &'a Connection, batch: PublishBatch) -> Call<'a, ()> {
+        Box::pin(async move { leader.call(&batch, Duration::ZERO).await.map(drop) })
     }
 
     /// Treats offset 0 as no commit, because v1 brokers also reply with 0 if the group has never committed.

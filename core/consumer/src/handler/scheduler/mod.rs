@@ -5,15 +5,19 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::{Arc, OnceLock};
 
 use tokio::time::{Duration, Instant};
-use tokio_util::sync::CancellationToken;
 
 use super::item::{Action, Item};
-use super::slots::{CANCEL_GRACE, Slot, Slots};
-use super::{Policy, partition::PartitionQueue};
+use super::letters::Write;
+use super::reports::{FailureLog, Report};
+use super::slots::{CANCEL_GRACE, CancelReason, Cancellation, Slot, Slots};
+use super::{Failure, Policy, partition::PartitionQueue};
 use crate::batch::{AssignmentEpoch, MemberInfo};
+use crate::dead_letters::loop_error;
 use crate::delivery::{HandlerView, HeldPartition, Lease, Version, stop_work_at};
 use crate::error::{Error, ErrorKind, Result};
-use crate::shared::Shared;
+use crate::{shared::Shared, types::TopicPartition};
+
+mod failures;
 
 /// The run fails if more than this many cancelled calls, plus `concurrency`, have never returned. Each may hold a
 /// thread.
@@ -42,11 +46,13 @@ pub(super) struct Work {
     pub(super) suspended_at: OnceLock<Instant>,
 }
 
-#[derive(Clone, Copy, PartialEq, Eq)]
+#[derive(PartialEq, Eq)]
 pub(super) enum Outcome {
     Succeeded,
-    Failed,
-    /// A timeout, rebalance or close cancelled the call, so its result does not count.
+    Failed(Failure),
+    /// The handler timeout cancelled the call, so its result does not count.
+    TimedOut,
+    /// A rebalance or close cancelled the call, so its result does not count.
     Cancelled,
     NotStarted,
     Dropped,
@@ -62,8 +68,14 @@ pub(super) enum Wait {
     Timer(Instant),
 }
 
+impl Outcome {
+    fn cancelled(reason: CancelReason) -> Self {
+        if reason == CancelReason::TimedOut { Self::TimedOut } else { Self::Cancelled }
+    }
+}
+
 pub(super) enum Event {
-    Start(u64, CancellationToken, Work),
+    Start(u64, Cancellation, Work),
     Cancel(u64),
     End(Result<()>),
 }
@@ -87,13 +99,23 @@ pub(super) struct Scheduler {
     /// The result of the run. Once it is set, no further record is started, and the run ends when the last job has
     /// exited.
     result: Option<Result<()>>,
+    /// Why the run failed, for health checks.
+    failure: Option<String>,
     is_detached: bool,
+    /// No call starts until the dead-letter topic is known to be usable.
+    awaits_topic_check: bool,
+    /// The requests for the dead-letter topic that the background task has yet to send.
+    writes: Vec<Write>,
+    /// Per partition, how many records or batches have failed their last attempt since the handler last succeeded.
+    consecutive_failures: BTreeMap<TopicPartition, u32>,
+    log: FailureLog,
 }
 
 impl Scheduler {
     pub(super) fn new(shared: Arc<Shared>, policy: Policy) -> Self {
         Self {
             shared,
+            awaits_topic_check: policy.dead_letter_topic.is_some(),
             policy,
             now: Instant::now(),
             version: None,
@@ -104,7 +126,11 @@ impl Scheduler {
             wake_at: None,
             is_awaited: false,
             result: None,
+            failure: None,
             is_detached: false,
+            writes: Vec::new(),
+            consecutive_failures: BTreeMap::new(),
+            log: FailureLog::default(),
         }
     }
 
@@ -123,16 +149,23 @@ impl Scheduler {
         let result = operation(self, view);
         self.reconcile(view);
         view.set_running(self.slots.len(), false, self.now);
-        if self.result.is_some() && self.slots.len() == 0 {
+        view.activity().handlers_in_flight = self.slots.len() as u64;
+        if self.result.is_some() && self.slots.len() == 0 && self.queues.values().all(|queue| queue.letters.is_empty())
+        {
             self.is_detached = true;
             self.queues.clear();
-            view.detach();
+            view.detach(self.failure.take());
         }
         let has_event = self.slots.has_cancellation() || self.has_free_slot() && !self.runnable.is_empty();
         if has_event && std::mem::take(&mut self.is_awaited) {
             view.notify();
         }
         result
+    }
+
+    /// Takes the failures to log, which must happen without the delivery lock.
+    pub(super) fn take_report(&mut self) -> Option<Report> {
+        self.log.take()
     }
 
     /// Updates the queues and jobs if the assignment, a partition's flags or the consumer's state have changed.
@@ -144,11 +177,17 @@ impl Scheduler {
         if self.version == Some(view.version()) {
             return;
         }
+        // The broker expands a glob, so only now may it turn out to include the dead-letter topic.
+        if let Some(topic) = self.policy.dead_letter_topic.as_ref().filter(|topic| view.is_subscribed(topic)) {
+            self.fail(loop_error(&self.shared.settings, topic), view);
+        }
         self.version = Some(view.version());
 
         let held = view.hold_partitions();
         self.queues.retain(|epoch, _| held.contains_key(epoch));
-        self.cancel(|slot| !held.contains_key(&slot.item.epoch()), self.shared.settings.revocation_timeout(), view);
+        let reason = if view.stop_deadline().is_some() { CancelReason::Closing } else { CancelReason::PartitionLost };
+        let grace = self.shared.settings.revocation_timeout();
+        self.cancel(|slot| !held.contains_key(&slot.item.epoch()), reason, grace, view);
         for (epoch, partition) in &held {
             let queue = self.queues.entry(*epoch).or_insert_with(|| PartitionQueue::new(partition, &self.policy));
             queue.follow_seek(partition.seek_epoch, view);
@@ -162,7 +201,7 @@ impl Scheduler {
             let Some(queue) = self.queues.get_mut(epoch) else { continue };
             queue.configure(partition, &self.policy, blocked.contains(epoch), max_bytes);
             if let Some(until) = drain_until {
-                queue.drain(until);
+                queue.drain(until, self.now);
             }
             self.advance(*epoch, view);
         }
@@ -172,7 +211,7 @@ impl Scheduler {
         let result = if error.kind() == ErrorKind::Closed { Ok(()) } else { Err(error) };
         self.halt(result, view);
         self.queues.clear();
-        self.cancel(|_| true, CANCEL_GRACE, view);
+        self.cancel(|_| true, CancelReason::Closing, CANCEL_GRACE, view);
     }
 
     /// The queues that must wait for a call from before their partition's last seek or assignment. If calls are never
@@ -180,7 +219,7 @@ impl Scheduler {
     fn blocked_queues(&self, view: &mut HandlerView<'_>) -> BTreeSet<AssignmentEpoch> {
         let outdated = self.slots.iter().filter(|slot| !self.is_current(&slot.item));
         let busy: BTreeSet<_> = outdated.map(|slot| slot.item.partition()).collect();
-        let awaits_cancelled = !self.policy.abandons_calls && self.slots.iter().any(|slot| slot.is_cancelled);
+        let awaits_cancelled = !self.policy.abandons_calls && self.slots.iter().any(Slot::is_cancelled);
         let blocked = self.queues.iter().filter(|(_, queue)| {
             busy.contains(&queue.name) || awaits_cancelled && view.progress(&queue.name).returned().is_none()
         });
@@ -219,6 +258,10 @@ impl Scheduler {
             queue.is_listed = true;
             self.runnable.push_back(epoch);
         }
+        if let Some(write) = queue.letters.next_write(&self.shared.settings) {
+            self.writes.push(write);
+            view.notify();
+        }
         self.wake_by(deadline, view);
     }
 
@@ -254,7 +297,8 @@ impl Scheduler {
             let epoch = slot.item.epoch();
             slot.record_calls(1, now, view.activity());
             view.set_running(self.slots.len(), true, now);
-            self.settle(slot.item, Outcome::Cancelled, view);
+            let outcome = slot.cancellation.reason().map_or(Outcome::Cancelled, Outcome::cancelled);
+            self.settle(slot.item, outcome, view);
             self.advance(epoch, view);
         }
         let count = self.slots.abandoned_count();
@@ -262,14 +306,20 @@ impl Scheduler {
             let message = format!(
                 "stopped because {count} cancelled handler calls have not returned: make the handler return when it is cancelled"
             );
-            self.halt(Err(Error::new(ErrorKind::InvalidState, message)), view);
+            self.fail(Error::new(ErrorKind::InvalidState, message), view);
         }
-        self.cancel(|slot| slot.is_due(now), CANCEL_GRACE, view);
+        self.cancel(|slot| slot.is_due(now), CancelReason::TimedOut, CANCEL_GRACE, view);
     }
 
-    fn cancel(&mut self, which: impl Fn(&Slot) -> bool, grace: Duration, view: &mut HandlerView<'_>) {
+    fn cancel(
+        &mut self,
+        which: impl Fn(&Slot) -> bool,
+        reason: CancelReason,
+        grace: Duration,
+        view: &mut HandlerView<'_>,
+    ) {
         let abandon_at = self.policy.abandons_calls.then(|| self.now + grace);
-        self.slots.cancel(which, self.now, abandon_at);
+        self.slots.cancel(which, reason, self.now, abandon_at);
         self.wake_by(self.slots.next_deadline(), view);
     }
 
@@ -281,14 +331,24 @@ impl Scheduler {
         view.revoke_leases(None);
     }
 
+    /// Like [`halt`](Self::halt), for an error that health checks and `last_error` must show.
+    fn fail(&mut self, error: Error, view: &mut HandlerView<'_>) {
+        if self.result.is_none() {
+            self.log.ended(error.message(), false);
+            self.failure = Some(error.to_string());
+        }
+        self.halt(Err(error), view);
+    }
+
     /// Ends the run without waiting for its jobs.
     pub(super) fn abort(&mut self) {
         self.result.get_or_insert_with(|| Err(Error::new(ErrorKind::InvalidState, "the handler run was aborted")));
         self.slots.abort();
+        self.queues.clear();
     }
 
     fn has_free_slot(&self) -> bool {
-        self.result.is_none() && self.slots.len() < self.policy.options.concurrency
+        self.result.is_none() && !self.awaits_topic_check && self.slots.len() < self.policy.options.concurrency
     }
 
     pub(super) fn next_cancellation(&mut self) -> Option<u64> {
@@ -308,7 +368,7 @@ impl Scheduler {
             return None;
         };
         self.last_job += 1;
-        let (job, cancellation) = (self.last_job, CancellationToken::new());
+        let (job, cancellation) = (self.last_job, Cancellation::default());
         let work = self.start(job, cancellation.clone(), item, 0, view);
         self.suspend(job);
         Some(Event::Start(job, cancellation, work))
@@ -338,14 +398,14 @@ impl Scheduler {
     fn start(
         &mut self,
         job: u64,
-        cancellation: CancellationToken,
-        item: Item,
+        cancellation: Cancellation,
+        mut item: Item,
         lease_length: usize,
         view: &mut HandlerView<'_>,
     ) -> Work {
+        item.follows_stop = view.stop_deadline().is_some();
         if item.action == Action::Fail {
-            item.slices.iter().for_each(|slice| view.fail(slice));
-            self.halt(Err(failure(&item, self.policy.has_failure_callback)), view);
+            self.fail_at(&item, view);
         }
         let timeout = self.policy.options.handler_timeout.filter(|_| item.action == Action::Handle);
         let deadline = timeout.map(|timeout| self.now + timeout);
@@ -354,8 +414,7 @@ impl Scheduler {
         let queue = self.queues.get(&item.epoch()).filter(|_| self.policy.allows_leases() && item.is_first_call());
         let lease = queue.and_then(|queue| queue.leasable(&item, lease_length)).map(|slice| view.lease(slice));
         let member = self.policy.batching.and_then(|_| view.member(item.partition()));
-        let slot =
-            Slot { item: item.clone(), since: self.now, deadline, lease_length, cancellation, is_cancelled: false };
+        let slot = Slot { item: item.clone(), since: self.now, deadline, lease_length, cancellation };
         self.slots.insert(job, slot);
         Work { item, member, lease, claimed: 0, suspended_at: OnceLock::new() }
     }
@@ -375,7 +434,8 @@ impl Scheduler {
         view.set_running(self.slots.len() + 1, was_called, self.now);
         self.end_lease(&mut slot.item, work, view);
 
-        let outcome = if slot.is_cancelled && was_called { Outcome::Cancelled } else { outcome };
+        let cancelled = slot.cancellation.reason();
+        let outcome = cancelled.filter(|_| was_called).map_or(outcome, Outcome::cancelled);
         if let Some(failed) = self.settle(slot.item, outcome, view) {
             // This same job must run the failure callback or fail the run, because only it holds the handler's error.
             return Some(self.start(job, slot.cancellation, failed, 0, view));
@@ -384,7 +444,7 @@ impl Scheduler {
 
         // End the job if a rebalance callback is due, because the application may have no other thread to run that
         // callback.
-        if slot.is_cancelled || was_called && view.has_runnable_callback() {
+        if cancelled.is_some() || was_called && view.has_runnable_callback() {
             return None;
         }
         let next = self.take(self.policy.keeps_jobs_on_partition.then_some(epoch), view)?;
@@ -397,6 +457,7 @@ impl Scheduler {
         let Some(lease) = &work.lease else { return };
         view.revoke_leases(Some(item.epoch()));
         let Some(last) = work.claimed.checked_sub(1) else { return };
+        self.consecutive_failures.remove(item.partition());
         item.slices = Arc::new([lease.record(last).to_slice()]);
         if let Some(queue) = self.queues.get_mut(&item.epoch()) {
             queue.remove_leased(item, work.claimed);
@@ -410,12 +471,13 @@ impl Scheduler {
             // The partition's queue may be waiting for this call to end, so force a `reconcile`, which unblocks it.
             self.version = None;
         }
-        let randomness = &*self.shared.environment.randomness;
         match outcome {
             _ if item.action == Action::Fail => self.put_back(item, None, view),
+            Outcome::Succeeded if item.action == Action::Report => self.dead_letter(item, view),
             Outcome::Succeeded => {
+                self.consecutive_failures.remove(item.partition());
                 if let Some(queue) = self.queues.get_mut(&item.epoch()) {
-                    queue.complete(&item, view, self.now);
+                    queue.complete(item, view, self.now);
                 }
             }
             Outcome::NotStarted => {
@@ -423,30 +485,15 @@ impl Scheduler {
                     queue.put_back_unstarted(item, view.progress(&queue.name));
                 }
             }
-            Outcome::Cancelled => {
-                let delay = self.policy.after_failure(&mut item, true, randomness);
-                self.put_back(item, delay, view);
-            }
+            Outcome::TimedOut => self.on_timeout(item, view),
+            Outcome::Cancelled => self.put_back(item, None, view),
             Outcome::Dropped => {
                 let message = "a handler's worker was dropped before its end: its executor may have shut down";
-                self.halt(Err(Error::new(ErrorKind::InvalidState, message)), view);
+                self.fail(Error::new(ErrorKind::InvalidState, message), view);
                 self.put_back(item, None, view);
             }
-            Outcome::Failed => return self.on_failure(item, view),
+            Outcome::Failed(failure) => return self.on_failure(item, &failure, view),
         }
-        None
-    }
-
-    /// Schedules the retry of a failed call. Returns the item instead if no retry is left, unless a seek has discarded
-    /// it or the run has already failed.
-    fn on_failure(&mut self, mut item: Item, view: &mut HandlerView<'_>) -> Option<Item> {
-        let is_discarded = !self.queues.contains_key(&item.epoch()) || !item.retain_valid(view);
-        let delay = self.policy.after_failure(&mut item, false, &*self.shared.environment.randomness);
-        let is_reportable = item.action == Action::Report || item.action == Action::Fail && self.result.is_none();
-        if is_reportable && (!is_discarded || self.policy.reports_discarded_failures) {
-            return Some(item);
-        }
-        self.put_back(item, delay, view);
         None
     }
 
@@ -468,21 +515,4 @@ impl Scheduler {
         }
         Some(queue)
     }
-}
-
-fn failure(item: &Item, has_failure_callback: bool) -> Error {
-    let (partition, offset, attempt) = (item.partition(), item.offset(), item.attempt);
-    let (failed, alternative) = match has_failure_callback {
-        true => ("the handler and the failure callback", ""),
-        false => ("the handler", ", or set a failure callback"),
-    };
-    let records = match item.slices.iter().map(|slice| slice.records.len()).sum() {
-        1_usize => "The record".to_owned(),
-        count => format!("The batch of {count} records that starts there"),
-    };
-    let message = format!(
-        "{failed} failed at offset {offset} of {partition}, on attempt {attempt}. {records} was not committed and will be \
-         redelivered: acknowledge a record to skip it{alternative}"
-    );
-    Error::new(ErrorKind::HandlerFailed, message)
 }
