@@ -13,6 +13,7 @@ mod access;
 mod closing;
 mod committing;
 mod controlling;
+mod dead_letters;
 mod failures;
 mod handling;
 mod leading;
@@ -32,6 +33,7 @@ fn main() -> ExitCode {
         closing::tests(),
         committing::tests(),
         controlling::tests(),
+        dead_letters::tests(),
         failures::tests(),
         handling::tests(),
         leading::tests(),

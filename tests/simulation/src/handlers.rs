@@ -1,5 +1,7 @@
 //! Seeded runs of failing, slow and stuck handlers, while members restart, seek and pause, and brokers fail.
 //!
+//! In half of the seeds failed records go to a dead-letter topic, whose leader fails too.
+//!
 //! The checks never call the consumer from a handler, because that would revoke the leases of fast handlers.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -7,13 +9,19 @@ use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
 use cursus_consumer::driver::parts;
-use cursus_consumer::{Batch, Batching, Consumer, Handler, HandlerError, Ordering, RunOptions};
+use cursus_consumer::{Batch, Batching, Consumer, Failure, Handler, HandlerError, Ordering, RunOptions};
 use cursus_embedded::{Cluster, ClusterConfig, WireVersion};
 use tokio::task::JoinHandle;
 use tokio::time::{Instant, sleep, timeout};
 
 use crate::draw::Draw;
 use crate::scene::{Scene, play};
+
+const DEAD_LETTERS: &str = "dead";
+
+const FAULTS: [&str; 6] = ["restart", "pause", "seek", "cut connections", "lost commit reply", "failover"];
+const DEAD_LETTER_FAULTS: [&str; 4] =
+    ["dead-letter leader killed", "dead-letter leader moved", "lost publish reply", "refused publish"];
 
 /// The number of times that each kind of event occurred, or the first violation.
 pub type HandlerOutcome = Result<BTreeMap<&'static str, u64>, String>;
@@ -22,6 +30,9 @@ pub type HandlerOutcome = Result<BTreeMap<&'static str, u64>, String>;
 struct History {
     /// Per partition, the offsets that no handler or failure callback has finished, and their keys.
     unfinished: BTreeMap<u32, BTreeMap<u64, u64>>,
+    /// The partitions and offsets that were passed without being handled, each with the dead-letter topic's end offsets at
+    /// that time. The topic must have a letter for each before those offsets.
+    passed: BTreeMap<(u32, u64), BTreeMap<u32, u64>>,
     /// Per assignment and lane, the last offset that finished.
     last: BTreeMap<([u64; 3], u64), u64>,
     /// The consumer, partition and lane of each record in progress.
@@ -40,6 +51,7 @@ struct Trial {
     max_pending: u64,
     /// One call in this many is not an immediate success.
     rarity: u64,
+    has_dead_letters: bool,
     history: Mutex<History>,
 }
 
@@ -72,6 +84,10 @@ impl<'a> Call<'a> {
         let records: Vec<_> = batch.iter().map(|it| (it.offset(), lane(it.offset(), it.key()[0].into()))).collect();
         let history = &mut *trial.history();
         for (index, &(offset, own)) in records.iter().enumerate() {
+            trial.expect_dead_letters(history, partition, |at, key| {
+                let is_overtaken = at < offset && lane(at, key) == own && !records[..index].contains(&(at, own));
+                is_overtaken || at + trial.max_pending <= offset
+            });
             let mut earlier = history.unfinished[&partition].range(..offset);
             let is_bounded = earlier.clone().next().is_none_or(|(first, _)| offset < first + trial.max_pending);
             let overtakes = earlier.any(|(at, key)| lane(*at, *key) == own && !records[..index].contains(&(*at, own)));
@@ -93,6 +109,7 @@ impl<'a> Call<'a> {
     fn finish(self) {
         let committed = self.trial.cluster.committed("g", "t").get(&self.partition).copied().unwrap_or(0);
         let mut history = self.trial.history();
+        self.trial.expect_dead_letters(&mut history, self.partition, |offset, _| offset < committed);
         for &(offset, lane) in &self.records {
             let is_first = history.unfinished.entry(self.partition).or_default().remove(&offset).is_some();
             history.require(
@@ -128,8 +145,69 @@ impl Trial {
         Duration::from_millis(self.draw.pick(choices))
     }
 
-    /// Serves as the handler and as the failure callback.
-    async fn handle(self: Arc<Self>, batch: Batch) -> Result<(), ()> {
+    /// With a dead-letter topic, the unfinished records that `is_passed` selects by offset and key must be in it by now.
+    fn expect_dead_letters(&self, history: &mut History, partition: u32, is_passed: impl Fn(u64, u64) -> bool) {
+        let Some(unfinished) = history.unfinished.get_mut(&partition).filter(|_| self.has_dead_letters) else { return };
+        for (offset, _) in unfinished.extract_if(.., |offset, key| is_passed(*offset, *key)) {
+            history.passed.insert((partition, offset), self.cluster.end_offsets(DEAD_LETTERS));
+        }
+    }
+
+    fn check_commits(&self) {
+        for (partition, committed) in self.cluster.committed("g", "t") {
+            self.expect_dead_letters(&mut self.history(), partition, |offset, _| offset < committed);
+        }
+    }
+
+    /// Reads the dead-letter topic, and checks that each record was in it by the time that it was passed.
+    async fn check_dead_letters(&self, scene: &Scene) -> Result<(), String> {
+        let ends = self.cluster.end_offsets(DEAD_LETTERS);
+        let reader = scene.consumer(&[("topic", DEAD_LETTERS.into()), ("group_id", "readers".into())]);
+        let mut left: u64 = ends.values().sum();
+        while left > 0 {
+            for letter in reader.poll(None).await.map_err(|error| error.to_string())?.iter() {
+                let metadata: serde_json::Value = serde_json::from_slice(letter.details().metadata.unwrap_or_default())
+                    .map_err(|error| format!("a dead letter's metadata is not JSON: {error}"))?;
+                let number = |key| metadata[key].as_u64().unwrap_or(u64::MAX);
+                let origin = (number("partition") as u32, number("offset"));
+                let partition = &letter.partition().partition;
+                let mut history = self.history();
+                history.require(
+                    letter.value() == value(origin.0, origin.1).as_bytes(),
+                    "a dead letter differs",
+                    origin.0,
+                    origin.1,
+                );
+                if history.passed.get(&origin).is_some_and(|ends| letter.offset() < ends[partition]) {
+                    history.passed.remove(&origin);
+                }
+                *history.counts.entry("dead letter").or_default() += 1;
+                left -= 1;
+            }
+        }
+        reader.close(None).await;
+        match self.history().passed.keys().next() {
+            Some((partition, offset)) => Err(format!(
+                "offset {offset} of partition {partition} was passed, but neither handled nor dead-lettered"
+            )),
+            None => Ok(()),
+        }
+    }
+
+    /// Kills the leader of a dead-letter partition, and restarts it later.
+    fn kill_dead_letter_leader(&self) {
+        let (cluster, downtime) = (self.cluster.clone(), self.millis(&[50, 2_000, 8_000]));
+        let Ok(leader) = cluster.leader(DEAD_LETTERS, 0) else { return };
+        tokio::spawn(async move {
+            if cluster.kill_broker(leader).await.is_ok() {
+                sleep(downtime).await;
+                drop(cluster.restart_broker(leader).await);
+            }
+        });
+    }
+
+    /// Serves as the handler and as the failure callback. A callback that precedes a dead letter finishes nothing.
+    async fn handle(self: Arc<Self>, batch: Batch, finishes: bool) -> Result<(), Failure> {
         let call = Call::begin(&self, &batch);
         let is_fast = self.history().is_settling || !self.draw.one_in(self.rarity);
         let kind = match self.draw.below(30) {
@@ -140,33 +218,45 @@ impl Trial {
         };
         match self.count(kind) {
             "stuck call" => std::future::pending().await,
-            "failed call" => return Err(()),
+            "failed call" => {
+                return Err(match self.draw.below(4) {
+                    0 => Failure::permanent("drawn"),
+                    1 => Failure::retry_after(self.millis(&[0, 700]), "drawn"),
+                    _ => Failure::new("drawn"),
+                });
+            }
             "slow call" => sleep(self.millis(&[1, 5, 20, 400])).await,
             _ => {}
         }
-        call.finish();
+        if finishes {
+            call.finish();
+        }
         Ok(())
     }
 
-    async fn run_once(self: &Arc<Self>, consumer: &Consumer) -> Result<(), HandlerError<()>> {
+    async fn run_once(self: &Arc<Self>, consumer: &Consumer) -> Result<(), HandlerError<Failure>> {
         let (draw, handler, callback) = (&self.draw, self.clone(), self.clone());
         let options = RunOptions::default().ordering(self.ordering).concurrency(self.concurrency);
         let mut options = options.max_pending(self.max_pending as usize).max_retries(draw.pick(&[0, 1, 3]));
         if draw.one_in(2) {
             options = options.handler_timeout(self.millis(&[10, 300]));
         }
+        if self.has_dead_letters {
+            options = options.dead_letter_topic(DEAD_LETTERS);
+        }
+        let options = options.max_consecutive_failures(draw.pick(&[0, 0, 2, 10])).split_on_failure(draw.one_in(2));
         let report = move |batch| {
             callback.count("failure callback");
-            callback.clone().handle(batch)
+            callback.clone().handle(batch, !callback.has_dead_letters)
         };
         if draw.one_in(3) {
             let batching = Batching::new(draw.pick(&[2, 7, 100]), self.millis(&[0, 50]))?;
-            let handler = Handler::batches(batching, move |batch| handler.clone().handle(batch));
+            let handler = Handler::batches(batching, move |batch| handler.clone().handle(batch, true));
             let handler = if draw.one_in(2) { handler.on_failure(move |batch, _| report(batch)) } else { handler };
             return consumer.run_with(options, handler).await;
         }
         let single = |record| Batch::from_records([&record]).expect("one record has one consumer");
-        let handler = Handler::records(move |record| handler.clone().handle(single(record)));
+        let handler = Handler::records(move |record| handler.clone().handle(single(record), true));
         let handler =
             if draw.one_in(2) { handler.on_failure(move |record, _| report(single(record))) } else { handler };
         consumer.run_with(options, handler).await
@@ -209,13 +299,18 @@ impl Trial {
     fn produce(&self, partition: u32, key_count: u64) {
         let first = self.cluster.end_offsets("t")[&partition];
         let keys: Vec<_> = (0..self.draw.between(1, 80)).map(|_| self.draw.below(key_count)).collect();
-        let records = keys.iter().map(|key| (vec![*key as u8], "v"));
+        let records = (first..).zip(&keys).map(|(offset, key)| (vec![*key as u8], value(partition, offset)));
         self.cluster.produce("t", partition, records).expect("the topic exists");
         self.history().unfinished.entry(partition).or_default().extend((first..).zip(keys));
     }
 }
 
-/// Runs one seed. It checks the order of calls, their bounds, and that exactly the finished records are committed in the end.
+fn value(partition: u32, offset: u64) -> String {
+    format!("{partition}@{offset}")
+}
+
+/// Runs one seed. It checks the order of calls, their bounds, and that exactly the records that were handled or
+/// dead-lettered are committed in the end.
 ///
 /// # Errors
 ///
@@ -225,6 +320,7 @@ pub fn run_handlers(seed: u64) -> HandlerOutcome {
     let (version, protocol) =
         draw.pick(&[(WireVersion::V1, "classic"), (WireVersion::V2, "classic"), (WireVersion::V2, "cooperative")]);
     (config.wire_version, config.cooperative_groups) = (version, version == WireVersion::V2);
+    config.min_in_sync_replicas = if version == WireVersion::V2 { 2 } else { 1 };
     play(config, async |scene| {
         let (cluster, partitions, keys) = (&scene.cluster, draw.between(1, 4), draw.pick(&[1, 5, 100]));
         cluster.create_topic("t", partitions as u32).expect("the topic is new");
@@ -235,8 +331,21 @@ pub fn run_handlers(seed: u64) -> HandlerOutcome {
             concurrency: draw.pick(&[1, 3, 32]),
             max_pending: draw.pick(&[1, 20, 1_000]),
             rarity: draw.pick(&[1, 4, 30]),
+            has_dead_letters: draw.one_in(2),
             history: Mutex::default(),
         });
+        let mut faults = FAULTS.to_vec();
+        if trial.has_dead_letters {
+            cluster.create_topic(DEAD_LETTERS, draw.between(1, 2) as u32).expect("the topic is new");
+            faults.extend(DEAD_LETTER_FAULTS);
+            let watcher = trial.clone();
+            tokio::spawn(async move {
+                loop {
+                    sleep(Duration::from_millis(20)).await;
+                    watcher.check_commits();
+                }
+            });
+        }
         let mut members: Vec<_> = (0..draw.between(1, 3)).map(|_| trial.member(scene, protocol)).collect();
         for _ in 0..12 {
             trial.produce(draw.below(partitions) as u32, keys);
@@ -244,14 +353,7 @@ pub fn run_handlers(seed: u64) -> HandlerOutcome {
             let consumer = members[0].0.clone();
             let assigned = consumer.assignment();
             // A fault has no effect if it races with a rebalance.
-            match trial.count(draw.pick(&[
-                "restart",
-                "pause",
-                "seek",
-                "cut connections",
-                "lost commit reply",
-                "failover",
-            ])) {
+            match trial.count(draw.pick(&faults)) {
                 "restart" => {
                     trial.stop(members.remove(0)).await?;
                     members.push(trial.member(scene, protocol));
@@ -264,6 +366,10 @@ pub fn run_handlers(seed: u64) -> HandlerOutcome {
                 "seek" => drop(assigned.first().map(|partition| consumer.seek(partition, 0))),
                 "cut connections" => drop(cluster.cut_connections(None)),
                 "lost commit reply" => drop(cluster.lose_reply("BATCH_COMMIT", 1)),
+                "dead-letter leader killed" => trial.kill_dead_letter_leader(),
+                "dead-letter leader moved" => drop(cluster.move_leader(DEAD_LETTERS, 0, draw.below(3) as usize)),
+                "lost publish reply" => drop(cluster.lose_reply("BATCH", 1)),
+                "refused publish" => drop(cluster.fail_next("BATCH", draw.pick(&[1, 8]), "replication_unavailable")),
                 _ => drop(cluster.move_coordinator("g", draw.below(3) as usize)),
             }
         }
@@ -278,6 +384,10 @@ pub fn run_handlers(seed: u64) -> HandlerOutcome {
         }
         for member in members {
             trial.stop(member).await?;
+        }
+        if trial.has_dead_letters {
+            trial.check_commits();
+            trial.check_dead_letters(scene).await?;
         }
         let history = std::mem::take(&mut *trial.history());
         let lost = history.unfinished.iter().find(|(_, offsets)| !offsets.is_empty());

@@ -43,10 +43,14 @@ pub fn play<T>(options: impl Into<ClusterConfig>, scene: impl AsyncFnOnce(&Scene
 impl Scene {
     /// A consumer of topic `t` in group `g`, on a host of its own, with default settings but for these.
     pub fn consumer(&self, more: &[(&str, Value)]) -> Consumer {
-        let host = self.hosts.fetch_add(1, Ordering::Relaxed);
         let all = [("brokers", Value::List(self.cluster.brokers())), ("topic", "t".into()), ("group_id", "g".into())];
         let given = all.into_iter().filter(|(name, _)| more.iter().all(|(other, _)| other != name));
-        let settings = Settings::from_values(given.chain(more.iter().cloned())).expect("valid settings");
+        self.consumer_with(Settings::from_values(given.chain(more.iter().cloned())).expect("valid settings"))
+    }
+
+    /// A consumer with exactly these settings, on a host of its own.
+    pub fn consumer_with(&self, settings: Settings) -> Consumer {
+        let host = self.hosts.fetch_add(1, Ordering::Relaxed);
         let environment = Environment::on(Handle::current())
             .with_network(self.network.host(host))
             .with_randomness(self.draw.fork().randomness());

@@ -1,6 +1,7 @@
 //! Scripted scenarios that random schedules rarely produce.
 
 mod beyond;
+mod dead_letters;
 mod half_open;
 mod handlers;
 mod rolling;

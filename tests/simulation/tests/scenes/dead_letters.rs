@@ -1,0 +1,252 @@
+//! Dead letters and other handler failures, on the simulated clock.
+
+use std::future::ready;
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+
+use cursus_consumer::{
+    Batching, Consumer, ErrorKind, Failure, Handler, HandlerError, Ordering, Record, RunOptions, State,
+};
+use cursus_embedded::{ClusterConfig, WireVersion};
+use cursus_simulation::{Scene, play};
+use tokio::task::JoinHandle;
+use tokio::time::{Instant, sleep};
+
+const SECOND: Duration = Duration::from_secs(1);
+
+fn config(version: WireVersion) -> ClusterConfig {
+    let mut config = ClusterConfig::default();
+    (config.wire_version, config.cooperative_groups) = (version, version == WireVersion::V2);
+    config
+}
+
+/// Creates the topics. A record's key is its offset.
+fn fill(scene: &Scene, partitions: u32, records: u64) {
+    scene.cluster.create_topic("t", partitions).unwrap();
+    scene.cluster.create_topic("dead", 1).unwrap();
+    for partition in 0..partitions {
+        scene.cluster.produce("t", partition, (0..records).map(|i| (i.to_string(), &b" \0\xff\n"[..]))).unwrap();
+    }
+}
+
+fn committed(scene: &Scene) -> Vec<u64> {
+    scene.cluster.committed("g", "t").into_values().collect()
+}
+
+fn letters(scene: &Scene) -> u64 {
+    scene.cluster.end_offsets("dead")[&0]
+}
+
+fn options() -> RunOptions {
+    RunOptions::default().dead_letter_topic("dead")
+}
+
+/// Runs a handler that fails at offset 2.
+fn spawn(consumer: &Consumer, options: RunOptions) -> JoinHandle<Result<(), HandlerError<Failure>>> {
+    let handle = |record: Record| ready(if record.offset() == 2 { Err(Failure::new("bad")) } else { Ok(()) });
+    let consumer = consumer.clone();
+    tokio::spawn(async move { consumer.run_with(options, Handler::records(handle)).await })
+}
+
+async fn consumer_error(run: JoinHandle<Result<(), HandlerError<Failure>>>) -> cursus_consumer::Error {
+    match run.await.unwrap() {
+        Err(HandlerError::Consumer(error)) => error,
+        other => panic!("the run ended with {other:?}"),
+    }
+}
+
+#[test]
+fn a_standalone_broker_that_refuses_acks_all_gets_acks_1_and_is_asked_for_its_high_watermark() {
+    let mut config = config(WireVersion::V2);
+    (config.options.brokers, config.min_in_sync_replicas) = (1, 2);
+    play(config, async |scene| {
+        fill(scene, 1, 4);
+        let consumer = scene.consumer(&[]);
+        consumer.start(None).await.unwrap();
+        sleep(SECOND).await;
+        let watermark = scene.cluster.hold("LIST_OFFSETS");
+        spawn(&consumer, options());
+        sleep(8 * SECOND).await;
+        assert_eq!((letters(scene), committed(scene)), (1, vec![2]));
+        drop(watermark);
+        sleep(8 * SECOND).await;
+        assert_eq!((letters(scene), committed(scene)), (1, vec![4]));
+
+        let reader = scene.consumer(&[("topic", "dead".into()), ("group_id", "readers".into())]);
+        let letter = reader.poll(None).await.unwrap().get(0).unwrap();
+        assert_eq!((letter.key(), letter.value()), (&b"2"[..], &b" \0\xff\n"[..]));
+        assert_eq!(
+            serde_json::from_slice::<serde_json::Value>(letter.details().metadata.unwrap()).unwrap(),
+            serde_json::json!({"topic": "t", "partition": 0, "offset": 2, "group": "g", "attempts": 1, "cause": "bad"})
+        );
+    });
+}
+
+#[test]
+fn a_cluster_that_is_short_of_replicas_is_waited_for_and_the_consumer_is_not_ready() {
+    let mut config = config(WireVersion::V2);
+    config.min_in_sync_replicas = 3;
+    play(config, async |scene| {
+        fill(scene, 1, 4);
+        let spare = (scene.cluster.coordinator("g") + 1) % 3;
+        scene.cluster.kill_broker(spare).await.unwrap();
+        let consumer = scene.consumer(&[]);
+        spawn(&consumer, options());
+        sleep(60 * SECOND).await;
+        assert_eq!((letters(scene), committed(scene)), (0, vec![2]));
+        let reason = consumer.health().reason.unwrap();
+        assert!(reason.contains("dead letters from t-0") && reason.contains("insufficient_in_sync"), "{reason}");
+        scene.cluster.restart_broker(spare).await.unwrap();
+        sleep(20 * SECOND).await;
+        assert_eq!((letters(scene), committed(scene), consumer.health().reason), (1, vec![4], None));
+    });
+}
+
+#[test]
+fn a_missing_permission_is_fatal_before_any_call() {
+    for version in WireVersion::ALL {
+        for (permissions, writers) in [(&["topic.read", "group"][..], "*"), (&["*"], "bob")] {
+            play(config(version), async |scene| {
+                fill(scene, 1, 4);
+                scene.cluster.set_user("alice", "secret", permissions.iter().copied()).unwrap();
+                scene.cluster.restrict_topic("dead", "*", writers).unwrap();
+                let consumer = scene.consumer(&[
+                    ("principal", "alice".into()),
+                    ("auth_token", "secret".into()),
+                    ("send_token_unencrypted", true.into()),
+                ]);
+                let error = consumer_error(spawn(&consumer, options())).await;
+                assert!(error.kind() == ErrorKind::Authorization && error.message().contains("\"dead\""), "{error:?}");
+                sleep(5 * SECOND).await;
+                assert_eq!((consumer.statistics().handler_seconds.count(), consumer.state()), (0, State::Closed));
+                assert!(committed(scene).is_empty());
+            });
+        }
+    }
+}
+
+#[test]
+fn a_topic_that_becomes_unusable_ends_the_run_and_its_record_is_not_committed() {
+    for kind in [ErrorKind::UnknownTopic, ErrorKind::Authorization, ErrorKind::Broker] {
+        play(config(WireVersion::V2), async |scene| {
+            fill(scene, 1, 2);
+            let consumer = scene.consumer(&[]);
+            let run = spawn(&consumer, options());
+            sleep(5 * SECOND).await;
+            match kind {
+                ErrorKind::UnknownTopic => scene.cluster.delete_topic("dead").unwrap(),
+                ErrorKind::Authorization => scene.cluster.restrict_topic("dead", "*", "bob").unwrap(),
+                _ => scene.cluster.fail_next("BATCH", 1, "invalid_acks").unwrap(),
+            }
+            scene.cluster.produce("t", 0, [("k", "v"); 2]).unwrap();
+            assert_eq!(consumer_error(run).await.kind(), kind);
+            assert!(consumer.health().reason.unwrap().contains("dead_letter_topic"));
+            consumer.close(None).await;
+            assert_eq!(committed(scene), [2]);
+        });
+    }
+}
+
+#[test]
+fn a_glob_that_includes_the_dead_letter_topic_ends_the_run() {
+    play(config(WireVersion::V2), async |scene| {
+        fill(scene, 1, 4);
+        let settings = cursus_consumer::Settings::builder().brokers(scene.cluster.brokers().join(",")).group_id("g");
+        let consumer = scene.consumer_with(settings.topic_glob("*").group_protocol("multi_topic").build().unwrap());
+        let error = consumer_error(spawn(&consumer, options())).await;
+        assert_eq!((error.kind(), consumer.statistics().handler_seconds.count()), (ErrorKind::InvalidArgument, 0));
+    });
+}
+
+#[test]
+fn a_pending_write_delays_a_close_not_at_all_and_a_revocation_only_for_its_timeout() {
+    play(config(WireVersion::V2), async |scene| {
+        fill(scene, 2, 4);
+        let settings = [("group_protocol", "cooperative".into()), ("revocation_timeout_ms", 5_000u64.into())];
+        let (first, second) = (scene.consumer(&settings), scene.consumer(&settings));
+        let write = scene.cluster.hold("BATCH");
+        let run = spawn(&first, options());
+        write.reached().await;
+        second.start_nowait().unwrap();
+        let began = Instant::now();
+        assert_eq!(second.poll(None).await.unwrap().get(0).unwrap().offset(), 2);
+        assert!(began.elapsed() < 15 * SECOND, "{:?}", began.elapsed());
+
+        let began = Instant::now();
+        first.close(None).await;
+        run.await.unwrap().unwrap();
+        assert!(began.elapsed() < SECOND);
+        assert_eq!(committed(scene), [2, 2]);
+    });
+}
+
+#[test]
+fn every_commit_mode_and_ordering_dead_letters_a_hundred_partitions() {
+    for (mode, ordering) in [("auto", Ordering::Partition), ("manual", Ordering::Key), ("ack", Ordering::None)] {
+        play(config(WireVersion::V1), async |scene| {
+            fill(scene, 100, 5);
+            spawn(&scene.consumer(&[("commit_mode", mode.into())]), options().ordering(ordering));
+            sleep(30 * SECOND).await;
+            assert_eq!((letters(scene), committed(scene)), (100, vec![5; 100]), "{mode}");
+        });
+    }
+}
+
+#[test]
+fn a_batch_of_large_records_takes_several_requests() {
+    play(config(WireVersion::V1), async |scene| {
+        fill(scene, 1, 0);
+        scene.cluster.produce("t", 0, (0..9).map(|_| ("k", vec![b'x'; 400_000]))).unwrap();
+        let consumer = scene.consumer(&[]);
+        let handler = Handler::batches(Batching::new(9, 5 * SECOND).unwrap(), |_| ready(Err("bad")));
+        tokio::spawn(async move { consumer.run_with(options(), handler).await });
+        sleep(20 * SECOND).await;
+        let requests = scene.cluster.requests().iter().filter(|request| request.command == "BATCH").count();
+        assert_eq!((letters(scene), committed(scene), requests), (9, vec![9], 5));
+    });
+}
+
+#[test]
+fn the_records_that_a_stop_starts_are_not_dead_lettered() {
+    play(config(WireVersion::V2), async |scene| {
+        fill(scene, 1, 0);
+        let keys = (0..300).map(|i| (if i == 299 { "last" } else { "busy" }, "v"));
+        scene.cluster.produce("t", 0, keys).unwrap();
+        let (consumer, is_pool_open) = (scene.consumer(&[]), Arc::new(Mutex::new(true)));
+        let pool = is_pool_open.clone();
+        let handler = Handler::records(move |_| {
+            let is_open = *pool.lock().unwrap();
+            async move {
+                sleep(SECOND).await;
+                if is_open { Ok(()) } else { Err("the pool is closed") }
+            }
+        });
+        consumer.start(None).await.unwrap();
+        let stop = async {
+            sleep(SECOND * 5 / 2).await;
+            consumer.stop(None);
+            *is_pool_open.lock().unwrap() = false;
+        };
+        let (result, ()) = tokio::join!(consumer.run_with(options().ordering(Ordering::Key), handler), stop);
+        result.unwrap();
+        assert_eq!((letters(scene), committed(scene), consumer.statistics().handler_failures), (0, vec![3], 1));
+    });
+}
+
+#[test]
+fn the_count_of_consecutive_failures_survives_a_rebalance() {
+    play(config(WireVersion::V1), async |scene| {
+        fill(scene, 1, 2);
+        let (consumer, own) = (scene.consumer(&[]), options().max_consecutive_failures(3));
+        let fail = Handler::records(|_| ready(Err("broken")));
+        let rebalance = async {
+            sleep(10 * SECOND).await;
+            scene.cluster.expire_member("g", &consumer.statistics().member.unwrap()).unwrap();
+            sleep(10 * SECOND).await;
+            scene.cluster.produce("t", 0, [("k", "v"); 5]).unwrap();
+        };
+        let (result, ()) = tokio::join!(consumer.run_with(own, fail), rebalance);
+        assert!(matches!(result, Err(HandlerError::Failed { records, .. }) if records.get(0).unwrap().offset() == 3));
+        assert_eq!(letters(scene), 3);
+    });
+}
