@@ -51,6 +51,12 @@ def test_a_pipe_gets_the_values_and_nothing_else(run: Run) -> None:
     assert sorted(lines(run())) == sorted(["hällo", "\udcff\x00", '{"id": 1}', "0"])
 
 
+def test_json_includes_the_metadata_of_a_dead_letter(run: Run, cluster: EmbeddedCluster) -> None:
+    cluster.produce_record("orders", 0, "failed", json.dumps({"metadata": '{"attempts":2}'}))
+    records = [record for record in map(json.loads, lines(run("-J"))) if "metadata" in record]
+    assert [(record["value"], record["metadata"]) for record in records] == [("failed", '{"attempts":2}')]
+
+
 def test_json_and_hex_include_all_fields(run: Run) -> None:
     records = {
         (record["partition"], record["offset"]): record for record in map(json.loads, lines(run("--format=json")))

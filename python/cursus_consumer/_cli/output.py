@@ -33,7 +33,10 @@ def line(record: Record, form: str) -> str:
     if form == "hex":
         return f"{record.partition}@{record.offset} {record.key.hex() or '-'} {record.value.hex()}"
     fields: dict[str, Any] = {"topic": record.topic, "partition": record.partition, "offset": record.offset}
-    for name, payload in (("key", record.key), ("value", record.value)):
+    payloads = {"key": record.key, "value": record.value}
+    if metadata := record.details().metadata:
+        payloads["metadata"] = metadata
+    for name, payload in payloads.items():
         try:
             fields[name] = payload.decode()
         except UnicodeDecodeError:
