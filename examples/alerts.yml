@@ -36,6 +36,25 @@ groups:
         annotations:
           summary: "Group {{ $labels.group }} keeps rebalancing."
 
+      # Failed records leave no lag behind once they are dead-lettered.
+      - alert: CursusConsumerDeadLetters
+        expr: sum by (job, group) (increase(cursus_consumer_dead_letters_total[10m])) > 0
+        labels:
+          severity: warning
+        annotations:
+          summary: "Group {{ $labels.group }} has given up on failed records."
+
+      - alert: CursusConsumerHandlersFailing
+        expr: |
+          sum by (job, group) (rate(cursus_consumer_handler_failures_total[5m]))
+            / sum by (job, group) (rate(cursus_consumer_handler_duration_seconds_count[5m]))
+            > 0.05
+        for: 10m
+        labels:
+          severity: warning
+        annotations:
+          summary: "More than 5% of the handler calls of group {{ $labels.group }} fail."
+
       # Lag is not refreshed during an outage, so the rules above cannot detect one.
       - alert: CursusConsumerNotReady
         expr: min by (job, instance, group) (cursus_consumer_ready) == 0

@@ -98,3 +98,45 @@ tests:
         exp_alerts:
           - exp_labels: { severity: critical, group: down, instance: "a" }
             exp_annotations: { summary: A consumer of group down on a is not ready. }
+
+  - name: new dead letters fire for ten minutes
+    interval: 1m
+    input_series:
+      - series: cursus_consumer_dead_letters_total{group="new"}
+        values: 0+0x4 1+0x20
+      - series: cursus_consumer_dead_letters_total{group="old"}
+        values: 7+0x25
+    alert_rule_test:
+      - eval_time: 6m
+        alertname: CursusConsumerDeadLetters
+        exp_alerts:
+          - exp_labels: { severity: warning, group: new }
+            exp_annotations: { summary: Group new has given up on failed records. }
+      - eval_time: 20m
+        alertname: CursusConsumerDeadLetters
+        exp_alerts: []
+
+  - name: only a lasting share of failed calls fires
+    interval: 1m
+    input_series:
+      - series: cursus_consumer_handler_failures_total{group="failing"}
+        values: 0+10x20
+      - series: cursus_consumer_handler_duration_seconds_count{group="failing"}
+        values: 0+100x20
+      - series: cursus_consumer_handler_failures_total{group="rare"}
+        values: 0+1x20
+      - series: cursus_consumer_handler_duration_seconds_count{group="rare"}
+        values: 0+100x20
+      - series: cursus_consumer_handler_failures_total{group="idle"}
+        values: 9+0x20
+      - series: cursus_consumer_handler_duration_seconds_count{group="idle"}
+        values: 9+0x20
+    alert_rule_test:
+      - eval_time: 5m
+        alertname: CursusConsumerHandlersFailing
+        exp_alerts: []
+      - eval_time: 15m
+        alertname: CursusConsumerHandlersFailing
+        exp_alerts:
+          - exp_labels: { severity: warning, group: failing }
+            exp_annotations: { summary: More than 5% of the handler calls of group failing fail. }
