@@ -318,7 +318,8 @@ typedef void (*cursus_rebalance_callback_t)(const cursus_partition_t *partitions
 
 /**
  * A handler for one record, which is valid until the handler returns. Return true if the record was
- * processed. To report a failure, return false or the result of `cursus_call_fail`.
+ * processed. To report a failure, return false or the result of `cursus_call_fail`,
+ * `cursus_call_fail_permanently` or `cursus_call_retry_after`.
  *
  * The handler must not poll, iterate, call `cursus_run_work`, or free the run or the consumer.
  */
@@ -328,9 +329,9 @@ typedef bool (*cursus_record_handler_t)(const cursus_record_t *record,
 
 /**
  * A callback for a record or batch on which the handler's last attempt has failed. Return true to
- * commit the records and continue, or false to end the run. The arguments are valid until the
- * callback returns. Like a handler, it must not poll, iterate, call `cursus_run_work`, or free the
- * run or the consumer.
+ * commit the records and continue, after writing them to the dead-letter topic if there is one.
+ * Return false to end the run. The arguments are valid until the callback returns. Like a handler,
+ * it must not poll, iterate, call `cursus_run_work`, or free the run or the consumer.
  *
  * `cause` is `CURSUS_ERR_TIMED_OUT` after a handler timeout, and otherwise has the message from
  * `cursus_call_fail`.
@@ -1622,6 +1623,32 @@ void cursus_run_options_set_handler_timeout_ms(cursus_run_options_t *options,
 void cursus_run_options_set_max_pending(cursus_run_options_t *options,
                                         size_t value);
 
+/**
+ * Write records to this topic after their last failed attempt, instead of ending the run. They are
+ * committed once they are durable there. A failure callback is called before the write. NULL, the
+ * default, selects no topic.
+ *
+ * The topic must exist, and the consumer must be allowed to read and write it, but must not
+ * subscribe to it.
+ */
+void cursus_run_options_set_dead_letter_topic(cursus_run_options_t *options,
+                                              const char *value);
+
+/**
+ * Limit how many records or batches of a partition may go to the dead-letter topic or the failure
+ * callback in a row. The next one ends the run. 0 means no limit. The default is 10 with a
+ * dead-letter topic, and otherwise 0.
+ */
+void cursus_run_options_set_max_consecutive_failures(cursus_run_options_t *options,
+                                                     uint32_t value);
+
+/**
+ * In `cursus_run_new_batches`, halve a batch after its last failed attempt, and each half that
+ * fails, until the records that fail are alone. The default is false.
+ */
+void cursus_run_options_set_split_on_failure(cursus_run_options_t *options,
+                                             bool value);
+
 /** Limit the size of a batch in `cursus_run_new_batches`; the default is "max_poll_records". */
 void cursus_run_options_set_max_records(cursus_run_options_t *options, size_t value);
 
@@ -1665,7 +1692,7 @@ cursus_error_t *cursus_run_new_batches(cursus_consumer_t *consumer,
  * number of threads may call it, and all get the same result. Do not call it from a callback.
  *
  * Returns NULL once the consumer has been stopped or closed. Fails with `CURSUS_ERR_HANDLER_FAILED`
- * if a record's last attempt failed and `on_failure` is NULL or returned false; see
+ * if a record's last attempt failed and neither `on_failure` nor a dead-letter topic took it; see
  * `cursus_error_records`. The consumer then stays open, and the next run or poll delivers that
  * record again.
  *
@@ -1701,6 +1728,13 @@ uint32_t cursus_call_attempt(cursus_call_t *call);
 bool cursus_call_is_cancelled(cursus_call_t *call);
 
 /**
+ * Return why the call was cancelled: `CURSUS_ERR_TIMED_OUT` for the handler timeout,
+ * `CURSUS_ERR_REBALANCING` for a lost partition, `CURSUS_ERR_CLOSED` if the consumer is closing, or
+ * `CURSUS_ERR_INVALID_STATE` for an aborted run. Returns `CURSUS_OK` if it was not cancelled.
+ */
+cursus_code_t cursus_call_cancellation_reason(cursus_call_t *call);
+
+/**
  * Block until the call is cancelled or the timeout has passed, and return
  * `cursus_call_is_cancelled`. Use it instead of sleeping. An invalid timeout counts as 0.
  */
@@ -1721,6 +1755,22 @@ cursus_error_t *cursus_call_batch(cursus_call_t *call,
  */
 bool cursus_call_fail(cursus_call_t *call,
                       const char *message);
+
+/**
+ * Like `cursus_call_fail`, for a failure that no retry can fix: the remaining retries are skipped.
+ * To attach a payload too, call `cursus_call_fail_with` afterwards.
+ */
+bool cursus_call_fail_permanently(cursus_call_t *call,
+                                  const char *message);
+
+/**
+ * Like `cursus_call_fail`, but retry after `delay_ms` instead of the backoff. The retry counts
+ * towards "max_retries". A negative delay counts as 0. To attach a payload too, call
+ * `cursus_call_fail_with` afterwards.
+ */
+bool cursus_call_retry_after(cursus_call_t *call,
+                             int64_t delay_ms,
+                             const char *message);
 
 /**
  * Like `cursus_call_fail`, but also attach your own error object as `payload`. To get it back, call
@@ -1836,6 +1886,12 @@ uint32_t cursus_error_attempts(const cursus_error_t *error);
  * not free the result, which belongs to `error`.
  */
 const cursus_error_t *cursus_error_cause(const cursus_error_t *error);
+
+/**
+ * Like `cursus_error_cause`, but return the error of the last handler attempt even if the failure
+ * callback failed too.
+ */
+const cursus_error_t *cursus_error_handler_cause(const cursus_error_t *error);
 
 /**
  * Return the application's error object that `cursus_call_fail_with` attached, or NULL. `cause` is

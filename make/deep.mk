@@ -36,7 +36,7 @@ deep: ## Run all of the long test suites; takes most of a day
 	$(MAKE) soak
 	$(MAKE) mutants
 
-target/c/metrics: c/examples/metrics.c dev-c
+target/c/metrics: c/examples/metrics.c c/examples/probes.h dev-c
 	@$(call CC_WITH_CURSUS,-pthread $<,$@)
 
 check-monitoring: dev target/c/metrics $(VENV)/.test $(PROMETHEUS) ## Scrape the metrics examples with Prometheus and test the alert rules; CURSUS_BROKER_BIN=path names a real broker's executable

@@ -17,6 +17,9 @@ target_link_libraries(service cursus::consumer Threads::Threads)
 add_executable(metrics metrics.c)
 target_link_libraries(metrics cursus::consumer Threads::Threads)
 
+add_executable(worker worker.c)
+target_link_libraries(worker cursus::consumer Threads::Threads)
+
 if(CMAKE_SYSTEM_NAME STREQUAL Linux)
   add_executable(epoll epoll.c)
   target_link_libraries(epoll cursus::consumer)

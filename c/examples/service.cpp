@@ -1,17 +1,22 @@
-// A service that handles records concurrently, in order per key, with retries. On SIGINT or SIGTERM it finishes the running
-// handlers and commits its progress.
+// A service that handles records concurrently, in order per key, with retries. Given a dead-letter topic and a
+// port, it sends failed records there, and serves /metrics, /livez and /readyz. On SIGINT or SIGTERM it finishes the
+// running handlers and commits its progress.
 //
 //     c++ -std=c++17 -pthread service.cpp $(pkg-config --cflags --libs cursus-consumer) -o service
-//     ./service 127.0.0.1:9000 orders billing
+//     ./service 127.0.0.1:9000 orders billing orders.failed 9464
 
 #include <csignal>
 #include <iostream>
 #include <mutex>
+#include <optional>
 #include <stdexcept>
 
 #include <cursus_consumer.hpp>
 
+#include "probes.h"
+
 static void process(const cursus::record &record) {
+  if (record.value().empty()) throw cursus::permanent_error("the order is empty");
   static std::mutex output;
   const std::lock_guard lock(output);
   std::cout << record.topic() << '-' << record.partition() << '@' << record.offset() << ' ' << record.value()
@@ -34,9 +39,24 @@ private:
   static inline cursus::consumer *consumer_;
 };
 
+/** Serves health checks and metrics. Its destructor closes the consumer, which ends the server. */
+class probe_server {
+public:
+  probe_server(cursus::consumer &consumer, const char *port) {
+    if (!probes_start(&probes_, consumer.get(), port)) throw std::runtime_error("cannot serve HTTP");
+  }
+  ~probe_server() {
+    failed(cursus_consumer_close(probes_.consumer, 10000));
+    probes_join(&probes_);
+  }
+
+private:
+  probes probes_;
+};
+
 int main(int count, char **arguments) try {
-  if (count != 4) {
-    std::cerr << "usage: " << arguments[0] << " HOST:PORT[,HOST:PORT] TOPIC GROUP\n";
+  if (count != 4 && count != 6) {
+    std::cerr << "usage: " << arguments[0] << " HOST:PORT[,HOST:PORT] TOPIC GROUP [DEAD_LETTER_TOPIC HTTP_PORT]\n";
     return 2;
   }
   cursus::consumer consumer({{"brokers", arguments[1]}, {"topic", arguments[2]}, {"group_id", arguments[3]}});
@@ -45,10 +65,19 @@ int main(int count, char **arguments) try {
   options.concurrency = 8;
   options.ordering = cursus::ordering::key;
   options.max_retries = 3;
+  std::optional<probe_server> server;
+  if (count == 6) {
+    options.dead_letter_topic = arguments[4];
+    server.emplace(consumer, arguments[5]);
+  }
   consumer.run(process, options);
+  // Only now is it safe to close what the handler uses.
   return 0;
 } catch (const cursus::error &error) {
   // The consumer's destructor has committed the finished records. The next consumer starts with the failed one.
   std::cerr << error.name() << ": " << error.what() << '\n';
+  return 1;
+} catch (const std::exception &error) {
+  std::cerr << error.what() << '\n';
   return 1;
 }

@@ -33,6 +33,11 @@ static cursus::run_options with_retries(std::uint32_t count) {
   return options;
 }
 
+static cursus_code_t awaited_cancellation(const cursus::call &call) {
+  CHECK(call.wait_for_cancellation(time_limit));
+  return call.cancellation_reason();
+}
+
 using writer = cursus::unique<cursus_embedded_writer_t, cursus_embedded_writer_free>;
 
 static writer new_writer(const cluster &cluster) {
@@ -84,6 +89,8 @@ TEST(last_failure_carries_the_record_and_the_exception) {
   const auto second =
       thrown<cursus::handler_failed_error>([&] { consumer.run(handle, {}, [](auto &, auto) { throw 7; }); });
   EQUAL(thrown<int>(second.cause()), 7);
+  EQUAL(shown(thrown<rejected>(second.handler_cause()).what()), "attempt 1");
+  CHECK(error.handler_cause() == error.cause());
   EQUAL(polled(consumer)[0].offset(), 2u);
   consumer.close();
   EQUAL(cluster.committed(), 2u);
@@ -109,6 +116,24 @@ TEST(failure_callback_sends_a_binary_record_to_a_dead_letter_topic) {
   }
 }
 
+TEST(a_classification_applies_only_to_its_own_call) {
+  cluster cluster(1);
+  cluster.fill(2);
+  cursus::consumer consumer(cluster.settings());
+  std::string attempts;
+  consumer.run(
+      [](const cursus::record &record) {
+        if (record.offset() == 0) throw cursus::permanent_error("malformed");
+        throw rejected("busy");
+      },
+      with_retries(2),
+      [&](const cursus::record &record, std::exception_ptr cause, const cursus::call &call) {
+        attempts += thrown<std::runtime_error>(cause).what() + shown(call.attempt());
+        if (record.offset() == 1) consumer.stop();
+      });
+  EQUAL(attempts, "malformed1busy3");
+}
+
 TEST(handler_timeout_cancels_the_call_and_is_the_cause) {
   cluster cluster(1);
   cluster.fill(1);
@@ -117,7 +142,7 @@ TEST(handler_timeout_cancels_the_call_and_is_the_cause) {
   options.handler_timeout = 50ms;
   // The only thread is inside the handler when the timeout expires.
   cursus::runner<cursus::record> runner(
-      consumer, [](auto &, auto &call) { CHECK(call.wait_for_cancellation(time_limit)); }, options);
+      consumer, [](auto &, auto &call) { EQUAL(awaited_cancellation(call), CURSUS_ERR_TIMED_OUT); }, options);
   const auto error = thrown<cursus::handler_failed_error>([&] { runner.work(); });
   EQUAL(error.attempts(), 2u);
   CHECK(std::strstr(thrown<cursus::timed_out_error>(error.cause()).what(), "handler_timeout"));
@@ -129,11 +154,11 @@ TEST(lost_partition_cancels_its_handler_and_is_handled_again) {
   cursus::consumer consumer(cluster.settings().set("heartbeat_interval_ms", 50));
   std::atomic<int> calls = 0;
   consumer.run([&](auto &, const cursus::call &call) {
-    CHECK(!call.wait_for_cancellation(0s));
+    CHECK(!call.wait_for_cancellation(0s) && call.cancellation_reason() == CURSUS_OK);
     if (++calls == 2) return CHECK(consumer.stop());
     cursus::check(
         cursus_embedded_expire_member(cluster, "g", cursus_group_metadata_member(consumer.group_metadata().get())));
-    CHECK(call.wait_for_cancellation(time_limit));
+    EQUAL(awaited_cancellation(call), CURSUS_ERR_REBALANCING);
   });
   EQUAL(calls.load(), 2);
   EQUAL(cluster.committed(), 1u);
@@ -148,6 +173,7 @@ TEST(other_threads_return_without_a_stuck_handler) {
     entered.set_value();
     released.get_future().wait();
     CHECK(call.is_cancelled());
+    EQUAL(call.cancellation_reason(), CURSUS_ERR_CLOSED);
   });
   std::thread stuck([&] { runner.work(); });
   entered.get_future().wait();
@@ -255,6 +281,8 @@ TEST(invalid_run_options_are_rejected_by_name) {
   rejects("max_retry_backoff_ms=-2", cursus_run_options_set_max_retry_backoff_ms, -2);
   rejects("handler_timeout", cursus_run_options_set_handler_timeout_ms, 0);
   rejects("max_pending=0", cursus_run_options_set_max_pending, 0);
+  rejects("dead_letter_topic is not accepted", cursus_run_options_set_dead_letter_topic, "dead letters");
+  rejects("wildcard", cursus_run_options_set_dead_letter_topic, "dead.*");
   rejects("1 or more", cursus_run_options_set_max_records, 0);
   rejects("max_wait_ms=-2", cursus_run_options_set_max_wait_ms, -2);
   FAILS(CURSUS_ERR_INVALID_ARGUMENT, "handler is NULL", consumer.run(nullptr));

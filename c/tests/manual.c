@@ -46,13 +46,6 @@ static bool process_batch(const cursus_batch_t *batch) {
   return true;
 }
 
-/* The writer is a string, which gets one digit per record. */
-static bool send_record(void *writer, const char *topic, const cursus_record_t *record) {
-  EXPECT(strcmp(topic, "orders.failed") == 0);
-  ((char *)writer)[strlen(writer)] = (char)('0' + record->offset);
-  return true;
-}
-
 static uint64_t offset_in_my_database(const cursus_partition_t *partition) {
   return partition->partition == 0 ? app.stored_offset : 0;
 }
@@ -147,10 +140,12 @@ static void dead_letter_follows_the_last_retry(void) {
   app.fail_at_call = 2;
   app.more_failures = 3;
   stop_at_call(consumer, 13);
-  char sent[sizeof app.offsets] = "";
-  SUCCEEDS(run_with_dead_letters(consumer, sent));
+  EXPECT(!cursus_embedded_create_topic(cluster, "orders.failed", 1));
+  SUCCEEDS(run_with_dead_letters(consumer));
   EXPECT(strcmp(app.offsets, "0111123456789") == 0);
-  EXPECT(strcmp(sent, "1") == 0 && committed("dead-letters") == 10);
+  EXPECT(!cursus_embedded_wait_for_end_offset(cluster, "orders.failed", 0, 1, 1000));
+  EXPECT(committed("dead-letters") == 10);
+  EXPECT(!cursus_embedded_delete_topic(cluster, "orders.failed")); /* A later example subscribes to a pattern. */
   finish(consumer);
 }
 
@@ -264,7 +259,7 @@ int main(void) {
   EXPECT(!cursus_embedded_fill(cluster, "orders", 10, 10));
   EXPECT(!cursus_embedded_create_topic(cluster, "orders", 2));
   EXPECT(!cursus_embedded_use_tls(cluster, ".", NULL, NULL));
-  EXPECT(!cursus_embedded_set_user(cluster, "billing", "hunter2", "topic.read,group"));
+  EXPECT(!cursus_embedded_set_user(cluster, "billing", "hunter2", "topic.read,topic.write,group"));
   FILE *token = fopen("token", "w");
   EXPECT(token && fputs("hunter2", token) >= 0 && fclose(token) == 0);
   SUCCEEDS(enable_logging());

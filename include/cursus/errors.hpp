@@ -83,17 +83,20 @@ class batch;
 template <>
 class error_of<CURSUS_ERR_HANDLER_FAILED> : public error {
 public:
-  explicit error_of(cursus_error_t *source, std::exception_ptr thrown = nullptr)
-      : error(source), thrown_(std::move(thrown)) {}
+  explicit error_of(cursus_error_t *source, std::exception_ptr thrown = nullptr,
+                    std::exception_ptr by_handler = nullptr)
+      : error(source), thrown_(std::move(thrown)), by_handler_(std::move(by_handler)) {}
 
   /** The failed batch, or the failed record as a batch. */
   batch records() const;
   std::uint32_t attempts() const noexcept { return cursus_error_attempts(get()); }
   /** The exception of the handler or failure callback, or a `timed_out_error` after the handler timeout. */
   std::exception_ptr cause() const;
+  /** Like `cause`, but the handler's exception even if the failure callback threw too. */
+  std::exception_ptr handler_cause() const;
 
 private:
-  std::exception_ptr thrown_;
+  std::exception_ptr thrown_, by_handler_;
 };
 using handler_failed_error = error_of<CURSUS_ERR_HANDLER_FAILED>;
 
@@ -205,6 +208,10 @@ inline std::exception_ptr to_exception(const cursus_error_t *source) {
 
 inline std::exception_ptr handler_failed_error::cause() const {
   return thrown_ ? thrown_ : detail::to_exception(cursus_error_cause(get()));
+}
+
+inline std::exception_ptr handler_failed_error::handler_cause() const {
+  return by_handler_ ? by_handler_ : detail::to_exception(cursus_error_handler_cause(get()));
 }
 
 }  // namespace cursus

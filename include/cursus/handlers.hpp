@@ -10,6 +10,8 @@
 #include <mutex>
 #include <new>
 #include <optional>
+#include <stdexcept>
+#include <string>
 #include <thread>
 #include <type_traits>
 #include <utility>
@@ -39,6 +41,27 @@ struct run_options {
   std::optional<std::size_t> max_records{};
   /** How long a batch waits to fill after its first record. Only for batch handlers. */
   std::optional<timeout> max_wait{};
+  std::optional<std::string> dead_letter_topic{};
+  std::optional<std::uint32_t> max_consecutive_failures{};
+  /** Only for batch handlers. */
+  bool split_on_failure = false;
+};
+
+/** A handler throws this, or a subclass, for a failure that no retry can fix. The remaining retries are skipped. */
+class permanent_error : public std::runtime_error {
+public:
+  using runtime_error::runtime_error;
+};
+
+/** A handler throws this to be retried after `delay` instead of the backoff. The retry counts towards `max_retries`. */
+class retry_after_error : public std::runtime_error {
+public:
+  retry_after_error(timeout delay, const std::string &message) : runtime_error(message), delay_(delay) {}
+
+  timeout delay() const noexcept { return delay_; }
+
+private:
+  timeout delay_;
 };
 
 /** The optional last argument of a handler or failure callback. It is valid until that call returns. */
@@ -53,6 +76,8 @@ public:
    * handler should then return.
    */
   bool is_cancelled() const { return cursus_call_is_cancelled(call_); }
+  /** Why the call was cancelled, or `CURSUS_OK`: see `cursus_call_cancellation_reason`. */
+  cursus_code_t cancellation_reason() const { return cursus_call_cancellation_reason(call_); }
   /** Sleeps until the call is cancelled or the time has passed. Returns `is_cancelled()`. */
   bool wait_for_cancellation(timeout limit = forever) const {
     return cursus_call_wait_for_cancellation(call_, limit.milliseconds());
@@ -108,6 +133,10 @@ inline auto to_c(const run_options &source) {
   set_time(cursus_run_options_set_max_wait_ms, source.max_wait);
   if (source.max_pending) cursus_run_options_set_max_pending(options, *source.max_pending);
   if (source.max_records) cursus_run_options_set_max_records(options, *source.max_records);
+  if (source.dead_letter_topic) cursus_run_options_set_dead_letter_topic(options, source.dead_letter_topic->c_str());
+  if (const auto limit = source.max_consecutive_failures)
+    cursus_run_options_set_max_consecutive_failures(options, *limit);
+  cursus_run_options_set_split_on_failure(options, source.split_on_failure);
   return owner;
 }
 
@@ -120,6 +149,12 @@ bool fail_on_exception(cursus_call_t *context, Body body) noexcept {
   };
   try {
     return body(), true;
+  } catch (const permanent_error &exception) {
+    cursus_call_fail_permanently(context, exception.what());
+    return fail(exception.what());
+  } catch (const retry_after_error &exception) {
+    cursus_call_retry_after(context, exception.delay().milliseconds(), exception.what());
+    return fail(exception.what());
   } catch (const std::exception &exception) {
     return fail(exception.what());
   } catch (...) {
@@ -145,7 +180,8 @@ using handler = detail::with_optional_call<const Item &>;
 /**
  * A callback for a record or batch on which the handler's last attempt has failed:
  * `void(const Item &, std::exception_ptr cause)`, optionally with a trailing `const call &`. If it returns, the record
- * or batch is committed. If it throws, processing ends with `handler_failed_error`.
+ * or batch is committed, after it is written to the dead-letter topic if there is one. If it throws, processing ends
+ * with `handler_failed_error`.
  */
 template <class Item>
 using failure_callback = detail::with_optional_call<const Item &, std::exception_ptr>;
@@ -166,7 +202,7 @@ public:
    * Executes handlers until the consumer is stopped or closed. Any number of threads may call it. All of these calls
    * must return before the runner is destroyed.
    *
-   * Throws `handler_failed_error` if a handler's last attempt fails and the failure callback is missing or throws. An
+   * Throws `handler_failed_error` if a handler's last attempt fails and no failure callback or dead-letter topic takes the records. An
    * exception from a rebalance or commit callback aborts the run, and is rethrown on the thread that ran the callback.
    */
   void work() {
@@ -179,7 +215,10 @@ public:
       exception_ = detail::pending_exception();
       detail::rethrow();
     }
-    if (const auto *cause = cursus_error_cause(error)) throw handler_failed_error(error, detail::exception_of(cause));
+    if (const auto *cause = cursus_error_cause(error)) {
+      throw handler_failed_error(error, detail::exception_of(cause),
+                                 detail::exception_of(cursus_error_handler_cause(error)));
+    }
     check(error);
   }
 

@@ -1,4 +1,4 @@
-// The `run` and `stop` steps.
+// The `run`, `stop` and `dead_letters` steps.
 
 #include "context.hpp"
 
@@ -23,8 +23,11 @@ public:
     const json hang = step_.value("hang", json::array());
     if (std::count(hang.begin(), hang.end(), offset) && call.wait_for_cancellation()) return;
     const std::lock_guard lock(mutex_);
-    if (++attempts_[{batch[0].partition(), offset}] <=
-        step_.value("fail", json::object()).value(std::to_string(offset), 0u)) {
+    const auto attempt = ++attempts_[{batch[0].partition(), offset}];
+    if (is_poisoned(batch) || attempt <= step_.value("fail", json::object()).value(std::to_string(offset), 0u)) {
+      if (step_.contains("retry_after_ms"))
+        throw cursus::retry_after_error(within(step_, "retry_after_ms"), "scripted failure");
+      if (step_.value("permanent", false)) throw cursus::permanent_error("scripted failure");
       throw std::runtime_error("scripted failure");
     }
     for (const auto record : batch) handled_[record.partition()].push_back(record.offset());
@@ -39,6 +42,7 @@ public:
       const std::lock_guard lock(mutex_);
       reported_.push_back(call.batch()[0].offset());
       stop_if_done();
+      if (step_.value("callback_fails", false)) throw std::runtime_error("scripted callback failure");
     };
   }
 
@@ -57,6 +61,14 @@ public:
   }
 
 private:
+  bool is_poisoned(const cursus::batch &batch) const {
+    const json poison = step_.value("poison", json::array());
+    for (const auto record : batch) {
+      if (std::count(poison.begin(), poison.end(), record.offset())) return true;
+    }
+    return false;
+  }
+
   /** Runs the steps that `during` has for this call, unless an earlier call has run them. */
   void run_during(const cursus::batch &batch) {
     const std::string place = std::to_string(batch[0].partition()) + "@" + std::to_string(batch[0].offset());
@@ -104,6 +116,12 @@ cursus::run_options options_of(const json &step) {
   if (step.contains("handler_timeout_ms")) options.handler_timeout = within(step, "handler_timeout_ms");
   if (step.contains("max_records")) options.max_records = step["max_records"].get<std::size_t>();
   if (step.contains("max_wait_ms")) options.max_wait = within(step, "max_wait_ms");
+  if (step.contains("retry_backoff_ms")) options.retry_backoff = within(step, "retry_backoff_ms");
+  if (step.contains("dead_letter_topic")) options.dead_letter_topic = step["dead_letter_topic"].get<std::string>();
+  if (step.contains("max_consecutive_failures")) {
+    options.max_consecutive_failures = step["max_consecutive_failures"].get<std::uint32_t>();
+  }
+  options.split_on_failure = step.value("split_on_failure", false);
   return options;
 }
 
@@ -130,10 +148,34 @@ void run(context &context, const json &step) {
   script.check(failed);
 }
 
+void dead_letters(context &context, const json &step) {
+  auto &consumer = context.consumer(step["consumer"]).consumer;
+  const auto deadline = steady_clock::now() + within(step);
+  json found = json::array();
+  while (found.size() < step["is"].size() && steady_clock::now() < deadline) {
+    const cursus::batch batch = consumer.poll(poll_timeout);
+    for (std::size_t i = 0; i < batch.size(); i++) {
+      const json metadata = json::parse(batch.details(i).metadata.value_or(""));
+      const std::uint64_t offset = metadata.at("offset");
+      equal("the key", std::string(batch[i].key()), std::to_string(offset));
+      equal("the value", std::string(batch[i].value()), value("t", metadata.at("partition"), offset));
+      equal("the origin", json::array({metadata.at("topic"), metadata.at("group")}), json::array({"t", "g"}));
+      const std::string cause = metadata.at("cause");
+      if (cause.find(step["cause"].get<std::string>()) == std::string::npos) {
+        throw mismatch("the cause " + shown(cause) + " does not say " + shown(step["cause"]));
+      }
+      found.push_back({metadata.at("partition"), offset, metadata.at("attempts")});
+    }
+  }
+  std::sort(found.begin(), found.end());
+  equal("the dead letters", found, step["is"]);
+}
+
 }  // namespace
 
 const steps handler_steps = {
     {"run", run},
+    {"dead_letters", dead_letters},
     {"stop",
      [](context &context, const json &step) { stop(context.consumer(step["consumer"]).consumer, step, "timeout_ms"); }},
 };

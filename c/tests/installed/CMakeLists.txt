@@ -52,6 +52,12 @@ endforeach()
 add_test(NAME examples.cmake.metrics COMMAND run_example ${built}/cmake/metrics 0)
 set_tests_properties(examples.cmake.metrics PROPERTIES FIXTURES_REQUIRED cmake TIMEOUT 120 ENVIRONMENT LD_LIBRARY_PATH=${folder})
 
+foreach(example worker service)
+  add_test(NAME examples.${example}.dead_letters COMMAND run_example ${built}/cmake/${example} dead 0)
+  set_tests_properties(examples.${example}.dead_letters PROPERTIES FIXTURES_REQUIRED cmake TIMEOUT 120
+    ENVIRONMENT LD_LIBRARY_PATH=${folder})
+endforeach()
+
 if(NOT APPLE AND NOT SANITIZER)
   include(static.cmake)
 endif()

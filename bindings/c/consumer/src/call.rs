@@ -1,15 +1,17 @@
 //! `cursus_call_t`: the context of one call of a handler or failure callback.
 
 use std::sync::{Arc, Mutex, PoisonError};
+use std::time::Duration;
 
 use cursus_bindings_common::ForkGuard;
 use cursus_bindings_common::future::blocking::block_until;
 use cursus_c_pointers::{Out, Required as _, Text, UserData};
 use cursus_consumer::driver::Job;
-use cursus_consumer::{Error, ErrorKind, Result};
+use cursus_consumer::{Error, ErrorKind, Failure, Result};
 
 use crate::consumer::timeout;
 use crate::errors::{Payload, cursus_error_t, cursus_free_payload_t, ffi_result, or_on_panic};
+use crate::generated::codes::cursus_code_t;
 use crate::record::cursus_batch_t;
 
 /// The context of one invocation of a handler or failure callback. Any thread may use it until that invocation returns.
@@ -17,7 +19,19 @@ pub struct cursus_call_t {
     pub(crate) job: ForkGuard<Job>,
     /// The reason for the failure, if the application has given one with `cursus_call_fail`.
     cause: Mutex<Option<Box<cursus_error_t>>>,
+    retry: Mutex<Retry>,
 }
+
+/// What the application has said about retrying a failed call.
+#[derive(Default)]
+enum Retry {
+    #[default]
+    WithBackoff,
+    After(Duration),
+    Never,
+}
+
+const NO_CAUSE: &str = "the callback returned false";
 
 fn handler_error(message: &str) -> cursus_error_t {
     Error::new(ErrorKind::HandlerFailed, message.to_owned()).into()
@@ -25,11 +39,23 @@ fn handler_error(message: &str) -> cursus_error_t {
 
 impl cursus_call_t {
     pub(crate) fn new(job: Job) -> Self {
-        Self { job: ForkGuard::new(job), cause: Mutex::default() }
+        Self { job: ForkGuard::new(job), cause: Mutex::default(), retry: Mutex::default() }
     }
 
     pub(crate) fn clear_cause(&mut self) -> Option<Box<cursus_error_t>> {
+        *self.retry.get_mut().unwrap_or_else(PoisonError::into_inner) = Retry::WithBackoff;
         self.cause.get_mut().unwrap_or_else(PoisonError::into_inner).take()
+    }
+
+    /// Describes the failure of the last handler or failure callback for the engine.
+    pub(crate) fn failure(&mut self) -> Failure {
+        let cause = self.cause.get_mut().unwrap_or_else(PoisonError::into_inner);
+        let message = cause.as_ref().map_or(NO_CAUSE, |cause| cause.message());
+        match self.retry.get_mut().unwrap_or_else(PoisonError::into_inner) {
+            Retry::WithBackoff => Failure::new(message),
+            Retry::After(delay) => Failure::retry_after(*delay, message),
+            Retry::Never => Failure::permanent(message),
+        }
     }
 
     /// Removes and returns the reason why the last handler or failure callback failed: the timeout error if the handler
@@ -37,7 +63,7 @@ impl cursus_call_t {
     pub(crate) fn take_cause(&mut self) -> Result<cursus_error_t> {
         let given = self.clear_cause().map(|cause| *cause);
         let cause = self.job.get()?.timeout_error().map(Into::into).or(given);
-        Ok(cause.unwrap_or_else(|| handler_error("the callback returned false")))
+        Ok(cause.unwrap_or_else(|| handler_error(NO_CAUSE)))
     }
 }
 
@@ -57,6 +83,15 @@ pub extern "C" fn cursus_call_attempt(call: Option<&cursus_call_t>) -> u32 {
 #[unsafe(no_mangle)]
 pub extern "C" fn cursus_call_is_cancelled(call: Option<&cursus_call_t>) -> bool {
     job(call).is_none_or(Job::is_cancelled)
+}
+
+/// Return why the call was cancelled: `CURSUS_ERR_TIMED_OUT` for the handler timeout, `CURSUS_ERR_REBALANCING` for a
+/// lost partition, `CURSUS_ERR_CLOSED` if the consumer is closing, or `CURSUS_ERR_INVALID_STATE` for an aborted run.
+/// Returns `CURSUS_OK` if it was not cancelled.
+#[unsafe(no_mangle)]
+pub extern "C" fn cursus_call_cancellation_reason(call: Option<&cursus_call_t>) -> cursus_code_t {
+    let Some(job) = job(call) else { return ErrorKind::InvalidState.into() };
+    job.cancellation_error().map_or(cursus_code_t::CURSUS_OK, |error| error.kind().into())
 }
 
 /// Block until the call is cancelled or the timeout has passed, and return `cursus_call_is_cancelled`. Use it instead of
@@ -89,6 +124,28 @@ pub extern "C" fn cursus_call_batch(
 #[unsafe(no_mangle)]
 pub extern "C" fn cursus_call_fail(call: Option<&cursus_call_t>, message: Text<'_>) -> bool {
     cursus_call_fail_with(call, message, UserData::null(), None)
+}
+
+/// Like `cursus_call_fail`, for a failure that no retry can fix: the remaining retries are skipped. To attach a payload
+/// too, call `cursus_call_fail_with` afterwards.
+#[unsafe(no_mangle)]
+pub extern "C" fn cursus_call_fail_permanently(call: Option<&cursus_call_t>, message: Text<'_>) -> bool {
+    set_retry(call, Retry::Never);
+    cursus_call_fail(call, message)
+}
+
+/// Like `cursus_call_fail`, but retry after `delay_ms` instead of the backoff. The retry counts towards "max_retries". A
+/// negative delay counts as 0. To attach a payload too, call `cursus_call_fail_with` afterwards.
+#[unsafe(no_mangle)]
+pub extern "C" fn cursus_call_retry_after(call: Option<&cursus_call_t>, delay_ms: i64, message: Text<'_>) -> bool {
+    set_retry(call, Retry::After(Duration::from_millis(delay_ms.try_into().unwrap_or(0))));
+    cursus_call_fail(call, message)
+}
+
+fn set_retry(call: Option<&cursus_call_t>, retry: Retry) {
+    if let Some(call) = call {
+        *call.retry.lock().unwrap_or_else(PoisonError::into_inner) = retry;
+    }
 }
 
 /// Like `cursus_call_fail`, but also attach your own error object as `payload`. To get it back, call

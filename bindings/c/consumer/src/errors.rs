@@ -30,6 +30,8 @@ pub(crate) struct HandlerFailure {
     pub(crate) records: cursus_batch_t,
     pub(crate) attempts: u32,
     pub(crate) cause: cursus_error_t,
+    /// The handler's error, if `cause` is the failure callback's.
+    pub(crate) handler_cause: Option<cursus_error_t>,
 }
 
 /// A function that frees the `payload` that was passed to `cursus_call_fail_with`.
@@ -48,6 +50,10 @@ impl Drop for Payload {
 }
 
 impl cursus_error_t {
+    pub(crate) fn message(&self) -> &str {
+        self.error.message()
+    }
+
     pub(crate) fn with_failure(error: &Error, failure: &Arc<HandlerFailure>) -> Self {
         let error = Error::new(error.kind(), format!("{error}. Cause: {}", failure.cause.error));
         Self { failure: Some(Arc::clone(failure)), ..error.into() }
@@ -201,6 +207,13 @@ pub extern "C" fn cursus_error_attempts(error: Option<&cursus_error_t>) -> u32 {
 #[unsafe(no_mangle)]
 pub extern "C" fn cursus_error_cause(error: Option<&cursus_error_t>) -> Option<&cursus_error_t> {
     Some(&error?.failure.as_ref()?.cause)
+}
+
+/// Like `cursus_error_cause`, but return the error of the last handler attempt even if the failure callback failed too.
+#[unsafe(no_mangle)]
+pub extern "C" fn cursus_error_handler_cause(error: Option<&cursus_error_t>) -> Option<&cursus_error_t> {
+    let failure = error?.failure.as_ref()?;
+    Some(failure.handler_cause.as_ref().unwrap_or(&failure.cause))
 }
 
 /// Return the application's error object that `cursus_call_fail_with` attached, or NULL. `cause` is the result of

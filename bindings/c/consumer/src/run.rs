@@ -20,7 +20,8 @@ use crate::run_options::cursus_run_options_t;
 use crate::shared::{Shared, returns_early};
 
 /// A handler for one record, which is valid until the handler returns. Return true if the record was processed. To
-/// report a failure, return false or the result of `cursus_call_fail`.
+/// report a failure, return false or the result of `cursus_call_fail`, `cursus_call_fail_permanently` or
+/// `cursus_call_retry_after`.
 ///
 /// The handler must not poll, iterate, call `cursus_run_work`, or free the run or the consumer.
 pub type cursus_record_handler_t =
@@ -32,8 +33,9 @@ pub type cursus_batch_handler_t =
     Option<extern "C" fn(batch: &cursus_batch_t, call: &cursus_call_t, user_data: UserData) -> bool>;
 
 /// A callback for a record or batch on which the handler's last attempt has failed. Return true to commit the records
-/// and continue, or false to end the run. The arguments are valid until the callback returns. Like a handler, it must
-/// not poll, iterate, call `cursus_run_work`, or free the run or the consumer.
+/// and continue, after writing them to the dead-letter topic if there is one. Return false to end the run. The arguments
+/// are valid until the callback returns. Like a handler, it must not poll, iterate, call `cursus_run_work`, or free the
+/// run or the consumer.
 ///
 /// `cause` is `CURSUS_ERR_TIMED_OUT` after a handler timeout, and otherwise has the message from `cursus_call_fail`.
 pub type cursus_failure_callback_t = Option<
@@ -123,16 +125,21 @@ impl cursus_run_t {
 
     fn execute(&self, mut job: Job) -> Result<()> {
         let (mut action, mut call) = (job.begin(), cursus_call_t::new(job));
+        let mut handler_cause = None;
         loop {
             let succeeded = match action {
                 Action::Handle => self.handle(&mut call)?,
                 Action::Report => {
                     let (cause, records) = (call.take_cause()?, call.job.get()?.batch().into());
-                    self.on_failure.is_some_and(|callback| callback(&records, &cause, &call, self.user_data))
+                    let succeeded =
+                        self.on_failure.is_some_and(|callback| callback(&records, &cause, &call, self.user_data));
+                    handler_cause = Some(cause);
+                    succeeded
                 }
                 Action::Fail => {
                     let (cause, job) = (call.take_cause()?, call.job.get()?);
-                    let failure = HandlerFailure { records: job.batch().into(), attempts: job.attempt(), cause };
+                    let (records, attempts) = (job.batch().into(), job.attempt());
+                    let failure = HandlerFailure { records, attempts, cause, handler_cause: handler_cause.take() };
                     self.failure.get_or_init(|| Arc::new(failure));
                     false
                 }
@@ -143,7 +150,15 @@ impl cursus_run_t {
             // waiting, so there may be no idle thread to run them.
             self.run_callback(|| self.shared.run_queued_callbacks());
             self.shared.apply_stop()?;
-            action = call.job.get_mut()?.finish(succeeded);
+            action = if succeeded {
+                call.job.get_mut()?.finish(true)
+            } else {
+                let failure = call.failure();
+                call.job.get_mut()?.fail(failure)
+            };
+            if action != Action::Fail {
+                handler_cause = None;
+            }
         }
     }
 
@@ -206,8 +221,8 @@ pub extern "C" fn cursus_run_new_batches(
 /// and all get the same result. Do not call it from a callback.
 ///
 /// Returns NULL once the consumer has been stopped or closed. Fails with `CURSUS_ERR_HANDLER_FAILED` if a record's last
-/// attempt failed and `on_failure` is NULL or returned false; see `cursus_error_records`. The consumer then stays open,
-/// and the next run or poll delivers that record again.
+/// attempt failed and neither `on_failure` nor a dead-letter topic took it; see `cursus_error_records`. The consumer
+/// then stays open, and the next run or poll delivers that record again.
 ///
 /// A handler that ignores its cancellation blocks only its own thread. The other threads keep working, and return from
 /// this function without waiting for that handler.

@@ -23,6 +23,9 @@ pub(crate) struct OptionValues {
     max_retry_backoff_ms: Option<i64>,
     handler_timeout_ms: Option<i64>,
     max_pending: Option<usize>,
+    dead_letter_topic: Option<String>,
+    max_consecutive_failures: Option<u32>,
+    split_on_failure: bool,
     max_records: Option<usize>,
     max_wait_ms: Option<i64>,
 }
@@ -43,7 +46,9 @@ impl OptionValues {
         all = set(all, RunOptions::retry_backoff, duration("retry_backoff_ms", self.retry_backoff_ms)?);
         all = set(all, RunOptions::max_retry_backoff, duration("max_retry_backoff_ms", self.max_retry_backoff_ms)?);
         all = set(all, RunOptions::handler_timeout, duration("handler_timeout_ms", handler_timeout)?);
-        Ok(set(all, RunOptions::max_pending, self.max_pending))
+        all = set(all, RunOptions::dead_letter_topic, self.dead_letter_topic.as_deref());
+        all = set(all, RunOptions::max_consecutive_failures, self.max_consecutive_failures);
+        Ok(set(all, RunOptions::max_pending, self.max_pending).split_on_failure(self.split_on_failure))
     }
 
     pub(crate) fn batching(&self, settings: &Settings) -> Result<Batching> {
@@ -118,6 +123,29 @@ pub extern "C" fn cursus_run_options_set_handler_timeout_ms(options: Option<&cur
 #[unsafe(no_mangle)]
 pub extern "C" fn cursus_run_options_set_max_pending(options: Option<&cursus_run_options_t>, value: usize) {
     update(options, |values| values.max_pending = Some(value));
+}
+
+/// Write records to this topic after their last failed attempt, instead of ending the run. They are committed once they
+/// are durable there. A failure callback is called before the write. NULL, the default, selects no topic.
+///
+/// The topic must exist, and the consumer must be allowed to read and write it, but must not subscribe to it.
+#[unsafe(no_mangle)]
+pub extern "C" fn cursus_run_options_set_dead_letter_topic(options: Option<&cursus_run_options_t>, value: Text<'_>) {
+    update(options, |values| values.dead_letter_topic = value.lossy().map(Into::into));
+}
+
+/// Limit how many records or batches of a partition may go to the dead-letter topic or the failure callback in a row.
+/// The next one ends the run. 0 means no limit. The default is 10 with a dead-letter topic, and otherwise 0.
+#[unsafe(no_mangle)]
+pub extern "C" fn cursus_run_options_set_max_consecutive_failures(options: Option<&cursus_run_options_t>, value: u32) {
+    update(options, |values| values.max_consecutive_failures = Some(value));
+}
+
+/// In `cursus_run_new_batches`, halve a batch after its last failed attempt, and each half that fails, until the records
+/// that fail are alone. The default is false.
+#[unsafe(no_mangle)]
+pub extern "C" fn cursus_run_options_set_split_on_failure(options: Option<&cursus_run_options_t>, value: bool) {
+    update(options, |values| values.split_on_failure = value);
 }
 
 /// Limit the size of a batch in `cursus_run_new_batches`; the default is "max_poll_records".

@@ -1,0 +1,88 @@
+/*
+ * A service that handles records concurrently, in order per key, with retries and a dead-letter topic. It serves /metrics,
+ * /livez and /readyz. On SIGINT or SIGTERM it finishes the running handlers and commits its progress.
+ *
+ *     cc worker.c -pthread $(pkg-config --cflags --libs cursus-consumer) -o worker
+ *     ./worker 127.0.0.1:9000 orders billing orders.failed 9464
+ */
+
+#include <inttypes.h>
+#include <pthread.h>
+#include <signal.h>
+#include <stdio.h>
+
+#include <cursus_consumer.h>
+
+#include "probes.h"
+
+#define CONCURRENCY 8
+
+static cursus_consumer_t *consumer;
+
+static void stop(int number) {
+  (void)number;
+  cursus_consumer_stop(consumer, 10000);
+}
+
+static bool process(const cursus_record_t *record, cursus_call_t *call, void *user_data) {
+  (void)user_data;
+  if (record->value.length == 0) return cursus_call_fail_permanently(call, "the order is empty");
+  if (printf("%s-%" PRIu32 "@%" PRIu64 "\n", record->topic, record->partition, record->offset) < 0 || fflush(stdout)) {
+    return cursus_call_fail(call, "cannot write to standard output");
+  }
+  return true;
+}
+
+/* Every thread gets the same result, which the main thread reports. */
+static void *work(void *run) {
+  cursus_error_free(cursus_run_work(run));
+  return NULL;
+}
+
+/* Runs handlers until the consumer has stopped. Returns false after a failure. */
+static bool consume(const char *dead_letter_topic) {
+  cursus_run_options_t *options = cursus_run_options_new();
+  cursus_run_options_set_concurrency(options, CONCURRENCY);
+  cursus_run_options_set_ordering(options, "key");
+  cursus_run_options_set_max_retries(options, 3);
+  cursus_run_options_set_dead_letter_topic(options, dead_letter_topic);
+  cursus_run_t *run;
+  cursus_error_t *error = cursus_run_new(consumer, options, process, NULL, NULL, &run);
+  cursus_run_options_free(options);
+  if (failed(error)) return false;
+
+  pthread_t threads[CONCURRENCY];
+  int started = 0;
+  while (started < CONCURRENCY && pthread_create(&threads[started], NULL, work, run) == 0) started++;
+  error = cursus_run_work(run);
+  while (started > 0) pthread_join(threads[--started], NULL);
+  cursus_run_free(run);
+  /* Only now is it safe to close what the handler uses. */
+  return !failed(error);
+}
+
+int main(int count, char **arguments) {
+  if (count != 6) {
+    fprintf(stderr, "usage: %s HOST:PORT[,HOST:PORT] TOPIC GROUP DEAD_LETTER_TOPIC HTTP_PORT\n", arguments[0]);
+    return 2;
+  }
+  cursus_settings_t *settings = cursus_settings_new();
+  cursus_settings_set_brokers(settings, arguments[1]);
+  cursus_settings_set_topic(settings, arguments[2]);
+  cursus_settings_set_group_id(settings, arguments[3]);
+  cursus_error_t *error = cursus_consumer_new(settings, &consumer);
+  cursus_settings_free(settings);
+  if (failed(error)) return 1;
+
+  signal(SIGINT, stop);
+  signal(SIGTERM, stop);
+  struct probes server;
+  const bool is_serving = probes_start(&server, consumer, arguments[5]);
+  bool ok = is_serving && consume(arguments[4]);
+  signal(SIGINT, SIG_DFL);
+  signal(SIGTERM, SIG_DFL);
+  ok = !failed(cursus_consumer_close(consumer, 10000)) && ok;
+  if (is_serving) probes_join(&server);
+  cursus_consumer_free(consumer);
+  return ok ? 0 : 1;
+}
