@@ -21,6 +21,7 @@ mod hash;
 mod member;
 pub mod name;
 pub mod publish;
+mod record;
 mod redaction;
 pub mod reply;
 mod version;

@@ -8,7 +8,7 @@
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 use zeroize::Zeroizing;
 
-use super::negotiation::{compression_from_id, compression_id};
+use super::compression_id::{compression_from_id, compression_id};
 use super::primitives::{Reader, ensure};
 use super::{CodecError, CommandId, VERSION};
 use crate::compression::Compression;

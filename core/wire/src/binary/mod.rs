@@ -6,6 +6,7 @@
 
 pub mod batch;
 mod command_id;
+mod compression_id;
 pub mod error;
 pub mod frame;
 pub mod negotiation;

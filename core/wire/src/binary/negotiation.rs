@@ -7,6 +7,8 @@
 
 use bytes::BufMut;
 
+use super::compression_id::compression_from_id;
+pub use super::compression_id::compression_id;
 use super::frame::{Envelope, Kind, Status};
 use super::primitives::{Reader, ensure};
 use super::{CodecError, CommandId, VERSION};
@@ -20,21 +22,6 @@ pub const REQUEST: Envelope = Envelope {
     status: Status::None,
     request_id: 0,
 };
-
-/// Returns the number that stands for a compression in negotiation and in frame flags.
-pub fn compression_id(compression: Compression) -> u8 {
-    match compression {
-        Compression::None => 0,
-        Compression::Gzip => 1,
-        Compression::Snappy => 2,
-        Compression::Lz4 => 3,
-    }
-}
-
-pub(super) fn compression_from_id(id: u8) -> Result<Compression, CodecError> {
-    let known = Compression::ALL.into_iter().find(|compression| compression_id(*compression) == id);
-    known.ok_or_else(|| CodecError(format!("compression id {id} is unknown")))
-}
 
 /// Encodes the payload that offers these compressions, preferred first.
 pub fn encode_request(offered: &[Compression]) -> Vec<u8> {

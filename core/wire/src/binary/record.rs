@@ -8,7 +8,7 @@
 use bytes::{BufMut, BytesMut};
 
 use super::primitives::{Reader, Truncated, put_str};
-use crate::batch::{MarkedPayload, Payload, RecordDetails};
+use crate::record::{MarkedPayload, Payload, RecordDetails};
 
 /// The layout of a record. Brokers do not negotiate it, so a client reads both.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]

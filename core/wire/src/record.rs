@@ -1,6 +1,83 @@
-//! The optional fields of a record.
+//! The views of one record, which both wire versions share.
 
-use super::Record;
+/// One record, borrowed from its frame.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub struct Record<'a> {
+    /// The record's offset in its partition.
+    pub offset: u64,
+    /// The producer's sequence number.
+    pub sequence: u64,
+    /// The producer's id.
+    pub producer_id: &'a [u8],
+    /// The key. The protocol does not distinguish a missing key from an empty one.
+    pub key: &'a [u8],
+    /// The producer's epoch.
+    pub epoch: i64,
+    /// The record's value.
+    pub value: &'a [u8],
+    /// Event sourcing: the event's type.
+    pub event_type: &'a [u8],
+    /// Event sourcing: the version of the event's schema.
+    pub schema_version: u32,
+    /// Event sourcing: the version of the event's aggregate.
+    pub aggregate_version: u64,
+    /// Event sourcing: free-form metadata.
+    pub metadata: &'a [u8],
+}
+
+/// The commonly used fields of a record.
+#[derive(Debug, Clone, Copy)]
+pub struct Payload<'a> {
+    /// The record's offset in its partition.
+    pub offset: u64,
+    /// The producer's id.
+    pub producer_id: &'a [u8],
+    /// The key, or empty if there is none.
+    pub key: &'a [u8],
+    /// The record's value.
+    pub value: &'a [u8],
+}
+
+/// A [`Payload`] that also knows whether Wire v2's fields mark it as a control record.
+#[derive(Debug, Clone, Copy)]
+pub struct MarkedPayload<'a> {
+    /// The record's common fields.
+    pub payload: Payload<'a>,
+    /// Whether the record has a transaction marker or control type, which only Wire v2 can send. Wire v1 identifies
+    /// control records by a special producer id and value.
+    pub(crate) has_control_fields: bool,
+}
+
+const MARKER_PRODUCER: &[u8] = b"txn-marker:";
+const MARKER_VALUE: &[u8] = b"__cursus_txn_control_marker__";
+
+impl Record<'_> {
+    /// Whether this is a transaction's control record, which only `read_uncommitted` shows.
+    pub fn is_control(&self) -> bool {
+        is_control(self.producer_id, self.value)
+    }
+}
+
+impl Payload<'_> {
+    /// Whether the producer id and value are those of a control record. See also [`MarkedPayload::is_control`].
+    #[inline]
+    pub fn is_control(&self) -> bool {
+        is_control(self.producer_id, self.value)
+    }
+}
+
+impl MarkedPayload<'_> {
+    /// Whether this is a transaction's control record, which only `read_uncommitted` shows.
+    #[inline]
+    pub fn is_control(&self) -> bool {
+        self.has_control_fields || self.payload.is_control()
+    }
+}
+
+#[inline]
+fn is_control(producer_id: &[u8], value: &[u8]) -> bool {
+    value == MARKER_VALUE && producer_id.starts_with(MARKER_PRODUCER)
+}
 
 /// The fields of a record besides its offset, key and value. A field is `None` if the broker did not send it.
 ///
