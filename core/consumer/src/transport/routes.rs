@@ -69,7 +69,10 @@ impl ConnectionPool {
         source: &Address,
     ) -> Result<Vec<Option<Address>>, RequestError> {
         let routes = self.routes();
-        if let Some(leader) = sole_leader(metadata)
+        // In a cluster, leader epochs start at 1.
+        if metadata.epochs.iter().any(|epoch| *epoch > 0) {
+            routes.standalone().remove(source);
+        } else if let Some(leader) = sole_leader(metadata)
             && routes.locate(leader.clone(), source) != *source
             && routes.map.get(&leader).is_none()
             && self.is_standalone(source).await?
@@ -92,9 +95,8 @@ impl ConnectionPool {
     }
 }
 
-/// Returns the only leader, if the response could be a standalone broker's. In a cluster, leader epochs start at 1.
+/// Returns the broker that leads every partition, if there is one.
 fn sole_leader(metadata: &Metadata) -> Option<Address> {
     let first = metadata.leaders.first()?;
-    let is_sole = metadata.leaders.iter().all(|leader| leader == first);
-    first.parse().ok().filter(|_| is_sole && metadata.epochs.iter().all(|epoch| *epoch == 0))
+    first.parse().ok().filter(|_| metadata.leaders.iter().all(|leader| leader == first))
 }

@@ -88,3 +88,22 @@ async fn stale_broker_addresses_are_forgotten() {
     question().await.expect("end offsets through a bootstrap name");
     closed(&consumer).await;
 }
+
+#[tokio::test]
+async fn a_cluster_that_replaces_a_standalone_broker_can_reuse_its_advertised_address() {
+    let (standalone, cluster, names) = (cluster_with(1, 2, 0).await, cluster_with(3, 2, 0).await, Names::default());
+    standalone.advertise(0, Some("advertised:1")).unwrap();
+    names.lead("bootstrap", &standalone.brokers()[0]);
+    let settings = settings(&cluster, &[("brokers", "bootstrap:1".into()), ("group_id", "".into())]);
+    let consumer = Consumer::new(settings, Environment::current().with_network(Arc::new(names.clone())));
+    consumer.end_offsets(&[tp(1)], Some(TIMEOUT)).await.unwrap();
+    cluster.advertise(0, Some("bootstrap:1")).unwrap();
+    cluster.advertise(1, Some("advertised:1")).unwrap();
+    names.lead("bootstrap", &cluster.brokers()[0]);
+    names.lead("advertised", &cluster.brokers()[1]);
+    standalone.stop().await;
+    consumer.end_offsets(&[tp(1)], Some(TIMEOUT)).await.unwrap();
+    let asked = cluster.requests().into_iter().find(|request| request.command == "LIST_OFFSETS").unwrap();
+    assert_eq!(asked.broker, 1);
+    closed(&consumer).await;
+}
