@@ -130,6 +130,7 @@ macro_rules! steps {
         /// An action or an assertion.
         #[derive(Debug, Clone, Deserialize)]
         #[serde(rename_all = "snake_case")]
+        #[allow(clippy::large_enum_variant)]
         pub(crate) enum Step { $($step($step),)* }
 
         $(

@@ -26,13 +26,28 @@ pub enum Action {
 pub(super) enum Ending {
     NoRetryLeft,
     CallbackFailed {
-        handler_cause: Arc<str>,
+        handler_cause: String,
     },
     /// The partition has reached this limit of consecutive failures.
     Limit(u32),
 }
 
-/// The record or batch of one call.
+/// The last failure of an item.
+#[derive(Debug, Clone)]
+pub(super) struct Failed {
+    /// The cause, in printable form.
+    pub(super) cause: String,
+    pub(super) ending: Ending,
+}
+
+/// What is left of a failed batch that was split.
+#[derive(Debug, Clone, Default)]
+struct Split {
+    /// The parts that follow the current one, last first. The lane stays occupied until they are finished too.
+    later_parts: Vec<Arc<[Slice]>>,
+}
+
+/// The record or batch of one call. Every call copies one, so the state of failures is boxed.
 #[derive(Debug, Clone)]
 pub(super) struct Item {
     pub(super) lane: u64,
@@ -44,13 +59,8 @@ pub(super) struct Item {
     pub(super) follows_timeout: bool,
     /// The last handler call started after a stop.
     pub(super) follows_stop: bool,
-    /// Why the last call failed, in printable form.
-    pub(super) cause: Option<Arc<str>>,
-    pub(super) ending: Ending,
-    /// The item is a part of a failed batch that was split.
-    pub(super) is_part: bool,
-    /// The parts of that batch that follow this one, last first. The lane stays occupied until they are finished too.
-    later_parts: Vec<Arc<[Slice]>>,
+    pub(super) failed: Option<Box<Failed>>,
+    split: Option<Box<Split>>,
 }
 
 impl Item {
@@ -63,11 +73,18 @@ impl Item {
             timed_out: false,
             follows_timeout: false,
             follows_stop: false,
-            cause: None,
-            ending: Ending::NoRetryLeft,
-            is_part: false,
-            later_parts: Vec::new(),
+            failed: None,
+            split: None,
         }
+    }
+
+    pub(super) fn cause(&self) -> &str {
+        self.failed.as_ref().map_or("", |failed| &failed.cause)
+    }
+
+    /// Whether the item is a part of a failed batch that was split.
+    pub(super) fn is_part(&self) -> bool {
+        self.split.is_some()
     }
 
     pub(super) fn len(&self) -> usize {
@@ -79,7 +96,7 @@ impl Item {
     }
 
     /// Returns the first half of a batch, which the second half will follow.
-    pub(super) fn split(mut self) -> Self {
+    pub(super) fn split(self) -> Self {
         let (mut first, mut second, mut left) = (Vec::new(), Vec::new(), self.len() / 2);
         for slice in self.slices.iter() {
             let middle = slice.records.end.min(slice.records.start + left);
@@ -88,15 +105,16 @@ impl Item {
             second.push(slice.with_records(middle..slice.records.end));
         }
         let nonempty = |slices: Vec<Slice>| slices.into_iter().filter(|slice| !slice.records.is_empty()).collect();
-        self.later_parts.push(nonempty(second));
+        let mut split = self.split.unwrap_or_default();
+        split.later_parts.push(nonempty(second));
         let part = Self::new(self.lane, nonempty(first));
-        Self { is_part: true, later_parts: self.later_parts, follows_timeout: self.timed_out, ..part }
+        Self { split: Some(split), follows_timeout: self.timed_out, ..part }
     }
 
     /// Removes and returns the part of a split batch that follows this one, if there is one.
     pub(super) fn next_part(&mut self) -> Option<Self> {
-        let slices = self.later_parts.pop()?;
-        Some(Self { is_part: true, later_parts: std::mem::take(&mut self.later_parts), ..Self::new(self.lane, slices) })
+        let slices = self.split.as_mut()?.later_parts.pop()?;
+        Some(Self { split: self.split.take(), ..Self::new(self.lane, slices) })
     }
 
     pub(super) fn offset(&self) -> u64 {
@@ -113,7 +131,7 @@ impl Item {
 
     /// Whether the handler has not been called with these records yet.
     pub(super) fn is_first_call(&self) -> bool {
-        self.action == Action::Handle && self.attempt == 1 && !self.is_part
+        self.action == Action::Handle && self.attempt == 1 && !self.is_part()
     }
 
     /// Removes the records that a seek has discarded. Returns false, and changes nothing, if that is all of them.

@@ -58,7 +58,7 @@ impl LetterQueue {
                 "offset": record.offset,
                 "group": settings.group_id(),
                 "attempts": item.attempt,
-                "cause": item.cause.as_deref(),
+                "cause": item.cause(),
             });
             let metadata = metadata.to_string().into_bytes();
             bytes += record.key.len() + record.value.len() + metadata.len();

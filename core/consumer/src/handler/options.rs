@@ -231,7 +231,7 @@ impl Policy {
             Retry::Never => None,
             Retry::After(delay) => Some(delay),
             // The whole batch has had its retries, so its parts are split at once. Single records get their own.
-            Retry::WithBackoff if item.is_part && item.len() > 1 => None,
+            Retry::WithBackoff if item.is_part() && item.len() > 1 => None,
             Retry::WithBackoff => {
                 let longest = options.max_retry_backoff.unwrap_or(DEFAULT_MAX_BACKOFF.max(options.retry_backoff));
                 Some(backoff::delay(options.retry_backoff, longest, item.attempt - 1, random))

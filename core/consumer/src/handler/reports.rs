@@ -88,14 +88,14 @@ fn place(item: &Item) -> String {
 }
 
 /// The error of a run that ends because of this item.
-pub(super) fn run_error(item: &Item, settings: &Settings) -> Error {
+pub(super) fn run_error(item: &Item, ending: &Ending, settings: &Settings) -> Error {
     let place = place(item);
     let records = match item.len() {
         1 => "The record".to_owned(),
         count => format!("The batch of {count} records that starts there"),
     };
     let outcome = format!("{records} was not committed and will be redelivered");
-    let message = match &item.ending {
+    let message = match ending {
         Ending::NoRetryLeft => format!(
             "the handler failed {place}. {outcome}: acknowledge a record to skip it, or set a failure callback or {}",
             settings.spelled("dead_letter_topic")

@@ -4,7 +4,7 @@ use super::Scheduler;
 use crate::batch::AssignmentEpoch;
 use crate::delivery::HandlerView;
 use crate::error::Result;
-use crate::handler::item::{Action, Ending, Item};
+use crate::handler::item::{Action, Ending, Failed, Item};
 use crate::handler::{Failure, failure::Retry, letters::Write, reports};
 
 impl Scheduler {
@@ -30,7 +30,7 @@ impl Scheduler {
         let is_callback = item.action == Action::Report;
         self.log.failed(if is_callback { "the failure callback" } else { "the handler" }, &item, &cause, self.now);
         view.activity().handler_failures += u64::from(!is_callback);
-        let previous = item.cause.replace(cause.into());
+        let previous = item.failed.replace(Box::new(Failed { cause, ending: Ending::NoRetryLeft }));
 
         let is_discarded = !self.queues.contains_key(&item.epoch()) || !item.retain_valid(view);
         if is_discarded && !self.policy.reports_discarded_failures {
@@ -38,7 +38,7 @@ impl Scheduler {
             return None;
         }
         if is_callback {
-            let handler_cause = previous.unwrap_or_default();
+            let handler_cause = previous.map(|failed| failed.cause).unwrap_or_default();
             return self.end_run(item, Ending::CallbackFailed { handler_cause }, view);
         }
         let item = self.try_again(item, failure.retry, view)?;
@@ -50,7 +50,7 @@ impl Scheduler {
         if let Some(delay) = self.policy.retry_delay(&item, retry, &*self.shared.environment.randomness) {
             item.attempt = item.attempt.saturating_add(1);
             item.follows_timeout = item.timed_out;
-            item.cause = None;
+            item.failed = None;
             self.put_back(item, Some(delay), view);
         } else if item.follows_stop {
             // The application may have closed what the handler needs, so the failure says nothing about the record.
@@ -88,7 +88,9 @@ impl Scheduler {
     /// Returns the item for its job to fail the run with, unless the run already has a result.
     fn end_run(&mut self, mut item: Item, ending: Ending, view: &mut HandlerView<'_>) -> Option<Item> {
         item.action = Action::Fail;
-        item.ending = ending;
+        if let Some(failed) = &mut item.failed {
+            failed.ending = ending;
+        }
         if self.result.is_none() {
             return Some(item);
         }
@@ -99,9 +101,10 @@ impl Scheduler {
     /// Ends the run because of an item whose action is `Fail`.
     pub(super) fn fail_at(&mut self, item: &Item, view: &mut HandlerView<'_>) {
         item.slices.iter().for_each(|slice| view.fail(slice));
-        let error = reports::run_error(item, &self.shared.settings);
-        let reason = format!("{error}. Cause: {}", item.cause.as_deref().unwrap_or_default());
-        self.log.ended(&reason, !matches!(item.ending, Ending::NoRetryLeft));
+        let ending = item.failed.as_ref().map_or(&Ending::NoRetryLeft, |failed| &failed.ending);
+        let error = reports::run_error(item, ending, &self.shared.settings);
+        let reason = format!("{error}. Cause: {}", item.cause());
+        self.log.ended(&reason, !matches!(ending, Ending::NoRetryLeft));
         self.failure = Some(reason);
         self.halt(Err(error), view);
     }
