@@ -230,6 +230,12 @@ cursus_embedded_error_t *cursus_embedded_delay(cursus_embedded_t *cluster,
                                                uint32_t broker);
 
 /**
+ * Makes streams wait after each frame of records; real brokers wait up to 100 ms. 0 turns this off.
+ */
+cursus_embedded_error_t *cursus_embedded_pace_streams(cursus_embedded_t *cluster,
+                                                      uint64_t interval_ms);
+
+/**
  * Cuts all connections of one broker, or of all, at once; new ones are accepted.
  *
  * `broker` may be `CURSUS_EMBEDDED_ALL`: all brokers.
@@ -348,6 +354,12 @@ cursus_embedded_error_t *cursus_embedded_delete_records(cursus_embedded_t *clust
                                                         const char *topic,
                                                         uint32_t partition,
                                                         uint64_t earliest);
+
+/** Removes a partition's records from offset `end` on and cuts all connections, as a crash does. */
+cursus_embedded_error_t *cursus_embedded_lose_tail(cursus_embedded_t *cluster,
+                                                   const char *topic,
+                                                   uint32_t partition,
+                                                   uint64_t end);
 
 /** Makes another broker a partition's leader and increments the leader epoch. */
 cursus_embedded_error_t *cursus_embedded_move_leader(cursus_embedded_t *cluster,

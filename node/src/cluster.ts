@@ -61,6 +61,11 @@ export abstract class ClusterCommands {
     await this._call('delay', { delay_ms: delayMs, broker })
   }
 
+  /** Makes streams wait after each frame of records; real brokers wait up to 100 ms. 0 turns this off. */
+  async paceStreams(intervalMs: number): Promise<void> {
+    await this._call('pace_streams', { interval_ms: intervalMs })
+  }
+
   /** Cuts all connections of one broker, or of all, at once; new ones are accepted. */
   async cutConnections(broker?: number): Promise<void> {
     await this._call('cut_connections', { broker })
@@ -144,6 +149,11 @@ export abstract class ClusterCommands {
   /** Deletes the records of a partition below `earliest`, as retention does. */
   async deleteRecords(topic: string, partition: number, earliest: number | bigint): Promise<void> {
     await this._call('delete_records', { topic, partition, earliest })
+  }
+
+  /** Removes a partition's records from offset `end` on and cuts all connections, as a crash does. */
+  async loseTail(topic: string, partition: number, end: number | bigint): Promise<void> {
+    await this._call('lose_tail', { topic, partition, end })
   }
 
   /** The end offset of each partition; empty if the topic does not exist. */

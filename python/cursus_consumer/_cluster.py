@@ -59,6 +59,13 @@ class ClusterCommands(EmbeddedCluster):
         """
         self._call("delay", delay_ms=delay_ms, broker=broker)
 
+    def pace_streams(self, interval_ms: int) -> None:
+        """Makes streams wait after each frame of records; real brokers wait up to 100 ms.
+
+        0 turns this off.
+        """
+        self._call("pace_streams", interval_ms=interval_ms)
+
     def cut_connections(self, broker: int | None = None) -> None:
         """Cuts all connections of one broker, or of all, at once; new ones are accepted."""
         self._call("cut_connections", broker=broker)
@@ -146,6 +153,10 @@ class ClusterCommands(EmbeddedCluster):
     def delete_records(self, topic: str, partition: int, earliest: int) -> None:
         """Deletes the records of a partition below `earliest`, as retention does."""
         self._call("delete_records", topic=topic, partition=partition, earliest=earliest)
+
+    def lose_tail(self, topic: str, partition: int, end: int) -> None:
+        """Removes a partition's records from offset `end` on and cuts all connections, as a crash does."""
+        self._call("lose_tail", topic=topic, partition=partition, end=end)
 
     def end_offsets(self, topic: str) -> dict[int, int]:
         """The end offset of each partition; empty if the topic does not exist."""

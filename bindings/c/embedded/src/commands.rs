@@ -101,6 +101,15 @@ pub extern "C" fn cursus_embedded_delay(
     execute(cluster, "delay", arguments![delay_ms, broker])
 }
 
+/// Makes streams wait after each frame of records; real brokers wait up to 100 ms. 0 turns this off.
+#[unsafe(no_mangle)]
+pub extern "C" fn cursus_embedded_pace_streams(
+    cluster: Option<&cursus_embedded_t>,
+    interval_ms: u64,
+) -> Option<Box<cursus_embedded_error_t>> {
+    execute(cluster, "pace_streams", arguments![interval_ms])
+}
+
 /// Cuts all connections of one broker, or of all, at once; new ones are accepted.
 ///
 /// `broker` may be `CURSUS_EMBEDDED_ALL`: all brokers.
@@ -283,6 +292,17 @@ pub extern "C" fn cursus_embedded_delete_records(
     earliest: u64,
 ) -> Option<Box<cursus_embedded_error_t>> {
     execute(cluster, "delete_records", arguments![topic, partition, earliest])
+}
+
+/// Removes a partition's records from offset `end` on and cuts all connections, as a crash does.
+#[unsafe(no_mangle)]
+pub extern "C" fn cursus_embedded_lose_tail(
+    cluster: Option<&cursus_embedded_t>,
+    topic: Text<'_>,
+    partition: u32,
+    end: u64,
+) -> Option<Box<cursus_embedded_error_t>> {
+    execute(cluster, "lose_tail", arguments![topic, partition, end])
 }
 
 /// Makes another broker a partition's leader and increments the leader epoch.

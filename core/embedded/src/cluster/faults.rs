@@ -1,8 +1,11 @@
 //! Injects faults into requests and streams.
 
+use std::time::Duration;
+
 use super::handle::Cluster;
 use super::lookup;
 use crate::error::ControlError;
+use crate::options::MAX_DURATION;
 use crate::state::faults::Hold;
 use crate::state::write_fault::WriteOutcome;
 
@@ -113,6 +116,19 @@ impl Cluster {
             self.shared().change(|state| state.faults.hold(command, gate));
         }
         hold
+    }
+
+    /// Makes streams wait this long after each frame of records. Real brokers send a backlog at one frame per 100 ms.
+    /// Zero, the default, turns this off.
+    ///
+    /// # Errors
+    ///
+    /// The cluster was stopped.
+    pub fn pace_streams(&self, interval: Duration) -> Result<(), ControlError> {
+        self.control(|state| {
+            state.stream_pace = interval.min(MAX_DURATION);
+            Ok(())
+        })
     }
 
     /// Ends all open streams with a close frame, then closes their connections. Real brokers use reasons such as

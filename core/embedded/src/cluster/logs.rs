@@ -15,6 +15,7 @@ use crate::error::ControlError;
 use crate::options::ClusterConfig;
 use crate::state::layout::{Layout, to_record};
 use crate::state::markers::append_marker;
+use crate::state::producers::Producers;
 use crate::state::topics::{MAX_PARTITIONS, PartitionLog, Topic, check_name};
 
 /// The producer id of records written by [`Cluster::produce`] and [`Cluster::fill`].
@@ -272,6 +273,23 @@ impl Cluster {
     pub fn delete_records(&self, topic: &str, partition: u32, earliest: u64) -> Result<(), ControlError> {
         let log_handle = self.log_handle(topic, partition)?;
         log_handle.write(|log, _| log.truncate(earliest));
+        self.shared().changed();
+        Ok(())
+    }
+
+    /// Removes a partition's records from offset `end` on, and cuts all connections, as a crash or a restored backup
+    /// does. New records reuse the lost offsets. Committed offsets are kept.
+    ///
+    /// # Errors
+    ///
+    /// No such topic or partition, or the cluster was stopped.
+    pub fn lose_tail(&self, topic: &str, partition: u32, end: u64) -> Result<(), ControlError> {
+        let log_handle = self.log_handle(topic, partition)?;
+        self.cut_connections(None)?;
+        log_handle.write(|log, producers| {
+            log.lose_tail(end);
+            *producers = Producers::default();
+        });
         self.shared().changed();
         Ok(())
     }

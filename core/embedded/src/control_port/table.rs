@@ -259,6 +259,13 @@ pub const TABLE: &[Command] = &[
         run: Run::Now(|session, args| done(session.cluster.delay(args.optional("broker")?, args.millis("delay_ms")?))),
     },
     Command {
+        name: "pace_streams",
+        arguments: &[required("interval_ms", Kind::Millis)],
+        about: "Makes streams wait after each frame of records; real brokers wait up to 100 ms. 0 turns this off.",
+        answer: Answer::Nothing,
+        run: Run::Now(|session, args| done(session.cluster.pace_streams(args.millis("interval_ms")?))),
+    },
+    Command {
         name: "cut_connections",
         arguments: &[ANY_BROKER],
         about: "Cuts all connections of one broker, or of all, at once; new ones are accepted.",
@@ -432,6 +439,16 @@ pub const TABLE: &[Command] = &[
         run: Run::Now(|session, args| {
             let (topic, partition) = topic_and_partition(args)?;
             done(session.cluster.delete_records(&topic, partition, args.get("earliest")?))
+        }),
+    },
+    Command {
+        name: "lose_tail",
+        arguments: &[TOPIC, PARTITION, required("end", Kind::Large)],
+        about: "Removes a partition's records from offset `end` on and cuts all connections, as a crash does.",
+        answer: Answer::Nothing,
+        run: Run::Now(|session, args| {
+            let (topic, partition) = topic_and_partition(args)?;
+            done(session.cluster.lose_tail(&topic, partition, args.get("end")?))
         }),
     },
     Command {

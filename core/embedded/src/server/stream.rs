@@ -60,6 +60,7 @@ async fn flow(
         connection.send(framing, Message::StreamEnd(text), ReplyFault::default())
     };
     let mut keepalive = connection.shared.clock.now() + first_keepalive;
+    let mut next_frame = connection.shared.clock.now();
     let drain = connection.running.drain.clone();
     loop {
         let reason = ended.borrow_and_update().clone();
@@ -76,6 +77,12 @@ async fn flow(
             let missed = now >= keepalive + KEEPALIVE;
             keepalive = if missed { now } else { keepalive } + KEEPALIVE;
             connection.send(framing, Message::Raw(Vec::new()), ReplyFault::default()).await?;
+        }
+        if now < next_frame {
+            if closed_before(&connection.shared.clock, &mut reader, keepalive.min(next_frame)).await {
+                return Ok(());
+            }
+            continue;
         }
         drop(end.borrow_and_update());
         let read =
@@ -95,6 +102,7 @@ async fn flow(
                 return close(format!("error offset={position}")).await;
             };
             connection.send(framing, Message::Batch(head, slices.bytes), std::mem::take(reply_fault)).await?;
+            next_frame = now + connection.shared.read(|state| state.stream_pace);
             continue;
         }
         tokio::select! {

@@ -144,6 +144,22 @@ impl Log {
         self.hidden = self.hidden.split_off(&self.earliest);
     }
 
+    /// Removes the records from `end` on, so that the next records reuse their offsets.
+    pub(crate) fn lose_tail(&mut self, end: u64) {
+        let end = end.clamp(self.earliest, self.end());
+        while self.open.base > end
+            && let Some((index, chunk)) = self.closed.pop()
+        {
+            (self.open, self.tail) = (index, chunk.into());
+        }
+        let count = (end - self.open.base) as usize;
+        self.tail.truncate(self.open.range(self.open.base, end, self.tail.len()).end);
+        self.open.starts.truncate(count);
+        self.open.sequences.truncate(count);
+        self.hidden.retain(|offset| *offset < end);
+        self.undecided.values_mut().for_each(|offsets| offsets.retain(|offset| *offset < end));
+    }
+
     /// Reads up to `limit` committed records, starting at `from`.
     pub(crate) fn read_committed(&self, from: u64, limit: u32) -> Slices {
         self.read_visible(from.max(self.earliest), self.last_stable_offset(), limit)
@@ -306,6 +322,19 @@ mod tests {
         assert_eq!((log.earliest(), log.end()), (5_000, 5_000));
         log.append(&Record::default());
         assert_eq!(decode(&log.read(5_000, 10)).bounds(), Some((5_000, 5_000)));
+    }
+
+    #[test]
+    fn new_records_reuse_the_offsets_of_a_lost_tail() {
+        for end in [0, 999, 2_500, 4_999, 5_000] {
+            let mut log = filled(5_000, 1_000);
+            log.lose_tail(end);
+            assert_eq!(log.append(&Record { key: b"new", ..Record::default() }), end);
+            let batch = decode(&log.read(0, 9_000));
+            let keys: Vec<_> = batch.iter().map(|record| record.key.to_vec()).collect();
+            let expected: Vec<_> = (0..end).map(|i| i.to_string().into_bytes()).chain([b"new".to_vec()]).collect();
+            assert_eq!(keys, expected);
+        }
     }
 
     #[test]

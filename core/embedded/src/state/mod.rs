@@ -13,7 +13,7 @@ pub(crate) mod layout;
 pub(crate) mod log;
 pub(crate) mod markers;
 pub(crate) mod patterns;
-mod producers;
+pub(crate) mod producers;
 mod raft;
 pub(crate) mod registration;
 mod sticky;
@@ -81,6 +81,8 @@ pub(crate) struct State {
     pub(crate) journal: Journal,
     /// The open streams, by broker index and `topic:partition:group`.
     pub(crate) streams: BTreeMap<(usize, String), OpenStream>,
+    /// How long a stream waits after each frame of records.
+    pub(crate) stream_pace: Duration,
     pub(crate) next_connection: u64,
     pub(crate) default_group_made: bool,
     /// The time of the next member expiry check.
@@ -124,6 +126,7 @@ impl State {
             faults: Faults::default(),
             journal: Journal::default(),
             streams: BTreeMap::new(),
+            stream_pace: Duration::ZERO,
             next_connection: 0,
             default_group_made: false,
             next_check: started,

@@ -187,14 +187,21 @@ async fn try_stream(context: &Context<'_>, arguments: &Arguments) -> Result<Stre
     Ok(StreamRequest { topic: topic.to_owned(), partition, group, token, log_handle, start, batch, isolation })
 }
 
-/// Reads a stream's next batch, from `position` or from the group's committed offset if that is higher.
+/// Reads a stream's next batch, from `position` or from the group's committed offset if that is higher. A stream with
+/// an ownership token stays idle while a transaction has reserved that offset.
 pub(crate) async fn read_stream(
     context: &Context<'_>,
     request: &StreamRequest,
     position: u64,
 ) -> Result<Slices, StreamEnd> {
     let StreamRequest { topic, partition, group, token, log_handle, batch, isolation, .. } = request;
-    let committed = committed(context, group, token.as_ref(), topic, *partition).await.map_err(|_| StreamEnd::Error)?;
+    let committed = match committed(context, group, token.as_ref(), topic, *partition).await {
+        Ok(committed) => committed,
+        Err(refused) if token.is_some() && refused.text.starts_with("unstable_offset_commit") => {
+            return Ok(Slices { next: position, ..Slices::default() });
+        }
+        Err(_) => return Err(StreamEnd::Error),
+    };
     let requested = position.max(committed.unwrap_or(0));
     page(log_handle, requested, *batch, *isolation).map_err(|(earliest, latest)| StreamEnd::OutOfRange {
         requested,
