@@ -448,8 +448,9 @@ void cursus_settings_set_consumer_id(cursus_settings_t *settings,
 
 /**
  * The fetch mode. `polling` sends fetch requests, which is fastest on a backlog. `streaming` has
- * the broker push records on one connection per partition, for the lowest latency. `auto` polls
- * until it has caught up, then streams. Delivery guarantees are the same.
+ * the broker push records on one connection per partition, for the lowest latency, and polls only
+ * through a backlog that the broker paces. `auto` polls until it has caught up, then streams.
+ * Delivery guarantees are the same.
  *
  * One of auto, polling, streaming. Default: auto.
  */
@@ -2129,6 +2130,9 @@ uint64_t cursus_stats_dead_letters(const cursus_stats_t *stats);
 
 /** The number of calls of the handler or the failure callback that are running. */
 uint64_t cursus_stats_handlers_in_flight(const cursus_stats_t *stats);
+
+/** How often a position was moved back because the broker had lost the end of a partition's log. */
+uint64_t cursus_stats_log_truncations(const cursus_stats_t *stats);
 
 /** The first offset that the application has not received from a poll or loop, or in a handler. */
 uint64_t cursus_partition_stats_position(const cursus_partition_stats_t *stats);

@@ -132,4 +132,6 @@ export interface Statistics {
   readonly deadLetters: number
   /** The number of calls of the handler or the failure callback that are running. */
   readonly handlersInFlight: number
+  /** How often a position was moved back because the broker had lost the end of a partition's log. */
+  readonly logTruncations: number
 }

@@ -129,3 +129,5 @@ class Statistics(JsonForm):
     """The number of failed records that were finished by the dead-letter topic or the failure callback."""
     handlers_in_flight: int = 0
     """The number of calls of the handler or the failure callback that are running."""
+    log_truncations: int = 0
+    """How often a position was moved back because the broker had lost the end of a partition's log."""

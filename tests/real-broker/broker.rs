@@ -73,6 +73,13 @@ impl Broker {
         assert!(self.wait_answer().await, "the broker ended right after it was started again");
     }
 
+    /// Replaces a folder in the broker's directory with a copy of another. The broker must not be running.
+    pub(crate) fn copy_data(&self, from: &str, to: &str) {
+        let _ = fs::remove_dir_all(self.directory.join(to));
+        let status = Command::new("cp").args(["-R", from, to]).current_dir(&self.directory).status();
+        assert!(status.expect("the cp command").success(), "{from} was not copied");
+    }
+
     /// Restarts with extra configuration. Does not wait for readiness, because a plaintext probe may no longer work.
     pub(crate) fn reconfigure(&mut self, lines: &[&str]) {
         self.kill();

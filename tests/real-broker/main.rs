@@ -24,6 +24,7 @@ mod starting;
 mod streams;
 mod subscribing;
 mod transactions;
+mod truncation;
 mod watching;
 mod writing;
 
@@ -42,6 +43,7 @@ fn main() -> ExitCode {
         restarting::tests(),
         starting::tests(),
         subscribing::tests(),
+        truncation::tests(),
         watching::tests(),
     ];
     let mode_specific = match fixture::mode() {

@@ -2,7 +2,7 @@
 
 use cursus_consumer::{Commit, Consumer};
 
-use crate::consumers::{Seen, TIMEOUT, closed, poll, read, started, until, within_timeout};
+use crate::consumers::{Seen, TIMEOUT, closed, read, started, until, within_timeout};
 use crate::fixture::Fixture;
 
 const REFRESH: (&str, u64) = ("metadata_refresh_ms", 300);
@@ -15,24 +15,22 @@ async fn reports(consumer: &Consumer, words: &[&str]) {
     .await;
 }
 
-async fn a_commit_beyond_the_end_is_reported_and_a_seek_recovers() {
+async fn a_commit_beyond_the_end_is_reported_and_reset() {
     let fixture = Fixture::any().await;
     fixture.create(1).await;
     fixture.fill(1, 0..20, 50).await;
     fixture.commit_externally(0, 500).await;
     let consumer = fixture.consumer(&[(REFRESH.0, REFRESH.1.into())]);
     started(&consumer).await;
-    reports(&consumer, &["position 500 of", "log end 20", "seek"]).await;
+    reports(&consumer, &["ends at 20, before the position"]).await;
     let mut seen = Seen::default();
-    assert!(poll(&consumer, &mut seen).await.is_empty());
-    consumer.seek(&fixture.tp(0), 0).unwrap();
     read(&consumer, &mut seen, 20).await;
     seen.assert_exactly(0, 0..20);
-    until("the failure to clear", &consumer, |c| c.statistics().failing_seconds.is_none()).await;
+    reports(&consumer, &["up to 500, beyond the end", "another group"]).await;
     closed(&consumer).await;
 }
 
-async fn a_recreated_topic_is_reported_and_a_seek_recovers() {
+async fn a_recreated_topic_is_read_from_its_start() {
     let fixture = Fixture::any().await;
     fixture.create(1).await;
     fixture.fill(1, 0..50, 50).await;
@@ -45,17 +43,13 @@ async fn a_recreated_topic_is_reported_and_a_seek_recovers() {
     fixture.fill(1, 0..10, 50).await;
     let consumer = fixture.consumer(&[(REFRESH.0, REFRESH.1.into())]);
     started(&consumer).await;
-    // Wire v2 deletes the offsets with the topic, so the consumer starts at 0 by itself.
-    if !fixture.is_v2() {
-        reports(&consumer, &["position 50 of", "log end 10", "recreated"]).await;
-        consumer.seek(&fixture.tp(0), 0).unwrap();
-    }
     let mut again = Seen::default();
     read(&consumer, &mut again, 10).await;
     fixture.fill(1, 10..20, 50).await;
     read(&consumer, &mut again, 20).await;
     again.assert_exactly(0, 0..20);
-    until("the failure to clear", &consumer, |c| c.statistics().failing_seconds.is_none()).await;
+    // Wire v2 deletes the offsets with the topic.
+    assert_eq!(consumer.statistics().log_truncations, u64::from(!fixture.is_v2()));
     closed(&consumer).await;
 }
 
@@ -83,7 +77,7 @@ async fn unassigned_new_partitions_are_reported() {
 
 crate::harness::tests! {
     one thread:
-        a_commit_beyond_the_end_is_reported_and_a_seek_recovers,
-        a_recreated_topic_is_reported_and_a_seek_recovers,
+        a_commit_beyond_the_end_is_reported_and_reset,
+        a_recreated_topic_is_read_from_its_start,
         unassigned_new_partitions_are_reported;
 }

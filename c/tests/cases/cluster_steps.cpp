@@ -161,6 +161,7 @@ const steps cluster_steps = {
      [](context &context, const json &step) { context.control("delete_topic", {{"name", step["topic"]}}); }},
     {"produce", produce},
     command("delete_records", topic),
+    command("lose_tail", topic),
     command("stop_broker"),
     command("kill_broker"),
     command("restart_broker"),

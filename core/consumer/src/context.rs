@@ -5,14 +5,30 @@ use std::{sync::Arc, time::Duration};
 use futures_util::{FutureExt, future::BoxFuture};
 use tokio_util::task::TaskTracker;
 
-use crate::{protocol::Negotiator, shared::Shared, transport::ConnectionPool};
+use crate::protocol::{LocalScratchGroups, Negotiator};
+use crate::shared::Shared;
+use crate::transport::{ConnectionPool, ProbeConnections};
 
 pub(crate) struct Context {
     pub(crate) shared: Arc<Shared>,
     pub(crate) pool: Arc<ConnectionPool>,
+    pub(crate) probes: ProbeConnections,
     pub(crate) negotiator: Arc<Negotiator>,
+    pub(crate) scratch_groups: LocalScratchGroups,
     /// The fetcher and connection tasks, so that `close` can wait for them.
     pub(crate) tasks: TaskTracker,
+}
+
+impl Context {
+    pub(crate) fn new(
+        shared: Arc<Shared>,
+        pool: Arc<ConnectionPool>,
+        negotiator: Arc<Negotiator>,
+        tasks: TaskTracker,
+    ) -> Self {
+        let (probes, scratch_groups) = Default::default();
+        Self { shared, pool, probes, negotiator, scratch_groups, tasks }
+    }
 }
 
 impl std::ops::Deref for Context {

@@ -200,6 +200,8 @@ statistics! {
     dead_letters: u64 = Integer;
     /// The number of calls of the handler or the failure callback that are running.
     handlers_in_flight: u64 = Integer;
+    /// How often a position was moved back because the broker had lost the end of a partition's log.
+    log_truncations: u64 = Integer;
 }
 
 statistics! {
@@ -277,6 +279,7 @@ mod tests {
             commit_failures: 0,
             offset_gaps: 0,
             lost_records: 0,
+            log_truncations: 0,
             handler_retries: 0,
             handler_failures: 0,
             handler_timeouts: 0,

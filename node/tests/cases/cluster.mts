@@ -30,6 +30,7 @@ export const clusterSteps: Steps = {
   },
   delete_records: ({ cluster }, { topic = 't', partition, earliest }) =>
     cluster.deleteRecords(topic, partition, earliest),
+  lose_tail: ({ cluster }, { topic = 't', partition, end }) => cluster.loseTail(topic, partition, end),
   stop_broker: ({ cluster }, { broker }) => cluster.stopBroker(broker),
   kill_broker: ({ cluster }, { broker }) => cluster.killBroker(broker),
   restart_broker: ({ cluster }, { broker }) => cluster.restartBroker(broker),

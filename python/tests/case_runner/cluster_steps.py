@@ -28,6 +28,9 @@ class ClusterSteps(CaseContext):
     def do_delete_records(self, step: Arguments) -> None:
         self.cluster.delete_records(step.get("topic", "t"), step["partition"], step["earliest"])
 
+    def do_lose_tail(self, step: Arguments) -> None:
+        self.cluster.lose_tail(step.get("topic", "t"), step["partition"], step["end"])
+
     def do_stop_broker(self, step: Arguments) -> None:
         self.cluster.stop_broker(step["broker"])
 

@@ -38,6 +38,7 @@ impl World {
             Step::DeleteTopic(step) => done(cluster.delete_topic(&step.topic)),
             Step::Produce(step) => self.produce(step),
             Step::DeleteRecords(step) => done(cluster.delete_records(&step.topic, step.partition, step.earliest)),
+            Step::LoseTail(step) => done(cluster.lose_tail(&step.topic, step.partition, step.end)),
             Step::StopBroker(step) => done(cluster.stop_broker(step.broker).await),
             Step::KillBroker(step) => done(cluster.kill_broker(step.broker).await),
             Step::RestartBroker(step) => done(cluster.restart_broker(step.broker).await),

@@ -146,6 +146,7 @@ steps! {
     DeleteTopic { topic: String, }
     Produce { #[serde(default = "t")] topic: String, partition: Option<u32>, count: u64, key: Option<String>, #[serde(default)] value_size: usize, }
     DeleteRecords { #[serde(default = "t")] topic: String, partition: u32, earliest: u64, }
+    LoseTail { #[serde(default = "t")] topic: String, partition: u32, end: u64, }
     StopBroker { broker: usize, }
     KillBroker { broker: usize, }
     RestartBroker { broker: usize, }

@@ -7,6 +7,7 @@
 mod application;
 mod draw;
 mod handlers;
+mod lost_tails;
 mod network;
 mod oracle;
 mod plan;
@@ -17,6 +18,7 @@ mod topics;
 mod world;
 
 pub use handlers::{HandlerOutcome, run_handlers};
+pub use lost_tails::run_lost_tails;
 pub use oracle::Checks;
 pub use plan::{Action, MemberPlan, Plan, Step, Style};
 pub use progress::{Fault, ProgressOutcome, Violation, run_progress};

@@ -9,7 +9,9 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
 use clap::Parser;
-use cursus_simulation::{Checks, Outcome, Plan, run, run_handlers, run_progress, shrink};
+use cursus_simulation::{
+    Checks, HandlerOutcome, Outcome, Plan, run, run_handlers, run_lost_tails, run_progress, shrink,
+};
 use cursus_wire::WireVersion;
 
 /// Runs the engine and the embedded cluster on a simulated network and clock.
@@ -43,6 +45,9 @@ struct Arguments {
     #[arg(long, conflicts_with_all = ["plan", "subscription", "cooperative", "multi_topic", "wire_version", "shrink"])]
     #[arg(conflicts_with = "handlers")]
     progress: bool,
+    /// With brokers that lose the ends of their logs and move leaders routinely. Checks the records' contents.
+    #[arg(long, conflicts_with_all = ["plan", "subscription", "multi_topic", "handlers", "progress", "shrink"])]
+    lost_tails: bool,
     /// The wire protocol of the brokers: 1 or 2.
     #[arg(long, default_value_t = WireVersion::V1, value_name = "VERSION", conflicts_with = "plan")]
     #[arg(default_value_ifs = [("cooperative", "true", "2"), ("multi_topic", "true", "2")])]
@@ -104,13 +109,17 @@ impl Totals {
 fn main() -> ExitCode {
     let arguments = Arguments::parse();
     if arguments.handlers {
-        return handlers(&arguments);
+        return trials(&arguments, "handlers", run_handlers);
     }
     if arguments.progress {
         return progress(&arguments);
     }
     if let Err(error) = arguments.drawn(arguments.from).check() {
         return refuse(&error);
+    }
+    if arguments.lost_tails {
+        let run = |seed| run_lost_tails(seed, arguments.wire_version, arguments.cooperative, arguments.seed.is_some());
+        return trials(&arguments, "lost tails", run);
     }
     let one = match (&arguments.plan, arguments.seed) {
         (Some(path), _) => {
@@ -134,11 +143,11 @@ fn main() -> ExitCode {
     }
 }
 
-fn handlers(arguments: &Arguments) -> ExitCode {
+fn trials(arguments: &Arguments, name: &str, run: impl Fn(u64) -> HandlerOutcome) -> ExitCode {
     let (from, count) = arguments.seed.map_or((arguments.from, arguments.seeds), |seed| (seed, 1));
     let (seeds, mut totals, mut violations) = (from..from.saturating_add(count), BTreeMap::<_, u64>::new(), 0);
     for seed in seeds.clone() {
-        match run_handlers(seed) {
+        match run(seed) {
             Ok(counts) => counts.into_iter().for_each(|(kind, count)| *totals.entry(kind).or_default() += count),
             Err(violation) => {
                 println!("seed {seed} FAILED {violation}");
@@ -150,7 +159,7 @@ fn handlers(arguments: &Arguments) -> ExitCode {
         }
     }
     totals.iter().for_each(|(kind, count)| println!("  {count:>9} {kind}"));
-    println!("seeds {seeds:?} with handlers: {violations} violations");
+    println!("seeds {seeds:?} with {name}: {violations} violations");
     if violations == 0 { ExitCode::SUCCESS } else { ExitCode::FAILURE }
 }
 

@@ -1,10 +1,12 @@
 //! Scripted tests on the simulated network and clock. They are fast, and independent of machine load.
 
+use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::{Duration, UNIX_EPOCH};
 
 use cursus_consumer::{Consumer, Environment, Settings, Value};
 use cursus_embedded::{Cluster, ClusterConfig};
+use cursus_net::Network;
 use tokio::runtime::{Builder, Handle};
 use tokio::time::timeout;
 
@@ -50,11 +52,15 @@ impl Scene {
 
     /// A consumer with exactly these settings, on a host of its own.
     pub fn consumer_with(&self, settings: Settings) -> Consumer {
-        let host = self.hosts.fetch_add(1, Ordering::Relaxed);
         let environment = Environment::on(Handle::current())
-            .with_network(self.network.host(host))
+            .with_network(self.network())
             .with_randomness(self.draw.fork().randomness());
         Consumer::new(settings, environment)
+    }
+
+    /// The network as a new host sees it, for another client of the cluster.
+    pub fn network(&self) -> Arc<dyn Network> {
+        self.network.host(self.hosts.fetch_add(1, Ordering::Relaxed))
     }
 
     /// Limits the bandwidth to each consumer, over all its connections.
@@ -72,6 +78,11 @@ impl Scene {
         for direction in [Direction::ToBroker, Direction::ToMember] {
             self.network.block(consumer, FIRST_PORT + broker, direction);
         }
+    }
+
+    /// Cuts every consumer off from one broker.
+    pub fn isolate(&self, broker: u16) {
+        (0..self.hosts.load(Ordering::Relaxed)).for_each(|consumer| self.cut_off(consumer, broker));
     }
 
     /// Undoes every [`cut_off`](Self::cut_off).

@@ -32,7 +32,7 @@ impl Admin {
         let (runtime, bootstrap) = (shared.environment.runtime.clone(), shared.settings.bootstrap());
         let pool = ConnectionPool::new(Arc::new(transport), runtime, tasks.clone(), cancelled.clone(), bootstrap, 1, 0);
         Self {
-            cx: Arc::new(Context { shared, pool: Arc::new(pool), negotiator, tasks }),
+            cx: Arc::new(Context::new(shared, Arc::new(pool), negotiator, tasks)),
             timeout,
             handshake_errors: Mutex::new(handshake_errors),
             _close_connections: cancelled.drop_guard(),

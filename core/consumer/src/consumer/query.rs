@@ -246,6 +246,7 @@ impl Consumer {
             commit_failures: status.commit_failures,
             offset_gaps: status.offset_gaps,
             lost_records: status.lost_records,
+            log_truncations: status.log_truncations,
             fetch_seconds: status.fetch_seconds,
             commit_seconds: status.commit_seconds,
             handler_retries: activity.handler_retries,

@@ -116,10 +116,7 @@ impl Flow {
                 state.progress.advance_to(offset);
             }
         } else {
-            // Go back at least to the first unfinished record, because the seek discards the records queued for
-            // handlers.
-            let offset = if inner.run.is_some() { offset.min(state.progress.first_unfinished()) } else { offset };
-            inner.seek(partition, offset);
+            inner.reset_back(partition, offset);
         }
         inner.buffer.grant();
         true

@@ -86,7 +86,7 @@ impl Engine {
             settings.max_connections_per_broker() as usize,
             settings.max_streams_per_broker() as usize,
         ));
-        let cx = Arc::new(Context { shared, pool, negotiator, tasks });
+        let cx = Arc::new(Context::new(shared, pool, negotiator, tasks));
         let (submit, scheduled) = unbounded_channel();
         let scheduler = Scheduler::new(move |future| drop(submit.send(future)));
         let mut engine = Self {

@@ -128,7 +128,11 @@ impl Session {
                 Some(fetch::Event::Fenced(sender, error)) => member.on_result(sender, Err(error)),
                 Some(fetch::Event::OwnershipUnclear) => member.revalidate(),
                 Some(fetch::Event::Committed(partition, offset)) => member.handover.note_committed(&partition, offset),
-                Some(fetch::Event::Reset(partition, epoch)) => self.monitor.on_reset(&partition, epoch),
+                Some(fetch::Event::Reset(partition)) => {
+                    self.monitor.report_uncommittable(&partition);
+                    // Replace a waiting automatic commit, which may cover lost records.
+                    self.auto_commit();
+                }
                 None => {}
             },
         }
@@ -181,6 +185,7 @@ impl Session {
     /// Handles a log whose offsets have restarted at 0. Manually assigned partitions are read again from the start. A
     /// group member needs no action here, because the coordinator rejects its old membership.
     pub(super) fn on_offsets_restarted(&mut self, cause: &str) -> Result<()> {
+        self.fetches.forget_logs();
         if self.member.state().is_manual() { self.fetches.restart_from_zero(cause) } else { Ok(()) }
     }
 
@@ -207,7 +212,10 @@ impl Session {
             }
             _ => {}
         }
-        self.monitor.on_response(response, |partition, epoch| self.fetches.restart_if_idle(partition, epoch));
+        let reopen = |partition: &_, epoch| self.fetches.restart_if_idle(partition, epoch);
+        for (partition, epoch) in self.monitor.on_response(response, reopen) {
+            self.fetches.restart(&partition, epoch);
+        }
         self.monitor_logs(false);
         Ok(())
     }

@@ -8,8 +8,10 @@ use cursus_wire::{
 use tokio::time::{Duration, Instant};
 
 use super::sizing::FetchSizer;
+use super::verifier::{Truncation, Verdict, Verifier};
 use crate::delivery::{Delivery, Reservation, Stale};
-use crate::{batch::AssignmentEpoch, health::Health, transport::Lease, types::TopicPartition};
+use crate::transport::{Lease, RequestError};
+use crate::{batch::AssignmentEpoch, health::Health, types::TopicPartition};
 
 /// Why a fetcher stopped.
 #[derive(Debug)]
@@ -28,6 +30,10 @@ pub(crate) enum End {
     },
     /// The stream has a backlog. Fetch requests drain it faster.
     Backlog,
+    /// The leader's log ends at this offset, before the position, and may still catch up.
+    Behind(u64),
+    /// The leader has lost records before the position.
+    Truncated(Truncation),
     /// The connection failed.
     Lost(String),
     Rejected(BrokerError),
@@ -59,14 +65,17 @@ pub(super) struct Fetcher {
     pub(crate) epoch: AssignmentEpoch,
     pub(crate) fetch_epoch: u64,
     pub(crate) position: u64,
-    /// The group to name in requests, chosen so that the broker starts at `position`.
-    pub(crate) group: Group,
-    /// The partition's ownership token in a cooperative group. Empty in other groups, and if `group` is
+    /// The consumer's group, if the broker would start a read under it at `position`. Otherwise requests name
     /// `scratch_group`.
+    pub(crate) group: Option<Group>,
+    /// The partition's ownership token in a cooperative group. Empty in other groups, and if `group` is `None`.
     pub(crate) tokens: Vec<Token>,
     /// A group name that never commits, so that the broker starts at the requested offset. A fetch that is duplicated
     /// on a second connection always uses it.
     pub(crate) scratch_group: Group,
+    pub(crate) verifier: Verifier,
+    /// Whether the position has been verified since the current connection was established.
+    pub(crate) is_verified: bool,
     pub(crate) max_long_polls: usize,
     pub(crate) member: Member,
     pub(crate) generation: u64,
@@ -77,8 +86,8 @@ pub(super) struct Fetcher {
     pub(crate) sizer: FetchSizer,
     /// Stop with [`End::Restart`] after the first successful fetch.
     pub(crate) once: bool,
-    /// From this time on, the fetcher stops if it should switch modes: with [`End::CaughtUp`] to go from fetch requests
-    /// to a stream, or with [`End::Backlog`] to go back. With `None` it never switches.
+    /// From this time on, a fetcher that sends fetch requests stops with [`End::CaughtUp`], so that a stream can take
+    /// over. With `None` it never does.
     pub(crate) switch_after: Option<Instant>,
     /// The previous connection for fetch requests, kept until the stream's first frame in case the stream cannot be
     /// opened.
@@ -88,6 +97,28 @@ pub(super) struct Fetcher {
 }
 
 impl Fetcher {
+    pub(super) fn group(&self) -> Group {
+        self.group.as_ref().unwrap_or(&self.scratch_group).clone()
+    }
+
+    /// Verifies the position, unless that was done for the current connection.
+    pub(super) async fn verify(&mut self) -> Result<(), End> {
+        if self.is_verified {
+            return Ok(());
+        }
+        match self.verifier.verify(self.position, &self.scratch_group).await {
+            Ok(Verdict::Intact) => {
+                self.is_verified = true;
+                Ok(())
+            }
+            Ok(Verdict::Behind(end)) => Err(End::Behind(end)),
+            Ok(Verdict::Truncated(truncation)) => Err(End::Truncated(truncation)),
+            Err(RequestError::Broker(error)) => Err(End::Rejected(error)),
+            Err(RequestError::Withdrawn(_)) => Err(End::Restart),
+            Err(error) => Err(End::Lost(error.to_string())),
+        }
+    }
+
     pub(super) fn no_stream(&mut self, reason: String) -> End {
         End::NoStream { fallback: self.fallback.take(), reason }
     }
@@ -111,6 +142,7 @@ impl Fetcher {
 
     pub(super) fn push(&mut self, batch: RecordBatch, reservation: Reservation) -> Result<(), Stale> {
         self.sizer.on_batch(&batch);
+        self.verifier.history.lock().fingerprints.add_batch(&batch, self.position);
         self.position = self.delivery.intake.push(&self.partition, self.epoch, self.fetch_epoch, batch, reservation)?;
         Ok(())
     }

@@ -8,7 +8,7 @@ use futures_util::{FutureExt, future::BoxFuture, future::join_all};
 use tokio::time::{Duration, sleep, timeout};
 
 use super::partition::{Exit, PartitionFetch, Retry, Sender};
-use super::sizing::FetchSizer;
+use super::{history::SharedHistory, sizing::FetchSizer, verifier::Truncation};
 use crate::context::{Context, Scheduler};
 use crate::delivery::{PartitionSnapshot, Start};
 use crate::error::{Error, ErrorKind, Result};
@@ -34,6 +34,10 @@ enum Step {
         fetch_epoch: u64,
         offset: u64,
     },
+    Truncated {
+        fetch_epoch: u64,
+        truncation: Truncation,
+    },
     LookupFailed {
         fetch_epoch: u64,
         sender: Option<(Member, u64)>,
@@ -47,7 +51,8 @@ pub(crate) enum Event {
     Fenced((Member, u64), RequestError),
     OwnershipUnclear,
     Committed(TopicPartition, u64),
-    Reset(TopicPartition, AssignmentEpoch),
+    /// An offset reset or a truncated log has moved the position.
+    Reset(TopicPartition),
 }
 
 struct Entry {
@@ -69,12 +74,15 @@ pub(crate) struct FetchManager {
     awaiting_metadata: BTreeSet<TopicPartition>,
     /// The topic's recently observed record size in bytes. It is kept across assignments to size the first fetches.
     record_bytes: Arc<AtomicU64>,
+    /// The history of each partition that has ever been assigned. A rebalance often comes with the crash that truncates
+    /// a log.
+    histories: BTreeMap<u32, SharedHistory>,
 }
 
 impl FetchManager {
     pub(crate) fn new(cx: Arc<Context>, topic: Topic, scheduler: Scheduler<Response>) -> Self {
-        let (entries, due, awaiting_metadata, record_bytes) = Default::default();
-        Self { cx, scheduler, topic, entries, due, awaiting_metadata, record_bytes }
+        let (entries, due, awaiting_metadata, record_bytes, histories) = Default::default();
+        Self { cx, scheduler, topic, entries, due, awaiting_metadata, record_bytes, histories }
     }
 
     fn entry(&mut self, partition: &TopicPartition, epoch: AssignmentEpoch) -> Option<&mut Entry> {
@@ -89,7 +97,8 @@ impl FetchManager {
         let (records, bytes) = (self.cx.settings.fetch_batch_size(), self.cx.settings.max_buffered_bytes());
         let sizer = FetchSizer::new(records, bytes, Arc::clone(&self.record_bytes)).among(added.len());
         for (partition, state) in added {
-            let fetch = PartitionFetch::new(self.cx.clone(), partition.clone(), sizer.clone());
+            let history = self.histories.entry(partition.partition).or_default().clone();
+            let fetch = PartitionFetch::new(self.cx.clone(), partition.clone(), sizer.clone(), history);
             let (epoch, is_unresolved) = (state.epoch, unresolved.contains(&partition.partition));
             let entry = Entry { epoch, fetch, is_unresolved, is_resolving: false, is_restart_scheduled: false };
             self.entries.insert(partition.clone(), entry);
@@ -119,8 +128,12 @@ impl FetchManager {
     }
 
     pub(crate) fn restart_if_idle(&mut self, partition: &TopicPartition, epoch: AssignmentEpoch) -> bool {
-        let is_idle = self.entry(partition, epoch).is_some_and(|entry| entry.fetch.is_idle_stream());
-        is_idle.then(|| self.restart(partition, epoch)).is_some()
+        let Some(entry) = self.entry(partition, epoch).filter(|entry| entry.fetch.is_idle_stream()) else {
+            return false;
+        };
+        entry.fetch.require_fetch();
+        self.restart(partition, epoch);
+        true
     }
 
     /// Reopens the streams for which `is_stale` returns true, given the partition number and the broker.
@@ -131,6 +144,13 @@ impl FetchManager {
             Some((name.clone(), entry.epoch))
         });
         streams.collect::<Vec<_>>().iter().for_each(|(partition, epoch)| self.restart(partition, *epoch));
+    }
+
+    /// Discards what is known about the logs, because their offsets have restarted at 0.
+    pub(crate) fn forget_logs(&self) {
+        for history in self.histories.values() {
+            *history.lock() = Default::default();
+        }
     }
 
     /// Reads manually assigned partitions from the beginning after their offsets restarted at 0. Every record in the
@@ -189,6 +209,12 @@ impl FetchManager {
             };
             // After a seek, the start offset need not be looked up, because the application has chosen the position.
             if !entry.is_unresolved || state.seek_epoch > 0 {
+                let start = entry.fetch.history.lock().start_of_new_assignment(&state);
+                if let Some(offset) = start {
+                    self.cx.delivery.flow.reset(&partition, epoch, fetch_epoch, offset);
+                    self.due.insert(partition);
+                    continue;
+                }
                 entry.is_restart_scheduled = false;
                 let exit = entry.fetch.start(&state, leader.clone(), sender);
                 self.scheduler.spawn(async move { Response(partition, epoch, Step::Exited(exit.await.ok())) });
@@ -241,7 +267,19 @@ impl FetchManager {
                 tracing::warn!(target: "cursus_consumer::reading", %partition, from = state.fetched, to = offset, "offset out of range; resetting the position according to auto_offset_reset");
                 delivery.flow.reset(&partition, epoch, fetch_epoch, offset);
                 self.cx.health.offset_reset(offset.saturating_sub(state.fetched));
-                event = Some(Event::Reset(partition.clone(), epoch));
+                event = Some(Event::Reset(partition.clone()));
+                Retry::Now
+            }
+            Step::Truncated { fetch_epoch, truncation } => {
+                let history = entry.fetch.history.clone();
+                // Go back even with `auto_offset_reset=error`, so that the final commit covers no lost record.
+                if delivery.flow.reset(&partition, epoch, fetch_epoch, truncation.offset)
+                    && let Some(rewound) = delivery.assignment.get(&partition)
+                {
+                    history.lock().on_truncated(truncation.offset, &rewound);
+                    report_truncation(&self.cx, &partition, state.fetched, truncation)?;
+                    event = Some(Event::Reset(partition.clone()));
+                }
                 Retry::Now
             }
             Step::LookupFailed { fetch_epoch, .. } if fetch_epoch != state.fetch_epoch => {
@@ -288,6 +326,11 @@ impl FetchManager {
                     Response(partition, epoch, Step::Committed(committed.ok().and_then(Result::ok).flatten()))
                 }));
             }
+            Retry::Rewind { fetch_epoch, truncation } => self.scheduler.spawn(async move {
+                let is_sought = is_sought_by_callback(&cx, &partition, fetch_epoch).await;
+                let step = if is_sought { Step::RetryDue } else { Step::Truncated { fetch_epoch, truncation } };
+                Response(partition, epoch, step)
+            }),
             Retry::Reset(delay) => self.scheduler.spawn(async move {
                 sleep(delay).await;
                 if is_sought_by_callback(&cx, &partition, fetch_epoch).await {
@@ -309,6 +352,31 @@ async fn is_sought_by_callback(cx: &Context, partition: &TopicPartition, fetch_e
     }
     cx.delivery.notifications.callbacks_returned().await;
     cx.delivery.assignment.get(partition).is_none_or(|state| state.fetch_epoch != fetch_epoch)
+}
+
+/// Counts and logs a truncated log, or fails with `auto_offset_reset=error`.
+fn report_truncation(cx: &Context, partition: &TopicPartition, position: u64, truncation: Truncation) -> Result<()> {
+    let (Truncation { offset, is_located, log_end }, policy) = (truncation, cx.settings.spelled("auto_offset_reset"));
+    let extent = match is_located {
+        true => format!("it is unchanged below offset {offset}"),
+        false => "none of its records is known to be unchanged".to_owned(),
+    };
+    let problem = format!(
+        "the log of {partition} was truncated below position {position}: it now ends at {log_end}, and {extent}. The \
+         broker has lost records, or the topic was recreated"
+    );
+    cx.health.status().log_truncations += 1;
+    if cx.settings.reset() == Reset::Error {
+        let message = format!(
+            "{problem}, and {policy} is set to error. To read the records that have replaced them, seek back when the \
+             partition is assigned, or set {policy} to earliest"
+        );
+        return Err(Error::new(ErrorKind::OffsetGap, message));
+    }
+    let message = format!("{problem}. Reading continues at offset {offset}");
+    tracing::warn!(target: "cursus_consumer::stalled", "{message}");
+    cx.health.status().last_error = Some(message);
+    Ok(())
 }
 
 fn lookup_failed(resolver: OffsetResolver, fetch_epoch: u64, error: ResetError) -> Step {

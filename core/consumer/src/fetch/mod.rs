@@ -1,14 +1,19 @@
 //! Owns the fetchers: one task per assigned partition, which moves records from the leader into the delivery buffer.
 //!
 //! A fetcher uses either fetch requests (`polling`) or a stream (`streaming`), and stops on any error. The `partition`
-//! module then decides how to retry, and `manager` carries that out.
+//! module then decides how to retry, and `manager` carries that out. On each new connection, `verifier` first checks
+//! that the log has not been truncated below the position.
 
 mod fetcher;
+mod fingerprints;
+mod history;
 mod manager;
+mod mode;
 mod partition;
 mod polling;
 mod sizing;
 mod streaming;
+mod verifier;
 
 pub(crate) use manager::{Event, FetchManager, Response};
 pub(crate) use partition::Sender;

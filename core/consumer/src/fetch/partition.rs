@@ -10,7 +10,8 @@ use tokio::{sync::oneshot, task::JoinHandle};
 use tracing::Instrument;
 
 use super::fetcher::{End, Fallback, Fetcher};
-use super::{polling, sizing::FetchSizer, streaming};
+use super::verifier::{Truncation, Verifier};
+use super::{history::SharedHistory, mode::Mode, polling, sizing::FetchSizer, streaming};
 use crate::error::{Error, ErrorKind, Result};
 use crate::protocol::{Fencing, StreamEnd, scratch_group};
 use crate::{address::Address, backoff::Backoff, context::Context, delivery::PartitionSnapshot};
@@ -22,10 +23,6 @@ const IMMEDIATE_RETRIES: u32 = 3;
 /// How many times a fetch beyond the log end is retried before the position is reset. A new leader may briefly be
 /// behind.
 const BEYOND_END_RETRIES: u32 = 5;
-
-/// How long to use fetch requests after streaming has failed. Each new attempt to stream can stall the partition, so
-/// the delay is long and doubles.
-const STREAM_RETRY: Duration = Duration::from_secs(60);
 
 /// The minimum time between fetcher restarts caused by seeks, since each restart opens a connection.
 const RESTART_INTERVAL: Duration = Duration::from_millis(10);
@@ -44,6 +41,11 @@ pub(super) enum Retry {
     /// Send a heartbeat, and retry after a backoff. Another consumer has taken over the stream, or the broker rejected
     /// the partition's ownership token, which may indicate a rebalance.
     AfterHeartbeat,
+    /// Go back to where the log diverges, unless the fetch epoch has changed.
+    Rewind {
+        fetch_epoch: u64,
+        truncation: Truncation,
+    },
 }
 
 /// The group, member id and generation that a fetcher sends in its requests.
@@ -60,36 +62,9 @@ pub(crate) struct Exit {
     run: u64,
     end: End,
     sizer: FetchSizer,
-}
-
-/// The state that chooses between fetch requests and a stream.
-#[derive(Default)]
-struct Mode {
-    is_stream: bool,
-    /// The number of keep-alives since the stream's last record.
-    keep_alives: Arc<AtomicU32>,
-    is_caught_up: bool,
-    fallback: Option<Fallback>,
-    no_stream_until: Option<Instant>,
-    stream_attempts: u32,
-    /// The broker failed to stream the next record. Send one fetch request, which either returns the record or reveals
-    /// the cause.
-    needs_one_fetch: bool,
-    /// The broker closed the stream because another consumer opened one under the same group name. More than one lost
-    /// stream (`lost_streams`) is taken to mean the same.
-    was_replaced: bool,
-    lost_streams: u32,
-    /// Fetch under the scratch group (a group name that never commits) instead of with the cooperative group's
-    /// ownership token, because a fetch with the token depends on the group's committed offset. Set after an
-    /// out-of-range error, or after a fetch failed because a transaction is committing that offset.
-    avoids_group: bool,
-}
-
-impl Mode {
-    fn suspend_streaming(&mut self) {
-        self.no_stream_until = Some(Instant::now() + STREAM_RETRY * (1 << self.stream_attempts.min(5)));
-        self.stream_attempts += 1;
-    }
+    fetch_epoch: u64,
+    scratch_group: Group,
+    has_succeeded: bool,
 }
 
 pub(super) struct PartitionFetch {
@@ -97,6 +72,7 @@ pub(super) struct PartitionFetch {
     partition: TopicPartition,
     sizer: FetchSizer,
     mode: Mode,
+    pub(super) history: SharedHistory,
     leader: Option<Address>,
     task: Option<JoinHandle<()>>,
     /// Aborted tasks that may still be running.
@@ -109,10 +85,10 @@ pub(super) struct PartitionFetch {
 }
 
 impl PartitionFetch {
-    pub(super) fn new(cx: Arc<Context>, partition: TopicPartition, sizer: FetchSizer) -> Self {
-        let mode = Mode { is_caught_up: !cx.settings.is_catching_up(), ..Mode::default() };
+    pub(super) fn new(cx: Arc<Context>, partition: TopicPartition, sizer: FetchSizer, history: SharedHistory) -> Self {
+        let mode = Mode::new(!cx.settings.is_catching_up());
         let (leader, task, aborted, failures) = Default::default();
-        Self { cx, partition, sizer, mode, leader, task, aborted, run: 0, started: Instant::now(), failures }
+        Self { cx, partition, sizer, mode, history, leader, task, aborted, run: 0, started: Instant::now(), failures }
     }
 
     pub(super) fn is_running(&self) -> bool {
@@ -128,6 +104,12 @@ impl PartitionFetch {
     /// sending a large record does not count as idle.
     pub(super) fn is_idle_stream(&self) -> bool {
         self.stream_source().is_some() && self.mode.keep_alives.load(Relaxed) > 1
+    }
+
+    /// Makes the next fetcher begin with a fetch request, whose empty response, unlike a keep-alive, proves that no
+    /// record is waiting.
+    pub(super) fn require_fetch(&mut self) {
+        self.mode.needs_one_fetch = true;
     }
 
     /// Aborts the fetcher because the position has changed. Returns the delay before the next one may start.
@@ -156,34 +138,33 @@ impl PartitionFetch {
     ) -> oneshot::Receiver<Exit> {
         let (cx, mode, now) = (&self.cx, &mut self.mode, Instant::now());
         let (settings, protocol) = (&cx.settings, cx.negotiator.protocol());
-        let no_stream_until = mode.no_stream_until.filter(|until| *until > now);
-        let may_stream = settings.is_streaming() && mode.is_caught_up && !mode.needs_one_fetch;
-        let permit = (may_stream && no_stream_until.is_none()).then(|| cx.pool.stream_permit(&leader)).flatten();
+        let permit =
+            (settings.is_streaming() && mode.may_stream(now)).then(|| cx.pool.stream_permit(&leader)).flatten();
         let mut fallback = mode.fallback.take().filter(|Fallback { lease, fetch_epoch }| {
             *fetch_epoch == state.fetch_epoch && lease.is_usable() && *lease.connection.address() == leader
         });
         mode.is_stream = permit.is_some();
+        let is_verified = !mode.is_stream && fallback.is_some();
         let source = match permit.inspect(|permit| mode.keep_alives = Arc::clone(&permit.idle)) {
             Some(permit) => Either::Left(permit),
             None => Either::Right(
                 fallback.take().map_or_else(|| cx.pool.lease(&leader, &self.partition), |kept| kept.lease),
             ),
         };
-        let switch_after = match mode.is_caught_up && !mode.is_stream {
-            true => settings.is_streaming().then(|| no_stream_until.unwrap_or(now + STREAM_RETRY)),
-            false => settings.is_catching_up().then_some(now),
-        };
+        let switch_after = settings.is_streaming().then(|| mode.next_stream_attempt(now));
         // Fetching under the group's name is safe only if its committed offset equals the position. After a seek, never
         // assume that they are equal, because a transaction may have committed further than this consumer knows.
         let at_committed = state.seek_epoch == 0 && state.fetched == state.committed.unwrap_or(0);
         let is_contested = mode.is_stream && (mode.was_replaced || mode.lost_streams > 1);
-        let scratch_group = scratch_group(group, member);
         // A fetch with a cooperative group's ownership token starts at the committed offset or later. To replay earlier
         // records, use the scratch group, a group name that never commits.
         let is_ahead = state.seek_epoch == 0 && Some(state.fetched) >= state.committed;
         let tokens =
             fencing.tokens((is_ahead && !mode.avoids_group && !is_contested).then_some(self.partition.partition));
-        let untokened = protocol.fetch_group((at_committed && !is_contested).then_some(group), &scratch_group);
+        // Otherwise prefer the group's name where it is safe, because the stream of a partition's new owner then
+        // replaces the previous owner's.
+        let consults_coordinator = protocol.reads_consult_coordinator();
+        let names_group = !tokens.is_empty() || at_committed && !is_contested && !consults_coordinator;
         self.sizer.clamp_to(protocol.limits());
         let (health, failures, partition) = (cx.health.clone(), self.failures.clone(), self.partition.clone());
         let mut fetcher = Fetcher {
@@ -193,9 +174,18 @@ impl PartitionFetch {
             epoch: state.epoch,
             fetch_epoch: state.fetch_epoch,
             position: state.fetched,
-            group: if tokens.is_empty() { untokened } else { group }.clone(),
+            group: names_group.then(|| group.clone()),
             tokens,
-            scratch_group,
+            scratch_group: scratch_group(group, member),
+            verifier: Verifier {
+                cx: Arc::clone(cx),
+                history: self.history.clone(),
+                partition: partition.clone(),
+                leader: leader.clone(),
+                member: member.clone(),
+                is_committed: at_committed,
+            },
+            is_verified,
             max_long_polls: protocol.limits().long_polls,
             member: member.clone(),
             generation,
@@ -204,7 +194,7 @@ impl PartitionFetch {
             request_timeout: settings.request_timeout(),
             hedge_delay: settings.hedge_delay(),
             sizer: self.sizer.clone(),
-            once: std::mem::take(&mut mode.needs_one_fetch),
+            once: mode.needs_one_fetch,
             switch_after,
             fallback,
             on_success: Some(Box::new(move || {
@@ -214,13 +204,19 @@ impl PartitionFetch {
         };
         cx.health.status().leaders.insert(self.partition.clone(), leader.to_string());
         (self.leader, self.started, self.run) = (Some(leader), now, self.run + 1);
-        let ((sender, exit), run) = (oneshot::channel(), self.run);
+        let ((sender, exit), run, group) = (oneshot::channel(), self.run, group.clone());
         let task = async move {
+            if consults_coordinator {
+                let Verifier { cx, leader, member, .. } = &fetcher.verifier;
+                fetcher.scratch_group = cx.scratch_groups.get(&cx.pool, leader, &group, member).await;
+            }
             let end = match source {
                 Either::Left(permit) => streaming::run(&mut fetcher, &permit).await,
                 Either::Right(lease) => polling::run(&mut fetcher, lease).await,
             };
-            let _ = sender.send(Exit { run, end, sizer: { fetcher }.sizer });
+            let Fetcher { sizer, fetch_epoch, scratch_group, on_success, .. } = { fetcher };
+            let has_succeeded = on_success.is_none();
+            let _ = sender.send(Exit { run, end, sizer, fetch_epoch, scratch_group, has_succeeded });
         };
         self.task = Some(cx.tasks.spawn_on(task.in_current_span(), &cx.environment.runtime));
         exit
@@ -230,16 +226,26 @@ impl PartitionFetch {
         exit.run == self.run
     }
 
-    pub(super) fn on_exit(&mut self, Exit { end, sizer, .. }: Exit, backoff: &mut Backoff) -> Result<Retry> {
+    pub(super) fn on_exit(&mut self, exit: Exit, backoff: &mut Backoff) -> Result<Retry> {
+        let Exit { end, sizer, fetch_epoch, scratch_group, has_succeeded, .. } = exit;
         (self.task, self.sizer) = (None, sizer);
-        let is_failure = matches!(end, End::Lost(_) | End::Rejected(_) | End::TooLarge { .. } | End::Closed { .. });
+        let is_failure =
+            matches!(end, End::Lost(_) | End::Rejected(_) | End::TooLarge { .. } | End::Closed { .. } | End::Behind(_));
         let failures = if is_failure { self.failures.fetch_add(1, Relaxed) } else { 0 };
         if is_failure && failures == 0 {
             backoff.reset();
         }
+        if let Some(leader) = self.leader.as_ref().filter(|_| may_be_coordinator_failure(&end)) {
+            self.cx.scratch_groups.discard(leader, &scratch_group);
+        }
         let (mode, partition) = (&mut self.mode, &self.partition);
+        if has_succeeded {
+            mode.on_success();
+        }
         let is_redirect = matches!(&end, End::Rejected(error) if matches!(error.meaning(), Meaning::NotLeader(_)));
-        if mode.is_stream && failures >= IMMEDIATE_RETRIES && !is_redirect {
+        if is_failure && !mode.is_stream {
+            mode.on_fetch_failure();
+        } else if failures >= IMMEDIATE_RETRIES && !is_redirect {
             mode.suspend_streaming();
         }
         match end {
@@ -253,7 +259,16 @@ impl PartitionFetch {
             // records. The retry uses a new connection and requests fewer records.
             End::Stale | End::Restart | End::TooLarge { .. } => {}
             End::CaughtUp(fallback) => (mode.is_caught_up, mode.fallback) = (true, Some(fallback)),
-            End::Backlog => mode.is_caught_up = false,
+            End::Backlog => mode.on_backlog(),
+            End::Truncated(truncation) => return Ok(Retry::Rewind { fetch_epoch, truncation }),
+            End::Behind(end) => {
+                mode.needs_one_fetch = self.cx.settings.is_streaming();
+                self.report(&format!(
+                    "the leader's log of {partition} ends at {end}, before the position: the broker is recovering or \
+                     has lost records. Reading continues once the log shows which"
+                ));
+                return Ok(Retry::AfterMetadata);
+            }
             End::NoStream { fallback, reason } => {
                 tracing::info!(target: "cursus_consumer::reading", %partition, reason, "no stream is available; using fetch requests");
                 mode.fallback = fallback;
@@ -335,5 +350,14 @@ impl PartitionFetch {
 
     pub(super) fn report(&self, reason: &str) {
         self.cx.health.failed(Operation::Partition(self.partition.clone()), reason);
+    }
+}
+
+/// Whether the leader may have failed the read because it could not reach the coordinator of the named group.
+fn may_be_coordinator_failure(end: &End) -> bool {
+    match end {
+        End::Rejected(error) => error.code.contains("coordinator") || error.meaning() == Meaning::Transient,
+        End::Closed { close, .. } => close.reason == "error",
+        _ => false,
     }
 }

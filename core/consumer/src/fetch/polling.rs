@@ -27,6 +27,11 @@ pub(super) async fn run(fetcher: &mut Fetcher, mut lease: Lease) -> End {
     // position if the broker has not seen the last commit. A response that advances `cursor` is therefore progress and
     // needs no backoff, even if all its records are discarded.
     let mut cursor = 0;
+    if lease.connection.is_ready().await
+        && let Err(end) = fetcher.verify().await
+    {
+        return end;
+    }
     loop {
         fetcher.sizer.sync_with_topic();
         let Ok(reservation) = fetcher.reserve(fetcher.sizer.estimate()).await else { return End::Stale };
@@ -49,7 +54,7 @@ pub(super) async fn run(fetcher: &mut Fetcher, mut lease: Lease) -> End {
             partition: fetcher.partition.partition,
             offset: fetcher.position,
             member: fetcher.member.clone(),
-            group: Some(fetcher.group.clone()),
+            group: Some(fetcher.group()),
             generation: Some(fetcher.generation),
             isolation: Some(fetcher.isolation),
             batch: Some(records),
@@ -73,6 +78,9 @@ pub(super) async fn run(fetcher: &mut Fetcher, mut lease: Lease) -> End {
         if let Some(problem) = wrong_partition(&fetcher.partition, &batch) {
             lease.connection.poison();
             return End::Lost(format!("{}: {problem}", lease.connection.address()));
+        }
+        if let Err(end) = fetcher.verify().await {
+            return end;
         }
         fetcher.on_response();
         fetcher.health.status().fetch_seconds.observe(sent.elapsed());
@@ -135,14 +143,14 @@ async fn hedged_fetch(
         // may be a long poll.
         hedge = lease.hedge(&fetcher.partition, sent, fetcher.hedge_delay + fetcher.wait) => hedge,
     };
-    let group = fetcher.scratch_group.clone();
-    let (other, again) =
-        (hedge.connection.clone(), Fenced(Consume { group: Some(group.clone()), ..request.0.clone() }, Vec::new()));
+    let other = hedge.connection.clone();
+    let again = Fenced(Consume { group: Some(fetcher.scratch_group.clone()), ..request.0.clone() }, Vec::new());
     let first = first.map_ok(|reply| (reply, false));
     let second = pin!(fetch_on(&other, &again, time, reservation, &admitted).map_ok(|reply| (reply, true)));
     let (reply, moved) = first_response(first, second).await?;
     if moved {
-        (*lease, fetcher.group, fetcher.tokens) = (hedge, group, Vec::new());
+        (*lease, fetcher.group, fetcher.tokens) = (hedge, None, Vec::new());
+        fetcher.is_verified = false;
     } else {
         // The first connection was only slow, so wait longer before duplicating the next fetch.
         fetcher.hedge_delay *= 2;

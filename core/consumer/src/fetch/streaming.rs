@@ -8,10 +8,15 @@ use tokio::time::{Duration, Instant, timeout};
 use super::fetcher::{End, Fetcher, wrong_partition};
 use crate::transport::{RequestError, StreamPermit};
 
-/// This many consecutive full frames of at least [`MIN_BACKLOG_RECORDS`] indicate a backlog. Brokers stream small
-/// records half as fast as they serve fetches; for large records there is no difference.
-const BACKLOG_FRAMES: u32 = 8;
-const MIN_BACKLOG_RECORDS: usize = 1_000;
+/// This many full frames in a row indicate a backlog, which fetch requests drain faster: a broker streams at most half as
+/// fast, and once no more records are appended, only one frame per 100 ms.
+const BACKLOG_FRAMES: u32 = 3;
+
+/// A frame that takes longer than this to begin was not part of a backlog, but waited for its records to be written.
+const MAX_BACKLOG_PAUSE: Duration = Duration::from_millis(250);
+
+/// With `mode=streaming`, frames count as a backlog only if the broker pauses this long between them.
+const MIN_PACED_PAUSE: Duration = Duration::from_millis(20);
 
 /// A stream's records per frame are fixed when it opens. After a frame of more than this many bytes, the stream is
 /// reopened with fewer.
@@ -33,7 +38,7 @@ async fn read(fetcher: &mut Fetcher, permit: &StreamPermit) -> Result<End, Reque
         topic: fetcher.partition.topic.clone(),
         partition: fetcher.partition.partition,
         member: fetcher.member.clone(),
-        group: fetcher.group.clone(),
+        group: fetcher.group(),
         generation: Some(fetcher.generation),
         isolation: Some(fetcher.isolation),
         batch: Some(records),
@@ -42,14 +47,21 @@ async fn read(fetcher: &mut Fetcher, permit: &StreamPermit) -> Result<End, Reque
     // A broker at its connection limit leaves new connections unanswered. So if the connection for fetch requests was
     // kept (`fallback`), wait only briefly for the stream before going back to it.
     let time = if fetcher.fallback.is_some() { fetcher.hedge_delay } else { Duration::MAX };
-    let mut stream = match timeout(time, permit.open(&Fenced(request, fetcher.tokens.clone()))).await {
-        Ok(stream) => stream?,
+    let request = Fenced(request, fetcher.tokens.clone());
+    let open = async { Ok::<_, RequestError>((permit.open(&request).await?, fetcher.verify().await)) };
+    let mut stream = match timeout(time, open).await {
+        Ok(opened) => match opened? {
+            (stream, Ok(())) => stream,
+            (_, Err(end)) => return Ok(end),
+        },
         Err(_) => return Ok(fetcher.no_stream(format!("no connection for a stream within {time:?}"))),
     };
+    let min_pause = if fetcher.verifier.cx.settings.is_catching_up() { Duration::ZERO } else { MIN_PACED_PAUSE };
     let mut full = 0;
     Ok(loop {
         let waiting_since = Instant::now();
         let head = stream.next_head().await?;
+        let pause = waiting_since.elapsed();
         if head.is_empty() {
             permit.idle.fetch_add(1, Ordering::Relaxed);
         } else {
@@ -63,18 +75,25 @@ async fn read(fetcher: &mut Fetcher, permit: &StreamPermit) -> Result<End, Reque
         match stream.next().await? {
             StreamFrame::KeepAlive => {
                 fetcher.on_response();
-                fetcher.on_caught_up(waiting_since);
+                // Keep-alives have a timer of their own, so they also arrive between the frames of a backlog. A stream
+                // with an ownership token also sends them while a transaction holds back its records.
+                if full == 0 && fetcher.tokens.is_empty() {
+                    fetcher.on_caught_up(waiting_since);
+                }
             }
             StreamFrame::Records(batch) => {
                 if let Some(problem) = wrong_partition(&fetcher.partition, &batch) {
                     break End::Lost(format!("{}: {problem}", stream.poison()));
                 }
                 fetcher.on_response();
-                full = if batch.len() >= MIN_BACKLOG_RECORDS.max(records as usize) { full + 1 } else { 0 };
+                if !(min_pause..=MAX_BACKLOG_PAUSE).contains(&pause) {
+                    full = 0;
+                }
+                full = if batch.len() >= records as usize { full + 1 } else { 0 };
                 if fetcher.push(batch, reservation).is_err() {
                     break End::Stale;
                 }
-                if full == BACKLOG_FRAMES && fetcher.may_switch() {
+                if full == BACKLOG_FRAMES {
                     break End::Backlog;
                 }
                 if fetcher.sizer.outgrew(records)

@@ -22,9 +22,9 @@ impl SessionExpiry {
         let renewed = sent + Duration::from_millis(cx.settings.expected_session_timeout_ms());
         // A Wire v1 coordinator that is down expires nobody and is never replaced. A member cannot tell that from a
         // network partition, so assuming an expiry would stop the whole group until that broker returns.
-        let is_wire_v2 = cx.negotiator.protocol().has_group_kinds();
+        let may_expire = cx.negotiator.protocol().replaces_coordinators();
         let mut expiry = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        *expiry = if is_wire_v2 { (*expiry).max(Some(renewed)) } else { None };
+        *expiry = if may_expire { (*expiry).max(Some(renewed)) } else { None };
     }
 
     /// Awaits a request, and renews the session if it succeeds.

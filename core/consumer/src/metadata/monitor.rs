@@ -9,7 +9,7 @@ use tokio::time::{Duration, Instant, sleep};
 use super::client::{LogClient, MetadataError, MetadataSnapshot, Watermarks};
 use crate::context::{Context, Scheduler};
 use crate::types::{OffsetMap, TopicPartition};
-use crate::{batch::AssignmentEpoch, health::Operation, transport::Coordinator};
+use crate::{batch::AssignmentEpoch, delivery::Refetch, health::Operation, transport::Coordinator};
 
 const PROBES_PER_REFRESH: u32 = 3;
 const MIN_PROBE_INTERVAL: Duration = Duration::from_millis(100);
@@ -50,14 +50,11 @@ pub(crate) struct LogMonitor {
     /// The partitions whose fetch position differed from the log end at the last check. Each entry has that position,
     /// and the log end at which the partition's stream was last reopened, if it was.
     off_end: BTreeMap<TopicPartition, (u64, Option<u64>)>,
-    /// Partitions that an offset reset has moved, possibly below the committed offset.
-    resets: BTreeMap<TopicPartition, AssignmentEpoch>,
 }
 
 impl LogMonitor {
     pub(crate) fn new(cx: Arc<Context>, client: LogClient, group: Group, scheduler: Scheduler<Response>) -> Self {
-        let (off_end, resets) = Default::default();
-        Self { cx, scheduler, client, group, is_checking: false, is_probing: false, off_end, resets }
+        Self { cx, scheduler, client, group, is_checking: false, is_probing: false, off_end: BTreeMap::new() }
     }
 
     /// Requests the leaders, the watermarks and, given a coordinator, the group's partition count. `before_watermarks`
@@ -105,15 +102,22 @@ impl LogMonitor {
     }
 
     /// Handles the result of a check: updates the log bounds for the lag statistics, and reports positions past the log
-    /// end. `reopen` restarts a partition's stream if it is idle, and returns whether it did.
+    /// end. `reopen` restarts a partition's stream if it is idle, and returns whether it did. Returns the partitions whose
+    /// log may have been truncated, so that their fetchers must restart to verify the position.
     pub(crate) fn on_response(
         &mut self,
         response: Response,
         mut reopen: impl FnMut(&TopicPartition, AssignmentEpoch) -> bool,
-    ) {
-        let Response::Check(report) = response else { return self.is_probing = false };
+    ) -> Refetch {
+        let mut unverified = Refetch::new();
+        let Response::Check(report) = response else {
+            self.is_probing = false;
+            return unverified;
+        };
         self.is_checking = false;
-        let Ok(Report { metadata, positions, requested, watermarks, group_partitions }) = report else { return };
+        let Ok(Report { metadata, positions, requested, watermarks, group_partitions }) = report else {
+            return unverified;
+        };
         let before = std::mem::take(&mut self.off_end);
         for (partition, position) in positions {
             let Some(Watermarks { bounds, .. }) = watermarks.get(&partition.partition) else { continue };
@@ -126,9 +130,11 @@ impl LogMonitor {
             if position == end {
                 continue;
             }
-            // Act only if two consecutive checks find the same position, because a new leader may briefly report an
-            // outdated log end.
+            let state = self.cx.delivery.assignment.get(&partition).filter(|state| state.fetched == position);
+            // Report only what two consecutive checks find at the same position, because a new leader may briefly
+            // report an outdated log end.
             let Some(&(_, mut reopened_at)) = before.get(&partition).filter(|(last, _)| *last == position) else {
+                unverified.extend(state.filter(|_| position > end).map(|state| (partition.clone(), state.epoch)));
                 self.off_end.insert(partition, (position, None));
                 continue;
             };
@@ -136,41 +142,37 @@ impl LogMonitor {
             // reopen it. But a log can also end with records that are never sent (aborted or control records), so
             // reopen the stream again only if the log end has changed.
             let has_grown = reopened_at.is_none_or(|before| before != end && position < end);
-            let state = self.cx.delivery.assignment.get(&partition).filter(|state| state.fetched == position);
             if has_grown && state.is_some_and(|state| state.buffered == 0 && reopen(&partition, state.epoch)) {
                 reopened_at = Some(end);
             }
-            if position > end {
+            // A fetcher reports a truncated log itself, which leaves the positions that the application has chosen.
+            let is_reported = self.cx.health.status().failures.contains_key(&Operation::Partition(partition.clone()));
+            if position > end && state.is_some() && !is_reported {
                 let reason = format!(
-                    "position {position} of {partition} is past the log end {end}: the topic was recreated, or an offset beyond \
-                     the end was committed. Nothing is delivered until the log reaches the position; seek, or use another group"
+                    "position {position} of {partition} is past the log end {end}. Nothing is delivered until the log \
+                     reaches the position: seek to an earlier offset"
                 );
                 self.cx.health.failed(Operation::Position(partition.clone()), &reason);
             }
             self.off_end.insert(partition, (position, reopened_at));
         }
         group_partitions.inspect(|assigned| self.report_unassigned(metadata.leaders.len(), *assigned));
+        unverified
     }
 
-    pub(crate) fn on_reset(&mut self, partition: &TopicPartition, epoch: AssignmentEpoch) {
-        self.resets.insert(partition.clone(), epoch);
-        self.report_uncommittable(partition);
-    }
-
-    /// Reports a failure, and returns true, if an offset reset has moved the partition's position below its committed
-    /// offset. Brokers reject commits until the position reaches that offset again.
-    fn report_uncommittable(&mut self, partition: &TopicPartition) -> bool {
-        let state = self.cx.delivery.assignment.get(partition);
-        let state = state.filter(|state| self.resets.get(partition) == Some(&state.epoch));
-        let Some(committed) = state.and_then(|state| state.committed.filter(|offset| state.fetched < *offset)) else {
-            self.resets.remove(partition);
+    /// Reports a failure, and returns true, if the partition's position has gone back below an offset that was
+    /// committed for lost records. Brokers reject commits until the position reaches that offset again.
+    pub(crate) fn report_uncommittable(&self, partition: &TopicPartition) -> bool {
+        let Some(state) = self.cx.delivery.assignment.get(partition) else { return false };
+        let Some(committed) = state.committed.filter(|offset| state.fetched < *offset && *offset <= state.lost_commit)
+        else {
             return false;
         };
         let (group, policy) = (&self.group, self.cx.settings.spelled("auto_offset_reset"));
         let reason = format!(
-            "group {group} has committed {partition} up to {committed}, beyond the end of its log, probably because the topic was \
-             recreated. New records are delivered, but none can be committed before {committed}, so each restart and rebalance \
-             applies {policy}. Use another group"
+            "group {group} has committed {partition} up to {committed}, beyond the end of its log, because the broker has lost \
+             records or the topic was recreated. New records are delivered, but none can be committed before {committed}. \
+             Until then, a restart applies {policy} or skips records: keep this consumer running, or use another group"
         );
         self.cx.health.failed(Operation::Position(partition.clone()), &reason);
         true

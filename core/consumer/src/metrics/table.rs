@@ -31,6 +31,8 @@ metrics! {
     offset_gap_total, "cursus.consumer.offset.gaps", "{gap}" = Counter(|it| it.offset_gaps);
     /// Offsets skipped by resets after retention had deleted the next record.
     lost_records_total, "cursus.consumer.lost_records", "{message}" = Counter(|it| it.lost_records);
+    /// Positions that were moved back because the broker had lost the end of a log.
+    log_truncations_total, "cursus.consumer.log_truncations", "{truncation}" = Counter(|it| it.log_truncations);
     /// Offsets skipped because of control records, aborted transactions or compaction.
     skipped_offsets_total, "cursus.consumer.skipped_offsets", "{offset}" = Counter(|it| it.skipped_offsets);
     /// Handler calls that repeated a failed call.

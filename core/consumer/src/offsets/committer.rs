@@ -9,11 +9,12 @@ use tokio::{sync::oneshot, time::Instant};
 
 use super::commit_queue::{CommitQueue, Pending, Sent};
 use super::{client::GroupOffsets, handover::Handover};
+use crate::batch::{AssignmentEpoch, FencedOffsets};
 use crate::context::{Context, Scheduler};
 use crate::error::{Error, ErrorKind, Result};
 use crate::transport::{Precondition, RequestError, is_retryable};
 use crate::types::{OffsetMap, State, TopicPartition, listed};
-use crate::{backoff::Backoff, batch::FencedOffsets, delivery::Refetch, health::Operation, protocol::CommitOutcome};
+use crate::{backoff::Backoff, delivery::Refetch, health::Operation, protocol::CommitOutcome};
 
 /// How many consecutive responses may confirm fewer offsets than were sent before the commits fail.
 const MAX_PARTIAL_RESPONSES: u32 = 5;
@@ -115,6 +116,7 @@ impl Committer {
     fn validate(&self, mut offsets: FencedOffsets, is_all: bool) -> Result<FencedOffsets> {
         let assignment = &self.cx.delivery.assignment;
         self.cx.delivery.offsets.submit(&offsets)?;
+        offsets.retain(|name, (epoch, offset)| !self.is_behind_lost_commit(name, *epoch, *offset));
         for (partition, (epoch, offset)) in &mut offsets {
             let floor = assignment.get(partition).and_then(|state| state.commit_floor);
             let floor = floor.max(self.queue.floor(partition, *epoch));
@@ -129,6 +131,13 @@ impl Committer {
         }
         offsets.retain(|name, (_, offset)| assignment.get(name).and_then(|state| state.committed) < Some(*offset));
         Ok(offsets)
+    }
+
+    /// Whether a higher offset is committed or pending only because it covers records that the log has since lost.
+    fn is_behind_lost_commit(&self, partition: &TopicPartition, epoch: AssignmentEpoch, offset: u64) -> bool {
+        let Some(state) = self.cx.delivery.assignment.get(partition) else { return false };
+        let floor = state.commit_floor.max(self.queue.floor(partition, epoch));
+        floor.is_some_and(|floor| offset < floor && floor <= state.lost_commit)
     }
 
     /// Fails the commits that were rejected as outdated (`fenced`), and sends the next commit request. Call it after
@@ -279,7 +288,8 @@ impl Committer {
             self.reject(sent, ErrorKind::OffsetRegression, error);
             return Event::Outdated;
         };
-        let has_seeked = self.cx.delivery.assignment.get(partition).is_some_and(|state| state.has_seeked);
+        let state = self.cx.delivery.assignment.get(partition);
+        let has_seeked = state.is_some_and(|state| state.has_seeked && current > state.lost_commit);
         let event = self.learn([(partition.clone(), (epoch, current))].into(), handover);
         self.cx.health.status().overtaken_commits += u64::from(!has_seeked);
         self.cx.health.status().commit_failures += u64::from(has_seeked);

@@ -5,10 +5,10 @@ use std::ops::Range;
 use std::sync::Arc;
 
 use cursus_net::BoxFuture;
+use cursus_wire::Group;
 use cursus_wire::command::BatchCommit;
 use cursus_wire::publish::PublishBatch;
 use cursus_wire::reply::{BatchCommitted, Bounds, Offset, StreamClose};
-use cursus_wire::{Group, Member};
 
 use super::fencing::Fencing;
 use super::prober::Prober;
@@ -28,6 +28,9 @@ pub(crate) trait Protocol: Send + Sync {
     /// Whether a restarted coordinator reports that it is recovering, instead of reporting its groups as missing.
     fn reports_recovery(&self) -> bool;
 
+    /// Whether another broker takes over the groups of a coordinator that is down.
+    fn replaces_coordinators(&self) -> bool;
+
     /// Whether deleting or truncating a topic deletes its groups that have no members. A consumer whose membership has
     /// ended must then discard its uncommitted offsets, because they may refer to a deleted log.
     fn deletes_empty_groups(&self) -> bool;
@@ -35,10 +38,10 @@ pub(crate) trait Protocol: Send + Sync {
     /// Whether brokers may have cooperative and multi-topic groups.
     fn has_group_kinds(&self) -> bool;
 
-    /// Chooses the group to name in a fetch, so that no committed offset overrides the requested offset. `scratch` is a
-    /// throwaway group that never commits. `group` is the consumer's real group, given only if its committed offset
-    /// equals the fetch position.
-    fn fetch_group<'a>(&self, group: Option<&'a Group>, scratch: &'a Group) -> &'a Group;
+    /// Whether the leader asks the coordinator of the named group before every read. A read under the consumer's real
+    /// group would then jump ahead to a higher committed offset, and fail while a transaction commits offsets.
+    /// Otherwise the committed offset only overrides the first requested offset on a connection.
+    fn reads_consult_coordinator(&self) -> bool;
 
     /// Classifies the frame that closed a stream.
     fn stream_end(&self, close: &StreamClose) -> StreamEnd;
@@ -133,31 +136,6 @@ impl StreamEnd {
             "error" => on_error,
             "timeout" => Self::Idle,
             _ => Self::Stopped,
-        }
-    }
-}
-
-/// Returns a group name that is unique to this member and never commits. A fetch under it starts at the requested offset.
-pub(crate) fn scratch_group(group: &Group, member: &Member) -> Group {
-    let suffix = format!("~{member}");
-    let end = group.as_str().floor_char_boundary(cursus_wire::name::MAX_NAME.saturating_sub(suffix.len()));
-    // The group name and member id are valid names and `~` is allowed, so the combined name is invalid only if the
-    // member id has the maximum length. The real group is used then.
-    Group::new(format!("{}{suffix}", &group.as_str()[..end])).unwrap_or_else(|_| group.clone())
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn the_scratch_group_is_a_valid_name_that_differs_from_the_group() {
-        let member = Member::new(format!("{}-1", "m".repeat(200))).unwrap();
-        for group in ["billing".to_owned(), "g".repeat(255), "ž".repeat(127)] {
-            let group = Group::new(group).unwrap();
-            let scratch = scratch_group(&group, &member);
-            assert_ne!(scratch, group);
-            assert!(scratch.as_str().ends_with(member.as_str()));
         }
     }
 }

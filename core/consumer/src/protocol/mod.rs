@@ -8,9 +8,11 @@ mod fencing;
 mod interface;
 mod negotiator;
 mod prober;
+mod scratch;
 mod text;
 
 pub(crate) use fencing::Fencing;
-pub(crate) use interface::{CommitOutcome, Limits, Protocol, StreamEnd, scratch_group};
+pub(crate) use interface::{CommitOutcome, Limits, Protocol, StreamEnd};
 pub(crate) use negotiator::Negotiator;
 pub(crate) use prober::Prober;
+pub(crate) use scratch::{LocalScratchGroups, scratch_group};

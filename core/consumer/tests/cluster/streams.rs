@@ -73,7 +73,9 @@ async fn one_stream_request_delivers_records_as_they_are_written() {
         read(&consumer, &mut seen, 300 + round * 30).await;
     }
     seen.assert_exactly_in_order();
-    assert_eq!((received(&cluster, "CONSUME"), consumer.statistics().reconnects), (0, 0));
+    let is_fetch = |text: &str| text.starts_with("CONSUME") && !text.contains("isolation=read_uncommitted batch=1");
+    let fetches = cluster.requests().iter().filter(|request| is_fetch(&request.text)).count();
+    assert_eq!((fetches, consumer.statistics().reconnects), (0, 0), "only position checks may use CONSUME");
     assert!(
         streams(&cluster).len() <= 6,
         "expected one stream per partition, plus one reopened for larger batches: {:#?}",

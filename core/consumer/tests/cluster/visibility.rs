@@ -53,29 +53,7 @@ async fn read_uncommitted_returns_and_flags_control_records() {
 }
 
 #[tokio::test]
-async fn commit_past_the_log_end_is_reported_until_the_log_catches_up() {
-    let cluster = cluster_with(1, 1, 10).await;
-    let first = consumer(&cluster);
-    started(&first).await;
-    // The engine refuses such a commit, other clients don't.
-    let (member, generation) = (first.statistics().member.unwrap(), first.statistics().generation.unwrap());
-    let foreign =
-        format!("COMMIT_OFFSET topic=t partition=0 group=g offset=14 member={member} generation={generation}");
-    send(&cluster, &foreign).await;
-    closed(&first).await;
-    let consumer = consumer_with(&cluster, &[("metadata_refresh_ms", 100u64.into())]);
-    started(&consumer).await;
-    wait_for_error(&consumer, &["t-0", "14", "log end 10"]).await;
-    cluster.fill("t", 10, 10).unwrap();
-    let mut seen = Seen::default();
-    read(&consumer, &mut seen, 6).await;
-    assert_eq!(seen.0[&tp(0)], (14..20).collect::<Vec<_>>());
-    wait_until("the failure to clear", &consumer, |c| c.statistics().failing_seconds.is_none()).await;
-    closed(&consumer).await;
-}
-
-#[tokio::test]
-async fn recreated_topic_is_reported() {
+async fn recreated_topic_is_reported_and_read_from_its_start() {
     let cluster = cluster_with(1, 1, 100).await;
     let consumer = consumer_with(&cluster, &[("metadata_refresh_ms", 100u64.into())]);
     let mut seen = Seen::default();
@@ -85,11 +63,11 @@ async fn recreated_topic_is_reported() {
     cluster.create_topic("t", 1).unwrap();
     cluster.fill("t", 10, 10).unwrap();
     wait_for_error(&consumer, &["t-0", "recreated"]).await;
-    // Apply the remedy that the message suggests.
-    consumer.seek(&tp(0), 0).unwrap();
     let mut recreated = Seen::default();
     read(&consumer, &mut recreated, 10).await;
     assert_eq!(recreated.0[&tp(0)], (0..10).collect::<Vec<_>>());
+    cluster.fill("t", 90, 10).unwrap();
+    read(&consumer, &mut recreated, 100).await;
     wait_until("the failure to clear", &consumer, |c| c.statistics().failing_seconds.is_none()).await;
     closed(&consumer).await;
 }
@@ -109,20 +87,4 @@ async fn partitions_unknown_to_the_group_are_reported() {
     assert_eq!(other.assignment().len(), 3);
     closed(&consumer).await;
     closed(&other).await;
-}
-
-/// Sends one command as any client could.
-async fn send(cluster: &cursus_embedded::Cluster, text: &str) {
-    use tokio::io::{AsyncReadExt, AsyncWriteExt};
-    #[allow(clippy::disallowed_methods)] // The test needs a real socket.
-    let mut socket = tokio::net::TcpStream::connect(&cluster.brokers()[0]).await.unwrap();
-    let mut frame = (text.len() as u32 + 2).to_be_bytes().to_vec();
-    frame.extend([0, 0]);
-    frame.extend(text.as_bytes());
-    socket.write_all(&frame).await.unwrap();
-    let mut reply = vec![0; 4];
-    socket.read_exact(&mut reply).await.unwrap();
-    reply.resize(u32::from_be_bytes(reply[..4].try_into().unwrap()) as usize, 0);
-    socket.read_exact(&mut reply).await.unwrap();
-    assert!(reply.starts_with(b"OK"), "{}", String::from_utf8_lossy(&reply));
 }

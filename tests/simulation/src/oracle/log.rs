@@ -29,16 +29,9 @@ pub(super) struct Log {
     sought: u64,
 }
 
-/// The data needed to recreate the partition.
-pub(crate) struct Written {
-    pub(crate) visible: Vec<bool>,
-    pub(crate) earliest: u64,
-}
-
 impl Log {
-    pub(super) fn written(&self) -> Written {
-        let visible = self.records.iter().map(|record| *record != RecordState::Hidden).collect();
-        Written { visible, earliest: self.earliest }
+    pub(super) fn earliest(&self) -> u64 {
+        self.earliest
     }
 
     pub(super) fn write(&mut self, count: u64, visible: bool) {

@@ -25,7 +25,7 @@ use crate::plan::{Action, Plan, Style};
 use crate::topics::{self, GROUP, TOPIC, index_of};
 use commits::Sent;
 use liveness::Liveness;
-use log::{Log, Written};
+use log::Log;
 use ownership::{Received, membership};
 use wire::Wires;
 
@@ -248,9 +248,8 @@ impl Oracle {
         });
     }
 
-    /// Each partition as it was written.
-    pub(crate) fn logs(&self) -> Vec<Written> {
-        self.facts().logs.iter().map(Log::written).collect()
+    pub(crate) fn earliest_offsets(&self) -> Vec<u64> {
+        self.facts().logs.iter().map(Log::earliest).collect()
     }
 
     pub(crate) fn end(&self, partition: u32) -> u64 {

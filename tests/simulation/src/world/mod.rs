@@ -1,6 +1,7 @@
 //! One run: start a cluster and members, apply the plan's steps, then check that the group recovers.
 
 mod steps;
+mod write;
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
@@ -19,6 +20,7 @@ use crate::network::{Direction, SimulatedNetwork};
 use crate::oracle::{Checks, Oracle, REDISCOVERY_TIME};
 use crate::plan::{Action, Plan};
 use crate::topics::{GLOB, GROUP, MULTI_TOPICS, TOPIC, locate};
+use write::Write;
 
 /// The time allowed for recovery, which includes session expiry, backoffs and request timeouts.
 const RECOVERY_TIMEOUT: Duration = Duration::from_secs(180);
@@ -101,6 +103,8 @@ struct World<'a> {
     /// The oracle's background tasks.
     watchers: Vec<JoinHandle<()>>,
     done: BTreeMap<String, u64>,
+    /// Every append so far, with its partition.
+    writes: Vec<(u32, Write)>,
 }
 
 enum End {
@@ -189,6 +193,7 @@ impl<'a> World<'a> {
             background_tasks: Vec::new(),
             watchers: vec![watcher, listener],
             done: BTreeMap::new(),
+            writes: Vec::new(),
         }
     }
 
@@ -469,19 +474,14 @@ impl<'a> World<'a> {
         }
     }
 
-    /// Recreates the topic, with markers in place of invisible records.
+    /// Recreates the topic, with the same records.
     fn restore(&self, partitions: u32) {
         self.cluster.create_topic(TOPIC, partitions).expect("no topic of that name");
-        for (partition, log) in (0..).zip(self.oracle.logs()) {
-            for (offset, is_visible) in (0u64..).zip(log.visible) {
-                let written = if is_visible {
-                    self.cluster.produce(TOPIC, partition, [("", format!("{partition}:{offset}"))])
-                } else {
-                    self.cluster.append_marker(TOPIC, partition)
-                };
-                written.expect("a partition");
-            }
-            self.cluster.delete_records(TOPIC, partition, log.earliest).expect("a partition");
+        for (partition, write) in &self.writes {
+            assert!(write.apply(&self.cluster, (TOPIC, *partition), *partition));
+        }
+        for (partition, earliest) in (0..).zip(self.oracle.earliest_offsets()) {
+            self.cluster.delete_records(TOPIC, partition, earliest).expect("a partition");
         }
     }
 

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use cursus_consumer::Commit;
 
-use super::{End, Member, World, members_of};
+use super::{End, Member, World, members_of, write::Write};
 use crate::network::Direction;
 use crate::plan::{Action, Style};
 use crate::topics::{GROUP, TOPIC, index_of, locate, name};
@@ -34,17 +34,16 @@ impl World<'_> {
         done
     }
 
-    /// Writes records whose values contain their partition and offset.
-    fn produce(&self, partition: u32, count: u64, size: usize) -> bool {
+    fn produce(&mut self, partition: u32, count: u64, size: usize) -> bool {
         let from = self.oracle.end(partition);
         self.oracle.written(partition, count, true);
-        let records = (from..from + count).map(|offset| {
-            let mut value = format!("{partition}:{offset}").into_bytes();
-            value.resize(size.max(value.len()), b' ');
-            ("", value)
-        });
-        let (topic, number) = self.locate(partition);
-        self.cluster.produce(topic, number, records).is_ok()
+        self.append(partition, Write::Records { offsets: from..from + count, size })
+    }
+
+    fn append(&mut self, partition: u32, write: Write) -> bool {
+        let done = write.apply(&self.cluster, self.locate(partition), partition);
+        self.writes.push((partition, write));
+        done
     }
 
     /// Applies an action, and returns whether it was possible.
@@ -77,13 +76,11 @@ impl World<'_> {
             }
             Action::Marker { partition } => {
                 self.oracle.written(*partition, 1, false);
-                let (topic, number) = self.locate(*partition);
-                cluster.append_marker(topic, number).is_ok()
+                self.append(*partition, Write::Marker)
             }
             Action::Aborted { partition, count } => {
                 self.oracle.written(*partition, count + 1, false);
-                let (topic, number) = self.locate(*partition);
-                cluster.append_aborted(topic, number, (0..*count).map(|_| ("", "aborted"))).is_ok()
+                self.append(*partition, Write::Aborted(*count))
             }
             Action::Retention { partition } => {
                 let earliest = self.draw.below(self.oracle.end(*partition) + 1);

@@ -39,19 +39,19 @@ async fn recreated(scene: &Scene, mode: &str, isolation: &str, reset: &str) -> C
     assert_eq!(scene.cluster.committed("g", "t")[&0], 100);
     scene.cluster.delete_topic("t").unwrap();
     scene.cluster.create_topic("t", 1).unwrap();
-    scene.cluster.fill("t", 10, 100).unwrap();
+    scene.cluster.fill("t", 10, 99).unwrap();
     scene.cluster.clear_requests();
     consumer
 }
 
 #[test]
-fn an_uncommitted_reader_resets_and_reports_that_it_cannot_commit() {
-    for (reset, old) in [("earliest", 0..10), ("latest", 0..0)] {
+fn a_reader_starts_over_and_reports_that_it_cannot_commit() {
+    for (reset, isolation) in [("earliest", "read_committed"), ("latest", "read_uncommitted")] {
         for mode in ["auto", "polling", "streaming"] {
             play(Options::default(), async |scene: &Scene| {
-                let consumer = recreated(scene, mode, "read_uncommitted", reset).await;
+                let consumer = recreated(scene, mode, isolation, reset).await;
                 let case = format!("{mode}, {reset}");
-                assert_eq!(poll(&consumer, 40).await, old.clone().collect::<Vec<_>>(), "{case}");
+                assert_eq!(poll(&consumer, 40).await, (0..10).collect::<Vec<_>>(), "{case}");
                 scene.cluster.fill("t", 20, 100).unwrap();
                 assert_eq!(poll(&consumer, 20).await, (10..30).collect::<Vec<_>>(), "{case}");
                 let told = trouble(&consumer).unwrap_or_default();
@@ -78,16 +78,18 @@ fn an_uncommitted_reader_resets_and_reports_that_it_cannot_commit() {
 }
 
 #[test]
-fn a_committed_reader_waits_and_reports_nonzero_lag() {
+fn a_reader_that_seeks_past_the_end_waits_and_reports_nonzero_lag() {
     for mode in ["auto", "polling", "streaming"] {
         play(Options::default(), async |scene: &Scene| {
-            let consumer = recreated(scene, mode, "read_committed", "earliest").await;
+            scene.cluster.create_topic("t", 1).unwrap();
+            scene.cluster.fill("t", 10, 100).unwrap();
+            let consumer = scene.consumer(&[("mode", mode.into())]);
+            consumer.start(None).await.unwrap();
+            consumer.seek(&partition(), 100).unwrap();
             assert_eq!(poll(&consumer, 40).await, [0; 0], "{mode}");
             let told = trouble(&consumer).unwrap_or_default();
             assert!(told.contains("position 100 of t-0 is past the log end 10"), "{mode}: {told:?}");
             assert_eq!(consumer.lag(None).await.unwrap(), BTreeMap::from([(partition(), 90)]), "{mode}");
-            let group = consumer.describe_group(None).await.unwrap();
-            assert_eq!(group.partitions[&partition()].lag, Some(90), "{mode}");
             scene.cluster.fill("t", 100, 100).unwrap();
             assert_eq!(poll(&consumer, 30).await, (100..110).collect::<Vec<_>>(), "{mode}");
             assert_eq!(trouble(&consumer), None, "{mode}");
@@ -109,7 +111,7 @@ fn old_offsets_are_not_committed_to_a_recreated_topic() {
             assert_eq!(poll(&consumer, 5).await.len(), 100, "{mode}");
             scene.cluster.delete_topic("t").unwrap();
             scene.cluster.create_topic("t", 1).unwrap();
-            scene.cluster.fill("t", 10, 100).unwrap();
+            scene.cluster.fill("t", 10, 99).unwrap();
             assert_eq!(poll(&consumer, 90).await, (0..10).collect::<Vec<_>>(), "{mode}");
             assert_eq!(scene.cluster.committed("g", "t")[&0], 10, "{mode}");
             assert_eq!(trouble(&consumer), None, "{mode}");

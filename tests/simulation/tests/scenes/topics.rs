@@ -91,12 +91,13 @@ fn a_missing_partition_is_reported_and_the_others_are_read() {
     for mode in MODES {
         play(Options::default(), async |scene: &Scene| {
             scene.cluster.create_topic("t", 2).unwrap();
-            scene.cluster.fill("t", 20, 100).unwrap();
+            scene.cluster.produce("t", 0, [("", "v"); 10]).unwrap();
+            scene.cluster.produce("t", 1, [("", "v"); 10]).unwrap();
             let consumer = scene.consumer(&[("mode", mode.into())]);
             read(&consumer, 20, 0).await;
             scene.cluster.delete_topic("t").unwrap();
             scene.cluster.create_topic("t", 1).unwrap();
-            scene.cluster.fill("t", 30, 100).unwrap();
+            scene.cluster.produce("t", 0, [("", "v"); 30]).unwrap();
             assert_eq!(read(&consumer, 20, 0).await, (10..30).collect::<Vec<_>>(), "{mode}");
             sleep(Duration::from_secs(60)).await;
             let statistics = consumer.statistics();

@@ -63,8 +63,8 @@ pub extern "C" fn cursus_settings_set_consumer_id(settings: Option<&cursus_setti
 }
 
 /// The fetch mode. `polling` sends fetch requests, which is fastest on a backlog. `streaming` has the broker
-/// push records on one connection per partition, for the lowest latency. `auto` polls until it has caught up,
-/// then streams. Delivery guarantees are the same.
+/// push records on one connection per partition, for the lowest latency, and polls only through a backlog that the
+/// broker paces. `auto` polls until it has caught up, then streams. Delivery guarantees are the same.
 ///
 /// One of auto, polling, streaming. Default: auto.
 #[unsafe(no_mangle)]

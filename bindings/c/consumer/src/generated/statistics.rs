@@ -259,6 +259,12 @@ pub extern "C" fn cursus_stats_handlers_in_flight(stats: Option<&cursus_stats_t>
     stats.map_or(0, |stats| stats.integer("handlers_in_flight").unwrap_or_default())
 }
 
+/// How often a position was moved back because the broker had lost the end of a partition's log.
+#[unsafe(no_mangle)]
+pub extern "C" fn cursus_stats_log_truncations(stats: Option<&cursus_stats_t>) -> u64 {
+    stats.map_or(0, |stats| stats.integer("log_truncations").unwrap_or_default())
+}
+
 /// The first offset that the application has not received from a poll or loop, or in a handler.
 #[unsafe(no_mangle)]
 pub extern "C" fn cursus_partition_stats_position(stats: Option<&cursus_partition_stats_t>) -> u64 {

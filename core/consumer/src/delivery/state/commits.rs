@@ -14,12 +14,14 @@ pub(crate) struct CommitHistory {
     /// During this assignment, a seek or a backwards offset reset has moved the position, or a redelivery (such as a
     /// `nack`) has rewound it to below an offset already submitted for a commit.
     has_seeked: bool,
+    /// The highest offset that was submitted for records which the log has since lost, or 0.
+    lost: u64,
 }
 
 impl CommitHistory {
     pub(super) fn new(committed: Option<u64>) -> Self {
         let submitted = committed.unwrap_or(0);
-        Self { committed, own: committed, submitted, submitted_at_seek: submitted, has_seeked: false }
+        Self { committed, own: committed, submitted, submitted_at_seek: submitted, has_seeked: false, lost: 0 }
     }
 
     pub(crate) fn committed(&self) -> Option<u64> {
@@ -32,6 +34,10 @@ impl CommitHistory {
 
     pub(crate) fn has_seeked(&self) -> bool {
         self.has_seeked
+    }
+
+    pub(crate) fn lost(&self) -> u64 {
+        self.lost
     }
 
     /// The lowest offset that the application may commit without an offset regression error. Commits of other members
@@ -64,6 +70,13 @@ impl CommitHistory {
         }
         self.committed = self.committed.max(Some(offset));
         self.submit(offset);
+    }
+
+    /// Records that the log has lost its records from `offset` on.
+    pub(super) fn on_reset(&mut self, offset: u64) {
+        if offset < self.submitted {
+            self.lost = self.submitted;
+        }
     }
 
     pub(super) fn on_seek(&mut self) {

@@ -264,6 +264,24 @@ impl Inner {
         }
     }
 
+    /// Goes back because the log's records from `offset` on are not those that were fetched. Nothing that the
+    /// application does with its copies of those, or has committed for them, applies to their replacements.
+    pub(crate) fn reset_back(&mut self, partition: &TopicPartition, offset: u64) {
+        let Some(PartitionState { progress, commits, .. }) = self.buffer.get_mut(partition) else { return };
+        progress.forget_from(offset);
+        commits.on_reset(offset);
+        if self.run.is_some() {
+            // Go back at least to the first unfinished record, because the seek discards the records queued for
+            // handlers.
+            let offset = offset.min(progress.first_unfinished());
+            return self.seek(partition, offset);
+        }
+        let offset = offset.min(progress.position());
+        if let Some(state) = self.buffer.rewind(partition, offset) {
+            state.progress.void(offset);
+        }
+    }
+
     /// Stops delivery and queues the revocation callback. Returns the partitions that were not being revoked yet.
     pub(crate) fn begin_revocation(&mut self, which: impl Fn(&TopicPartition) -> bool) -> Vec<TopicPartition> {
         let revoked = self.buffer.stop(which);

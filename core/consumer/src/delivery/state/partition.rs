@@ -61,6 +61,7 @@ impl PartitionState {
             committed: self.commits.committed(),
             commit_floor: self.commits.floor(),
             has_seeked: self.commits.has_seeked(),
+            lost_commit: self.commits.lost(),
             buffered: self.buffered,
             has_undelivered: self.buffered > 0 || position < self.progress.dequeued_end(),
             is_parked: self.is_parked(),
@@ -133,6 +134,9 @@ pub(crate) struct PartitionSnapshot {
     /// See [`CommitHistory::floor`].
     pub(crate) commit_floor: Option<u64>,
     pub(crate) has_seeked: bool,
+    /// The highest offset that was submitted for records which the log has since lost, or 0. A lower commit cannot be
+    /// stored, but is no error of the application.
+    pub(crate) lost_commit: u64,
     pub(crate) buffered: u64,
     /// Records are buffered, or queued for a handler.
     pub(crate) has_undelivered: bool,

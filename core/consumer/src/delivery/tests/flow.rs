@@ -170,7 +170,7 @@ fn only_a_forward_reset_keeps_buffered_records() {
     assert_eq!(offsets(&delivery.polls.try_next(100).unwrap().unwrap()), expected);
     push(&delivery, 0, epoch, 51..60).unwrap();
     reset(55);
-    assert_eq!(place(), (55, 55, 0), "records beyond the log end are discarded");
+    assert_eq!(place(), (51, 51, 0), "the buffered records are fetched again, not skipped");
     assert!(delivery.polls.try_next(100).unwrap().is_none());
 }
 

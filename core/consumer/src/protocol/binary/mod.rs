@@ -62,14 +62,16 @@ impl Protocol for BinaryProtocol {
         Limits { fetch_records: MAX_FETCH_RECORDS, response_bytes: MAX_PAYLOAD, long_polls: MAX_LONG_POLLS }
     }
 
+    fn replaces_coordinators(&self) -> bool {
+        true
+    }
+
     fn reports_recovery(&self) -> bool {
         true
     }
 
-    /// Always returns `scratch`, the group name that never commits. A fetch that names the consumer's real group would
-    /// jump ahead if the committed offset is higher, and would fail while a transaction commits offsets.
-    fn fetch_group<'a>(&self, _: Option<&'a Group>, scratch: &'a Group) -> &'a Group {
-        scratch
+    fn reads_consult_coordinator(&self) -> bool {
+        true
     }
 
     /// A v2 broker keeps its frames within the size limit, so the close reason `error` does not suggest an oversized

@@ -53,15 +53,16 @@ impl Protocol for TextProtocol {
         Limits { fetch_records: u32::MAX, response_bytes: MAX_BODY, long_polls: usize::MAX }
     }
 
+    fn replaces_coordinators(&self) -> bool {
+        false
+    }
+
     fn reports_recovery(&self) -> bool {
         false
     }
 
-    /// Fetches under the consumer's real group if it is given, because the stream of a partition's new owner then
-    /// replaces the previous owner's. That is safe because the group's committed offset overrides the requested offset
-    /// only in the first fetch on a connection, and `group` is given only if the two offsets are equal.
-    fn fetch_group<'a>(&self, group: Option<&'a Group>, scratch: &'a Group) -> &'a Group {
-        group.unwrap_or(scratch)
+    fn reads_consult_coordinator(&self) -> bool {
+        false
     }
 
     fn stream_end(&self, close: &StreamClose) -> StreamEnd {

@@ -342,6 +342,12 @@ impl Progress {
         }
     }
 
+    /// Forgets the skips and failures from `offset` on, because other records have those offsets now.
+    pub(super) fn forget_from(&mut self, offset: u64) {
+        self.skipped.remove(offset..u64::MAX);
+        self.failed.remove(offset..u64::MAX);
+    }
+
     fn resume_after_skipped(&mut self) {
         let before = self.first_unfinished();
         self.pass_skipped();

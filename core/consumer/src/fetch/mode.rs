@@ -1,0 +1,83 @@
+//! Chooses between fetch requests and a stream for one partition.
+
+use std::sync::Arc;
+use std::sync::atomic::AtomicU32;
+
+use tokio::time::{Duration, Instant};
+
+use super::fetcher::Fallback;
+
+/// How long to use fetch requests after streaming has failed. Each new attempt to stream can stall the partition, so
+/// the delay is long and doubles.
+const STREAM_RETRY: Duration = Duration::from_secs(60);
+
+/// The minimum time on fetch requests after a stream had a backlog, so that steady traffic does not keep reopening it.
+const BACKLOG_TIME: Duration = Duration::from_secs(2);
+
+#[derive(Default)]
+pub(super) struct Mode {
+    pub(super) is_stream: bool,
+    /// The number of keep-alives since the stream's last record.
+    pub(super) keep_alives: Arc<AtomicU32>,
+    pub(super) is_caught_up: bool,
+    pub(super) fallback: Option<Fallback>,
+    no_stream_until: Option<Instant>,
+    /// How often streaming was suspended since a stream last worked.
+    suspensions: u32,
+    /// Send fetch requests until one succeeds. That either returns the records that a stream has failed to send, or
+    /// reveals the cause.
+    pub(super) needs_one_fetch: bool,
+    /// The broker closed the stream because another consumer opened one under the same group name. More than one lost
+    /// stream (`lost_streams`) is taken to mean the same.
+    pub(super) was_replaced: bool,
+    pub(super) lost_streams: u32,
+    /// Fetch under the scratch group (a group name that never commits) instead of with the cooperative group's
+    /// ownership token, because a fetch with the token depends on the group's committed offset. Set after an
+    /// out-of-range error, or after a fetch failed because a transaction is committing that offset.
+    pub(super) avoids_group: bool,
+}
+
+impl Mode {
+    pub(super) fn new(is_caught_up: bool) -> Self {
+        Self { is_caught_up, ..Self::default() }
+    }
+
+    pub(super) fn may_stream(&self, now: Instant) -> bool {
+        self.is_caught_up && !self.needs_one_fetch && self.no_stream_until.is_none_or(|until| until <= now)
+    }
+
+    /// When a fetcher that sends fetch requests should next try to hand over to a stream.
+    pub(super) fn next_stream_attempt(&self, now: Instant) -> Instant {
+        // A partition that has caught up and is not suspended found no stream permit.
+        let otherwise = if self.is_caught_up { now + STREAM_RETRY } else { now };
+        self.no_stream_until.filter(|until| *until > now).unwrap_or(otherwise)
+    }
+
+    pub(super) fn suspend_streaming(&mut self) {
+        self.no_stream_until = Some(Instant::now() + STREAM_RETRY * (1 << self.suspensions.min(5)));
+        self.suspensions += 1;
+    }
+
+    pub(super) fn on_backlog(&mut self) {
+        self.is_caught_up = false;
+        self.no_stream_until = Some(Instant::now() + BACKLOG_TIME);
+    }
+
+    /// Records that the last fetcher got a successful response.
+    pub(super) fn on_success(&mut self) {
+        if self.is_stream {
+            self.suspensions = 0;
+        } else {
+            self.needs_one_fetch = false;
+        }
+    }
+
+    /// Records that a fetch request has failed. The cause is then not specific to streams, so streaming resumes after
+    /// the next successful fetch.
+    pub(super) fn on_fetch_failure(&mut self) {
+        if self.no_stream_until.take().is_some() {
+            self.needs_one_fetch = self.is_caught_up;
+            self.suspensions = 0;
+        }
+    }
+}

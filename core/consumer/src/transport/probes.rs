@@ -1,0 +1,29 @@
+//! Short-lived connections that concurrent single-record fetches share. A broker keeps a read position per connection and
+//! partition, so each connection serves a partition only once.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::{Arc, Mutex, PoisonError, Weak};
+
+use super::{connection::Connection, pool::ConnectionPool};
+use crate::{address::Address, types::TopicPartition};
+
+/// Per broker, the newest connection and the partitions that it has served.
+#[derive(Default)]
+pub(crate) struct ProbeConnections(Mutex<BTreeMap<Address, (Weak<Connection>, BTreeSet<TopicPartition>)>>);
+
+impl ProbeConnections {
+    /// Returns a connection that has not served this partition. It closes when its last user drops it.
+    pub(crate) fn get(&self, pool: &ConnectionPool, broker: &Address, partition: &TopicPartition) -> Arc<Connection> {
+        let mut brokers = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        brokers.retain(|_, (connection, _)| connection.strong_count() > 0);
+        if let Some((connection, served)) = brokers.get_mut(broker)
+            && let Some(connection) = connection.upgrade().filter(|connection| !connection.is_dead())
+            && served.insert(partition.clone())
+        {
+            return connection;
+        }
+        let connection = Arc::new(pool.fresh(broker));
+        brokers.insert(broker.clone(), (Arc::downgrade(&connection), BTreeSet::from([partition.clone()])));
+        connection
+    }
+}

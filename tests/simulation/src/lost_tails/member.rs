@@ -1,0 +1,166 @@
+//! A group member that consumes in a randomly chosen way, and reports the records that it processes to the ledger.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use cursus_consumer::{Commit, Consumer, Error, ErrorKind, Handler, HandlerError, Ordering, Record, RunOptions, State};
+use tokio::task::JoinHandle;
+use tokio::time::sleep;
+
+use super::Trial;
+use crate::plan::Style;
+use crate::scene::Scene;
+
+const STYLES: [Style; 6] = [Style::Commit, Style::Auto, Style::Records, Style::Batches, Style::Handlers, Style::Acks];
+
+pub(super) struct Member {
+    pub(super) consumer: Consumer,
+    task: JoinHandle<Result<(), Error>>,
+    /// The truncations that this member's earlier processes reported.
+    truncations: u64,
+}
+
+#[derive(Clone)]
+struct Application {
+    trial: Arc<Trial>,
+    consumer: Consumer,
+    id: usize,
+}
+
+impl Member {
+    pub(super) fn start(trial: &Arc<Trial>, scene: &Scene) -> Self {
+        let (draw, style) = (&trial.draw, trial.draw.pick(&STYLES));
+        let commit_mode = match style {
+            Style::Commit => "manual",
+            Style::Acks => "ack",
+            _ => "auto",
+        };
+        let consumer = scene.consumer(&[
+            ("group_protocol", trial.protocol.into()),
+            ("commit_mode", commit_mode.into()),
+            ("mode", draw.pick(&["auto", "polling", "streaming"]).into()),
+            ("read_isolation", draw.pick(&["read_committed", "read_committed", "read_uncommitted"]).into()),
+            ("auto_commit_interval_ms", draw.pick(&[100u64, 5_000]).into()),
+            ("fetch_batch_size", draw.pick(&[7u64, 1_000]).into()),
+            ("max_poll_records", draw.pick(&[3u64, 500]).into()),
+            ("max_buffered_bytes", draw.pick(&[2_000u64, 1 << 26]).into()),
+        ]);
+        let id = trial.ledger().add_member();
+        trial.trace(format_args!("member {id} starts: {style:?}, {}", consumer.settings().mode()));
+        let application = Application { trial: Arc::clone(trial), consumer: consumer.clone(), id };
+        tokio::spawn(application.clone().report_assignments());
+        Self { consumer, task: tokio::spawn(application.run(style)), truncations: 0 }
+    }
+
+    /// Closes the consumer, and returns how many truncations the member has reported.
+    pub(super) async fn stop(&mut self) -> Result<u64, String> {
+        self.consumer.close(Some(Duration::from_secs(10))).await;
+        let result = (&mut self.task).await.map_err(|panic| panic.to_string())?;
+        result.map_err(|error| format!("the application got the error {error:?}"))?;
+        Ok(self.truncations + self.consumer.statistics().log_truncations)
+    }
+
+    pub(super) async fn restart(&mut self, trial: &Arc<Trial>, scene: &Scene) -> Result<(), String> {
+        let truncations = self.stop().await?;
+        *self = Self { truncations, ..Self::start(trial, scene) };
+        Ok(())
+    }
+}
+
+impl Application {
+    async fn report_assignments(self) {
+        while self.consumer.state() != State::Closed {
+            for partition in self.consumer.assignment() {
+                self.trial.ledger().on_owned(self.id, partition.partition);
+            }
+            sleep(Duration::from_millis(250)).await;
+        }
+    }
+
+    async fn process(&self, record: &Record) {
+        if self.trial.draw.one_in(10) {
+            self.trial.wait(&[1, 20, 300]).await;
+        }
+        let (member, partition, offset) = (self.id, record.partition().partition, record.offset());
+        let id = match record.is_control() {
+            true => self.trial.ledger().control_record(partition, offset),
+            false => String::from_utf8_lossy(record.value()).parse().expect("each value is an id"),
+        };
+        self.trial.trace(format_args!("member {member} processes record {id} at {partition}:{offset}"));
+        self.trial.ledger().on_processed(member, partition, offset, id);
+    }
+
+    /// Consumes until the consumer is closed. Returns any error that a rebalance or an outage does not explain.
+    async fn run(self, style: Style) -> Result<(), Error> {
+        loop {
+            let result = match style {
+                Style::Records => self.iterate_records().await,
+                Style::Batches => self.iterate_batches().await,
+                Style::Handlers => self.handle().await,
+                _ => self.poll(style).await,
+            };
+            self.trial.trace(format_args!("member {} gets {result:?}", self.id));
+            match result.as_ref().map_err(Error::kind) {
+                Err(ErrorKind::Rebalancing | ErrorKind::TimedOut | ErrorKind::CommitOutcomeUnknown) => {}
+                Err(ErrorKind::Closed) => return Ok(()),
+                _ => return result,
+            }
+        }
+    }
+
+    async fn poll(&self, style: Style) -> Result<(), Error> {
+        loop {
+            let batch = self.consumer.poll(Some(Duration::from_secs(2))).await?;
+            for record in (0..batch.len()).filter_map(|index| batch.get(index)) {
+                if style == Style::Acks {
+                    let this = self.clone();
+                    tokio::spawn(async move {
+                        this.process(&record).await;
+                        // It fails after a rebalance, and the next owner then receives the record.
+                        drop(this.consumer.ack(&record));
+                    });
+                } else {
+                    self.process(&record).await;
+                }
+            }
+            if style == Style::Commit {
+                let what = if batch.is_empty() { Commit::All } else { Commit::Batch(&batch) };
+                self.consumer.commit(what, Some(Duration::from_secs(3))).await?;
+            }
+        }
+    }
+
+    async fn iterate_records(&self) -> Result<(), Error> {
+        let mut records = self.consumer.records();
+        while let Some(record) = records.next().await? {
+            self.process(&record).await;
+        }
+        Ok(())
+    }
+
+    async fn iterate_batches(&self) -> Result<(), Error> {
+        let mut batches = self.consumer.batches();
+        while let Some(batch) = batches.next().await? {
+            for record in (0..batch.len()).filter_map(|index| batch.get(index)) {
+                self.process(&record).await;
+            }
+        }
+        Ok(())
+    }
+
+    async fn handle(&self) -> Result<(), Error> {
+        let ordering = self.trial.draw.pick(&[Ordering::Partition, Ordering::None]);
+        let this = self.clone();
+        let handler = Handler::records(move |record: Record| {
+            let this = this.clone();
+            async move {
+                this.process(&record).await;
+                Ok::<(), ()>(())
+            }
+        });
+        match self.consumer.run_with(RunOptions::default().ordering(ordering).concurrency(8), handler).await {
+            Err(HandlerError::Consumer(error)) => Err(error),
+            _ => Ok(()),
+        }
+    }
+}

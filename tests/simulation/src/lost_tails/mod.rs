@@ -1,0 +1,209 @@
+//! Seeded runs in which brokers lose the ends of their logs, and move leaders and coordinators routinely.
+
+mod ledger;
+mod member;
+
+use std::collections::BTreeMap;
+use std::fmt;
+use std::sync::{Arc, Mutex, MutexGuard};
+use std::time::Duration;
+
+use cursus_embedded::{Cluster, ClusterConfig, Options, WireVersion};
+use tokio::time::{Instant, sleep};
+
+use crate::draw::Draw;
+use crate::handlers::HandlerOutcome;
+use crate::scene::{Scene, play};
+use ledger::Ledger;
+use member::Member;
+
+const RECOVERY_TIMEOUT: Duration = Duration::from_secs(180);
+
+/// The faults of every run. Only some runs have member restarts and lost tails.
+const FAULTS: [&str; 6] =
+    ["broker restart", "network partition", "pause", "half-open connections", "control record", "coordinator move"];
+
+struct Trial {
+    cluster: Cluster,
+    draw: Draw,
+    partitions: u32,
+    protocol: &'static str,
+    ledger: Mutex<Ledger>,
+    /// The start of the run, if its events are printed.
+    traced_since: Option<Instant>,
+}
+
+impl Trial {
+    fn ledger(&self) -> MutexGuard<'_, Ledger> {
+        self.ledger.lock().expect("the checks do not panic")
+    }
+
+    #[allow(clippy::print_stderr)]
+    fn trace(&self, event: fmt::Arguments<'_>) {
+        if let Some(start) = self.traced_since {
+            let committed = self.cluster.committed("g", "t");
+            eprintln!("{:>8.3} {event}; committed {committed:?}", start.elapsed().as_secs_f64());
+        }
+    }
+
+    async fn wait(&self, choices: &[u64]) {
+        sleep(Duration::from_millis(self.draw.pick(choices))).await;
+    }
+
+    fn any_partition(&self) -> u32 {
+        self.draw.below(self.partitions.into()) as u32
+    }
+
+    fn any_broker(&self) -> usize {
+        self.draw.below(self.cluster.brokers().len() as u64) as usize
+    }
+
+    fn produce(&self, partition: u32, count: u64) {
+        let mut ledger = self.ledger();
+        let records: Vec<_> = (0..count).map(|_| ("", ledger.write(partition, false).to_string())).collect();
+        let end = self.cluster.produce("t", partition, records).expect("the topic exists");
+        self.trace(format_args!("partition {partition} grows to {end}"));
+    }
+
+    /// Loses a partition's tail with a crash, an election or a restart too quick for a failover. New records may arrive
+    /// before any consumer can reconnect.
+    async fn lose_tail(&self, partition: u32) {
+        let leader = self.cluster.leader("t", partition).expect("the topic exists");
+        let is_down = self.draw.one_in(2) && self.cluster.kill_broker(leader).await.is_ok();
+        let lost = self.draw.pick(&[1, 10, 40, 300]);
+        let end = self.ledger().end(partition).saturating_sub(lost);
+        self.ledger().lose_tail(partition, end);
+        self.trace(format_args!("partition {partition} is truncated to {end}"));
+        self.cluster.lose_tail("t", partition, end).expect("the topic exists");
+        if self.draw.one_in(3) {
+            self.cluster.move_leader("t", partition, self.any_broker()).expect("the broker exists");
+        }
+        self.produce(partition, self.draw.pick(&[0, 0, lost / 2, lost, lost + 5]));
+        if is_down {
+            self.wait(&[50, 2_000, 7_000]).await;
+            self.cluster.restart_broker(leader).await.expect("the broker is down");
+        }
+    }
+
+    async fn apply(self: &Arc<Self>, fault: &str, scene: &Scene, members: &mut [Member]) -> Result<(), String> {
+        let (partition, broker) = (self.any_partition(), self.any_broker());
+        self.trace(format_args!("{fault}"));
+        match fault {
+            "lost tail" => self.lose_tail(partition).await,
+            "member restart" => {
+                let index = self.draw.below(members.len() as u64) as usize;
+                members[index].restart(self, scene).await?;
+            }
+            "broker restart" => {
+                self.cluster.kill_broker(broker).await.expect("the broker is running");
+                self.wait(&[50, 2_000, 7_000]).await;
+                self.cluster.restart_broker(broker).await.expect("the broker is down");
+            }
+            "network partition" => {
+                scene.isolate(broker as u16);
+                if self.draw.one_in(3) && self.ledger().has_losses() {
+                    self.lose_tail(partition).await;
+                }
+                self.wait(&[500, 4_000]).await;
+                scene.heal();
+            }
+            "pause" => {
+                let consumer = &members[0].consumer;
+                drop(consumer.pause(&consumer.assignment()));
+                if self.draw.one_in(2) && self.ledger().has_losses() {
+                    self.produce(partition, 20);
+                    self.lose_tail(partition).await;
+                }
+                self.wait(&[10, 3_000]).await;
+                drop(consumer.resume(&consumer.paused()));
+            }
+            "half-open connections" => scene.forget_connections(),
+            "control record" => {
+                self.ledger().write(partition, true);
+                self.cluster.append_marker("t", partition).expect("the topic exists");
+            }
+            _ => self.cluster.move_coordinator("g", broker).expect("the broker exists"),
+        }
+        Ok(())
+    }
+
+    /// Writes past every lost offset, and waits until all records are processed and committed.
+    async fn settle(&self) -> Result<(), String> {
+        self.wait(&[0, 15_000]).await;
+        let committed = self.cluster.committed("g", "t");
+        for partition in 0..self.partitions {
+            let highest = self.ledger().highest_end(partition);
+            let end = self.ledger().end(partition);
+            self.produce(partition, highest - end + 1);
+        }
+        let deadline = Instant::now() + RECOVERY_TIMEOUT;
+        loop {
+            let ends = self.cluster.end_offsets("t");
+            let uncommitted = (self.cluster.committed("g", "t") != ends).then(|| format!("{ends:?} was not committed"));
+            let Some(problem) = self.ledger().missing().or(uncommitted) else { return Ok(()) };
+            if Instant::now() > deadline {
+                return Err(format!("{problem}; the committed offsets were {committed:?} when the faults ended"));
+            }
+            sleep(Duration::from_millis(500)).await;
+        }
+    }
+}
+
+/// Runs one seed. It checks that every record that survives is processed, whatever its offset, and that a consumer goes
+/// back only if a tail was lost. With `is_traced`, it prints the events on standard error.
+///
+/// # Errors
+///
+/// A description of the first violation.
+pub fn run_lost_tails(seed: u64, wire_version: WireVersion, is_cooperative: bool, is_traced: bool) -> HandlerOutcome {
+    let draw = Draw::seeded(seed);
+    let options = if draw.one_in(2) { Options::realistic() } else { Options::default() };
+    let mut config: ClusterConfig = Options { brokers: draw.pick(&[1, 3, 3]), ..options }.into();
+    (config.wire_version, config.cooperative_groups) = (wire_version, is_cooperative);
+    play(config, async |scene| {
+        let trial = Arc::new(Trial {
+            cluster: scene.cluster.clone(),
+            draw: draw.fork(),
+            partitions: if draw.one_in(20) { 30 } else { draw.between(1, 4) as u32 },
+            protocol: if is_cooperative { "cooperative" } else { "classic" },
+            ledger: Mutex::default(),
+            traced_since: is_traced.then(Instant::now),
+        });
+        scene.cluster.create_topic("t", trial.partitions).expect("the topic is new");
+        let pace = Duration::from_millis(draw.pick(&[0, 100]));
+        scene.cluster.pace_streams(pace).expect("the cluster is running");
+        (0..trial.partitions).for_each(|partition| trial.produce(partition, draw.pick(&[5, 60, 60, 400])));
+        let mut members: Vec<_> = (0..draw.between(1, 3)).map(|_| Member::start(&trial, scene)).collect();
+        let mut faults = FAULTS.to_vec();
+        faults.extend(draw.one_in(2).then_some("member restart"));
+        if !draw.one_in(8) {
+            faults.extend(["lost tail"; 3]);
+        }
+        let mut counts = BTreeMap::new();
+        for _ in 0..12 {
+            trial.produce(trial.any_partition(), draw.between(1, 60));
+            trial.wait(&[5, 300, 2_000, 6_000]).await;
+            if draw.one_in(2) {
+                *counts.entry("leader move").or_default() += 1;
+                scene.cluster.move_leader("t", trial.any_partition(), trial.any_broker()).expect("the broker exists");
+            }
+            let fault = draw.pick(&faults);
+            *counts.entry(fault).or_default() += 1;
+            trial.apply(fault, scene, &mut members).await?;
+        }
+        trial.settle().await?;
+        let mut truncations = 0;
+        for member in &mut members {
+            truncations += member.stop().await?;
+        }
+        let mut ledger = trial.ledger();
+        if truncations > 0 && !ledger.has_losses() {
+            return Err("a consumer reported a truncated log, although no tail was lost".to_owned());
+        }
+        let (processed, excused) = ledger.reused();
+        counts.insert("truncation reported", truncations);
+        counts.insert("record processed at a reused offset", processed);
+        counts.insert("record skipped after a change of owner, which cannot be detected", excused);
+        ledger.violation.take().map_or(Ok(counts), Err)
+    })
+}
