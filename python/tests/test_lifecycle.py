@@ -9,7 +9,7 @@ from typing import Any
 
 import pytest
 from conftest import MakeConsumer
-from cursus_consumer import ClosedError, Consumer, InvalidStateError, State
+from cursus_consumer import ClosedError, Consumer, CursusError, InvalidStateError, State
 from cursus_consumer.testing import EmbeddedCluster
 from support import Background, duration, poll_records, until
 
@@ -251,3 +251,17 @@ def test_close_stops_all_background_work(cluster: EmbeddedCluster, make_consumer
             assert connections() > 0
         until(lambda: connections() == 0, "its connections are closed")
     assert sum(thread.is_alive() for thread in threading.enumerate()) < 20
+
+
+@pytest.mark.parametrize("use", ["make().start(0.05)", "[make(True), 1 / 0]", "[iter(make(True)), 1 / 0]"])
+def test_dropping_an_open_consumer_keeps_the_propagating_error(cluster: EmbeddedCluster, use: str) -> None:
+    def make(is_started: bool = False) -> Consumer:
+        consumer = Consumer(brokers=cluster.brokers, topic="orders", group_id="forgotten")
+        if is_started:
+            consumer.__enter__()
+            until(lambda: consumer.state != "new", "the consumer has started")
+        return consumer
+
+    expected = CursusError if "start" in use else ZeroDivisionError
+    with cluster.hold("JOIN_GROUP"), pytest.warns(ResourceWarning, match="unclosed"), pytest.raises(expected):
+        eval(use, {"make": make})

@@ -62,7 +62,14 @@ impl Drop for BaseConsumer {
     fn drop(&mut self) {
         let started = |consumer: &Consumer| !matches!(consumer.state(), State::New | State::Closing | State::Closed);
         if self.client().consumer().is_ok_and(started) {
-            Python::attach(|py| warn_unclosed(py, &self.describe("consumer")));
+            Python::attach(|py| {
+                // An exception may be propagating, and any call into Python would destroy it.
+                let raised = PyErr::take(py);
+                warn_unclosed(py, &self.describe("consumer"));
+                if let Some(raised) = raised {
+                    raised.restore(py);
+                }
+            });
         }
     }
 }
@@ -72,8 +79,6 @@ fn warn_unclosed(py: Python<'_>, consumer: &str) {
     if is_finalizing(py) {
         return;
     }
-    // Preserve any exception that is currently propagating.
-    let raised = PyErr::take(py);
     let warned = call_python(|| {
         let consumer = consumer.trim_matches(['<', '>']);
         let message = format!("unclosed {consumer}: call close() or use `with`, or the final commit is skipped");
@@ -82,9 +87,6 @@ fn warn_unclosed(py: Python<'_>, consumer: &str) {
     });
     if let Err(error) = warned {
         error.write_unraisable(py, None);
-    }
-    if let Some(raised) = raised {
-        raised.restore(py);
     }
 }
 
