@@ -40,9 +40,11 @@ from cursus_consumer.errors import (
     MaxPollIntervalError,
     OffsetGapError,
     OffsetRegressionError,
+    PermanentError,
     ProtocolError,
     RebalancingError,
     RecordTooLargeError,
+    RetryAfterError,
     TimedOutError,
     TlsError,
     UnknownTopicError,
@@ -53,6 +55,7 @@ from cursus_consumer.errors import (
 if TYPE_CHECKING:
     from cursus_consumer._asyncio import AsyncConsumer
     from cursus_consumer._monitoring import Health, MetricFamily, Sample
+    from cursus_consumer._to_thread import to_thread
 
 __all__ = [
     "AsyncConsumer",
@@ -88,11 +91,13 @@ __all__ = [
     "PartitionDescription",
     "PartitionStatistics",
     "PendingCommit",
+    "PermanentError",
     "ProtocolError",
     "RebalancingError",
     "Record",
     "RecordDetails",
     "RecordTooLargeError",
+    "RetryAfterError",
     "RunOptions",
     "Sample",
     "State",
@@ -107,6 +112,7 @@ __all__ = [
     "errors",
     "handler_context",
     "load_settings",
+    "to_thread",
 ]
 
 
@@ -117,6 +123,10 @@ def __getattr__(name: str) -> Any:
 
         globals()[name] = AsyncConsumer
         return AsyncConsumer
+    if name == "to_thread":
+        from cursus_consumer._to_thread import to_thread
+
+        return to_thread
     # Imported lazily, because defining these dataclasses would slow down the import for programs that do not use them.
     if name in ("Health", "MetricFamily", "Sample"):
         from cursus_consumer import _monitoring

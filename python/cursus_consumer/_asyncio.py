@@ -219,6 +219,7 @@ class AsyncConsumer(BaseConsumer[K, V]):
 
         A call gets `asyncio.CancelledError` if it times out, its partition is lost, the consumer is closed or `run` is
         cancelled. Its record is then not committed. A plain function runs on the event loop, so it must not block.
+        Call blocking code through this package's `to_thread`.
         """
         await self._run(TaskRun(self, handler, on_failure, None, options))
 

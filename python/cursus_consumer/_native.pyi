@@ -308,6 +308,8 @@ class BaseConsumer(Generic[_K, _V]):
         The consumer delivers no more records, and waits for running handlers, the current loop body or outstanding
         acknowledgements. It then calls `on_revoked`, commits, leaves the group and closes, all within `timeout`.
         Loops and `run` end normally, and `poll` raises `ClosedError`. Unfinished records are not committed.
+
+        Handler calls can still start after `stop`, so close what they use only once `run` has returned.
         """
 
     def ack(self, record: Record[_K, _V] | Collection[Record[_K, _V]]) -> None:
@@ -608,12 +610,15 @@ class Consumer(BaseConsumer[_K, _V]):
         record. `RunOptions` lists the options for concurrency, ordering, retries and timeouts. A handler gets its
         attempt number and cancellation from `handler_context()`. Rebalance callbacks run on the calling thread.
 
-        After a record's last attempt has failed, `on_failure(record, cause)` is called, and the record is processed
-        once that returns. Without `on_failure`, or if it raises, `run` raises `HandlerFailedError`.
+        After a record's last attempt has failed, `on_failure(record, cause)` is called, the record is written to
+        `dead_letter_topic`, and then it is processed. With neither, or if `on_failure` raises, `run` raises
+        `HandlerFailedError`. A handler can raise `PermanentError` to skip retries, or `RetryAfterError` to time one.
+
+        Each call starts with its own copy of the context variables of the caller of `run`.
 
         Ctrl-C cancels the running calls and waits up to a second for them. So does a handler that raises `SystemExit`,
-        or that returns an awaitable, a future or a generator, which is a `TypeError`. The consumer then stays open, and
-        delivers the unfinished records again.
+        or that returns a coroutine, an unfinished future or a generator, which is a `TypeError`. The consumer then
+        stays open, and delivers the unfinished records again.
         """
 
     def run_batches(
@@ -777,11 +782,14 @@ class Job:
     @property
     def cancelled(self) -> bool: ...
     def wait_cancelled(self, timeout: Timeout) -> bool: ...
-    def finish(self, succeeded: bool) -> None:
-        """Report whether the current handler or `on_failure` call succeeded.
+    def finish(self) -> None:
+        """Report that the current action is done.
 
         If `action` is `fail`, calling this ends the run with `HandlerFailedError`.
         """
+
+    def fail(self, cause: str, permanent: bool, delay: float | None) -> None:
+        """Report that the current handler or `on_failure` call failed. A `delay` replaces the retry's backoff."""
 
     def release(self) -> None:
         """Free the job's records.

@@ -1,11 +1,12 @@
 """The exceptions of cursus_consumer: one subclass of `CursusError` per error code.
 
 Each class has a stable `code` and `number`, and flags for whether a retry may succeed (`retryable`) and whether the
-error closes the consumer (`fatal`).
+error closes the consumer (`fatal`). `PermanentError` and `RetryAfterError` are for handlers to raise.
 """
 
 from collections.abc import Iterable
 from dataclasses import dataclass
+from datetime import timedelta
 from typing import TYPE_CHECKING, Any, ClassVar
 
 if TYPE_CHECKING:
@@ -29,9 +30,11 @@ __all__ = [
     "MaxPollIntervalError",
     "OffsetGapError",
     "OffsetRegressionError",
+    "PermanentError",
     "ProtocolError",
     "RebalancingError",
     "RecordTooLargeError",
+    "RetryAfterError",
     "TimedOutError",
     "TlsError",
     "UnknownTopicError",
@@ -304,8 +307,9 @@ class UnsupportedError(CursusError):
 
 
 class HandlerFailedError(CursusError):
-    """A handler's last attempt failed, and `on_failure` is not set or failed too. `__cause__` is the last error.
+    """A handler's last attempt failed, and the run has ended. `__cause__` is the last error.
 
+    Neither `dead_letter_topic` nor `on_failure` is set, `on_failure` failed, or `max_consecutive_failures` is reached.
     The record or batch is not committed. The consumer stays open and delivers it again, unless you pass it to `ack`.
     """
 
@@ -318,3 +322,31 @@ class HandlerFailedError(CursusError):
     """The batch that failed in `run_batches`."""
     attempts: int = 0
     """The number of times that the handler was called with the failed record or batch."""
+    handler_error: Exception | None = None
+    """The handler's error, if `__cause__` is that of `on_failure`. Like `__cause__`, it is not pickled."""
+
+    def __reduce__(self) -> tuple[Any, ...]:
+        return type(self), self.args, {**vars(self), "handler_error": None}
+
+
+class PermanentError(Exception):
+    """Raise this in a handler if no retry can succeed. The remaining retries are skipped."""
+
+
+class RetryAfterError(Exception):
+    """Raise this in a handler to retry after `delay` instead of the backoff. The retry counts towards `max_retries`."""
+
+    delay: float
+    """The delay in seconds."""
+
+    def __init__(self, delay: float | timedelta, message: str = "") -> None:
+        seconds = delay.total_seconds() if isinstance(delay, timedelta) else delay
+        if isinstance(seconds, bool) or not isinstance(seconds, int | float):
+            raise TypeError(f"delay must be a number of seconds or a timedelta, not {type(delay).__name__}")
+        if not seconds >= 0:
+            raise InvalidArgumentError(f"delay must be 0 seconds or more, not {seconds}")
+        super().__init__(message or f"retry after {seconds} s")
+        self.delay = seconds
+
+    def __reduce__(self) -> tuple[Any, ...]:
+        return type(self), (self.delay, *self.args), vars(self)

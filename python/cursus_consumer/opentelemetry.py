@@ -11,10 +11,22 @@ from weakref import WeakKeyDictionary
 from cursus_consumer import BaseConsumer, Batch, MetricFamily, Record, Sample, __version__, handler_context
 from cursus_consumer._exporting import ConsumerSet
 from cursus_consumer._handlers.base import call_scopes
+from cursus_consumer._handlers.failures import CallNotes
 
 try:
     from opentelemetry.metrics import CallbackOptions, Meter, MeterProvider, Observation, get_meter_provider
-    from opentelemetry.trace import SpanKind, StatusCode, Tracer, TracerProvider, get_tracer
+    from opentelemetry.trace import (
+        INVALID_SPAN_CONTEXT,
+        NonRecordingSpan,
+        Span,
+        SpanContext,
+        SpanKind,
+        StatusCode,
+        Tracer,
+        TracerProvider,
+        get_tracer,
+        set_span_in_context,
+    )
 except ModuleNotFoundError as _error:
     raise ModuleNotFoundError(f"{_error}: run `pip install opentelemetry-api`", name=_error.name) from _error
 
@@ -38,9 +50,8 @@ def _attributes(labels: Mapping[str, str]) -> dict[str, str | int]:
 class _Instruments:
     """The instruments of one meter provider. Consumers share them, because a provider ignores a duplicate name."""
 
-    def __init__(self, meter: Meter, families: list[MetricFamily], is_global: bool) -> None:
+    def __init__(self, meter: Meter, families: list[MetricFamily]) -> None:
         self.consumers = ConsumerSet()
-        self.is_global = is_global
         self._samples: defaultdict[str, list[Sample]] | None = None
         self._observed: set[tuple[str, str | None]] = set()
         for family in families:
@@ -72,37 +83,64 @@ _lock = Lock()
 
 def _instruments_of(provider: MeterProvider, families: list[MetricFamily]) -> _Instruments:
     if provider not in _instruments:
-        is_global = provider is get_meter_provider()
         # Until the application sets a global provider, OpenTelemetry uses a proxy, whose instruments the real provider
         # then takes over. Reuse those instruments instead of creating duplicates.
-        inherited = next((it for it in _instruments.values() if is_global and it.is_global), None)
-        _instruments[provider] = inherited or _Instruments(provider.get_meter(_SCOPE, __version__), families, is_global)
+        proxy = next((it for it in _instruments if getattr(it, "_real_meter_provider", None) is provider), None)
+        meter = provider.get_meter(_SCOPE, __version__)
+        _instruments[provider] = _Instruments(meter, families) if proxy is None else _instruments[proxy]
     return _instruments[provider]
 
 
-@contextmanager
-def _span(tracer: Tracer, labels: Mapping[str, str], item: Record[Any, Any] | Batch[Any, Any]) -> Generator[None]:
-    call = handler_context()
-    first = item[0] if isinstance(item, Batch) else item
-    attributes = _attributes({**labels, "topic": first.topic, "partition": str(first.partition)}) | {
-        "messaging.operation.name": "process",
-        "messaging.operation.type": "process",
-        "messaging.cursus.offset": first.offset,
-        "messaging.cursus.attempt": call.attempt,
-    }
-    if isinstance(item, Batch):
-        attributes["messaging.batch.message_count"] = len(item)
-    with tracer.start_as_current_span(f"process {first.topic}", kind=SpanKind.CONSUMER, attributes=attributes) as span:
-        failure = None
-        try:
+class _Spans:
+    """Creates the spans of one consumer's handler and `on_failure` calls."""
+
+    def __init__(self, tracer: Tracer, labels: Mapping[str, str]) -> None:
+        self._tracer, self._labels = tracer, labels
+        self._unsuccessful = CallNotes[SpanContext]()
+
+    @contextmanager
+    def handler(self, item: Record[Any, Any] | Batch[Any, Any]) -> Generator[None]:
+        """Start a trace for a handler call. As children of the span around `run`, all calls would share one trace."""
+        call = handler_context()
+        attempt = call.attempt
+        with self._span("process", item, INVALID_SPAN_CONTEXT) as span:
+            # Note the span now, because `on_failure` can start before a call that timed out returns.
+            self._unsuccessful.put(item, attempt, span.get_span_context())
             yield
-        except BaseException as error:
-            failure = type(error).__qualname__
-            raise
-        finally:
-            if failure := "cancelled" if call.cancelled else failure:
-                span.set_attribute("error.type", failure)
-                span.set_status(StatusCode.ERROR)
+            if not call.cancelled:
+                self._unsuccessful.pop(item, attempt)
+
+    @contextmanager
+    def on_failure(self, item: Record[Any, Any] | Batch[Any, Any]) -> Generator[None]:
+        """Continue the trace of the last attempt."""
+        parent = self._unsuccessful.pop(item, handler_context().attempt)
+        with self._span("on_failure", item, parent or INVALID_SPAN_CONTEXT):
+            yield
+
+    @contextmanager
+    def _span(self, operation: str, item: Record[Any, Any] | Batch[Any, Any], parent: SpanContext) -> Generator[Span]:
+        call = handler_context()
+        first = item[0] if isinstance(item, Batch) else item
+        attributes = _attributes({**self._labels, "topic": first.topic, "partition": str(first.partition)}) | {
+            "messaging.operation.name": operation,
+            "messaging.operation.type": "process",
+            "messaging.cursus.offset": first.offset,
+            "messaging.cursus.attempt": call.attempt,
+        }
+        if isinstance(item, Batch):
+            attributes["messaging.batch.message_count"] = len(item)
+        name, context = f"{operation} {first.topic}", set_span_in_context(NonRecordingSpan(parent))
+        with self._tracer.start_as_current_span(name, context, SpanKind.CONSUMER, attributes) as span:
+            failure = None
+            try:
+                yield span
+            except BaseException as error:
+                failure = type(error).__qualname__
+                raise
+            finally:
+                if failure := "cancelled" if call.cancelled else failure:
+                    span.set_attribute("error.type", failure)
+                    span.set_status(StatusCode.ERROR)
 
 
 def instrument(
@@ -114,6 +152,7 @@ def instrument(
 ) -> None:
     """Export a consumer's metrics and, unless `spans` is false, create a span for each handler call.
 
+    Each such span starts a trace, which includes the span of `on_failure` if the call was the last attempt.
     Spans are created only for `run` and `run_batches` calls that start afterwards. The providers default to the global
     ones, and consumers can share them. A second call for the same consumer replaces the first.
     """
@@ -123,7 +162,7 @@ def instrument(
         _instruments_of(meter_provider or get_meter_provider(), families).consumers.add(consumer)
     if spans:
         labels = next(sample.labels for family in families for sample in family.samples)
-        call_scopes[consumer] = partial(_span, get_tracer(_SCOPE, __version__, tracer_provider), labels)
+        call_scopes[consumer] = _Spans(get_tracer(_SCOPE, __version__, tracer_provider), labels)
 
 
 def uninstrument(consumer: BaseConsumer[Any, Any]) -> None:

@@ -51,10 +51,14 @@ def register_metrics(consumer: BaseConsumer[Any, Any], registry: CollectorRegist
     """Export a consumer's metrics until it is unregistered or garbage collected. Consumers can share a registry."""
     families = consumer.metrics()
     with _lock:
-        if registry not in _collectors:
-            collector = _Collector(families)
+        # The application may have cleared the registry since the last call, and only registering can tell.
+        collector = _Collector(families)
+        try:
             registry.register(collector)
             _collectors[registry] = collector
+        except ValueError:
+            if registry not in _collectors:
+                raise
         _collectors[registry].consumers.add(consumer)
 
 

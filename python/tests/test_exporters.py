@@ -5,6 +5,7 @@ import gc
 from types import SimpleNamespace
 
 import pytest
+from blocking_adapter import BlockingAdapter
 from cursus_consumer import AsyncConsumer, Consumer, HandlerFailedError, handler_context
 from cursus_consumer.opentelemetry import instrument, uninstrument
 from cursus_consumer.prometheus import register_metrics, unregister_metrics
@@ -166,6 +167,57 @@ def test_unfinished_work_is_rejected_with_and_without_spans(cluster, consumer, e
     with pytest.raises(TypeError, match="unfinished coroutine"):
         consumer.run(lambda _: asyncio.sleep(0))
     assert len(spans()) == enabled
+
+
+@pytest.mark.parametrize("ending", ["error", "timeout"])
+@pytest.mark.parametrize("consumer_class", [Consumer, BlockingAdapter])
+def test_each_call_starts_a_trace_that_includes_on_failure(cluster, consumer, ending):
+    cluster.produce("orders", ["a", "b"], partition=0)
+    spans, seen = trace(getattr(consumer, "consumer", consumer)), []
+
+    def handle(record):
+        if record.offset == 1:
+            assert ending == "timeout"
+            handler_context().wait_cancelled(TIMEOUT)
+
+    def on_failure(*_):
+        seen.append(get_current_span().get_span_context())
+        consumer.stop()
+
+    with TracerProvider(shutdown_on_exit=False).get_tracer("test").start_as_current_span("startup"):
+        consumer.run(handle, on_failure=on_failure, max_retries=1, handler_timeout=0.5)
+    *calls, reported = sorted(spans(), key=lambda span: span.start_time)
+    assert [span.parent for span in calls] == [None] * 3
+    assert len({span.context.trace_id for span in calls}) == 3
+    assert (reported.name, reported.parent, [reported.context]) == ("on_failure orders", calls[-1].context, seen)
+
+
+def test_cleared_registry_exports_again(make_consumer):
+    registry, first, second = CollectorRegistry(), make_consumer(group_id="first"), make_consumer(group_id="second")
+    register_metrics(first, registry)
+    for collector in list(registry._collector_to_names):
+        registry.unregister(collector)
+    register_metrics(second, registry)
+    assert {sample.labels["group"] for family in registry.collect() for sample in family.samples} == {"second"}
+
+
+def test_replaced_global_provider_exports_again(cluster):
+    program = """
+from cursus_consumer.opentelemetry import instrument
+from opentelemetry.metrics import _internal, set_meter_provider
+from opentelemetry.sdk.metrics import MeterProvider, export
+providers = []
+with Consumer(brokers=sys.argv[1], topic="orders", group_id="g") as consumer:
+    for _ in range(2):
+        # OpenTelemetry's own test utilities reset the provider in this way.
+        _internal._METER_PROVIDER_SET_ONCE = type(_internal._METER_PROVIDER_SET_ONCE)()
+        _internal._METER_PROVIDER = None
+        providers.append(MeterProvider([reader := export.InMemoryMetricReader()]))
+        set_meter_provider(providers[-1])
+        instrument(consumer)
+        print(reader.get_metrics_data() is not None)
+"""
+    assert start_python(program, cluster.brokers[0]).communicate(timeout=TIMEOUT) == ("True\nTrue\n", "")
 
 
 def test_global_provider_can_be_set_between_consumers(cluster):

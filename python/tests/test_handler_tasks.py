@@ -146,3 +146,24 @@ def test_timeouts_apply_during_a_callback(cluster: EmbeddedCluster, run: Run) ->
 
     run(consumer.run(handle, handler_timeout=0.5, on_failure=lambda *_: None))
     assert cancelled.is_set() and consumer.state == "closed"
+
+
+@pytest.mark.parametrize("method", ["run", "run_batches"])
+@pytest.mark.parametrize("has_callback", [False, True])
+def test_timeout_says_where_the_handler_was_waiting(
+    run: Run, consumer: AsyncConsumer, method: str, has_callback: bool
+) -> None:
+    async def query() -> None:
+        await asyncio.Future()
+
+    async def handle(_: object) -> None:
+        await (query() if handler_context().attempt == 2 else asyncio.Future())
+
+    on_failure = (lambda *_: 1 / 0) if has_callback else None
+    with pytest.raises(HandlerFailedError) as raised:
+        run(getattr(consumer, method)(handle, handler_timeout=0.1, max_retries=1, on_failure=on_failure))
+    run(consumer.close())
+    cause = raised.value.handler_error if has_callback else raised.value.__cause__
+    outer, inner = (f"test_handler_tasks.py:{it.__code__.co_firstlineno + 1}" for it in (handle, query))
+    assert isinstance(cause, TimedOutError)
+    assert str(cause).endswith(f"It was waiting in handle ({outer}) > query ({inner})")

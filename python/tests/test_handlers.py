@@ -307,3 +307,36 @@ def test_finished_work_and_plain_values_are_a_success(consumer: Consumer, commit
         result.append(result)
         consumer.run(lambda _: consumer.stop() or result)
     assert committed() == 1
+
+
+def test_a_finished_future_counts_as_its_outcome(consumer: Consumer, committed: Committed) -> None:
+    error = ValueError("disk full")
+    with pytest.raises(HandlerFailedError) as raised:
+        consumer.run(lambda record: finished(error if record.offset == 3 else None))
+    assert raised.value.__cause__ is error
+    with pytest.raises(TypeError, match="unfinished generator"):
+        consumer.run(lambda _: finished(result=generator()))
+    assert committed() == 3
+
+
+@pytest.mark.parametrize("wrap", [lambda it: it, lambda it: {"rows": it}, lambda it: [finished(result=it)]])
+def test_only_the_start_of_plain_data_is_searched(consumer: Consumer, committed: Committed, wrap: Any) -> None:
+    visits = []
+
+    class Counted(dict[int, Any]):
+        def __iter__(self) -> Iterator[int]:
+            for key in super().__iter__():
+                visits.append(key)
+                yield key
+
+    result = wrap(Counted({key: Counted.fromkeys(range(300)) for key in range(300)}))
+    consumer.run(lambda _: consumer.stop() or result)
+    assert (committed(), 0 < len(visits) < 200) == (1, True)
+
+
+def test_work_is_found_late_in_a_long_result(consumer: Consumer, committed: Committed) -> None:
+    with pytest.raises(TypeError, match="unfinished Future"):
+        consumer.run(lambda _: [(1, finished())] * 5000 + [(1, Future())])
+    with pytest.raises(TypeError, match="unfinished Future"):
+        consumer.run_batches(lambda _: [None] * 499 + [Future()])
+    assert committed() == 0

@@ -252,12 +252,15 @@ impl Consumer {
     /// record. `RunOptions` lists the options for concurrency, ordering, retries and timeouts. A handler gets its
     /// attempt number and cancellation from `handler_context()`. Rebalance callbacks run on the calling thread.
     ///
-    /// After a record's last attempt has failed, `on_failure(record, cause)` is called, and the record is processed
-    /// once that returns. Without `on_failure`, or if it raises, `run` raises `HandlerFailedError`.
+    /// After a record's last attempt has failed, `on_failure(record, cause)` is called, the record is written to
+    /// `dead_letter_topic`, and then it is processed. With neither, or if `on_failure` raises, `run` raises
+    /// `HandlerFailedError`. A handler can raise `PermanentError` to skip retries, or `RetryAfterError` to time one.
+    ///
+    /// Each call starts with its own copy of the context variables of the caller of `run`.
     ///
     /// Ctrl-C cancels the running calls and waits up to a second for them. So does a handler that raises `SystemExit`,
-    /// or that returns an awaitable, a future or a generator, which is a `TypeError`. The consumer then stays open, and
-    /// delivers the unfinished records again.
+    /// or that returns a coroutine, an unfinished future or a generator, which is a `TypeError`. The consumer then
+    /// stays open, and delivers the unfinished records again.
     #[pyo3(signature = (handler, *, on_failure=None, **options))]
     fn run<'py>(
         slf: &Bound<'py, Self>,

@@ -140,6 +140,8 @@ impl BaseConsumer {
     /// The consumer delivers no more records, and waits for running handlers, the current loop body or outstanding
     /// acknowledgements. It then calls `on_revoked`, commits, leaves the group and closes, all within `timeout`.
     /// Loops and `run` end normally, and `poll` raises `ClosedError`. Unfinished records are not committed.
+    ///
+    /// Handler calls can still start after `stop`, so close what they use only once `run` has returned.
     #[pyo3(signature = (timeout=CLOSE), text_signature = "($self, timeout=10.0)")]
     fn stop(&self, py: Python<'_>, timeout: Seconds) -> PyResult<()> {
         enter(py, || self.client().stop(timeout.0))

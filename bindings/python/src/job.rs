@@ -8,9 +8,10 @@ use std::sync::{Arc, Mutex};
 
 use cursus_bindings_common::ForkGuard;
 use cursus_consumer::driver::{self, Action};
-use cursus_consumer::{Batch, Record};
+use cursus_consumer::{Batch, Failure, Record};
 use pyo3::exceptions::PyBaseException;
 use pyo3::prelude::*;
+use pyo3::types::PyString;
 
 use crate::arguments::Seconds;
 use crate::async_result::lock;
@@ -83,9 +84,9 @@ impl Active {
         }
     }
 
-    fn finish(&mut self, succeeded: bool) {
+    fn finish(&mut self) {
         self.in_call = false;
-        self.job.finish(succeeded);
+        self.job.finish(true);
     }
 
     /// Reports the previous handler call as successful, if its outcome is unreported, and moves to the job's
@@ -93,7 +94,7 @@ impl Active {
     /// loop first.
     fn advance(&mut self) -> bool {
         if self.in_call {
-            self.finish(true);
+            self.finish();
         } else {
             self.job.begin();
         }
@@ -252,15 +253,30 @@ impl Job {
         Ok(self.cancelled())
     }
 
-    /// Report whether the current handler or `on_failure` call succeeded.
+    /// Report that the current action is done.
     ///
     /// If `action` is `fail`, calling this ends the run with `HandlerFailedError`.
-    fn finish(&self, py: Python<'_>, succeeded: bool) -> PyResult<()> {
+    fn finish(&self, py: Python<'_>) -> PyResult<()> {
         let finish = |active: &mut Active| {
-            active.finish(succeeded);
+            active.finish();
             Some(())
         };
         self.with_active(py, finish).map(drop)
+    }
+
+    /// Report that the current handler or `on_failure` call failed. A `delay` replaces the retry's backoff.
+    fn fail(&self, cause: &Bound<'_, PyString>, permanent: bool, delay: Option<Seconds>) -> PyResult<()> {
+        let (py, cause) = (cause.py(), cause.to_string_lossy());
+        let failure = match delay {
+            _ if permanent => Failure::permanent(cause),
+            Some(delay) => Failure::retry_after(delay.0.or_forever(), cause),
+            None => Failure::new(cause),
+        };
+        let fail = |active: &mut Active| {
+            active.in_call = false;
+            Some(active.job.fail(failure))
+        };
+        self.with_active(py, fail).map(drop)
     }
 
     /// Free the job's records.

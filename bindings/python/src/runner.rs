@@ -16,8 +16,8 @@ use crate::job::{Job, LoopBudget};
 use crate::runtime::{enter, wait_forever};
 use crate::shared::Shared;
 
-const OPTIONS: &str =
-    "concurrency, ordering, max_retries, retry_backoff, max_retry_backoff, handler_timeout, max_pending";
+const OPTIONS: &str = "concurrency, ordering, max_retries, retry_backoff, max_retry_backoff, handler_timeout, \
+                       max_pending, dead_letter_topic, max_consecutive_failures, split_on_failure";
 
 /// Applies one keyword argument of `run`.
 fn apply_option(options: RunOptions, name: &str, value: &Bound<'_, PyAny>) -> PyResult<RunOptions> {
@@ -25,6 +25,7 @@ fn apply_option(options: RunOptions, name: &str, value: &Bound<'_, PyAny>) -> Py
     let duration = || value.extract::<Seconds>().map(|seconds| seconds.0.or_forever());
     Ok(match name {
         "handler_timeout" | "retry_backoff" | "max_retry_backoff" if value.is_none() => options,
+        "dead_letter_topic" | "max_consecutive_failures" if value.is_none() => options,
         "concurrency" => options.concurrency(count()?),
         "ordering" => options.ordering(value.extract::<String>()?.parse().or_raise(value.py())?),
         "max_retries" => options.max_retries(value.extract::<Unsigned<u32>>()?.0),
@@ -32,6 +33,9 @@ fn apply_option(options: RunOptions, name: &str, value: &Bound<'_, PyAny>) -> Py
         "max_retry_backoff" => options.max_retry_backoff(duration()?),
         "handler_timeout" => options.handler_timeout(duration()?),
         "max_pending" => options.max_pending(count()?),
+        "dead_letter_topic" => options.dead_letter_topic(value.extract::<String>()?),
+        "max_consecutive_failures" => options.max_consecutive_failures(value.extract::<Unsigned<u32>>()?.0),
+        "split_on_failure" => options.split_on_failure(value.extract()?),
         _ => return Err(PyTypeError::new_err(format!("unknown option: use {OPTIONS} or on_failure"))),
     })
 }

@@ -32,6 +32,15 @@ class RunOptions(TypedDict, total=False):
     Later records that have finished count too. At most 50,000. Default: 1,000 with partition ordering and 10,000
     otherwise, or more if the batch size or the concurrency needs it.
     """
+    dead_letter_topic: str | None
+    """An existing topic that receives a record after its last failed attempt. The record is then committed."""
+    max_consecutive_failures: int | None
+    """How many records or batches of a partition may go to the dead-letter topic or `on_failure` in a row.
+
+    The next one ends the run with `HandlerFailedError`. 0 means no limit. Default: 10 with a dead-letter topic, else 0.
+    """
+    split_on_failure: bool
+    """For `run_batches`: halve a batch that fails its last attempt, until the bad records are alone. Default: False."""
 
 
 @final

@@ -1,14 +1,16 @@
 """Runs handlers on asyncio tasks."""
 
 import asyncio
-from collections.abc import Awaitable, Callable
-from functools import partial
+from collections.abc import Awaitable, Callable, Coroutine
+from functools import cached_property, partial
 from inspect import isawaitable
 from types import CoroutineType
 from typing import Any
 
-from cursus_consumer._handlers import current_job
-from cursus_consumer._handlers.base import CANCELLATION_TIMEOUT, BaseRun, CallScope, cause_of, reject_deferred
+from cursus_consumer._handlers.base import CANCELLATION_TIMEOUT, BaseRun, CallScope
+from cursus_consumer._handlers.coroutines import NEW_CONTEXT, waiting_place, with_contexts
+from cursus_consumer._handlers.failures import CallNotes, report_failure
+from cursus_consumer._handlers.results import reject_deferred
 from cursus_consumer._native import Job
 
 # Keeps handler tasks from being garbage collected. The event loop holds only weak references, and a task that ignores
@@ -19,27 +21,38 @@ _all_tasks: set["asyncio.Task[None]"] = set()
 class TaskRun(BaseRun):
     """One `run` or `run_batches` call of `AsyncConsumer`. Each job (a sequence of handler calls) gets its own task."""
 
+    @cached_property
+    def _waiting_places(self) -> CallNotes[str]:
+        """Where cancelled calls were waiting. After a timeout, another job reports the failure."""
+        return CallNotes()
+
     async def run(self, next_event: Callable[[], Awaitable[Job | int | None]]) -> None:
         """Start and cancel handler tasks until the run ends.
 
         `next_event` returns a job to start, the id of a job to cancel, or None at the end.
         """
         uncancelled: dict[int, asyncio.Task[None]] = {}
+        working: dict[int, tuple[Job, Coroutine[Any, Any, None]]] = {}
 
         def on_done(job: Job, task: "asyncio.Task[None]") -> None:
             _all_tasks.discard(task)
             uncancelled.pop(job.id, None)
+            # Close the coroutine, in case the task was cancelled before it started.
+            working.pop(job.id)[1].close()
             job.release()
 
         try:
             with self.worker_errors():
                 while (event := await next_event()) is not None:
                     if isinstance(event, Job):
-                        task = asyncio.create_task(self._work_or_interrupt(event), name="cursus-handler")
+                        work = self._work(event)
+                        working[event.id] = event, work
+                        task = asyncio.create_task(self._work_or_interrupt(event, work), name="cursus-handler")
                         uncancelled[event.id] = task
                         _all_tasks.add(task)
                         task.add_done_callback(partial(on_done, event))
                     elif event in uncancelled:
+                        self._note_waiting_place(*working[event])
                         uncancelled.pop(event).cancel()
         finally:
             self.runner.abort()
@@ -48,63 +61,77 @@ class TaskRun(BaseRun):
                 await asyncio.wait(tasks, timeout=CANCELLATION_TIMEOUT)
 
     @staticmethod
-    async def call_in_scope(scope: CallScope, handler: Callable[[Any], Any], item: Any) -> None:
-        """Call the handler inside `scope`, such as a tracing span, and await its result before leaving the scope."""
+    async def call_in_scope(
+        scope: CallScope, width: int, function: Callable[..., Any], item: Any, *cause: Exception
+    ) -> None:
+        """Call the function inside `scope`, such as a tracing span, and await its result before leaving the scope."""
         with scope(item):
-            await _complete(handler(item))
+            await _complete(function(item, *cause), width)
 
-    async def _work_or_interrupt(self, job: Job) -> None:
+    def cause_of(self, job: Job, error: Exception | None) -> Exception:
+        """Return the cause like the base class, and add to a timeout where the handler was waiting."""
+        cause = super().cause_of(job, error)
+        if cause is not error and (place := self._waiting_places.pop(job.item, job.attempt)):
+            cause.args = (f"{cause}. It was waiting in {place}",)
+        return cause
+
+    def _note_waiting_place(self, job: Job, work: Coroutine[Any, Any, None]) -> None:
+        if (item := job.item) is not None:
+            self._waiting_places.put(item, job.attempt, waiting_place(work))
+
+    async def _work_or_interrupt(self, job: Job, work: Coroutine[Any, Any, None]) -> None:
         try:
-            await self._work(job)
+            await with_contexts(work, self.context_for(job))
         except (asyncio.CancelledError, GeneratorExit, KeyboardInterrupt):
             raise
         except BaseException as error:
             self.interrupt(job, error)
 
     async def _work(self, job: Job) -> None:
-        current_job.set(job)
         handler, last_error = self.handler, None
         while True:
             try:
                 for item in job:
+                    await NEW_CONTEXT
                     result = handler(item)
                     # Await a coroutine directly, which is the usual case, to avoid the cost of calling `_complete`.
                     if type(result) is CoroutineType:
                         result = await result
                     if result is not None:
-                        await _complete(result)
+                        await _complete(result, self.search_width)
             except (Exception, asyncio.CancelledError) as error:
                 last_error = await _as_failure(job, error)
-                job.finish(False)
+                report_failure(job, last_error)
                 continue
             match job.action:
                 case "yield":
                     await asyncio.sleep(0)
                 case "report":
-                    await self._report(job, cause_of(job, last_error))
+                    await self._report(job, self.cause_of(job, last_error))
                 case "fail":
-                    self.fail(job, cause_of(job, last_error))
+                    self.fail(job, self.cause_of(job, last_error))
                 case _:
                     return
 
     async def _report(self, job: Job, cause: Exception) -> None:
         assert self.on_failure is not None
         try:
-            await _complete(self.on_failure(job.item, cause))
+            await NEW_CONTEXT
+            await _complete(self.on_failure(job.item, cause), self.search_width)
         except (Exception, asyncio.CancelledError) as error:
             self.report_failed(job, await _as_failure(job, error), cause)
         else:
-            job.finish(True)
+            job.finish()
 
 
-async def _complete(result: object) -> None:
+async def _complete(result: object, width: int) -> None:
     """Await a function's result, and any awaitable that this returns in turn."""
     while isawaitable(result):
         awaited, result = result, await result
         # Some database connections and cursors return themselves when awaited. Stop there, or this loop never ends.
         if result is awaited:
             return
-    reject_deferred(result)
+    reject_deferred(result, width)
 
 
 async def _as_failure(job: Job, error: Exception | asyncio.CancelledError) -> Exception:

@@ -2,13 +2,14 @@
 
 import os
 import time
-from contextvars import copy_context
+from contextvars import Context
 from inspect import iscoroutinefunction
 from queue import SimpleQueue
 from threading import Thread
 
-from cursus_consumer._handlers import current_job
-from cursus_consumer._handlers.base import CANCELLATION_TIMEOUT, BaseRun, cause_of, reject_deferred
+from cursus_consumer._handlers.base import CANCELLATION_TIMEOUT, BaseRun
+from cursus_consumer._handlers.failures import report_failure
+from cursus_consumer._handlers.results import reject_deferred
 from cursus_consumer._native import Job
 
 
@@ -47,42 +48,40 @@ class ThreadRun(BaseRun):
 
     def work(self, job: Job) -> None:
         """Call the handler for each of the job's records or batches on the current thread, and handle failures."""
-        current_job.set(job)
-        handler, last_error = self.handler, None
+        handler, new_context, last_error = self.handler, self.context_for(job).copy, None
         while True:
             try:
                 for item in job:
-                    if (result := handler(item)) is not None:
-                        reject_deferred(result)
+                    if (result := new_context().run(handler, item)) is not None:
+                        reject_deferred(result, self.search_width)
             except Exception as error:
                 last_error = error
-                job.finish(False)
+                report_failure(job, error)
                 continue
             match job.action:
                 case "report":
-                    self._report(job, cause_of(job, last_error))
+                    self._report(job, self.cause_of(job, last_error), new_context())
                 case "fail":
-                    self.fail(job, cause_of(job, last_error))
+                    self.fail(job, self.cause_of(job, last_error))
                 case _:
                     return
 
-    def _report(self, job: Job, cause: Exception) -> None:
+    def _report(self, job: Job, cause: Exception, context: Context) -> None:
         assert self.on_failure is not None
         try:
-            reject_deferred(self.on_failure(job.item, cause))
+            reject_deferred(context.run(self.on_failure, job.item, cause), self.search_width)
         except Exception as error:
             self.report_failed(job, error, cause)
         else:
-            job.finish(True)
+            job.finish()
 
 
 class _Worker(Thread):
-    """Runs jobs from a queue, each with a copy of the context variables of the caller of `run`."""
+    """Runs jobs from a queue."""
 
     def __init__(self, owner: ThreadRun, queue: SimpleQueue[Job | None], unfinished: set[Job], number: int) -> None:
         super().__init__(name=f"cursus-handler-{number}", daemon=True)
         self.owner, self.queue, self.unfinished = owner, queue, unfinished
-        self.variables = copy_context()
         self.job: Job | None = None
         self.process = os.getpid()
 
@@ -94,7 +93,7 @@ class _Worker(Thread):
         while job := self.queue.get():
             self.job = job
             try:
-                self.variables.copy().run(self.owner.work, job)
+                self.owner.work(job)
             except BaseException as error:
                 self.owner.interrupt(job, error)
             finally:

@@ -1,15 +1,27 @@
-"""Handler steps: run and stop."""
+"""Handler steps: run, stop and dead_letters."""
 
+import json
+import time
 from collections.abc import Sequence
 from threading import Lock
 from typing import Any
 
-from cursus_consumer import HandlerFailedError, Record, handler_context
+from cursus_consumer import HandlerFailedError, PermanentError, Record, RetryAfterError, handler_context
 
-from case_runner.cases import Arguments, Mismatch, equal, ranges
+from case_runner.cases import POLL_TIMEOUT, Arguments, Mismatch, equal, ranges, value, within
 from case_runner.context import CaseContext
 
 Item = Record | Sequence[Record]
+OPTIONS = (
+    "concurrency",
+    "ordering",
+    "max_retries",
+    "max_records",
+    "dead_letter_topic",
+    "max_consecutive_failures",
+    "split_on_failure",
+)
+DURATIONS = ("handler_timeout", "max_wait", "retry_backoff")
 
 
 def records_of(item: Item) -> Sequence[Record]:
@@ -39,12 +51,18 @@ class Script:
         if records[0].offset in self.step.get("hang", []):
             context.wait_cancelled()
             return
-        if context.attempt <= self.step.get("fail", {}).get(str(records[0].offset), 0):
-            raise ValueError("scripted failure")
+        is_poisoned = any(record.offset in self.step.get("poison", []) for record in records)
+        if is_poisoned or context.attempt <= self.step.get("fail", {}).get(str(records[0].offset), 0):
+            raise self.failure()
         with self.lock:
             self.handled.setdefault(records[0].partition, []).extend(record.offset for record in records)
             self.sizes.append(len(records))
             self.stop_if_done()
+
+    def failure(self) -> Exception:
+        if "retry_after_ms" in self.step:
+            return RetryAfterError(self.step["retry_after_ms"] / 1000, "scripted failure")
+        return (PermanentError if self.step.get("permanent") else ValueError)("scripted failure")
 
     def run_during(self, item: Any, steps: list[Arguments]) -> None:
         self.reader.last = item
@@ -59,6 +77,8 @@ class Script:
         with self.lock:
             self.reported.append(records_of(item)[0].offset)
             self.stop_if_done()
+        if self.step.get("callback_fails"):
+            raise ValueError("scripted callback failure")
 
     def stop_if_done(self) -> None:
         if len(self.sizes) + len(self.reported) == self.step.get("stop_after"):
@@ -66,10 +86,8 @@ class Script:
 
     def run(self) -> None:
         step = self.step
-        options = {
-            name: step[name] for name in ("concurrency", "ordering", "max_retries", "max_records") if name in step
-        }
-        options |= {name: step[f"{name}_ms"] / 1000 for name in ("handler_timeout", "max_wait") if f"{name}_ms" in step}
+        options = {name: step[name] for name in OPTIONS if name in step}
+        options |= {name: step[f"{name}_ms"] / 1000 for name in DURATIONS if f"{name}_ms" in step}
         run = self.consumer.run_batches if "max_records" in step else self.consumer.run
         try:
             run(self.handle, on_failure=self.on_failure if "reported" in step else None, **options)
@@ -83,6 +101,24 @@ class Script:
 class HandlerSteps(CaseContext):
     def do_stop(self, step: Arguments) -> None:
         self.reader(step["consumer"]).consumer.stop(step.get("timeout_ms", 10_000) / 1000)
+
+    def do_dead_letters(self, step: Arguments) -> None:
+        consumer, deadline = self.reader(step["consumer"]).consumer, time.monotonic() + within(step)
+        found: list[list[int]] = []
+        while len(found) < len(step["is"]) and time.monotonic() < deadline:
+            for record in consumer.poll(POLL_TIMEOUT):
+                metadata = json.loads(record.details().metadata or b"")
+                partition, offset, cause = metadata["partition"], metadata["offset"], metadata["cause"]
+                original = str(offset).encode(), value("t", partition, offset, 0)
+                if problem := (
+                    equal("the key and value", (record.key, record.value), original)
+                    or equal("the origin", (metadata["topic"], metadata["group"]), ("t", "g"))
+                    or self.check("the cause", cause, {"says": step.get("cause", "")})
+                ):
+                    raise Mismatch(problem)
+                found.append([partition, offset, metadata["attempts"]])
+        if problem := equal("the dead letters", sorted(found), step["is"]):
+            raise Mismatch(problem)
 
     def do_run(self, step: Arguments) -> None:
         script = Script(self, step)

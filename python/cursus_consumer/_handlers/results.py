@@ -1,0 +1,108 @@
+"""Checks that what a handler returns is not work that has yet to run."""
+
+import itertools
+from collections import deque
+from collections.abc import Awaitable
+from concurrent.futures import Future
+from itertools import islice
+from types import AsyncGeneratorType, CoroutineType, GeneratorType
+from typing import Any
+
+# The iterators that do their work only when consumed, so that a handler must not return one. Other iterators are
+# allowed: `lambda record: cursor.execute(…)` returns one after doing its work.
+_LAZY_ITERATORS = (map, filter, zip, enumerate, *(it for it in vars(itertools).values() if hasattr(it, "__next__")))
+_LAZY: dict[type, str] = {
+    GeneratorType: "inside the handler or on_failure, use a for loop instead of yield or a generator expression",
+    AsyncGeneratorType: "inside the handler or on_failure, use a loop instead of yield or a generator expression",
+    **dict.fromkeys(
+        _LAZY_ITERATORS,
+        "inside the handler or on_failure, use a for loop instead of map, filter or another lazy iterator",
+    ),
+}
+_DEFERRED: dict[type, str] = {
+    **_LAZY,
+    Future: "make the handler or on_failure wait for the future: call its result() before returning",
+    Awaitable: "await it inside an async def handler or on_failure, and use AsyncConsumer to run that function",
+}
+_DEFERRED_TYPES = tuple(_DEFERRED)
+_DEFERRED_ITEMS = (*_LAZY, CoroutineType)
+_COLLECTIONS: tuple[type[Any], ...] = (list, tuple, set, frozenset, deque, dict, type({}.values()), type({}.items()))
+_SCALARS = frozenset({type(None), bool, int, float, str, bytes})
+
+
+class DeferredWork(BaseException):
+    """A handler or `on_failure` returned before doing its work, for example by returning an unawaited coroutine.
+
+    This is not an `Exception`, so it ends the run instead of reaching `on_failure`, which could skip the record.
+    """
+
+
+def _is_future(item: object) -> bool:
+    return hasattr(type(item), "add_done_callback")
+
+
+def _find_work(result: Any, width: int | None) -> list[Any]:
+    """Return the futures, coroutines and lazy iterators in a result and in the built-in collections within it.
+
+    With a `width`, visit only that many items of each collection, and a few times as many in total.
+    """
+    found, items, seen = [], [result], set()
+    # This loop also visits the items that it appends.
+    for item in items:
+        if type(item) in _SCALARS or id(item) in seen:
+            continue
+        seen.add(id(item))
+        if isinstance(item, _COLLECTIONS):
+            if width is None or len(items) < 4 * width:
+                items.extend(islice(item, width))
+                if isinstance(item, dict):
+                    items.extend(islice(item.values(), width))
+        elif isinstance(item, _DEFERRED_ITEMS) or _is_future(item):
+            found.append(item)
+    return found
+
+
+def _check_work(work: list[Any], width: int) -> None:
+    if unfinished := [item for item in work if isinstance(item, _DEFERRED_ITEMS) or not item.done()]:
+        for item in unfinished:
+            if isinstance(item, CoroutineType):
+                item.close()
+        name = type(unfinished[0]).__name__
+        raise DeferredWork(
+            f"the handler or on_failure returned an unfinished {name}: wait for it, or loop over it, before returning"
+        )
+    # If an executor ran an `async def` function, the future's result is a coroutine that was never awaited.
+    for future in work:
+        if isinstance(future, Future) and not future.cancelled() and future.exception() is None:
+            _check_contents(future.result(), width)
+    for future in work:
+        # `result()` would raise CancelledError, which would look like a cancellation of the handler call itself.
+        if future.cancelled():
+            raise RuntimeError(
+                "the handler or on_failure returned a cancelled future, so its work may not be done: do not cancel it"
+            )
+        future.result()
+
+
+def _check_contents(result: Any, width: int) -> None:
+    # Plain data can be of any size, so search all of a result only if its start has work.
+    if _find_work(result, width):
+        _check_work(_find_work(result, None), width)
+
+
+def reject_deferred(result: Any, width: int) -> None:
+    """Raise `DeferredWork` if a handler's result is or contains unfinished work, such as a coroutine or a generator.
+
+    If it is or contains a future that has failed, raise that future's error. A collection whose first `width` items
+    have no work counts as plain data.
+    """
+    if type(result) in _SCALARS:
+        return
+    is_finished = _is_future(result) and result.done()
+    if not is_finished and isinstance(result, _DEFERRED_TYPES):
+        remedy = next(remedy for kind, remedy in _DEFERRED.items() if isinstance(result, kind))
+        # Close the coroutine, or Python would also warn that it was never awaited.
+        if isinstance(result, CoroutineType):
+            result.close()
+        raise DeferredWork(f"the handler or on_failure returned an unfinished {type(result).__name__}: {remedy}")
+    _check_contents(result, width)

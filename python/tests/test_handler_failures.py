@@ -1,0 +1,158 @@
+"""How handlers' exceptions are classified and reported. The shared cases cover the policy."""
+
+import builtins
+import json
+import pickle
+from datetime import timedelta
+from threading import Event
+from typing import Any
+
+import pytest
+from blocking_adapter import BlockingAdapter
+from conftest import MakeConsumer
+from cursus_consumer import (
+    Consumer,
+    HandlerFailedError,
+    InvalidArgumentError,
+    PermanentError,
+    Record,
+    RetryAfterError,
+    handler_context,
+)
+from cursus_consumer.testing import EmbeddedCluster
+from support import TIMEOUT, poll_records
+
+VALUE = "café\n4111"
+
+
+@pytest.fixture(params=[Consumer, BlockingAdapter])
+def consumer(request: pytest.FixtureRequest, cluster: EmbeddedCluster, group: str) -> Any:
+    cluster.produce("orders", [VALUE], partition=0)
+    cluster.create_topic("dead", 1)
+    consumer = request.param(brokers=cluster.brokers, topic="orders", group_id=group)
+    yield consumer
+    consumer.close()
+
+
+@pytest.fixture
+def wire_version() -> int:
+    return 2
+
+
+def raising(error: Exception) -> Any:
+    def function(*_: object) -> None:
+        raise error
+
+    return function
+
+
+def chained(error: Exception, cause: Exception) -> Exception:
+    error.__cause__ = cause
+    return error
+
+
+class Malformed(PermanentError):
+    pass
+
+
+class Unprintable(Exception):
+    def __str__(self) -> str:
+        raise RuntimeError
+
+
+CAUSES = [
+    (ValueError("no amount"), 2, "ValueError: no amount"),
+    (Malformed("no amount"), 1, "Malformed: no amount"),
+    (chained(PermanentError(), KeyError("id")), 1, "PermanentError: KeyError: 'id'"),
+    (Unprintable(), 2, "Unprintable"),
+    (ValueError("a\udc80"), 2, "ValueError: a\ufffd"),
+    (ValueError(f"{VALUE} {VALUE!r} {VALUE.encode()!r}"), 2, "ValueError: <value> '<value>' b'<value>'"),
+]
+if hasattr(builtins, "ExceptionGroup"):
+    CAUSES.append((builtins.ExceptionGroup("tasks", [Malformed("no amount")]), 1, "Malformed: no amount"))
+
+
+@pytest.mark.parametrize(("error", "attempts", "cause"), CAUSES, ids=range(len(CAUSES)))
+def test_dead_letter_has_the_cause(
+    consumer: Consumer, make_consumer: MakeConsumer, error: Exception, attempts: int, cause: str
+) -> None:
+    options: Any = {"max_retries": 1, "retry_backoff": 0.001, "dead_letter_topic": "dead"}
+    consumer.run(raising(error), on_failure=lambda *_: consumer.stop(), **options)
+    [letter] = poll_records(make_consumer(topic="dead", group_id="audit"), 1)
+    metadata = json.loads(letter.details().metadata)
+    assert (letter.value.decode(), metadata["attempts"]) == (VALUE, attempts)
+    assert metadata["cause"].startswith(cause) and cause in consumer.stats().last_error
+
+
+@pytest.mark.parametrize("delay", [0, 0.001, timedelta(milliseconds=1)])
+def test_retry_after_replaces_the_backoff(consumer: Consumer, delay: Any) -> None:
+    with pytest.raises(HandlerFailedError) as raised:
+        consumer.run(raising(RetryAfterError(delay, "busy")), max_retries=2, retry_backoff=3600)
+    assert (raised.value.attempts, str(raised.value.__cause__), raised.value.handler_error) == (3, "busy", None)
+
+
+def test_retry_after_checks_its_delay_and_pickles() -> None:
+    for delay in ("5", None, True):
+        with pytest.raises(TypeError, match="delay must be a number of seconds"):
+            RetryAfterError(delay)
+    for delay in (-1, float("nan"), timedelta(seconds=-1)):
+        with pytest.raises(InvalidArgumentError, match="0 seconds or more"):
+            RetryAfterError(delay)
+    copy = pickle.loads(pickle.dumps(RetryAfterError(timedelta(seconds=2), "busy")))
+    assert (copy.delay, str(copy)) == (2, "busy")
+
+
+def test_both_errors_are_kept_if_on_failure_fails(consumer: Consumer) -> None:
+    first = ValueError("no amount", lambda: "cannot be pickled")
+
+    def on_failure(*_: object) -> None:
+        try:
+            raise OSError
+        except OSError as error:
+            raise RuntimeError("no database") from error
+
+    with pytest.raises(HandlerFailedError, match="no amount") as raised:
+        consumer.run(raising(first), on_failure=on_failure)
+    assert (raised.value.handler_error, str(raised.value.__cause__)) == (first, "no database")
+    assert "RuntimeError: no database" in consumer.health().reason
+    assert pickle.loads(pickle.dumps(raised.value)).attempts == 1
+
+
+def test_retry_after_a_stop_from_the_handler_is_no_dead_letter(
+    cluster: EmbeddedCluster, consumer: Consumer, group: str
+) -> None:
+    cluster.produce("orders", ["second"], partition=0)
+    attempts, reported, stopped = [], [], Event()
+
+    def handle(record: Record) -> None:
+        if record.offset == 1:
+            consumer.stop()
+            stopped.set()
+        elif stopped.wait(TIMEOUT):
+            attempts.append(handler_context().attempt)
+            raise RetryAfterError(0, "the pool is closed")
+
+    options: Any = {"ordering": "none", "max_retries": 1, "dead_letter_topic": "dead"}
+    consumer.run(handle, on_failure=lambda *given: reported.append(given), **options)
+    assert (attempts, reported, cluster.end_offsets("dead")) == ([1, 2], [], {0: 0})
+    assert not any(cluster.committed(group, "orders").values())
+
+
+@pytest.mark.parametrize(
+    ("name", "value", "error"),
+    [
+        ("dead_letter_topic", 7, TypeError),
+        ("dead_letter_topic", "not a topic", InvalidArgumentError),
+        ("dead_letter_topic", "orders", InvalidArgumentError),
+        ("max_consecutive_failures", -1, InvalidArgumentError),
+        ("split_on_failure", "yes", TypeError),
+    ],
+)
+def test_invalid_option_is_named(consumer: Consumer, name: str, value: Any, error: type[Exception]) -> None:
+    with pytest.raises(error, match=name):
+        consumer.run(print, **{name: value})
+
+
+def test_none_selects_the_default(consumer: Consumer) -> None:
+    with pytest.raises(HandlerFailedError):
+        consumer.run(raising(ValueError()), dead_letter_topic=None, max_consecutive_failures=None)
