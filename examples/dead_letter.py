@@ -2,10 +2,10 @@
 
     python examples/dead_letter.py BROKERS TOPIC GROUP DEAD_LETTER_TOPIC
 
-- Records with the same key are handled in order. A retry delays only its own key.
-- A failed record is committed only after its dead letter is written. If that write fails, the program ends and reads
-  the record again after a restart. A crash between the write and the commit duplicates the dead letter.
-- A dead letter has the original key and value, so it can be replayed. Its origin and cause are logged.
+- Records with the same key are handled in order. A retry delays only its own key, and a malformed order is not retried.
+- Create the dead-letter topic first. A failed record is committed only after its dead letter is written.
+- A dead letter has the original key and value, so it can be replayed. `cursus-consumer -J` shows its origin and cause.
+- If more than ten records of a partition fail in a row, the handler is probably at fault, so the program ends.
 - SIGTERM and Ctrl-C let the running handlers finish.
 """
 
@@ -14,29 +14,26 @@ import logging
 import signal
 import sys
 
-from cursus_consumer import Consumer, Record
-from cursus_consumer.testing import TransactionalWriter
+from cursus_consumer import Consumer, PermanentError, Record
 
 logger = logging.getLogger("orders")
 
 
 def process(record: Record) -> None:
     """Process an order. This may wait for a database or another service."""
-    logger.info("processed order %s", json.loads(record.value)["id"])
+    try:
+        number = json.loads(record.value)["id"]
+    except (ValueError, KeyError, TypeError) as error:
+        raise PermanentError("the order is not a JSON object with an id") from error
+    logger.info("processed order %s", number)
 
 
 def main(brokers: str, topic: str, group: str, dead_letter_topic: str) -> None:
     """Process records until SIGTERM or Ctrl-C."""
-    writer = TransactionalWriter(brokers, "dead-letters")
-
-    def write_dead_letter(record: Record, cause: Exception) -> None:
-        writer.send(dead_letter_topic, record.value, key=record.key)
-        logger.warning("moved %s@%d to %s: %s", record.topic_partition, record.offset, dead_letter_topic, cause)
-
     with Consumer(brokers=brokers, topic=topic, group_id=group) as consumer:
         for number in (signal.SIGTERM, signal.SIGINT):
             signal.signal(number, lambda _number, _frame: consumer.stop())
-        consumer.run(process, ordering="key", max_retries=2, handler_timeout=30, on_failure=write_dead_letter)
+        consumer.run(process, ordering="key", max_retries=2, handler_timeout=30, dead_letter_topic=dead_letter_topic)
 
 
 if __name__ == "__main__":

@@ -217,13 +217,12 @@ def test_handler_example_commits(cluster, make_consumer, text):
     consumer = make_consumer(group_id="billing")
 
     def process(_):
-        if text != "dead_letter" or cursus_consumer.handler_context().attempt == 4:
+        if text != "dead_letter" or cursus_consumer.handler_context().attempt == 2:
             consumer.stop()
         if text == "dead_letter":
-            raise ValueError
+            raise ConnectionError if cursus_consumer.handler_context().attempt == 1 else ValueError
 
-    writer = testing.TransactionalWriter(brokers=cluster.brokers, transactional_id="failed")
-    run_example(example_with(text), consumer=consumer, process=process, writer=writer)
+    run_example(example_with(text), consumer=consumer, process=process)
     assert cluster.committed("billing", "orders") == {0: 1}
     assert cluster.end_offsets("orders.failed") == {0: int(text == "dead_letter")}
 

@@ -139,9 +139,11 @@ def database(request: pytest.FixtureRequest, tmp_path: Path) -> Iterator[str]:
             assert running.stderr is not None
             messages = next((line for line in running.stderr if "ready to accept" in line), "")
             assert messages, "the server has ended"
+            # The server logs each failed query, and would block once the pipe is full.
+            log = Background(running.stderr.read)
             yield f"postgresql:///postgres?host={folder}&user=test"
             running.send_signal(signal.SIGINT)
-            running.communicate()
+            log.result()
 
 
 def test_the_sink_stores_each_record_once_however_often_it_is_killed(
@@ -216,12 +218,31 @@ def test_dead_letters_keep_their_binary_values(cluster: EmbeddedCluster, start: 
     assert (program.communicate(timeout=TIMEOUT)[1], program.returncode) == ("", 0)
     assert cluster.committed(group, "orders") == {0: 3}
     with Consumer(brokers=cluster.brokers, topic="dead", group_id="audit") as audit:
-        assert [(record.key, record.value) for record in poll_records(audit, 1)] == [(b"a b", poison)]
+        [letter] = poll_records(audit, 1)
+    assert (letter.key, letter.value, json.loads(letter.details().metadata)["attempts"]) == (b"a b", poison, 1)
 
 
 def test_record_is_not_committed_without_its_dead_letter(cluster: EmbeddedCluster, start: Start, group: str) -> None:
     cluster.produce("orders", [("a", '{"id": 1}'), ("a", "bad"), ("b", '{"id": 2}')], partition=0)
-    program = start("dead_letter", "orders", group, "not a topic")
+    program = start("dead_letter", "orders", group, "missing")
     errors = program.communicate(timeout=TIMEOUT)[1]
-    assert "HandlerFailedError" in errors and "JSONDecodeError" in errors
-    assert cluster.committed(group, "orders") == {0: 1}
+    assert "UnknownTopicError" in errors and "missing" in errors
+    assert not any(cluster.committed(group, "orders").values())
+
+
+def test_service_reports_dead_letters_and_stops_on_sigterm(cluster: EmbeddedCluster, start: Start, group: str) -> None:
+    cluster.create_topic("dead", 1)
+    cluster.produce("orders", [("a", "1"), ("a", ""), ("a", "3")], partition=0)
+    program = start("service", "orders", group, "dead", "0")
+    [address] = next(filter(None, iter(lambda: re.findall(r"listening on (\S+)", line_of(program)), None)))
+    until(lambda: line_of(program).endswith("processed orders-0@2"), "the last order is processed")
+
+    def get(path: str) -> str:
+        with urlopen(address + path, timeout=TIMEOUT) as response:
+            return response.read().decode()
+
+    assert get("/livez") == get("/readyz") == "ok"
+    assert re.search(r"cursus_consumer_dead_letters_total\{.*\} 1.0\n", get("/metrics"))
+    program.terminate()
+    assert (program.communicate(timeout=TIMEOUT)[1], program.returncode) == ("", 0)
+    assert (cluster.committed(group, "orders"), cluster.end_offsets("dead")) == ({0: 3}, {0: 1})
