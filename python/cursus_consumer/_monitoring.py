@@ -17,6 +17,7 @@ class Health(JsonForm):
     """True if the consumer is live, has had its first assignment, is not stopping, and can use its brokers.
 
     False while a record has waited for its handler or acknowledgement for longer than `max_poll_interval_ms`.
+    Also false after a run has failed, until the application consumes again.
     """
     reason: str | None
     """Why the consumer is not ready; None if it is."""

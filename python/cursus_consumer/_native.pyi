@@ -344,8 +344,8 @@ class BaseConsumer(Generic[_K, _V]):
     def pause(self, partitions: Partitions) -> None:
         """Stop fetching and delivering records from the partitions until they are resumed.
 
-        Keep polling to stay in the group. A rebalance resumes all partitions. Raises the same errors as `seek`, in
-        which case no partition is paused.
+        Keep polling to stay in the group. A pause ends when its partition is revoked. Raises the same errors as
+        `seek`, in which case no partition is paused.
         """
 
     def resume(self, partitions: Partitions) -> None:

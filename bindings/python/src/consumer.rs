@@ -187,8 +187,8 @@ impl BaseConsumer {
 
     /// Stop fetching and delivering records from the partitions until they are resumed.
     ///
-    /// Keep polling to stay in the group. A rebalance resumes all partitions. Raises the same errors as `seek`, in
-    /// which case no partition is paused.
+    /// Keep polling to stay in the group. A pause ends when its partition is revoked. Raises the same errors as
+    /// `seek`, in which case no partition is paused.
     fn pause(&self, py: Python<'_>, partitions: PartitionsArg) -> PyResult<()> {
         self.client().pause(partitions.0).or_raise(py)
     }
