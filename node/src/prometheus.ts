@@ -66,13 +66,15 @@ export function registerMetrics(
 ): void {
   const families = consumer.metrics()
   let entry = registries.get(registry)
-  // The application may have cleared the registry since the last call.
-  if (!entry?.metrics.some(({ family }) => registry.getSingleMetric(family.name) !== undefined)) {
+  // The application may have cleared the registry, or removed single metrics, since the last call.
+  const registered = new Set<object>(registry.getMetricsAsArray())
+  const isRegistered = (metric: SnapshotMetric) => registered.has(metric)
+  if (!entry?.metrics.some(isRegistered)) {
     const consumers = new ConsumerSet()
     entry = { consumers, metrics: families.map((family) => new SnapshotMetric(family, consumers)) }
-    for (const metric of entry.metrics) registry.registerMetric(metric as unknown as Metric)
     registries.set(registry, entry)
   }
+  for (const metric of entry.metrics) if (!isRegistered(metric)) registry.registerMetric(metric as unknown as Metric)
   entry.consumers.add(consumer)
 }
 

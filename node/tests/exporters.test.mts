@@ -91,6 +91,14 @@ void test('metrics work with OpenMetrics, default labels, a cleared registry and
   assert.match(text, /^cursus_consumer_commit_latency_seconds_bucket\{.*le="\+Inf".*\} 1$/m)
 })
 
+void test('registering again restores a metric that was removed', async (t) => {
+  const [consumer, registry] = [consume(await startCluster(t)), new Registry()]
+  registerMetrics(consumer, registry)
+  registry.removeSingleMetric('cursus_consumer_live')
+  registerMetrics(consumer, registry)
+  assert.match(await registry.metrics(), /^cursus_consumer_live\{.*\} 1$/m)
+})
+
 void test('the standard metrics name their operation', async (t) => {
   const reader = new Reader()
   instrument(consume(await startCluster(t)), { meterProvider: new MeterProvider({ readers: [reader] }) })
