@@ -12,6 +12,7 @@ import { type Deserializers, deserializersOf } from './deserializers.js'
 import { awaitNative, type ErrorDescription, toError, native } from './engine.js'
 import { type CursusError, InvalidStateError } from './errors.js'
 import { yieldToEventLoop, deadlineAfter, KeepAlive, noop, onAbort, shouldYield, withTimeout } from './eventloop.js'
+import { warnOfUnknownEvent } from './events.js'
 import { type GroupDescription, type GroupMetadata, withRedaction } from './group.js'
 import { checkRun, type Handler, type RunBatchesOptions, type RunOptions } from './handlers.js'
 import { installDefaultLogger } from './logs.js'
@@ -179,8 +180,9 @@ export class Consumer<K = Buffer, V = Buffer>
     return super.prependOnceListener(event, listener as never)
   }
 
-  /** Enables the engine's rebalance events when a listener needs them. */
+  /** Checks a new listener's event, and enables the engine's rebalance events if it needs them. */
   #listen(event: keyof ConsumerEvents): void {
+    warnOfUnknownEvent(event)
     if ((event === 'assigned' || event === 'revoked' || event === 'lost') && !this.#isEnded()) this.#native.listen()
   }
 

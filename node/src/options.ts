@@ -88,7 +88,8 @@ function checkSignal(signal: unknown): void {
 
 const warned = new Set<string>()
 
-function warnOnce(message: string): void {
+/** @internal */
+export function warnOnce(message: string): void {
   if (warned.has(message)) return
   warned.add(message)
   process.emitWarning(message, { type: 'CursusWarning', code: 'CURSUS_IGNORED_ARGUMENT' })

@@ -109,3 +109,28 @@ void test('the package works under Jest with global fake timers', async () => {
   const { code, out } = await run(process.execPath, jest, PACKAGE)
   assert.equal(code, 0, out)
 })
+
+void test('a listener for an event that is never emitted causes a warning', async () => {
+  const program = `import { errorMonitor, once } from 'node:events'
+    import { Consumer } from 'cursus-consumer'
+    process.on('warning', ({ message }) => console.log(message))
+    const consumer = new Consumer({ brokers: '127.0.0.1:1', topic: 't' })
+    const listener = () => {}
+    for (const event of ['state', 'lost', 'newListener', 'removeListener', errorMonitor]) consumer.on(event, listener)
+    once(consumer, 'assigned')
+    consumer.on('crash', listener).on('crash', listener).once('asigned', listener).addListener('Revoke', listener)
+    consumer.prependListener('consumer.group_join', listener).prependOnceListener('data', listener).on('x', listener)`
+  const { code, out } = await runNode(program, '--no-warnings')
+  assert.equal(code, 0, out)
+  const expected = [
+    /'crash'.*fatalError/,
+    /'asigned'.*listen for 'assigned'/,
+    /'Revoke'.*listen for 'revoked'/,
+    /'consumer.group_join'.*listen for 'assigned'/,
+    /'data'.*run/,
+    /'x'.*assigned, revoked, lost, state$/,
+  ]
+  const lines = out.trim().split('\n')
+  assert.equal(lines.length, expected.length, out)
+  for (const [i, line] of lines.entries()) assert.match(line, expected[i]!)
+})
