@@ -12,6 +12,7 @@ import type { native } from './engine.js'
 import { type KeepAlive, noop, settlesBy, shouldYield, yieldToEventLoop } from './eventloop.js'
 import { partitions, type TopicPartition } from './partition.js'
 import { Batch, type BatchOwner, Chunk } from './records.js'
+import { DeferredWorkError, isLazy, mayHoldWork } from './results.js'
 import type { State } from './state.js'
 
 /** The properties and methods of `Consumer` that the poll loop uses. */
@@ -217,7 +218,10 @@ export class PollDriver {
       await listenerContext.run(call, async () => {
         // `rawListeners` returns a copy, with wrappers that remove `once` listeners when called.
         const listeners = this.#consumer.rawListeners(event) as ((partitions: TopicPartition[]) => unknown)[]
-        for (const listener of listeners) await listener.call(this.#consumer, partitions(entries))
+        for (const listener of listeners) {
+          const result = await listener.call(this.#consumer, partitions(entries))
+          if (mayHoldWork(result) && isLazy(result)) throw new DeferredWorkError(`a listener for ${event}`)
+        }
       })
     } catch (error) {
       if (onError === undefined) throw error

@@ -1,5 +1,5 @@
 /**
- * Finds promises and lazy iterators in the return value of a handler, so that its record is not committed too early.
+ * Finds promises and lazy values in the return value of a handler, so that its record is not committed too early.
  *
  * @module
  */
@@ -7,10 +7,17 @@
 import { types } from 'node:util'
 
 /**
- * A handler or `onFailure` returned a generator or lazy iterator, whose code nothing will run. This error ends the run
- * instead of going to `onFailure`, which could commit the unprocessed record.
+ * A handler or `onFailure` returned a generator, lazy iterator or observable, whose code nothing will run. This error
+ * ends the run instead of going to `onFailure`, which could commit the unprocessed record.
  */
-export class DeferredWorkError extends TypeError {}
+export class DeferredWorkError extends TypeError {
+  constructor(callback: string) {
+    super(
+      `${callback} returned an unfinished generator, iterator or observable: ` +
+        'loop over it in the function, or for RxJS, return lastValueFrom(observable, { defaultValue: undefined })',
+    )
+  }
+}
 
 /**
  * A set or map that a handler returns is searched for promises and lazy iterators only if it has at most this many
@@ -22,9 +29,15 @@ function isThenable(value: unknown): value is PromiseLike<unknown> {
   return typeof (value as Partial<PromiseLike<unknown>> | null | undefined)?.then === 'function'
 }
 
-/** Detects a generator, or the result of an iterator's `map` or `filter`. */
-function isLazy(value: object): boolean {
-  if (types.isGeneratorObject(value)) return true
+/** Detects the observables of RxJS and similar libraries, which use `Symbol.observable` if a polyfill defines it. */
+function isObservable(value: object): boolean {
+  const { observable = '@@observable' } = Symbol as { observable?: symbol }
+  return 'subscribe' in value && (observable in value || '@@observable' in value)
+}
+
+/** Detects a generator, an observable, or the result of an iterator's `map` or `filter`. */
+export function isLazy(value: object): boolean {
+  if (types.isGeneratorObject(value) || isObservable(value)) return true
   return 'next' in value && Symbol.toStringTag in value && value[Symbol.toStringTag] === 'Iterator Helper'
 }
 
@@ -71,10 +84,6 @@ export async function complete(result: object): Promise<void> {
       else errors.push(outcome.reason)
     }
   }
-  if (deferred) {
-    throw new DeferredWorkError(
-      'the handler or onFailure returned an unfinished generator or iterator: loop over it in the function',
-    )
-  }
+  if (deferred) throw new DeferredWorkError('the handler or onFailure')
   if (errors.length > 0) throw errors[0]
 }

@@ -293,15 +293,29 @@ void test('no handler starts after an assigned listener has thrown', async (t) =
 
 function* generator() {}
 async function* asyncGenerator() {}
+/** Has the two methods by which libraries recognise each other's observables. */
+function observable() {
+  return { subscribe() {}, '@@observable': observable }
+}
+
+void test('a listener that returns a generator or an observable rejects the poll', async (t) => {
+  const cluster = await startCluster(t, { records: 1 })
+  for (const lazy of [generator, observable, () => Promise.resolve(observable())]) {
+    const consumer = consume(cluster).on('assigned', lazy)
+    await assert.rejects(consumer.poll(), /TypeError: a listener for assigned returned/)
+    await consumer.close()
+  }
+})
 
 for (const spans of [false, true]) {
-  void test(`a returned generator ends the run without a commit, with spans: ${spans}`, async (t) => {
+  void test(`a returned generator or observable ends the run without a commit, with spans: ${spans}`, async (t) => {
     const cluster = await startCluster(t, { records: 1 })
     const consumer = consume(cluster, AUTO)
     instrument(consumer, { spans })
-    const expected = { name: 'TypeError', message: /unfinished generator/ }
+    const expected = { name: 'TypeError', message: /unfinished generator.*lastValueFrom/ }
     const onFailure = () => consumer.stop()
-    for (const lazy of [generator, asyncGenerator, () => [generator()], () => [Promise.resolve(generator())]]) {
+    const nested = [() => [generator()], () => [Promise.resolve(generator())], () => [observable()]]
+    for (const lazy of [generator, asyncGenerator, observable, ...nested]) {
       const handler = () => lazy()
       await assert.rejects(consumer.run(handler, { onFailure }), expected)
       await assert.rejects(consumer.runBatches(handler, { onFailure }), expected)
