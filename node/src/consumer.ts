@@ -382,8 +382,8 @@ export class Consumer<K = Buffer, V = Buffer>
   /**
    * Stop fetching and delivering records from the partitions until they are resumed.
    *
-   * Keep polling to stay in the group. A rebalance resumes all partitions. Throws the same errors as `seek`, in which
-   * case no partition is paused.
+   * Keep polling to stay in the group. A rebalance resumes the partitions that it revokes. Throws the same errors as
+   * `seek`, in which case no partition is paused.
    */
   pause(partitions: Partition | Iterable<Partition>, ...extra: []): void {
     warnOfExtraArguments('pause', extra, 'pass several partitions as an array')
