@@ -5,7 +5,7 @@
 # How many Python, Rust or C tests run at a time. Most of them wait on timers, so this may exceed the number of cores.
 TEST_JOBS ?= 6
 
-# The oldest and the newest supported Node. They run the tests of record memory, whose rules differ between versions.
+# The oldest and the newest supported Node. They run the tests of record memory and async context, whose rules differ between versions.
 NODES := $(foreach version,20.0.0 26.10.0,target/node/$(version)/node_modules/node/bin/node)
 
 test: dev $(VENV)/.test $(NODES) ## Run every test; RELEASE=1 tests the optimised packages, and TEST_JOBS=6 sets the concurrency
@@ -41,7 +41,7 @@ test-python: dev $(VENV)/.test ## Run the Python tests
 
 test-node: dev-node $(NODES) ## Run the Node tests
 	cd node && npm test
-	cd node && for node in $(NODES); do ../$$node --test --test-reporter=spec build/buffers.test.mjs build/records.test.mjs || exit 1; done
+	cd node && for node in $(NODES); do ../$$node --test --test-reporter=spec build/buffers.test.mjs build/context.test.mjs build/records.test.mjs || exit 1; done
 
 build-c-tests: dev-c $(VENV)/.test
 	cmake -S c/tests -B target/c-tests -DCMAKE_PREFIX_PATH='$(CURDIR)/target/c' -DPKG_CONFIG='$(CURDIR)/$(BIN)/pkgconf' \

@@ -46,7 +46,7 @@ import {
 import { PollDriver } from './poll.js'
 import type { Health, MetricFamily } from './monitoring.js'
 import { Batch, Record } from './records.js'
-import { handlerWrappers, Runner } from './runner.js'
+import { callbackWrappers, Runner } from './runner.js'
 import type { ConsumerSettings } from './settings.js'
 import type { State } from './state.js'
 import type { PartitionStatistics, Statistics } from './statistics.js'
@@ -729,8 +729,11 @@ export class Consumer<K = Buffer, V = Buffer>
    * Call a handler for each record, concurrently, until the consumer is stopped or closed.
    *
    * Each partition is committed up to its first unfinished record. The run continues across rebalances. If a record
-   * fails after its last retry and `onFailure` is missing or fails too, the other handler calls finish and the run
-   * rejects with `HandlerFailedError`. The consumer then stays open.
+   * fails its last attempt and neither `deadLetterTopic` nor `onFailure` takes it, the other handler calls finish and
+   * the run rejects with `HandlerFailedError`. The consumer then stays open.
+   *
+   * Await the run before you close what the handler uses, because calls can still start after {@link Consumer.stop}.
+   * If such a call fails, its record stays uncommitted, and reaches neither `deadLetterTopic` nor `onFailure`.
    */
   async run(handler: Handler<Record<K, V>>, options: RunOptions<Record<K, V>> = {}): Promise<void> {
     checkRun(handler, options)
@@ -739,7 +742,7 @@ export class Consumer<K = Buffer, V = Buffer>
 
   /** Like {@link Consumer.run}, but the handler receives batches. A batch succeeds or fails as a whole. */
   async runBatches(handler: Handler<Batch<K, V>>, options: RunBatchesOptions<Batch<K, V>> = {}): Promise<void> {
-    checkRun(handler, options, 'maxRecords', 'maxWaitMs')
+    checkRun(handler, options, 'maxRecords', 'maxWaitMs', 'splitOnFailure')
     checkBatching(options)
     await this.#run('batch', handler, options)
   }
@@ -753,8 +756,8 @@ export class Consumer<K = Buffer, V = Buffer>
     const batching = kind === 'batch' ? (options as native.BatchingArg) : undefined
     const runner = this.#native.run(options as native.RunArg, onFailure !== undefined, batching)
     const removeListener = this.#stopOnAbort(options)
-    const wrapped = handlerWrappers.get(this)?.(handler) ?? handler
-    return new Runner(this.#driver, runner, kind, wrapped, onFailure).run().finally(removeListener)
+    const callbacks = callbackWrappers.get(this)?.({ handler, onFailure }) ?? { handler, onFailure }
+    return new Runner(this.#driver, runner, kind, callbacks).run().finally(removeListener)
   }
 
   /** Closes the consumer at the end of `await using`. */

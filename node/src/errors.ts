@@ -1,12 +1,11 @@
 /**
- * The error classes: one subclass of {@link CursusError} per error code.
+ * The error classes: one subclass of {@link CursusError} per error code. `failures.ts` has those of handlers.
  *
  * @module
  */
 
 import { CursusError, type CursusErrorOptions, type Traits } from './base-errors.js'
 import type { TopicPartition } from './partition.js'
-import type { Batch, Record } from './records.js'
 
 export * from './base-errors.js'
 
@@ -203,38 +202,4 @@ export class UnsupportedError extends CursusError {
   /** @internal */
   static override readonly traits: Traits = { number: 22, fatal: true }
   override readonly code = 'ERR_UNSUPPORTED'
-}
-
-/** The constructor options of {@link HandlerFailedError}. */
-export interface HandlerFailedErrorOptions extends CursusErrorOptions {
-  /** The failed record. */
-  readonly record?: Record<unknown, unknown> | undefined
-  /** The failed batch. */
-  readonly batch?: Batch<unknown, unknown> | undefined
-  /** The number of times that the handler was called with the failed record or batch. */
-  readonly attempts?: number | undefined
-}
-
-/**
- * A handler failed on its last attempt, or the failure callback failed. `cause` is that function's error.
- *
- * The consumer stays open, and delivers the failed records again. To skip them, pass `record` or `batch` to `ack`.
- */
-export class HandlerFailedError extends CursusError {
-  /** @internal */
-  static override readonly traits: Traits = { number: 23 }
-  override readonly code = 'ERR_HANDLER_FAILED'
-  /** The record on which `run` failed. */
-  declare readonly record: Record<unknown, unknown> | undefined
-  /** The batch on which `runBatches` failed. */
-  declare readonly batch: Batch<unknown, unknown> | undefined
-  /** The number of times that the handler was called with the record or batch. */
-  readonly attempts: number
-
-  constructor(message?: string, options: HandlerFailedErrorOptions = {}) {
-    super(message, options)
-    this.attempts = options.attempts ?? 0
-    // Not enumerable, so that a JSON logger does not print the records' contents.
-    Object.defineProperties(this, { record: { value: options.record }, batch: { value: options.batch } })
-  }
 }

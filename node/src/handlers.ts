@@ -22,16 +22,18 @@ export interface HandlerContext {
   /** The number of this attempt, from 1. */
   readonly attempt: number
   /**
-   * Aborts if the handler call times out, its partition is lost or the consumer closes. The call then no longer counts
-   * as a success. During a graceful stop, the signal aborts only shortly before the stop's timeout. Pass it on to
-   * `fetch` and similar functions.
+   * Aborts if the call is cancelled, after which it no longer counts as a success. Pass it on to `fetch` and similar
+   * functions. Its `reason` is `TimedOutError` after the handler timeout, `RebalancingError` if the partition was lost,
+   * `ClosedError` if the consumer closes or a graceful stop is nearly out of time, and `InvalidStateError` if the run
+   * ended early, for example because a listener failed.
    */
   readonly signal: AbortSignal
 }
 
 /**
  * Processes a record or a batch. Its result is awaited, as is an array, set or map of promises. An exception or a
- * rejection is a failure. Returning a generator ends the run with `TypeError`.
+ * rejection is a failure; {@link PermanentError} and {@link RetryAfterError} control its retry. Returning a generator or
+ * an observable ends the run with `TypeError`. Each call starts in the async context of the caller of `run`.
  */
 export type Handler<T> = (item: T, context: HandlerContext) => unknown
 
@@ -65,28 +67,60 @@ export interface RunOptions<T> extends StopOptions {
    */
   readonly maxPending?: number | undefined
   /**
-   * Called after the last attempt has failed, for example to write to a dead-letter topic. The record or batch is
-   * committed once this callback's result resolves. If this callback fails or is omitted, the run rejects with
-   * `HandlerFailedError`.
+   * An existing topic that receives a record after its last failed attempt. The record is committed once the brokers
+   * have stored that copy. Without this option and `onFailure`, the run rejects with `HandlerFailedError`.
+   */
+  readonly deadLetterTopic?: string | undefined
+  /**
+   * How many records or batches of a partition may go to `deadLetterTopic` or `onFailure` in a row. The next one ends
+   * the run with `HandlerFailedError`. 0 means any number. By default 10 with a `deadLetterTopic`, and otherwise 0.
+   */
+  readonly maxConsecutiveFailures?: number | undefined
+  /**
+   * Called after the last attempt has failed. Once its result resolves, the record or batch is written to
+   * `deadLetterTopic`, if that is set, and committed. If it fails, the run rejects with `HandlerFailedError`.
    */
   readonly onFailure?: ((item: T, cause: unknown, context: HandlerContext) => unknown) | undefined
 }
 
 /** The options of {@link Consumer.runBatches}. */
-export interface RunBatchesOptions<T> extends RunOptions<T>, BatchOptions {}
+export interface RunBatchesOptions<T> extends RunOptions<T>, BatchOptions {
+  /**
+   * Halves a batch that has failed its last attempt, and each half that fails, until the bad records are alone. The
+   * handler then receives good records more than once. False by default.
+   */
+  readonly splitOnFailure?: boolean | undefined
+}
 
-const COUNTS = ['concurrency', 'maxRetries', 'maxPending'] as const
+const MIN_COUNTS = { concurrency: 1, maxRetries: 0, maxPending: 1, maxConsecutiveFailures: 0 }
+const COUNTS = Object.keys(MIN_COUNTS) as (keyof typeof MIN_COUNTS)[]
 const DURATIONS = ['retryBackoffMs', 'maxRetryBackoffMs', 'handlerTimeoutMs'] as const
 
-/** Checks the arguments of `run` or `runBatches`. `more` names further options, which the caller checks. @internal */
-export function checkRun<T>(handler: Handler<T>, options: RunOptions<T>, ...more: string[]): void {
+/** Checks the arguments of `run` or `runBatches`. `more` names the options that only batches have. @internal */
+export function checkRun<T>(handler: Handler<T>, options: RunBatchesOptions<T>, ...more: string[]): void {
   checkHandler('the handler', handler)
-  checkNames(options, ...COUNTS, 'ordering', ...DURATIONS, 'onFailure', 'signal', 'stopTimeoutMs', ...more)
-  for (const name of COUNTS) checkCount(name, options[name], name === 'maxRetries' ? 0 : 1)
+  checkNames(
+    options,
+    ...COUNTS,
+    'ordering',
+    ...DURATIONS,
+    'deadLetterTopic',
+    'onFailure',
+    'signal',
+    'stopTimeoutMs',
+    ...more,
+  )
+  for (const name of COUNTS) checkCount(name, options[name], MIN_COUNTS[name])
   for (const name of DURATIONS) checkDuration(name, options[name])
-  const { ordering, onFailure } = options
+  const { ordering, deadLetterTopic, splitOnFailure, onFailure } = options
   if (ordering !== undefined && typeof ordering !== 'string') {
     throw new TypeError(`ordering must be 'partition', 'key' or 'none', not ${typeName(ordering)}`)
+  }
+  if (deadLetterTopic !== undefined && typeof deadLetterTopic !== 'string') {
+    throw new TypeError(`deadLetterTopic must be a string, not ${typeName(deadLetterTopic)}`)
+  }
+  if (splitOnFailure !== undefined && typeof splitOnFailure !== 'boolean') {
+    throw new TypeError(`splitOnFailure must be a boolean, not ${typeName(splitOnFailure)}`)
   }
   if (onFailure !== undefined) checkHandler('onFailure', onFailure)
   checkStop(options)

@@ -38,8 +38,6 @@ export {
   type CursusErrorOptions,
   ForkedError,
   GroupTopicMismatchError,
-  HandlerFailedError,
-  type HandlerFailedErrorOptions,
   InternalError,
   InvalidArgumentError,
   InvalidSettingError,
@@ -57,6 +55,7 @@ export {
   UnreachableError,
   UnsupportedError,
 } from './errors.js'
+export { HandlerFailedError, type HandlerFailedErrorOptions, PermanentError, RetryAfterError } from './failures.js'
 export type { GroupDescription, GroupMember, GroupMetadata, PartitionDescription } from './group.js'
 export type { Handler, HandlerContext, Ordering, RunBatchesOptions, RunOptions } from './handlers.js'
 export { type Logger, type LogLevel, setLogger } from './logs.js'

@@ -29,7 +29,7 @@ const shared = native as { [LISTENER]?: native.LogListener }
  *
  * Without a logger, which is the default, `process.emitWarning` warns if no broker has been usable for
  * 10 seconds (code `CURSUS_OUTAGE`), or if an unacknowledged record blocks commits, a handler is stuck or a shutdown
- * leaves work unfinished (`CURSUS_STALLED`).
+ * leaves work unfinished (`CURSUS_STALLED`), or if a handler fails (`CURSUS_HANDLERS`).
  *
  * @throws {InvalidArgumentError} for an unknown level.
  */
@@ -49,8 +49,8 @@ export function setLogger(logger: Logger | undefined, level: LogLevel = 'info'):
 }
 
 /**
- * Reports outages, stalled commits, stuck handlers and incomplete shutdowns as process warnings, unless a logger is
- * set.
+ * Reports outages, stalled commits, stuck or failing handlers and incomplete shutdowns as process warnings, unless a
+ * logger is set.
  *
  * @internal
  */

@@ -13,7 +13,8 @@ export interface Health {
   readonly live: boolean
   /**
    * True if the consumer is live, has had its first assignment, is not stopping, and can use its brokers. False
-   * while a record has waited for its handler or acknowledgement for longer than `maxPollIntervalMs`.
+   * while a record has waited for its handler or acknowledgement for longer than `maxPollIntervalMs`, and after a
+   * failed run, until the next poll, loop or run.
    */
   readonly ready: boolean
   /** Why the consumer is not ready, or `undefined` if it is ready. */

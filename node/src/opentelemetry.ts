@@ -6,9 +6,12 @@
 
 import {
   type Attributes,
+  context,
   type Meter,
   type MeterProvider,
   metrics,
+  type Span,
+  type SpanContext,
   SpanKind,
   SpanStatusCode,
   trace,
@@ -18,11 +21,12 @@ import {
 
 import type { Consumer } from './consumer.js'
 import { ConsumerSet } from './exporting.js'
+import type { HandlerContext } from './handlers.js'
 import type { MetricFamily, Sample } from './monitoring.js'
 import { checkNames } from './options.js'
 import { Batch } from './records.js'
 import { complete, mayHoldWork } from './results.js'
-import { type HandlerWrapper, handlerWrappers } from './runner.js'
+import { type Callbacks, type CallbackWrapper, callbackWrappers, type Item } from './runner.js'
 
 /** The options of {@link instrument}. */
 export interface InstrumentOptions {
@@ -76,38 +80,91 @@ function createInstruments(meter: Meter, families: readonly MetricFamily[]): Con
   return consumers
 }
 
-function withSpans(tracer: Tracer, labels: Sample['labels']): HandlerWrapper {
-  return (handler) => (item, call) => {
-    const { topic, partition, offset } = item instanceof Batch ? item.at(0)! : item
+function firstOf(item: Item): Exclude<Item, Batch<unknown, unknown>> {
+  return item instanceof Batch ? item.at(0)! : item
+}
+
+/** Makes a call, and waits for its work, with `span` as the active span. Then ends the span. */
+async function callInSpan(span: Span, { signal }: HandlerContext, call: () => unknown): Promise<void> {
+  let failure: string | undefined
+  try {
+    await context.with(trace.setSpan(context.active(), span), async () => {
+      const result = await call()
+      if (mayHoldWork(result)) await complete(result)
+    })
+  } catch (error) {
+    failure = error instanceof Error ? error.name : '_OTHER'
+    if (error instanceof Error || typeof error === 'string') span.recordException(error)
+    throw error
+  } finally {
+    if (signal.aborted) failure = 'cancelled'
+    if (failure !== undefined) span.setAttribute('error.type', failure).setStatus({ code: SpanStatusCode.ERROR })
+    span.end()
+  }
+}
+
+/** The span of each record's latest attempt, until the record is finished. A batch counts as its first record. */
+class LatestSpans {
+  /** Bounds the memory for records that never finish here, for example because their partition was lost. */
+  static readonly #LIMIT = 10_000
+  readonly #spans = new Map<string, SpanContext>()
+
+  static #key(item: Item): string {
+    const { topic, partition, offset } = firstOf(item)
+    return `${topic}-${partition}@${offset}`
+  }
+
+  put(item: Item, span: Span): void {
+    this.#spans.set(LatestSpans.#key(item), span.spanContext())
+    if (this.#spans.size > LatestSpans.#LIMIT) this.#spans.delete(this.#spans.keys().next().value!)
+  }
+
+  take(item: Item): SpanContext | undefined {
+    const key = LatestSpans.#key(item)
+    const span = this.#spans.get(key)
+    this.#spans.delete(key)
+    return span
+  }
+}
+
+function withSpans(tracer: Tracer, labels: Sample['labels']): CallbackWrapper {
+  /** Without a parent, starts a trace. As children of the span around `run`, all calls would share one trace. */
+  function startSpan(operation: string, item: Item, { attempt }: HandlerContext, parent?: SpanContext): Span {
+    const { topic, partition, offset } = firstOf(item)
     const attributes = {
       ...attributesOf({ ...labels, topic, partition: String(partition) }),
-      'messaging.operation.name': 'process',
+      'messaging.operation.name': operation,
       'messaging.operation.type': 'process',
       'messaging.cursus.offset': Number(offset),
-      'messaging.cursus.attempt': call.attempt,
+      'messaging.cursus.attempt': attempt,
       ...(item instanceof Batch && { 'messaging.batch.message_count': item.length }),
     }
-    return tracer.startActiveSpan(`process ${topic}`, { kind: SpanKind.CONSUMER, attributes }, async (span) => {
-      let failure: string | undefined
-      try {
-        const result = await handler(item, call)
-        if (mayHoldWork(result)) await complete(result)
-      } catch (error) {
-        failure = error instanceof Error ? error.name : '_OTHER'
-        if (error instanceof Error || typeof error === 'string') span.recordException(error)
-        throw error
-      } finally {
-        if (call.signal.aborted) failure = 'cancelled'
-        if (failure !== undefined) span.setAttribute('error.type', failure).setStatus({ code: SpanStatusCode.ERROR })
-        span.end()
-      }
-    })
+    const options = { kind: SpanKind.CONSUMER, attributes, root: parent === undefined }
+    return tracer.startSpan(`${operation} ${topic}`, options, parent && trace.setSpanContext(context.active(), parent))
+  }
+
+  return <T extends Item>({ handler, onFailure }: Callbacks<T>): Callbacks<T> => {
+    const latest = onFailure && new LatestSpans()
+    return {
+      async handler(item, call) {
+        const span = startSpan('process', item, call)
+        // Note the span now, because `onFailure` can start before a call that timed out returns.
+        latest?.put(item, span)
+        await callInSpan(span, call, () => handler(item, call))
+        if (!call.signal.aborted) latest?.take(item)
+      },
+      onFailure(item, cause, call) {
+        const span = startSpan('on_failure', item, call, latest?.take(item))
+        return callInSpan(span, call, () => onFailure!(item, cause, call))
+      },
+    }
   }
 }
 
 /**
  * Exports a consumer's metrics, and creates a span for each handler call of any `run` or `runBatches` that starts
- * afterwards. Consumers can share providers. A second call for the same consumer replaces the first.
+ * afterwards. Each such span starts a trace, which includes the span of `onFailure` if the call was the last attempt.
+ * Consumers can share providers. A second call for the same consumer replaces the first.
  */
 export function instrument(consumer: Consumer<unknown, unknown>, options: InstrumentOptions = {}): void {
   checkNames(options, 'meterProvider', 'tracerProvider', 'spans')
@@ -120,12 +177,12 @@ export function instrument(consumer: Consumer<unknown, unknown>, options: Instru
   consumers.add(consumer)
   if (spans) {
     const { labels } = families.flatMap((family) => family.samples)[0]!
-    handlerWrappers.set(consumer, withSpans(tracerProvider.getTracer(SCOPE), labels))
+    callbackWrappers.set(consumer, withSpans(tracerProvider.getTracer(SCOPE), labels))
   }
 }
 
 /** Stops exporting a consumer's metrics. A `run` or `runBatches` in progress keeps creating spans. */
 export function uninstrument(consumer: Consumer<unknown, unknown>): void {
   setsByConsumer.get(consumer)?.delete(consumer)
-  handlerWrappers.delete(consumer)
+  callbackWrappers.delete(consumer)
 }

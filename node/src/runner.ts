@@ -5,9 +5,12 @@
  * @module
  */
 
+import { AsyncResource } from 'node:async_hooks'
+
 import { type ErrorDescription, type native, toError } from './engine.js'
-import { HandlerFailedError, type HandlerFailedErrorOptions } from './errors.js'
+import { type CursusError, InvalidStateError } from './errors.js'
 import { shouldYield, yieldToEventLoop } from './eventloop.js'
+import { HandlerFailedError, type HandlerFailedErrorOptions, toFailure } from './failures.js'
 import type { Handler, HandlerContext, RunOptions } from './handlers.js'
 import type { PollDriver } from './poll.js'
 import { type Batch, type Chunk, Record } from './records.js'
@@ -37,13 +40,27 @@ const FAIL = -5
  */
 const INDEX_BITS = 8
 
-type Item = Record<unknown, unknown> | Batch<unknown, unknown>
+export type Item = Record<unknown, unknown> | Batch<unknown, unknown>
 
-/** Wraps a handler in another one, for example to create a tracing span for every call. */
-export type HandlerWrapper = <T extends Item>(handler: Handler<T>) => Handler<T>
+/** The application's functions that a run calls. */
+export interface Callbacks<T> {
+  readonly handler: Handler<T>
+  readonly onFailure: RunOptions<T>['onFailure']
+}
 
-/** The handler wrapper of each consumer that `instrument` traces. A run looks it up once, when it starts. */
-export const handlerWrappers = new WeakMap<object, HandlerWrapper>()
+/** Wraps the callbacks of a run, for example to create a tracing span for every call. */
+export type CallbackWrapper = <T extends Item>(callbacks: Callbacks<T>) => Callbacks<T>
+
+/** The wrapper of each consumer that `instrument` traces. A run looks it up once, when it starts. */
+export const callbackWrappers = new WeakMap<object, CallbackWrapper>()
+
+/**
+ * Calls a handler in a copy of the current async context. Before Node 24, `AsyncLocalStorage.enterWith` modifies the
+ * current resource, so calls cannot share one.
+ */
+function callInCopiedContext<T>(handler: Handler<T>, item: T, context: HandlerContext): unknown {
+  return new AsyncResource('CursusHandler').runInAsyncScope(handler, undefined, item, context)
+}
 
 /**
  * The context of one handler call. It creates its signal on first use, because an `AbortController` costs more than the
@@ -58,11 +75,9 @@ class CallContext implements HandlerContext {
     return (this.#controller ??= new AbortController()).signal
   }
 
-  static abort(context: CallContext | undefined): void {
-    if (context === undefined) return
-    const message = 'the handler was cancelled: it timed out, its partition was lost, or the run ended'
+  static abort(context: CallContext, reason: CursusError): void {
     context.#controller ??= new AbortController()
-    context.#controller.abort(new DOMException(message, 'AbortError'))
+    context.#controller.abort(reason)
   }
 }
 
@@ -73,6 +88,8 @@ export class Runner<T extends Item> {
   readonly #calls: (CallContext | undefined)[] = []
   /** The chunks of records that were copied from the addon, at the indexes that its chunk cache chose. */
   readonly #chunks: Chunk[] = []
+  /** The async context of the caller of `run`. That of a job will not do, because other code can modify it. */
+  readonly #caller = new AsyncResource('CursusRun')
   #failure: HandlerFailedErrorOptions | undefined
   /** The error that ended the run early: from a rebalance listener, from the addon, or a `DeferredWorkError`. */
   #interruption: { error: unknown } | undefined
@@ -82,8 +99,7 @@ export class Runner<T extends Item> {
     private readonly driver: PollDriver,
     private readonly runner: native.Runner,
     private readonly kind: 'record' | 'batch',
-    private readonly handler: Handler<T>,
-    private readonly onFailure: RunOptions<T>['onFailure'],
+    private readonly callbacks: Callbacks<T>,
   ) {
     this.#advance = runner.advanceFunction()
   }
@@ -96,15 +112,15 @@ export class Runner<T extends Item> {
       throw new HandlerFailedError(error.message, this.#failure)
     } finally {
       this.#ended = true
+      for (const slot of this.#calls.keys()) this.#abort(slot)
       this.runner.cancel()
       this.#chunks.length = 0
-      for (const context of this.#calls) CallContext.abort(context)
     }
     if (this.#interruption !== undefined) throw this.#interruption.error
   }
 
   readonly #onEvent = (slot: number): void => {
-    if (slot < 0) CallContext.abort(this.#calls[~slot])
+    if (slot < 0) this.#abort(~slot)
     else this.#work(slot).catch(this.#onError)
   }
 
@@ -114,11 +130,22 @@ export class Runner<T extends Item> {
     this.runner.cancel()
   }
 
+  #abort(slot: number): void {
+    const context = this.#calls[slot]
+    if (context === undefined) return
+    // The addon has no reason if an error has ended the run early, which removes its jobs.
+    const reason = this.runner.cancellationError(slot) as ErrorDescription | undefined
+    const aborted = 'the call was cancelled, because its run was aborted'
+    CallContext.abort(context, reason === undefined ? new InvalidStateError(aborted) : toError(reason))
+  }
+
   /** Makes one job's handler calls, one after another, until the engine has no more records for the job. */
   async #work(slot: number): Promise<void> {
-    const { handler, onFailure } = this
+    const { handler, onFailure } = this.callbacks
     let outcome = NOT_CALLED
-    let cause: unknown
+    /** The error of the last failed call and, if that was a call of `onFailure`, the error that it was given. */
+    let errors: { cause?: unknown; handlerError?: unknown } = {}
+    const report: Handler<T> = (item, context) => onFailure!(item, errors.cause, context)
     for (;;) {
       while (outcome === NOT_CALLED && shouldYield()) await yieldToEventLoop()
       const action = this.#nextAction(slot, outcome)
@@ -127,29 +154,30 @@ export class Runner<T extends Item> {
       const attempt = action >= 0 ? 1 : this.runner.attempt(slot)
       if (action === REPORT || action === FAIL) {
         const timeout = this.runner.timeoutError(slot) as ErrorDescription | undefined
-        if (timeout !== undefined) cause = toError(timeout)
+        if (timeout !== undefined) errors = { cause: toError(timeout) }
       }
       if (action === FAIL) {
-        this.#failure = { [this.kind]: item, attempts: attempt, cause }
+        this.#failure = { [this.kind]: item, attempts: attempt, ...errors }
         outcome = FAILED
         continue
       }
       const context = (this.#calls[slot] = new CallContext(attempt))
+      const callback = action === REPORT ? report : handler
       try {
         // Await even a synchronous handler's result, so that concurrent jobs take turns.
-        const result = await (action === REPORT ? onFailure!(item, cause, context) : handler(item, context))
+        const result = await this.#caller.runInAsyncScope(callInCopiedContext<T>, undefined, callback, item, context)
         if (mayHoldWork(result)) await complete(result)
         outcome = SUCCEEDED
       } catch (error) {
         if (error instanceof DeferredWorkError && !context.signal.aborted) this.#onError(error)
-        cause = error
+        errors = { cause: error, handlerError: action === REPORT ? errors.cause : undefined }
         outcome = FAILED
       }
       this.#calls[slot] = undefined
-      if (!shouldYield()) continue
-      // Report the outcome before yielding to the event loop, so that the wait does not count towards the handler
-      // timeout.
-      this.runner.finish(slot, outcome === SUCCEEDED)
+      if (outcome === SUCCEEDED && !shouldYield()) continue
+      // `advance` cannot take a failure's cause. A success is reported here before yielding to the event loop, so that
+      // the wait does not count towards the handler timeout.
+      this.runner.finish(slot, outcome === FAILED ? toFailure(errors.cause) : undefined)
       outcome = NOT_CALLED
     }
   }

@@ -8,7 +8,7 @@ import { setImmediate } from 'node:timers/promises'
 import { SpanKind, SpanStatusCode, trace } from '@opentelemetry/api'
 import { AggregationTemporality, MeterProvider, MetricReader } from '@opentelemetry/sdk-metrics'
 import { InMemorySpanExporter, NodeTracerProvider, SimpleSpanProcessor } from '@opentelemetry/sdk-trace-node'
-import { type Consumer, HandlerFailedError } from 'cursus-consumer'
+import { type Consumer, type Handler, HandlerFailedError, type Record, type RunOptions } from 'cursus-consumer'
 import { instrument, uninstrument } from 'cursus-consumer/opentelemetry'
 import { registerMetrics, unregisterMetrics } from 'cursus-consumer/prometheus'
 import { AggregatorRegistry, type OpenMetricsContentType, Registry } from 'prom-client'
@@ -144,6 +144,40 @@ void test('each attempt has an active span, which covers the promises that it re
     'messaging.cursus.attempt': 2,
   })
 })
+
+for (const failure of ['an error', 'a timeout']) {
+  void test(`each attempt starts its own trace, which onFailure continues after ${failure}`, async (t) => {
+    spans.reset()
+    const consumer = consume(await startCluster(t, { records: 2 }))
+    instrument(consumer)
+    const handler: Handler<Record> = (_, { signal }) =>
+      failure === 'a timeout' ? once(signal, 'abort') : assert.fail()
+    const options: RunOptions<Record> = {
+      maxRetries: 1,
+      retryBackoffMs: 1,
+      handlerTimeoutMs: failure === 'a timeout' ? 200 : undefined,
+      async onFailure({ offset }) {
+        await setImmediate()
+        trace.getActiveSpan()?.setAttribute('active', true)
+        if (offset === 1n) consumer.stop()
+      },
+    }
+    await trace.getTracer('test').startActiveSpan('startup', () => consumer.run(handler, options))
+    const finished = spans.getFinishedSpans()
+    const names = new Map(
+      finished.map((span) => {
+        const { 'messaging.cursus.offset': offset, 'messaging.cursus.attempt': attempt } = span.attributes
+        return [span.spanContext().spanId, `${span.name} ${String(offset)}#${String(attempt)}`]
+      }),
+    )
+    const children = finished.filter((span) => span.parentSpanContext !== undefined)
+    assert.deepEqual(
+      children.map((span) => [span.name, span.attributes.active, names.get(span.parentSpanContext!.spanId)]),
+      [0, 1].map((offset) => ['on_failure t', true, `process t ${offset}#2`]),
+    )
+    assert.equal(new Set(finished.map((span) => span.spanContext().traceId)).size, 4)
+  })
+}
 
 for (const enabled of [true, false]) {
   void test(`a batch times out with spans: ${enabled}`, async (t) => {

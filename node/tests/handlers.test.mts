@@ -5,18 +5,12 @@ import { getEventListeners, once } from 'node:events'
 import { test } from 'node:test'
 import { setImmediate as nextTurn } from 'node:timers/promises'
 
-import { ClosedError, type HandlerContext, HandlerFailedError, InvalidStateError, TimedOutError } from 'cursus-consumer'
+import { ClosedError, type HandlerContext, InvalidStateError, RebalancingError, TimedOutError } from 'cursus-consumer'
 import { instrument } from 'cursus-consumer/opentelemetry'
 
-import { committed, consume, deferred, range, runNode, startCluster, TIMEOUT } from './support.mjs'
+import { committed, consume, deferred, failureOf, range, runNode, startCluster, TIMEOUT } from './support.mjs'
 
 const AUTO = { enableAutoCommit: true }
-
-async function failureOf(run: Promise<void>): Promise<HandlerFailedError> {
-  const error = await run.catch((error: unknown) => error)
-  assert.ok(error instanceof HandlerFailedError, String(error))
-  return error
-}
 
 for (const ordering of ['partition', 'key', 'none'] as const) {
   void test(`ordering by ${ordering} delivers each record intact, and copies it once`, async (t) => {
@@ -118,6 +112,7 @@ void test('a timeout aborts each attempt, and becomes the cause', async (t) => {
   const error = await failureOf(consumer.run(hang, { handlerTimeoutMs: 200, maxRetries: 1, retryBackoffMs: 1 }))
   assert.ok(error.cause instanceof TimedOutError)
   assert.deepEqual([signals.size, error.attempts], [2, 2])
+  for (const { reason } of signals) assert.ok(reason instanceof TimedOutError, String(reason))
   const onFailure = (_: unknown, cause: unknown) => Promise.reject(new Error('callback failed', { cause }))
   const { cause } = await failureOf(consumer.run(hang, { handlerTimeoutMs: 200, onFailure }))
   assert.ok(cause instanceof Error && cause.cause instanceof TimedOutError)
@@ -137,6 +132,7 @@ void test('losing a partition aborts only the call in progress, and the run cont
     contexts.slice(0, 3).map(({ signal }) => signal.aborted),
     [false, true, false],
   )
+  assert.ok(contexts[1]!.signal.reason instanceof RebalancingError)
   assert.deepEqual(events.slice(0, 3), ['assigned', 'lost', 'assigned'])
   assert.equal(await committed(cluster), 2)
 })
@@ -152,7 +148,7 @@ void test('close abandons a stuck handler, whose signal is aborted on first use'
   })
   await started.promise
   await Promise.all([consumer.close(), run])
-  assert.equal((contexts[1]!.signal.reason as Error).name, 'AbortError')
+  assert.ok(contexts[1]!.signal.reason instanceof ClosedError)
   release.resolve()
   assert.equal(await committed(cluster), 1)
   assert.equal(contexts.length, 2)
@@ -237,12 +233,25 @@ void test('invalid options are rejected by name, and unlimited ones are accepted
     [{ ordering: 'keys' }, /InvalidArgumentError: .*keys.*partition/],
     [{ handlerTimeoutMs: NaN }, /handlerTimeoutMs=NaN/],
     [{ maxWaitMs: -1 }, /maxWaitMs=-1/],
+    [{ deadLetterTopic: 5 }, /TypeError: deadLetterTopic must be a string/],
+    [{ deadLetterTopic: '' }, /InvalidArgumentError: .*deadLetterTopic/],
+    [{ deadLetterTopic: 't' }, /InvalidArgumentError: .*deadLetterTopic/],
+    [{ maxConsecutiveFailures: -1 }, /maxConsecutiveFailures=-1/],
+    [{ splitOnFailure: 'yes' }, /TypeError: splitOnFailure must be a boolean/],
     [{ onFailure: true }, /onFailure must be a function/],
     [{ signal: new AbortController() }, /signal must be an AbortSignal/],
   ]
   for (const [options, message] of invalid) await assert.rejects(consumer.runBatches(stop, options), message)
   await assert.rejects(consumer.run({ eachMessage: stop } as never), /the handler must be a function/)
-  const names = ['concurrency', 'maxRetries', 'maxRetryBackoffMs', 'handlerTimeoutMs', 'maxRecords']
+  await assert.rejects(consumer.run(stop, { splitOnFailure: true } as never), /unknown option splitOnFailure/)
+  const names = [
+    'concurrency',
+    'maxConsecutiveFailures',
+    'maxRetries',
+    'maxRetryBackoffMs',
+    'handlerTimeoutMs',
+    'maxRecords',
+  ]
   await consumer.runBatches(stop, Object.fromEntries(names.map((name) => [name, Infinity])))
 })
 

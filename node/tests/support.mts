@@ -1,10 +1,11 @@
 /** Shared test helpers. */
 
+import assert from 'node:assert/strict'
 import { execFile } from 'node:child_process'
 import type { TestContext } from 'node:test'
 import { fileURLToPath } from 'node:url'
 
-import { Consumer, type ConsumerSettings, type Deserializers } from 'cursus-consumer'
+import { Consumer, type ConsumerSettings, type Deserializers, HandlerFailedError } from 'cursus-consumer'
 import { type ClusterOptions, EmbeddedCluster } from 'cursus-consumer/testing'
 
 /** The package's folder. */
@@ -66,6 +67,13 @@ export function deferred(): { promise: Promise<void>; resolve: () => void } {
   let resolve = () => {}
   const promise = new Promise<void>((settle) => (resolve = settle))
   return { promise, resolve }
+}
+
+/** The error with which a run must fail. */
+export async function failureOf(run: Promise<void>): Promise<HandlerFailedError> {
+  const error = await run.catch((error: unknown) => error)
+  assert.ok(error instanceof HandlerFailedError, String(error))
+  return error
 }
 
 /** A program's exit status and output. */

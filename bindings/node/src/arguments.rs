@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use cursus_bindings_common::{Client, PartitionRef, Timeout};
-use cursus_consumer::{Batching, Error, ErrorKind, Result, RunOptions, Topic, TopicPartition};
+use cursus_consumer::{Batching, Error, ErrorKind, Failure, Result, RunOptions, Topic, TopicPartition};
 use napi::Env;
 use napi::bindgen_prelude::BigInt;
 use napi_derive::napi;
@@ -99,6 +99,9 @@ pub struct RunArg {
     pub max_retry_backoff_ms: Option<f64>,
     pub handler_timeout_ms: Option<f64>,
     pub max_pending: Option<f64>,
+    pub dead_letter_topic: Option<String>,
+    pub max_consecutive_failures: Option<f64>,
+    pub split_on_failure: Option<bool>,
 }
 
 impl RunArg {
@@ -125,6 +128,30 @@ impl RunArg {
         if let Some(count) = self.max_pending {
             options = options.max_pending(count as usize);
         }
-        Ok(options)
+        if let Some(topic) = &self.dead_letter_topic {
+            options = options.dead_letter_topic(topic);
+        }
+        if let Some(count) = self.max_consecutive_failures {
+            options = options.max_consecutive_failures(count as u32);
+        }
+        Ok(options.split_on_failure(self.split_on_failure.unwrap_or(false)))
+    }
+}
+
+/// Why a handler call failed, and whether to retry it.
+#[napi(object, object_to_js = false)]
+pub struct FailureArg {
+    pub cause: String,
+    pub permanent: Option<bool>,
+    pub retry_after_ms: Option<f64>,
+}
+
+impl From<FailureArg> for Failure {
+    fn from(FailureArg { cause, permanent, retry_after_ms }: FailureArg) -> Self {
+        match retry_after_ms.map(duration) {
+            _ if permanent == Some(true) => Self::permanent(cause),
+            Some(Ok(delay)) => Self::retry_after(delay, cause),
+            _ => Self::new(cause),
+        }
     }
 }

@@ -42,7 +42,7 @@ impl Drop for Registration {
 #[napi]
 impl LogListener {
     /// Calls `callback` for messages at `level` or above. Without a level, it receives only the warnings that are shown
-    /// by default: broker outages, stalled commits, stuck handlers and incomplete shutdowns.
+    /// by default: broker outages, stalled commits, stuck or failing handlers and incomplete shutdowns.
     #[napi(constructor)]
     pub fn new(
         env: &Env,

@@ -13,6 +13,7 @@ use napi::bindgen_prelude::{BufferSlice, Either};
 use napi_derive::napi;
 use slab::Slab;
 
+use crate::arguments::FailureArg;
 use crate::chunk_cache::ChunkCache;
 use crate::fast_call::{FastFunction, fast_function};
 use crate::hooks::enter;
@@ -133,11 +134,15 @@ impl Runner {
         fast_function(env, move |argument| jobs.borrow_mut().advance(argument as usize >> 2, argument & 3))
     }
 
-    /// Reports the outcome of a handler call, and suspends the handler timeout while the job yields to the event loop.
+    /// Reports the outcome of a handler call, which succeeded unless there is a `failure`, and suspends the handler
+    /// timeout while the job yields to the event loop.
     #[napi(catch_unwind)]
-    pub fn finish(&self, slot: u32, succeeded: bool) {
+    pub fn finish(&self, slot: u32, failure: Option<FailureArg>) {
         if let Some(job) = self.jobs.borrow_mut().running.get_mut(slot as usize) {
-            job.finish(succeeded);
+            match failure {
+                Some(failure) => job.fail(failure.into()),
+                None => job.finish(true),
+            };
             job.suspend();
         }
     }
@@ -172,6 +177,12 @@ impl Runner {
     #[napi(catch_unwind, ts_return_type = "any")]
     pub fn timeout_error(&self, slot: u32) -> OwnedValue {
         self.jobs.borrow().running[slot as usize].timeout_error().into()
+    }
+
+    /// Like `timeoutError`, but returns why the job was cancelled.
+    #[napi(catch_unwind, ts_return_type = "any")]
+    pub fn cancellation_error(&self, slot: u32) -> OwnedValue {
+        self.jobs.borrow().running.get(slot as usize).and_then(Job::cancellation_error).into()
     }
 
     #[napi(ts_return_type = "['assigned' | 'revoked' | 'lost', [string, number][]]")]

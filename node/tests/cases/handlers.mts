@@ -1,11 +1,18 @@
-/** Handler steps: run and stop. */
+/** Handler steps: run, stop and dead_letters. */
 
 import assert from 'node:assert/strict'
 import { once } from 'node:events'
 
-import { Batch, type HandlerContext, HandlerFailedError, type Record as Read } from 'cursus-consumer'
+import {
+  Batch,
+  type HandlerContext,
+  HandlerFailedError,
+  PermanentError,
+  type Record as Read,
+  RetryAfterError,
+} from 'cursus-consumer'
 
-import { ranges, type Step } from './cases.mjs'
+import { POLL_TIMEOUT, ranges, type Step, value, within } from './cases.mjs'
 import type { CaseContext } from './context.mjs'
 
 type Item = Read<unknown, unknown> | Batch<unknown, unknown>
@@ -13,9 +20,32 @@ type Item = Read<unknown, unknown> | Batch<unknown, unknown>
 const recordsOf = (item: Item) => (item instanceof Batch ? [...item] : [item])
 const firstOffset = (item: Item) => Number(recordsOf(item)[0]!.offset)
 
+function scriptedFailure({ retry_after_ms: delayMs, permanent }: Step): Error {
+  if (delayMs !== undefined) return new RetryAfterError(delayMs, 'scripted failure')
+  return new (permanent ? PermanentError : Error)('scripted failure')
+}
+
 export const handlerSteps: Record<string, (context: CaseContext, step: Step) => Promise<void>> = {
   async stop(context, { consumer, timeout_ms: timeoutMs }) {
     context.reader(consumer).consumer.stop({ timeoutMs })
+  },
+  async dead_letters(context, step) {
+    const { consumer } = context.reader(step.consumer)
+    const deadline = performance.now() + within(step)
+    const found: [number, number, number][] = []
+    while (found.length < step.is.length && performance.now() < deadline) {
+      for (const letter of await consumer.poll({ timeoutMs: POLL_TIMEOUT })) {
+        const { topic, group, partition, offset, attempts, cause } = JSON.parse(String(letter.details().metadata))
+        assert.deepEqual(
+          [`${letter.key}`, `${letter.value}`, topic, group],
+          [`${offset}`, value('t', partition, offset), 't', 'g'],
+        )
+        assert.ok(cause.includes(step.cause), `the cause ${cause} does not say ${step.cause}`)
+        found.push([partition, offset, attempts])
+      }
+    }
+    found.sort((a, b) => a[0] - b[0] || a[1] - b[1] || a[2] - b[2])
+    assert.deepEqual(found, step.is)
   },
   /** Runs a scripted handler until the run ends. */
   async run(context, step) {
@@ -44,7 +74,8 @@ export const handlerSteps: Record<string, (context: CaseContext, step: Step) => 
         await once(signal, 'abort')
         return
       }
-      if (attempt <= (step.fail?.[firstOffset(item)] ?? 0)) throw new Error('scripted failure')
+      const isPoisoned = recordsOf(item).some(({ offset }) => step.poison?.includes(Number(offset)))
+      if (isPoisoned || attempt <= (step.fail?.[firstOffset(item)] ?? 0)) throw scriptedFailure(step)
       for (const { partition, offset } of recordsOf(item)) {
         handled.set(partition, [...(handled.get(partition) ?? []), Number(offset)])
       }
@@ -54,20 +85,28 @@ export const handlerSteps: Record<string, (context: CaseContext, step: Step) => 
     const onFailure = (item: Item) => {
       reported.push(firstOffset(item))
       stopIfDone()
+      if (step.callback_fails) throw new Error('scripted callback failure')
     }
     const options = {
       concurrency: step.concurrency,
       ordering: step.ordering,
       maxRetries: step.max_retries,
       handlerTimeoutMs: step.handler_timeout_ms,
+      retryBackoffMs: step.retry_backoff_ms,
+      deadLetterTopic: step.dead_letter_topic,
+      maxConsecutiveFailures: step.max_consecutive_failures,
       onFailure: step.reported && onFailure,
+    }
+    const batching = {
+      maxRecords: step.max_records,
+      maxWaitMs: step.max_wait_ms,
+      splitOnFailure: step.split_on_failure,
     }
     let failed: number[] | undefined
     await context.outcome(step.error, async () => {
       try {
         if (step.max_records === undefined) await consumer.run(handler, options)
-        else
-          await consumer.runBatches(handler, { ...options, maxRecords: step.max_records, maxWaitMs: step.max_wait_ms })
+        else await consumer.runBatches(handler, { ...options, ...batching })
       } catch (error) {
         if (!(error instanceof HandlerFailedError)) throw error
         reader.last = error.record ?? error.batch
