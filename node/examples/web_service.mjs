@@ -1,18 +1,19 @@
-// A service with Prometheus metrics at /metrics, and liveness and readiness probes at /livez and /readyz.
+// A service that handles records in order per key, with retries and a dead-letter topic. It serves Prometheus metrics at
+// /metrics, and probes at /livez and /readyz. On SIGTERM it finishes the running handlers and commits its progress.
 //
 //     npm install prom-client
-//     node examples/web_service.mjs BROKERS TOPIC GROUP PORT
+//     node examples/web_service.mjs BROKERS TOPIC GROUP PORT [DEAD_LETTER_TOPIC]
 //
 // It listens on 127.0.0.1. In a container, listen on all addresses instead.
 
 import { once } from 'node:events'
 import { createServer } from 'node:http'
 
-import { Consumer } from 'cursus-consumer'
+import { Consumer, PermanentError } from 'cursus-consumer'
 import { registerMetrics } from 'cursus-consumer/prometheus'
 import { register } from 'prom-client'
 
-const [brokers, topic, groupId, port = 8000] = process.argv.slice(2)
+const [brokers, topic, groupId, port = 8000, deadLetterTopic] = process.argv.slice(2)
 const consumer = new Consumer({ brokers, topic, groupId })
 registerMetrics(consumer)
 for (const signal of ['SIGINT', 'SIGTERM']) process.once(signal, () => consumer.stop())
@@ -31,9 +32,15 @@ const server = createServer(async ({ url }, response) => {
 await once(server.listen(Number(port), '127.0.0.1'), 'listening')
 console.log(`listening on http://127.0.0.1:${server.address().port}`)
 
+function work({ partition, offset, value }) {
+  if (value.length === 0) throw new PermanentError('the order is empty')
+  console.log(`${partition}@${offset}`)
+}
+
 try {
-  await consumer.run((record) => console.log(`${record.partition}@${record.offset}`))
+  await consumer.run(work, { ordering: 'key', maxRetries: 3, handlerTimeoutMs: 30_000, deadLetterTopic })
 } finally {
+  // Only now is it safe to close what the handler uses, such as a database pool.
   server.close().closeAllConnections()
   await consumer.close()
 }

@@ -124,7 +124,7 @@ for (const [text, before, after, output] of FRAGMENTS) {
   })
 }
 
-const TESTED_SEPARATELY = ['tlsCaFile', 'onFailure', 'groupTemplate', 'keyDeserializer']
+const TESTED_SEPARATELY = ['tlsCaFile', 'deadLetterTopic', 'groupTemplate', 'keyDeserializer']
 
 void test('every fragment has a test', () => {
   const tested = [...FRAGMENTS.map(([text]) => text), ...TESTED_SEPARATELY].map(exampleWith)
@@ -137,7 +137,7 @@ void test('every example type-checks', async (t) => {
   t.after(() => rm(folder, { recursive: true }))
   const application = `import type { Record as Read, TopicPartition } from 'cursus-consumer'
     declare const brokers: string[]
-    declare const writer: import('cursus-consumer/testing').TransactionalWriter
+    declare const database: { end(): Promise<void> }
     declare function work(record: Read): Promise<void>
     declare function forget(partitions: readonly TopicPartition[]): void
     declare function offsetInMyDatabase(partition: TopicPartition): Promise<bigint>
@@ -170,8 +170,8 @@ void test('the TLS example connects', async (t) => {
 void test('the dead-letter example writes and commits the failed record', async (t) => {
   const cluster = await startOrders(t)
   await cluster.createTopic('orders.failed', 1)
-  const setup = `import { TransactionalWriter } from 'cursus-consumer/testing'
-    const writer = new TransactionalWriter({ brokers: [brokers], transactionalId: 'failed' })
+  const setup = `process.removeAllListeners('warning')
+    const database = { end: () => print(consumer.state) }
     work = async (record, { attempt }) => {
       if (attempt === 4) consumer.stop({ timeoutMs: 60_000 })
       throw new Error('failed')
@@ -179,8 +179,8 @@ void test('the dead-letter example writes and commits the failed record', async 
   const read = `const reader = new Consumer({ brokers, topic: 'orders.failed' })
     reader.assign({ 0: 0n })
     for (const { key, value } of await reader.poll()) print(key, value)`
-  const ended = await runFragment(cluster, setup + exampleWith('onFailure') + read)
-  assert.deepEqual(ended, { code: 0, out: 'customer-1 two apples\n' })
+  const ended = await runFragment(cluster, setup + exampleWith('deadLetterTopic') + read)
+  assert.deepEqual(ended, { code: 0, out: 'closed\ncustomer-1 two apples\n' })
   assert.deepEqual([...(await cluster.committed('billing', 'orders')).values()], [1n])
 })
 

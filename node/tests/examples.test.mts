@@ -80,16 +80,26 @@ void test('the service finishes its current record on SIGTERM and reprocesses no
   assert.equal(worked.size + rest.length, 2000)
 })
 
-void test('the web service serves metrics and probes, and commits on SIGTERM', async (t) => {
-  const cluster = await startCluster(t, { wireVersion: 2, records: 3 })
-  const service = start(t, 'web_service.mjs', cluster, 't', 'g', '0')
+void test('the web service writes dead letters, serves metrics and probes, and commits on SIGTERM', async (t) => {
+  const cluster = await startCluster(t, { wireVersion: 2 })
+  await cluster.createTopic('dead', 1)
+  await cluster.produce(
+    't',
+    ['one', '', 'three'].map((value) => ({ key: 'k', value })),
+  )
+  const service = start(t, 'web_service.mjs', cluster, 't', 'g', '0', 'dead')
   await cluster.waitFor(() => service.lines.includes('0@2'), { timeoutMs: TIMEOUT })
   const get = async (path: string) => (await fetch(service.lines[0]!.replace('listening on ', '') + path)).text()
   assert.deepEqual([await get('/livez'), await get('/readyz')], ['ok', 'ok'])
-  assert.match(await get('/metrics'), /^cursus_consumer_messages_received_total\{.*\} 3$/m)
+  assert.match(await get('/metrics'), /^cursus_consumer_dead_letters_total\{.*\} 1$/m)
   service.process.kill('SIGTERM')
-  assert.equal(await end(service), 0)
-  assert.equal(await committed(cluster), 3)
+  assert.match(String(await end(service)), /CURSUS_HANDLERS.*the order is empty/)
+  assert.deepEqual([service.process.exitCode, await committed(cluster)], [0, 3])
+  const letter = (await consume(cluster, { topic: 'dead', groupId: 'reader' }).poll()).at(0)!
+  assert.match(
+    String(letter.details().metadata),
+    /"attempts":1,"cause":"PermanentError: the order is empty".*"offset":1,/,
+  )
 })
 
 void test('the streams example reads on demand', async (t) => {
@@ -191,25 +201,4 @@ void test('the exactly-once example survives a rebalance, and commits nothing of
   await cluster.produce('t', [{ key: 'the writer rejects spaces', value: 'v' }, 'next'])
   assert.match(String(await end(program)), /InvalidArgumentError/)
   assert.deepEqual(await cluster.committed('g', 't'), new Map([[0, 5n]]))
-})
-
-void test('the dead-letter example keeps binary values intact, and commits past them', async (t) => {
-  const cluster = await startCluster(t, { wireVersion: 2 })
-  await cluster.createTopic('dead', 1)
-  const binary = Buffer.from([0x20, 0xff, 0, 0xfe, 0x0a])
-  await cluster.produce(
-    't',
-    [binary, binary, '{"id":7}'].map((value, i) => ({ key: `k${i}`, value })),
-  )
-  const program = start(t, 'dead_letters.mjs', cluster, 't', 'g', 'dead')
-  const letters: Buffer[] = []
-  const reader = consume(cluster, { topic: 'dead', groupId: 'reader' })
-  for await (const record of reader.records({ signal: AbortSignal.timeout(TIMEOUT) })) {
-    if (letters.push(record.value) === 2) break
-  }
-  program.process.kill('SIGTERM')
-  assert.equal(await end(program), 0)
-  assert.deepEqual(letters, [binary, binary])
-  assert.deepEqual(program.lines, ['order 7'])
-  assert.equal(await committed(cluster), 3)
 })
