@@ -1,26 +1,21 @@
 """Runs and inspects the coroutine that makes a job's handler calls."""
 
 import types
-from collections.abc import Callable, Coroutine, Generator
+from collections.abc import Callable, Generator
 from contextvars import Context
 from pathlib import Path
 from typing import Any
 
-_SWITCH = object()
+Work = Generator[Any, Any, None]
+"""A generator-based coroutine. Unlike `async def`, it can yield directly, which halves the cost of a new context."""
 
-
-class _NewContext:
-    # This is cheaper than a generator, and runs once per record.
-    __await__ = (_SWITCH,).__iter__
-
-
-NEW_CONTEXT: Any = _NewContext()
-"""Await this under `with_contexts` to continue in a new context. It does not yield to the event loop."""
+NEW_CONTEXT = object()
+"""Yield this under `with_contexts` to continue in a new context. It does not yield to the event loop."""
 
 
 @types.coroutine
-def with_contexts(work: Coroutine[Any, Any, None], original: Context) -> Generator[Any, Any, None]:
-    """Await `work`, and give it a new copy of `original` whenever it awaits `NEW_CONTEXT`.
+def with_contexts(work: Work, original: Context) -> Work:
+    """Await `work`, and give it a new copy of `original` whenever it yields `NEW_CONTEXT`.
 
     A task cannot change its context, and a task per handler call would cost an iteration of the event loop.
     """
@@ -31,7 +26,7 @@ def with_contexts(work: Coroutine[Any, Any, None], original: Context) -> Generat
     while True:
         try:
             awaited = context.run(resume, value)
-            while awaited is _SWITCH:
+            while awaited is NEW_CONTEXT:
                 context = copy()
                 awaited = context.run(send, None)
         except StopIteration:
@@ -48,7 +43,7 @@ def with_contexts(work: Coroutine[Any, Any, None], original: Context) -> Generat
             resume, value = work.throw, error
 
 
-def waiting_place(work: Coroutine[Any, Any, None]) -> str:
+def waiting_place(work: Work) -> str:
     """Describe the chain of the application's coroutines that `work` awaits, outermost first."""
     places = []
     awaited: Any = work

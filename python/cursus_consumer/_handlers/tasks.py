@@ -1,14 +1,14 @@
 """Runs handlers on asyncio tasks."""
 
 import asyncio
-from collections.abc import Awaitable, Callable, Coroutine
+from collections.abc import Awaitable, Callable
 from functools import cached_property, partial
 from inspect import isawaitable
-from types import CoroutineType
+from types import CoroutineType, coroutine
 from typing import Any
 
 from cursus_consumer._handlers.base import CANCELLATION_TIMEOUT, BaseRun, CallScope
-from cursus_consumer._handlers.coroutines import NEW_CONTEXT, waiting_place, with_contexts
+from cursus_consumer._handlers.coroutines import NEW_CONTEXT, Work, waiting_place, with_contexts
 from cursus_consumer._handlers.failures import CallNotes, report_failure
 from cursus_consumer._handlers.results import reject_deferred
 from cursus_consumer._native import Job
@@ -32,20 +32,19 @@ class TaskRun(BaseRun):
         `next_event` returns a job to start, the id of a job to cancel, or None at the end.
         """
         uncancelled: dict[int, asyncio.Task[None]] = {}
-        working: dict[int, tuple[Job, Coroutine[Any, Any, None]]] = {}
+        working: dict[int, tuple[Job, Work]] = {}
 
         def on_done(job: Job, task: "asyncio.Task[None]") -> None:
             _all_tasks.discard(task)
             uncancelled.pop(job.id, None)
-            # Close the coroutine, in case the task was cancelled before it started.
-            working.pop(job.id)[1].close()
+            del working[job.id]
             job.release()
 
         try:
             with self.worker_errors():
                 while (event := await next_event()) is not None:
                     if isinstance(event, Job):
-                        work = self._work(event)
+                        work: Any = self._work(event)
                         working[event.id] = event, work
                         task = asyncio.create_task(self._work_or_interrupt(event, work), name="cursus-handler")
                         uncancelled[event.id] = task
@@ -75,11 +74,11 @@ class TaskRun(BaseRun):
             cause.args = (f"{cause}. It was waiting in {place}",)
         return cause
 
-    def _note_waiting_place(self, job: Job, work: Coroutine[Any, Any, None]) -> None:
+    def _note_waiting_place(self, job: Job, work: Work) -> None:
         if (item := job.item) is not None:
             self._waiting_places.put(item, job.attempt, waiting_place(work))
 
-    async def _work_or_interrupt(self, job: Job, work: Coroutine[Any, Any, None]) -> None:
+    async def _work_or_interrupt(self, job: Job, work: Work) -> None:
         try:
             await with_contexts(work, self.context_for(job))
         except (asyncio.CancelledError, GeneratorExit, KeyboardInterrupt):
@@ -87,27 +86,29 @@ class TaskRun(BaseRun):
         except BaseException as error:
             self.interrupt(job, error)
 
-    async def _work(self, job: Job) -> None:
+    @coroutine
+    def _work(self, job: Job) -> Work:
         handler, last_error = self.handler, None
         while True:
             try:
                 for item in job:
-                    await NEW_CONTEXT
+                    yield NEW_CONTEXT
                     result = handler(item)
                     # Await a coroutine directly, which is the usual case, to avoid the cost of calling `_complete`.
                     if type(result) is CoroutineType:
-                        result = await result
+                        result = yield from result  # type: ignore[misc]
                     if result is not None:
-                        await _complete(result, self.search_width)
+                        yield from _complete(result, self.search_width)
             except (Exception, asyncio.CancelledError) as error:
-                last_error = await _as_failure(job, error)
+                last_error = yield from _as_failure(job, error)
                 report_failure(job, last_error)
                 continue
             match job.action:
                 case "yield":
-                    await asyncio.sleep(0)
+                    yield from asyncio.sleep(0)
                 case "report":
-                    await self._report(job, self.cause_of(job, last_error))
+                    yield NEW_CONTEXT
+                    yield from self._report(job, self.cause_of(job, last_error))
                 case "fail":
                     self.fail(job, self.cause_of(job, last_error))
                 case _:
@@ -116,7 +117,6 @@ class TaskRun(BaseRun):
     async def _report(self, job: Job, cause: Exception) -> None:
         assert self.on_failure is not None
         try:
-            await NEW_CONTEXT
             await _complete(self.on_failure(job.item, cause), self.search_width)
         except (Exception, asyncio.CancelledError) as error:
             self.report_failed(job, await _as_failure(job, error), cause)
