@@ -33,7 +33,8 @@ def test_without_a_group_it_reads_everything_and_leaves_no_trace(cluster: Embedd
     assert "40 records" in ended.stdout, ended.stdout
     # None of these commands creates a group.
     asked = {request.command for request in cluster.requests()}
-    assert asked - {"STREAM", "HELP", "BROWSE_MESSAGES"} == {"NEGOTIATE", "METADATA", "LIST_OFFSETS", "CONSUME"}
+    optional = {"STREAM", "HELP", "BROWSE_MESSAGES", "FIND_COORDINATOR"}
+    assert asked - optional == {"NEGOTIATE", "METADATA", "LIST_OFFSETS", "CONSUME"}
 
 
 def test_does_not_join_without_a_terminal(cluster: EmbeddedCluster, group: str) -> None:
