@@ -77,7 +77,7 @@ pub(crate) fn run(member: &Member) -> Result<ExitCode> {
     tokio::runtime::Builder::new_multi_thread().worker_threads(2).enable_all().build()?.block_on(async {
         let consumer = Arc::new(Consumer::new(settings, Environment::current()));
         let raised = Raised::default();
-        let member_metrics = tokio::spawn(tell_figures(Arc::clone(&consumer), Arc::clone(&raised)));
+        let member_metrics = tokio::spawn(report_metrics(Arc::clone(&consumer), Arc::clone(&raised)));
         let closing = Arc::clone(&consumer);
         tokio::spawn(async move {
             parent_ended.await;
@@ -189,16 +189,16 @@ fn check(partition: u32, offset: u64, value: &[u8]) -> std::result::Result<(), S
     Err(format!("offset {offset} of partition {partition} has the value {value:?}, which was never written there"))
 }
 
-async fn tell_figures(consumer: Arc<Consumer>, raised: Raised) {
-    let (mut telling, mut looking) = (interval(METRICS_INTERVAL), interval(HEAP_EVERY));
-    for ticks in [&mut telling, &mut looking] {
+async fn report_metrics(consumer: Arc<Consumer>, raised: Raised) {
+    let (mut reports, mut samples) = (interval(METRICS_INTERVAL), interval(HEAP_EVERY));
+    for ticks in [&mut reports, &mut samples] {
         ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
     }
     let mut least = usize::MAX;
     loop {
         tokio::select! {
-            _ = looking.tick() => least = least.min(HEAP.allocated()),
-            _ = telling.tick() => {
+            _ = samples.tick() => least = least.min(HEAP.allocated()),
+            _ = reports.tick() => {
                 let raised = raised.lock().unwrap_or_else(PoisonError::into_inner).clone();
                 let heap = least.min(HEAP.allocated());
                 least = usize::MAX;

@@ -21,7 +21,7 @@ const AMPLE: Duration = Duration::from_secs(10);
 /// Too little time for one.
 const HURRIED: Duration = Duration::from_millis(20);
 /// The time after which an unfinished record counts as stalled.
-const PATIENCE: Duration = Duration::from_secs(30);
+const STALL_TIMEOUT: Duration = Duration::from_secs(30);
 
 pub(super) struct Group<'a> {
     scene: &'a Scene,
@@ -139,7 +139,7 @@ impl<'a> Group<'a> {
 
     /// Liveness: the members that are left finish every record that was not skipped on purpose.
     async fn await_all_records(&self) {
-        let deadline = Instant::now() + PATIENCE;
+        let deadline = Instant::now() + STALL_TIMEOUT;
         loop {
             let Some((partition, offset)) = self.trial.model().first_owed() else { return };
             if Instant::now() > deadline {
@@ -152,7 +152,7 @@ impl<'a> Group<'a> {
     async fn stop_all(self) {
         self.members.iter().for_each(|member| member.stop(AMPLE));
         for script in self.scripts {
-            match timeout(PATIENCE, script).await {
+            match timeout(STALL_TIMEOUT, script).await {
                 Ok(Ok(())) => {}
                 Ok(Err(panic)) => self.trial.model().report(Fault::Error, panic.to_string()),
                 Err(_) => self.trial.model().report(Fault::Stalled, "a member did not close".to_owned()),
