@@ -86,7 +86,10 @@ typedef enum {
   CURSUS_ERR_RECORD_TOO_LARGE = 14,
   /** The broker returned an error that has no more specific kind. */
   CURSUS_ERR_BROKER = 15,
-  /** The broker's response to a query violates the protocol. */
+  /**
+   * Never raised, and kept for compatibility. A malformed response closes its connection, and the
+   * request is retried.
+   */
   CURSUS_ERR_PROTOCOL = 16,
   /** The object was created before a fork and belongs to the parent process. */
   CURSUS_ERR_FORKED = 17,
@@ -1238,8 +1241,8 @@ cursus_error_t *cursus_consumer_seek_to_end(cursus_consumer_t *consumer,
 /**
  * Stop fetching and delivering records from the partitions until they are resumed.
  *
- * Keep polling to stay in the group. A rebalance resumes all partitions. Fails for the same reasons
- * as `cursus_consumer_seek`, in which case no partition is paused.
+ * Keep polling to stay in the group. A pause ends when its partition is revoked. Fails for the same
+ * reasons as `cursus_consumer_seek`, in which case no partition is paused.
  */
 cursus_error_t *cursus_consumer_pause(cursus_consumer_t *consumer,
                                       const cursus_partition_t *partitions,

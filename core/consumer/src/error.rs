@@ -92,7 +92,7 @@ errors! {
     14 RecordTooLarge "ERR_RECORD_TOO_LARGE" "RecordTooLargeError" retryable=false fatal=true;
     /// The broker returned an error that has no more specific kind.
     15 Broker "ERR_BROKER" "BrokerResponseError" retryable=false fatal=false;
-    /// The broker's response to a query violates the protocol.
+    /// Never raised, and kept for compatibility. A malformed response closes its connection, and the request is retried.
     16 Protocol "ERR_PROTOCOL" "ProtocolError" retryable=true fatal=false;
     /// The object was created before a fork and belongs to the parent process.
     17 Forked "ERR_FORKED" "ForkedError" retryable=false fatal=false;

@@ -62,7 +62,7 @@ pub extern "C" fn cursus_consumer_seek_to_end(
 
 /// Stop fetching and delivering records from the partitions until they are resumed.
 ///
-/// Keep polling to stay in the group. A rebalance resumes all partitions. Fails for the same reasons as
+/// Keep polling to stay in the group. A pause ends when its partition is revoked. Fails for the same reasons as
 /// `cursus_consumer_seek`, in which case no partition is paused.
 #[unsafe(no_mangle)]
 pub extern "C" fn cursus_consumer_pause(

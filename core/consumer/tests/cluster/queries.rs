@@ -92,7 +92,11 @@ async fn broker_restart_resets_the_missing_topic_timer() {
     cluster.restart_broker(0).await.unwrap();
     let restarted = tokio::time::Instant::now();
     within_timeout("an answer", asked).await.unwrap().expect_err("there is no topic");
-    assert!(restarted.elapsed() >= missing_timeout, "the query failed only {:?} after the restart", restarted.elapsed());
+    assert!(
+        restarted.elapsed() >= missing_timeout,
+        "the query failed only {:?} after the restart",
+        restarted.elapsed()
+    );
     closed(&consumer).await;
 }
 
