@@ -24,9 +24,25 @@ pub(super) fn printable(cause: &str, item: &Item) -> String {
         if value.len() >= MIN_HIDDEN && cause.contains(value) {
             cause = cause.replace(value, "<value>");
         }
+        if record.value.len() >= MIN_HIDDEN && cause.contains('\\') {
+            for form in escaped_forms(record.value) {
+                cause = cause.replace(&form, "<value>");
+            }
+        }
     }
     cause.truncate(cause.floor_char_boundary(MAX_CAUSE));
     cause.replace(char::is_control, " ")
+}
+
+/// Returns a value as the string and bytes literals of Rust, JSON and Python spell it, without their delimiters.
+fn escaped_forms(value: &[u8]) -> Vec<String> {
+    let mut forms = Vec::new();
+    for escaped in [String::from_utf8_lossy(value).escape_debug().to_string(), value.escape_ascii().to_string()] {
+        // A literal escapes only the kind of quote that delimits it.
+        forms.push(escaped.replace("\\'", "'"));
+        forms.push(escaped.replace("\\\"", "\""));
+    }
+    forms
 }
 
 /// Limits the rate at which failures are logged.
@@ -135,6 +151,15 @@ mod tests {
         assert_eq!(printable("not a number:\n'card 4111'", &item(b"card 4111\n")), "not a number: '<value>'");
         assert_eq!(printable("not a number", &item(b"n")), "not a number");
         assert_eq!(printable(&"ž".repeat(MAX_CAUSE), &item(b"\xff")).len(), MAX_CAUSE);
+    }
+
+    #[test]
+    fn an_escaped_value_is_removed_too() {
+        let item = item("{\"card\":\n\"é4111\"}".as_bytes());
+        for quoted in [r#""{\"card\":\n\"é4111\"}""#, r#"'{"card":\n"é4111"}'"#, r#"b'{"card":\n"\xc3\xa94111"}'"#] {
+            let cause = printable(&format!("rejected {quoted}"), &item);
+            assert!(cause.contains("<value>") && !cause.contains("4111"), "{cause}");
+        }
     }
 
     #[test]
