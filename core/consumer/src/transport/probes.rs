@@ -7,23 +7,29 @@ use std::sync::{Arc, Mutex, PoisonError, Weak};
 use super::{connection::Connection, pool::ConnectionPool};
 use crate::{address::Address, types::TopicPartition};
 
-/// Per broker, the newest connection and the partitions that it has served.
+/// The newest connection to each broker.
 #[derive(Default)]
-pub(crate) struct ProbeConnections(Mutex<BTreeMap<Address, (Weak<Connection>, BTreeSet<TopicPartition>)>>);
+pub(crate) struct ProbeConnections(Mutex<BTreeMap<Address, Shared>>);
+
+struct Shared {
+    connection: Weak<Connection>,
+    served: BTreeSet<TopicPartition>,
+}
 
 impl ProbeConnections {
     /// Returns a connection that has not served this partition. It closes when its last user drops it.
     pub(crate) fn get(&self, pool: &ConnectionPool, broker: &Address, partition: &TopicPartition) -> Arc<Connection> {
         let mut brokers = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        brokers.retain(|_, (connection, _)| connection.strong_count() > 0);
-        if let Some((connection, served)) = brokers.get_mut(broker)
+        brokers.retain(|_, shared| shared.connection.strong_count() > 0);
+        if let Some(Shared { connection, served }) = brokers.get_mut(broker)
             && let Some(connection) = connection.upgrade().filter(|connection| !connection.is_dead())
             && served.insert(partition.clone())
         {
             return connection;
         }
         let connection = Arc::new(pool.fresh(broker));
-        brokers.insert(broker.clone(), (Arc::downgrade(&connection), BTreeSet::from([partition.clone()])));
+        let served = BTreeSet::from([partition.clone()]);
+        brokers.insert(broker.clone(), Shared { connection: Arc::downgrade(&connection), served });
         connection
     }
 }

@@ -31,7 +31,7 @@ pub(super) async fn publish(leader: &Connection, batch: PublishBatch) -> Result<
     Err(RequestError::Lost(format!("the high watermark of {} did not pass offset {last}", leader.address())))
 }
 
-/// A standalone broker refuses `acks=all` for good if `min_in_sync_replicas` is above 1, as it is by default. A cluster
+/// A standalone broker refuses `acks=all` permanently if `min_in_sync_replicas` is above 1, as it is by default. A cluster
 /// that is short of replicas uses the same code, but also says how many it requires, and recovers.
 fn is_standalone_refusal(error: &BrokerError) -> bool {
     error.code == "insufficient_in_sync_replicas"
