@@ -81,7 +81,7 @@ async fn a_committed_offset_past_the_restored_log_raises_with_the_error_policy()
     let consumer = fixture.consumer(&[("auto_offset_reset", "error".into())]);
     let error = within_timeout("the error", consumer.poll(None)).await.unwrap_err();
     assert_eq!(error.kind(), ErrorKind::OffsetGap, "{error}");
-    assert!(error.message().contains("below position 60: it now ends at 50"), "{error}");
+    assert!(error.message().contains("below position 60: it was found to end at 50"), "{error}");
 }
 
 crate::harness::tests! {

@@ -53,6 +53,10 @@ impl Offsets {
                 return Err(Error::rebalancing(message, stale, owned));
             };
             let read = state.progress.dequeued_end();
+            if (read + 1..=state.commits.read_before_reset()).contains(offset) {
+                // The application has not noticed yet that the log has lost these records.
+                continue;
+            }
             if *offset > read {
                 let message = format!(
                     "{partition} can't be committed at {offset}: it was read only up to {read}. Commit that offset or a lower one"
@@ -126,6 +130,14 @@ impl Offsets {
             Some((partition.clone(), (state.epoch, offset)))
         };
         self.0.lock().buffer.iter_mut(Some(topic)).filter_map(submit).collect()
+    }
+
+    /// Keeps commits from passing `log_end` while a log is shorter than the position, or ends that with `None`. A commit
+    /// cannot be lowered, so it would skip the records that replace the missing ones.
+    pub(crate) fn limit_commits(&self, partition: &TopicPartition, epoch: AssignmentEpoch, log_end: Option<u64>) {
+        if let Some(state) = self.0.lock_keeping_leases().buffer.current(partition, epoch) {
+            state.commits.limit = log_end;
+        }
     }
 
     /// Records a successful commit by this consumer.

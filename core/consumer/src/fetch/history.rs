@@ -3,10 +3,16 @@
 use std::ops::Range;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-use tokio::time::Instant;
+use tokio::time::{Duration, Instant};
 
 use super::fingerprints::{Fingerprint, Fingerprints};
 use crate::{batch::AssignmentEpoch, delivery::PartitionSnapshot};
+
+/// How long a log that ends before the position may stay as it is before it counts as truncated.
+const IDLE_TIME: Duration = Duration::from_secs(10);
+
+/// The same, for a log that grows, but only by records that have no fingerprint. It may be catching up.
+const GROWING_TIME: Duration = Duration::from_secs(60);
 
 /// A [`LogHistory`] that the partition's fetchers and the engine share.
 #[derive(Clone, Default)]
@@ -33,16 +39,26 @@ pub(super) struct Shortfall {
     /// The offset after the last record that is known to be unchanged.
     matched: Option<u64>,
     /// When `matched` last changed.
-    pub(super) since: Instant,
+    matched_at: Instant,
+    end: u64,
+    /// When `end` last changed.
+    end_at: Instant,
     pub(super) lowest_end: u64,
 }
 
+impl Shortfall {
+    pub(super) fn may_catch_up(&self) -> bool {
+        self.end_at.elapsed() < IDLE_TIME && self.matched_at.elapsed() < GROWING_TIME
+    }
+}
+
 impl LogHistory {
-    /// Returns the fingerprint that vouches for all records before `position`. If there is none, a seek or another
-    /// member has moved past the fingerprints, and they are discarded.
+    /// Returns the fingerprint that vouches for all records before `position`. If a seek or another member has moved
+    /// out of the range of the fingerprints, they are discarded.
     pub(super) fn anchor(&mut self, position: u64) -> Option<Fingerprint> {
         self.shortfall.take_if(|shortfall| shortfall.position != position);
-        let anchor = self.fingerprints.all().iter().find(|known| known.offset >= position - 1).copied();
+        let all = self.fingerprints.all();
+        let anchor = all.iter().find(|known| known.offset >= position - 1 && all[0].offset < position).copied();
         if anchor.is_none() {
             self.fingerprints.forget_from(0);
         }
@@ -56,9 +72,13 @@ impl LogHistory {
     /// Records that the log ends at `end`, and is unchanged up to `matched`.
     pub(super) fn on_short(&mut self, position: u64, matched: Option<u64>, end: u64) -> Shortfall {
         let now = Instant::now();
-        let shortfall = self.shortfall.get_or_insert(Shortfall { position, matched, since: now, lowest_end: end });
+        let first = Shortfall { position, matched, matched_at: now, end, end_at: now, lowest_end: end };
+        let shortfall = self.shortfall.get_or_insert(first);
         if shortfall.matched != matched {
-            (shortfall.matched, shortfall.since) = (matched, now);
+            (shortfall.matched, shortfall.matched_at) = (matched, now);
+        }
+        if shortfall.end != end {
+            (shortfall.end, shortfall.end_at) = (end, now);
         }
         shortfall.lowest_end = shortfall.lowest_end.min(end);
         *shortfall

@@ -362,7 +362,7 @@ fn report_truncation(cx: &Context, partition: &TopicPartition, position: u64, tr
         false => "none of its records is known to be unchanged".to_owned(),
     };
     let problem = format!(
-        "the log of {partition} was truncated below position {position}: it now ends at {log_end}, and {extent}. The \
+        "the log of {partition} was truncated below position {position}: it was found to end at {log_end}, and {extent}. The \
          broker has lost records, or the topic was recreated"
     );
     cx.health.status().log_truncations += 1;

@@ -12,9 +12,6 @@ use tokio::time::Duration;
 use super::{fingerprints::Fingerprint, history::SharedHistory};
 use crate::{address::Address, context::Context, settings::Reset, transport::RequestError, types::TopicPartition};
 
-/// How long a log that ends before the position, but has no changed record, may take to catch up.
-const CATCH_UP_TIME: Duration = Duration::from_secs(10);
-
 #[derive(Debug)]
 pub(super) enum Verdict {
     Intact,
@@ -29,6 +26,7 @@ pub(crate) struct Truncation {
     pub(super) offset: u64,
     /// Whether the record before `offset` is known to be unchanged. If not, the logs may diverge anywhere.
     pub(super) is_located: bool,
+    /// The end of the log when the loss was noticed.
     pub(super) log_end: u64,
 }
 
@@ -60,8 +58,8 @@ impl Verifier {
         let anchor = self.history.lock().anchor(position);
         let Some(anchor) = anchor else { return self.verify_start(position, group).await };
         match self.probe(anchor.offset, group).await? {
-            Found::Record(record) if record != anchor => self.locate(position, true, group).await,
-            Found::PastEnd => self.locate(position, false, group).await,
+            Found::Record(record) if record != anchor => self.locate(position, self.bounds().await?, true, group).await,
+            Found::PastEnd => self.locate(position, self.bounds().await?, false, group).await,
             Found::Record(_) | Found::Unreadable => {
                 self.history.lock().on_intact();
                 Ok(Verdict::Intact)
@@ -73,13 +71,20 @@ impl Verifier {
     async fn verify_start(&self, position: u64, group: &Group) -> Result<Verdict, RequestError> {
         let found = self.probe(position - 1, group).await?;
         if found == Found::PastEnd && self.is_committed {
-            return self.locate(position, false, group).await;
+            let bounds = self.bounds().await?;
+            if bounds.log_end < position {
+                return self.locate(position, bounds, false, group).await;
+            }
         }
         let mut history = self.history.lock();
         if let Some(shortfall) = history.shortfall() {
             // The log has grown past the position while it was being checked, possibly with other records.
-            let offset = shortfall.lowest_end.min(position - 1);
-            return Ok(Verdict::Truncated(Truncation { offset, is_located: false, log_end: offset }));
+            let offset = shortfall.lowest_end;
+            return Ok(Verdict::Truncated(Truncation {
+                offset: offset.min(position - 1),
+                is_located: false,
+                log_end: offset,
+            }));
         }
         if let Found::Record(record) = found {
             history.fingerprints.add(record);
@@ -89,8 +94,14 @@ impl Verifier {
 
     /// Searches the fingerprints for the last record that is unchanged. `has_changed` means that a later one is known
     /// to have changed, rather than just to be missing.
-    async fn locate(&self, position: u64, mut has_changed: bool, group: &Group) -> Result<Verdict, RequestError> {
-        let Bounds { earliest, log_end, .. } = self.bounds().await?;
+    async fn locate(
+        &self,
+        position: u64,
+        bounds: Bounds,
+        mut has_changed: bool,
+        group: &Group,
+    ) -> Result<Verdict, RequestError> {
+        let Bounds { earliest, log_end, .. } = bounds;
         if log_end == 0 {
             // A recovering partition looks empty. Waiting delays no record, however long it takes.
             return Ok(Verdict::Behind(0));
@@ -111,7 +122,7 @@ impl Verifier {
         }
         let matched = known[..unchanged].last().map(|fingerprint| fingerprint.offset + 1);
         let shortfall = self.history.lock().on_short(position, matched, log_end);
-        if !has_changed && shortfall.since.elapsed() < CATCH_UP_TIME {
+        if !has_changed && shortfall.may_catch_up() {
             return Ok(Verdict::Behind(log_end));
         }
         let offset = matched.unwrap_or_else(|| match self.cx.settings.reset() {

@@ -115,8 +115,8 @@ impl Committer {
     /// offsets (`is_all`) never fails as a regression: its offset is raised to the committed or pending one instead.
     fn validate(&self, mut offsets: FencedOffsets, is_all: bool) -> Result<FencedOffsets> {
         let assignment = &self.cx.delivery.assignment;
+        offsets.retain(|name, (epoch, offset)| !self.is_blocked_by_truncation(name, *epoch, *offset));
         self.cx.delivery.offsets.submit(&offsets)?;
-        offsets.retain(|name, (epoch, offset)| !self.is_behind_lost_commit(name, *epoch, *offset));
         for (partition, (epoch, offset)) in &mut offsets {
             let floor = assignment.get(partition).and_then(|state| state.commit_floor);
             let floor = floor.max(self.queue.floor(partition, *epoch));
@@ -133,11 +133,15 @@ impl Committer {
         Ok(offsets)
     }
 
-    /// Whether a higher offset is committed or pending only because it covers records that the log has since lost.
-    fn is_behind_lost_commit(&self, partition: &TopicPartition, epoch: AssignmentEpoch, offset: u64) -> bool {
-        let Some(state) = self.cx.delivery.assignment.get(partition) else { return false };
+    /// Whether an offset is past the end of a log that may be truncated, or below one that is committed or pending only
+    /// because it covers lost records.
+    fn is_blocked_by_truncation(&self, partition: &TopicPartition, epoch: AssignmentEpoch, offset: u64) -> bool {
+        let Some(state) = self.cx.delivery.assignment.get(partition).filter(|state| state.epoch == epoch) else {
+            return false;
+        };
         let floor = state.commit_floor.max(self.queue.floor(partition, epoch));
-        floor.is_some_and(|floor| offset < floor && floor <= state.lost_commit)
+        state.commit_limit.is_some_and(|limit| offset > limit)
+            || floor.is_some_and(|floor| offset < floor && floor <= state.lost_commit)
     }
 
     /// Fails the commits that were rejected as outdated (`fenced`), and sends the next commit request. Call it after

@@ -200,6 +200,58 @@ fn a_broker_that_lags_or_recovers_causes_no_replay() {
 }
 
 #[test]
+fn a_new_owner_repeats_only_what_a_slowly_recovering_broker_was_missing() {
+    play_all(async |scene, settings| {
+        caught_up(scene, settings).await.close(None).await;
+        scene.cluster.lose_tail("t", 0, 50).unwrap();
+        let consumer = scene.consumer(settings);
+        for offset in 50..60 {
+            assert!(poll(&consumer, 4).await.is_empty());
+            produce(scene, "old", offset..offset + 1);
+        }
+        assert_eq!(poll(&consumer, 5).await, values("old", 50..60));
+    });
+}
+
+#[test]
+fn a_seek_into_the_surviving_log_is_no_truncation() {
+    play_all(async |scene, settings| {
+        caught_up(scene, settings).await.close(None).await;
+        let consumer = scene.consumer(settings);
+        assert!(poll(&consumer, 2).await.is_empty());
+        scene.cluster.lose_tail("t", 0, 50).unwrap();
+        consumer.seek(&partition(), 40).unwrap();
+        assert_eq!(poll(&consumer, 15).await, values("old", 40..50));
+        assert_eq!(consumer.statistics().log_truncations, 0);
+    });
+}
+
+#[test]
+fn nothing_is_committed_past_the_end_of_a_log_that_may_be_truncated() {
+    for commit_mode in ["auto", "manual"] {
+        play(config(1, WireVersion::V2), async |scene| {
+            scene.cluster.create_topic("t", 1).unwrap();
+            produce(scene, "old", 0..60);
+            let consumer = scene.consumer(&[("commit_mode", commit_mode.into())]);
+            let first = consumer.poll(None).await.unwrap().len();
+            sleep(SECOND).await;
+            assert_eq!(first + consumer.poll(None).await.unwrap().len(), 60);
+            scene.cluster.lose_tail("t", 0, 50).unwrap();
+            sleep(2 * SECOND).await;
+            let all = BTreeMap::from([(partition(), 60)]);
+            // The second round comes after the consumer has gone back.
+            for round in 0..2 {
+                poll(&consumer, 7).await;
+                consumer.commit(Commit::Offsets(&all), None).await.unwrap();
+                let committed = scene.cluster.committed("g", "t");
+                assert!(committed.get(&0) <= Some(&50), "{commit_mode}, round {round}: {committed:?}");
+            }
+            assert_eq!((consumer.statistics().log_truncations, consumer.health().reason), (1, None));
+        });
+    }
+}
+
+#[test]
 fn retention_and_control_records_are_not_mistaken_for_a_lost_tail() {
     play_all(async |scene, settings| {
         let consumer = caught_up(scene, settings).await;

@@ -16,12 +16,16 @@ pub(crate) struct CommitHistory {
     has_seeked: bool,
     /// The highest offset that was submitted for records which the log has since lost, or 0.
     lost: u64,
+    /// The offset after the records that the application had received when the log lost them, or 0.
+    read_before_reset: u64,
+    /// The end of a log that is shorter than the position. No higher offset is committed.
+    pub(crate) limit: Option<u64>,
 }
 
 impl CommitHistory {
     pub(super) fn new(committed: Option<u64>) -> Self {
         let submitted = committed.unwrap_or(0);
-        Self { committed, own: committed, submitted, submitted_at_seek: submitted, has_seeked: false, lost: 0 }
+        Self { committed, own: committed, submitted, submitted_at_seek: submitted, ..Self::default() }
     }
 
     pub(crate) fn committed(&self) -> Option<u64> {
@@ -38,6 +42,10 @@ impl CommitHistory {
 
     pub(crate) fn lost(&self) -> u64 {
         self.lost
+    }
+
+    pub(crate) fn read_before_reset(&self) -> u64 {
+        self.read_before_reset
     }
 
     /// The lowest offset that the application may commit without an offset regression error. Commits of other members
@@ -72,8 +80,10 @@ impl CommitHistory {
         self.submit(offset);
     }
 
-    /// Records that the log has lost its records from `offset` on.
-    pub(super) fn on_reset(&mut self, offset: u64) {
+    /// Records that the log has lost its records from `offset` on, of which the application has those below `read`.
+    pub(super) fn on_reset(&mut self, offset: u64, read: u64) {
+        self.read_before_reset = self.read_before_reset.max(read);
+        self.limit = None;
         if offset < self.submitted {
             self.lost = self.submitted;
         }

@@ -269,7 +269,7 @@ impl Inner {
     pub(crate) fn reset_back(&mut self, partition: &TopicPartition, offset: u64) {
         let Some(PartitionState { progress, commits, .. }) = self.buffer.get_mut(partition) else { return };
         progress.forget_from(offset);
-        commits.on_reset(offset);
+        commits.on_reset(offset, progress.delivered_end());
         if self.run.is_some() {
             // Go back at least to the first unfinished record, because the seek discards the records queued for
             // handlers.

@@ -62,6 +62,7 @@ impl PartitionState {
             commit_floor: self.commits.floor(),
             has_seeked: self.commits.has_seeked(),
             lost_commit: self.commits.lost(),
+            commit_limit: self.commits.limit,
             buffered: self.buffered,
             has_undelivered: self.buffered > 0 || position < self.progress.dequeued_end(),
             is_parked: self.is_parked(),
@@ -97,7 +98,8 @@ impl PartitionState {
 
     /// The offset for an automatic commit, unless it is committed already.
     pub(crate) fn uncommitted(&self) -> Option<u64> {
-        self.progress.processed().filter(|processed| self.commits.committed().unwrap_or(0) < *processed)
+        let processed = self.progress.processed()?.min(self.commits.limit.unwrap_or(u64::MAX));
+        Some(processed).filter(|processed| self.commits.committed().unwrap_or(0) < *processed)
     }
 
     /// Records a successful commit by this consumer.
@@ -137,6 +139,8 @@ pub(crate) struct PartitionSnapshot {
     /// The highest offset that was submitted for records which the log has since lost, or 0. A lower commit cannot be
     /// stored, but is no error of the application.
     pub(crate) lost_commit: u64,
+    /// See [`CommitHistory::limit`].
+    pub(crate) commit_limit: Option<u64>,
     pub(crate) buffered: u64,
     /// Records are buffered, or queued for a handler.
     pub(crate) has_undelivered: bool,
