@@ -20,7 +20,8 @@ fn config(brokers: usize, version: WireVersion) -> ClusterConfig {
 }
 
 /// Plays a scene for each wire version, kind of group, fetch mode and isolation level.
-fn play_all(scene: impl AsyncFn(&Scene, &[(&str, Value)])) {
+#[expect(clippy::print_stdout, reason = "a failed test shows the combination")]
+fn play_all(scene: impl AsyncFn(&Scene, &[(&str, Value)]) + Copy) {
     for (version, protocol) in GROUPS {
         for (mode, isolation) in
             [("auto", "read_committed"), ("polling", "read_uncommitted"), ("streaming", "read_committed")]
